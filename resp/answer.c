@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "base/check.h"
+#include "base/codec.h"
 #include "resp/reply.h"
 
 enum { ARRAY_HEADER_MAX = 24 };
@@ -135,13 +135,9 @@ void answer_real(struct answer *answer, struct bytes text)
         answer_bytes(answer, text);
         return;
     }
-    uint8_t *at = buffer_reserve(answer->out, text.size + 3);
-    if (at == NULL) return;
-    at[0] = ',';
-    memcpy(at + 1, text.at, text.size);
-    at[text.size + 1] = '\r';
-    at[text.size + 2] = '\n';
-    buffer_wrote(answer->out, text.size + 3);
+    codec_put_u8(answer->out, ',');
+    codec_put_bytes(answer->out, text);
+    codec_put_bytes(answer->out, bytes_of_text("\r\n"));
 }
 
 /* The place is counted from the live start: a buffer may slide its content when it grows. */

@@ -149,18 +149,19 @@ static inline void answer_array(struct answer *answer, uint64_t count)
 /* So many names follow, each with its value. */
 static inline void answer_map(struct answer *answer, uint64_t pairs)
 {
-    resp_map(answer->out, answer->format->version, pairs);
+    bool native = answer->format->version >= 3;
+    resp_aggregate(answer->out, native ? '%' : '*', native ? pairs : 2 * pairs);
 }
 
 static inline void answer_set(struct answer *answer, uint64_t count)
 {
-    resp_set(answer->out, answer->format->version, count);
+    resp_aggregate(answer->out, answer->format->version >= 3 ? '~' : '*', count);
 }
 
 /* Begins a message for client_push(). */
 static inline void answer_push(struct answer *answer, uint64_t count)
 {
-    resp_push(answer->out, answer->format->version, count);
+    resp_aggregate(answer->out, answer->format->version >= 3 ? '>' : '*', count);
 }
 
 /* A number that need not be whole. */

@@ -26,14 +26,9 @@ static bool class_match(
             if (folded(pattern.at[at], fold_case) == byte) found = true;
             at++;
         } else if (at + 2 < pattern.size && pattern.at[at + 1] == '-') {
-            uint8_t low = folded(pattern.at[at], fold_case);
-            uint8_t high = folded(pattern.at[at + 2], fold_case);
-            if (low > high) {
-                uint8_t other = low;
-                low = high;
-                high = other;
-            }
-            if (byte >= low && byte <= high) found = true;
+            uint8_t from = folded(pattern.at[at], fold_case);
+            uint8_t to = folded(pattern.at[at + 2], fold_case);
+            if (from <= to ? byte >= from && byte <= to : byte >= to && byte <= from) found = true;
             at += 3;
         } else {
             if (folded(pattern.at[at], fold_case) == byte) found = true;

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
+#include "base/codec.h"
 
 /* The parser.
  *
@@ -75,23 +75,14 @@ static bool push_argument(struct resp_parser *parser, const uint8_t *at, size_t 
     return true;
 }
 
-/* Strict decimal: no plus, no spaces, no leading zeros. */
-static bool parse_length(const uint8_t *at, size_t size, int64_t *value_out)
+/* Ends the connection with an error reply. */
+static enum resp_result fail(const char **error_out, const char *text)
 {
-    bool negative = size > 0 && at[0] == '-';
-    if (negative) {
-        at++;
-        size--;
-    }
-    if (size == 0 || size > 18 || (at[0] == '0' && (size > 1 || negative))) return false;
-    int64_t value = 0;
-    for (size_t i = 0; i < size; i++) {
-        if (at[i] < '0' || at[i] > '9') return false;
-        value = value * 10 + (at[i] - '0');
-    }
-    *value_out = negative ? -value : value;
-    return true;
+    *error_out = text;
+    return RESP_ERROR;
 }
+
+#define HEADER_NUMBER_LIMIT INT64_C(1000000000000000000) /* a count or size has up to 18 digits */
 
 enum line { LINE_MORE, LINE_BAD, LINE_OK };
 
@@ -104,7 +95,9 @@ static enum line any_header_number(
     size_t at = (size_t)(end - input.at);
     if (at + 1 >= input.size) return LINE_MORE;
     if (input.at[at + 1] != '\n') return LINE_BAD;
-    if (!parse_length(input.at + from + 1, at - from - 1, value_out)) return LINE_BAD;
+    struct bytes number = bytes_of(input.at + from + 1, at - from - 1);
+    if (!bytes_integer(number, value_out)) return LINE_BAD;
+    if (*value_out <= -HEADER_NUMBER_LIMIT || *value_out >= HEADER_NUMBER_LIMIT) return LINE_BAD;
     *next_out = at + 2;
     return LINE_OK;
 }
@@ -142,20 +135,9 @@ static int hex_digit(uint8_t byte)
 
 static uint8_t unescape(uint8_t byte)
 {
-    switch (byte) {
-    case 'n':
-        return '\n';
-    case 'r':
-        return '\r';
-    case 't':
-        return '\t';
-    case 'b':
-        return '\b';
-    case 'a':
-        return '\a';
-    default:
-        return byte;
-    }
+    static const char letters[] = "nrtba", controls[] = "\n\r\t\b\a";
+    const char *found = memchr(letters, byte, sizeof letters - 1);
+    return found != NULL ? (uint8_t)controls[found - letters] : byte;
 }
 
 /* Copies one word of an inline command from line[*at_in_out] to `target`, quotes and escapes
@@ -165,11 +147,7 @@ static bool inline_word(struct bytes line, size_t *position, uint8_t *target, si
     size_t i = *position, used = 0;
     uint8_t quote = 0;
     for (;; i++) {
-        if (i == line.size) {
-            if (quote != 0) return false;
-            break;
-        }
-        uint8_t byte = line.at[i];
+        uint8_t byte = i < line.size ? line.at[i] : 0; /* a NUL ends the line, too */
         if (byte == 0) {
             if (quote != 0) return false;
             break;
@@ -206,23 +184,12 @@ static bool inline_word(struct bytes line, size_t *position, uint8_t *target, si
     return true;
 }
 
-static bool word_is(struct bytes word, const char *upper)
-{
-    if (word.size != strlen(upper)) return false;
-    for (size_t i = 0; i < word.size; i++) {
-        uint8_t byte = word.at[i];
-        if (byte >= 'a' && byte <= 'z') byte = (uint8_t)(byte - 'a' + 'A');
-        if (byte != (uint8_t)upper[i]) return false;
-    }
-    return true;
-}
-
 /* A browser or HTTP client was pointed here, perhaps by somebody who wants a request's body run as
  * commands. "POST" and "Host:" are what Redis looks for; any request line says HTTP/ third. */
 static bool is_http(uint32_t argc, const struct bytes *argv)
 {
     if (argc == 0) return false;
-    if (word_is(argv[0], "POST") || word_is(argv[0], "HOST:")) return true;
+    if (bytes_is_word(argv[0], "post") || bytes_is_word(argv[0], "host:")) return true;
     return argc == 3 && bytes_have_prefix(argv[2], bytes_of("HTTP/", 5));
 }
 
@@ -232,10 +199,8 @@ static enum resp_result parse_inline(struct resp_parser *parser, const struct re
     size_t from = parser->scanned;
     const uint8_t *end = memchr(input.at + from, '\n', input.size - from);
     size_t length = end == NULL ? input.size : (size_t)(end - input.at);
-    if (length > limits->inline_max) {
-        *error_out = "ERR Protocol error: too big inline request";
-        return RESP_ERROR;
-    }
+    if (length > limits->inline_max)
+        return fail(error_out, "ERR Protocol error: too big inline request");
     if (end == NULL) {
         parser->scanned = input.size;
         return RESP_MORE;
@@ -249,24 +214,16 @@ static enum resp_result parse_inline(struct resp_parser *parser, const struct re
     /* unescaping only shortens */
     parser->scratch.head = parser->scratch.size = 0;
     uint8_t *target = buffer_reserve(&parser->scratch, length + 1);
-    if (target == NULL) {
-        *error_out = "ERR out of memory";
-        return RESP_ERROR;
-    }
+    if (target == NULL) return fail(error_out, "ERR out of memory");
     size_t position = 0;
     for (;;) {
         while (position < line.size && is_space(line.at[position]))
             position++;
         if (position == line.size || line.at[position] == 0) break;
         size_t size;
-        if (!inline_word(line, &position, target, &size)) {
-            *error_out = "ERR Protocol error: unbalanced quotes in request";
-            return RESP_ERROR;
-        }
-        if (!push_argument(parser, target, size)) {
-            *error_out = "ERR out of memory";
-            return RESP_ERROR;
-        }
+        if (!inline_word(line, &position, target, &size))
+            return fail(error_out, "ERR Protocol error: unbalanced quotes in request");
+        if (!push_argument(parser, target, size)) return fail(error_out, "ERR out of memory");
         parser->total += size;
         target += size;
     }
@@ -299,36 +256,20 @@ static enum resp_result parse_bulk_header(struct resp_parser *parser,
         const uint8_t *end = memchr(rest.at, '\r', rest.size);
         if (end == rest.at + rest.size - 1) return RESP_MORE;
         if (end == NULL && rest.size <= limits->inline_max) return RESP_MORE;
-        if (end == NULL) {
-            *error_out = "ERR Protocol error: too big bulk count string";
-            return RESP_ERROR;
-        }
+        if (end == NULL) return fail(error_out, "ERR Protocol error: too big bulk count string");
         snprintf(parser->error, sizeof parser->error, "ERR Protocol error: expected '$', got '%c'",
             rest.at[0] >= ' ' && rest.at[0] < 0x7f ? rest.at[0] : ' ');
-        *error_out = parser->error;
-        return RESP_ERROR;
+        return fail(error_out, parser->error);
     }
-    int64_t size;
-    switch (header_number(input, *position, &size, position)) {
-    case LINE_MORE:
-        if (rest.size <= limits->inline_max) return RESP_MORE;
-        *error_out = "ERR Protocol error: too big bulk count string";
-        return RESP_ERROR;
-    case LINE_BAD:
-        *error_out = "ERR Protocol error: invalid bulk length";
-        return RESP_ERROR;
-    case LINE_OK:
-        break;
-    }
-    if (size < 0 || size > RESP_ANNOUNCED_MAX) {
-        *error_out = "ERR Protocol error: invalid bulk length";
-        return RESP_ERROR;
-    }
+    int64_t size = 0;
+    enum line line = header_number(input, *position, &size, position);
+    if (line == LINE_MORE && rest.size <= limits->inline_max) return RESP_MORE;
+    if (line == LINE_MORE) return fail(error_out, "ERR Protocol error: too big bulk count string");
+    if (line == LINE_BAD || size < 0 || size > RESP_ANNOUNCED_MAX)
+        return fail(error_out, "ERR Protocol error: invalid bulk length");
     if (size > limits->bulk_max) {
-        if (limits->unauthenticated) {
-            *error_out = "ERR Protocol error: unauthenticated bulk length";
-            return RESP_ERROR;
-        }
+        if (limits->unauthenticated)
+            return fail(error_out, "ERR Protocol error: unauthenticated bulk length");
         refuse_size(parser, "value", limits->bulk_max);
     }
     parser->total += (uint64_t)size;
@@ -340,18 +281,11 @@ static enum resp_result parse_bulk_header(struct resp_parser *parser,
 static enum resp_result parse_multibulk_header(struct resp_parser *parser,
     const struct resp_limits *limits, struct bytes input, size_t *position, const char **error_out)
 {
-    int64_t count;
-    switch (header_number(input, *position, &count, position)) {
-    case LINE_MORE:
-        if (input.size <= limits->inline_max) return RESP_MORE;
-        *error_out = "ERR Protocol error: too big mbulk count string";
-        return RESP_ERROR;
-    case LINE_BAD:
-        *error_out = "ERR Protocol error: invalid multibulk length";
-        return RESP_ERROR;
-    case LINE_OK:
-        break;
-    }
+    int64_t count = 0;
+    enum line line = header_number(input, *position, &count, position);
+    if (line == LINE_MORE && input.size <= limits->inline_max) return RESP_MORE;
+    if (line == LINE_MORE) return fail(error_out, "ERR Protocol error: too big mbulk count string");
+    if (line == LINE_BAD) return fail(error_out, "ERR Protocol error: invalid multibulk length");
     enum { SKIPPED_MAX = 16 * RESP_ARGUMENTS_MAX }; /* more is no command that somebody means */
     if (count > RESP_ARGUMENTS_MAX && count <= SKIPPED_MAX && !limits->unauthenticated) {
         parser->refusal = "ERR command exceeds maximum allowed number of arguments (1048576)";
@@ -441,10 +375,8 @@ static enum resp_result parse_arguments(struct resp_parser *parser,
         size_t end = *position + size;
         enum resp_result result = parse_bulk_end(input, &end, error_out);
         if (result != RESP_COMMAND) return result;
-        if (!push_argument(parser, input.at + *position, size)) {
-            *error_out = "ERR out of memory";
-            return RESP_ERROR;
-        }
+        if (!push_argument(parser, input.at + *position, size))
+            return fail(error_out, "ERR out of memory");
         *position = end;
         parser->bulk_left = -1;
         parser->arguments_left--;
@@ -553,14 +485,6 @@ static inline uint8_t *header(
     return at;
 }
 
-static void raw(struct buffer *out, const char *text, size_t size)
-{
-    uint8_t *at = buffer_reserve(out, size);
-    if (at == NULL) return;
-    memcpy(at, text, size);
-    buffer_wrote(out, size);
-}
-
 void resp_simple(struct buffer *out, const char *text)
 {
     size_t size = strlen(text);
@@ -575,7 +499,7 @@ void resp_simple(struct buffer *out, const char *text)
 void resp_error(struct buffer *out, const char *format, ...)
 {
     size_t before = out->size - out->head;
-    raw(out, "-", 1);
+    codec_put_u8(out, '-');
     va_list arguments;
     va_start(arguments, format);
     enum err err = buffer_vprintf(out, format, arguments);
@@ -587,7 +511,7 @@ void resp_error(struct buffer *out, const char *format, ...)
     for (size_t i = out->head + before; i < out->size; i++) {
         if (out->at[i] < ' ' || out->at[i] == 0x7f) out->at[i] = ' ';
     }
-    raw(out, "\r\n", 2);
+    codec_put_bytes(out, bytes_of_text("\r\n"));
 }
 
 void resp_integer(struct buffer *out, int64_t value)
@@ -607,20 +531,12 @@ void resp_bulk(struct buffer *out, struct bytes value)
 
 void resp_null(struct buffer *out, int version)
 {
-    if (version >= 3) {
-        raw(out, "_\r\n", 3);
-    } else {
-        raw(out, "$-1\r\n", 5);
-    }
+    codec_put_bytes(out, version >= 3 ? bytes_of_text("_\r\n") : bytes_of_text("$-1\r\n"));
 }
 
 void resp_null_array(struct buffer *out, int version)
 {
-    if (version >= 3) {
-        raw(out, "_\r\n", 3);
-    } else {
-        raw(out, "*-1\r\n", 5);
-    }
+    codec_put_bytes(out, version >= 3 ? bytes_of_text("_\r\n") : bytes_of_text("*-1\r\n"));
 }
 
 void resp_array(struct buffer *out, uint64_t count)
@@ -628,19 +544,9 @@ void resp_array(struct buffer *out, uint64_t count)
     header(out, '*', false, count, 0);
 }
 
-void resp_map(struct buffer *out, int version, uint64_t pairs)
+void resp_aggregate(struct buffer *out, char type, uint64_t count)
 {
-    header(out, version >= 3 ? '%' : '*', false, version >= 3 ? pairs : pairs * 2, 0);
-}
-
-void resp_set(struct buffer *out, int version, uint64_t count)
-{
-    header(out, version >= 3 ? '~' : '*', false, count, 0);
-}
-
-void resp_push(struct buffer *out, int version, uint64_t count)
-{
-    header(out, version >= 3 ? '>' : '*', false, count, 0);
+    header(out, type, false, count, 0);
 }
 
 void resp_verbatim(struct buffer *out, int version, struct bytes text)

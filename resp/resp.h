@@ -77,9 +77,8 @@ void resp_bulk(struct buffer *out, struct bytes value);
 void resp_null(struct buffer *out, int version);
 void resp_null_array(struct buffer *out, int version);
 void resp_array(struct buffer *out, uint64_t count);
-void resp_map(struct buffer *out, int version, uint64_t pairs);
-void resp_set(struct buffer *out, int version, uint64_t count);
-void resp_push(struct buffer *out, int version, uint64_t count);
+/* The header of an aggregate of RESP3: '%' a map, '~' a set, '>' a push. */
+void resp_aggregate(struct buffer *out, char type, uint64_t count);
 void resp_verbatim(struct buffer *out, int version, struct bytes text);
 
 #endif

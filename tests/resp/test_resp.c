@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "resp/answer.h"
 #include "resp/resp.h"
 
 static const struct resp_limits usual = {
@@ -396,14 +397,14 @@ Test(resp_write, both_versions)
     struct buffer out = {0};
     resp_null(&out, 2);
     resp_null_array(&out, 2);
-    resp_map(&out, 2, 3);
-    resp_set(&out, 2, 3);
+    answer_map(&(struct answer){.format = resp_format(2), .out = &out}, 3);
+    answer_set(&(struct answer){.format = resp_format(2), .out = &out}, 3);
     resp_verbatim(&out, 2, bytes_of_text("text"));
     expect_written(&out, "$-1\r\n*-1\r\n*6\r\n*3\r\n$4\r\ntext\r\n");
     resp_null(&out, 3);
     resp_null_array(&out, 3);
-    resp_map(&out, 3, 3);
-    resp_set(&out, 3, 3);
+    answer_map(&(struct answer){.format = resp_format(3), .out = &out}, 3);
+    answer_set(&(struct answer){.format = resp_format(3), .out = &out}, 3);
     resp_verbatim(&out, 3, bytes_of_text("text"));
     expect_written(&out, "_\r\n_\r\n%3\r\n~3\r\n=8\r\ntxt:text\r\n");
     resp_simple(&out, "OK");
