@@ -199,6 +199,34 @@ void run_remove_members(struct call *call)
     answer_integer(&call->answer, removed);
 }
 
+/* ---- sorting ---- */
+
+bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
+    int (*compare)(const void *, const void *))
+{
+    enum { COMPARISONS_PER_STEP = 2, BYTES_PER_STEP = 512 };
+    if (count < 2) return work_error(work) == OK;
+    uint64_t rounds = (uint64_t)(64 - __builtin_clzll(count));
+    if (!work_spend(work, rounds * (count / COMPARISONS_PER_STEP + bytes / BYTES_PER_STEP)))
+        return false;
+    qsort(items, count, size, compare);
+    return true;
+}
+
+bool find_store_key(const struct command *command, struct key_list *keys)
+{
+    for (uint32_t i = command->specs[1].first; i + 1 < keys->argc; i++) {
+        struct bytes word = keys->argv[i];
+        if (argument_is(word, "store") || argument_is(word, "storedist")) {
+            keys->runs[1].first = ++i;
+            keys->runs[1].count = 1;
+        } else if (argument_is(word, "by") || argument_is(word, "get")) {
+            i++; /* a pattern, whatever it says */
+        }
+    }
+    return true;
+}
+
 /* ---- pops ---- */
 
 /* Seconds, with a fraction. */

@@ -35,6 +35,14 @@ void run_random_members(struct call *call);
 /* HDEL, SREM and ZREM. */
 void run_remove_members(struct call *call);
 
+/* ---- sorting ---- */
+
+/* qsort(), paid for in steps. `bytes`: of all the strings that `compare` may look at. False: the work has ended. */
+bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
+    int (*compare)(const void *, const void *));
+/* The find_keys() of SORT and GEORADIUS: their second key follows the last STORE or STOREDIST. */
+bool find_store_key(const struct command *command, struct key_list *keys);
+
 /* ---- pops, which may wait ---- */
 
 /* The keys of a pop: the first that has elements gives them. */

@@ -85,8 +85,12 @@ static void reply_walk_error(struct call *call, enum err err)
     }
 }
 
-static void walk_keys(struct call *call)
+static void run_keys(struct call *call)
 {
+    if (call->scatters) {
+        keyspace_keys(call, call->argv[1]);
+        return;
+    }
     struct node_position position = {.only_range = only_range(call)};
     bool done = false;
     struct keys_walk walk = {.call = call,
@@ -111,13 +115,8 @@ static void walk_keys(struct call *call)
     } else if (call->client->awaits_own) {
         call->retry = true; /* its own writes come first: the turns below see what is committed */
     } else {
-        keyspace_keys(call); /* too many for one turn */
+        keyspace_keys(call, walk.pattern); /* too many for one turn */
     }
-}
-
-static void run_keys(struct call *call)
-{
-    (call->scatters ? keyspace_keys : walk_keys)(call);
 }
 
 /* A name that is no type here is TYPE_COUNT, which no key has. */

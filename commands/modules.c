@@ -36,7 +36,6 @@ static const struct module *const in_closing_order[] = {&quota_module, &block_mo
 void modules_register(void)
 {
     exec_hooks = (struct exec_hooks){.check_permission = rights_check,
-        .needs_user = rights_travel_with,
         .put_user = rights_put_user,
         .get_user = rights_get_user,
         .release_user = user_release,

@@ -1,5 +1,6 @@
+#include "commands/elements.h"
 #include "commands/families.h"
-#include "commands/zset.h"
+#include "exec/call/score.h"
 #include "modules/acl/rights.h"
 
 /* SORT: the elements of a list, a set or a sorted set, in the order of their own or of other keys' values. ALPHA
@@ -294,20 +295,6 @@ static void run_sort(struct call *call)
         (sort.destination != NULL ? store_values : answer_values)(
             &sort, values, count * sort.get_count);
     }
-}
-
-bool find_store_key(const struct command *command, struct key_list *keys)
-{
-    for (uint32_t i = command->specs[1].first; i + 1 < keys->argc; i++) {
-        struct bytes word = keys->argv[i];
-        if (argument_is(word, "store") || argument_is(word, "storedist")) {
-            keys->runs[1].first = ++i;
-            keys->runs[1].count = 1;
-        } else if (argument_is(word, "by") || argument_is(word, "get")) {
-            i++; /* a pattern, whatever it says */
-        }
-    }
-    return true;
 }
 
 /* Stored data decides which keys a pattern leads to, so a pattern needs permission to read all keys. */

@@ -1,7 +1,6 @@
 #include "commands/zset.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 #include "commands/families.h"
 
@@ -13,18 +12,6 @@
 enum { FROM_LOWEST, FROM_HIGHEST };
 
 /* ---- sorting and storing ---- */
-
-bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
-    int (*compare)(const void *, const void *))
-{
-    enum { COMPARISONS_PER_STEP = 2, BYTES_PER_STEP = 512 };
-    if (count < 2) return work_error(work) == OK;
-    uint64_t rounds = (uint64_t)(64 - __builtin_clzll(count));
-    if (!work_spend(work, rounds * (count / COMPARISONS_PER_STEP + bytes / BYTES_PER_STEP)))
-        return false;
-    qsort(items, count, size, compare);
-    return true;
-}
 
 static int compare_scored(const void *left, const void *right)
 {

@@ -4,7 +4,7 @@
 #include "commands/elements.h"
 #include "exec/call/score.h"
 
-/* What the commands of sorted sets share with each other, and with those of places and SORT. */
+/* What the commands of sorted sets share with each other, and with those of places. */
 
 enum { SHOW_SCORED = SHOW_MEMBER | SHOW_SCORE | SHOW_PAIR };
 
@@ -37,13 +37,7 @@ bool zset_put(struct collection *zset, struct bytes member, double score);
 
 /* ---- sorting ---- */
 
-/* qsort(), paid for in steps. `bytes`: of all the strings that `compare` may look at. False: the work has ended. */
-bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
-    int (*compare)(const void *, const void *));
-/* Brings them into the order of a sorted set. */
+/* Brings the members into the order of a sorted set. False: the work has ended. */
 bool sort_scored(struct work *work, struct scored *members, size_t count);
-
-/* The find_keys() of SORT and GEORADIUS: their second key follows the last STORE or STOREDIST. */
-bool find_store_key(const struct command *command, struct key_list *keys);
 
 #endif

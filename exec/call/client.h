@@ -7,6 +7,7 @@
 /* Somebody whose commands follow each other, as those of a connection do, and the door it came through. */
 
 struct client_epoch; /* modules/directory/own.c */
+struct mode_leases; /* exec/call/mode.h */
 struct op_host;
 struct op_client;
 struct user; /* modules/acl/users.h */
@@ -115,6 +116,7 @@ struct op_client {
     const struct command *last_command; /* NULL: none yet */
     struct list waiters; /* what it waits for: exec/call/waiter.h */
     struct client_epoch *epochs; /* of the rights that it has */
+    const struct mode_leases *leases; /* of the mode that keeps `epochs`; NULL: none so far */
     uint16_t key_pattern; /* of its user's, the one to try first: modules/acl/rights.c */
 };
 

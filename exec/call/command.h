@@ -34,7 +34,7 @@ enum command_flags {
     COMMAND_IN_MULTI = 1 << 18, /* runs at once inside MULTI instead of being queued */
     COMMAND_SETS_STATE = 1 << 19, /* changes only the state of its connection */
     COMMAND_EXEC = 1 << 20, /* runs the queued commands */
-    COMMAND_SELECTS = 1 << 21, /* changes the bucket of the commands that follow */
+    COMMAND_SELECTS = 1 << 21, /* selects the bucket of argument 1, a number or a name */
     COMMAND_VERSIONED = 1 << 22, /* is internal: only nodes and a client_is_versioned() see it */
 
     /* commands that run other commands */
@@ -54,8 +54,6 @@ enum command_flags {
 enum command_kind {
     KIND_PLAIN,
     KIND_SCAN, /* takes a cursor: after its key, if it has one */
-    KIND_COPY, /* copies the value of its first key to the second: exec/call/large_copy.h */
-    KIND_RENAME, /* moves that value */
     KIND_SORT, /* may read keys that it derives from patterns */
     KIND_STREAM_READ, /* reads streams, and at most notes which entries are pending */
     KIND_FENCE, /* a wrapper whose first argument is an epoch of ownership */
@@ -75,7 +73,9 @@ enum { COMMAND_OPTIONS_MAX = 256 };
 
 struct call; /* exec/call/call.h */
 struct command_hooks;
+struct op_client; /* exec/call/client.h */
 struct permission_check; /* modules/acl/rights.h */
+struct queued_command;
 
 struct command {
     const char *name; /* lower case; "client|setname" for subcommands */
@@ -102,6 +102,8 @@ struct command {
     bool (*find_keys)(const struct command *command, struct key_list *keys);
     /* For a COMMAND_BLOCKS that blocks only with a certain option: whether the arguments have it. */
     bool (*may_block)(uint32_t argc, const struct bytes *argv);
+    /* Called before the EXEC of a command that may copy a large collection; returns as large_copy_prepare(). */
+    bool (*prepare_queued)(struct op_client *client, const struct queued_command *queued);
     /* Replaces rights_check_specs() for a command whose options reach further keys or buckets. */
     bool (*check_permissions)(const struct permission_check *check);
     /* ACL rules cannot name a COMMAND_VERSIONED: it is allowed if this command is. */
@@ -154,6 +156,12 @@ static inline bool command_miscounts_keys(
     return command->only_key == 0 && command_has(command, COMMAND_KEYS) &&
         !command_has(command, COMMAND_JOB | COMMAND_SCRIPT) &&
         !command_keys(command, argc, argv, &keys);
+}
+/* Whether the node that runs the command checks permissions, and so must be told the client's user. */
+static inline bool command_needs_user(const struct command *command)
+{
+    return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
+        command->specs[0].target == SPEC_VISIBLE_KEYS;
 }
 /* Whether the command, or the one that it wraps, may block with these arguments. */
 bool command_may_block(const struct command *command, uint32_t argc, const struct bytes *argv);

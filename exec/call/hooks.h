@@ -31,8 +31,7 @@ enum { SCOPED_ID_SIZE = 32 };
 struct exec_hooks {
     /* Permissions. check_permission() is for a client with a user; `report` puts a refusal into the ACL log. */
     struct plan (*check_permission)(const struct call *call, bool report);
-    /* Write and read the FORWARD_AS_USER in front of an RPC whose command needs its user at the leader. */
-    bool (*needs_user)(const struct command *command);
+    /* Write and read the FORWARD_AS_USER in front of an RPC whose command_needs_user(). */
     void (*put_user)(struct buffer *body, const struct op_client *client);
     enum err (*get_user)(
         struct codec_reader *reader, struct op_client *client, char address_out[CLIENT_PLACE_MAX]);

@@ -283,16 +283,11 @@ enum large_copy_state large_copy_take(struct call *call, uint16_t from_bucket, s
 }
 
 bool large_copy_prepare(
-    struct op_client *client, uint16_t bucket, const struct queued_command *queued)
+    struct op_client *client, uint16_t bucket, struct bytes from, struct bytes to)
 {
-    struct node *node = client->host->node;
     struct value value;
-    struct request request = {client, bucket, bucket, queued->argv[1], queued->argv[2], &value};
-    bool keeps_parts = queued->command->kind == KIND_RENAME &&
-        node_slot_of(node, bucket, request.from) == node_slot_of(node, bucket, request.to);
-    bool names_database = queued->argc > 4;
-    if (keeps_parts || names_database || !find_source(node, bucket, request.from, &value))
-        return false;
+    struct request request = {client, bucket, bucket, from, to, &value};
+    if (!find_source(client->host->node, bucket, from, &value)) return false;
     (void)begin(&request);
     return true;
 }

@@ -20,10 +20,10 @@ enum large_copy_state {
 enum large_copy_state large_copy_take(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to, struct value *copy_out);
 
-/* Begins the copies that the queued command will need. EXEC cannot be run again, so it asks before it runs.
- * Returns whether the source is a large collection, which takes time to look at. */
+/* Begins the copy that a queued command will need. EXEC cannot be run again, so the row's prepare_queued() calls this
+ * before. Returns whether the source is a large collection, which takes time to look at. */
 bool large_copy_prepare(
-    struct op_client *client, uint16_t bucket, const struct queued_command *queued);
+    struct op_client *client, uint16_t bucket, struct bytes from, struct bytes to);
 /* Called before a write, outside of any transaction, if op_host.large_copies has any. Continues the client's copies.
  * False: the write must wait for a copy. */
 bool large_copies_allow(const struct call *call);

@@ -62,13 +62,3 @@ uint64_t mode_count_keys(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     return mode_of(host->node, bucket)->store->count(host, NODE_COMMITTED, range, bucket);
 }
-
-void modes_note_fenced(struct op_client *client, uint64_t epoch)
-{
-    if (client->epochs != NULL) mode_table[BUCKET_DIRECTORY]->leases->fenced(client, epoch);
-}
-
-void modes_close_client(struct op_client *client)
-{
-    if (client->epochs != NULL) mode_table[BUCKET_DIRECTORY]->leases->close_client(client);
-}

@@ -51,8 +51,9 @@ struct mode_leases {
     void (*release)(struct op_host *host, const struct key_lease *lease, uint16_t range);
     /* At the leader of the key's home range: the lease was granted before. */
     bool (*exists)(struct op_host *host, const struct key_lease *lease);
-    void (*fenced)(struct op_client *client, uint64_t epoch); /* for modes_note_fenced() */
-    void (*close_client)(struct op_client *client); /* for modes_close_client() */
+    /* Called through op_client.leases: a reply has refused one of the client's epochs; the client closes. */
+    void (*fenced)(struct op_client *client, uint64_t epoch);
+    void (*close_client)(struct op_client *client);
 };
 
 /* The functions for a bucket without MODE_LEADERS, where the client's node coordinates each command. */
@@ -121,10 +122,6 @@ const struct mode *mode_any_leaderless(const struct node *node);
 
 /* Counts the committed keys of a bucket of any mode in one range of this node, or (0) in all of them. */
 uint64_t mode_count_keys(struct op_host *host, uint16_t range, uint16_t bucket);
-/* Records that a reply has refused one of the client's epochs as fenced. */
-void modes_note_fenced(struct op_client *client, uint64_t epoch);
-/* Frees what the modes keep for a client that closes. */
-void modes_close_client(struct op_client *client);
 
 /* Returns the mode of a bucket. Buckets that are numbered, hidden, dropped or not known yet have mode leader. */
 static inline const struct mode *mode_of(const struct node *node, uint16_t bucket)

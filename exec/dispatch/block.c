@@ -28,6 +28,7 @@ struct blocks {
 struct block {
     struct waiter waiter;
     struct rpc rpc;
+    size_t envelope_size; /* of what exec_hooks.put_user() has written in front of the request */
     uint64_t began_ns;
     uint32_t argc;
     bool waits; /* it has stayed, and was not ended */
@@ -44,19 +45,6 @@ static struct blocks *blocks_of(struct op_host *host)
 }
 
 /* ---- the request's body ---- */
-
-/* Takes a FORWARD_AS_USER off the front of a body, and returns it; nothing, if there is none. */
-static struct bytes skip_user(struct bytes *body)
-{
-    enum { TEXTS = 3 };
-    struct codec_reader reader = {.rest = *body};
-    if (forward_get_head(&reader) != FORWARD_AS_USER) return bytes_of_text("");
-    for (int i = 0; i < TEXTS; i++)
-        (void)codec_get_text(&reader);
-    struct bytes user = bytes_of(body->at, body->size - reader.rest.size);
-    *body = reader.rest;
-    return user;
-}
 
 struct block_head block_get_head(struct codec_reader *reader)
 {
@@ -98,15 +86,14 @@ static void note_arrival(
     head->timeout_ms = (uint64_t)wait->terms.timeout_ms;
 }
 
-void block_stay(struct op_host *host, struct node_execution *execution, struct block_head head,
-    uint32_t argc, const struct call_wait *wait)
+void block_stay(struct op_host *host, struct node_execution *execution, struct bytes envelope,
+    struct block_head head, uint32_t argc, const struct call_wait *wait)
 {
     struct buffer *reply = execution->reply;
     bool sound = blocks_of(host) != NULL;
     if (sound && head.arrival == 0) note_arrival(host, wait, &head);
     if (execution->stay == NULL) {
-        struct bytes body = execution->body, user = skip_user(&body);
-        (void)!buffer_append(reply, user.at, user.size); /* reply->failed */
+        codec_put_bytes(reply, envelope);
         put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
     }
     struct node_stay_terms terms = {.bucket = head.bucket,
@@ -153,7 +140,7 @@ static size_t on_bytes(const struct waiter *waiter)
 static struct block_head head_of(const struct block *block, struct codec_reader *reader_out)
 {
     *reader_out = (struct codec_reader){.rest = buffer_view(&block->rpc.request.body)};
-    (void)skip_user(&reader_out->rest);
+    (void)codec_get_bytes(reader_out, block->envelope_size);
     (void)forward_get_head(reader_out);
     return block_get_head(reader_out);
 }
@@ -261,7 +248,8 @@ static enum err send(const struct call *call, struct block *block)
         pins = buffer_view(&call->wait->pins);
         range = node_range_of(call->node, call->bucket, call->argv[call->wait->terms.first]);
     }
-    if (exec_hooks.needs_user(call->command)) exec_hooks.put_user(&body, call->client);
+    if (command_needs_user(call->command)) exec_hooks.put_user(&body, call->client);
+    block->envelope_size = body.size;
     put_body(&body, &head, call->argc, call->argv, pins);
     bool writes = command_has(call_fenced(call), COMMAND_WRITE);
     struct rpc_options options = {.range = range,

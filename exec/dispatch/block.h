@@ -38,8 +38,9 @@ struct block_head {
     uint64_t author; /* as op_client has it */
 };
 struct block_head block_get_head(struct codec_reader *reader);
-/* The command of the execution has said that it waits: it stays, or an error is the reply. */
-void block_stay(struct op_host *host, struct node_execution *execution, struct block_head head,
-    uint32_t argc, const struct call_wait *wait);
+/* Parks the RPC of a command that has called call_wait(), or replies with an error. The requester gets the body to send
+ * from now on, which begins with the same `envelope`: the FORWARD_AS_USER, or nothing. */
+void block_stay(struct op_host *host, struct node_execution *execution, struct bytes envelope,
+    struct block_head head, uint32_t argc, const struct call_wait *wait);
 
 #endif

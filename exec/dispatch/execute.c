@@ -20,6 +20,7 @@ struct context {
     struct op_host *host;
     struct node_execution *execution;
     struct codec_reader reader;
+    struct bytes envelope; /* the FORWARD_AS_USER that the body begins with, if any */
     struct op_client client; /* the stand-in */
     struct origin origin;
     struct forward_arguments arguments; /* of the command at hand */
@@ -118,7 +119,8 @@ static bool execute_wait(struct context *context)
     context->client.dialect = head.dialect;
     bool done = run_command(context, head.bucket);
     if (done && wait.waits && buffer_view(execution->reply).size == 0)
-        block_stay(context->host, execution, head, context->arguments.argc, &wait);
+        block_stay(
+            context->host, execution, context->envelope, head, context->arguments.argc, &wait);
     context->wait = NULL;
     buffer_deinit(&wait.pins);
     return done;
@@ -445,6 +447,8 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     if (kind == FORWARD_AS_USER) {
         enum err err = exec_hooks.get_user(&context.reader, &context.client, address);
         if (err != OK) return err != ERR_NOMEM && execution_malformed(execution);
+        context.envelope =
+            bytes_of(execution->body.at, execution->body.size - context.reader.rest.size);
         kind = forward_get_head(&context.reader);
     }
     if (kind == FORWARD_SIGNED) {

@@ -132,13 +132,15 @@ static void take_watch(
 static void on_reply(struct forwarded *forwarded, struct answer *answer, struct bytes reply)
 {
     struct codec_reader reader = {.rest = reply};
+    struct op_client *client = forwarded->waiter.client;
     struct bytes text;
     switch (forwarded->kind) {
     case FORWARD_COMMAND:
     case FORWARD_NEW_KEY:
-        if (forwarded->epoch != 0 && answer_error_in(reply, &text) == ANSWER_FENCED)
-            modes_note_fenced(forwarded->waiter.client, forwarded->epoch);
-        forward_take_answer(answer, client_unwrap(forwarded->waiter.client, reply));
+        if (forwarded->epoch != 0 && client->leases != NULL &&
+            answer_error_in(reply, &text) == ANSWER_FENCED)
+            client->leases->fenced(client, forwarded->epoch);
+        forward_take_answer(answer, client_unwrap(client, reply));
         break;
     case FORWARD_KEY: {
         struct versioned_answer value = versioned_v1_get_answer(reply);
@@ -146,7 +148,7 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
         break;
     }
     case FORWARD_EXEC:
-        take_exec(forwarded->waiter.client, answer, &reader);
+        take_exec(client, answer, &reader);
         break;
     case FORWARD_WATCH:
         take_watch(forwarded, answer, &reader);
@@ -288,9 +290,9 @@ static void answer_here(struct call *call, enum answer_error error, const char *
 static bool needs_user(const struct call *call)
 {
     QUEUE_EACH (call->client, queued) {
-        if (exec_hooks.needs_user(queued->command)) return true;
+        if (command_needs_user(queued->command)) return true;
     }
-    return exec_hooks.needs_user(call->command);
+    return command_needs_user(call->command);
 }
 
 /* Returns the client's request, with the head in its body. NULL: no memory, the error is answered. */

@@ -439,9 +439,9 @@ void keyspace_count(struct call *call)
     ask_all(call, command_new(call, WORK_COUNT, bytes_of_text("")));
 }
 
-void keyspace_keys(struct call *call)
+void keyspace_keys(struct call *call, struct bytes pattern)
 {
-    ask_all(call, command_new(call, WORK_KEYS, call->argv[1]));
+    ask_all(call, command_new(call, WORK_KEYS, pattern));
 }
 
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter)

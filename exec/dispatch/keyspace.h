@@ -24,7 +24,7 @@ struct key_filter {
 
 /* DBSIZE, KEYS, SCAN, RANDOMKEY, and FLUSHDB or FLUSHALL. */
 void keyspace_count(struct call *call);
-void keyspace_keys(struct call *call);
+void keyspace_keys(struct call *call, struct bytes pattern);
 void keyspace_scan(struct call *call, const struct scan_arguments *scan);
 void keyspace_random(struct call *call);
 void keyspace_clear(struct call *call);

@@ -110,8 +110,8 @@ static void done(struct scatter *scatter, const struct answer_failure *failure)
 
 static struct sight sight_for(const struct page_request *request)
 {
-    const char *needs = request->objects ? "own.info" : "get";
-    return sight_of(request->client, command_find(bytes_of_text(needs)), request->bucket);
+    const struct command *command = command_find(bytes_of_text(request->permitted_as));
+    return sight_of(request->client, command, request->bucket);
 }
 
 static void go_behind(struct page *page, struct bytes key)

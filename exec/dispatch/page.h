@@ -11,10 +11,12 @@ struct page;
 /* What is wanted. The bytes are copied. */
 struct page_request {
     struct op_host *host;
-    const struct op_client *client; /* only keys that it may GET are wanted; NULL: all */
+    const struct op_client *client; /* NULL: all keys are wanted */
+    const char
+        *permitted_as; /* the page has only the keys on which `client` may run this command */
     uint16_t bucket;
     /* Of a directory bucket, whose keys move: not these, but the objects that somebody has the right to (each has a
-     * record in its own range), as far as the client may OWN.INFO them. Their values mean nothing. */
+     * record in its own range). Their values mean nothing. */
     bool objects;
     struct bytes prefix; /* of the keys */
     struct bytes after; /* the last key of the page before; at NULL: from the beginning */

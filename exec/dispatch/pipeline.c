@@ -166,8 +166,7 @@ static bool add_piece(
         .writes = command_has(call->command, COMMAND_WRITE),
         .defines = defines(call)};
     pipeline->defining += piece->defines;
-    lane->needs_user =
-        (lane->needs_user && lane->waiting > 0) || exec_hooks.needs_user(call->command);
+    lane->needs_user = (lane->needs_user && lane->waiting > 0) || command_needs_user(call->command);
     if (lane->waiting++ == 0) lane->oldest = pipeline->dropped + pipeline->pieces.count - 1;
     if (!lane->rpc.active && !list_is_linked(&lane->idle))
         list_append(&pipeline->idle, &lane->idle);

@@ -269,7 +269,7 @@ void op_client_close(struct op_client *client)
 {
     client_end_waiters(client);
     transaction_discard(client);
-    modes_close_client(client);
+    if (client->leases != NULL) client->leases->close_client(client);
     if (client->user != NULL) exec_hooks.release_user(client->user);
     client->user = NULL;
     ASSERT(op_client_bytes(client) == 0);

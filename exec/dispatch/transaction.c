@@ -241,9 +241,8 @@ bool transaction_prepare(struct op_client *client)
     uint32_t copies = client->spoiled ? 0 : LARGE_COPIES_MAX;
     QUEUE_EACH (client, queued) {
         if (host->quotas != NULL && !exec_hooks.quota_is_open(host, queued)) return false;
-        enum command_kind kind = queued->command->kind;
-        if (copies > 0 && (kind == KIND_COPY || kind == KIND_RENAME))
-            copies -= large_copy_prepare(client, queued->bucket, queued);
+        if (copies > 0 && queued->command->prepare_queued != NULL)
+            copies -= queued->command->prepare_queued(client, queued);
     }
     return true;
 }

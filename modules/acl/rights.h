@@ -92,12 +92,6 @@ bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t ou
 
 /* ---- to other nodes (modules/acl/rights_wire.c) ---- */
 
-/* Where the command runs, it matters whose it is. */
-static inline bool rights_travel_with(const struct command *command)
-{
-    return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
-        command->specs[0].target == SPEC_VISIBLE_KEYS;
-}
 /* Begins the body of a request with FORWARD_AS_USER, unless the client is `default` and may do everything. */
 void rights_put_user(struct buffer *body, const struct op_client *client);
 /* Reads what follows that head, and makes the client that user, with the rules that it had there: this node's table may

@@ -77,6 +77,7 @@ void own_remember(struct op_client *client, uint64_t object, uint64_t epoch)
     if (added == NULL) return;
     *added = (struct client_epoch){.next = client->epochs, .object = object, .epoch = epoch};
     client->epochs = added;
+    client->leases = mode_directory.leases;
 }
 
 /* ---- what a command uses ---- */

@@ -558,6 +558,7 @@ void request_list_keys(struct request *request)
     struct page_request wanted = {.host = &request->http->server->op,
         .client = request_client(request),
         .bucket = request->bucket,
+        .permitted_as = lists_objects(request) ? "own.info" : "get",
         .objects = lists_objects(request),
         .prefix = prefix,
         .after = from,

@@ -139,6 +139,7 @@ static void run_page(struct call *call)
     struct node_position position;
     struct page_request request = {.host = call->host,
         .client = call->client,
+        .permitted_as = "get",
         .bucket = call->client->bucket,
         .prefix = call->argv[1],
         .limit = COUNT_DEFAULT,
