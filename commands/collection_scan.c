@@ -1,5 +1,3 @@
-#include <stdio.h>
-
 #include "commands/families.h"
 #include "commands/refuse.h"
 #include "exec/call/collections.h"
@@ -114,9 +112,8 @@ static void reply_page(struct call *call, uint8_t type, bool members_only, struc
 {
     char text[SCORE_TEXT_MAX];
     size_t mark = answer_size(&call->answer);
-    int size = snprintf(text, sizeof text, "%llu", (unsigned long long)page.cursor);
     answer_array(&call->answer, 2);
-    answer_bytes(&call->answer, bytes_of(text, (size_t)size));
+    answer_decimal(&call->answer, page.cursor);
     answer_array(&call->answer, members_only ? page.count : 2 * page.count);
     for (struct match *at = page.first; at != NULL && !call_too_long(call, mark); at = at->next) {
         answer_bytes(&call->answer, at->element.member);

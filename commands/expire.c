@@ -1,5 +1,3 @@
-#include <stdio.h>
-
 #include "commands/expiry.h"
 #include "commands/families.h"
 
@@ -77,13 +75,9 @@ static void run_persist(struct call *call)
 static void run_time(struct call *call)
 {
     int64_t now_ms = node_now_ms(call->node);
-    int64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
     answer_array(&call->answer, 2);
-    for (size_t i = 0; i < 2; i++) {
-        char text[24];
-        snprintf(text, sizeof text, "%lld", (long long)parts[i]);
-        answer_text(&call->answer, text);
-    }
+    answer_decimal(&call->answer, (uint64_t)now_ms / 1000);
+    answer_decimal(&call->answer, (uint64_t)now_ms % 1000 * 1000);
 }
 
 const struct command commands_expire[] = {

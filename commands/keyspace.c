@@ -1,5 +1,3 @@
-#include <stdio.h>
-
 #include "commands/families.h"
 #include "commands/refuse.h"
 #include "exec/call/mode.h"
@@ -197,12 +195,10 @@ static void run_scan(struct call *call)
     }
     answer_array_end(&call->answer, array, walk.matched);
 
-    char text[24];
-    int size = snprintf(text, sizeof text, "%llu", (unsigned long long)next);
     struct buffer head = {0};
     struct answer front = {.format = call->answer.format, .out = &head};
     answer_array(&front, 2);
-    answer_bytes(&front, bytes_of(text, (size_t)size));
+    answer_decimal(&front, next);
     if (!answer_insert(&call->answer, mark, buffer_view(&head))) reply_no_memory(call);
     buffer_deinit(&head);
 }

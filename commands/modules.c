@@ -3,7 +3,6 @@
 #include "exec/call/part_store.h"
 #include "exec/call/waiter.h"
 #include "exec/call/watch.h"
-#include "exec/dispatch/block.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/key_counts.h"
 #include "modules/acl/rights.h"
@@ -24,13 +23,13 @@
  * Users and quotas have their turns before the timers, which resume clients: a resumed client runs its commands under
  * the newest permissions and quotas. The changefeed's record of a flush is the first of its transaction. */
 static struct module *const in_turn_order[] = {&users_module, &quota_module, &timer_module,
-    &block_module, &watch_module, &pubsub_module, &directory_module, &leaderless_module,
-    &clear_module, &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module,
-    &chore_module, &restore_module, &together_module, &quota_request_module};
+    &watch_module, &pubsub_module, &directory_module, &leaderless_module, &clear_module,
+    &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
+    &restore_module, &together_module, &quota_request_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
-static const struct module *const in_closing_order[] = {&quota_module, &block_module,
-    &pubsub_module, &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
+static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
+    &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
     &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module, NULL};
 
 void modules_register(void)

@@ -1,6 +1,3 @@
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "commands/families.h"
 #include "commands/refuse.h"
 #include "commands/stream.h"
@@ -60,13 +57,11 @@ static void reply_summary(struct call *call, struct collection *stream, uint64_t
     }
     size_t array = answer_array_begin(answer);
     while (!call_too_long(call, mark) && stream_consumer_next(stream, group, &consumer)) {
-        char room[ID_TEXT_MAX];
         count = stream_pending_count(stream, group, consumer.number);
         if (count == 0) continue;
         answer_array(answer, 2);
         answer_bytes(answer, consumer.name);
-        answer_bytes(
-            answer, bytes_of(room, (size_t)snprintf(room, sizeof room, "%" PRIu64, count)));
+        answer_decimal(answer, count);
         owners++;
     }
     answer_array_end(answer, array, owners);

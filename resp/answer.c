@@ -129,6 +129,13 @@ void answer_error_as(struct answer *answer, const char *word, const char *format
     answer->error = ANSWER_WRONG;
 }
 
+void answer_decimal(struct answer *answer, uint64_t number)
+{
+    char text[24];
+    snprintf(text, sizeof text, "%llu", (unsigned long long)number);
+    answer_text(answer, text);
+}
+
 void answer_real(struct answer *answer, struct bytes text)
 {
     if (answer->format->version < 3) {

@@ -164,6 +164,8 @@ static inline void answer_push(struct answer *answer, uint64_t count)
     resp_aggregate(answer->out, answer->format->version >= 3 ? '>' : '*', count);
 }
 
+/* A number as a bulk string, such as a cursor. */
+void answer_decimal(struct answer *answer, uint64_t number);
 /* A number that need not be whole. */
 void answer_real(struct answer *answer, struct bytes text);
 

@@ -87,7 +87,11 @@ struct op_host {
     struct list cursors_by_use; /* and the one that was used longest ago first */
     struct encoding_limits encodings; /* for OBJECT ENCODING */
     void *spare_work; /* memory for the next work on collections */
-    struct blocks *blocks; /* exec/dispatch/block.c's; NULL: no command has waited for keys yet */
+    struct {
+        bool used; /* some command has waited for keys */
+        uint64_t count; /* of this node's clients that wait now */
+        uint64_t arrival; /* the last stamp that was given to a parked RPC */
+    } blocks; /* exec/dispatch/block.c's */
     struct watches *watches; /* exec/call/watch.c's; NULL: none yet, or the host is closed */
     uint32_t *once_tags; /* by range: the hash tag of its hidden keys; exec/dispatch/once.c's */
     struct buffer outbox; /* what the commands that run now will publish: modules/pubsub/outbox.c */

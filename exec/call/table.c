@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
+#include "base/codec.h"
 
 /* Each family is a constant table in its own source. Here they become one table and one open hash over it, at the
  * start of the program: both are functions of constants alone, so they are the same for every node of a process and
@@ -21,16 +21,6 @@ struct command_index {
 };
 
 static struct command_index command_index;
-
-static size_t fold(struct bytes name, char *folded_out)
-{
-    if (name.size == 0 || name.size > COMMAND_NAME_MAX) return 0;
-    for (size_t i = 0; i < name.size; i++) {
-        uint8_t byte = name.at[i];
-        folded_out[i] = (char)(byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte);
-    }
-    return name.size;
-}
 
 static uint32_t slot_of(const char *name, size_t size)
 {
@@ -125,24 +115,33 @@ uint32_t command_place(const struct command *command)
     return (uint32_t)(command - command_index.commands);
 }
 
-static const struct command *find_folded(const char *name, size_t size)
+const struct command *command_find(struct bytes name)
 {
-    uint32_t slot = slot_of(name, size);
+    char folded[COMMAND_NAME_MAX];
+    size_t size = name.size;
+    if (size == 0 || size > COMMAND_NAME_MAX) return NULL;
+    for (size_t i = 0; i < size; i++) {
+        uint8_t byte = name.at[i];
+        folded[i] = (char)(byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte);
+    }
+    if (memchr(folded, 0, size) != NULL) return NULL;
+    uint32_t slot = slot_of(folded, size);
     while (command_index.slots[slot] != 0) {
         const struct command *command = &command_index.commands[command_index.slots[slot] - 1];
-        if (strncmp(command->name, name, size) == 0 && command->name[size] == 0) return command;
+        if (strncmp(command->name, folded, size) == 0 && command->name[size] == 0) return command;
         slot = (slot + 1) % SLOTS;
     }
     return NULL;
 }
 
-const struct command *command_find(struct bytes name)
+static const struct command *find_subcommand(const struct command *container, struct bytes word)
 {
-    char folded[COMMAND_NAME_MAX];
-    size_t size = fold(name, folded);
-    if (size == 0) return NULL;
-    if (memchr(folded, 0, size) != NULL) return NULL;
-    return find_folded(folded, size);
+    if (word.size > COMMAND_NAME_MAX) return NULL;
+    struct buffer name = BUFFER_ON_STACK(2 * COMMAND_NAME_MAX + 1);
+    codec_put_bytes(&name, bytes_of_text(container->name));
+    codec_put_u8(&name, '|');
+    codec_put_bytes(&name, word);
+    return command_find(buffer_view(&name));
 }
 
 bool command_is_top_level(const struct command *command)
@@ -200,16 +199,7 @@ const struct command *command_lookup(
         !(command_is_top_level(command) || command_has(command, COMMAND_VERSIONED)))
         return command_refuse_unknown(argc, argv, answer);
     if (command->subcommands > 0 && argc > 1) {
-        char name[2 * COMMAND_NAME_MAX + 1];
-        size_t size = strlen(command->name);
-        const struct command *sub = NULL;
-        memcpy(name, command->name, size);
-        name[size++] = '|';
-        size_t sub_size = fold(argv[1], name + size);
-        if (sub_size > 0 && size + sub_size <= COMMAND_NAME_MAX &&
-            memchr(name + size, 0, sub_size) == NULL) {
-            sub = find_folded(name, size + sub_size);
-        }
+        const struct command *sub = find_subcommand(command, argv[1]);
         if (sub == NULL) {
             char container[COMMAND_NAME_MAX + 1] = {0};
             for (size_t i = 0; command->name[i] != 0; i++)

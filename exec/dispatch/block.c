@@ -1,10 +1,7 @@
 #include "exec/dispatch/block.h"
 
-#include <stdlib.h>
-
 #include "base/check.h"
 #include "exec/call/hooks.h"
-#include "exec/call/module.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
 
@@ -20,11 +17,6 @@ enum { KEY_BYTES = 200 }; /* that a key's place and queue take at the leader */
 /* Longer ones last for ever. */
 #define TIMEOUT_MAX_MS (UINT64_MAX / 4 / 1000000)
 
-struct blocks {
-    uint64_t count;
-    uint64_t arrival; /* the last that was given out */
-};
-
 struct block {
     struct waiter waiter;
     struct rpc rpc;
@@ -36,13 +28,6 @@ struct block {
     enum block_end how;
     struct answer_failure refusal; /* BLOCK_FORBIDDEN */
 };
-
-/* NULL: no memory. */
-static struct blocks *blocks_of(struct op_host *host)
-{
-    if (host->blocks == NULL) host->blocks = calloc(1, sizeof *host->blocks);
-    return host->blocks;
-}
 
 /* ---- the request's body ---- */
 
@@ -81,8 +66,8 @@ static void note_arrival(
     struct op_host *host, const struct call_wait *wait, struct block_head *head)
 {
     uint64_t now = (uint64_t)node_now_ms(host->node) << 16;
-    host->blocks->arrival = now > host->blocks->arrival ? now : host->blocks->arrival + 1;
-    head->arrival = host->blocks->arrival;
+    host->blocks.arrival = now > host->blocks.arrival ? now : host->blocks.arrival + 1;
+    head->arrival = host->blocks.arrival;
     head->timeout_ms = (uint64_t)wait->terms.timeout_ms;
 }
 
@@ -90,8 +75,8 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
     struct block_head head, uint32_t argc, const struct call_wait *wait)
 {
     struct buffer *reply = execution->reply;
-    bool sound = blocks_of(host) != NULL;
-    if (sound && head.arrival == 0) note_arrival(host, wait, &head);
+    host->blocks.used = true;
+    if (head.arrival == 0) note_arrival(host, wait, &head);
     if (execution->stay == NULL) {
         codec_put_bytes(reply, envelope);
         put_body(reply, &head, argc, wait->argv, buffer_view(&wait->pins));
@@ -104,7 +89,7 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
         .group = wait->terms.group,
         .arrival = head.arrival,
         .reply_key = bytes_of(wait->reply_key, wait->reply_key_size)};
-    if (sound && !reply->failed && node_stay(host->node, execution, &terms) == OK) return;
+    if (!reply->failed && node_stay(host->node, execution, &terms) == OK) return;
     buffer_deinit(reply);
     struct answer answer = {.format = resp_format(head.dialect), .out = reply};
     answer_error(&answer, ANSWER_FAILED, "out of memory");
@@ -120,7 +105,7 @@ bool block_concerns(const struct call *call)
 
 static void stop_waiting(struct block *block)
 {
-    if (block->waits) block->waiter.host->blocks->count--;
+    if (block->waits) block->waiter.host->blocks.count--;
     block->waits = false;
 }
 
@@ -180,7 +165,7 @@ static void on_stays(struct node_request *request)
     struct codec_reader reader;
     uint64_t timeout_ms = head_of(block, &reader).timeout_ms;
     block->waits = true;
-    client->host->blocks->count++;
+    client->host->blocks.count++;
     if (timeout_ms != 0 && timeout_ms <= TIMEOUT_MAX_MS)
         waiter_sleep(&block->waiter, block->began_ns + timeout_ms * 1000000, AWAITS_NOTHING);
     on_review(&block->waiter, NULL); /* rights may have changed on its way */
@@ -189,12 +174,9 @@ static void on_stays(struct node_request *request)
 
 static bool is_null(const struct op_client *client, struct bytes reply)
 {
-    struct buffer null = {0};
-    struct answer answer = {.format = resp_format(client->dialect), .out = &null};
-    answer_null_array(&answer);
-    bool is = bytes_equal(reply, buffer_view(&null));
-    buffer_deinit(&null);
-    return is;
+    struct buffer null = BUFFER_ON_STACK(sizeof "*-1\r\n");
+    resp_null_array(&null, resp_format(client->dialect)->version);
+    return bytes_equal(reply, buffer_view(&null));
 }
 
 static void on_done(void *ctx, struct rpc_reply *result)
@@ -270,8 +252,8 @@ void block_start(struct call *call)
     const char *text = OVER_BUDGET;
     if (!client_is_greedy(client, 4 * call->size + (size_t)call->argc * KEY_BYTES)) {
         struct block *block = waiter_new(&waits, sizeof *block, call->host, client);
-        enum err err =
-            block == NULL || blocks_of(call->host) == NULL ? ERR_NOMEM : send(call, block);
+        call->host->blocks.used = true;
+        enum err err = block == NULL ? ERR_NOMEM : send(call, block);
         if (err == OK) {
             client->blocked = true;
             return;
@@ -304,14 +286,5 @@ bool block_end(struct op_client *client, enum block_end how)
 
 uint64_t block_count(const struct op_host *host)
 {
-    return host->blocks == NULL ? 0 : host->blocks->count;
+    return host->blocks.count;
 }
-
-static void blocks_close(struct op_host *host)
-{
-    ASSERT(block_count(host) == 0);
-    free(host->blocks);
-    host->blocks = NULL;
-}
-
-struct module block_module = {.close = blocks_close};

@@ -25,7 +25,6 @@ bool block_end(struct op_client *client, enum block_end how);
 bool block_waits(const struct op_client *client);
 /* Clients of this node that wait for keys. */
 uint64_t block_count(const struct op_host *host);
-extern struct module block_module;
 
 /* ---- where the keys are led ---- */
 

@@ -28,7 +28,7 @@ struct context {
 };
 
 /* Who asks runs a newer version, and has not waited for the cluster's level. */
-static void refuse_kind(struct context *context)
+static bool refuse_kind(struct context *context)
 {
     struct bytes body = context->execution->body;
     char text[160];
@@ -36,7 +36,7 @@ static void refuse_kind(struct context *context)
         "not supported: the range's leader runs version %s, which does not know this request",
         release_own.version);
     node_unknown(context->host->node, context->execution, body.size < 2 ? 0 : body.at[1]);
-    (void)execution_fail(context->execution, ANSWER_WRONG, text);
+    return execution_fail(context->execution, ANSWER_WRONG, text);
 }
 
 /* Returns a call with context->arguments. */
@@ -424,14 +424,43 @@ static bool execute_batch(struct context *context)
         set_answered(reply, &batch, run_some(context, &batch, &last));
     }
     ASSERT_IF(execution->ticket != 0, batch.writes && batch.answered > 0);
-    if (context->reader.failed) {
-        (void)execution_malformed(context->execution);
-        return true;
-    }
+    if (context->reader.failed) return execution_malformed(execution);
     if (batch.answered == 0 && exec_hooks.quota_is_awaited(execution)) return false;
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, batch.view);
     return true;
+}
+
+static bool execute_kind(struct context *context, enum forward_kind kind)
+{
+    switch (kind) {
+    case FORWARD_COMMAND:
+    case FORWARD_NEW_KEY:
+        context->origin.only_new = kind == FORWARD_NEW_KEY;
+        return execute_command(context);
+    case FORWARD_WAIT:
+        return execute_wait(context);
+    case FORWARD_EXEC:
+        return execute_exec(context);
+    case FORWARD_WATCH:
+        return execute_watch(context);
+    case FORWARD_BATCH:
+        return execute_batch(context);
+    case FORWARD_KEY:
+        return execute_v1(context);
+    case FORWARD_COUNT:
+    case FORWARD_KEYS:
+    case FORWARD_RANDOM:
+    case FORWARD_CLEAR:
+    case FORWARD_PAGE:
+    case FORWARD_BUCKET:
+        return op_execute_range(context->host, kind, &context->reader, context->execution);
+    default:
+        break;
+    }
+    module_request *handler = module_find_request(kind);
+    if (handler == NULL) return refuse_kind(context);
+    return handler(context->host, &context->reader, context->execution);
 }
 
 bool op_execute(struct op_host *host, struct node_execution *execution)
@@ -455,45 +484,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         context.client.author = codec_get_u64(&context.reader);
         kind = forward_get_head(&context.reader);
     }
-    bool done = true;
-    switch (kind) {
-    case FORWARD_COMMAND:
-    case FORWARD_NEW_KEY:
-        context.origin.only_new = kind == FORWARD_NEW_KEY;
-        done = execute_command(&context);
-        break;
-    case FORWARD_WAIT:
-        done = execute_wait(&context);
-        break;
-    case FORWARD_EXEC:
-        done = execute_exec(&context);
-        break;
-    case FORWARD_WATCH:
-        done = execute_watch(&context);
-        break;
-    case FORWARD_BATCH:
-        done = execute_batch(&context);
-        break;
-    case FORWARD_KEY:
-        done = execute_v1(&context);
-        break;
-    case FORWARD_COUNT:
-    case FORWARD_KEYS:
-    case FORWARD_RANDOM:
-    case FORWARD_CLEAR:
-    case FORWARD_PAGE:
-    case FORWARD_BUCKET:
-        done = op_execute_range(host, kind, &context.reader, execution);
-        break;
-    default: {
-        module_request *handler = module_find_request(kind);
-        if (handler != NULL) {
-            done = handler(host, &context.reader, execution);
-        } else {
-            refuse_kind(&context);
-        }
-    }
-    }
+    bool done = execute_kind(&context, kind);
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
     host_end_transaction(host);

@@ -23,16 +23,9 @@ struct gather {
     const struct command *command;
     uint32_t first, step; /* of the keys among the arguments */
     uint32_t key_count, part_count;
-    struct gather_part *parts;
+    struct gather_part *parts; /* behind the keys, in the same allocation */
     struct gather_key keys[];
 };
-
-void gather_free(struct gather *gather)
-{
-    if (gather == NULL) return;
-    free(gather->parts);
-    free(gather);
-}
 
 /* `part_of`: by range. */
 static void sort_keys(struct gather *gather, const struct call *call, uint16_t *part_of)
@@ -59,13 +52,11 @@ struct gather *gather_new(const struct call *call)
     bool has_keys = command_keys(call->command, call->argc, call->argv, &keys);
     ASSERT(has_keys && keys.count == keys.runs[0].count);
     uint32_t count = keys.count;
-    struct gather *gather = calloc(1, sizeof *gather + count * sizeof gather->keys[0]);
-    uint16_t *part_of = malloc(ranges * sizeof *part_of);
-    struct gather_part *parts = calloc(ranges, sizeof *parts);
-    if (gather == NULL || part_of == NULL || parts == NULL) {
+    struct gather *gather =
+        calloc(1, sizeof *gather + count * sizeof *gather->keys + ranges * sizeof *gather->parts);
+    uint16_t *part_of = gather == NULL ? NULL : malloc(ranges * sizeof *part_of);
+    if (part_of == NULL) {
         free(gather);
-        free(part_of);
-        free(parts);
         return NULL;
     }
     memset(part_of, 0xff, ranges * sizeof *part_of);
@@ -73,7 +64,7 @@ struct gather *gather_new(const struct call *call)
     gather->first = keys.runs[0].first;
     gather->step = keys.runs[0].step;
     gather->key_count = count;
-    gather->parts = parts;
+    gather->parts = (struct gather_part *)(void *)(gather->keys + count);
     sort_keys(gather, call, part_of);
     ASSERT(gather->part_count > 1);
     free(part_of);
@@ -205,25 +196,19 @@ static bool answer_failure(
     return true;
 }
 
-void gather_answer(const struct gather *gather, const struct bytes *answers, struct call *call)
+void gather_answer(const struct gather *gather, struct bytes *answers, struct call *call)
 {
     if (answer_failure(gather, answers, call)) return;
     struct answer_piece piece = {0};
-    struct bytes first = answers[0], *rests = malloc(gather->part_count * sizeof *rests);
-    if (rests == NULL) {
-        call->answer.out->failed = true;
-        return;
-    }
-    memcpy(rests, answers, gather->part_count * sizeof *rests);
+    struct bytes first = answers[0];
     bool sound = reply_take(&first, &piece);
     if (sound && piece.type == ANSWER_ARRAY) {
-        answer_values(gather, rests, call);
+        answer_values(gather, answers, call);
     } else if (sound && piece.type == ANSWER_INTEGER) {
-        answer_sum(gather, rests, call);
+        answer_sum(gather, answers, call);
     } else if (sound && piece.type == ANSWER_STATUS) {
-        answer_ok_of_all(gather, rests, call);
+        answer_ok_of_all(gather, answers, call);
     } else {
         answer_nonsense(gather, call);
     }
-    free(rests);
 }

@@ -9,16 +9,15 @@
 
 struct gather;
 
-/* The parts of the call's command, one for each range that has some of its keys. NULL: no memory. */
+/* The parts of the call's command, one for each range that has some of its keys; for free(). NULL: no memory. */
 struct gather *gather_new(const struct call *call);
-void gather_free(struct gather *gather);
 uint32_t gather_parts(const struct gather *gather);
 uint16_t gather_range(const struct gather *gather, uint32_t part);
 /* Appends the arguments of a part as forward_put_arguments() does. `call` is that of gather_new(). */
 void gather_put_arguments(
     const struct gather *gather, uint32_t part, const struct call *call, struct buffer *out);
 /* Answers the whole: `answers` has one for each part, in the form of the call's. An error of a part is one of the
- * whole; if other parts have been written, the client is told that. */
-void gather_answer(const struct gather *gather, const struct bytes *answers, struct call *call);
+ * whole; if other parts have been written, the client is told that. Consumes the `answers`. */
+void gather_answer(const struct gather *gather, struct bytes *answers, struct call *call);
 
 #endif

@@ -1,6 +1,5 @@
 #include "exec/dispatch/keyspace.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -39,7 +38,7 @@ struct keyspace_command {
     struct key_filter filter; /* WORK_KEYS; wanted NULL: all keys are */
     struct buffer found; /* keys as they will be answered */
     uint64_t found_count;
-    uint64_t keys; /* counted in all ranges */
+    uint64_t keys; /* DBSIZE: counted in all ranges */
     uint64_t *counts; /* RANDOMKEY: by range */
     bool drawing; /* RANDOMKEY: the counts are known */
     bool shows; /* the keys that ranges name are wanted */
@@ -131,7 +130,8 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     uint32_t limit;
     switch (command->work) {
     case WORK_COUNT:
-        forward_put_head(body, FORWARD_COUNT);
+    case WORK_RANDOM:
+        forward_put_head(body, command->drawing ? FORWARD_RANDOM : FORWARD_COUNT);
         codec_put_u16(body, command->bucket);
         break;
     case WORK_KEYS:
@@ -143,10 +143,6 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
             limit = command->passed < KEYS_PAGE ? (uint32_t)command->passed : KEYS_PAGE;
         if (limit < SCAN_PAGE_MIN) limit = SCAN_PAGE_MIN;
         ask_walk(command, body, limit, command->resume, buffer_view(&command->after));
-        break;
-    case WORK_RANDOM:
-        forward_put_head(body, command->drawing ? FORWARD_RANDOM : FORWARD_COUNT);
-        codec_put_u16(body, command->bucket);
         break;
     case WORK_CLEAR:
         forward_put_head(body, FORWARD_CLEAR);
@@ -247,7 +243,6 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct code
     struct keyspace_command *command = command_of(scatter);
     struct answer found = found_answer(command);
     struct bytes after;
-    uint64_t count;
     switch (command->work) {
     case WORK_COUNT:
         command->keys += codec_get_u64(reader);
@@ -262,9 +257,7 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct code
         return take_scan(command, slot, reader);
     case WORK_RANDOM:
         if (!command->drawing) {
-            count = codec_get_u64(reader);
-            command->counts[slot->range] = count;
-            command->keys += count;
+            command->counts[slot->range] = codec_get_u64(reader);
         } else if (codec_get_u8(reader) != 0) {
             answer_bytes(&found, codec_get_text(reader));
             command->found_count = 1;
@@ -291,23 +284,18 @@ static void answer_scan(struct keyspace_command *command, struct answer *answer)
     uint64_t next = 0;
     ASSERT_IF(!command->ended && !command->resume, command->scatter.last < command->ranges.last);
     if (!command->ended) {
-        struct node_position position = {0};
-        struct bytes after = buffer_view(&command->after);
         /* the range that was done last is followed by the beginning of the next */
-        bool resume = command->resume;
-        position.range = (uint16_t)(resume ? command->scatter.last : command->scatter.last + 1);
-        position.key_size = resume ? (uint16_t)after.size : 0;
-        if (position.key_size > 0) memcpy(position.key, after.at, after.size);
+        struct node_position position = {.range = (uint16_t)(command->scatter.last + 1)};
+        if (command->resume)
+            position = node_position_behind(command->scatter.last, buffer_view(&command->after));
         next = cursor_keep(command->scatter.host, command->bucket, &position);
         if (next == 0) {
             answer_error(answer, ANSWER_FAILED, "out of memory");
             return;
         }
     }
-    char text[24];
-    snprintf(text, sizeof text, "%llu", (unsigned long long)next);
     answer_array(answer, 2);
-    answer_text(answer, text);
+    answer_decimal(answer, next);
     answer_found(command, answer);
 }
 

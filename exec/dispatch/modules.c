@@ -201,7 +201,7 @@ void op_close(struct op_host *host)
     for (uint8_t i = 0; i < table.count && table.closing_order[i] != NULL; i++) {
         table.closing_order[i]->close(host);
     }
-    ASSERT(host->waiters.count == 0);
+    ASSERT(host->waiters.count == 0 && host->blocks.count == 0);
     free(host->spare_work);
     host->spare_work = NULL;
     free(host->once_tags);

@@ -6,7 +6,7 @@
 /* Operations: how a command reaches its keys, and what its answer waits for. A door gives its clients' commands to
  * op_submit(); the process lets the node's events through to the rest. */
 
-/* ---- for a door (exec/dispatch/route.c) ---- */
+/* ---- for a door (exec/dispatch/route.c, pipeline.c) ---- */
 
 /* Runs the client's next command here or where its keys are led, or queues it (MULTI). Its answer is given now or
  * later through door->answered(). `size`: bytes of all arguments. False: not now; the caller keeps the command and

@@ -9,6 +9,7 @@
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/gather.h"
+#include "exec/dispatch/op.h"
 
 /* A reply that comes before its turn is kept in memory, so those may not be long: a batch is answered up to
  * REPLIES_MAX, none is sent while so much waits, and what has a longer reply goes alone when everything before it is
@@ -106,8 +107,9 @@ static size_t pipeline_bytes(const struct waiter *waiter)
 /* It stays with its client between commands, until that is idle. */
 static const struct waiter_kind waits = {.end = pipeline_end, .bytes = pipeline_bytes};
 
-void pipeline_trim(struct op_client *client)
+void op_client_trim(struct op_client *client)
 {
+    if (client->in_flight) return;
     struct pipeline *pipeline = waiter_find(client, &waits);
     ASSERT_IF(pipeline != NULL, pipeline->pieces.count == 0);
     if (pipeline != NULL) waiter_end(&pipeline->waiter);
@@ -181,7 +183,7 @@ static bool add_parts(struct pipeline *pipeline, const struct call *call)
     if (gather == NULL) return false;
     size_t before = pipeline->pieces.count;
     if (!add_piece(pipeline, call, gather, 0)) {
-        if (pipeline->pieces.count == before) gather_free(gather); /* else the piece has it */
+        if (pipeline->pieces.count == before) free(gather); /* else the piece has it */
         return false;
     }
     for (uint32_t part = 1; part < gather_parts(gather); part++) {
@@ -246,9 +248,8 @@ static struct answers *error_answers(
     struct pipeline *pipeline, enum answer_error error, const char *text)
 {
     struct buffer out = {0};
-    struct call call = client_call(pipeline->waiter.client, NULL, 0, NULL);
-    call.answer.out = &out;
-    answer_error(&call.answer, error, "%s", text);
+    struct answer reply = {.format = resp_format(pipeline->waiter.client->dialect), .out = &out};
+    answer_error(&reply, error, "%s", text);
     struct answers *answers = answers_new(pipeline, buffer_view(&out));
     buffer_deinit(&out);
     return answers;
@@ -309,7 +310,7 @@ static void answer_first(struct pipeline *pipeline, uint32_t parts)
 static void drop_piece(struct pipeline *pipeline)
 {
     struct piece *piece = RING_FIRST(&pipeline->pieces);
-    gather_free(piece->gather);
+    free(piece->gather);
     answers_leave(pipeline, piece->answers);
     RING_DROP(&pipeline->pieces);
     pipeline->dropped++;
@@ -433,14 +434,6 @@ static void take_batch(struct lane *lane, struct answers *answers)
     lane->alone = answered == 0;
 }
 
-static void take_command(struct lane *lane, struct answers *answers)
-{
-    size_t at = 0;
-    ASSERT(lane->sent == 1);
-    answer(lane, &at, answers, bytes_of(answers->at, answers->size));
-    lane->alone = false;
-}
-
 static void send_waiting(struct pipeline *pipeline);
 
 /* What follows from new answers. */
@@ -468,7 +461,9 @@ static void take_reply(struct lane *lane, struct bytes reply)
     } else if (lane->batch) {
         take_batch(lane, answers);
     } else {
-        take_command(lane, answers);
+        ASSERT(lane->sent == 1);
+        answer(lane, &(size_t){0}, answers, bytes_of(answers->at, answers->size));
+        lane->alone = false;
     }
     answers_leave(lane->pipeline, answers);
 }
@@ -644,11 +639,11 @@ static void send_waiting(struct pipeline *pipeline)
     }
 }
 
-void pipeline_flush(struct op_client *client)
+void op_client_flush(struct op_client *client)
 {
+    if (!client->in_flight || client->closing) return;
     struct pipeline *pipeline = waiter_find(client, &waits);
-    if (client->closing) return;
-    ASSERT(client->in_flight && pipeline != NULL);
+    ASSERT(pipeline != NULL);
     send_waiting(pipeline);
     if (pipeline->refused) go_on(pipeline);
 }

@@ -27,9 +27,5 @@ void pipeline_add_error(struct op_client *client, enum answer_error error, const
 bool pipeline_defines(const struct op_client *client);
 /* The client is `blocked` until everything is answered. */
 void pipeline_await(struct op_client *client);
-/* Sends what was added. After a delivery of input, so that commands that came together go together. */
-void pipeline_flush(struct op_client *client);
-/* Frees the memory of a client that has nothing in flight. */
-void pipeline_trim(struct op_client *client);
 
 #endif

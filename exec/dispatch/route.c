@@ -219,7 +219,7 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
     if (client->blocked) return false; /* not every door waits to be told */
-    if (call.host->blocks != NULL) node_serve_stays(call.node);
+    if (call.host->blocks.used) node_serve_stays(call.node);
     if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
     bool done = client->in_flight ? join_flight(&call) : submit(&call);
     client->comes_again = !done;
@@ -250,19 +250,9 @@ bool op_sets_state(const struct op_client *client, uint32_t argc, const struct b
     return !command_has(command, COMMAND_SELECTS) || bytes_integer(argv[1], &number);
 }
 
-void op_client_flush(struct op_client *client)
-{
-    if (client->in_flight) pipeline_flush(client);
-}
-
 size_t op_client_bytes(const struct op_client *client)
 {
     return client->queue_memory + client->watched_bytes + client_waiter_bytes(client);
-}
-
-void op_client_trim(struct op_client *client)
-{
-    if (!client->in_flight) pipeline_trim(client);
 }
 
 void op_client_close(struct op_client *client)

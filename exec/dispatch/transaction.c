@@ -11,7 +11,6 @@
 #include "exec/call/watch.h"
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/redirect.h"
-#include "exec/dispatch/watch_slices.h"
 
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH.
  *

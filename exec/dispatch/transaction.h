@@ -23,6 +23,9 @@ struct queued_command *transaction_take_queue(struct op_client *client);
 void transaction_free_queue(struct queued_command *queued);
 /* Leaves MULTI: drops the queue and the watched keys. Also for clients that go. */
 void transaction_discard(struct op_client *client);
+/* Runs a WATCH for which slices_wanted(), of keys that this node leads (exec/dispatch/watch_slices.c). Blocks the
+ * client, or replies with an error. */
+void watch_in_slices(struct call *call);
 /* Called for each WATCH before it runs or is refused. Repeating a refused WATCH makes up for the refusal. */
 void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv);
 /* Keeps the commands behind a refused one from running with another meaning. A refused EXEC ends its transaction, and

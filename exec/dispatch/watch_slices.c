@@ -5,8 +5,6 @@
  * that were seen, provided that this node has led the keys throughout; if not, the transaction is lost, as after a
  * change. */
 
-#include "exec/dispatch/watch_slices.h"
-
 #include "exec/call/slices.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/transaction.h"

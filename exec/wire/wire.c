@@ -27,17 +27,10 @@ void forward_put_arguments(struct buffer *out, uint32_t argc, const struct bytes
     size_t size = sizeof argc + argc * sizeof(uint32_t);
     for (uint32_t i = 0; i < argc; i++)
         size += argv[i].size;
-    uint8_t *at = buffer_reserve(out, size);
-    if (at == NULL) return;
-    store_u32(at, argc);
-    at += sizeof argc;
-    for (uint32_t i = 0; i < argc; i++) {
-        store_u32(at, (uint32_t)argv[i].size);
-        at += sizeof(uint32_t);
-        if (argv[i].size > 0) memcpy(at, argv[i].at, argv[i].size);
-        at += argv[i].size;
-    }
-    buffer_wrote(out, size);
+    if (buffer_reserve(out, size) == NULL) return;
+    codec_put_u32(out, argc);
+    for (uint32_t i = 0; i < argc; i++)
+        codec_put_text(out, argv[i]);
 }
 
 void forward_put_failure(struct buffer *reply, enum answer_error error, const char *text)
@@ -166,20 +159,18 @@ enum once_verdict once_judge(struct bytes record, uint64_t sequence, struct byte
 
 void once_remember(struct buffer *out, struct bytes record, uint64_t sequence, struct bytes reply)
 {
-    struct once_entry entries[ONCE_WINDOW];
+    struct once_entry entries[ONCE_WINDOW + 1];
     uint64_t last;
     uint32_t count = record.at == NULL ? 0 : once_read(record, &last, entries);
     uint32_t first = count == ONCE_WINDOW ? 1 : 0;
     bool kept = reply.size <= ONCE_REPLY_MAX;
+    entries[count++] = (struct once_entry){sequence, kept, kept ? reply : bytes_of("", 0)};
     codec_put_u8(out, 1);
     codec_put_u64(out, sequence);
-    codec_put_u32(out, count - first + 1);
+    codec_put_u32(out, count - first);
     for (uint32_t i = first; i < count; i++) {
         codec_put_u64(out, entries[i].sequence);
         codec_put_u8(out, entries[i].kept);
         codec_put_text(out, entries[i].reply);
     }
-    codec_put_u64(out, sequence);
-    codec_put_u8(out, kept);
-    codec_put_text(out, kept ? reply : bytes_of("", 0));
 }
