@@ -82,7 +82,6 @@ static bool fill_page(struct call *call, struct collection *collection, const st
     struct bytes last = {0};
     uint64_t seen = 0, bytes = 0, matching = 0,
              bytes_max = call->host->answer_max(call->host->ctx) / 4;
-    bool all = bytes_equal(scan->pattern, bytes_of_text("*"));
     if (bytes_max > PAGE_BYTES) bytes_max = PAGE_BYTES;
     for (; collection_next(collection, &element); last = element.member, seen++) {
         bool full = seen >= (uint64_t)scan->count || bytes > bytes_max || matching > GLOB_WORK_MAX;
@@ -96,7 +95,7 @@ static bool fill_page(struct call *call, struct collection *collection, const st
             }
         }
         uint64_t before = matching;
-        bool matches = all || glob_match(scan->pattern, element.member, false, &matching);
+        bool matches = glob_match(scan->pattern, element.member, false, &matching);
         bytes += element.member.size + element.value.size;
         if (!work_spend(work, (matching - before) / MATCHING_PER_STEP)) return false;
         if (!matches) continue;

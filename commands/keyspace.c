@@ -18,7 +18,6 @@ struct keys_walk {
     struct call *call;
     struct sight sight;
     struct bytes pattern;
-    bool all;
     bool typed; /* only keys of this type are wanted: */
     uint8_t type;
     uint64_t matched;
@@ -44,7 +43,7 @@ static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
     struct keys_walk *walk = ctx;
     bool fits = (!walk->typed || value_type(value->flags) == walk->type) &&
         sight_has_key(&walk->sight, key);
-    if (fits && (walk->all || glob_match(walk->pattern, key, false, &walk->work))) {
+    if (fits && glob_match(walk->pattern, key, false, &walk->work)) {
         answer_bytes(&walk->call->answer, key);
         walk->matched++;
     }
@@ -94,7 +93,6 @@ static void run_keys(struct call *call)
     struct keys_walk walk = {.call = call,
         .sight = sight_of(call->client, call->command, call->bucket),
         .pattern = call->argv[1],
-        .all = call->argv[1].size == 1 && call->argv[1].at[0] == '*',
         .stop_at = SIZE_MAX,
         .work_max = UINT64_MAX};
     size_t before = answer_size(&call->answer), mark = answer_array_begin(&call->answer);
@@ -170,7 +168,6 @@ static void run_scan(struct call *call)
     struct keys_walk walk = {.call = call,
         .sight = sight,
         .pattern = scan.pattern,
-        .all = scan.pattern.size == 1 && scan.pattern.at[0] == '*',
         .typed = scan.typed,
         .type = scan.type,
         .work_max = GLOB_WORK_MAX};

@@ -61,18 +61,10 @@ static void put_text_note(struct call *call, size_t before, uint8_t note, struct
     put_note(call, before, bytes_of(head, sizeof head));
 }
 
-static struct bytes take_text(struct bytes *written)
+static bool take_note(struct codec_reader *reader, uint8_t note)
 {
-    struct codec_reader reader = {.rest = *written};
-    struct bytes text = codec_get_text(&reader);
-    *written = reader.rest;
-    return text;
-}
-
-static bool take_note(struct bytes *written, uint8_t note)
-{
-    if (written->size == 0 || written->at[0] != note) return false;
-    *written = bytes_skip(*written, 1);
+    if (reader->rest.size == 0 || reader->rest.at[0] != note) return false;
+    (void)codec_get_u8(reader);
     return true;
 }
 
@@ -144,15 +136,16 @@ static void send_denials(struct call *call, size_t before, bool answered)
 
 struct bytes client_unwrap(struct op_client *client, struct bytes written)
 {
-    client->script_error = take_note(&written, NOTE_SCRIPT_ERROR);
-    client->read_nothing = take_note(&written, NOTE_READ_NOTHING);
-    if (take_note(&written, NOTE_DERIVED)) give_derived(client, take_text(&written));
-    if (take_note(&written, NOTE_DENIALS)) {
+    struct codec_reader reader = {.rest = written};
+    client->script_error = take_note(&reader, NOTE_SCRIPT_ERROR);
+    client->read_nothing = take_note(&reader, NOTE_READ_NOTHING);
+    if (take_note(&reader, NOTE_DERIVED)) give_derived(client, codec_get_text(&reader));
+    if (take_note(&reader, NOTE_DENIALS)) {
         const struct op_host *host = client->host;
-        struct bytes denials = take_text(&written);
+        struct bytes denials = codec_get_text(&reader);
         if (host->denied != NULL) host->denied(host->ctx, client, denials);
     }
-    return exec_hooks.take_messages(client, written);
+    return exec_hooks.take_messages(client, reader.rest);
 }
 
 /* Raises op_host.depth; call_run() lowers it again. */

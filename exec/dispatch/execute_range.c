@@ -38,8 +38,7 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
     struct walk *walk = ctx;
     walk->visited++;
     bool fits = !walk->typed || value_type(value->flags) == walk->type;
-    bool all = walk->pattern.size == 1 && walk->pattern.at[0] == '*';
-    if (fits && (all || glob_match(walk->pattern, key, false, &walk->work))) {
+    if (fits && glob_match(walk->pattern, key, false, &walk->work)) {
         codec_put_text(walk->reply, key);
         walk->count++;
     }
@@ -71,13 +70,12 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_read
     if (err == OK && keys.failed) err = ERR_NOMEM;
     if (err == OK) {
         struct buffer *reply = execution->reply;
-        struct bytes found = buffer_view(&keys);
         codec_put_u8(reply, FORWARD_DONE);
         codec_put_u8(reply, done);
         codec_put_text(reply, bytes_of(position.key, done ? 0 : position.key_size));
         codec_put_u32(reply, walk.visited);
         codec_put_u32(reply, walk.count);
-        if (found.size > 0 && buffer_append(reply, found.at, found.size) != OK) err = ERR_NOMEM;
+        err = buffer_append(reply, keys.at, keys.size);
     }
     buffer_deinit(&keys);
     return err == OK ? true : fail_with(execution, err);
@@ -204,12 +202,10 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     if (err == OK && (page.entries.failed || page.types.failed)) err = ERR_NOMEM;
     ASSERT(page.count <= limit);
     if (err == OK) {
-        struct bytes entries = buffer_view(&page.entries);
         codec_put_u8(execution->reply, FORWARD_DONE);
         codec_put_u8(execution->reply, more || page.cut);
         codec_put_u32(execution->reply, page.count);
-        if (entries.size > 0 && buffer_append(execution->reply, entries.at, entries.size) != OK)
-            err = ERR_NOMEM;
+        err = buffer_append(execution->reply, page.entries.at, page.entries.size);
     }
     buffer_deinit(&page.entries);
     buffer_deinit(&page.types);

@@ -1,7 +1,5 @@
 #include "exec/dispatch/forward.h"
 
-#include <stdio.h>
-
 #include "base/check.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
@@ -355,15 +353,9 @@ static void put_command(struct buffer *body, uint64_t epoch, const struct comman
 {
     if (epoch == 0 || command_has(command, COMMAND_WRAPS)) {
         forward_put_arguments(body, argc, argv);
-        return;
+    } else {
+        forward_put_fenced(body, epoch, argc, argv);
     }
-    char text[24];
-    int size = snprintf(text, sizeof text, "%llu", (unsigned long long)epoch);
-    codec_put_u32(body, argc + 2);
-    codec_put_text(body, bytes_of_text("FENCE"));
-    codec_put_text(body, bytes_of(text, (size_t)size));
-    for (uint32_t i = 0; i < argc; i++)
-        codec_put_text(body, argv[i]);
 }
 
 /* Sends a versioned command in the form that nodes of before its row know. */

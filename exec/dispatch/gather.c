@@ -114,14 +114,9 @@ static struct bytes take_value(struct bytes *rest)
     return bytes_of(whole.at, whole.size - rest->size);
 }
 
-static void answer_nonsense(const struct gather *gather, struct call *call)
-{
-    bool writes = command_has(gather->command, COMMAND_WRITE);
-    answer_error(&call->answer, writes ? ANSWER_UNKNOWN : ANSWER_WRONG,
-        "the node that leads one of the keys gave no answer that can be understood");
-}
+/* These three return false if the reply of a part is malformed. */
 
-static void answer_values(const struct gather *gather, struct bytes *rests, struct call *call)
+static bool answer_values(const struct gather *gather, struct bytes *rests, struct call *call)
 {
     size_t mark = answer_size(&call->answer);
     bool sound = true;
@@ -137,37 +132,33 @@ static void answer_values(const struct gather *gather, struct bytes *rests, stru
         if (sound) answer_again(&call->answer, value);
         if (call_too_long(call, mark)) {
             call_refuse_long(call, mark);
-            return;
+            return true;
         }
     }
-    if (sound) return;
-    answer_back(&call->answer, mark);
-    answer_nonsense(gather, call);
+    if (!sound) answer_back(&call->answer, mark);
+    return sound;
 }
 
-static void answer_sum(const struct gather *gather, struct bytes *rests, struct call *call)
+static bool answer_sum(const struct gather *gather, struct bytes *rests, struct call *call)
 {
     int64_t sum = 0, number;
     for (uint32_t i = 0; i < gather->part_count; i++) {
         bool sound = take(&rests[i], ANSWER_INTEGER, &number);
-        if (!sound || number < 0 || number > gather->parts[i].count) {
-            answer_nonsense(gather, call);
-            return;
-        }
+        if (!sound || number < 0 || number > gather->parts[i].count) return false;
         sum += number;
     }
     answer_integer(&call->answer, sum);
+    return true;
 }
 
-static void answer_ok_of_all(const struct gather *gather, struct bytes *rests, struct call *call)
+static bool answer_ok_of_all(const struct gather *gather, struct bytes *rests, struct call *call)
 {
     int64_t number;
     for (uint32_t i = 0; i < gather->part_count; i++) {
-        if (take(&rests[i], ANSWER_STATUS, &number)) continue;
-        answer_nonsense(gather, call);
-        return;
+        if (!take(&rests[i], ANSWER_STATUS, &number)) return false;
     }
     answer_status(&call->answer, "OK");
+    return true;
 }
 
 /* True: a part has failed, and what that means for the whole is answered. */
@@ -201,14 +192,11 @@ void gather_answer(const struct gather *gather, struct bytes *answers, struct ca
     if (answer_failure(gather, answers, call)) return;
     struct answer_piece piece = {0};
     struct bytes first = answers[0];
-    bool sound = reply_take(&first, &piece);
-    if (sound && piece.type == ANSWER_ARRAY) {
-        answer_values(gather, answers, call);
-    } else if (sound && piece.type == ANSWER_INTEGER) {
-        answer_sum(gather, answers, call);
-    } else if (sound && piece.type == ANSWER_STATUS) {
-        answer_ok_of_all(gather, answers, call);
-    } else {
-        answer_nonsense(gather, call);
-    }
+    (void)reply_take(&first, &piece); /* else it stays ANSWER_NOTHING */
+    if (piece.type == ANSWER_ARRAY && answer_values(gather, answers, call)) return;
+    if (piece.type == ANSWER_INTEGER && answer_sum(gather, answers, call)) return;
+    if (piece.type == ANSWER_STATUS && answer_ok_of_all(gather, answers, call)) return;
+    bool writes = command_has(gather->command, COMMAND_WRITE);
+    answer_error(&call->answer, writes ? ANSWER_UNKNOWN : ANSWER_WRONG,
+        "the node that leads one of the keys gave no answer that can be understood");
 }

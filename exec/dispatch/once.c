@@ -59,20 +59,6 @@ char once_front(struct bytes key, struct bytes *client_out)
     return front == 'r' || front == 'h' || front == 'R' || front == 'H' ? front : '\0';
 }
 
-#define NEEDS_KEYS "DURAMEN.ONCE is for commands that write keys"
-
-/* The command that is wrapped, if it may be; else its error is written. */
-static const struct command *wrapped(struct call *call)
-{
-    const struct command *inner =
-        command_resolve(call->argc - ONCE_WRAPPED, call->argv + ONCE_WRAPPED, &call->answer);
-    if (inner == NULL) return NULL;
-    uint32_t needed = COMMAND_WRITE | COMMAND_KEYS;
-    if ((inner->flags & needed) == needed) return inner;
-    answer_error(&call->answer, ANSWER_WRONG, NEEDS_KEYS);
-    return NULL;
-}
-
 /* Writes down the reply that begins at `mark`, or an error in its place: no room. */
 static void remember(
     struct call *call, struct bytes key, struct bytes record, int64_t sequence, size_t mark)
@@ -158,10 +144,12 @@ static void run_once(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "the sequence number counts from 1");
         return;
     }
-    const struct command *inner = wrapped(call);
+    const struct command *inner =
+        command_resolve(call->argc - ONCE_WRAPPED, call->argv + ONCE_WRAPPED, &call->answer);
     if (inner == NULL) return;
-    if (!command_keys(call->command, call->argc, call->argv, &keys)) {
-        answer_error(&call->answer, ANSWER_WRONG, NEEDS_KEYS);
+    if (!command_has(inner, COMMAND_WRITE) ||
+        !command_keys(call->command, call->argc, call->argv, &keys)) {
+        answer_error(&call->answer, ANSWER_WRONG, "DURAMEN.ONCE is for commands that write keys");
         return;
     }
     uint8_t at[KEY_SIZE_MAX];

@@ -33,6 +33,17 @@ void forward_put_arguments(struct buffer *out, uint32_t argc, const struct bytes
         codec_put_text(out, argv[i]);
 }
 
+void forward_put_fenced(struct buffer *out, uint64_t epoch, uint32_t argc, const struct bytes *argv)
+{
+    char text[24];
+    int size = snprintf(text, sizeof text, "%llu", (unsigned long long)epoch);
+    codec_put_u32(out, argc + 2);
+    codec_put_text(out, bytes_of_text("FENCE"));
+    codec_put_text(out, bytes_of(text, (size_t)size));
+    for (uint32_t i = 0; i < argc; i++)
+        codec_put_text(out, argv[i]);
+}
+
 void forward_put_failure(struct buffer *reply, enum answer_error error, const char *text)
 {
     struct buffer words = {0};

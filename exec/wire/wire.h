@@ -70,6 +70,9 @@ void forward_put_head(struct buffer *out, enum forward_kind kind);
 /* The head of a body of a client's, signed unless `author` is 0. */
 void forward_put_signed(struct buffer *out, uint64_t author, enum forward_kind kind);
 void forward_put_arguments(struct buffer *out, uint32_t argc, const struct bytes *argv);
+/* The same with "FENCE epoch" in front of them. */
+void forward_put_fenced(
+    struct buffer *out, uint64_t epoch, uint32_t argc, const struct bytes *argv);
 
 enum { BUCKET_ABSENT = 0xffff };
 /* Makes the whole reply an error. */
