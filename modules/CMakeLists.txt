@@ -1,4 +1,5 @@
 layer(modules_directory_trees SOURCES directory/trees/home.c directory/trees/vertex.c USES base)
+layer(modules_jobs_child SOURCES jobs/child.c USES base)
 layer(modules_jobs_language SOURCES jobs/language/compile.c jobs/language/lexer.c jobs/language/plain.c
   jobs/language/run.c jobs/language/schedule.c jobs/language/value.c
   USES base)
@@ -47,8 +48,8 @@ layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c quota
 layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_requests.c buckets/together.c
   USES modules_directory modules_quota)
 layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/job_queue.c jobs/job_run.c
-  jobs/job_text.c jobs/job_use.c
-  USES modules_directory modules_jobs_language modules_quota)
+  jobs/job_text.c jobs/job_use.c jobs/errand.c jobs/executable.c
+  USES modules_directory modules_jobs_child modules_jobs_language modules_quota)
 layer(modules_restore SOURCES restore/fill.c restore/fill_direct.c restore/fill_range.c restore/fill_source.c
   restore/structure.c
   USES modules_jobs modules_leaderless modules_lua)

@@ -24,11 +24,11 @@
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/users_news.h"
+#include "modules/jobs/errand.h"
 #include "modules/pubsub/messages.h"
 #include "modules/restore/structure.h"
 #include "server/address.h"
 #include "server/http/http.h"
-#include "server/jobs/errand.h"
 #include "server/observe/activity.h"
 #include "server/observe/report_timeline.h"
 #include "server/observe/settings.h"
@@ -289,7 +289,7 @@ static void on_tick(void *ctx)
         leave_if_removed(server);
         verdict_tick(server);
         login_tick(server);
-        errands_collect_others(server);
+        errands_collect_others(&server->op);
         sessions_tick(server);
         tls_ports_tick(server);
     }
@@ -633,16 +633,21 @@ static int open_node(struct server *server, struct folder *folder)
     server->now_ns = server_clock_ns(server);
     secret_tick(server);
     operations_open(server);
-    module_register(&errand_module);
+    struct executable_config executables = {.folder = config->jobs_dir,
+        .timeout_s = &server->config.jobs_timeout_s,
+        .address = server->resp_text,
+        .last_client_id = &server->next_session_id,
+        .loop = server->loop,
+        .watch = loop_watch,
+        .unwatch = loop_unwatch};
+    err = errands_open(&server->op, &executables);
     module_register(&secret_module);
-    if (server->op.users == NULL || op_messages(&server->op) == NULL)
+    if (err != OK || server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;
     if (config->notify_events != NULL &&
         classes_parse(bytes_of_text(config->notify_events), &classes))
         messages_take_classes(&server->op, classes);
-    if (config->jobs_dir != NULL && config->jobs_dir[0] != '\0')
-        server->op.run_executable = errand_start;
     err = folder->new ? folder_set_new(folder, false) : OK;
     if (err != OK)
         return SERVER_FAIL(exit_code_of(err),
@@ -741,7 +746,7 @@ static void close_all(struct server *server, bool checkpoint)
     if (server->auth != NULL) auth_close(server);
     login_close(server);
     audit_close(server);
-    errands_close(server);
+    errands_close(&server->op);
     /* first: its threads wake the node */
     peer_close(server);
     op_close(&server->op); /* what it asks of other nodes ends before the node */

@@ -66,9 +66,6 @@ struct op_host {
     void (*admitted)(void *ctx, const struct call *call);
     /* Set together with `admitted`: the command must be reported there, so it is not sent behind others in flight. */
     bool (*needs_admission)(const struct call *call);
-    /* A job that is no program of the cluster may be an executable of some node: runs it for the client, which is
-     * blocked until it is answered. False: an error is answered. NULL: this node has to do with none. */
-    bool (*run_executable)(void *ctx, struct call *call);
     /* The rules of a user that somebody holds have changed from `before`, or it is deleted. May be NULL. */
     void (*user_changed)(void *ctx, struct user *user, const struct acl_user *before);
     struct users *users; /* modules/acl/users.h; NULL: no client logs in here */

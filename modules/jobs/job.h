@@ -46,8 +46,6 @@ struct job_work {
 bool job_input_of(struct call *call, struct job_input *input_out);
 /* False: an error is answered. */
 bool job_work_of(struct call *call, struct job_work *work_out);
-/* The command runs a job now whose name no program has: it may be an executable (op_host.run_executable). */
-bool job_is_executable(const struct call *call);
 /* The command runs a job that has no keys (KEYS 0): any node can, in a bucket of any mode. */
 bool job_is_keyless(const struct call *call);
 /* Runs it in the open transaction and appends what it returns to *result. False: an error is answered, and the
@@ -126,6 +124,7 @@ extern struct module job_module;
 /* What the module keeps in a host. */
 struct job_host {
     struct job_queue *queue; /* NULL: no job has waited yet */
+    struct errands *errands; /* NULL before errands_open(), and in the simulator */
     uint64_t runs, runs_on_copies; /* where the keys are led, and elsewhere */
 };
 static inline struct job_host *job_host(const struct op_host *host)

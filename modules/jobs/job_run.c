@@ -49,12 +49,6 @@ bool job_is_keyless(const struct call *call)
         (call->argc == FIRST_KEY || argument_is(call->argv[FIRST_KEY], "args"));
 }
 
-bool job_is_executable(const struct call *call)
-{
-    return call->host->run_executable != NULL && call->command->kind == KIND_JOB_RUN &&
-        job_name_is_legal(call->argv[JOB_NAME]);
-}
-
 bool job_input_of(struct call *call, struct job_input *input_out)
 {
     struct key_list keys = {0};

@@ -5,6 +5,7 @@
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/pipeline.h"
 #include "modules/acl/rights.h"
+#include "modules/jobs/errand.h"
 #include "modules/jobs/job.h"
 
 /* From a job's name to its text.
@@ -191,18 +192,15 @@ static struct plan job_receive(struct call *call)
     return plan_of(PLAN_PASS);
 }
 
-static bool start_executable(struct call *call)
-{
-    ASSERT(!call->client->awaits_own && !call->client->in_flight);
-    return call->host->run_executable(call->host->ctx, call);
-}
-
 /* An executable reads as a client of its own, so it starts when this client's writes are committed. */
 static struct plan job_route(struct call *call)
 {
-    if (!job_is_executable(call)) return plan_of(job_is_keyless(call) ? PLAN_RUN : PLAN_PASS);
+    /* the argument is still a name if no program has that name */
+    bool executable = errands_enabled(call->host) && call->command->kind == KIND_JOB_RUN &&
+        job_name_is_legal(call->argv[JOB_NAME]);
+    if (!executable) return plan_of(job_is_keyless(call) ? PLAN_RUN : PLAN_PASS);
     if (call->client->awaits_own) return plan_of(PLAN_WAIT);
-    return (struct plan){PLAN_DELEGATE, .start = start_executable};
+    return (struct plan){PLAN_DELEGATE, .start = errand_start};
 }
 
 const struct command_hooks job_hooks = {

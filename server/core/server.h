@@ -18,7 +18,6 @@ struct session;
 struct folder;
 struct command;
 struct peers;
-struct errands;
 struct json_writer;
 struct settings;
 
@@ -236,7 +235,6 @@ struct server {
     uint32_t handshakes_max; /* at once */
     uint32_t http_connections_max; /* as descriptors allow */
     uint32_t connections_spare; /* likewise: so many clients that wait for keys are not counted */
-    struct errands *errands; /* server/jobs/errand.c's */
     struct auth *auth; /* server/core/auth.c's */
     struct audit *audit; /* server/security/audit.c's; NULL: off */
     struct list audit_changes; /* that wait for their answers: server/security/audit_commands.c */

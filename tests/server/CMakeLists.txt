@@ -1,5 +1,4 @@
 add_subdirectory(config)
-add_subdirectory(jobs)
 add_subdirectory(loop)
 add_subdirectory(redis)
 add_subdirectory(http)

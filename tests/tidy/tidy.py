@@ -83,10 +83,9 @@ FOLDERS = {
     "server/security": SERVER + "server/core",
     "server/observe": SERVER + "server/core server/security",
     "server/config": DOOR,
-    "server/jobs": DOOR,
     "server/redis": DOOR,
     "server/http": DOOR + "web",
-    "server": DOOR + "server/jobs server/redis server/http",
+    "server": DOOR + "server/redis server/http",
     "cli/common": CLI,
     "cli/client": CLI,
     "cli/admin": CLI,
@@ -164,7 +163,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     # verify reads damaged pages in a child that may die of it; so may a run of the simulator, which has no LMDB;
     # and posix_spawn cannot tie a command to its parent's life
     ("fork", r"storage/archive/verify\.c|sim/sim_campaign\.c|cli/common/guard\.c|tests/.*"),
-    ("vfork", r"server/jobs/child\.c|tests/.*"),  # posix_spawn cannot set limits
+    ("vfork", r"modules/jobs/child\.c|tests/.*"),  # posix_spawn cannot set limits
     ("pthread_create", r"base/thread\.c|tests/.*"),
     ("system", r"tests/.*"),
     ("popen", r"bench/\w+\.c|tests/.*"),

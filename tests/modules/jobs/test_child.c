@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "server/jobs/child.h"
+#include "modules/jobs/child.h"
 #include "server/loop/loop.h"
 
 /* Small scripts as the operator's programs: what they get, what is taken of them, and what they cannot do. */

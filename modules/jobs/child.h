@@ -1,5 +1,5 @@
-#ifndef SERVER_JOBS_CHILD_H
-#define SERVER_JOBS_CHILD_H
+#ifndef MODULES_JOBS_CHILD_H
+#define MODULES_JOBS_CHILD_H
 
 #include <sys/types.h>
 

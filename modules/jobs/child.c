@@ -7,7 +7,7 @@
  * at it; a step looks at everything. */
 
 #define _GNU_SOURCE
-#include "server/jobs/child.h"
+#include "modules/jobs/child.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,9 +1,10 @@
-#ifndef SERVER_JOBS_RUN_H
-#define SERVER_JOBS_RUN_H
+#ifndef MODULES_JOBS_EXECUTABLE_H
+#define MODULES_JOBS_EXECUTABLE_H
 
+#include <sys/types.h>
+
+#include "exec/call/call.h"
 #include "modules/jobs/language/program.h"
-#include "resp/answer.h"
-#include "server/core/server.h"
 
 /* An executable of the operator that runs for a client of some node, over keys of the cluster.
  *
@@ -12,7 +13,20 @@
  * somebody else has changed one of the keys since. So a run that is dropped has changed nothing, unless its transaction
  * was already on its way. */
 
+struct loop;
 struct run;
+
+/* What executables need from the server. */
+struct executable_config {
+    const char *folder; /* NULL or empty: this node runs no executables */
+    const uint32_t *timeout_s; /* may change while the node runs */
+    const char *address; /* "host:port" of the RESP listener, or "off" */
+    uint64_t *last_client_id;
+    /* The event loop, with its loop_watch() and loop_unwatch(). */
+    struct loop *loop;
+    enum err (*watch)(struct loop *loop, int fd, void (*on_ready)(void *ctx), void *ctx);
+    void (*unwatch)(struct loop *loop, int fd);
+};
 
 enum {
     RUN_OUTPUT_MAX = JOB_OUTPUT_MAX,
@@ -25,9 +39,12 @@ enum {
 void run_put_order(struct buffer *out, struct bytes name, const struct op_client *client,
     const struct job_input *input);
 /* Nothing happens before run_step(). NULL: no memory, or this is no order. */
-struct run *run_new(struct server *server, struct bytes order);
+struct run *run_new(
+    struct op_host *host, const struct executable_config *config, struct bytes order);
 /* Goes on as far as it can; true: it has ended. Whenever there is more to do the loop is woken. */
 bool run_step(struct run *run);
+/* Checks the ticket of the last command; called whenever tickets have completed. */
+void run_check_ticket(struct run *run);
 /* It has not been stepped yet. */
 bool run_is_new(const struct run *run);
 /* The process is its own, and it will collect it. */

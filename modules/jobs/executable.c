@@ -1,12 +1,13 @@
-#include "server/jobs/run.h"
+#include "modules/jobs/executable.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "exec/dispatch/op.h"
+#include "modules/jobs/child.h"
 #include "modules/jobs/job.h"
 #include "resp/reply.h"
-#include "server/jobs/child.h"
 
 enum stage {
     STAGE_NEW,
@@ -26,7 +27,7 @@ struct change {
 };
 
 struct run {
-    struct server *server;
+    const struct executable_config *config;
     enum stage stage;
     struct buffer order; /* the texts borrow from it */
     struct bytes name;
@@ -40,7 +41,7 @@ struct run {
     struct op_client client;
     struct buffer out; /* the answer to the command that was submitted last */
     bool submitted, confirmed;
-    struct ticket_waiter waiter;
+    ticket_t ticket; /* that the reply to that command waits for; 0: none */
     enum run_end end;
     struct buffer text;
 };
@@ -112,12 +113,15 @@ static struct run *run_of(const struct op_client *client)
 
 static void wake(const struct run *run)
 {
-    loop_wake(run->server->loop);
+    run->client.host->wake(run->client.host->ctx);
 }
 
-static void on_confirmed(struct ticket_waiter *waiter, enum ticket_state state)
+void run_check_ticket(struct run *run)
 {
-    struct run *run = CONTAINER_OF(waiter, struct run, waiter);
+    if (run->ticket == 0) return;
+    enum ticket_state state = node_ticket(run->client.host->node, run->ticket);
+    if (state == TICKET_WAITING) return;
+    run->ticket = 0;
     run->confirmed = true;
     if (state == TICKET_UNKNOWN && run->stage == STAGE_EXEC)
         fail(run, ANSWER_UNKNOWN, "what the job writes may or may not have been applied");
@@ -131,8 +135,10 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
 {
     struct run *run = run_of(client);
     (void)before;
-    run->waiter = (struct ticket_waiter){.ticket = ticket, .on_ready = on_confirmed};
-    server_wait(run->server, &run->waiter);
+    run->ticket = ticket;
+    run->confirmed = ticket == 0;
+    if (run->confirmed) wake(run);
+    run_check_ticket(run);
 }
 
 static void on_resume(struct op_client *client)
@@ -150,16 +156,17 @@ static void on_give_up(struct op_client *client)
 static const struct op_door door = {
     .answered = on_answered, .resume = on_resume, .give_up = on_give_up};
 
-struct run *run_new(struct server *server, struct bytes order)
+struct run *run_new(
+    struct op_host *host, const struct executable_config *config, struct bytes order)
 {
     struct run *run = calloc(1, sizeof *run);
     if (run == NULL) return NULL;
-    run->server = server;
-    run->client = (struct op_client){.host = &server->op,
+    run->config = config;
+    run->client = (struct op_client){.host = host,
         .door = &door,
         .out = &run->out,
         .dialect = RESP_EXACT,
-        .id = ++server->next_session_id,
+        .id = ++*config->last_client_id,
         .address = "job",
         .name = "",
         .known = true};
@@ -178,9 +185,9 @@ struct run *run_new(struct server *server, struct bytes order)
 
 void run_free(struct run *run)
 {
-    if (run->has_child && !run->child_ended) loop_unwatch(run->server->loop, run->child.ready_fd);
+    if (run->has_child && !run->child_ended)
+        run->config->unwatch(run->config->loop, run->child.ready_fd);
     if (run->has_child) child_close(&run->child);
-    list_remove(&run->waiter.link);
     op_client_close(&run->client);
     buffer_deinit(&run->order);
     buffer_deinit(&run->values);
@@ -242,9 +249,9 @@ static void add_address(struct texts *texts, const char *address)
 static void add_environment(struct texts *texts, const struct run *run)
 {
     char text[32];
-    const char *bucket = node_bucket_name(run->server->node, run->client.bucket);
+    const char *bucket = node_bucket_name(run->client.host->node, run->client.bucket);
     add_text(texts, "PATH=", bytes_of_text("/usr/local/bin:/usr/bin:/bin"));
-    add_address(texts, run->server->resp_text);
+    add_address(texts, run->config->address);
     add_text(texts, "DURAMEN_BUCKET=", bytes_of_text(bucket == NULL ? "" : bucket));
     snprintf(text, sizeof text, "%u", run->key_count);
     add_text(texts, "DURAMEN_KEYS=", bytes_of_text(text));
@@ -259,13 +266,13 @@ static void on_child(void *ctx)
     struct run *run = ctx;
     run->child_ended = child_step(&run->child);
     if (!run->child_ended) return;
-    loop_unwatch(run->server->loop, run->child.ready_fd);
+    run->config->unwatch(run->config->loop, run->child.ready_fd);
     wake(run);
 }
 
 static void start_child(struct run *run)
 {
-    struct server *server = run->server;
+    const struct executable_config *config = run->config;
     struct texts arguments = {0}, environment = {0};
     char reason[CHILD_REASON_SIZE] = "out of memory";
     add_text(&arguments, "", run->name);
@@ -277,16 +284,16 @@ static void start_child(struct run *run)
         fail(run, ANSWER_WRONG,
             "an executable cannot be given a key or an argument with a zero byte");
     } else {
-        struct child_command command = {.folder = server->config.jobs_dir,
+        struct child_command command = {.folder = config->folder,
             .arguments = whole ? end_texts(&arguments) : NULL,
             .environment = whole ? end_texts(&environment) : NULL,
-            .time_ms = server->config.jobs_timeout_s * 1000,
+            .time_ms = *config->timeout_s * 1000,
             .memory_max = RUN_MEMORY_MAX,
             .output_max = RUN_OUTPUT_MAX,
             .changes_max = RUN_CHANGES_MAX};
         enum err err = whole ? child_start(&run->child, &command, reason) : ERR_NOMEM;
         run->has_child = err == OK;
-        if (err == OK) err = loop_watch(server->loop, run->child.ready_fd, on_child, run);
+        if (err == OK) err = config->watch(config->loop, run->child.ready_fd, on_child, run);
         if (err == ERR_NOT_FOUND)
             end(run, RUN_ABSENT, (struct bytes){0});
         else if (err != OK)
@@ -393,7 +400,7 @@ static void fail_by_code(struct run *run)
     struct bytes words = last_words(&run->child);
     char name[JOB_NAME_MAX + 1];
     snprintf(name, sizeof name, "%.*s", (int)run->name.size, (const char *)run->name.at);
-    const char *flaw = child_flaw(run->server->config.jobs_dir, name);
+    const char *flaw = child_flaw(run->config->folder, name);
     fail(run, ANSWER_JOB_FAILED, "exit code %d%s%.*s%s%s", run->child.code,
         words.size > 0 ? ": " : "", (int)(words.size < 200 ? words.size : 200),
         (const char *)words.at, flaw != NULL ? " - the file " : "", flaw != NULL ? flaw : "");
@@ -416,7 +423,7 @@ static void judge_child(struct run *run)
         break;
     case CHILD_LATE:
         fail(run, ANSWER_JOB_FAILED, "the job was ended: it ran for more than %u s",
-            run->server->config.jobs_timeout_s);
+            *run->config->timeout_s);
         break;
     case CHILD_TALKATIVE:
         fail(run, ANSWER_JOB_FAILED,

@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include "server/jobs/errand.h"
+#include "modules/jobs/errand.h"
 
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -9,10 +9,8 @@
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
-#include "modules/directory/own.h"
 #include "modules/jobs/job.h"
 #include "modules/jobs/language/schedule.h"
-#include "server/jobs/run.h"
 
 enum {
     RUNS_MAX = 16, /* processes at the same time */
@@ -60,31 +58,37 @@ struct guest {
 };
 
 struct errands {
+    struct executable_config config;
     struct list errands;
     struct list guests; /* newest first */
     uint32_t running;
     struct buffer own; /* what this node tells itself: {text}... */
 };
 
-static struct errands *errands_of(struct server *server)
+static struct errands *errands_of(const struct op_host *host)
 {
-    if (server->errands == NULL) server->errands = calloc(1, sizeof(struct errands));
-    return server->errands;
+    return job_host(host)->errands;
+}
+
+bool errands_enabled(const struct op_host *host)
+{
+    const struct errands *errands = errands_of(host);
+    return errands != NULL && errands->config.folder != NULL && errands->config.folder[0] != '\0';
 }
 
 /* It may get lost, as between nodes. */
 static void tell(
-    struct server *server, uint16_t to, enum errand_word word, uint64_t id, struct bytes rest)
+    struct op_host *host, uint16_t to, enum errand_word word, uint64_t id, struct bytes rest)
 {
-    struct errands *errands = server->errands;
+    struct errands *errands = errands_of(host);
     struct buffer head = {0};
     codec_put_u8(&head, (uint8_t)word);
     codec_put_u64(&head, id);
-    if (!head.failed && to != node_number(server->node)) {
-        node_tell(server->node, to, buffer_view(&head), rest);
+    if (!head.failed && to != node_number(host->node)) {
+        node_tell(host->node, to, buffer_view(&head), rest);
     } else if (!head.failed && buffer_append(&head, rest.at, rest.size) == OK) {
         codec_put_text(&errands->own, buffer_view(&head));
-        loop_wake(server->loop);
+        host->wake(host->ctx);
     }
     buffer_deinit(&head);
 }
@@ -100,7 +104,7 @@ static void errand_end(struct waiter *waiter)
 {
     struct errand *errand = (struct errand *)waiter;
     if (errand->node != SCHEDULE_NOBODY)
-        tell(waiter->host->ctx, runner_of(errand), ERRAND_DROP, errand->id, (struct bytes){0});
+        tell(waiter->host, runner_of(errand), ERRAND_DROP, errand->id, (struct bytes){0});
     list_remove(&errand->link);
     buffer_deinit(&errand->order);
     free(errand->numbers);
@@ -118,14 +122,15 @@ static void finish(struct errand *errand, enum answer_error error, struct bytes 
 }
 
 /* Tells the best node that is left to run it. */
-static void choose(struct server *server, struct errand *errand)
+static void choose(struct op_host *host, struct errand *errand)
 {
     /* a node that takes no more has waited before it said so */
     errand->node = schedule_choose(errand->nodes, errand->count, SCHEDULE_WAIT_MS);
-    errand->heard_ns = server->now_ns;
-    waiter_sleep(&errand->waiter, server->now_ns + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
+    errand->heard_ns = host->turn_ns(host->ctx);
+    waiter_sleep(
+        &errand->waiter, host->turn_ns(host->ctx) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
     if (errand->node != SCHEDULE_NOBODY)
-        tell(server, runner_of(errand), ERRAND_RUN, errand->id, buffer_view(&errand->order));
+        tell(host, runner_of(errand), ERRAND_RUN, errand->id, buffer_view(&errand->order));
     else if (errand->was_full)
         finish(errand, ANSWER_AGAIN,
             bytes_of_text("too many jobs are running; this one was not started, try again later"));
@@ -137,18 +142,18 @@ static void choose(struct server *server, struct errand *errand)
 }
 
 static void on_news(
-    struct server *server, struct errand *errand, enum errand_word word, struct bytes text)
+    struct op_host *host, struct errand *errand, enum errand_word word, struct bytes text)
 {
     struct bytes rest;
-    errand->heard_ns = server->now_ns;
+    errand->heard_ns = host->turn_ns(host->ctx);
     switch (word) {
     case ERRAND_FULL:
         errand->nodes[errand->node].full = errand->was_full = true;
-        choose(server, errand);
+        choose(host, errand);
         break;
     case ERRAND_ABSENT:
         errand->nodes[errand->node].has_data = false;
-        choose(server, errand);
+        choose(host, errand);
         break;
     case ERRAND_DONE:
         finish(errand, ANSWER_SOUND, text);
@@ -168,9 +173,9 @@ static void on_news(
 }
 
 /* Who may run it: this node first, which is chosen if no other one is better. */
-static bool find_nodes(struct server *server, struct errand *errand)
+static bool find_nodes(struct op_host *host, struct errand *errand)
 {
-    struct node *node = server->node;
+    struct node *node = host->node;
     uint32_t room = node_members(node, NULL, 0) + 1; /* its own record may not be counted yet */
     struct node_member *members = malloc(room * sizeof *members);
     errand->numbers = malloc(room * sizeof *errand->numbers);
@@ -204,12 +209,12 @@ static uint32_t place_of(const struct errand *errand, uint16_t number)
 }
 
 /* A key of the range with this id. */
-static void add_key(struct server *server, struct errand *errand, uint16_t id, bool stale)
+static void add_key(struct op_host *host, struct errand *errand, uint16_t id, bool stale)
 {
     struct node_range range;
     uint32_t replicas[sizeof range.replicas / sizeof range.replicas[0] + 1], count = 0;
-    node_range_status(server->node, id, &range);
-    uint32_t leader = place_of(errand, node_range_leader(server->node, id));
+    node_range_status(host->node, id, &range);
+    uint32_t leader = place_of(errand, node_range_leader(host->node, id));
     if (leader != SCHEDULE_NOBODY) replicas[count++] = leader;
     for (uint32_t i = 0; i < range.replica_count; i++) {
         uint32_t place = place_of(errand, range.replicas[i].number);
@@ -221,43 +226,43 @@ static void add_key(struct server *server, struct errand *errand, uint16_t id, b
 static void on_time(struct waiter *waiter)
 {
     struct errand *errand = (struct errand *)waiter;
-    struct server *server = waiter->host->ctx;
-    if (server->now_ns - errand->heard_ns >= SILENCE_MS * MILLISECOND) {
+    struct op_host *host = waiter->host;
+    if (host->turn_ns(host->ctx) - errand->heard_ns >= SILENCE_MS * MILLISECOND) {
         finish(errand, ANSWER_UNKNOWN,
             bytes_of_text("the node that runs the job cannot be reached: it may or may not end"));
         return;
     }
-    tell(server, runner_of(errand), ERRAND_ASK, errand->id, (struct bytes){0});
-    waiter_sleep(waiter, server->now_ns + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
+    tell(host, runner_of(errand), ERRAND_ASK, errand->id, (struct bytes){0});
+    waiter_sleep(waiter, host->turn_ns(host->ctx) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
 }
 
-static struct errand *errand_new(struct server *server, struct op_client *client)
+static struct errand *errand_new(struct op_host *host, struct op_client *client)
 {
     static const struct waiter_kind waits = {
         .end = errand_end, .wake = on_time, .is_long = true, .may_have_written = true};
-    struct errand *errand =
-        errands_of(server) == NULL ? NULL : waiter_new(&waits, sizeof *errand, &server->op, client);
+    struct errand *errand = waiter_new(&waits, sizeof *errand, host, client);
     if (errand == NULL) return NULL;
-    errand->id = 1 + op_random(&server->op, UINT64_MAX >> 1);
+    errand->id = 1 + op_random(host, UINT64_MAX >> 1);
     errand->node = SCHEDULE_NOBODY;
-    list_append(&server->errands->errands, &errand->link);
+    list_append(&errands_of(host)->errands, &errand->link);
     return errand;
 }
 
-bool errand_start(void *ctx, struct call *call)
+bool errand_start(struct call *call)
 {
-    struct server *server = ctx;
+    struct op_host *host = call->host;
     struct op_client *client = call->client;
     struct job_input input;
+    ASSERT(!client->awaits_own && !client->in_flight);
     if (!job_input_of(call, &input)) return false;
-    if (!bucket_has(server->node, call->bucket, MODE_JOBS)) {
+    if (!bucket_has(host->node, call->bucket, MODE_JOBS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "an executable can run only in a bucket of mode leader");
         return false;
     }
-    struct errand *errand = errand_new(server, client);
+    struct errand *errand = errand_new(host, client);
     if (errand != NULL) run_put_order(&errand->order, call->argv[JOB_NAME], client, &input);
-    if (errand == NULL || errand->order.failed || !find_nodes(server, errand)) {
+    if (errand == NULL || errand->order.failed || !find_nodes(host, errand)) {
         waiter_block(call, errand, false);
         return false;
     }
@@ -268,11 +273,11 @@ bool errand_start(void *ctx, struct call *call)
         return false;
     }
     for (uint32_t i = 0; i < input.key_count; i++)
-        add_key(server, errand, node_range_of(server->node, call->bucket, input.keys[i]),
+        add_key(host, errand, node_range_of(host->node, call->bucket, input.keys[i]),
             client->takes_stale);
     waiter_block(call, errand, true);
     if (!client->blocked) return false;
-    choose(server, errand); /* there is this node at least */
+    choose(host, errand); /* there is this node at least */
     return true;
 }
 
@@ -286,47 +291,50 @@ static void guest_free(struct errands *errands, struct guest *guest)
     free(guest);
 }
 
-static void tell_state(struct server *server, const struct guest *guest)
+static void tell_state(struct op_host *host, const struct guest *guest)
 {
     static const enum errand_word words[] = {
         [RUN_DONE] = ERRAND_DONE, [RUN_ABSENT] = ERRAND_ABSENT, [RUN_FAILED] = ERRAND_FAILED};
     struct bytes text = {0};
     enum errand_word word = guest->ended ? words[run_end(guest->run, &text)] : ERRAND_RUNS;
-    tell(server, guest->from, word, guest->id, text);
+    tell(host, guest->from, word, guest->id, text);
 }
 
-static void take_guest(struct server *server, uint16_t from, uint64_t id, struct bytes order)
+static void take_guest(struct op_host *host, uint16_t from, uint64_t id, struct bytes order)
 {
-    struct errands *errands = server->errands;
+    struct errands *errands = errands_of(host);
     struct guest *guest = NULL;
-    if (server->op.run_executable == NULL) {
-        tell(server, from, ERRAND_ABSENT, id, (struct bytes){0});
+    if (!errands_enabled(host)) {
+        tell(host, from, ERRAND_ABSENT, id, (struct bytes){0});
         return;
     }
-    struct run *run = run_new(server, order);
+    struct run *run = run_new(host, &errands->config, order);
     if (run != NULL) guest = calloc(1, sizeof *guest);
     if (guest == NULL) {
         if (run != NULL) run_free(run);
-        tell(server, from, ERRAND_FULL, id, (struct bytes){0});
+        tell(host, from, ERRAND_FULL, id, (struct bytes){0});
         return;
     }
-    *guest = (struct guest){
-        .run = run, .from = from, .id = id, .since_ns = server->now_ns, .heard_ns = server->now_ns};
+    *guest = (struct guest){.run = run,
+        .from = from,
+        .id = id,
+        .since_ns = host->turn_ns(host->ctx),
+        .heard_ns = host->turn_ns(host->ctx)};
     list_prepend(&errands->guests, &guest->link);
 }
 
-static void guest_turn(struct server *server, struct guest *guest)
+static void guest_turn(struct op_host *host, struct guest *guest)
 {
-    struct errands *errands = server->errands;
-    if (server->now_ns - guest->heard_ns >= SILENCE_MS * MILLISECOND) {
+    struct errands *errands = errands_of(host);
+    if (host->turn_ns(host->ctx) - guest->heard_ns >= SILENCE_MS * MILLISECOND) {
         guest_free(errands, guest);
         return;
     }
     if (guest->ended) return;
     if (run_is_new(guest->run)) {
         if (errands->running >= RUNS_MAX) {
-            if (server->now_ns - guest->since_ns < SCHEDULE_WAIT_MS * MILLISECOND) return;
-            tell(server, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
+            if (host->turn_ns(host->ctx) - guest->since_ns < SCHEDULE_WAIT_MS * MILLISECOND) return;
+            tell(host, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
             guest_free(errands, guest);
             return;
         }
@@ -335,47 +343,46 @@ static void guest_turn(struct server *server, struct guest *guest)
     if (!run_step(guest->run)) return;
     guest->ended = true;
     errands->running--;
-    tell_state(server, guest);
+    tell_state(host, guest);
 }
 
-static void on_asked(struct server *server, uint16_t from, enum errand_word word, uint64_t id)
+static void on_asked(struct op_host *host, uint16_t from, enum errand_word word, uint64_t id)
 {
-    LIST_EACH (&server->errands->guests, struct guest, link, guest) {
+    LIST_EACH (&errands_of(host)->guests, struct guest, link, guest) {
         if (guest->id != id || guest->from != from) continue;
         if (word == ERRAND_DROP) {
-            guest_free(server->errands, guest);
+            guest_free(errands_of(host), guest);
         } else {
-            guest->heard_ns = server->now_ns;
-            tell_state(server, guest);
+            guest->heard_ns = host->turn_ns(host->ctx);
+            tell_state(host, guest);
         }
         return;
     }
-    if (word == ERRAND_ASK) tell(server, from, ERRAND_LOST, id, (struct bytes){0});
+    if (word == ERRAND_ASK) tell(host, from, ERRAND_LOST, id, (struct bytes){0});
 }
 
 /* ---- */
 
 static void errands_told(struct op_host *host, uint16_t from, struct bytes message)
 {
-    struct server *server = host->ctx;
     struct codec_reader reader = {.rest = message};
     enum errand_word word = (enum errand_word)codec_get_u8(&reader);
     uint64_t id = codec_get_u64(&reader);
-    if (reader.failed || errands_of(server) == NULL) return;
+    if (reader.failed || errands_of(host) == NULL) return;
     switch (word) {
     case ERRAND_RUN:
-        take_guest(server, from, id, reader.rest);
-        loop_wake(server->loop);
+        take_guest(host, from, id, reader.rest);
+        host->wake(host->ctx);
         break;
     case ERRAND_ASK:
     case ERRAND_DROP:
-        on_asked(server, from, word, id);
+        on_asked(host, from, word, id);
         break;
     default:
-        LIST_EACH (&server->errands->errands, struct errand, link, errand) {
+        LIST_EACH (&errands_of(host)->errands, struct errand, link, errand) {
             if (errand->id != id) continue;
             /* what a node says that was given up is of no interest */
-            if (runner_of(errand) == from) on_news(server, errand, word, reader.rest);
+            if (runner_of(errand) == from) on_news(host, errand, word, reader.rest);
             break;
         }
     }
@@ -383,23 +390,38 @@ static void errands_told(struct op_host *host, uint16_t from, struct bytes messa
 
 static void errands_turn(struct op_host *host)
 {
-    struct server *server = host->ctx;
-    struct errands *errands = server->errands;
+    struct errands *errands = errands_of(host);
     if (errands == NULL) return;
     struct buffer own = errands->own;
     struct codec_reader reader = {.rest = buffer_view(&own)};
     errands->own = (struct buffer){0};
     while (reader.rest.size > 0 && !reader.failed)
-        errands_told(host, node_number(server->node), codec_get_text(&reader));
+        errands_told(host, node_number(host->node), codec_get_text(&reader));
     buffer_deinit(&own);
     LIST_EACH (&errands->guests, struct guest, link, guest)
-        guest_turn(server, guest);
+        guest_turn(host, guest);
 }
 
-struct module errand_module = {.turn = errands_turn,
-    .message = errands_told,
-    .message_first = ERRAND_RUN,
-    .message_last = UINT8_MAX};
+static void errands_check_tickets(struct op_host *host)
+{
+    if (errands_of(host) == NULL) return;
+    LIST_EACH (&errands_of(host)->guests, struct guest, link, guest)
+        run_check_ticket(guest->run);
+}
+
+enum err errands_open(struct op_host *host, const struct executable_config *config)
+{
+    static struct module module = {.turn = errands_turn,
+        .tickets = errands_check_tickets,
+        .message = errands_told,
+        .message_first = ERRAND_RUN,
+        .message_last = UINT8_MAX};
+    struct errands *errands = job_host(host)->errands = calloc(1, sizeof *errands);
+    if (errands == NULL) return ERR_NOMEM;
+    errands->config = *config;
+    module_register(&module);
+    return OK;
+}
 
 static bool is_ours(const struct errands *errands, pid_t process)
 {
@@ -410,20 +432,20 @@ static bool is_ours(const struct errands *errands, pid_t process)
     return false;
 }
 
-void errands_collect_others(const struct server *server)
+void errands_collect_others(const struct op_host *host)
 {
     /* one of ours that is first in line is collected soon, and then the next ones are seen */
     siginfo_t ended = {0};
     while (waitid(P_ALL, 0, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 && ended.si_pid != 0 &&
-        !is_ours(server->errands, ended.si_pid)) {
+        !is_ours(errands_of(host), ended.si_pid)) {
         waitpid(ended.si_pid, NULL, 0);
         ended.si_pid = 0;
     }
 }
 
-void errands_close(struct server *server)
+void errands_close(struct op_host *host)
 {
-    struct errands *errands = server->errands;
+    struct errands *errands = errands_of(host);
     if (errands == NULL) return;
     LIST_EACH (&errands->errands, struct errand, link, errand) {
         errand->node = SCHEDULE_NOBODY;
@@ -433,5 +455,5 @@ void errands_close(struct server *server)
         guest_free(errands, guest);
     buffer_deinit(&errands->own);
     free(errands);
-    server->errands = NULL;
+    job_host(host)->errands = NULL;
 }

@@ -1,1 +1,0 @@
-unit_test(test_child USES server_jobs server_loop SUITES child)
