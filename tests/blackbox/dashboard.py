@@ -274,9 +274,9 @@ def test_a_node_that_falls_silent_or_refuses():
 
 
 def test_the_hour_before_the_page_was_opened():
-    now = int(time.time() * 1000)
     figures = {"n1": {"disk_free": 5 << 30, "memory_bytes": 1 << 30}}
     with StandIn(made_up()) as node, Browser() as browser:
+        now = int(time.time() * 1000)  # after the browser's start, which can be long enough to make a second gap
         # nothing was heard from 30 to 20 minutes ago
         node.history["samples"] = [
             {"at_ms": now - ago * 1000, "state": "NO WRITES" if 600 <= ago < 900 else "OK", "commands_per_second": 77000 if ago == 3000 else 9000,
