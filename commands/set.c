@@ -213,7 +213,7 @@ static void run_smove(struct call *call)
 static void run_sadd(struct call *call)
 {
     int64_t added = 0;
-    struct collection *set = gossip_sadd(call) ? NULL : open_set(call);
+    struct collection *set = gossip_run_set(call, GOSSIP_SADD) ? NULL : open_set(call);
     if (set == NULL) return;
     for (uint32_t i = 2; i < call->argc; i++)
         added += add(set, call->argv[i]);
@@ -223,17 +223,17 @@ static void run_sadd(struct call *call)
 
 static void run_srem(struct call *call)
 {
-    if (!gossip_srem(call)) run_remove_members(call);
+    if (!gossip_run_set(call, GOSSIP_SREM)) run_remove_members(call);
 }
 
 static void run_scard(struct call *call)
 {
-    if (!gossip_scard(call)) run_length(call);
+    if (!gossip_run_set(call, GOSSIP_SCARD)) run_length(call);
 }
 
 static void run_sismember(struct call *call)
 {
-    struct collection *set = gossip_sismember(call) ? NULL : open_set(call);
+    struct collection *set = gossip_run_set(call, GOSSIP_SISMEMBER) ? NULL : open_set(call);
     if (set != NULL) answer_integer(&call->answer, collection_find(set, call->argv[2], NULL));
 }
 
@@ -260,7 +260,7 @@ static void reply_all(struct call *call, struct collection *set)
 
 static void run_smembers(struct call *call)
 {
-    struct collection *set = gossip_smembers(call) ? NULL : open_set(call);
+    struct collection *set = gossip_run_set(call, GOSSIP_SMEMBERS) ? NULL : open_set(call);
     if (set != NULL) reply_all(call, set);
 }
 

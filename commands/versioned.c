@@ -139,7 +139,7 @@ static void run_get(struct call *call)
         return;
     }
     reply(call, found == OK ? VERSIONED_FOUND : VERSIONED_ABSENT, &value);
-    if (value.flags == TYPE_SET) (void)gossip_smembers(call);
+    if (value.flags == TYPE_SET) (void)gossip_run_set(call, GOSSIP_SMEMBERS);
 }
 
 /* Looks whether a write may go on, and (*exists_out) over a key. False: the command is answered. A damaged value has no

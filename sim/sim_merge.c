@@ -396,9 +396,8 @@ static bool see_value(enum merge_type type, struct bytes text, struct view *view
     return type == COUNTER || bytes_equal(text, bytes_of_text(at));
 }
 
-static bool see_member(void *ctx, struct bytes member)
+static bool see_member(struct view *view, struct bytes member)
 {
-    struct view *view = ctx;
     char at[8] = "";
     if (member.size < 2 || member.size >= sizeof at) return false;
     memcpy(at, member.at, member.size);
@@ -593,7 +592,9 @@ static bool look_at(struct machine *machine, uint16_t range, uint32_t key, struc
         view->number = counter_value(value.bytes);
         break;
     case RECORD_SET:
-        set_each(value.bytes, see_member, view);
+        for (struct bytes rest = set_members(value.bytes), member; set_next(&rest, &member);) {
+            if (!see_member(view, member)) break;
+        }
         break;
     case RECORD_NOTHING:
         break;

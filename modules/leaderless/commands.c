@@ -16,8 +16,9 @@ static enum err add(struct staged_change *change, struct bytes stored, const str
 
 bool gossip_adds(struct call *call, struct bytes key, int64_t amount)
 {
-    struct staged_change change = {.make = add, .amount = amount};
-    return staged_change(call, key, &change);
+    if (!call_has(call, MODE_MERGES)) return false;
+    staged_change(call, key, &(struct staged_change){.make = add, .amount = amount});
+    return true;
 }
 
 /* ---- sets ---- */
@@ -27,14 +28,13 @@ static enum err change_members(struct staged_change *change, struct bytes stored
     const struct stamp *stamp, struct buffer *out)
 {
     struct buffer now = {0};
+    enum set_change kind = change->amount > 0 ? SET_ADDS : SET_REMOVES;
     enum err err = OK;
     change->result = 0;
     for (uint32_t i = 0; i < change->count && err == OK; i++) {
         bool changed = false;
         struct buffer next = {0};
-        err = change->amount > 0
-            ? set_add(stored, change->now_ms, stamp, change->members[i], &changed, &next)
-            : set_remove(stored, change->now_ms, stamp, change->members[i], &changed, &next);
+        err = set_change(stored, change->now_ms, stamp, kind, change->members[i], &changed, &next);
         change->result += changed;
         buffer_deinit(&now);
         now = next;
@@ -53,74 +53,40 @@ static size_t size_max(const struct node *node)
     return share < RECORD_MAX ? share : RECORD_MAX;
 }
 
-static bool change_set(struct call *call, int64_t amount)
+static void change_set(struct call *call, int64_t amount)
 {
     struct staged_change change = {.make = change_members,
         .size_max = size_max(call->node),
         .amount = amount,
         .members = call->argv + 2,
         .count = call->argc - 2};
-    return staged_change(call, call->argv[1], &change);
+    staged_change(call, call->argv[1], &change);
 }
 
-bool gossip_sadd(struct call *call)
+static void read_set(struct call *call, enum gossip_set_command command)
 {
-    return call_has(call, MODE_MERGES) && change_set(call, 1);
-}
-
-bool gossip_srem(struct call *call)
-{
-    return call_has(call, MODE_MERGES) && change_set(call, -1);
-}
-
-/* Has `reply` answer from the set's record, which is empty if there is none. */
-static bool read_set(struct call *call, void (*reply)(struct call *call, struct bytes record))
-{
-    struct bytes record;
-    if (!staged_record(call, call->argv[1], &record)) return false;
+    struct bytes record = staged_record(call, call->argv[1]);
     enum record_type type = record_type(record, node_now_ms(call->node));
-    if (type == RECORD_NOTHING || type == RECORD_SET) {
-        reply(call, type == RECORD_SET ? record : (struct bytes){0});
-    } else {
+    if (type != RECORD_NOTHING && type != RECORD_SET) {
         reply_wrong_type(call);
+    } else if (command == GOSSIP_SISMEMBER) {
+        answer_integer(&call->answer, set_has(record, call->argv[2]));
+    } else if (command == GOSSIP_SCARD) {
+        answer_integer(&call->answer, (int64_t)set_count(record));
+    } else {
+        struct bytes members = set_members(record), member;
+        answer_array(&call->answer, set_count(record));
+        while (set_next(&members, &member))
+            answer_bytes(&call->answer, member);
     }
+}
+
+bool gossip_run_set(struct call *call, enum gossip_set_command command)
+{
+    if (!call_has(call, MODE_MERGES)) return false;
+    if (command == GOSSIP_SADD || command == GOSSIP_SREM)
+        change_set(call, command == GOSSIP_SADD ? 1 : -1);
+    else
+        read_set(call, command);
     return true;
-}
-
-static void reply_has(struct call *call, struct bytes record)
-{
-    answer_integer(&call->answer, set_has(record, call->argv[2]));
-}
-
-bool gossip_sismember(struct call *call)
-{
-    return read_set(call, reply_has);
-}
-
-static void reply_size(struct call *call, struct bytes record)
-{
-    answer_integer(&call->answer, (int64_t)set_count(record));
-}
-
-bool gossip_scard(struct call *call)
-{
-    return read_set(call, reply_size);
-}
-
-static bool answer_member(void *ctx, struct bytes member)
-{
-    struct call *call = ctx;
-    answer_bytes(&call->answer, member);
-    return true;
-}
-
-static void reply_members(struct call *call, struct bytes record)
-{
-    answer_array(&call->answer, set_count(record));
-    set_each(record, answer_member, call);
-}
-
-bool gossip_smembers(struct call *call)
-{
-    return read_set(call, reply_members);
 }

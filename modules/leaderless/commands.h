@@ -7,11 +7,15 @@
 
 /* Adds to the key's counter in a bucket of mode gossip. False: the bucket is of another mode. */
 bool gossip_adds(struct call *call, struct bytes key, int64_t amount);
-/* Likewise these commands, on the key's set. */
-bool gossip_sadd(struct call *call);
-bool gossip_srem(struct call *call);
-bool gossip_scard(struct call *call);
-bool gossip_sismember(struct call *call);
-bool gossip_smembers(struct call *call);
+
+enum gossip_set_command {
+    GOSSIP_SADD,
+    GOSSIP_SREM,
+    GOSSIP_SCARD,
+    GOSSIP_SISMEMBER,
+    GOSSIP_SMEMBERS
+};
+/* Runs the command on the set of argument 1. False: the bucket is of another mode. */
+bool gossip_run_set(struct call *call, enum gossip_set_command command);
 
 #endif

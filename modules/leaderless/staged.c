@@ -105,21 +105,17 @@ bool staged_delete(struct call *call, struct bytes key)
     return true;
 }
 
-bool staged_change(struct call *call, struct bytes key, const struct staged_change *change)
+void staged_change(struct call *call, struct bytes key, const struct staged_change *change)
 {
-    if (!call_has(call, MODE_MERGES)) return false;
     ASSERT(call->staged->count == 1 && change->make != NULL);
     struct staged_key *at = find_key(call, key);
     at->change = *change;
     at->change.now_ms = node_now_ms(call->node);
     at->puts = true;
     answer_integer(&call->answer, 0); /* in its place comes the result */
-    return true;
 }
 
-bool staged_record(struct call *call, struct bytes key, struct bytes *record_out)
+struct bytes staged_record(struct call *call, struct bytes key)
 {
-    if (!call_has(call, MODE_MERGES)) return false;
-    *record_out = buffer_view(&find_key(call, key)->request.record);
-    return true;
+    return buffer_view(&find_key(call, key)->request.record);
 }

@@ -53,11 +53,11 @@ uint8_t *staged_put(struct call *call, struct bytes key, const struct value *val
 bool staged_put_argument(struct call *call, struct bytes key, const struct value *value);
 bool staged_delete(struct call *call, struct bytes key);
 
-/* ---- for commands of mode gossip; false: the bucket is of another mode ---- */
+/* ---- for commands of mode gossip ---- */
 
 /* The command makes this change, and nothing else, and is answered when it is done. */
-bool staged_change(struct call *call, struct bytes key, const struct staged_change *change);
+void staged_change(struct call *call, struct bytes key, const struct staged_change *change);
 /* Returns the key's record. */
-bool staged_record(struct call *call, struct bytes key, struct bytes *record_out);
+struct bytes staged_record(struct call *call, struct bytes key);
 
 #endif

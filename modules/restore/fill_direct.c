@@ -126,18 +126,6 @@ static bool start(struct fill_entry *entry, enum leaderless_kind kind)
                entry->bucket, entry->key) == OK;
 }
 
-struct members {
-    struct bytes found;
-    bool all;
-};
-
-static bool find_member(void *ctx, struct bytes member)
-{
-    struct members *members = ctx;
-    members->all = set_has(members->found, member);
-    return members->all;
-}
-
 static bool shows_same(const struct fill_entry *entry, struct bytes found, int64_t now_ms)
 {
     char numbers[2][24];
@@ -150,11 +138,13 @@ static bool shows_same(const struct fill_entry *entry, struct bytes found, int64
     bool counter = entry->value.flags == TYPE_RECORD &&
         record_type(entry->value.bytes, now_ms) == RECORD_COUNTER;
     if (counter && record_has_part(found, RECORD_NOBODY)) return true;
-    struct members members = {.found = found, .all = true};
-    if (given.flags == TYPE_SET && here.flags == TYPE_SET)
-        set_each(entry->value.bytes, find_member, &members);
-    return members.all && given.flags == here.flags && given.expires_ms == here.expires_ms &&
-        (given.flags == TYPE_SET || bytes_equal(given.bytes, here.bytes));
+    if (given.flags != here.flags || given.expires_ms != here.expires_ms) return false;
+    if (given.flags != TYPE_SET) return bytes_equal(given.bytes, here.bytes);
+    struct bytes members = set_members(entry->value.bytes), member;
+    while (set_next(&members, &member)) {
+        if (!set_has(found, member)) return false;
+    }
+    return true;
 }
 
 /* False: the key is being read again. */

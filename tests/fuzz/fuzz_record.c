@@ -16,20 +16,15 @@ static struct bytes next(struct bytes *rest)
     return record;
 }
 
-static bool touch(void *ctx, struct bytes member)
-{
-    struct bytes *record = ctx;
-    ASSERT(set_has(*record, member));
-    return true;
-}
-
 static bool is_sound(struct bytes stored)
 {
     struct record record;
     if (record_get(stored, &record) != OK) return false;
     (void)record_type(stored, 0);
     (void)counter_value(stored);
-    set_each(stored, touch, &stored);
+    struct bytes members = set_members(stored), member;
+    while (set_next(&members, &member))
+        ASSERT(set_has(stored, member));
     return true;
 }
 
@@ -43,7 +38,7 @@ static void check_changes(struct bytes stored)
     buffer_reset(&out, SIZE_MAX);
     if (counter_add(stored, 0, &stamp, 1, &out) == OK) ASSERT(is_sound(buffer_view(&out)));
     buffer_reset(&out, SIZE_MAX);
-    if (set_add(stored, 0, &stamp, bytes_of("m", 1), &changed, &out) == OK) {
+    if (set_change(stored, 0, &stamp, SET_ADDS, bytes_of("m", 1), &changed, &out) == OK) {
         ASSERT(is_sound(buffer_view(&out)) && set_has(buffer_view(&out), bytes_of("m", 1)));
     }
     buffer_deinit(&out);

@@ -4,14 +4,10 @@
 
 enum { COUNT_SIZE = 2 };
 
-bool rows_next(struct bytes *rest, size_t size, struct rows *rows_out)
+struct rows rows_get(struct codec_reader *reader, size_t size)
 {
-    if (rest->size < COUNT_SIZE) return false;
-    *rows_out = (struct rows){.at = rest->at + COUNT_SIZE, .count = load_u16(rest->at)};
-    size_t whole = COUNT_SIZE + rows_out->count * size;
-    if (whole > rest->size) return false;
-    *rest = bytes_of(rest->at + whole, rest->size - whole);
-    return true;
+    size_t count = codec_get_u16(reader);
+    return (struct rows){.at = codec_get_bytes(reader, count * size).at, .count = count};
 }
 
 const uint8_t *rows_find(struct rows rows, size_t size, uint16_t node)
@@ -68,10 +64,11 @@ bool items_open(struct bytes stored, struct items *items_out)
 {
     *items_out = (struct items){0};
     if (stored.size == 0) return true;
-    if (!rows_next(&stored, CELL_SIZE, &items_out->cells)) return false;
-    if (!rows_next(&stored, STAMP_SIZE, &items_out->heard)) return false;
-    items_out->members = stored;
-    return true;
+    struct codec_reader reader = {.rest = stored};
+    items_out->cells = rows_get(&reader, CELL_SIZE);
+    items_out->heard = rows_get(&reader, STAMP_SIZE);
+    items_out->members = reader.rest;
+    return !reader.failed;
 }
 
 static bool is_nothing(const struct items *items)
@@ -100,9 +97,8 @@ uint8_t *items_clear(uint8_t *to, const struct items *items)
     return rows_put(to, items->heard, STAMP_SIZE);
 }
 
-static struct stamp newest_row(struct rows rows, size_t size)
+static struct stamp newest_row(struct rows rows, size_t size, struct stamp newest)
 {
-    struct stamp newest = {0};
     for (size_t i = 0; i < rows.count; i++) {
         struct stamp stamp = load_stamp(rows.at + i * size);
         if (stamp_compare(&stamp, &newest) > 0) newest = stamp;
@@ -110,9 +106,7 @@ static struct stamp newest_row(struct rows rows, size_t size)
     return newest;
 }
 
-struct stamp items_newest(const struct items *items)
+struct stamp items_newest(const struct items *items, struct stamp least)
 {
-    struct stamp cell = newest_row(items->cells, CELL_SIZE);
-    struct stamp heard = newest_row(items->heard, STAMP_SIZE);
-    return stamp_compare(&cell, &heard) > 0 ? cell : heard;
+    return newest_row(items->heard, STAMP_SIZE, newest_row(items->cells, CELL_SIZE, least));
 }

@@ -1,6 +1,7 @@
 #ifndef MODULES_LEADERLESS_GOSSIP_ITEMS_INTERNAL_H
 #define MODULES_LEADERLESS_GOSSIP_ITEMS_INTERNAL_H
 
+#include "base/codec.h"
 #include "modules/leaderless/gossip/record.h"
 
 /* What a record has beside its register. Functions that write take where to write, with room for all of it, and return
@@ -28,7 +29,8 @@ bool items_sound(const struct items *items);
 uint8_t *items_merge(uint8_t *to, const struct items *a, const struct items *b);
 /* As they are when all that is seen of them has been removed. */
 uint8_t *items_clear(uint8_t *to, const struct items *items);
-struct stamp items_newest(const struct items *items);
+/* Returns the newest of the items' stamps and `least`. */
+struct stamp items_newest(const struct items *items, struct stamp least);
 
 /* ---- pieces ---- */
 
@@ -50,8 +52,8 @@ static inline uint64_t row_time(const uint8_t *row)
 }
 /* The row of this node, or NULL. */
 const uint8_t *rows_find(struct rows rows, size_t size, uint16_t node);
-/* Takes them from the front of `rest`. False: they are cut. */
-bool rows_next(struct bytes *rest, size_t size, struct rows *rows_out);
+/* Consumes rows of `size` bytes each. The result must not be used if the reader has failed. */
+struct rows rows_get(struct codec_reader *reader, size_t size);
 /* Nodes rise from 1, and there is a time everywhere. */
 bool rows_sound(struct rows rows, size_t size);
 uint8_t *rows_put(uint8_t *to, struct rows rows, size_t size);

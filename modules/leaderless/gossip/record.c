@@ -137,12 +137,6 @@ static enum record_type type_of(
     return items->members.size > 0 ? RECORD_SET : RECORD_NOTHING;
 }
 
-static struct stamp newest_of(const struct record *record, const struct items *items)
-{
-    struct stamp newest = items_newest(items);
-    return stamp_compare(&record->stamp, &newest) > 0 ? record->stamp : newest;
-}
-
 struct items items_of(struct bytes stored, struct record *record_out)
 {
     struct items items;
@@ -172,7 +166,7 @@ struct stamp record_newest(struct bytes stored)
 {
     struct record record;
     struct items items = items_of(stored, &record);
-    return newest_of(&record, &items);
+    return items_newest(&items, record.stamp);
 }
 
 /* ---- changes ---- */
@@ -181,7 +175,7 @@ static enum err begin(struct bytes stored, const struct stamp *stamp, struct cha
 {
     ASSERT(stamp->node > 0);
     change->items = items_of(stored, &change->record);
-    struct stamp newest = newest_of(&change->record, &change->items);
+    struct stamp newest = items_newest(&change->items, change->record.stamp);
     change->stamp = *stamp;
     if (stamp->time > newest.time) return OK;
     if (newest.time == UINT64_MAX) return ERR_FULL;

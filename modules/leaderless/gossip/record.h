@@ -71,14 +71,12 @@ enum err counter_add(struct bytes stored, int64_t now_ms, const struct stamp *st
     struct buffer *out) MUST_CHECK;
 /* The sum of what all nodes have added; 0 if there is no counter. It stays within the range of its type. */
 int64_t counter_value(struct bytes stored);
-/* *added_out: the set did not have it before; it is written again even so, to win over who removes it at the same
- * time elsewhere. */
-enum err set_add(struct bytes stored, int64_t now_ms, const struct stamp *stamp,
-    struct bytes member, bool *added_out, struct buffer *out) MUST_CHECK;
-/* *removed_out: the set had it before; if not, the record is as it was. Removing a member removes what was seen of it:
- * who adds it at the same time elsewhere, wins. */
-enum err set_remove(struct bytes stored, int64_t now_ms, const struct stamp *stamp,
-    struct bytes member, bool *removed_out, struct buffer *out) MUST_CHECK;
+/* Adds or removes a member; *changed_out: the set has gained or lost it. A member that is there already is added again,
+ * to win over a concurrent removal. A removal covers only the additions that this record has seen, and leaves a record
+ * without the member as it was. */
+enum set_change { SET_ADDS, SET_REMOVES };
+enum err set_change(struct bytes stored, int64_t now_ms, const struct stamp *stamp,
+    enum set_change kind, struct bytes member, bool *changed_out, struct buffer *out) MUST_CHECK;
 /* The node has changed the counter or set: its next change goes on from here, so it must not lose the record while that
  * shows anything. */
 bool record_has_part(struct bytes stored, uint16_t node);
@@ -95,7 +93,8 @@ enum err record_carry(
     struct bytes stored, const struct stamp *stamp, struct buffer *out) MUST_CHECK;
 bool set_has(struct bytes stored, struct bytes member);
 uint64_t set_count(struct bytes stored);
-/* In order of bytes; each() returns false to stop. */
-void set_each(struct bytes stored, bool (*each)(void *ctx, struct bytes member), void *ctx);
+/* Returns the encoded members, from which set_next() takes one at a time, in byte order. False: none is left. */
+struct bytes set_members(struct bytes stored);
+bool set_next(struct bytes *members, struct bytes *member_out);
 
 #endif

@@ -16,15 +16,11 @@ struct member {
 /* Takes it from the front; false: there is none, or it is cut. */
 static bool member_next(struct bytes *rest, struct member *member_out)
 {
-    if (rest->size < NAME_SIZE_SIZE) return false;
-    size_t size = load_u32(rest->at);
-    struct bytes behind = bytes_of(rest->at + NAME_SIZE_SIZE, rest->size - NAME_SIZE_SIZE);
-    if (size > behind.size) return false;
-    member_out->name = bytes_of(behind.at, size);
-    behind = bytes_of(behind.at + size, behind.size - size);
-    if (!rows_next(&behind, DOT_SIZE, &member_out->dots)) return false;
-    *rest = behind;
-    return true;
+    struct codec_reader reader = {.rest = *rest};
+    member_out->name = codec_get_text(&reader);
+    member_out->dots = rows_get(&reader, DOT_SIZE);
+    if (!reader.failed) *rest = reader.rest;
+    return !reader.failed;
 }
 
 static uint8_t *put_name(uint8_t *to, struct bytes name)
@@ -159,70 +155,54 @@ static uint8_t *put_heard(uint8_t *to, const struct change *change)
     return heard_merge(to, change->items.heard, (struct rows){.at = stamp, .count = 1});
 }
 
-enum err set_add(struct bytes stored, int64_t now_ms, const struct stamp *stamp,
-    struct bytes member, bool *added_out, struct buffer *out)
+enum err set_change(struct bytes stored, int64_t now_ms, const struct stamp *stamp,
+    enum set_change kind, struct bytes member, bool *changed_out, struct buffer *out)
 {
     struct change change;
     TRY(change_begin(stored, now_ms, RECORD_SET, stamp, &change));
     struct bytes before, behind;
     bool had = find(change.items.members, member, &before, &behind);
+    if (!had && kind == SET_REMOVES) {
+        *changed_out = false;
+        return buffer_append(out, stored.at, stored.size);
+    }
     if (!had && stored.size + member.size + ITEMS_MORE > RECORD_MAX) return ERR_FULL;
     uint8_t *to =
         record_begin(out, &change.record, change.record.items.size + member.size + ITEMS_MORE);
     if (to == NULL) return ERR_NOMEM;
     to = put_bytes(put_heard(to, &change), before);
-    to = put_added(to, member, &change.stamp);
+    if (kind == SET_ADDS) to = put_added(to, member, &change.stamp);
     record_end(out, put_bytes(to, behind));
-    *added_out = !had;
+    *changed_out = !had || kind == SET_REMOVES;
     return OK;
 }
 
-enum err set_remove(struct bytes stored, int64_t now_ms, const struct stamp *stamp,
-    struct bytes member, bool *removed_out, struct buffer *out)
-{
-    struct change change;
-    TRY(change_begin(stored, now_ms, RECORD_SET, stamp, &change));
-    struct bytes before, behind;
-    if (!find(change.items.members, member, &before, &behind)) {
-        TRY(buffer_append(out, stored.at, stored.size));
-        *removed_out = false;
-        return OK;
-    }
-    uint8_t *to = record_begin(out, &change.record, change.record.items.size + ITEMS_MORE);
-    if (to == NULL) return ERR_NOMEM;
-    to = put_bytes(put_heard(to, &change), before);
-    record_end(out, put_bytes(to, behind));
-    *removed_out = true;
-    return OK;
-}
-
-static struct bytes members_of(struct bytes stored)
+struct bytes set_members(struct bytes stored)
 {
     struct record record;
     return items_of(stored, &record).members;
 }
 
+bool set_next(struct bytes *members, struct bytes *member_out)
+{
+    struct member member;
+    if (!member_next(members, &member)) return false;
+    *member_out = member.name;
+    return true;
+}
+
 bool set_has(struct bytes stored, struct bytes member)
 {
     struct bytes before, behind;
-    return find(members_of(stored), member, &before, &behind);
+    return find(set_members(stored), member, &before, &behind);
 }
 
 uint64_t set_count(struct bytes stored)
 {
-    struct bytes rest = members_of(stored);
+    struct bytes rest = set_members(stored);
     struct member member;
     uint64_t count = 0;
     while (member_next(&rest, &member))
         count++;
     return count;
-}
-
-void set_each(struct bytes stored, bool (*each)(void *ctx, struct bytes member), void *ctx)
-{
-    struct bytes rest = members_of(stored);
-    struct member member;
-    bool more = true;
-    while (more && member_next(&rest, &member))
-        more = each(ctx, member.name);
 }

@@ -161,9 +161,9 @@ static enum err apply(
     case ADD:
         return counter_add(stored, NOW_MS, &write->stamp, write->change, out);
     case SET_ADD:
-        return set_add(stored, NOW_MS, &write->stamp, member, &added, out);
+        return set_change(stored, NOW_MS, &write->stamp, SET_ADDS, member, &added, out);
     case SET_REMOVE:
-        return set_remove(stored, NOW_MS, &write->stamp, member, changed, out);
+        return set_change(stored, NOW_MS, &write->stamp, SET_REMOVES, member, changed, out);
     case KINDS:
         break;
     }

@@ -78,7 +78,7 @@ static enum err add(struct replica *replica, struct bytes member, bool expected)
     struct buffer out = {0};
     struct stamp stamp = stamp_at(replica, ++now);
     bool added = expected;
-    enum err err = set_add(stored(replica), 0, &stamp, member, &added, &out);
+    enum err err = set_change(stored(replica), 0, &stamp, SET_ADDS, member, &added, &out);
     cr_assert_eq(added, expected);
     return replace(replica, err, &out);
 }
@@ -88,7 +88,8 @@ static enum err take_out(struct replica *replica, const char *member, bool expec
     struct buffer out = {0};
     struct stamp stamp = stamp_at(replica, ++now);
     bool removed = expected;
-    enum err err = set_remove(stored(replica), 0, &stamp, bytes_of_text(member), &removed, &out);
+    enum err err =
+        set_change(stored(replica), 0, &stamp, SET_REMOVES, bytes_of_text(member), &removed, &out);
     cr_assert_eq(removed, expected);
     return replace(replica, err, &out);
 }
@@ -344,20 +345,14 @@ Test(gossip_record, removed_members_leave_nothing_behind)
         struct buffer out = {0};
         struct stamp stamp = stamp_at(&a, ++now);
         bool removed;
-        enum err err = set_remove(stored(&a), 0, &stamp, bytes_of(&i, sizeof i), &removed, &out);
+        enum err err =
+            set_change(stored(&a), 0, &stamp, SET_REMOVES, bytes_of(&i, sizeof i), &removed, &out);
         cr_assert_eq(replace(&a, err, &out), OK);
     }
     cr_assert_eq(a.record.size, size);
 }
 
-static bool note(void *ctx, struct bytes member)
-{
-    struct buffer *seen = ctx;
-    cr_assert_eq(buffer_append(seen, member.at, member.size), OK);
-    return !bytes_equal(member, bytes_of_text("c"));
-}
-
-Test(gossip_record, members_come_in_order_until_nobody_wants_more)
+Test(gossip_record, members_come_in_order)
 {
     static const char *const members[] = {"d", "b", "", "c", "bb"};
     for (size_t i = 0; i < sizeof members / sizeof members[0]; i++)
@@ -365,8 +360,10 @@ Test(gossip_record, members_come_in_order_until_nobody_wants_more)
     meet();
     cr_assert_eq(set_count(stored(&a)), 5);
     struct buffer seen = {0};
-    set_each(stored(&a), note, &seen);
-    cr_assert(bytes_equal(buffer_view(&seen), bytes_of_text("bbbc")));
+    struct bytes rest = set_members(stored(&a)), member;
+    while (set_next(&rest, &member))
+        cr_assert_eq(buffer_append(&seen, member.at, member.size), OK);
+    cr_assert(bytes_equal(buffer_view(&seen), bytes_of_text("bbbcd")));
     buffer_deinit(&seen);
 }
 
