@@ -18,12 +18,6 @@
 
 enum { AT_ONCE = 256, PAGES_MAX = 64, FORGOTTEN_MS = 5000 };
 
-struct deletion {
-    struct leaderless_request request; /* first */
-    struct clearing *clearing;
-    struct deletion *next; /* that is not under way */
-};
-
 struct clearing {
     struct list_link link; /* in clearings_of() */
     struct op_host *host;
@@ -39,7 +33,8 @@ struct clearing {
     uint32_t running;
     enum node_outcome outcome; /* the worst */
     uint64_t wanted_ns; /* when it was last asked for */
-    struct deletion *idle, deletions[AT_ONCE];
+    struct leaderless_request deletions[AT_ONCE];
+    struct leaderless_request *idle[AT_ONCE]; /* a stack of unused ones, from `running` on */
 };
 
 static struct list *clearings_of(const struct op_host *host)
@@ -61,8 +56,8 @@ static void clearing_free(struct clearing *clearing)
 {
     list_remove(&clearing->link);
     for (uint32_t i = 0; i < AT_ONCE; i++) {
-        leaderless_cancel(leaderless_of(clearing->host), &clearing->deletions[i].request);
-        buffer_deinit(&clearing->deletions[i].request.record);
+        leaderless_cancel(leaderless_of(clearing->host), &clearing->deletions[i]);
+        buffer_deinit(&clearing->deletions[i].record);
     }
     buffer_deinit(&clearing->keys);
     free(clearing);
@@ -88,12 +83,9 @@ static void go_on(struct clearing *clearing);
 
 static void on_deleted(struct leaderless_request *request, enum node_outcome outcome)
 {
-    struct deletion *deletion = (struct deletion *)request;
-    struct clearing *clearing = deletion->clearing;
+    struct clearing *clearing = request->ctx;
     ASSERT(clearing->running > 0);
-    deletion->next = clearing->idle;
-    clearing->idle = deletion;
-    clearing->running--;
+    clearing->idle[--clearing->running] = request;
     if (outcome == NODE_REPLIED && request->err != OK) outcome = NODE_UNAVAILABLE;
     if (outcome != NODE_REPLIED && clearing->outcome != NODE_UNKNOWN) clearing->outcome = outcome;
     if (is_awaited(clearing)) go_on(clearing);
@@ -101,15 +93,15 @@ static void on_deleted(struct leaderless_request *request, enum node_outcome out
 
 static void start(struct clearing *clearing, struct bytes key)
 {
-    struct deletion *deletion = clearing->idle;
     ASSERT(clearing->running < AT_ONCE && clearing->bucket <= clearing->last);
-    deletion->request = (struct leaderless_request){.done = on_deleted, .change = remove_all};
-    if (leaderless_start(leaderless_of(clearing->host), &deletion->request, LEADERLESS_WRITE,
-            clearing->bucket, key) != OK) {
+    struct leaderless_request *request = clearing->idle[clearing->running];
+    *request =
+        (struct leaderless_request){.done = on_deleted, .ctx = clearing, .change = remove_all};
+    if (leaderless_start(leaderless_of(clearing->host), request, LEADERLESS_WRITE, clearing->bucket,
+            key) != OK) {
         clearing->outcome = NODE_UNAVAILABLE;
         return;
     }
-    clearing->idle = deletion->next;
     clearing->running++;
 }
 
@@ -154,7 +146,7 @@ static bool list(struct clearing *clearing)
 static void go_on(struct clearing *clearing)
 {
     ASSERT(clearing->stage == DELETES);
-    while (clearing->outcome == NODE_REPLIED && clearing->idle != NULL) {
+    while (clearing->outcome == NODE_REPLIED && clearing->running < AT_ONCE) {
         /* keys of one bucket are all deleted before those of the next are listed */
         if (buffer_view(&clearing->keys).size == 0 && (clearing->running > 0 || !list(clearing)))
             break;
@@ -195,8 +187,7 @@ static struct clearing *clearing_new(struct op_host *host, const struct node_exe
         .position = {.only_range = execution->range},
         .outcome = NODE_REPLIED};
     for (uint32_t i = 0; i < AT_ONCE; i++) {
-        clearing->deletions[i] = (struct deletion){.clearing = clearing, .next = clearing->idle};
-        clearing->idle = &clearing->deletions[i];
+        clearing->idle[i] = &clearing->deletions[i];
     }
     list_append(clearings_of(host), &clearing->link);
     return clearing;

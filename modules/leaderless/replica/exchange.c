@@ -396,9 +396,8 @@ static void on_keys(struct leaderless *leaderless, uint16_t from, const struct t
         .floor = floor_of(leaderless, telling->range),
         .their_floor = telling->stamp.time};
     struct node_position position = node_position_behind(leaderless->local, telling->key);
-    if (telling->record.size < BITS) return;
-    visit.bits = telling->record.at;
-    visit.theirs.rest = bytes_of(telling->record.at + BITS, telling->record.size - BITS);
+    visit.theirs.rest = telling->record;
+    visit.bits = codec_get_bytes(&visit.theirs, BITS).at;
     bool their_end = codec_get_u8(&visit.theirs) != 0;
     visit.last = codec_get_text(&visit.theirs);
     if (visit.theirs.failed || visit.last.size > LOCAL_KEY_MAX) return;

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/hash.h"
 #include "modules/leaderless/replica/internal.h"
 
@@ -210,10 +211,8 @@ static void send_waiting(struct neighbour *neighbour)
 void hint_merged(struct leaderless *leaderless, uint16_t member, uint64_t id)
 {
     struct neighbour *neighbour = neighbour_of(leaderless, member);
-    uint8_t *at = neighbour == NULL ? NULL : buffer_reserve(&neighbour->merged, sizeof id);
-    if (at == NULL) return; /* it asks again */
-    store_u64(at, id);
-    buffer_wrote(&neighbour->merged, sizeof id);
+    /* without memory the member sends its record again */
+    if (neighbour != NULL) codec_put_u64(&neighbour->merged, id);
 }
 
 void hints_confirm(struct leaderless *leaderless)

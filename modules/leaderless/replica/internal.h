@@ -241,8 +241,6 @@ uint64_t floor_of(struct leaderless *leaderless, uint16_t range);
 void floor_raise(struct leaderless *leaderless, uint16_t range, uint64_t time);
 /* Both have all that one of them had, and `floor` was that of one of them then. */
 void tend_met(struct leaderless *leaderless, uint16_t range, uint16_t member, uint64_t floor);
-/* Stamps up to this time are so old that the range's keeper may have deletions forgotten that have them. */
-uint64_t tend_forgettable(struct leaderless *leaderless);
 /* What comes with an older stamp, some replica may take for something that was deleted. */
 uint64_t tend_forgotten(struct leaderless *leaderless, uint16_t range);
 /* Whether a record may be taken from a member without a vote: it may be of a time before this replica was one, and have

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/hash.h"
 #include "modules/leaderless/replica/internal.h"
 
@@ -14,13 +15,9 @@
  * A full disk takes what removes something, and nothing else. What it refuses is dropped, since deletions wait behind
  * it; whoever has sent it hears nothing, and tries again. */
 
-/* The head of an entry of leaderless.puts; key and record follow it. */
-struct put_head {
-    struct receipt receipt;
-    uint32_t key_size, record_size;
-};
-
-enum { PUTS_MAX = 32 << 20, PUT_HEAD = sizeof(struct put_head), TRANSACTION_BYTES = 8 << 20 };
+enum { PUTS_MAX = 32 << 20, TRANSACTION_BYTES = 8 << 20 };
+/* An entry of leaderless.puts is a struct receipt, and the key and the record as texts. */
+enum { PUT_HEAD = sizeof(struct receipt) + 2 * sizeof(uint32_t) };
 
 struct bytes local_key(uint8_t *at, uint16_t bucket, struct bytes key)
 {
@@ -187,6 +184,7 @@ bool local_shows(struct bytes stored)
 struct put {
     struct receipt receipt;
     struct bytes key, record;
+    size_t size; /* in leaderless.puts */
 };
 
 void local_put(struct leaderless *leaderless, struct bytes key, struct bytes record,
@@ -199,24 +197,23 @@ void local_put(struct leaderless *leaderless, struct bytes key, struct bytes rec
     /* it comes again */
     if (puts->size - puts->head > PUTS_MAX || !sums_ready(leaderless, range_of(leaderless, key)))
         return;
-    uint8_t *at = buffer_reserve(puts, size);
-    if (at == NULL) return;
-    struct put_head head = {*receipt, (uint32_t)key.size, (uint32_t)record.size};
-    memcpy(at, &head, PUT_HEAD);
-    memcpy(at + PUT_HEAD, key.at, key.size);
-    if (record.size > 0) memcpy(at + PUT_HEAD + key.size, record.at, record.size);
-    buffer_wrote(puts, size);
+    if (buffer_reserve(puts, size) == NULL) return;
+    codec_put_bytes(puts, bytes_of(receipt, sizeof *receipt));
+    codec_put_text(puts, key);
+    codec_put_text(puts, record);
 }
 
+/* Returns the oldest entry; its size is 0 if the queue is empty. */
 static struct put first_put(const struct buffer *puts)
 {
-    const uint8_t *at = puts->at + puts->head;
-    struct put_head head;
-    memcpy(&head, at, PUT_HEAD);
-    ASSERT(puts->size - puts->head >= (size_t)PUT_HEAD + head.key_size + head.record_size);
-    return (struct put){.receipt = head.receipt,
-        .key = bytes_of(at + PUT_HEAD, head.key_size),
-        .record = bytes_of(at + PUT_HEAD + head.key_size, head.record_size)};
+    struct codec_reader reader = {.rest = buffer_view(puts)};
+    struct put put = {0};
+    codec_get_copy(&reader, sizeof put.receipt, &put.receipt);
+    put.key = codec_get_text(&reader);
+    put.record = codec_get_text(&reader);
+    put.size = buffer_view(puts).size - reader.rest.size;
+    ASSERT_IF(reader.failed, put.size == 0);
+    return put;
 }
 
 /* Whether the store may grow by the record, besides what the open transaction has. ERR_AGAIN: it is to be asked again
@@ -267,29 +264,26 @@ void local_forget(struct leaderless *leaderless, uint16_t range, struct bytes ke
 {
     ASSERT(range <= node_ranges(leaderless->node));
     struct buffer *drops = &leaderless->drops;
-    size_t size = DROP_HEAD + key.size;
-    uint8_t *at = buffer_view(drops).size > DROPS_MAX ? NULL : buffer_reserve(drops, size);
-    if (at == NULL) return;
-    store_u64(at, digest);
-    store_u16(at + 8, range);
-    store_u16(at + 10, (uint16_t)key.size);
-    memcpy(at + DROP_HEAD, key.at, key.size);
-    buffer_wrote(drops, size);
+    if (buffer_view(drops).size > DROPS_MAX || buffer_reserve(drops, DROP_HEAD + key.size) == NULL)
+        return;
+    codec_put_u64(drops, digest);
+    codec_put_u16(drops, range);
+    codec_put_u16(drops, (uint16_t)key.size);
+    codec_put_bytes(drops, key);
 }
 
 static void drop_all(struct leaderless *leaderless)
 {
-    struct bytes rest = buffer_view(&leaderless->drops);
+    struct codec_reader reader = {.rest = buffer_view(&leaderless->drops)};
     enum err err = OK;
-    if (rest.size == 0 || !local_begin(leaderless, 4 * rest.size)) return;
-    while (rest.size > 0 && err == OK) {
-        size_t size = load_u16(rest.at + 10);
-        uint16_t range = load_u16(rest.at + 8);
-        ASSERT(rest.size >= DROP_HEAD + size);
+    if (reader.rest.size == 0 || !local_begin(leaderless, 4 * reader.rest.size)) return;
+    while (reader.rest.size > 0 && err == OK) {
+        uint64_t digest = codec_get_u64(&reader);
+        uint16_t range = codec_get_u16(&reader);
+        struct bytes key = codec_get_bytes(&reader, codec_get_u16(&reader));
+        ASSERT(!reader.failed);
         /* without its sums a range is not changed */
-        if (leaderless->tended[range].summed)
-            err = drop(leaderless, range, bytes_of(rest.at + DROP_HEAD, size), load_u64(rest.at));
-        rest = bytes_of(rest.at + DROP_HEAD + size, rest.size - DROP_HEAD - size);
+        if (leaderless->tended[range].summed) err = drop(leaderless, range, key, digest);
     }
     (void)local_end(leaderless, err == OK);
     buffer_reset(&leaderless->drops, 0);
@@ -380,13 +374,6 @@ static void keep_receipt(
     (*count)++;
 }
 
-static size_t next_size(const struct buffer *puts)
-{
-    if (puts->size == puts->head) return 0;
-    struct put put = first_put(puts);
-    return PUT_HEAD + put.key.size + put.record.size;
-}
-
 /* What could not be written for this reason keeps its place. */
 static bool stays(enum err err)
 {
@@ -402,7 +389,7 @@ static enum err write_next(
         struct put put = first_put(puts);
         enum err err = merge_put(leaderless, &put);
         *receipt_out = put.receipt;
-        *size_out = next_size(puts);
+        *size_out = put.size;
         if (!stays(err)) buffer_consume(puts, *size_out);
         return err;
     }
@@ -433,8 +420,8 @@ static bool write_some(struct leaderless *leaderless)
     while (leaderless->open_bytes < TRANSACTION_BYTES) {
         struct receipt receipt;
         /* not for all that waits: that may be more than there ever is room for */
-        room =
-            node_admit_removal(node, 2 * (leaderless->open_bytes + next_size(&leaderless->puts)));
+        room = node_admit_removal(
+            node, 2 * (leaderless->open_bytes + first_put(&leaderless->puts).size));
         if (room != OK && (room != ERR_TOO_LARGE || wrote)) break;
         err = write_next(leaderless, &receipt, &size);
         if (err == ERR_NOT_FOUND || stays(err)) break;

@@ -80,7 +80,8 @@ void tend_met(struct leaderless *leaderless, uint16_t range, uint16_t member, ui
     if (floor != 0) tell_floor(leaderless, member, range, set.config.index, floor);
 }
 
-uint64_t tend_forgettable(struct leaderless *leaderless)
+/* Stamps up to this time are so old that the range's keeper may have deletions forgotten that have them. */
+static uint64_t tend_forgettable(struct leaderless *leaderless)
 {
     return (uint64_t)(clock_ms(leaderless) - leaderless->forget_after_ms) << 16;
 }
