@@ -62,6 +62,8 @@ enum command_kind {
     KIND_FUNCTION_CALL, /* its script is a function of a library */
     KIND_SCRIPT_FLUSH, /* drops all scripts */
     KIND_FUNCTION_FLUSH, /* drops all functions */
+    KIND_CLIENT, /* manages connections, and leaves a preceding CLIENT CACHING in force */
+    KIND_CLIENT_CACHING, /* the same, and decides whether the next command is tracked */
 };
 
 enum { CATALOG_RANGE = 1 }; /* where a COMMAND_CATALOG runs */
@@ -92,7 +94,7 @@ struct command {
     const char *summary;
 
     /* The following fields are optional; a row sets them by name. */
-    enum command_kind kind;
+    enum command_kind kind; /* a subcommand that sets none has that of its container */
     uint32_t variant; /* tells a `run` that several rows share which command it runs, such as LEFT for LPOP */
     uint32_t inner_at; /* see COMMAND_WRAPS */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */

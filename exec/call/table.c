@@ -85,12 +85,14 @@ void command_table_add(const struct command *family)
         ASSERT(command_index.count < COMMANDS_MAX && size <= COMMAND_NAME_MAX);
         ASSERT(command_has(family, COMMAND_WRAPS) == (family->inner_at > 0));
         ASSERT(command_has(family, COMMAND_VERSIONED) == (family->permitted_as != NULL));
-        if (!command_is_top_level(family) && !command_has(family, COMMAND_VERSIONED)) {
-            struct bytes container = bytes_of(family->name, strcspn(family->name, "|"));
-            command_index.commands[command_place(command_find(container))].subcommands++;
-        }
         struct command *command = &command_index.commands[command_index.count];
         *command = *family;
+        if (!command_is_top_level(family) && !command_has(family, COMMAND_VERSIONED)) {
+            struct bytes name = bytes_of(family->name, strcspn(family->name, "|"));
+            struct command *container = &command_index.commands[command_place(command_find(name))];
+            container->subcommands++;
+            if (command->kind == KIND_PLAIN) command->kind = container->kind;
+        }
         derive_keys(command);
         if (command->categories == NULL) {
             derive_categories(command, command_index.categories[command_index.count]);

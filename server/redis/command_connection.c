@@ -709,7 +709,7 @@ const struct command commands_connection[] = {
     {"auth", -2, COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS,
         run_auth, "[user] password", "connection", "1.0.0", "O(1)", "Authenticate to the server"},
     {"client", -2, 0, NO_KEYS, NULL, "", "connection", "2.4.0", "Depends on subcommand.",
-        "A container for client connection commands"},
+        "A container for client connection commands", .kind = KIND_CLIENT},
     {"client|getname", 2, COMMAND_LOADING, NO_KEYS, run_client_getname, "", "connection", "2.6.9",
         "O(1)", "Get the current connection name"},
     {"client|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "connection", "5.0.0", "O(1)",

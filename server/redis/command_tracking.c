@@ -265,7 +265,8 @@ static void run_trackinginfo(struct call *call)
 const struct command commands_tracking[] = {
     {"client|caching", 3, COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_caching, "YES|NO",
         "connection", "6.0.0", "O(1)",
-        "Instruct the server about tracking or not keys in the next request"},
+        "Instruct the server about tracking or not keys in the next request",
+        .kind = KIND_CLIENT_CACHING},
     {"client|getredir", 2, COMMAND_LOADING, NO_KEYS, run_getredir, "", "connection", "6.0.0",
         "O(1)", "Get tracking notifications redirection client ID if any"},
     {"client|tracking", -3, COMMAND_LOADING, NO_KEYS, run_tracking,

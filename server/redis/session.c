@@ -229,13 +229,18 @@ static void take_pushes(struct session *session)
 }
 
 /* What stands first in the ring is not to be told: errors take the place of its replies. */
-static bool replace_front(struct session *session, const char *error)
+static bool replace_front(struct session *session, enum ticket_state state)
 {
+    enum answer_error error = state == TICKET_UNKNOWN ? ANSWER_UNKNOWN : ANSWER_UNAVAILABLE;
+    const char *text = state == TICKET_UNKNOWN
+        ? "the outcome is not known: the write may or may not have been applied"
+        : "the answer could not be confirmed by a majority; nothing was changed";
     struct held *front = RING_FIRST(&session->held);
     struct buffer errors = {0};
     struct buffer *out = &session->out;
+    struct answer answer = {.format = resp_format(session->client.dialect), .out = &errors};
     for (uint32_t i = 0; i < front->replies; i++)
-        resp_error(&errors, "%s", error);
+        answer_error(&answer, error, "%s", text);
     session->server->counters.errors += front->replies;
     size_t place = (size_t)(session->out_released - session->out_given);
     size_t old = (size_t)(front->end - session->out_released);
@@ -257,11 +262,6 @@ static bool replace_front(struct session *session, const char *error)
     return room;
 }
 
-static const char unknown_error[] =
-    "UNKNOWN the outcome is not known: the write may or may not have been applied";
-static const char refused_error[] =
-    "CLUSTERDOWN the answer could not be confirmed by a majority; nothing was changed";
-
 /* Releases what waits no more and hands it to the loop; replies that came to nothing become errors. */
 static void session_release(struct session *session)
 {
@@ -271,8 +271,7 @@ static void session_release(struct session *session)
         enum ticket_state state =
             ticket == 0 ? TICKET_DONE : node_ticket(session->server->node, ticket);
         if (state == TICKET_WAITING) break;
-        if (state != TICKET_DONE &&
-            !replace_front(session, state == TICKET_UNKNOWN ? unknown_error : refused_error)) {
+        if (state != TICKET_DONE && !replace_front(session, state)) {
             session_close(session);
             return;
         }
@@ -545,7 +544,8 @@ static void on_input(struct conn *conn, size_t size, bool probed)
         return;
     }
     if (probed) {
-        resp_error(&session->out, "ERR unknown command 'PROBE'");
+        struct answer answer = client_answer(&session->client);
+        answer_error(&answer, ANSWER_WRONG, "unknown command 'PROBE'");
         replied(session, 0);
     }
     if (session->asked_ns == 0) session->asked_ns = server->now_ns;

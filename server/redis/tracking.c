@@ -188,11 +188,17 @@ static void invalidate(
     mark_due(tracker);
 }
 
+/* Appends a key to those of an invalidation. A string has the same form in both versions of RESP. */
+static void append_key(struct buffer *keys, struct bytes name)
+{
+    answer_bytes(&(struct answer){.format = resp_format(2), .out = keys}, name);
+}
+
 static void invalidate_key(struct tracker *tracker, uint64_t behind, struct bytes name)
 {
     struct buffer *key = &tracking_of(tracker)->key;
     buffer_reset(key, SIZE_MAX);
-    resp_bulk(key, name);
+    append_key(key, name);
     invalidate(tracker, behind, 1, key);
     if (key->failed) buffer_deinit(key);
 }
@@ -385,7 +391,7 @@ static void broadcast(struct tracker *tracker, const struct change *change)
         if (!bytes_have_prefix(change->key, buffer_view(&prefix->prefix))) continue;
         uint64_t behind = own ? tracker->taken : tracker->last_read;
         if (behind > prefix->behind) prefix->behind = behind;
-        resp_bulk(&prefix->keys, change->key);
+        append_key(&prefix->keys, change->key);
         prefix->count++;
         if (prefix->keys.size > KEYS_BYTES_MAX) tell_prefix(tracker, prefix);
     }
@@ -517,9 +523,10 @@ static bool may_read(const struct command *command, uint32_t argc, const struct 
     return inner != NULL && command_has(inner, COMMAND_READ | COMMAND_SCRIPT);
 }
 
-static bool name_begins(const struct command *command, const char *text)
+static bool keeps_caching(const struct command *command)
 {
-    return command != NULL && bytes_have_prefix(bytes_of_text(command->name), bytes_of_text(text));
+    return command != NULL &&
+        (command->kind == KIND_CLIENT || command->kind == KIND_CLIENT_CACHING);
 }
 
 /* Returns whether the command reads, or one of the transaction that it runs. */
@@ -533,9 +540,9 @@ static bool track_command(
         return reads;
     }
     if (!command_has(command, COMMAND_EXEC)) return false;
-    for (const struct queued_command *at = client->queue; at != NULL; at = at->next) {
+    QUEUE_EACH (client, at) {
         /* it will run only when the reads behind it have */
-        if (name_begins(at->command, "client|caching") && (tracker->flags & TRACKER_OPTIN) != 0)
+        if (at->command->kind == KIND_CLIENT_CACHING && (tracker->flags & TRACKER_OPTIN) != 0)
             tracker->flags |= TRACKER_CACHING;
         if (may_read(at->command, at->argc, at->argv))
             track_keys(tracker, at->command, at->argc, at->argv);
@@ -613,7 +620,7 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
         return false;
     }
     if (reads && !client_waits_long(client)) tracker->last_read = tracker->taken;
-    if (!queues && name_begins(command, "client|")) tracker->caching = tracker->taken;
+    if (!queues && keeps_caching(command)) tracker->caching = tracker->taken;
     tracking_trim(session->server);
     return true;
 }
