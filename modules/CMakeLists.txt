@@ -27,7 +27,8 @@ layer(modules_leaderless_replica SOURCES leaderless/replica/check.c leaderless/r
   leaderless/replica/operation.c leaderless/replica/records.c leaderless/replica/sums.c leaderless/replica/sweep.c
   leaderless/replica/tend.c
   USES cluster_node exec_wire modules_leaderless_quorum)
-layer(modules_acl SOURCES acl/rights.c acl/rights_wire.c acl/sight.c acl/users.c acl/users_change.c acl/users_execute.c
+layer(modules_acl SOURCES acl/commands.c acl/denials.c
+  acl/rights.c acl/rights_wire.c acl/sight.c acl/users.c acl/users_change.c acl/users_execute.c
   acl/users_news.c acl/user_limits.c acl/user_record.c
   USES exec_dispatch modules_acl_rules modules_pubsub_core)
 layer(modules_directory SOURCES directory/commands.c directory/own.c directory/own_module.c directory/own_request.c
@@ -37,7 +38,7 @@ layer(modules_leaderless SOURCES leaderless/clear.c leaderless/commands.c leader
   leaderless/leaderless_mode.c leaderless/leaderless_module.c leaderless/staged.c
   USES exec_dispatch modules_leaderless_replica)
 layer(modules_changefeed SOURCES changefeed/change.c changefeed/changefeed.c changefeed/changes.c changefeed/position.c
-  changefeed/tail.c
+  changefeed/commands.c changefeed/tail.c
   USES modules_acl)
 layer(modules_pubsub SOURCES pubsub/classes.c pubsub/commands.c pubsub/messages.c pubsub/outbox.c USES modules_acl)
 layer(modules_lua SOURCES lua/catalog.c lua/catalog_copy.c lua/eval.c lua/eval_prepare.c lua/eval_time.c

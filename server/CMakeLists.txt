@@ -3,7 +3,7 @@ layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/
 layer(server_core SOURCES core/auth.c core/clients.c core/redact.c core/share.c core/tls.c
   USES exec_dispatch server_loop PkgConfig::SODIUM)
 layer(server_config SOURCES config/config.c config/config_file.c config/machine.c config/paths.c USES cluster_map)
-layer(server_security SOURCES security/audit.c security/audit_commands.c security/audit_sink.c security/denials.c
+layer(server_security SOURCES security/audit.c security/audit_commands.c security/audit_sink.c
   security/login.c security/secret.c security/secret_file.c
   USES cluster_net modules_acl server_core)
 layer(server_observe SOURCES observe/activity.c observe/activity_report.c observe/buckets.c observe/diagnosis.c
@@ -14,7 +14,7 @@ layer(server_redis
   SOURCES redis/accept.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
-          redis/command_acl.c redis/command_watch.c redis/command_page.c redis/command_tracking.c
+          redis/command_page.c redis/command_tracking.c
   USES server_observe commands)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c

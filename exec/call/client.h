@@ -61,6 +61,8 @@ struct op_door {
         char text_out[CLIENT_PLACE_MAX]);
     /* NULL: nothing can be said to its clients unasked. As client_push(). */
     void (*push)(struct op_client *client, struct bytes message);
+    /* For DURAMEN.WATCH: returns the bytes that wait to be sent, and whether some are pushes of this turn. */
+    uint64_t (*unsent)(const struct op_client *client, bool *has_pushes_out);
     /* The command whose answer comes next has read these keys without naming them: texts as in base/codec.h.
      * Empty: too many to list. Only for a client with an `author`; may be NULL. */
     void (*derived)(struct op_client *client, struct bytes keys);
@@ -142,6 +144,14 @@ static inline bool client_takes_pushes(const struct op_client *client)
 static inline void client_push(struct op_client *client, struct bytes message)
 {
     if (!client->closing) client->door->push(client, message);
+}
+
+/* Marks the client as `closing`. Its door closes it later, not within this call. */
+static inline void client_disconnect(struct op_client *client)
+{
+    if (client->closing) return;
+    client->closing = true;
+    client->door->give_up(client);
 }
 
 static inline bool client_is_greedy(const struct op_client *client, uint64_t held)

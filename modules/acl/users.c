@@ -34,6 +34,12 @@ const struct acl_table *users_acl_table(void)
     return &acl_commands;
 }
 
+bool command_is_in_category(const struct command *command, struct bytes name)
+{
+    uint32_t category, categories = users_acl_table()->at[command_place(command)].categories;
+    return acl_category_find(name, &category) && (categories >> category & 1) != 0;
+}
+
 /* NULL: no memory. */
 static struct user *user_new(struct bytes name, const char *rules)
 {
@@ -129,6 +135,7 @@ enum err users_open(struct op_host *host)
     struct users *users = host->users = calloc(1, sizeof *users);
     if (users == NULL) return ERR_NOMEM;
     host->users_unsure = true;
+    users->denials.most = DENIALS_KEPT;
     users->standard = enter(host, user_new_almighty(default_name));
     if (users->standard != NULL &&
         acl_user_load(
@@ -147,6 +154,7 @@ void users_close(struct op_host *host)
         leave(host, user);
         user_release(user);
     }
+    denials_trim(&users->denials, 0);
     table_deinit(&users->by_name);
     acl_user_release(users->nobody);
     free(users);

@@ -2,6 +2,7 @@
 #define MODULES_ACL_USERS_H
 
 #include "exec/call/host.h"
+#include "modules/acl/denials.h"
 #include "modules/acl/rules/acl.h"
 
 /* This node's table of users, made from the records of range 0 (cluster/node/users.h). It changes between turns of the
@@ -46,6 +47,7 @@ struct users {
     bool all_channels; /* users that are made through this node begin with them */
     bool heedless; /* the operator wants clients served even while this node is unsure */
     uint64_t patience_ns; /* until then clients wait while op_host.users_unsure */
+    struct denials denials; /* ACL LOG */
     struct users_news *news; /* modules/acl/users_news.c's */
 };
 
@@ -53,6 +55,8 @@ struct users {
 void users_index_commands(void);
 /* The command table as ACL rules see it. A command has the same command_place() in both. */
 const struct acl_table *users_acl_table(void);
+/* Whether the command is in the ACL category with this name, which is given without its @. */
+bool command_is_in_category(const struct command *command, struct bytes name);
 
 /* Makes host->users, with `default` alone. ERR_NOMEM. */
 enum err users_open(struct op_host *host) MUST_CHECK;
@@ -87,5 +91,10 @@ void user_release(struct user *user);
 
 /* The client is this user from its next command on; NULL: a stranger. Sets `known`. */
 void client_set_user(struct op_client *client, struct user *user);
+/* The name of the client's user. An unauthenticated client counts as `default`, as in Redis. */
+static inline const char *client_user_name(const struct op_client *client)
+{
+    return client->user != NULL ? client->user->name : ACL_DEFAULT_NAME;
+}
 
 #endif

@@ -58,4 +58,11 @@ void changefeed_close(struct changefeed *feed);
 /* "put", "delete" or "clear". */
 const char *change_name(const struct change *change);
 
+/* ---- DURAMEN.WATCH (modules/changefeed/commands.c) ---- */
+
+/* Ends the client's DURAMEN.WATCH, if it has one. */
+void changefeed_unwatch(struct op_client *client);
+/* The client's output has been sent, so there is room for more events. */
+void changefeed_on_sent(struct op_client *client);
+
 #endif

@@ -134,10 +134,8 @@ static void sliced_review(struct waiter *waiter, const struct acl_user *before)
     const struct sliced *sliced = (const struct sliced *)waiter;
     struct op_client *client = waiter->client;
     for (uint32_t i = sliced->names.taken; sliced->subscribes && i < sliced->names.count; i++) {
-        if (client->closing || client_may_subscribe(client, sliced->kind, sliced->names.argv[i]))
-            continue;
-        client->closing = true;
-        client->door->give_up(client);
+        if (!client->closing && !client_may_subscribe(client, sliced->kind, sliced->names.argv[i]))
+            client_disconnect(client);
     }
 }
 

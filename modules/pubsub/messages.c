@@ -60,13 +60,6 @@ static void encode(struct answer *answer, const struct pubsub_message *message)
     answer_bytes(answer, message->payload);
 }
 
-static void disconnect(struct op_client *client)
-{
-    if (client->closing) return;
-    client->closing = true;
-    client->door->give_up(client);
-}
-
 static void on_deliver(
     void *ctx, struct subscriber *subscriber, const struct pubsub_message *message)
 {
@@ -88,7 +81,7 @@ static void on_deliver(
     }
     /* it shall know that it has missed something */
     buffer_deinit(encoded);
-    disconnect(client);
+    client_disconnect(client);
 }
 
 static void on_setting(void *ctx, uint32_t setting)
@@ -277,7 +270,7 @@ static void listener_review(struct waiter *waiter, const struct acl_user *before
     (void)before;
     if (client_may_all(waiter->client)) return;
     if (!subscriber_has_only(&((struct listener *)waiter)->subscriber, is_allowed, waiter->client))
-        disconnect(waiter->client);
+        client_disconnect(waiter->client);
 }
 
 static const struct waiter_kind listens = {

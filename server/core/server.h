@@ -149,16 +149,6 @@ struct error_count {
     uint64_t count;
 };
 
-/* For ACL LOG (server/security/denials.h). */
-enum denial_reason { DENIED_AUTH, DENIED_COMMAND, DENIED_KEY, DENIED_CHANNEL, DENIED_BUCKET };
-enum { DENIAL_REASONS = DENIED_BUCKET + 1 };
-struct denials {
-    struct list entries; /* the one that happened last first */
-    int64_t most;
-    uint64_t next_id;
-    uint64_t counts[DENIAL_REASONS];
-};
-
 /* For LATENCY: the worst of each second in which something was over the threshold, and of all. */
 enum { LATENCY_EVENTS = 2, LATENCY_SAMPLES = 160 };
 struct latency_sample {
@@ -238,7 +228,6 @@ struct server {
     struct auth *auth; /* server/core/auth.c's */
     struct audit *audit; /* server/security/audit.c's; NULL: off */
     struct list audit_changes; /* that wait for their answers: server/security/audit_commands.c */
-    struct denials denials;
     struct user *rescuer; /* server/security/login.c's: `default` under config.rescue; else NULL */
     uint64_t warn_ns; /* likewise: no warning before then */
     const char

@@ -166,11 +166,11 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("total_error_replies", "%llu", U(counters->errors));
     FIELD("protocol_errors", "%llu", U(counters->protocol_errors));
     FIELD("auth_failures", "%llu", U(counters->auth_failures));
-    FIELD("acl_access_denied_auth", "%llu", U(server->denials.counts[DENIED_AUTH]));
-    FIELD("acl_access_denied_cmd", "%llu", U(server->denials.counts[DENIED_COMMAND]));
-    FIELD("acl_access_denied_key", "%llu", U(server->denials.counts[DENIED_KEY]));
-    FIELD("acl_access_denied_channel", "%llu", U(server->denials.counts[DENIED_CHANNEL]));
-    FIELD("acl_access_denied_bucket", "%llu", U(server->denials.counts[DENIED_BUCKET]));
+    FIELD("acl_access_denied_auth", "%llu", U(server->op.users->denials.counts[DENIED_AUTH]));
+    FIELD("acl_access_denied_cmd", "%llu", U(server->op.users->denials.counts[DENIED_COMMAND]));
+    FIELD("acl_access_denied_key", "%llu", U(server->op.users->denials.counts[DENIED_KEY]));
+    FIELD("acl_access_denied_channel", "%llu", U(server->op.users->denials.counts[DENIED_CHANNEL]));
+    FIELD("acl_access_denied_bucket", "%llu", U(server->op.users->denials.counts[DENIED_BUCKET]));
     FIELD("slow_readers_dropped", "%llu", U(counters->slow_readers));
     FIELD("throttled", "%llu", U(server->op.throttled));
     FIELD("http_requests", "%llu", U(counters->http_requests));

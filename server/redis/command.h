@@ -45,17 +45,9 @@ void operations_open(struct server *server);
 /* server/redis/command_connection.c. For closing sessions and RESET: back to how a new connection is. */
 void connection_reset(struct session *session);
 
-/* server/redis/command_watch.c: ends its DURAMEN.WATCH, if it has one. */
-void watch_stop(struct session *session);
-/* Its output has left: there is room for more events. */
-void watch_on_sent(struct session *session);
-
 /* server/redis/command_cluster.c: as op_door.place(). */
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,
     char text_out[CLIENT_PLACE_MAX]);
-
-/* server/redis/command_describe.c: `category` is without its @. */
-bool in_category(const struct command *command, struct bytes category);
 
 /* server/redis/command_latency.c: notes a command that was over the threshold in server->latency. */
 void latency_record(struct server *server, const struct call *call, uint64_t duration_ms);

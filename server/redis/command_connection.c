@@ -6,6 +6,7 @@
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/rights.h"
+#include "modules/changefeed/changefeed.h"
 #include "modules/directory/own.h"
 #include "modules/pubsub/messages.h"
 #include "server/redis/command.h"
@@ -76,7 +77,7 @@ void connection_reset(struct session *session)
     own_forget_all(&session->client);
     client_unsubscribe_all(&session->client);
     tracking_stop(session);
-    watch_stop(session);
+    changefeed_unwatch(&session->client);
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
@@ -350,12 +351,6 @@ static void run_hello(struct call *call)
 
 /* CLIENT */
 
-/* A stranger counts as `default`, as in Redis. */
-static const char *user_name_of(const struct session *session)
-{
-    return session->client.user != NULL ? session->client.user->name : ACL_DEFAULT_NAME;
-}
-
 static void describe_client(
     const struct session *session, const struct session *asking, struct buffer *out)
 {
@@ -402,7 +397,7 @@ static void describe_client(
             sizeof *session,
         session->conn.sending.size > session->conn.sending.head ? "rw" : "r",
         session->client.last_command == NULL ? "NULL" : session->client.last_command->name,
-        user_name_of(session), tracker != NULL ? (long long)tracker->redirect : -1,
+        client_user_name(&session->client), tracker != NULL ? (long long)tracker->redirect : -1,
         session->client.dialect, session->lib_name, session->lib_version);
 }
 
@@ -578,7 +573,7 @@ static bool kill_matches(const struct kill_filter *filter, const struct session 
     return is_of_type(session, filter->type) && (session->flags & SESSION_CLOSING) == 0 &&
         (filter->id == 0 || filter->id == (int64_t)session->id) &&
         (filter->user == NULL ||
-            bytes_equal(*filter->user, bytes_of_text(user_name_of(session)))) &&
+            bytes_equal(*filter->user, bytes_of_text(client_user_name(&session->client)))) &&
         (filter->address == NULL ||
             bytes_equal(*filter->address, bytes_of_text(session->address))) &&
         (filter->local_address == NULL ||

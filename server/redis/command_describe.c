@@ -1,6 +1,7 @@
 #include "server/redis/command.h"
 
 #include <ctype.h>
+#include <stdio.h>
 
 #include "base/check.h"
 #include "resp/glob.h"
@@ -61,28 +62,18 @@ static void reply_flags(struct call *call, const struct command *command)
     reply_words(call, words, count);
 }
 
-enum { CATEGORY_SIZE = 24 };
-
-/* Takes the next word of a list such as "@read @string"; false: there is none. */
-static bool next_category(const char **at, char word_out[CATEGORY_SIZE])
-{
-    size_t size = strcspn(*at, " ");
-    ASSERT(size < CATEGORY_SIZE);
-    memcpy(word_out, *at, size);
-    word_out[size] = 0;
-    *at += size + ((*at)[size] == ' ');
-    return size > 0;
-}
-
 static void reply_categories(struct call *call, const struct command *command)
 {
     uint64_t count = 0;
     for (const char *at = command->categories; *at != 0; at++)
         count += *at == '@';
     answer_set(&call->answer, count);
-    char word[CATEGORY_SIZE];
-    for (const char *at = command->categories; next_category(&at, word);)
+    for (const char *at = command->categories; (at = strchr(at, '@')) != NULL; at++) {
+        char word[24];
+        int size = snprintf(word, sizeof word, "%.*s", (int)strcspn(at, " "), at);
+        ASSERT((size_t)size < sizeof word);
         answer_status(&call->answer, word);
+    }
 }
 
 /* A key specification says what is done with some keys, where the search for them begins, and how it goes on. */
@@ -356,15 +347,6 @@ static void run_command_docs(struct call *call)
     }
 }
 
-bool in_category(const struct command *command, struct bytes category)
-{
-    char word[CATEGORY_SIZE];
-    for (const char *at = command->categories; next_category(&at, word);) {
-        if (argument_is(category, word + 1)) return true;
-    }
-    return false;
-}
-
 static void run_command_list(struct call *call)
 {
     bool filtered = call->argc == 5 && argument_is(call->argv[2], "filterby");
@@ -381,7 +363,7 @@ static void run_command_list(struct call *call)
     size_t mark = answer_array_begin(&call->answer);
     for (uint32_t i = 0; i < count; i++) {
         bool wanted = !by_module; /* there are no modules */
-        if (by_category) wanted = in_category(&table[i], call->argv[4]);
+        if (by_category) wanted = command_is_in_category(&table[i], call->argv[4]);
         if (by_pattern)
             wanted = glob_match(call->argv[4], bytes_of_text(table[i].name), true, &work);
         if (work > GLOB_WORK_MAX) {

@@ -21,7 +21,6 @@
 #include "resp/glob.h"
 #include "server/observe/settings.h"
 #include "server/observe/slowlog.h"
-#include "server/security/denials.h"
 #include "types/hll.h"
 
 /* The server itself: INFO, CONFIG, SLOWLOG and what little else Redis's tools ask for. */
@@ -129,8 +128,8 @@ static const char *take_pubsub_default(struct call *call, struct bytes value, bo
 
 static void set_denials_kept(struct server *server, int64_t value)
 {
-    server->denials.most = value;
-    denials_trim(&server->denials, (uint64_t)value);
+    server->op.users->denials.most = value;
+    denials_trim(&server->op.users->denials, (uint64_t)value);
 }
 
 static void set_tracking_keys(struct server *server, int64_t value)
@@ -270,7 +269,7 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
         {"acl-pubsub-default",
             .text = server->op.users->all_channels ? "allchannels" : "resetchannels",
             .take = take_pubsub_default},
-        {"acllog-max-len", .number = server->denials.most, .set = set_denials_kept,
+        {"acllog-max-len", .number = server->op.users->denials.most, .set = set_denials_kept,
             .most = DENIALS_KEPT_MAX},
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
@@ -500,7 +499,7 @@ static void run_config_resetstat(struct call *call)
     (void)command_table(&count);
     server->counters = (struct server_counters){0};
     memset(server->error_counts, 0, sizeof server->error_counts);
-    memset(server->denials.counts, 0, sizeof server->denials.counts);
+    memset(server->op.users->denials.counts, 0, sizeof server->op.users->denials.counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
     quota_host(&server->op)->keys_evicted = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {

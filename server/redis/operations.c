@@ -11,7 +11,6 @@
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 #include "server/security/audit_commands.h"
-#include "server/security/denials.h"
 
 /* What operations ask of this server: time, limits, and to be counted. */
 
@@ -138,21 +137,8 @@ static void on_relayed(
 /* Every refusal for lack of a right ends here. */
 static void on_forbidden(void *ctx, const struct op_client *client, const struct refusal *refusal)
 {
-    static const enum denial_reason reasons[] = {[LACKS_COMMAND] = DENIED_COMMAND,
-        [LACKS_BUCKET] = DENIED_BUCKET,
-        [LACKS_KEY] = DENIED_KEY,
-        [LACKS_ALL_KEYS] = DENIED_KEY,
-        [LACKS_KEYS_OF_PATTERN] = DENIED_KEY,
-        [LACKS_CHANNEL] = DENIED_CHANNEL};
-    static const char *const contexts[] = {
-        [REFUSED_ALONE] = "toplevel", [REFUSED_IN_MULTI] = "multi", [REFUSED_IN_SCRIPT] = "lua"};
-    struct denial denial = {.reason = reasons[refusal->lack],
-        .context = contexts[refusal->context],
-        .object = refusal->lack == LACKS_KEYS_OF_PATTERN ? bytes_of_text("*") : refusal->object,
-        .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
-        .client = client};
     struct server *server = ctx;
-    denials_note(server, &denial);
+    denials_note_refusal(client, refusal);
     if (server->audit != NULL) audit_refusal(server, client, refusal);
 }
 
@@ -170,7 +156,6 @@ void operations_open(struct server *server)
     operations_register();
     server->push_limits = (struct push_limits){.hard = 32 << 20, .soft = 8 << 20, .soft_s = 60};
     server->tracking_keys_max = 1000000;
-    server->denials.most = DENIALS_KEPT;
     server->op = (struct op_host){.node = server->node,
         .forget_after_ms = server->config.forget_after_s * 1000,
         .seed = server->io.seed,

@@ -5,6 +5,7 @@
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "modules/acl/users_requests.h"
+#include "modules/changefeed/changefeed.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 #include "server/security/audit_commands.h"
@@ -355,7 +356,7 @@ static void on_sent(struct conn *conn)
 {
     struct session *session = session_of(conn);
     account(session);
-    if (session->client.listens > 0) watch_on_sent(session);
+    if (session->client.listens > 0) changefeed_on_sent(&session->client);
     if (session->out_released > session->out_given ||
         (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) {
         mark_dirty(session);
@@ -709,6 +710,13 @@ static void on_push(struct op_client *client, struct bytes message)
     session_count(session, session->pushes.capacity - capacity);
 }
 
+static uint64_t on_unsent(const struct op_client *client, bool *has_pushes_out)
+{
+    const struct session *session = session_of_client(client);
+    *has_pushes_out = session->pushes.size > 0;
+    return session_output_bytes(session);
+}
+
 const struct op_door session_door = {.answered = on_answered,
     .resume = on_resume,
     .give_up = on_give_up,
@@ -718,6 +726,7 @@ const struct op_door session_door = {.answered = on_answered,
     .waits = on_waits,
     .place = cluster_place,
     .push = on_push,
+    .unsent = on_unsent,
     .derived = tracking_derived};
 
 /* ---- beginning and end ---- */

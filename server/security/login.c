@@ -5,7 +5,6 @@
 #include "base/logger.h"
 #include "server/core/auth.h"
 #include "server/security/audit.h"
-#include "server/security/denials.h"
 
 /* A password is compared with the hashes of its user here, and with the node's own by auth_check(), which also sets the
  * pace for all. The same is done whether the name is a user's or not. */
@@ -44,7 +43,7 @@ static void login_note(
         .user = name,
         .client = client->client,
         .address = client->address};
-    denials_note(client->server, &denial);
+    denials_note(&client->server->op, &denial);
 }
 
 struct user *login_default(const struct server *server)
@@ -193,7 +192,6 @@ enum err login_open(struct server *server)
 
 void login_close(struct server *server)
 {
-    denials_trim(&server->denials, 0);
     user_release(server->rescuer);
     server->rescuer = NULL;
 }

@@ -4,8 +4,6 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
-#include "server/security/denials.h"
-
 struct fixture *fixture;
 
 static void on_turn_begin(void *ctx)
@@ -76,7 +74,6 @@ void finish(void)
     cr_assert_eq(server->client_bytes, 0);
     loop_close(server->loop);
     op_close(&server->op);
-    denials_trim(&server->denials, 0);
     fake_node_free(fixture->node);
     free(fixture);
 }

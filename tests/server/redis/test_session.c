@@ -13,7 +13,6 @@
 #include "server/observe/slowlog.h"
 #include "server/observe/verdict.h"
 #include "server/redis/command.h"
-#include "server/security/denials.h"
 #include "tests/temp_folder.h"
 
 /* Sessions and dispatcher over a real node, whose log writes stop at a gate: a test decides when what
@@ -221,7 +220,6 @@ static void finish(void)
     while (server->sessions.count > 0)
         turn();
     auth_close(server);
-    denials_trim(&server->denials, 0);
     verdict_close(server);
     cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
         (unsigned long long)server->client_bytes);

@@ -1,12 +1,9 @@
-#include "server/redis/command.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/random.h>
 
 #include "modules/acl/rights.h"
 #include "modules/acl/users_requests.h"
-#include "server/security/denials.h"
 
 /* ACL. Users are shown as this node has them; a change goes to the leader of range 0 (modules/acl/users_requests.h). */
 
@@ -28,8 +25,7 @@ static void run_without_file(struct call *call)
 
 static void run_whoami(struct call *call)
 {
-    const struct user *user = call->client->user;
-    answer_text(&call->answer, user != NULL ? user->name : ACL_DEFAULT_NAME);
+    answer_text(&call->answer, client_user_name(call->client));
 }
 
 static int compare_names(const void *a, const void *b)
@@ -45,7 +41,7 @@ static void reply_users(struct call *call, void (*reply)(struct call *, const st
     const struct user **sorted = malloc(all->count * sizeof(struct user *));
     size_t count = 0;
     if (sorted == NULL) {
-        answer_error(&call->answer, ANSWER_FAILED, "out of memory");
+        reply_no_memory(call);
         return;
     }
     LIST_EACH (all, struct user, link, user)
@@ -174,7 +170,8 @@ static void reply_category(struct call *call, struct bytes name)
     const struct command *table = command_table(&count);
     size_t mark = answer_array_begin(&call->answer);
     for (const struct command *command = table; command < table + count; command++) {
-        if (command_has(command, COMMAND_VERSIONED) || !in_category(command, name)) continue;
+        if (command_has(command, COMMAND_VERSIONED) || !command_is_in_category(command, name))
+            continue;
         answer_text(&call->answer, command->name);
         found++;
     }
@@ -248,7 +245,7 @@ static void reply_denial(struct call *call, const struct denial_entry *entry)
 
 static void run_log(struct call *call)
 {
-    struct denials *denials = &call_server(call)->denials;
+    struct denials *denials = &call->host->users->denials;
     int64_t wanted = 10;
     if (call->argc > 3) {
         reply_wrong_subcommand(call);

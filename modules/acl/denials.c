@@ -1,9 +1,9 @@
-#include "server/security/denials.h"
+#include "modules/acl/denials.h"
 
 #include <stdlib.h>
 
 #include "exec/wire/wire.h"
-#include "modules/acl/users.h"
+#include "modules/acl/rights.h"
 
 /* As in Redis, only the newest entries are looked at for one that is alike. */
 enum { ALIKE_WITHIN_MS = 60000, ALIKE_AMONG = 10 };
@@ -69,24 +69,24 @@ static struct denial_entry *new_entry(const struct denial *denial)
 
 /* The same for every door. Libraries take the line apart and miss Redis' figures of times and buffers, so these are
  * there, as 0. */
-static void describe_client(struct server *server, const struct denial *denial, struct buffer *out)
+static void describe_client(struct op_host *host, const struct denial *denial, struct buffer *out)
 {
     const struct op_client stranger = {.address = denial->address};
     const struct op_client *client = denial->client != NULL ? denial->client : &stranger;
-    const char *bucket = node_bucket_name(server->node, client->bucket);
+    const char *bucket = node_bucket_name(host->node, client->bucket);
     buffer_printf(out,
         "id=%llu addr=%s name=%s age=0 idle=0 flags=%s db=%s sub=0 psub=0 ssub=0 multi=%lld qbuf=0 "
         "qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=0 user=%s",
         (unsigned long long)client->id, client->address != NULL ? client->address : "",
         client->name != NULL ? client->name : "", client->in_multi ? "x" : "N",
         bucket != NULL ? bucket : "0", client->in_multi ? (long long)client->queue_count : -1,
-        client->user != NULL ? client->user->name : ACL_DEFAULT_NAME);
+        client_user_name(client));
 }
 
-static void add_entry(struct server *server, const struct denial *denial)
+static void add_entry(struct op_host *host, const struct denial *denial)
 {
-    struct denials *denials = &server->denials;
-    int64_t now_ms = node_now_ms(server->node);
+    struct denials *denials = &host->users->denials;
+    int64_t now_ms = node_now_ms(host->node);
     struct denial_entry *entry = find_alike(denials, denial, now_ms);
     if (entry != NULL) {
         list_remove(&entry->link);
@@ -100,7 +100,7 @@ static void add_entry(struct server *server, const struct denial *denial)
     entry->count++;
     entry->last_ms = now_ms;
     buffer_reset(&entry->client_info, SIZE_MAX);
-    describe_client(server, denial, &entry->client_info);
+    describe_client(host, denial, &entry->client_info);
     denials_trim(denials, (uint64_t)denials->most);
 }
 
@@ -115,24 +115,42 @@ static void send_with_reply(struct op_host *host, const struct denial *denial)
     if (host->denials.failed) buffer_deinit(&host->denials);
 }
 
-void denials_note(struct server *server, const struct denial *denial)
+void denials_note(struct op_host *host, const struct denial *denial)
 {
-    server->denials.counts[denial->reason]++;
-    add_entry(server, denial);
-    send_with_reply(&server->op, denial);
+    host->users->denials.counts[denial->reason]++;
+    add_entry(host, denial);
+    send_with_reply(host, denial);
 }
 
-void denials_receive(void *server, const struct op_client *client, struct bytes entries)
+void denials_note_refusal(const struct op_client *client, const struct refusal *refusal)
+{
+    static const enum denial_reason reasons[] = {[LACKS_COMMAND] = DENIED_COMMAND,
+        [LACKS_BUCKET] = DENIED_BUCKET,
+        [LACKS_KEY] = DENIED_KEY,
+        [LACKS_ALL_KEYS] = DENIED_KEY,
+        [LACKS_KEYS_OF_PATTERN] = DENIED_KEY,
+        [LACKS_CHANNEL] = DENIED_CHANNEL};
+    static const char *const contexts[] = {
+        [REFUSED_ALONE] = "toplevel", [REFUSED_IN_MULTI] = "multi", [REFUSED_IN_SCRIPT] = "lua"};
+    struct denial denial = {.reason = reasons[refusal->lack],
+        .context = contexts[refusal->context],
+        .object = refusal->lack == LACKS_KEYS_OF_PATTERN ? bytes_of_text("*") : refusal->object,
+        .user = bytes_of_text(client_user_name(client)),
+        .client = client};
+    denials_note(client->host, &denial);
+}
+
+void denials_receive(void *ctx, const struct op_client *client, struct bytes entries)
 {
     struct codec_reader reader = {.rest = entries};
-    struct denial denial = {.context = "lua",
-        .user = bytes_of_text(client->user != NULL ? client->user->name : ACL_DEFAULT_NAME),
-        .client = client};
+    struct denial denial = {
+        .context = "lua", .user = bytes_of_text(client_user_name(client)), .client = client};
+    (void)ctx;
     while (reader.rest.size > 0) {
         uint8_t reason = codec_get_u8(&reader);
         denial.object = codec_get_text(&reader);
         if (reader.failed || reason >= DENIAL_REASONS) return;
         denial.reason = reason;
-        add_entry(server, &denial);
+        add_entry(client->host, &denial);
     }
 }

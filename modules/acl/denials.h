@@ -1,12 +1,21 @@
-#ifndef SERVER_SECURITY_DENIALS_H
-#define SERVER_SECURITY_DENIALS_H
+#ifndef MODULES_ACL_DENIALS_H
+#define MODULES_ACL_DENIALS_H
 
-#include "server/core/server.h"
+#include "exec/call/host.h"
 
 /* What ACL LOG shows: the last logins and requests that this node has refused. Those that are alike and come within a
  * minute are one entry. Entries have a bounded size, and there is a bounded number of them. */
 
 enum { DENIALS_KEPT = 128, DENIALS_KEPT_MAX = 16384, DENIAL_TEXT_MAX = 256 };
+
+enum denial_reason { DENIED_AUTH, DENIED_COMMAND, DENIED_KEY, DENIED_CHANNEL, DENIED_BUCKET };
+enum { DENIAL_REASONS = DENIED_BUCKET + 1 };
+struct denials {
+    struct list entries; /* the one that happened last first */
+    int64_t most;
+    uint64_t next_id;
+    uint64_t counts[DENIAL_REASONS];
+};
 
 struct denial {
     enum denial_reason reason;
@@ -29,9 +38,11 @@ struct denial_entry {
 
 /* Logs and counts a denial. If a script runs here for a client of another node, a copy of the entry goes there with the
  * script's reply. */
-void denials_note(struct server *server, const struct denial *denial);
+void denials_note(struct op_host *host, const struct denial *denial);
+/* The same for a command that lacks a permission. */
+void denials_note_refusal(const struct op_client *client, const struct refusal *refusal);
 /* Logs the entries that came with a reply: op_host.denied(). */
-void denials_receive(void *server, const struct op_client *client, struct bytes entries);
+void denials_receive(void *ctx, const struct op_client *client, struct bytes entries);
 /* Keeps the newest `most`. */
 void denials_trim(struct denials *denials, uint64_t most);
 const char *denial_reason_name(enum denial_reason reason);

@@ -1,10 +1,9 @@
 #include "exec/call/waiter.h"
 #include "modules/changefeed/changefeed.h"
-#include "server/redis/command.h"
 
 /* DURAMEN.WATCH: a changefeed as pushes. They are made as the client takes them, so a slow one is not disconnected. */
 
-enum { AHEAD_BYTES = CLIENT_LITTLE, LOOK_NS = 20000000 };
+enum { AHEAD_BYTES = 64 << 10, LOOK_NS = 20000000 };
 
 struct watcher {
     struct waiter waiter;
@@ -37,7 +36,7 @@ static void push_event(struct op_client *client, const struct changefeed_event *
     if (puts && change->type == TYPE_STRING) answer_bytes(&answer, change->value);
     if (puts && change->type != TYPE_STRING) answer_null(&answer);
     if (message.failed) {
-        session_close(session_of_client(client));
+        client_disconnect(client);
     } else {
         client_push(client, buffer_view(&message));
     }
@@ -79,20 +78,20 @@ static void answer_first(struct watcher *watcher)
 static void on_wake(struct waiter *waiter)
 {
     struct watcher *watcher = (struct watcher *)waiter;
-    struct session *session = session_of_client(waiter->client);
+    bool has_pushes;
     struct changefeed_event event;
     if (!watcher->answered) {
         answer_first(watcher);
         return;
     }
-    while (session_output_bytes(session) < AHEAD_BYTES) {
+    while (waiter->client->door->unsent(waiter->client, &has_pushes) < AHEAD_BYTES) {
         if (waiter->client->closing || !changefeed_next(watcher->feed, &event)) return;
         push_event(waiter->client, &event);
         if (event.kind != EVENT_END) continue;
         waiter_end(waiter);
         return;
     }
-    look_in(watcher, session->pushes.size > 0 ? 0 : LOOK_NS);
+    look_in(watcher, has_pushes ? 0 : LOOK_NS);
 }
 
 static void on_end(struct waiter *waiter)
@@ -110,15 +109,15 @@ static size_t bytes_of_watcher(const struct waiter *waiter)
 static const struct waiter_kind watches = {
     .end = on_end, .wake = on_wake, .bytes = bytes_of_watcher};
 
-void watch_stop(struct session *session)
+void changefeed_unwatch(struct op_client *client)
 {
-    struct waiter *waiter = waiter_find(&session->client, &watches);
+    struct waiter *waiter = waiter_find(client, &watches);
     if (waiter != NULL) waiter_end(waiter);
 }
 
-void watch_on_sent(struct session *session)
+void changefeed_on_sent(struct op_client *client)
 {
-    struct watcher *watcher = waiter_find(&session->client, &watches);
+    struct watcher *watcher = waiter_find(client, &watches);
     if (watcher != NULL) look_in(watcher, 0);
 }
 
@@ -164,7 +163,7 @@ static void run_watch(struct call *call)
 
 static void run_unwatch(struct call *call)
 {
-    watch_stop(call_session(call));
+    changefeed_unwatch(call->client);
     reply_ok(call);
 }
 
