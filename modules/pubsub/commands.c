@@ -6,13 +6,17 @@
 /* Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB. Shard channels are a second space of names, and like the first
  * belong to no range: any node takes any of them. */
 
+/* The kind of topic that a command is about is the `variant` of its row. */
+static enum topic_kind kind_of(const struct command *command)
+{
+    return (enum topic_kind)command->variant;
+}
+
 /* ---- subscribing ---- */
 
 /* What is said of each name is a push, which CLIENT REPLY does not hide; in a transaction it is the answer. */
 struct confirmations {
     struct call *call;
-    enum topic_kind kind;
-    const char *word;
     struct buffer push;
 };
 
@@ -21,7 +25,7 @@ static struct answer begin_confirmation(struct confirmations *all, const struct 
     struct answer answer = all->call->answer;
     if (!all->call->in_exec) answer.out = &all->push;
     answer_push(&answer, 3);
-    answer_text(&answer, all->word);
+    answer_text(&answer, all->call->command->name);
     if (name != NULL) {
         answer_bytes(&answer, *name);
     } else {
@@ -33,9 +37,10 @@ static struct answer begin_confirmation(struct confirmations *all, const struct 
 static void end_confirmation(struct confirmations *all, struct answer *answer)
 {
     struct op_client *client = all->call->client;
+    enum topic_kind kind = kind_of(all->call->command);
     size_t shards = client_subscriptions(client, TOPIC_SHARD);
     answer_integer(
-        answer, (int64_t)(all->kind == TOPIC_SHARD ? shards : client->subscriptions - shards));
+        answer, (int64_t)(kind == TOPIC_SHARD ? shards : client->subscriptions - shards));
     if (all->push.failed) client->out->failed = true;
     if (all->push.size > 0 && !all->push.failed) client_push(client, buffer_view(&all->push));
     buffer_reset(&all->push, SIZE_MAX);
@@ -58,7 +63,7 @@ static bool subscribe_each(struct confirmations *all, uint32_t count, const stru
 {
     struct call *call = all->call;
     for (uint32_t i = 0; i < count && !call->client->closing; i++) {
-        if (!client_subscribe(call->client, all->kind, names[i])) {
+        if (!client_subscribe(call->client, kind_of(call->command), names[i])) {
             struct answer refusal = call->answer;
             if (!call->in_exec) refusal.out = &all->push; /* behind the names before it */
             answer_error(&refusal, ANSWER_NO_ROOM, OVER_BUDGET);
@@ -74,14 +79,15 @@ static bool subscribe_each(struct confirmations *all, uint32_t count, const stru
 static void unsubscribe_one(struct confirmations *all, const struct bytes *name)
 {
     struct answer answer = begin_confirmation(all, name);
-    if (name != NULL) client_unsubscribe(all->call->client, all->kind, *name);
+    if (name != NULL) client_unsubscribe(all->call->client, kind_of(all->call->command), *name);
     end_confirmation(all, &answer);
 }
 
 static void unsubscribe_oldest(struct confirmations *all, size_t most)
 {
-    for (struct bytes name;
-         most > 0 && client_oldest_subscription(all->call->client, all->kind, &name); most--)
+    enum topic_kind kind = kind_of(all->call->command);
+    struct bytes name;
+    for (; most > 0 && client_oldest_subscription(all->call->client, kind, &name); most--)
         unsubscribe_one(all, &name);
 }
 
@@ -90,7 +96,6 @@ struct sliced {
     struct waiter waiter;
     struct slices names; /* none: all that the client has of the kind */
     const struct command *command;
-    enum topic_kind kind;
     bool subscribes;
 };
 
@@ -100,7 +105,7 @@ static void take_slice(struct waiter *waiter)
     struct op_client *client = waiter->client;
     if (client->closing) return;
     struct call call = client_call(client, sliced->command, 0, NULL);
-    struct confirmations all = {.call = &call, .kind = sliced->kind, .word = sliced->command->name};
+    struct confirmations all = {.call = &call};
     const struct bytes *names;
     uint32_t count = slices_next(&sliced->names, &names);
     bool done = slices_done(&sliced->names);
@@ -108,7 +113,7 @@ static void take_slice(struct waiter *waiter)
         done |= !subscribe_each(&all, count, names);
     } else if (count == 0) {
         unsubscribe_oldest(&all, SLICE_ARGUMENTS);
-        done = client_subscriptions(client, sliced->kind) == 0;
+        done = client_subscriptions(client, kind_of(sliced->command)) == 0;
     } else {
         for (uint32_t i = 0; i < count; i++)
             unsubscribe_one(&all, &names[i]);
@@ -133,8 +138,9 @@ static void sliced_review(struct waiter *waiter, const struct acl_user *before)
     (void)before;
     const struct sliced *sliced = (const struct sliced *)waiter;
     struct op_client *client = waiter->client;
+    enum topic_kind kind = kind_of(sliced->command);
     for (uint32_t i = sliced->names.taken; sliced->subscribes && i < sliced->names.count; i++) {
-        if (!client->closing && !client_may_subscribe(client, sliced->kind, sliced->names.argv[i]))
+        if (!client->closing && !client_may_subscribe(client, kind, sliced->names.argv[i]))
             client_disconnect(client);
     }
 }
@@ -145,7 +151,7 @@ static size_t sliced_bytes(const struct waiter *waiter)
 }
 
 /* False: there is no memory for that, so it is done at once, or refused name by name. */
-static bool begin_slices(struct call *call, enum topic_kind kind, bool subscribes)
+static bool begin_slices(struct call *call, bool subscribes)
 {
     static const struct waiter_kind waits = {
         .end = sliced_end, .wake = take_slice, .review = sliced_review, .bytes = sliced_bytes};
@@ -156,42 +162,32 @@ static bool begin_slices(struct call *call, enum topic_kind kind, bool subscribe
         return false;
     }
     sliced->command = call->command;
-    sliced->kind = kind;
     sliced->subscribes = subscribes;
     waiter_block(call, sliced, true);
     slices_go_on(&sliced->waiter);
     return true;
 }
 
-static void subscribe(struct call *call, enum topic_kind kind)
+static void run_subscribe(struct call *call)
 {
-    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
-    if (!may_subscribe(call) || (slices_wanted(call) && begin_slices(call, kind, true))) return;
+    struct confirmations all = {.call = call};
+    if (!may_subscribe(call) || (slices_wanted(call) && begin_slices(call, true))) return;
     (void)subscribe_each(&all, call->argc - 1, call->argv + 1);
     buffer_deinit(&all.push);
 }
 
-static void unsubscribe(struct call *call, enum topic_kind kind)
+static void run_unsubscribe(struct call *call)
 {
-    struct confirmations all = {.call = call, .kind = kind, .word = call->command->name};
+    struct confirmations all = {.call = call};
     if (!may_subscribe(call)) return;
+    enum topic_kind kind = kind_of(call->command);
     size_t count = call->argc > 1 ? call->argc - 1 : client_subscriptions(call->client, kind);
-    if (count > SLICE_ARGUMENTS && slices_possible(call) && begin_slices(call, kind, false)) return;
+    if (count > SLICE_ARGUMENTS && slices_possible(call) && begin_slices(call, false)) return;
     for (uint32_t i = 1; i < call->argc; i++)
         unsubscribe_one(&all, &call->argv[i]);
     if (count == 0) unsubscribe_one(&all, NULL);
     if (call->argc == 1) unsubscribe_oldest(&all, SIZE_MAX);
     buffer_deinit(&all.push);
-}
-
-static void run_subscribe(struct call *call)
-{
-    subscribe(call, TOPIC_CHANNEL);
-}
-
-static void run_psubscribe(struct call *call)
-{
-    subscribe(call, TOPIC_PATTERN);
 }
 
 static void run_ssubscribe(struct call *call)
@@ -201,34 +197,14 @@ static void run_ssubscribe(struct call *call)
             &call->answer, ANSWER_WRONG, "SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
         return;
     }
-    subscribe(call, TOPIC_SHARD);
-}
-
-static void run_unsubscribe(struct call *call)
-{
-    unsubscribe(call, TOPIC_CHANNEL);
-}
-
-static void run_punsubscribe(struct call *call)
-{
-    unsubscribe(call, TOPIC_PATTERN);
-}
-
-static void run_sunsubscribe(struct call *call)
-{
-    unsubscribe(call, TOPIC_SHARD);
+    run_subscribe(call);
 }
 
 /* ---- publishing ---- */
 
 static void run_publish(struct call *call)
 {
-    call_publish(call, TOPIC_CHANNEL, call->argv[1], call->argv[2]);
-}
-
-static void run_spublish(struct call *call)
-{
-    call_publish(call, TOPIC_SHARD, call->argv[1], call->argv[2]);
+    call_publish(call, kind_of(call->command), call->argv[1], call->argv[2]);
 }
 
 /* ---- PUBSUB ---- */
@@ -256,7 +232,7 @@ static bool list_topic(void *ctx, struct bytes name)
     return false;
 }
 
-static void list_channels(struct call *call, enum topic_kind kind)
+static void run_channels(struct call *call)
 {
     struct listing listing = {.call = call, .mark = answer_size(&call->answer)};
     if (call->argc > 3) {
@@ -267,40 +243,22 @@ static void list_channels(struct call *call, enum topic_kind kind)
     if (messages == NULL) return;
     if (call->argc == 3) listing.pattern = &call->argv[2];
     size_t place = answer_array_begin(&call->answer);
-    pubsub_each(messages->pubsub, kind, call->client->adds_up, list_topic, &listing);
+    pubsub_each(
+        messages->pubsub, kind_of(call->command), call->client->adds_up, list_topic, &listing);
     if (call->answer.error == ANSWER_SOUND) answer_array_end(&call->answer, place, listing.count);
 }
 
-static void count_subscribers(struct call *call, enum topic_kind kind)
+static void run_numsub(struct call *call)
 {
     const struct messages *messages = call_messages(call);
     if (messages == NULL) return;
+    enum topic_kind kind = kind_of(call->command);
     answer_array(&call->answer, 2 * (uint64_t)(call->argc - 2));
     for (uint32_t i = 2; i < call->argc; i++) {
         uint64_t count = pubsub_count(messages->pubsub, kind, call->argv[i], call->client->adds_up);
         answer_bytes(&call->answer, call->argv[i]);
         answer_integer(&call->answer, (int64_t)count);
     }
-}
-
-static void run_channels(struct call *call)
-{
-    list_channels(call, TOPIC_CHANNEL);
-}
-
-static void run_shardchannels(struct call *call)
-{
-    list_channels(call, TOPIC_SHARD);
-}
-
-static void run_numsub(struct call *call)
-{
-    count_subscribers(call, TOPIC_CHANNEL);
-}
-
-static void run_shardnumsub(struct call *call)
-{
-    count_subscribers(call, TOPIC_SHARD);
 }
 
 static void run_numpat(struct call *call)
@@ -332,18 +290,19 @@ static const char *const pubsub_help[] = {
 
 const struct command commands_pubsub[] = {
     {"psubscribe", -2, COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
-        SPECS(ARGUMENTS(CHANNEL_PATTERN, 1, -1, READ)), run_psubscribe, "pattern...", "pubsub",
-        "2.0.0", EACH_NAME,
-        "Listen for messages published to channels matching the given patterns"},
+        SPECS(ARGUMENTS(CHANNEL_PATTERN, 1, -1, READ)), run_subscribe, "pattern...", "pubsub",
+        "2.0.0", EACH_NAME, "Listen for messages published to channels matching the given patterns",
+        .variant = TOPIC_PATTERN},
     {"publish", 3,
         COMMAND_FAST | COMMAND_LOADING | COMMAND_FOLLOWS | COMMAND_PUBSUB | COMMAND_PUBLISHES,
         SPECS(ARGUMENTS(CHANNEL, 1, 1, WRITE)), run_publish, "channel message", "pubsub", "2.0.0",
         "O(N+M) where N is the number of subscribers and M the number of patterns",
-        "Post a message to a channel"},
+        "Post a message to a channel", .variant = TOPIC_CHANNEL},
     {"pubsub", -2, 0, NO_KEYS, NULL, "", "pubsub", "2.8.0", "Depends on subcommand.",
         "A container for Pub/Sub commands"},
     {"pubsub|channels", -2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS,
-        run_channels, "[pattern]", "pubsub", "2.8.0", EACH_TOPIC, "List active channels"},
+        run_channels, "[pattern]", "pubsub", "2.8.0", EACH_TOPIC, "List active channels",
+        .variant = TOPIC_CHANNEL},
     {"pubsub|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "pubsub", "6.2.0", "O(1)",
         "Show helpful text about the different subcommands", .categories = "@slow",
         .help = pubsub_help},
@@ -352,34 +311,37 @@ const struct command commands_pubsub[] = {
         "Get the count of unique patterns that are subscribed to"},
     {"pubsub|numsub", -2, COMMAND_LOADING | COMMAND_MANY | COMMAND_IN_SCRIPT | COMMAND_PUBSUB,
         NO_KEYS, run_numsub, "[channel]...", "pubsub", "2.8.0", EACH_NAME,
-        "Get the count of subscribers for channels"},
+        "Get the count of subscribers for channels", .variant = TOPIC_CHANNEL},
     {"pubsub|shardchannels", -2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS,
-        run_shardchannels, "[pattern]", "pubsub", "7.0.0", EACH_TOPIC,
-        "List active shard channels"},
+        run_channels, "[pattern]", "pubsub", "7.0.0", EACH_TOPIC, "List active shard channels",
+        .variant = TOPIC_SHARD},
     {"pubsub|shardnumsub", -2, COMMAND_LOADING | COMMAND_MANY | COMMAND_IN_SCRIPT | COMMAND_PUBSUB,
-        NO_KEYS, run_shardnumsub, "[channel]...", "pubsub", "7.0.0", EACH_NAME,
-        "Get the count of subscribers for shard channels"},
+        NO_KEYS, run_numsub, "[channel]...", "pubsub", "7.0.0", EACH_NAME,
+        "Get the count of subscribers for shard channels", .variant = TOPIC_SHARD},
     {"punsubscribe", -1,
         COMMAND_LOADING | COMMAND_MANY | COMMAND_SETS_STATE | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
-        NO_KEYS, run_punsubscribe, "[pattern]...", "pubsub", "2.0.0", EACH_NAME,
-        "Stop listening for messages posted to channels matching the given patterns"},
+        NO_KEYS, run_unsubscribe, "[pattern]...", "pubsub", "2.0.0", EACH_NAME,
+        "Stop listening for messages posted to channels matching the given patterns",
+        .variant = TOPIC_PATTERN},
     {"spublish", 3,
         COMMAND_FAST | COMMAND_LOADING | COMMAND_FOLLOWS | COMMAND_PUBSUB | COMMAND_PUBLISHES,
-        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, 1, WRITE)), run_spublish, "channel message", "pubsub",
-        "7.0.0", "O(N) where N is the number of subscribers", "Post a message to a shard channel"},
+        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, 1, WRITE)), run_publish, "channel message", "pubsub",
+        "7.0.0", "O(N) where N is the number of subscribers", "Post a message to a shard channel",
+        .variant = TOPIC_SHARD},
     {"ssubscribe", -2, COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
         SPECS(ARGUMENTS(SHARD_CHANNEL, 1, -1, READ)), run_ssubscribe, "channel...", "pubsub",
-        "7.0.0", EACH_NAME, "Listen for messages published to the given shard channels"},
+        "7.0.0", EACH_NAME, "Listen for messages published to the given shard channels",
+        .variant = TOPIC_SHARD},
     {"subscribe", -2, COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
         SPECS(ARGUMENTS(CHANNEL, 1, -1, READ)), run_subscribe, "channel...", "pubsub", "2.0.0",
-        EACH_NAME, "Listen for messages published to the given channels"},
+        EACH_NAME, "Listen for messages published to the given channels", .variant = TOPIC_CHANNEL},
     {"sunsubscribe", -1, COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
-        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, -1, METADATA)), run_sunsubscribe, "[channel]...",
-        "pubsub", "7.0.0", EACH_NAME,
-        "Stop listening for messages posted to the given shard channels"},
+        SPECS(ARGUMENTS(SHARD_CHANNEL, 1, -1, METADATA)), run_unsubscribe, "[channel]...", "pubsub",
+        "7.0.0", EACH_NAME, "Stop listening for messages posted to the given shard channels",
+        .variant = TOPIC_SHARD},
     {"unsubscribe", -1,
         COMMAND_LOADING | COMMAND_MANY | COMMAND_SETS_STATE | COMMAND_PUBSUB | COMMAND_SUBSCRIBED,
         NO_KEYS, run_unsubscribe, "[channel]...", "pubsub", "2.0.0", EACH_NAME,
-        "Stop listening for messages posted to the given channels"},
+        "Stop listening for messages posted to the given channels", .variant = TOPIC_CHANNEL},
     {.name = NULL},
 };

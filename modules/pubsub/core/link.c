@@ -107,11 +107,6 @@ static void open_streams(struct pubsub *pubsub, struct link *link)
     progress(pubsub, link);
 }
 
-static struct link *link_find(const struct pubsub *pubsub, uint16_t number)
-{
-    return number <= pubsub->links.count ? pubsub->links.at[number - 1] : NULL;
-}
-
 /* Links are made for all numbers up to this one, so that the array has no holes; those of no member stay idle. NULL: no
  * memory. */
 static struct link *link_open(struct pubsub *pubsub, uint16_t number)
@@ -129,7 +124,7 @@ static struct link *link_open(struct pubsub *pubsub, uint16_t number)
         link->heard_ns = now_ns(pubsub);
         forget(pubsub, link);
     }
-    return link_find(pubsub, number);
+    return pubsub->links.at[number - 1];
 }
 
 void links_free(struct pubsub *pubsub)
