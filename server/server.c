@@ -220,7 +220,7 @@ static bool on_turn_end(void *ctx)
 static void stop_listening(struct server *server)
 {
     if (server->listen_fd < 0) return;
-    loop_unlisten(server->loop, server->listen_fd);
+    loop_unwatch(server->loop, server->listen_fd);
     close(server->listen_fd);
     server->listen_fd = -1;
 }

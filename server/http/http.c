@@ -84,7 +84,7 @@ void http_stop(struct server *server)
         if (connection->phase == PHASE_RUN) request_stop_waiting(&connection->request);
         connection_wake(connection); /* a follower of the status comes to its end */
     }
-    loop_unlisten(server->loop, server->http_fd);
+    loop_unwatch(server->loop, server->http_fd);
     /* else clients would still be connected, and wait for nobody */
     if (server->http_fd >= 0) close(server->http_fd);
     server->http_fd = -1;
@@ -113,7 +113,7 @@ void http_close(struct server *server)
     struct http *http = server->http;
     if (http == NULL) return;
     ASSERT(http->connections.count == 0 && http->backup == NULL && http->stranger_bytes == 0);
-    if (!http->stopping) loop_unlisten(server->loop, server->http_fd);
+    if (!http->stopping) loop_unwatch(server->loop, server->http_fd);
     live_close(http);
     server->http = NULL;
     free(http);

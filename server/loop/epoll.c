@@ -24,7 +24,6 @@ struct loop_epoll {
     int fd;
     int timer_fd;
     int events_count;
-    struct loop_stream *closing;
     struct epoll_event events[EVENTS];
     uint8_t received[RECEIVE_SIZE];
 };
@@ -51,31 +50,9 @@ static void epoll_close(struct loop *loop)
     free(self);
 }
 
-static void list_closing(struct loop_stream *stream)
-{
-    struct loop_epoll *self = epoll_of(stream->loop);
-    if ((stream->flags & LOOP_LISTED) != 0) return;
-    stream->flags |= LOOP_LISTED;
-    stream->next = self->closing;
-    self->closing = stream;
-}
-
-static void finish_closing(struct loop_epoll *self)
-{
-    while (self->closing != NULL) {
-        struct loop_stream *stream = self->closing;
-        self->closing = stream->next;
-        close(stream->fd);
-        stream->fd = -1;
-        stream->flags &= ~(uint32_t)LOOP_SENDING;
-        stream->ops->on_closed(stream);
-    }
-}
-
 static void epoll_wait_turn(struct loop *loop, bool wait)
 {
     struct loop_epoll *self = epoll_of(loop);
-    if (self->closing != NULL) wait = false;
     self->events_count = epoll_wait(self->fd, self->events, EVENTS, wait ? -1 : 0);
     if (self->events_count < 0) self->events_count = 0; /* EINTR */
 }
@@ -175,7 +152,6 @@ static void epoll_handle(struct loop *loop)
         }
         }
     }
-    finish_closing(self);
 }
 
 static enum err epoll_arm(struct loop *loop, struct loop_source *source)
@@ -218,7 +194,7 @@ static const struct loop_ops loop_epoll_ops = {
     .pause = watch_stream,
     .resume = watch_stream,
     .send = epoll_send,
-    .close_stream = list_closing,
+    .close_stream = loop_queue_closed,
     .set_tick = epoll_set_tick,
 };
 

@@ -45,7 +45,7 @@ enum loop_stream_flags {
     LOOP_CLOSING = 2,
     LOOP_SENDING = 4,
     LOOP_RECEIVING = 8, /* uring: a receive is armed */
-    LOOP_LISTED = 16, /* in the back end's list (closing, or waiting for buffers) */
+    LOOP_LISTED = 16, /* in loop.closed, or (uring) waiting for buffers */
     LOOP_WANT_OUT = 32, /* epoll: waits for room in the socket */
     LOOP_ENDED = 64, /* the peer has finished sending */
 };
@@ -63,6 +63,7 @@ struct loop {
     uint32_t turn;
     uint32_t turn_streams;
     struct list sources;
+    struct loop_stream *closed; /* nothing in flight any more: on_closed is due */
 };
 
 enum err loop_uring_open(const struct loop_config *config, struct loop **loop_out) MUST_CHECK;
@@ -76,6 +77,8 @@ void loop_deinit(struct loop *loop);
 void loop_drain_wake(struct loop *loop);
 void loop_deliver(struct loop_stream *stream, struct bytes bytes);
 void loop_deliver_end(struct loop_stream *stream);
+/* The kernel holds nothing of this closing stream: its on_closed comes after the current batch of events. */
+void loop_queue_closed(struct loop_stream *stream);
 /* Takes who waits at a listener. For want of descriptors or memory it is disarmed until the next tick. */
 void loop_accept(struct loop *loop, struct loop_source *source);
 

@@ -59,19 +59,16 @@ void loop_wake(struct loop *loop)
 {
     if (atomic_exchange(&loop->wake_pending, true)) return;
     if (!atomic_load(&loop->sleeping)) return;
-    uint64_t one = 1;
     int saved = errno;
     /* fails only when the counter is full, and then the loop is woken anyway */
-    ssize_t ignored = write(loop->wake_fd, &one, sizeof one);
-    (void)ignored;
+    (void)!eventfd_write(loop->wake_fd, 1);
     errno = saved;
 }
 
 void loop_drain_wake(struct loop *loop)
 {
-    uint64_t count;
-    ssize_t ignored = read(loop->wake_fd, &count, sizeof count);
-    (void)ignored;
+    eventfd_t count;
+    (void)!eventfd_read(loop->wake_fd, &count); /* fails only when it is empty */
 }
 
 void loop_stop(struct loop *loop)
@@ -100,6 +97,27 @@ static void sweep(struct loop *loop)
     }
 }
 
+void loop_queue_closed(struct loop_stream *stream)
+{
+    ASSERT((stream->flags & LOOP_CLOSING) != 0 && stream->in_flight == 0);
+    if ((stream->flags & LOOP_LISTED) != 0) return;
+    stream->flags |= LOOP_LISTED;
+    stream->next = stream->loop->closed;
+    stream->loop->closed = stream;
+}
+
+static void finish_closed(struct loop *loop)
+{
+    while (loop->closed != NULL) {
+        struct loop_stream *stream = loop->closed;
+        loop->closed = stream->next;
+        close(stream->fd);
+        stream->fd = -1;
+        stream->flags &= ~(uint32_t)LOOP_SENDING;
+        stream->ops->on_closed(stream);
+    }
+}
+
 void loop_set_tick(struct loop *loop, uint32_t tick_ms)
 {
     ASSERT(loop->config.tick_ms != 0 && tick_ms != 0);
@@ -114,7 +132,7 @@ void loop_run(struct loop *loop)
     bool again = false;
     loop->stopping = false;
     while (!loop->stopping) {
-        if (again) {
+        if (again || loop->closed != NULL) {
             loop->ops->wait(loop, false);
         } else {
             atomic_store(&loop->sleeping, true);
@@ -129,6 +147,7 @@ void loop_run(struct loop *loop)
             if (config->on_wake != NULL) config->on_wake(config->ctx);
         }
         loop->ops->handle(loop);
+        finish_closed(loop);
         if (loop->sweep) sweep(loop);
         if (loop->tick_due) {
             loop->tick_due = false;
@@ -153,7 +172,7 @@ static enum err add_source(struct loop *loop, struct loop_source wanted)
     return OK;
 }
 
-static void remove_source(struct loop *loop, int fd)
+void loop_unwatch(struct loop *loop, int fd)
 {
     LIST_EACH (&loop->sources, struct loop_source, link, source) {
         if (source->fd != fd || source->gone) continue;
@@ -187,19 +206,9 @@ enum err loop_listen(struct loop *loop, int fd, void (*on_accept)(void *ctx, int
         (struct loop_source){.fd = fd, .listening = true, .on_accept = on_accept, .ctx = ctx});
 }
 
-void loop_unlisten(struct loop *loop, int fd)
-{
-    remove_source(loop, fd);
-}
-
 enum err loop_watch(struct loop *loop, int fd, void (*on_ready)(void *ctx), void *ctx)
 {
     return add_source(loop, (struct loop_source){.fd = fd, .on_ready = on_ready, .ctx = ctx});
-}
-
-void loop_unwatch(struct loop *loop, int fd)
-{
-    remove_source(loop, fd);
 }
 
 void loop_deliver(struct loop_stream *stream, struct bytes bytes)

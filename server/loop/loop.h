@@ -80,8 +80,6 @@ uint32_t loop_turn_streams(const struct loop *loop);
 /* Accepts on a listening, non-blocking descriptor; backs off by itself when descriptors run out. */
 enum err loop_listen(
     struct loop *loop, int fd, void (*on_accept)(void *ctx, int fd), void *ctx) MUST_CHECK;
-/* No on_accept after it; the descriptor is the caller's to close. */
-void loop_unlisten(struct loop *loop, int fd);
 /* Takes the descriptor, a connected stream socket in blocking mode; data starts to flow. */
 void loop_start_stream(
     struct loop *loop, struct loop_stream *stream, const struct loop_stream_ops *ops, int fd);
@@ -101,6 +99,7 @@ void loop_close_stream(struct loop_stream *stream);
 
 /* Calls on_ready(ctx) whenever fd is readable: one-shot, armed again after each call. */
 enum err loop_watch(struct loop *loop, int fd, void (*on_ready)(void *ctx), void *ctx) MUST_CHECK;
+/* Ends a loop_watch() or a loop_listen(): no callback follows. The caller closes the descriptor. */
 void loop_unwatch(struct loop *loop, int fd);
 
 #endif

@@ -50,7 +50,6 @@ struct loop_uring {
     uint8_t *buffers;
     struct __kernel_timespec tick;
     struct loop_stream *starved; /* receives that found no buffer */
-    struct loop_stream *closed; /* nothing in flight any more: on_closed is due */
 };
 
 _Static_assert(_Alignof(struct loop_stream) >= 8 && _Alignof(struct loop_source) >= 8,
@@ -118,36 +117,14 @@ static void arm_timer(struct loop_uring *self)
     entry->user_data = user_data(NULL, TAG_TIMER);
 }
 
-static void list_closed(struct loop_uring *self, struct loop_stream *stream)
-{
-    ASSERT((stream->flags & LOOP_CLOSING) != 0 && stream->in_flight == 0);
-    if ((stream->flags & LOOP_LISTED) != 0) return;
-    stream->flags |= LOOP_LISTED;
-    stream->next = self->closed;
-    self->closed = stream;
-}
-
 static void uring_close_stream(struct loop_stream *stream)
 {
-    struct loop_uring *self = uring_of(stream->loop);
     if (stream->in_flight == 0) {
         /* one that waits for buffers is in that list and is found closing there */
-        list_closed(self, stream);
+        loop_queue_closed(stream);
         return;
     }
     shutdown(stream->fd, SHUT_RDWR);
-}
-
-static void finish_closed(struct loop_uring *self)
-{
-    while (self->closed != NULL) {
-        struct loop_stream *stream = self->closed;
-        self->closed = stream->next;
-        close(stream->fd);
-        stream->fd = -1;
-        stream->flags &= ~(uint32_t)LOOP_SENDING;
-        stream->ops->on_closed(stream);
-    }
 }
 
 static void on_receive(
@@ -173,7 +150,7 @@ static void on_receive(
         loop_close_stream(stream);
     }
     if ((stream->flags & LOOP_CLOSING) != 0) {
-        if (stream->in_flight == 0) list_closed(self, stream);
+        if (stream->in_flight == 0) loop_queue_closed(stream);
         return;
     }
     /* on_data may have resumed, and so armed, it already */
@@ -197,7 +174,7 @@ static void feed_starved(struct loop_uring *self)
         self->starved = stream->next;
         stream->flags &= ~(uint32_t)LOOP_LISTED;
         if ((stream->flags & LOOP_CLOSING) != 0) {
-            if (stream->in_flight == 0) list_closed(self, stream);
+            if (stream->in_flight == 0) loop_queue_closed(stream);
         } else if ((stream->flags & (LOOP_PAUSED | LOOP_ENDED | LOOP_RECEIVING)) == 0) {
             arm_receive(self, stream, 0);
         }
@@ -229,7 +206,7 @@ static void on_send(struct loop_uring *self, struct loop_stream *stream, int res
         loop_close_stream(stream);
     }
     if ((stream->flags & LOOP_CLOSING) != 0) {
-        if (stream->in_flight == 0) list_closed(self, stream);
+        if (stream->in_flight == 0) loop_queue_closed(stream);
     } else if (stream->send_left > 0) {
         submit_send(self, stream);
     } else {
@@ -333,7 +310,6 @@ static void on_completion(struct loop_uring *self, uint64_t data, int result, ui
 static void uring_wait(struct loop *loop, bool wait)
 {
     struct loop_uring *self = uring_of(loop);
-    if (self->closed != NULL) wait = false;
     /* errors (EINTR, EBUSY while completions overflow) end in a turn that finds what there is */
     if (wait) {
         io_uring_submit_and_wait(&self->ring, 1);
@@ -354,7 +330,6 @@ static void uring_handle(struct loop *loop)
     }
     io_uring_cq_advance(&self->ring, count);
     feed_starved(self);
-    finish_closed(self);
 }
 
 static void uring_start_stream(struct loop_stream *stream)

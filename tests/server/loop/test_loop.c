@@ -247,7 +247,7 @@ static void run_world(struct world *world, bool uring, uint32_t tick_ms)
     loop_run(world->loop);
     pthread_join(thread, NULL);
     cr_assert_eq(world->closed, world->accepted);
-    loop_unlisten(world->loop, world->listen_fd);
+    loop_unwatch(world->loop, world->listen_fd);
     close(world->listen_fd);
     loop_close(world->loop);
     for (uint32_t i = 0; i < world->accepted; i++) {
