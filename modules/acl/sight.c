@@ -36,14 +36,19 @@ bool sight_has_key(const struct sight *sight, struct bytes key)
     return false;
 }
 
-bool sight_has_all_keys(const struct sight *sight)
+static bool has_all_keys(const struct sight *sight, enum acl_access access)
 {
     const struct acl_selector *selector;
     if (client_may_all(sight->client)) return true;
     for (size_t next = 0; (selector = next_selector(sight, &next)) != NULL;) {
-        if (acl_has_all_keys(selector, ACL_READ)) return true;
+        if (acl_has_all_keys(selector, access)) return true;
     }
     return false;
+}
+
+bool sight_has_all_keys(const struct sight *sight)
+{
+    return has_all_keys(sight, ACL_READ);
 }
 
 bool sight_resumes(const struct sight *sight, struct bytes key, struct bytes *start_out)
@@ -77,13 +82,7 @@ bool client_may_know_key(
 
 bool client_may_use_all(const struct op_client *client, enum acl_access access)
 {
-    const struct sight everywhere = {.client = client, .bucket = EVERY_BUCKET};
-    const struct acl_selector *selector;
-    if (client_may_all(client)) return true;
-    for (size_t next = 0; (selector = next_selector(&everywhere, &next)) != NULL;) {
-        if (acl_has_all_keys(selector, access)) return true;
-    }
-    return false;
+    return has_all_keys(&(struct sight){.client = client, .bucket = EVERY_BUCKET}, access);
 }
 
 bool client_may_know_bucket(const struct op_client *client, struct bytes bucket)

@@ -55,7 +55,7 @@ static void finish(struct users_change *change, const struct answer_failure *fai
     struct codec_reader counts = {.rest = buffer_view(&change->counts)};
     if (change->what == USERS_MANY) {
         answer_array(&call.answer, client->queue_count);
-        for (const struct queued_command *one = client->queue; one != NULL; one = one->next)
+        QUEUE_EACH (client, one)
             answer_one(&call, one->command->run == users_run_delete, &counts);
         transaction_discard(client);
     } else {
@@ -276,7 +276,7 @@ static bool may_exec(struct call *call)
     _Static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
     const struct op_client *client = call->client;
     uint64_t names = 0;
-    for (const struct queued_command *one = client->queue; one != NULL; one = one->next)
+    QUEUE_EACH (client, one)
         names += one->command->run == users_run_delete ? one->argc - 2 : 1;
     if (names <= USERS_MAX && client->queue_bytes <= USERS_BYTES_MAX) return may_change(call);
     answer_error(&call->answer, ANSWER_WRONG,

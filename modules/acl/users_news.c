@@ -73,17 +73,6 @@ bool users_are_confirmed(const struct op_host *host)
     return host->users->whole && host->users->news != NULL && host->users->news->confirmed;
 }
 
-static void users_news_close(struct op_host *host)
-{
-    struct users_news *news = host->users == NULL ? NULL : host->users->news;
-    if (news == NULL) return;
-    rpc_cancel(&news->question);
-    ASSERT(news->spreadings.count == 0);
-    free(news->members.at);
-    free(news);
-    host->users->news = NULL;
-}
-
 static bool has_version(const struct op_host *host, uint64_t version)
 {
     return host->users->whole && host->users->version >= version;
@@ -271,7 +260,14 @@ void users_turn(struct op_host *host)
 
 static void on_close(struct op_host *host)
 {
-    users_news_close(host);
+    struct users_news *news = host->users == NULL ? NULL : host->users->news;
+    if (news != NULL) {
+        rpc_cancel(&news->question);
+        ASSERT(news->spreadings.count == 0);
+        free(news->members.at);
+        free(news);
+        host->users->news = NULL;
+    }
     users_close(host);
 }
 

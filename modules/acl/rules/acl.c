@@ -8,41 +8,28 @@
  * older text into a draft, applies its rules there, writes the draft's text, and loads that. So the node that made a
  * user has just what the others get from the store. */
 
-static const char *flaw_text(enum acl_flaw flaw)
-{
-    switch (flaw) {
-    case ACL_FLAW_NONE:
-    case ACL_FLAW_SYNTAX:
-        break;
-    case ACL_FLAW_UNKNOWN:
-        return "Unknown command or category name in ACL";
-    case ACL_FLAW_AFTER_ALL_KEYS:
-        return "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does "
-               "not have any effect. Try 'resetkeys' to start with an empty list of patterns";
-    case ACL_FLAW_AFTER_ALL_CHANNELS:
-        return "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and "
-               "does not have any effect. Try 'resetchannels' to start with an empty list of "
-               "channels";
-    case ACL_FLAW_FIRST_OF_SUBCOMMAND:
-        return "Allowing first-arg of a subcommand is not supported";
-    case ACL_FLAW_NO_SUCH_PASSWORD:
-        return "The password you are trying to remove from the user does not exist";
-    case ACL_FLAW_DIGEST:
-        return "The password hash must be exactly 64 characters and contain only lowercase "
-               "hexadecimal characters";
-    case ACL_FLAW_NUMBER:
-        return "The limit must be a number from 0, which is none, to 4294967295";
-    case ACL_FLAW_LIST_FULL:
-        return "A selector has up to 1024 patterns of a kind, and as many rules about commands";
-    case ACL_FLAW_PASSWORDS_FULL:
-        return "A user has up to 64 passwords";
-    case ACL_FLAW_SELECTORS_FULL:
-        return "A user has up to 64 selectors";
-    case ACL_FLAW_MEMORY:
-        return "Out of memory";
-    }
-    return "Syntax error";
-}
+static const char *const flaw_texts[] = {
+    [ACL_FLAW_SYNTAX] = "Syntax error",
+    [ACL_FLAW_UNKNOWN] = "Unknown command or category name in ACL",
+    [ACL_FLAW_AFTER_ALL_KEYS] =
+        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does "
+        "not have any effect. Try 'resetkeys' to start with an empty list of patterns",
+    [ACL_FLAW_AFTER_ALL_CHANNELS] =
+        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and "
+        "does not have any effect. Try 'resetchannels' to start with an empty list of "
+        "channels",
+    [ACL_FLAW_FIRST_OF_SUBCOMMAND] = "Allowing first-arg of a subcommand is not supported",
+    [ACL_FLAW_NO_SUCH_PASSWORD] =
+        "The password you are trying to remove from the user does not exist",
+    [ACL_FLAW_DIGEST] =
+        "The password hash must be exactly 64 characters and contain only lowercase "
+        "hexadecimal characters",
+    [ACL_FLAW_NUMBER] = "The limit must be a number from 0, which is none, to 4294967295",
+    [ACL_FLAW_LIST_FULL] =
+        "A selector has up to 1024 patterns of a kind, and as many rules about commands",
+    [ACL_FLAW_PASSWORDS_FULL] = "A user has up to 64 passwords",
+    [ACL_FLAW_SELECTORS_FULL] = "A user has up to 64 selectors",
+};
 
 /* Takes the next word off; false: there is none. */
 static bool next_word(struct bytes *rest, struct bytes *word_out)
@@ -288,7 +275,8 @@ static enum err apply_change(struct acl_user *draft, const struct acl_reading *r
         enum acl_flaw flaw = apply(draft, reading, rule);
         if (flaw == ACL_FLAW_MEMORY) return ERR_NOMEM;
         if (flaw != ACL_FLAW_NONE)
-            return REFUSE("Error in ACL SETUSER modifier '%.*s': %s", SHOWN(rule), flaw_text(flaw));
+            return REFUSE(
+                "Error in ACL SETUSER modifier '%.*s': %s", SHOWN(rule), flaw_texts[flaw]);
     }
     return OK;
 }

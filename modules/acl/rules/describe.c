@@ -1,15 +1,12 @@
 #include "modules/acl/rules/acl_internal.h"
 
-/* A user as text. It is stored, so every later version has to read what this one writes. */
+#include "base/codec.h"
 
-static void put(struct buffer *out, struct bytes text)
-{
-    if (buffer_append(out, text.at, text.size) != OK) out->failed = true;
-}
+/* A user as text. It is stored, so every later version has to read what this one writes. */
 
 static void put_text(struct buffer *out, const char *text)
 {
-    put(out, bytes_of_text(text));
+    codec_put_bytes(out, bytes_of_text(text));
 }
 
 static void put_patterns(struct buffer *out, const struct acl_patterns *patterns, const char *mark)
@@ -20,7 +17,7 @@ static void put_patterns(struct buffer *out, const struct acl_patterns *patterns
         if (pattern->access == ACL_READ) put_text(out, "%R");
         if (pattern->access == ACL_WRITE) put_text(out, "%W");
         put_text(out, mark);
-        put(out, pattern->text);
+        codec_put_bytes(out, pattern->text);
     }
 }
 
@@ -32,7 +29,7 @@ static void put_commands(struct buffer *out, const struct acl_selector *selector
         put_text(out, " ");
         for (size_t k = 0; k < rule.size; k++) {
             uint8_t byte = rule.at[k] >= 'A' && rule.at[k] <= 'Z' ? rule.at[k] | 0x20 : rule.at[k];
-            put(out, bytes_of(&byte, 1));
+            codec_put_u8(out, byte);
         }
     }
 }
@@ -69,11 +66,6 @@ static void put_selector(struct buffer *out, const struct acl_selector *selector
     put_commands(out, selector);
 }
 
-static void put_limit(struct buffer *out, const char *name, uint32_t value)
-{
-    if (value != 0 && buffer_printf(out, "%s:%u ", name, value) != OK) out->failed = true;
-}
-
 void acl_describe(const struct acl_user *user, struct buffer *out)
 {
     put_text(out, user->enabled ? "on " : "off ");
@@ -83,10 +75,10 @@ void acl_describe(const struct acl_user *user, struct buffer *out)
     for (size_t i = 0; i < user->passwords.count; i++) {
         char digits[2 * ACL_DIGEST_SIZE + 1];
         bytes_hex(bytes_of(user->passwords.at[i].at, ACL_DIGEST_SIZE), digits);
-        if (buffer_printf(out, "#%s ", digits) != OK) out->failed = true;
+        buffer_printf(out, "#%s ", digits);
     }
-    put_limit(out, "maxrate", user->rate_max);
-    put_limit(out, "maxconnections", user->connections_max);
+    if (user->rate_max != 0) buffer_printf(out, "maxrate:%u ", user->rate_max);
+    if (user->connections_max != 0) buffer_printf(out, "maxconnections:%u ", user->connections_max);
     put_selector(out, &user->selectors.at[0]);
     for (size_t i = 1; i < user->selectors.count; i++) {
         put_text(out, " (");

@@ -42,6 +42,11 @@ struct acl_pattern acl_pattern_of(struct bytes text, enum acl_access access)
     return pattern;
 }
 
+static struct bytes literal_of(const struct acl_pattern *pattern)
+{
+    return bytes_of(pattern->text.at, pattern->literal_size);
+}
+
 /* For a name that has passed the probe. */
 static bool pattern_matches(const struct acl_pattern *pattern, struct bytes name)
 {
@@ -106,7 +111,7 @@ bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, str
     if (*hint < keys->list.count) {
         const struct acl_pattern *pattern = &keys->list.at[*hint];
         if (pattern->form == ACL_PREFIX && (pattern->access & access) == access &&
-            bytes_have_prefix(key, bytes_of(pattern->text.at, pattern->literal_size)))
+            bytes_have_prefix(key, literal_of(pattern)))
             return true;
     }
     *hint = (uint16_t)first_match(keys, key, access);
@@ -119,7 +124,7 @@ bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum
     bool found = false;
     for (size_t i = 0; i < selector->keys.list.count; i++) {
         const struct acl_pattern *pattern = &selector->keys.list.at[i];
-        struct bytes start = bytes_of(pattern->text.at, pattern->literal_size);
+        struct bytes start = literal_of(pattern);
         if ((pattern->access & access) != access) continue;
         if (bytes_compare(start, key) <= 0) {
             if (pattern->form == ACL_EXACT || !bytes_have_prefix(key, start)) continue;
@@ -147,11 +152,6 @@ bool acl_may_use_bucket(const struct acl_selector *selector, struct bytes name)
 }
 
 /* ---- comparing the rules of two users ---- */
-
-static struct bytes literal_of(const struct acl_pattern *pattern)
-{
-    return bytes_of(pattern->text.at, pattern->literal_size);
-}
 
 /* Whether one of the patterns matches every name that has the prefix and matches `other`. The search begins at `hint`:
  * a change of rules leaves most patterns in their places. */
