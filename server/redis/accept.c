@@ -52,12 +52,11 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
     (void)!setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
 
     session->server = server;
-    session->id = ++server->next_session_id;
     session->client = (struct op_client){.host = &server->op,
         .door = &session_door,
         .out = &session->out,
         .dialect = 2,
-        .id = session->id,
+        .id = ++server->next_session_id,
         .address = session->address,
         .name = session->name};
     session->created_ns = session->last_ns = server->now_ns;

@@ -36,7 +36,8 @@ struct topology {
     uint32_t numbers; /* the highest */
     struct arc *arcs;
     uint32_t arc_count;
-    uint32_t *roles; /* by place: 1 + an arc that it leads, else one that it has; 0: neither */
+    /* By place: an arc that the member leads, else one that it has a replica of; NULL: neither. */
+    const struct arc **roles;
 };
 
 /* ---- where a node is ---- */
@@ -143,7 +144,7 @@ static bool take_members(struct node *node, struct topology *topology)
 {
     uint32_t room = node_members(node, NULL, 0) + 1; /* its own record may not be counted yet */
     topology->members = calloc(room, sizeof *topology->members);
-    topology->roles = calloc(room, sizeof *topology->roles);
+    topology->roles = calloc(room, sizeof(const struct arc *));
     if (topology->members == NULL || topology->roles == NULL) return false;
     uint32_t count = node_members(node, topology->members, room);
     topology->member_count = count < room ? count : room;
@@ -164,9 +165,8 @@ static void note_roles(struct topology *topology)
     for (uint32_t i = 0; i < topology->arc_count; i++) {
         const struct arc *arc = &topology->arcs[i];
         for (uint32_t n = 0; n < arc->node_count; n++) {
-            uint32_t *role = &topology->roles[arc->nodes[n]];
-            bool leads = *role != 0 && topology->arcs[*role - 1].nodes[0] == arc->nodes[n];
-            if (*role == 0 || (n == 0 && !leads)) *role = i + 1;
+            const struct arc **role = &topology->roles[arc->nodes[n]];
+            if (*role == NULL || (n == 0 && (*role)->nodes[0] != arc->nodes[0])) *role = arc;
         }
     }
 }
@@ -316,13 +316,6 @@ static void run_shards(struct call *call)
 
 /* ---- NODES, REPLICAS ---- */
 
-/* The arc that makes the member a master; else one that it has a replica of; NULL: neither. */
-static const struct arc *arc_of(const struct topology *topology, uint32_t place)
-{
-    uint32_t role = topology->roles[place];
-    return role == 0 ? NULL : &topology->arcs[role - 1];
-}
-
 static void describe_slots(const struct topology *topology, uint32_t place, struct buffer *out)
 {
     for (uint32_t i = 0; i < topology->arc_count; i++) {
@@ -345,7 +338,7 @@ static void describe_node(
         [NODE_STATE_DEAD] = ",fail",
         [NODE_STATE_LEFT] = ",fail"};
     const struct node_member *member = &topology->members[place];
-    const struct arc *arc = arc_of(topology, place);
+    const struct arc *arc = topology->roles[place];
     bool replica = arc != NULL && arc->nodes[0] != place, self = place == topology->self;
     char id[NODE_ID_SIZE + 1], master[NODE_ID_SIZE + 1] = "-";
     struct endpoint endpoint = endpoint_of(call, member), peer = {0};
@@ -390,7 +383,7 @@ static void run_replicas(struct call *call)
         endpoint_id(call->node, topology.members[master].number, id);
         if (bytes_equal(wanted, bytes_of_text(id))) break;
     }
-    const struct arc *arc = master < topology.member_count ? arc_of(&topology, master) : NULL;
+    const struct arc *arc = master < topology.member_count ? topology.roles[master] : NULL;
     if (master == topology.member_count) {
         answer_error(&call->answer, ANSWER_WRONG, "Unknown node %.*s", QUOTED(wanted));
     } else if (arc == NULL || arc->nodes[0] != master) {
@@ -399,7 +392,7 @@ static void run_replicas(struct call *call)
         size_t mark = answer_array_begin(&call->answer);
         uint64_t count = 0;
         for (uint32_t place = 0; place < topology.member_count; place++) {
-            const struct arc *other = arc_of(&topology, place);
+            const struct arc *other = topology.roles[place];
             if (place == master || other == NULL || other->nodes[0] != master) continue;
             struct buffer line = {0};
             describe_node(call, &topology, place, &line);
@@ -430,7 +423,7 @@ static void run_info(struct call *call)
         if (arc->nodes[0] == topology.self && arc->term > own) own = arc->term;
     }
     for (uint32_t place = 0; place < topology.member_count; place++) {
-        const struct arc *arc = arc_of(&topology, place);
+        const struct arc *arc = topology.roles[place];
         masters += arc != NULL && arc->nodes[0] == place;
     }
     node_cluster_stats(call->node, &stats);

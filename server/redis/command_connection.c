@@ -152,7 +152,7 @@ static void reply_hello(struct call *call)
     reply_text_field(call, "server", "redis");
     reply_text_field(call, "version", REDIS_COMPATIBLE_VERSION);
     reply_integer_field(call, "proto", call->client->dialect);
-    reply_integer_field(call, "id", (int64_t)call_session(call)->id);
+    reply_integer_field(call, "id", (int64_t)call->client->id);
     bool cluster = call_server(call)->config.redis_cluster == REDIS_CLUSTER_YES;
     reply_text_field(call, "mode", cluster ? "cluster" : "standalone");
     reply_text_field(call, "role", "master");
@@ -315,11 +315,9 @@ static void run_hello(struct call *call)
     const struct bytes *login = NULL; /* user and password */
     if (call->argc >= 2) {
         int64_t version;
-        if (!bytes_integer(call->argv[1], &version)) {
-            answer_error(
-                &call->answer, ANSWER_WRONG, "Protocol version is not an integer or out of range");
+        if (!bounded_argument(call, call->argv[1], INT64_MIN, INT64_MAX,
+                "Protocol version is not an integer or out of range", &version))
             return;
-        }
         if (version < 2 || version > 3) {
             answer_error_as(&call->answer, "NOPROTO", "unsupported protocol version");
             return;
@@ -380,7 +378,7 @@ static void describe_client(
         "obl=%zu "
         "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s "
         "lib-ver=%s\n",
-        (unsigned long long)session->id, session->address, session->local_address,
+        (unsigned long long)session->client.id, session->address, session->local_address,
         session->conn.stream.fd, session->name,
         (unsigned long long)((now - session->created_ns) / 1000000000u),
         (unsigned long long)(session == asking || now < session->last_ns
@@ -409,13 +407,12 @@ static void list_clients(struct call *call, uint32_t count, const struct bytes *
     struct buffer text = {0};
     ASSERT(count <= COMMAND_OPTIONS_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        if (bytes_integer(ids[i], &wanted[i])) continue;
-        answer_error(&call->answer, ANSWER_WRONG, "Invalid client ID");
-        return;
+        if (!bounded_argument(call, ids[i], INT64_MIN, INT64_MAX, "Invalid client ID", &wanted[i]))
+            return;
     }
     LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
         for (uint32_t i = 0; i < count; i++) {
-            if (wanted[i] == (int64_t)session->id) found[i] = session;
+            if (wanted[i] == (int64_t)session->client.id) found[i] = session;
         }
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -477,7 +474,7 @@ static void run_client_info(struct call *call)
 
 static void run_client_id(struct call *call)
 {
-    answer_integer(&call->answer, (int64_t)call_session(call)->id);
+    answer_integer(&call->answer, (int64_t)call->client->id);
 }
 
 static void run_client_getname(struct call *call)
@@ -540,10 +537,9 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
         }
         struct bytes argument = call->argv[i + 1];
         if (argument_is(option, "id")) {
-            if (!bytes_integer(argument, &filter->id) || filter->id < 1) {
-                answer_error(&call->answer, ANSWER_WRONG, "client-id should be greater than 0");
+            if (!bounded_argument(call, argument, 1, INT64_MAX,
+                    "client-id should be greater than 0", &filter->id))
                 return false;
-            }
         } else if (argument_is(option, "type")) {
             if (!type_argument(call, argument, &filter->type)) return false;
         } else if (argument_is(option, "addr")) {
@@ -571,7 +567,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
 static bool kill_matches(const struct kill_filter *filter, const struct session *session)
 {
     return is_of_type(session, filter->type) && (session->flags & SESSION_CLOSING) == 0 &&
-        (filter->id == 0 || filter->id == (int64_t)session->id) &&
+        (filter->id == 0 || filter->id == (int64_t)session->client.id) &&
         (filter->user == NULL ||
             bytes_equal(*filter->user, bytes_of_text(client_user_name(&session->client)))) &&
         (filter->address == NULL ||

@@ -40,6 +40,7 @@ struct parameter {
     const char *(*take)(struct call *call, struct bytes value, bool sets);
     char room[96]; /* for a `text` that is NULL although it has a take() */
     struct setting *setting; /* instead of all these */
+    bool of_quota; /* set_quota() sets it */
     const char *flag; /* that changes it at a start */
 };
 
@@ -228,23 +229,6 @@ static const char *quota_refusal_of(struct call *call, const char *name, struct 
     return node_level(call->node) < LEVEL_USERS ? QUOTA_NEEDS_LEVEL : NULL;
 }
 
-static const char *take_maxmemory(struct call *call, struct bytes value, bool sets)
-{
-    return sets ? NULL : quota_refusal_of(call, "maxmemory", value);
-}
-
-static const char *take_policy(struct call *call, struct bytes value, bool sets)
-{
-    return sets ? NULL : quota_refusal_of(call, "maxmemory-policy", value);
-}
-
-static struct parameter maxmemory_parameter(const struct bucket_quota *quota)
-{
-    struct parameter parameter = {"maxmemory", .take = take_maxmemory};
-    snprintf(parameter.room, sizeof parameter.room, "%lld", (long long)quota->most.of[QUOTA_BYTES]);
-    return parameter;
-}
-
 /* Answers a CONFIG SET whose arguments are sound. */
 static void set_quota(struct call *call)
 {
@@ -291,9 +275,9 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
         log_level_parameter(config),
         script_timeout(server, "lua-time-limit"),
         setting_parameter(server, "maxclients", "connections"),
-        maxmemory_parameter(&quota),
+        {"maxmemory", .number = (int64_t)quota.most.of[QUOTA_BYTES], .of_quota = true},
         setting_parameter(server, "maxmemory-clients", "client-memory"),
-        {"maxmemory-policy", .text = quota_policy_name(quota.policy), .take = take_policy},
+        {"maxmemory-policy", .text = quota_policy_name(quota.policy), .of_quota = true},
         classes_parameter(server),
         {"port", .text = colon == NULL ? "0" : colon + 1, .flag = "--listen HOST:PORT"},
         {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
@@ -398,6 +382,7 @@ static const char *parameter_refusal(
 {
     if (parameter->setting != NULL)
         return setting_refusal(call_server(call), parameter->setting, value, room);
+    if (parameter->of_quota) return quota_refusal_of(call, parameter->name, value);
     if (parameter->take != NULL) return parameter->take(call, value, false);
     if (parameter->set == NULL && parameter->place == NULL) {
         if (bytes_equal(bytes_of_text(parameter_text(call, parameter, room)), value)) return NULL;

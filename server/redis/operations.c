@@ -16,20 +16,13 @@
 
 void operations_register(void)
 {
+    static const struct command *const families[] = {commands_connection, commands_server,
+        commands_sentinel, commands_monitor, commands_latency, commands_memory, commands_acl,
+        commands_describe, commands_cluster, commands_tracking, commands_watch, commands_page};
     if (command_find(bytes_of_text(commands_connection->name)) != NULL) return;
     commands_register();
-    command_table_add(commands_connection);
-    command_table_add(commands_server);
-    command_table_add(commands_sentinel);
-    command_table_add(commands_monitor);
-    command_table_add(commands_latency);
-    command_table_add(commands_memory);
-    command_table_add(commands_acl);
-    command_table_add(commands_describe);
-    command_table_add(commands_cluster);
-    command_table_add(commands_tracking);
-    command_table_add(commands_watch);
-    command_table_add(commands_page);
+    for (size_t i = 0; i < sizeof families / sizeof *families; i++)
+        command_table_add(families[i]);
     users_index_commands();
 }
 

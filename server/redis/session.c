@@ -142,8 +142,8 @@ static void drop_slow_reader(struct session *session)
 {
     session->server->counters.slow_readers++;
     log_warn("a client that does not read its replies was disconnected",
-        "client=%s id=%llu waiting_bytes=%llu", session->address, (unsigned long long)session->id,
-        (unsigned long long)session_output_bytes(session));
+        "client=%s id=%llu waiting_bytes=%llu", session->address,
+        (unsigned long long)session->client.id, (unsigned long long)session_output_bytes(session));
     session_close(session);
 }
 
@@ -487,7 +487,7 @@ static void run_slice(struct session *session)
     }
     if (session->turn != server->op.turn) session->turn_ns = 0;
     session->turn = server->op.turn;
-    uint64_t slice_ns = share_slice_ns(server, session->id), weight_ns = 0;
+    uint64_t slice_ns = share_slice_ns(server, session->client.id), weight_ns = 0;
     uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
     session->client.ran_ns = 0;
     share_begin(server, &session->share);
@@ -516,8 +516,8 @@ static void note_activity(struct session *session)
 {
     struct server *server = session->server;
     session->last_ns = server->now_ns;
-    if (server->active_session == session->id) return;
-    server->active_session = session->id;
+    if (server->active_session == session->client.id) return;
+    server->active_session = session->client.id;
     server->other_active_ns = server->now_ns;
 }
 

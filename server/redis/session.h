@@ -38,7 +38,6 @@ struct session {
     struct server *server;
     struct list_link link, in_held, in_dirty, in_paused, in_strangers; /* the server's lists */
     struct list_link in_monitors, in_visited;
-    uint64_t id;
     uint32_t flags;
     struct user_seat seat;
     struct auth_client auth;
@@ -84,7 +83,7 @@ static inline uint64_t session_output_bytes(const struct session *session)
 static inline struct session *session_find(const struct server *server, uint64_t id)
 {
     LIST_EACH (&server->sessions, struct session, link, session) {
-        if (session->id == id) return session;
+        if (session->client.id == id) return session;
     }
     return NULL;
 }

@@ -281,7 +281,8 @@ static struct tracked_key *add_key(struct tracking *tracking, struct bytes name,
 static struct read *read_of(struct tracker *tracker, struct tracked_key *key)
 {
     struct tracking *tracking = tracking_of(tracker);
-    uint64_t hash = hash64(key->by_name.hash, bytes_of(&tracker->session->id, sizeof(uint64_t)));
+    uint64_t hash =
+        hash64(key->by_name.hash, bytes_of(&tracker->session->client.id, sizeof(uint64_t)));
     for (struct table_link *link = table_find(&tracking->reads, hash); link != NULL;
          link = table_next(link)) {
         struct read *read = CONTAINER_OF(link, struct read, by_both);
