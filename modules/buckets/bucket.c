@@ -1,8 +1,6 @@
 #include "modules/buckets/bucket.h"
 
-#include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/logger.h"
@@ -163,226 +161,185 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
     return true;
 }
 
-/* ---- changes ---- */
+/* ---- the steps of an operation ---- */
 
-struct bucket_change {
-    bucket_changed *done;
-    void *ctx;
-    struct bucket_request request;
-    struct scatter scatter; /* before a drop: searches for a key that a client has a lease on */
-    struct together together; /* .host NULL: that is not wanted */
-    bool drops;
-    uint16_t bucket;
-    bool is_held; /* the search has found this key: */
-    struct buffer held;
-};
-
-static struct bucket_change *change_new(
-    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx)
+static void log_drop(const struct bucket_op *op, bool complete)
 {
-    struct bucket_change *change = calloc(1, sizeof *change);
-    if (change == NULL) return NULL;
-    change->request.host = host;
-    change->done = done;
-    change->ctx = ctx;
-    size_t size = name.size <= NODE_BUCKET_NAME_MAX ? name.size : NODE_BUCKET_NAME_MAX;
-    if (size > 0) memcpy(change->request.name, name.at, size);
-    return change;
-}
-
-static struct bucket_change *change_of_request(struct bucket_request *request)
-{
-    return CONTAINER_OF(request, struct bucket_change, request);
-}
-
-static void log_drop(const struct bucket_change *change, bool complete)
-{
-    if (change->request.what != BUCKET_DROP) return;
+    if (op->request.what != BUCKET_DROP) return;
     log_info(complete ? "a bucket was dropped with all its keys"
                       : "a bucket drop was not confirmed; it may have removed the bucket",
-        "bucket=%s", change->request.name);
+        "bucket=%s", op->request.name);
 }
 
-static void on_changed(
+static void on_end(struct waiter *waiter)
+{
+    struct bucket_op *op = (struct bucket_op *)waiter;
+    scatter_cancel(&op->scatter);
+    if (op->request.rpc.active) log_drop(op, false);
+    bucket_request_cancel(&op->request);
+}
+
+static void on_request(
     struct bucket_request *request, const struct answer_failure *failure, uint16_t id)
 {
-    struct bucket_change *change = change_of_request(request);
-    (void)id;
-    ASSERT(!request->rpc.active && change->scatter.running == 0);
-    if (failure == NULL || failure->error != ANSWER_WRONG) log_drop(change, failure == NULL);
-    change->done(change->ctx, failure);
+    struct bucket_op *op = CONTAINER_OF(request, struct bucket_op, request);
+    ASSERT(!request->rpc.active && op->scatter.running == 0);
+    if (failure == NULL || failure->error != ANSWER_WRONG) log_drop(op, failure == NULL);
+    op->bucket = id;
+    op->next(op, failure);
 }
 
-static struct bucket_change *start(struct bucket_change *change)
+struct bucket_op *bucket_op_new(
+    struct op_client *client, size_t size, struct bytes name, bucket_callback *done)
 {
-    if (bucket_request_start(&change->request) == OK) return change;
-    bucket_change_free(change);
+    static const struct waiter_kind operations = {.end = on_end};
+    ASSERT(size >= sizeof(struct bucket_op));
+    struct bucket_op *op = waiter_new(&operations, size, client->host, client);
+    if (op == NULL) return NULL;
+    op->done = done;
+    op->request = (struct bucket_request){.host = client->host, .done = on_request};
+    if (name.size > NODE_BUCKET_NAME_MAX) name.size = NODE_BUCKET_NAME_MAX;
+    if (name.size > 0) memcpy(op->request.name, name.at, name.size);
+    return op;
+}
+
+bool bucket_op_ask(struct bucket_op *op, enum bucket_ask what, bucket_callback *next)
+{
+    op->request.what = what;
+    op->next = next;
+    return bucket_request_start(&op->request) == OK;
+}
+
+static void on_scattered(struct scatter *scatter, const struct answer_failure *failure)
+{
+    struct bucket_op *op = bucket_op_of(scatter);
+    op->next(op, failure);
+}
+
+bool bucket_op_scatter(struct bucket_op *op, struct range_run ranges,
+    void (*ask)(struct scatter *, struct scatter_slot *, struct buffer *),
+    bool (*take)(struct scatter *, struct scatter_slot *, struct codec_reader *),
+    bucket_callback *next)
+{
+    op->next = next;
+    op->scatter = (struct scatter){.host = op->waiter.host,
+        .first = ranges.first,
+        .last = ranges.last,
+        .ask = ask,
+        .take = take,
+        .done = on_scattered};
+    return scatter_start(&op->scatter) == OK;
+}
+
+struct bucket_op *bucket_op_begin(struct bucket_op *op, enum bucket_ask what, bucket_callback *next)
+{
+    if (op == NULL || bucket_op_ask(op, what, next)) return op;
+    waiter_end(&op->waiter);
     return NULL;
 }
 
-struct bucket_change *bucket_create(struct op_host *host, struct bytes name,
-    const struct bucket_settings *settings, bucket_changed *done, void *ctx)
+void bucket_op_fail(struct bucket_op *op, enum answer_error error, const char *text)
 {
-    struct bucket_change *change = change_new(host, name, done, ctx);
-    if (change == NULL) return NULL;
-    change->request.what = BUCKET_CREATE;
-    change->request.done = on_changed;
-    change->request.settings = *settings;
-    return start(change);
+    op->failure = answer_failure_of(error, text);
+    op->done(op, &op->failure);
 }
 
-/* ---- a key that somebody has ---- */
-
-static struct bucket_change *change_of(struct scatter *scatter)
+bool bucket_op_found(struct bucket_op *op, const struct answer_failure *failure)
 {
-    return CONTAINER_OF(scatter, struct bucket_change, scatter);
+    ASSERT(op->request.what == BUCKET_FIND);
+    if (failure == NULL && op->bucket != BUCKET_ABSENT) return true;
+    if (failure != NULL)
+        op->done(op, failure);
+    else
+        bucket_op_fail(op, ANSWER_WRONG, BUCKET_NOT_FOUND);
+    return false;
 }
+
+void bucket_op_reply(struct bucket_op *op, const struct answer_failure *failure)
+{
+    if (failure != NULL) {
+        waiter_fail(&op->waiter, failure);
+        return;
+    }
+    struct call call = waiter_call(&op->waiter);
+    reply_ok(&call);
+    waiter_finish(&op->waiter);
+}
+
+/* Leaders of all releases send these refusals under the word ERR, so the whole sentence is their wire encoding. */
+enum bucket_refusal bucket_refusal_of(const struct answer_failure *failure)
+{
+    const char *text = failure->text;
+    if (strcmp(text, BUCKET_NOT_FOUND) == 0 || strcmp(text, BUCKET_NOT_THERE) == 0)
+        return REFUSAL_NO_BUCKET;
+    if (strcmp(text, BUCKET_EXISTS) == 0) return REFUSAL_EXISTS;
+    return strcmp(text, TOGETHER_NOT_EMPTY) == 0 ? REFUSAL_NOT_EMPTY : REFUSAL_OTHER;
+}
+
+/* ---- lookups ---- */
+
+struct bucket_op *bucket_resolve(struct op_client *client, enum bucket_ask what, struct bytes name,
+    const struct bucket_settings *settings, bucket_callback *done)
+{
+    struct bucket_op *op = bucket_op_new(client, sizeof *op, name, done);
+    if (op != NULL && settings != NULL) op->request.settings = *settings;
+    return bucket_op_begin(op, what, done);
+}
+
+struct bucket_op *bucket_find_all(struct op_client *client, bucket_callback *done)
+{
+    struct bucket_op *op = bucket_op_new(client, sizeof *op, bytes_of_text(BUCKET_ANY), done);
+    if (op != NULL) op->request.all = true;
+    return bucket_op_begin(op, BUCKET_FIND, done);
+}
+
+/* ---- dropping: a directory bucket is first searched for a key that a client has a lease on ---- */
 
 static void ask_held(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
 {
-    ASSERT(change_of(scatter)->bucket >= NODE_BUCKETS_NUMBERED);
-    own_put_ask(body, OWN_FIND_HELD,
-        &(struct own_object){change_of(scatter)->bucket, buffer_view(&slot->place)});
+    const struct bucket_op *op = bucket_op_of(scatter);
+    ASSERT(op->bucket >= NODE_BUCKETS_NUMBERED);
+    own_put_ask(body, OWN_FIND_HELD, &(struct own_object){op->bucket, buffer_view(&slot->place)});
 }
 
 static bool take_held(
     struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct bucket_change *change = change_of(scatter);
+    struct bucket_op *op = bucket_op_of(scatter);
     bool found = codec_get_u8(reader) != 0;
     bool done = codec_get_u8(reader) != 0;
     struct bytes key = codec_get_text(reader);
-    struct buffer *place = found ? &change->held : &slot->place;
-    change->is_held = change->is_held || found;
-    buffer_reset(place, KEY_SIZE_MAX);
-    if (buffer_append(place, key.at, key.size) != OK) reader->failed = true;
+    if (found) {
+        op->failure.error = ANSWER_OWNED;
+        snprintf(op->failure.text, sizeof op->failure.text,
+            "a client has the right to '%.*s' in this bucket; nothing was changed",
+            (int)(key.size < 64 ? key.size : 64), (const char *)key.at);
+    }
+    buffer_reset(&slot->place, KEY_SIZE_MAX);
+    if (buffer_append(&slot->place, key.at, key.size) != OK) reader->failed = true;
     return found || done || reader->failed;
 }
 
-static void on_searched(struct scatter *scatter, const struct answer_failure *failure)
+static void on_searched(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct bucket_change *change = change_of(scatter);
-    struct answer_failure refusal = {.error = ANSWER_OWNED};
-    ASSERT(change->drops && change->request.what == BUCKET_DROP);
-    if (failure == NULL && change->is_held) {
-        snprintf(refusal.text, sizeof refusal.text,
-            "a client has the right to '%.*s' in this bucket; nothing was changed",
-            (int)(change->held.size < 64 ? change->held.size : 64), (const char *)change->held.at);
-        failure = &refusal;
-    }
-    if (failure == NULL && bucket_request_start(&change->request) == OK) return;
-    if (failure == NULL) {
-        refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
-        failure = &refusal;
-    }
-    change->done(change->ctx, failure);
+    if (failure != NULL || op->failure.error != ANSWER_SOUND)
+        op->done(op, failure != NULL ? failure : &op->failure);
+    else if (!bucket_op_ask(op, BUCKET_DROP, op->done))
+        bucket_op_fail(op, ANSWER_FAILED, "out of memory");
 }
 
-/* ---- together ---- */
-
-static void on_together(struct together *together, const struct answer_failure *failure)
+static void on_found(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct bucket_change *change = CONTAINER_OF(together, struct bucket_change, together);
-    /* range 0 is asked once more: that tells all nodes what it has committed, and this one waits for it */
-    change->request.all = true;
-    change->request.done = on_changed;
-    if (failure != NULL || bucket_request_start(&change->request) != OK)
-        change->done(change->ctx, failure);
+    const struct node *node = op->waiter.host->node;
+    struct range_run all = {1, (uint16_t)node_ranges(node)};
+    if (!bucket_op_found(op, failure)) return;
+    if (!bucket_has(node, op->bucket, MODE_LEASES) ||
+        !bucket_op_scatter(op, all, ask_held, take_held, on_searched))
+        on_searched(op, NULL);
 }
 
-static void put_together(struct bucket_change *change, uint16_t id)
+struct bucket_op *bucket_drop(struct op_client *client, struct bytes name, bucket_callback *done)
 {
-    const struct node *node = change->request.host->node;
-    struct answer_failure refusal = answer_failure_of(ANSWER_FAILED, "out of memory");
-    change->together.bucket = id;
-    if (!bucket_has(node, id, MODE_TOGETHER))
-        refusal = answer_failure_of(ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
-    else if (node_level(node) < LEVEL_COLLECTIONS)
-        refusal = answer_failure_of(ANSWER_WRONG, TOGETHER_NEEDS_LEVEL);
-    else if (together_start(&change->together) == OK)
-        return;
-    change->done(change->ctx, &refusal);
-}
-
-/* ---- what begins with finding it ---- */
-
-static void on_found(
-    struct bucket_request *request, const struct answer_failure *failure, uint16_t id)
-{
-    struct bucket_change *change = change_of_request(request);
-    struct answer_failure refusal = answer_failure_of(ANSWER_WRONG, BUCKET_NOT_FOUND);
-    ASSERT(request->what == BUCKET_FIND && !change->is_held);
-    if (failure == NULL && id == BUCKET_ABSENT) failure = &refusal;
-    if (failure == NULL && change->together.host != NULL) {
-        put_together(change, id);
-        return;
-    }
-    if (failure != NULL || !change->drops) {
-        change->done(change->ctx, failure);
-        return;
-    }
-    change->bucket = id;
-    change->request.what = BUCKET_DROP;
-    change->request.done = on_changed;
-    change->scatter = (struct scatter){.host = change->request.host,
-        .first = 1,
-        .last = (uint16_t)node_ranges(change->request.host->node),
-        .ask = ask_held,
-        .take = take_held,
-        .done = on_searched};
-    if (!bucket_has(change->request.host->node, id, MODE_LEASES) ||
-        scatter_start(&change->scatter) != OK)
-        on_searched(&change->scatter, NULL);
-}
-
-static struct bucket_change *find(
-    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx, bool drops)
-{
-    struct bucket_change *change = change_new(host, name, done, ctx);
-    if (change == NULL) return NULL;
-    change->drops = drops;
-    change->request.what = BUCKET_FIND;
-    change->request.done = on_found;
-    return start(change);
-}
-
-struct bucket_change *bucket_find(
-    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx)
-{
-    return find(host, name, done, ctx, false);
-}
-
-struct bucket_change *bucket_find_all(struct op_host *host, bucket_changed *done, void *ctx)
-{
-    struct bucket_change *change = change_new(host, bytes_of_text("any"), done, ctx);
-    if (change == NULL) return NULL;
-    change->request.all = true;
-    change->request.what = BUCKET_FIND;
-    change->request.done = on_changed;
-    return start(change);
-}
-
-struct bucket_change *bucket_put_together(
-    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx)
-{
-    struct bucket_change *change = find(host, name, done, ctx, false);
-    if (change != NULL) change->together = (struct together){.host = host, .done = on_together};
-    return change;
-}
-
-struct bucket_change *bucket_drop(
-    struct op_host *host, struct bytes name, bucket_changed *done, void *ctx)
-{
-    return find(host, name, done, ctx, true);
-}
-
-void bucket_change_free(struct bucket_change *change)
-{
-    if (change == NULL) return;
-    scatter_cancel(&change->scatter);
-    scatter_cancel(&change->together.scatter);
-    if (change->request.rpc.active) log_drop(change, false);
-    bucket_request_cancel(&change->request);
-    buffer_deinit(&change->held);
-    free(change);
+    struct bucket_op *op = bucket_op_new(client, sizeof *op, name, done);
+    return bucket_op_begin(op, BUCKET_FIND, on_found);
 }

@@ -1,6 +1,3 @@
-#include <string.h>
-
-#include "base/check.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/sight.h"
@@ -13,37 +10,10 @@
 
 /* SELECT and BUCKET: range 0 has the names of buckets, and is asked. The client is blocked until it answers. */
 
-struct bucket_command {
-    struct waiter waiter;
-    struct bucket_request select;
-    struct bucket_change *change;
-    bool tells; /* what kind it is, when it is found */
-    bool lists; /* all there are: once this node knows what range 0 says of any, it knows them */
-    char name[NODE_BUCKET_NAME_MAX + 1];
-    uint16_t bucket; /* whose keys are being counted, in all ranges: */
-    uint64_t keys;
-    bool limited; /* and so are its bytes: */
-    int64_t bytes;
-    struct scatter scatter;
-};
-
-static void command_end(struct waiter *waiter)
+/* Blocks the client until the operation is done. `op` NULL: replies that there is no memory. */
+static void await(struct call *call, struct bucket_op *op)
 {
-    struct bucket_command *command = (struct bucket_command *)waiter;
-    scatter_cancel(&command->scatter);
-    bucket_request_cancel(&command->select);
-    bucket_change_free(command->change);
-}
-
-/* NULL: no memory, the error is answered. */
-static struct bucket_command *command_new(struct call *call, struct bytes name)
-{
-    static const struct waiter_kind waits = {.end = command_end};
-    struct bucket_command *command = waiter_new(&waits, sizeof *command, call->host, call->client);
-    ASSERT(name.size <= NODE_BUCKET_NAME_MAX);
-    if (command == NULL) reply_no_memory(call);
-    if (command != NULL) memcpy(command->name, name.at, name.size);
-    return command;
+    waiter_block(call, op, op != NULL);
 }
 
 static void answer_number(struct answer *answer, const char *name, uint64_t number)
@@ -145,109 +115,83 @@ static void answer_all(const struct op_client *client, struct answer *answer)
 
 /* ---- its keys, of which this node's own copies may not have the newest ---- */
 
-static struct bucket_command *command_of(struct scatter *scatter)
-{
-    return CONTAINER_OF(scatter, struct bucket_command, scatter);
-}
+struct count {
+    struct bucket_op op;
+    bool limited; /* the bucket has a quota, so its bytes are counted too */
+    uint64_t keys;
+    int64_t bytes;
+};
 
 static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
 {
+    const struct count *count = bucket_op_of(scatter);
     (void)slot;
-    if (command_of(scatter)->limited) {
-        quota_put_look(body, command_of(scatter)->bucket, 0);
+    if (count->limited) {
+        quota_put_look(body, count->op.bucket, 0);
         return;
     }
     forward_put_head(body, FORWARD_COUNT);
-    codec_put_u16(body, command_of(scatter)->bucket);
+    codec_put_u16(body, count->op.bucket);
 }
 
 static bool take_count(
     struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
     (void)slot;
-    struct bucket_command *command = command_of(scatter);
+    struct count *count = bucket_op_of(scatter);
     struct quota_amount use = {0};
-    if (command->limited) use = quota_get_use(reader);
-    command->keys += command->limited ? (uint64_t)use.of[QUOTA_KEYS] : codec_get_u64(reader);
-    command->bytes += use.of[QUOTA_BYTES];
+    if (count->limited) use = quota_get_use(reader);
+    count->keys += count->limited ? (uint64_t)use.of[QUOTA_KEYS] : codec_get_u64(reader);
+    count->bytes += use.of[QUOTA_BYTES];
     return true;
 }
 
 static void on_counted(struct scatter *scatter, const struct answer_failure *failure)
 {
-    struct bucket_command *command = command_of(scatter);
-    struct op_client *client = command->waiter.client;
-    struct answer answer = waiter_call(&command->waiter).answer;
+    struct count *count = bucket_op_of(scatter);
+    uint16_t bucket = count->op.bucket;
+    struct call call = waiter_call(&count->op.waiter);
     /* as many as this node has are better than none */
-    if (failure != NULL) command->keys = mode_count_keys(client->host, 0, command->bucket);
-    if (node_bucket_name(client->host->node, command->bucket) != NULL)
-        answer_info(client->host, &answer, command->bucket, command->keys,
-            failure == NULL ? &command->bytes : NULL);
+    if (failure != NULL) count->keys = mode_count_keys(call.host, 0, bucket);
+    if (node_bucket_name(call.node, bucket) != NULL)
+        answer_info(
+            call.host, &call.answer, bucket, count->keys, failure == NULL ? &count->bytes : NULL);
     else
-        answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
-    waiter_finish(&command->waiter);
+        answer_error(&call.answer, ANSWER_WRONG, "the bucket was dropped just now");
+    waiter_finish(&count->op.waiter);
 }
 
-static bool count_keys(struct bucket_command *command)
+static void count_keys(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct op_host *host = command->waiter.host;
-    struct range_run ranges = scatter_ranges(host->node, command->bucket);
-    command->limited = quota_limits(&node_bucket_settings(host->node, command->bucket)->quota);
-    command->scatter = (struct scatter){.host = host,
+    struct count *count = (struct count *)op;
+    struct node *node = op->waiter.host->node;
+    if (!bucket_op_found(op, failure)) return;
+    if (node_bucket_find(node, bytes_of_text(op->request.name), &op->bucket) != OK) {
+        bucket_op_fail(op, ANSWER_WRONG, "the bucket was dropped just now");
+        return;
+    }
+    struct range_run ranges = scatter_ranges(node, op->bucket);
+    count->limited = quota_limits(&node_bucket_settings(node, op->bucket)->quota);
+    op->scatter = (struct scatter){.host = op->waiter.host,
         .first = ranges.first,
         .last = ranges.last,
-        .mode = mode_of(host->node, command->bucket),
+        .mode = mode_of(node, op->bucket),
         .ask = ask_count,
         .take = take_count,
         .done = on_counted};
-    return scatter_start(&command->scatter) == OK;
+    if (scatter_start(&op->scatter) != OK) bucket_op_fail(op, ANSWER_FAILED, "out of memory");
 }
 
-/* ---- */
+/* ---- BUCKET ---- */
 
-static void on_done(void *ctx, const struct answer_failure *failure)
-{
-    struct bucket_command *command = ctx;
-    struct node *node = command->waiter.host->node;
-    bool there = failure == NULL && command->tells &&
-        node_bucket_find(node, bytes_of_text(command->name), &command->bucket) == OK;
-    if (there && count_keys(command)) return;
-    struct answer answer = waiter_call(&command->waiter).answer;
-    if (command->lists)
-        answer_all(command->waiter.client, &answer);
-    else if (failure != NULL)
-        answer_error(&answer, failure->error, "%s", failure->text);
-    else if (!command->tells)
-        answer_status(&answer, "OK");
-    else if (there)
-        answer_error(&answer, ANSWER_FAILED, "out of memory");
-    else
-        answer_error(&answer, ANSWER_WRONG, "the bucket was dropped just now");
-    waiter_finish(&command->waiter);
-}
-
-/* For the bucket that the third argument names; NULL: an error is answered. */
-static struct bucket_command *command_of_named(struct call *call)
+/* Checks the name in the third argument. False: an error is answered. */
+static bool has_valid_name(struct call *call)
 {
     uint16_t bucket;
-    if (node_bucket_find(call->node, call->argv[2], &bucket) != ERR_INVALID)
-        return command_new(call, call->argv[2]);
+    if (node_bucket_find(call->node, call->argv[2], &bucket) != ERR_INVALID) return true;
     answer_error(&call->answer, ANSWER_WRONG,
         "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
-    return NULL;
-}
-
-/* `settings` NULL: it is dropped, or told about. */
-static void start(struct call *call, const struct bucket_settings *settings, bool drops)
-{
-    struct bytes name = call->argv[2];
-    struct bucket_command *command = command_of_named(call);
-    if (command == NULL) return;
-    command->tells = settings == NULL && !drops;
-    command->change = settings != NULL
-        ? bucket_create(call->host, name, settings, on_done, command)
-        : (drops ? bucket_drop : bucket_find)(call->host, name, on_done, command);
-    waiter_block(call, command, command->change != NULL);
+    return false;
 }
 
 static void run_create(struct call *call)
@@ -265,10 +209,12 @@ static void run_create(struct call *call)
             return;
         }
     }
-    if (fits && bucket_wish_end(&wish, call->node, text))
-        start(call, &wish.settings, false);
-    else
+    if (!fits || !bucket_wish_end(&wish, call->node, text))
         answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+    else if (has_valid_name(call))
+        await(call,
+            bucket_resolve(
+                call->client, BUCKET_CREATE, call->argv[2], &wish.settings, bucket_op_reply));
 }
 
 static void set_quota(struct call *call)
@@ -289,26 +235,26 @@ static void set_quota(struct call *call)
 
 static void run_set(struct call *call)
 {
-    if (call->argc != 4 || !argument_is(call->argv[3], "together")) {
+    if (call->argc != 4 || !argument_is(call->argv[3], "together"))
         set_quota(call);
-        return;
-    }
-    struct bucket_command *command = command_of_named(call);
-    if (command == NULL) return;
-    command->change = bucket_put_together(call->host, call->argv[2], on_done, command);
-    waiter_block(call, command, command->change != NULL);
+    else if (has_valid_name(call))
+        await(call, bucket_put_together(call->client, call->argv[2], bucket_op_reply));
 }
 
 static void run_drop(struct call *call)
 {
-    start(call, NULL, true);
+    if (has_valid_name(call))
+        await(call, bucket_drop(call->client, call->argv[2], bucket_op_reply));
 }
 
 static void run_info(struct call *call)
 {
     uint16_t bucket;
     if (!call->in_exec) {
-        start(call, NULL, false);
+        if (!has_valid_name(call)) return;
+        struct bucket_op *op =
+            bucket_op_new(call->client, sizeof(struct count), call->argv[2], bucket_op_reply);
+        await(call, bucket_op_begin(op, BUCKET_FIND, count_keys));
     } else if (node_bucket_find(call->node, call->argv[2], &bucket) == OK) {
         /* a transaction cannot wait for other nodes: it is told what this one has */
         answer_info(
@@ -318,17 +264,20 @@ static void run_info(struct call *call)
     }
 }
 
+static void on_listed(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct call call = waiter_call(&op->waiter);
+    (void)failure; /* the buckets that this node knows are listed anyway */
+    answer_all(call.client, &call.answer);
+    waiter_finish(&op->waiter);
+}
+
 static void run_list(struct call *call)
 {
-    if (call->in_exec) {
+    if (call->in_exec)
         answer_all(call->client, &call->answer);
-        return;
-    }
-    struct bucket_command *command = command_new(call, bytes_of_text(""));
-    if (command == NULL) return;
-    command->lists = true;
-    command->change = bucket_find_all(call->host, on_done, command);
-    waiter_block(call, command, command->change != NULL);
+    else
+        await(call, bucket_find_all(call->client, on_listed));
 }
 
 static const char *const bucket_help[] = {
@@ -353,13 +302,14 @@ static void enter(struct call *call, uint16_t bucket)
     reply_ok(call);
 }
 
-static void on_selected(
-    struct bucket_request *select, const struct answer_failure *failure, uint16_t id)
+static void on_selected(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct waiter *waiter = &CONTAINER_OF(select, struct bucket_command, select)->waiter;
+    struct waiter *waiter = &op->waiter;
+    const struct bucket_request *select = &op->request;
+    uint16_t id = op->bucket;
     if (failure == NULL && id == BUCKET_ABSENT) {
-        select->what = BUCKET_MAKE; /* it was dropped, and is made anew */
-        if (bucket_request_start(select) != OK) waiter_fail(waiter, NULL);
+        /* it was dropped, and is made anew */
+        if (!bucket_op_ask(op, BUCKET_MAKE, on_selected)) waiter_fail(waiter, NULL);
         return;
     }
     /* without range 0 nobody knows better than this node */
@@ -374,17 +324,6 @@ static void on_selected(
     struct call call = waiter_call(waiter);
     enter(&call, id);
     waiter_finish(waiter);
-}
-
-/* Selects a name as range 0 knows it now, and makes the bucket if there is none. */
-static void select_in_cluster(struct call *call, struct bytes name, bool known)
-{
-    struct bucket_command *command = command_new(call, name);
-    if (command == NULL) return;
-    command->select = (struct bucket_request){
-        .host = call->host, .what = known ? BUCKET_FIND : BUCKET_MAKE, .done = on_selected};
-    memcpy(command->select.name, name.at, name.size);
-    waiter_block(call, command, bucket_request_start(&command->select) == OK);
 }
 
 /* Makes a bucket for SELECT, in a transaction of its own unless EXEC's is open. */
@@ -434,7 +373,9 @@ static void run_select(struct call *call)
         }
         bool has_peers = !node_alone(call->node);
         if (has_peers && !call->in_exec) {
-            select_in_cluster(call, name, err == OK);
+            /* range 0 says what the name means now */
+            enum bucket_ask what = err == OK ? BUCKET_FIND : BUCKET_MAKE;
+            await(call, bucket_resolve(call->client, what, name, NULL, on_selected));
             return;
         }
         if (has_peers && err != OK) {

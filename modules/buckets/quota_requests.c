@@ -11,12 +11,8 @@
 enum step { STEP_CHANGE, STEP_LOOK };
 
 struct quota_change {
-    struct waiter waiter;
-    bucket_changed *done;
-    void *ctx;
+    struct bucket_op op;
     struct rpc rpc;
-    struct bucket_change *news;
-    struct scatter scatter;
     uint16_t bucket;
     uint32_t serial;
 };
@@ -41,7 +37,7 @@ struct quota_amount quota_get_use(struct codec_reader *reader)
 
 static void ask_range(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
 {
-    const struct quota_change *change = CONTAINER_OF(scatter, struct quota_change, scatter);
+    const struct quota_change *change = bucket_op_of(scatter);
     (void)slot;
     quota_put_look(body, change->bucket, change->serial);
 }
@@ -55,50 +51,40 @@ static bool take_range(
 }
 
 /* It is committed, whoever has not heard of it yet. */
-static void on_ranges(struct scatter *scatter, const struct answer_failure *failure)
+static void on_ranges(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct quota_change *change = CONTAINER_OF(scatter, struct quota_change, scatter);
     (void)failure;
-    change->done(change->ctx, NULL);
+    op->done(op, NULL);
 }
 
-static void on_news(void *ctx, const struct answer_failure *failure)
+static void on_news(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct quota_change *change = ctx;
-    struct range_run ranges = scatter_ranges(change->waiter.host->node, change->bucket);
-    change->scatter = (struct scatter){.host = change->waiter.host,
-        .first = ranges.first,
-        .last = ranges.last,
-        .ask = ask_range,
-        .take = take_range,
-        .done = on_ranges};
-    if (failure != NULL || scatter_start(&change->scatter) != OK) change->done(change->ctx, NULL);
+    const struct quota_change *change = (struct quota_change *)op;
+    struct range_run ranges = scatter_ranges(op->waiter.host->node, change->bucket);
+    if (failure != NULL || !bucket_op_scatter(op, ranges, ask_range, take_range, on_ranges))
+        op->done(op, NULL);
 }
 
 static void on_changed(void *ctx, struct rpc_reply *reply)
 {
     struct quota_change *change = ctx;
+    struct bucket_op *op = &change->op;
     const struct answer_failure *failure = rpc_failure_saying(
         reply, "the quota may or may not have been changed", BUCKETS_UNAVAILABLE);
     if (failure == NULL) {
         change->bucket = codec_get_u16(&reply->reader);
         change->serial = codec_get_u32(&reply->reader);
-        change->news = bucket_find_all(change->waiter.host, on_news, change);
+        op->request.all = true;
     }
-    if (change->news == NULL) change->done(change->ctx, failure);
+    if (failure != NULL || !bucket_op_ask(op, BUCKET_FIND, on_news)) op->done(op, failure);
 }
 
-static void change_end(struct waiter *waiter)
+struct bucket_op *bucket_set_quota(struct op_client *client, struct bytes name,
+    const struct quota_wish *wish, bucket_callback *done)
 {
-    struct quota_change *change = (struct quota_change *)waiter;
-    bucket_change_free(change->news);
-    scatter_cancel(&change->scatter);
-}
-
-static const struct waiter_kind changes = {.end = change_end};
-
-static enum err send(struct quota_change *change, struct bytes name, const struct quota_wish *wish)
-{
+    struct bucket_op *op =
+        bucket_op_new(client, sizeof(struct quota_change), bytes_of_text(BUCKET_ANY), done);
+    if (op == NULL) return NULL;
     struct rpc_options options = {
         .range = META_RANGE, .retry = RPC_DEDUPLICATED, .done = on_changed};
     struct buffer body = {0};
@@ -109,35 +95,9 @@ static enum err send(struct quota_change *change, struct bytes name, const struc
     codec_put_text(&body, name);
     codec_put_u8(&body, wish->given);
     codec_put_text(&body, bytes_of(record, sizeof record));
-    return waiter_rpc(&change->waiter, &change->rpc, options, &body);
-}
-
-struct quota_change *quota_change_start(struct op_host *host, struct bytes name,
-    const struct quota_wish *wish, bucket_changed *done, void *ctx)
-{
-    struct quota_change *change = waiter_new(&changes, sizeof *change, host, NULL);
-    if (change == NULL) return NULL;
-    change->done = done;
-    change->ctx = ctx;
-    if (send(change, name, wish) == OK) return change;
-    quota_change_free(change);
+    if (waiter_rpc(&op->waiter, &((struct quota_change *)op)->rpc, options, &body) == OK) return op;
+    waiter_end(&op->waiter);
     return NULL;
-}
-
-void quota_change_free(struct quota_change *change)
-{
-    if (change != NULL) waiter_end(&change->waiter);
-}
-
-static void on_command_done(void *ctx, const struct answer_failure *failure)
-{
-    if (failure != NULL) {
-        waiter_fail(ctx, failure);
-        return;
-    }
-    struct call call = waiter_call(ctx);
-    reply_ok(&call);
-    waiter_finish(ctx);
 }
 
 void quota_change_for(struct call *call, struct bytes name, const struct quota_wish *wish)
@@ -146,12 +106,8 @@ void quota_change_for(struct call *call, struct bytes name, const struct quota_w
         answer_error(&call->answer, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
         return;
     }
-    struct quota_change *change = waiter_new(&changes, sizeof *change, call->host, call->client);
-    if (change != NULL) {
-        change->done = on_command_done;
-        change->ctx = change;
-    }
-    waiter_block(call, change, change != NULL && send(change, name, wish) == OK);
+    struct bucket_op *op = bucket_set_quota(call->client, name, wish, bucket_op_reply);
+    waiter_block(call, op, op != NULL);
 }
 
 /* ---- who is asked ---- */

@@ -1,7 +1,6 @@
 #ifndef MODULES_BUCKETS_QUOTA_REQUESTS_H
 #define MODULES_BUCKETS_QUOTA_REQUESTS_H
 
-#include "exec/dispatch/scatter.h"
 #include "modules/buckets/bucket.h"
 
 /* Changing the quota of a bucket, and asking all ranges what it uses. The body of a FORWARD_QUOTA is one of:
@@ -13,12 +12,9 @@
     "only a bucket of mode leader has a quota: in others no leader sees all that a range has"
 #define QUOTA_NEEDS_LEVEL "quotas wait until all members run 0.6.0 or newer"
 
-struct quota_change;
-/* When it is done, every leader that can be reached goes by the new quota. NULL: no memory. */
-struct quota_change *quota_change_start(struct op_host *host, struct bytes name,
-    const struct quota_wish *wish, bucket_changed *done, void *ctx);
-/* Also while it is under way. NULL is fine. */
-void quota_change_free(struct quota_change *change);
+/* Starts an operation. When it is done, every leader that can be reached goes by the new quota. NULL: no memory. */
+struct bucket_op *bucket_set_quota(struct op_client *client, struct bytes name,
+    const struct quota_wish *wish, bucket_callback *done);
 /* The same as a command, outside transactions: its client is blocked until it is answered. */
 void quota_change_for(struct call *call, struct bytes name, const struct quota_wish *wish);
 

@@ -1,10 +1,7 @@
 #include "modules/buckets/together.h"
 
-#include <stdio.h>
-
 #include "base/check.h"
 #include "exec/call/module.h"
-#include "exec/dispatch/bucket_request.h"
 #include "exec/dispatch/execute.h"
 
 static bool asks_all(enum together_step step)
@@ -14,118 +11,107 @@ static bool asks_all(enum together_step step)
 
 /* ---- who asks ---- */
 
-static struct together *together_of(struct scatter *scatter)
-{
-    return CONTAINER_OF(scatter, struct together, scatter);
-}
+struct together {
+    struct bucket_op op;
+    enum together_step step;
+    uint32_t generation, closing;
+};
 
 static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
 {
-    const struct together *together = together_of(scatter);
+    const struct together *together = bucket_op_of(scatter);
     (void)slot;
     forward_put_head(body, FORWARD_TOGETHER);
     codec_put_u8(body, (uint8_t)together->step);
-    codec_put_u16(body, together->bucket);
+    codec_put_u16(body, together->op.bucket);
     codec_put_u32(body, together->generation);
     codec_put_u32(body, together->closing);
 }
 
 static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
 {
+    struct together *together = bucket_op_of(scatter);
     (void)slot;
-    together_of(scatter)->closing = codec_get_u32(reader);
+    together->closing = codec_get_u32(reader);
     return true;
 }
 
-static void on_step(struct scatter *scatter, const struct answer_failure *failure);
+static void on_step(struct bucket_op *op, const struct answer_failure *failure);
 
-/* Not as what writes: each step may be done twice. */
-static enum err run(struct together *together, enum together_step step)
+/* Each step is idempotent, so the scatter is not one that `writes`. False: no memory. */
+static bool run(struct together *together, enum together_step step)
 {
+    struct range_run ranges = {META_RANGE, META_RANGE};
+    if (asks_all(step))
+        ranges = (struct range_run){1, (uint16_t)node_ranges(together->op.waiter.host->node)};
     together->step = step;
-    together->scatter = (struct scatter){.host = together->host,
-        .first = asks_all(step) ? 1 : META_RANGE,
-        .last = asks_all(step) ? (uint16_t)node_ranges(together->host->node) : META_RANGE,
-        .ask = ask,
-        .take = take,
-        .done = on_step};
-    return scatter_start(&together->scatter);
+    return bucket_op_scatter(&together->op, ranges, ask, take, on_step);
 }
 
-static void on_failure(struct together *together, const struct answer_failure *failure)
+static void on_step(struct bucket_op *op, const struct answer_failure *failure)
 {
-    together->failure = *failure;
-    if (together->step == TOGETHER_END && failure->error == ANSWER_UNAVAILABLE) {
-        together->failure = answer_failure_of(
-            ANSWER_UNKNOWN, "the bucket may or may not be together now; repeat the command");
-    }
-    /* else range 0 opens it a little later */
-    if (together->step == TOGETHER_VOUCH && run(together, TOGETHER_GIVE_UP) == OK) return;
-    together->done(together, &together->failure);
-}
-
-static void on_step(struct scatter *scatter, const struct answer_failure *failure)
-{
-    struct together *together = together_of(scatter);
-    bool was_together = together->step == TOGETHER_CLOSE && together->closing == 0;
-    if (together->step == TOGETHER_GIVE_UP) {
-        together->done(together, &together->failure);
+    struct together *together = (struct together *)op;
+    enum together_step step = together->step;
+    if (step == TOGETHER_GIVE_UP) {
+        op->done(op, &op->failure);
+    } else if (failure != NULL && step == TOGETHER_END && failure->error == ANSWER_UNAVAILABLE) {
+        bucket_op_fail(
+            op, ANSWER_UNKNOWN, "the bucket may or may not be together now; repeat the command");
     } else if (failure != NULL) {
-        on_failure(together, failure);
-    } else if (together->step == TOGETHER_END || was_together) {
-        together->done(together, NULL);
-    } else if (run(together, together->step + 1) != OK) {
-        together->failure = answer_failure_of(ANSWER_FAILED, "out of memory");
-        together->done(together, &together->failure);
+        op->failure = *failure;
+        /* without TOGETHER_GIVE_UP range 0 opens the bucket a little later */
+        if (step != TOGETHER_VOUCH || !run(together, TOGETHER_GIVE_UP)) op->done(op, &op->failure);
+    } else if (step == TOGETHER_END || (step == TOGETHER_CLOSE && together->closing == 0)) {
+        /* one more request makes range 0 tell all nodes what it has committed, and this node waits for that */
+        op->request.all = true;
+        if (!bucket_op_ask(op, BUCKET_FIND, op->done)) op->done(op, NULL);
+    } else if (!run(together, step + 1)) {
+        bucket_op_fail(op, ANSWER_FAILED, "out of memory");
     }
 }
 
-enum err together_start(struct together *together)
+static void on_found(struct bucket_op *op, const struct answer_failure *failure)
 {
-    ASSERT(together->step == 0 && together->bucket < NODE_BUCKETS_MAX);
-    together->generation = node_bucket_generation(together->host->node);
-    return run(together, TOGETHER_LOOK);
+    struct together *together = (struct together *)op;
+    const struct node *node = op->waiter.host->node;
+    if (!bucket_op_found(op, failure)) return;
+    ASSERT(op->bucket < NODE_BUCKETS_MAX);
+    together->generation = node_bucket_generation(node);
+    if (!bucket_has(node, op->bucket, MODE_TOGETHER))
+        bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
+    else if (node_level(node) < LEVEL_COLLECTIONS)
+        bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEVEL);
+    else if (!run(together, TOGETHER_LOOK))
+        bucket_op_fail(op, ANSWER_FAILED, "out of memory");
+}
+
+struct bucket_op *bucket_put_together(
+    struct op_client *client, struct bytes name, bucket_callback *done)
+{
+    struct bucket_op *op = bucket_op_new(client, sizeof(struct together), name, done);
+    return bucket_op_begin(op, BUCKET_FIND, on_found);
 }
 
 /* ---- who may not have heard ---- */
 
-struct check {
-    struct waiter waiter;
-    struct bucket_request request;
-};
-
-static void check_end(struct waiter *waiter)
-{
-    bucket_request_cancel(&((struct check *)waiter)->request);
-}
-
 /* After a failure the command goes by what is known here. */
-static void on_checked(
-    struct bucket_request *request, const struct answer_failure *failure, uint16_t id)
+static void on_checked(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct check *check = CONTAINER_OF(request, struct check, request);
-    struct op_client *client = check->waiter.client;
+    struct op_client *client = op->waiter.client;
     (void)failure;
-    (void)id;
-    waiter_end(&check->waiter);
+    waiter_end(&op->waiter);
     client->bucket_checked = true;
     client_unblock(client);
 }
 
 bool together_check(struct call *call)
 {
-    static const struct waiter_kind waits = {.end = check_end};
     const char *name = node_bucket_name(call->node, call->bucket);
     if (call->client->bucket_checked || name == NULL ||
         node_bucket_range(call->node, call->bucket) != 0)
         return true;
-    struct check *check = waiter_new(&waits, sizeof *check, call->host, call->client);
-    if (check == NULL) return true;
-    check->request =
-        (struct bucket_request){.host = call->host, .what = BUCKET_FIND, .done = on_checked};
-    snprintf(check->request.name, sizeof check->request.name, "%s", name);
-    call->client->blocked = bucket_request_start(&check->request) == OK;
-    if (!call->client->blocked) waiter_end(&check->waiter);
+    call->client->blocked =
+        bucket_resolve(call->client, BUCKET_FIND, bytes_of_text(name), NULL, on_checked) != NULL;
     return !call->client->blocked;
 }
 

@@ -1,7 +1,7 @@
 #ifndef MODULES_BUCKETS_TOGETHER_H
 #define MODULES_BUCKETS_TOGETHER_H
 
-#include "exec/dispatch/scatter.h"
+#include "modules/buckets/bucket.h"
 
 /* Putting the keys of an empty bucket into one range: the steps of cluster/node/together.c, asked of the ranges by any
  * node, and what their leaders do. Any number of nodes may do it at once, and any may stop half way. */
@@ -24,20 +24,10 @@ enum together_step {
     TOGETHER_GIVE_UP, /* range 0: it is as before */
 };
 
-/* Embedded by its owner, who zeroes it and fills in the first part. */
-struct together {
-    struct op_host *host;
-    uint16_t bucket; /* as this node knows it at the start */
-    /* failure NULL: range 0 has committed it. */
-    void (*done)(struct together *together, const struct answer_failure *failure);
-    /* its own */
-    enum together_step step;
-    uint32_t generation, closing;
-    struct answer_failure failure; /* why it is given up */
-    struct scatter scatter; /* to be cancelled, if done() has not come */
-};
-/* done() comes later, never from within. ERR_NOMEM. */
-enum err together_start(struct together *together) MUST_CHECK;
+/* Starts an operation that puts the keys of an empty bucket together. It also succeeds if they are together already.
+ * NULL: no memory. */
+struct bucket_op *bucket_put_together(
+    struct op_client *client, struct bytes name, bucket_callback *done);
 
 /* Before a command is refused for having keys in several ranges: this node may not have heard yet that their bucket is
  * together. False: range 0 is asked, and the client is blocked until its command may come again. */

@@ -25,10 +25,9 @@ static bool consistency_valid(const struct parameter *parameter)
 
 /* ---- values ---- */
 
-static void on_bucket(
-    struct bucket_request *bucket, const struct answer_failure *failure, uint16_t id)
+static void on_bucket(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct request *request = CONTAINER_OF(bucket, struct request, bucket_request);
+    struct request *request = request_of_client(op->waiter.client);
     if (failure != NULL) {
         snprintf(request->message, sizeof request->message, "%s", failure->text);
         request->outcome = failure->error == ANSWER_UNKNOWN ? outcome_error(NODE_UNKNOWN, true)
@@ -36,14 +35,13 @@ static void on_bucket(
             ? outcome_error(NODE_UNAVAILABLE, true)
             : outcome_of(507, "too_many_buckets", request->message);
         request_answer(request);
-    } else if (id == BUCKET_ABSENT) {
+    } else if (op->bucket == BUCKET_ABSENT) {
         request->outcome = outcome_no_bucket();
         request_answer(request);
     } else {
-        request->bucket = id;
-        request->bucket_known = true;
         request_retry(request);
     }
+    waiter_end(&op->waiter);
 }
 
 bool request_has_bucket(struct request *request, bool *make_out)
@@ -64,12 +62,9 @@ bool request_has_bucket(struct request *request, bool *make_out)
         }
         request->outcome = outcome_no_bucket();
     } else {
-        struct bucket_request *bucket = &request->bucket_request;
-        *bucket = (struct bucket_request){.host = &server->op,
-            .what = make_out != NULL ? BUCKET_MAKE : BUCKET_FIND,
-            .done = on_bucket};
-        memcpy(bucket->name, request->bucket_name, sizeof bucket->name);
-        if (bucket_request_start(bucket) != OK) request->outcome = outcome_err(ERR_NOMEM);
+        request_await_bucket(request,
+            bucket_resolve(request_client(request), make_out != NULL ? BUCKET_MAKE : BUCKET_FIND,
+                bytes_of_text(request->bucket_name), NULL, on_bucket));
     }
     return false;
 }

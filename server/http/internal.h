@@ -106,8 +106,6 @@ struct operation {
     struct users_change *users;
     struct own_request *own;
     struct own_view_request *view;
-    struct bucket_change *bucket;
-    struct quota_change *quota;
 };
 
 struct request {
@@ -142,12 +140,11 @@ struct request {
     struct buffer value; /* of an answer that has to wait, or came from another node */
     char code[64], message[256]; /* of an answer from another node */
     struct node_request remote;
-    struct bucket_request bucket_request;
     struct commands commands;
     struct txn *txn; /* server/http/txn.c's */
     struct operation operation;
     bool users_restored; /* server/http/restore.c's */
-    bool compares; /* bucket_request.settings with those of the bucket that is found; likewise */
+    bool compares; /* the entries, or the kind of a bucket, with what is here; likewise */
     bool own_acquires; /* operation.own waits for the right */
     uint32_t admin_range, admin_last; /* still to be asked: these */
     uint32_t admin_done;
@@ -376,6 +373,8 @@ static inline struct outcome outcome_busy(const char *message, unsigned retry_s)
     return (struct outcome){.status = 503, .code = "busy", .message = message, .retry_s = retry_s};
 }
 
+struct outcome outcome_err(enum err err);
+
 /* Decides the outcome. Returns false, for functions whose false means just that. */
 static inline bool request_fail(
     struct request *request, unsigned status, const char *code, const char *message)
@@ -384,11 +383,16 @@ static inline bool request_fail(
     return false;
 }
 
+/* For a handler that has started a bucket operation, which ends with the request's client. `op` NULL: no memory. */
+static inline void request_await_bucket(struct request *request, const struct bucket_op *op)
+{
+    if (op == NULL) request->outcome = outcome_err(ERR_NOMEM);
+}
+
 /* 200 with the JSON in request->value, unless writing that has failed. */
 struct outcome outcome_page(const struct request *request);
 /* Ends the document that `json` has written into request->value, and makes that page the outcome. */
 void request_end_json(struct request *request, struct json_writer *json);
-struct outcome outcome_err(enum err err);
 struct outcome outcome_error(enum node_outcome outcome, bool writes);
 struct outcome outcome_no_client_memory(unsigned retry_s);
 struct outcome outcome_no_bucket(void);

@@ -31,24 +31,19 @@ static void put_bucket(struct json_writer *json, struct request *request, uint16
     if (sight_has_all_keys(&sight)) report_bucket(server, bucket, json);
 }
 
-static void on_all_heard(void *ctx, const struct answer_failure *failure)
+static void on_all_heard(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct request *request = ctx;
+    struct request *request = request_of_client(op->waiter.client);
     (void)failure; /* what is known here is told anyway */
     request->bucket_known = true;
-    request_end_operation(request);
     request_retry(request);
 }
 
 void request_list_buckets(struct request *request)
 {
-    struct op_host *host = &request->http->server->op;
-    if (!request->bucket_known) {
-        request->operation.bucket = bucket_find_all(host, on_all_heard, request);
-        if (request->operation.bucket != NULL) return;
-    }
-    struct server *server = request->http->server;
-    const struct node *node = server->node;
+    if (!request->bucket_known && bucket_find_all(request_client(request), on_all_heard) != NULL)
+        return;
+    const struct node *node = request->http->server->node;
     struct json_writer json = json_begin_document(&request->value);
     json_begin_array(&json, "buckets");
     for (uint32_t id = 0; id < node_bucket_count(node); id++) {
@@ -61,11 +56,6 @@ void request_list_buckets(struct request *request)
     }
     json_end(&json);
     request_end_json(request, &json);
-}
-
-static struct outcome bad_settings(const char *message)
-{
-    return outcome_of(400, "bad_settings", message);
 }
 
 /* {"mode":"directory",...}; {"together":true} alone, or a quota alone. False: the outcome is decided. */
@@ -107,99 +97,76 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
     fits = fits && (sets || bucket_wish_end(wish, request->http->server->node, text));
     if (fits) return true;
     snprintf(request->message, sizeof request->message, "%s", text);
-    request->outcome = bad_settings(request->message);
-    return false;
+    return request_fail(request, 400, "bad_settings", request->message);
 }
 
-static void on_bucket_changed(void *ctx, const struct answer_failure *failure)
+/* Responds with `status` on success. An ANSWER_WRONG that is no known refusal gets `wrong_status` and `wrong_code`. */
+static void answer_change(struct bucket_op *op, const struct answer_failure *failure,
+    unsigned status, unsigned wrong_status, const char *wrong_code)
 {
-    struct request *request = ctx;
-    bool makes = request->method == METHOD_PUT;
-    request->outcome = (struct outcome){.status = makes ? 201 : 204};
-    if (failure != NULL) {
-        request->outcome = outcome_of_failure(request, failure);
-        if (strcmp(failure->text, BUCKET_EXISTS) == 0)
-            request->outcome = outcome_of(409, "bucket_exists", BUCKET_EXISTS);
-        else if (strcmp(failure->text, BUCKET_NOT_THERE) == 0)
-            request->outcome = outcome_no_bucket();
-        else if (failure->error == ANSWER_WRONG && makes)
-            request->outcome = outcome_of(507, "too_many_buckets", request->message);
+    struct request *request = request_of_client(op->waiter.client);
+    request->outcome =
+        failure == NULL ? (struct outcome){.status = status} : outcome_of_failure(request, failure);
+    if (failure != NULL && failure->error == ANSWER_WRONG) {
+        const struct outcome refusals[] = {
+            [REFUSAL_OTHER] = outcome_of(wrong_status, wrong_code, request->message),
+            [REFUSAL_NO_BUCKET] = outcome_no_bucket(),
+            [REFUSAL_EXISTS] = outcome_of(409, "bucket_exists", request->message),
+            [REFUSAL_NOT_EMPTY] = outcome_of(409, "bucket_not_empty", request->message)};
+        request->outcome = refusals[bucket_refusal_of(failure)];
     }
-    request_finish(request);
+    request_answer(request);
 }
 
-static void on_together(void *ctx, const struct answer_failure *failure)
+static void on_created(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct request *request = ctx;
-    request->outcome = (struct outcome){.status = 204};
-    if (failure != NULL) {
-        request->outcome = outcome_of_failure(request, failure);
-        if (strcmp(failure->text, TOGETHER_NOT_EMPTY) == 0)
-            request->outcome = outcome_of(409, "bucket_not_empty", TOGETHER_NOT_EMPTY);
-        else if (strcmp(failure->text, BUCKET_NOT_FOUND) == 0)
-            request->outcome = outcome_no_bucket();
-    }
-    request_finish(request);
+    answer_change(op, failure, 201, 507, "too_many_buckets");
 }
 
-static void on_quota_changed(void *ctx, const struct answer_failure *failure)
+static void on_quota_set(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct request *request = ctx;
-    request->outcome = (struct outcome){.status = 204};
-    if (failure != NULL) {
-        request->outcome = outcome_of_failure(request, failure);
-        if (strcmp(failure->text, BUCKET_NOT_FOUND) == 0)
-            request->outcome = outcome_no_bucket();
-        else if (failure->error == ANSWER_WRONG)
-            request->outcome = bad_settings(request->message);
-    }
-    request_finish(request);
+    answer_change(op, failure, 204, 400, "bad_settings");
+}
+
+static void on_changed(struct bucket_op *op, const struct answer_failure *failure)
+{
+    answer_change(op, failure, 204, 400, "bad_command");
 }
 
 static void make_bucket(struct request *request)
 {
-    struct server *server = request->http->server;
     struct bytes name = bytes_of_text(request->bucket_name);
     struct bucket_wish wish = {0};
     uint16_t bucket;
-    enum err err = node_bucket_find(server->node, name, &bucket);
+    enum err err = node_bucket_find(request->http->server->node, name, &bucket);
     if (err == ERR_INVALID) request->outcome = outcome_bad_bucket();
     if (err == ERR_INVALID || !read_wish(request, &wish)) return;
     /* a numbered one is always there, so it cannot be meant to be made */
     bool sets = (wish.settings.together || wish.quota.given != 0) &&
         (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
     if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
-    if (sets && wish.quota.given != 0) {
-        if (wish.settings.together) {
-            request->outcome = bad_settings("set together and a quota in separate requests");
-            return;
-        }
-        request->operation.quota =
-            quota_change_start(&server->op, name, &wish.quota, on_quota_changed, request);
-        if (request->operation.quota == NULL) request->outcome = outcome_err(ERR_NOMEM);
-        return;
-    }
-    if (err == OK && !sets) {
+    struct op_client *client = request_client(request);
+    if (!sets && err == OK)
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
-        return;
-    }
-    request->operation.bucket = sets
-        ? bucket_put_together(&server->op, name, on_together, request)
-        : bucket_create(&server->op, name, &wish.settings, on_bucket_changed, request);
-    if (request->operation.bucket == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    else if (!sets)
+        request_await_bucket(
+            request, bucket_resolve(client, BUCKET_CREATE, name, &wish.settings, on_created));
+    else if (wish.quota.given == 0)
+        request_await_bucket(request, bucket_put_together(client, name, on_changed));
+    else if (!wish.settings.together)
+        request_await_bucket(request, bucket_set_quota(client, name, &wish.quota, on_quota_set));
+    else
+        request_fail(request, 400, "bad_settings", "set together and a quota in separate requests");
 }
 
 static void drop_bucket(struct request *request)
 {
-    struct server *server = request->http->server;
-    if (!request->has_bucket) {
+    struct bytes name = bytes_of_text(request->bucket_name);
+    if (request->has_bucket)
+        request_await_bucket(request, bucket_drop(request_client(request), name, on_changed));
+    else
         request_fail(
             request, 400, "bad_bucket", "numbered buckets are always there; FLUSHDB empties one");
-        return;
-    }
-    request->operation.bucket =
-        bucket_drop(&server->op, bytes_of_text(request->bucket_name), on_bucket_changed, request);
-    if (request->operation.bucket == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 void request_run_bucket(struct request *request)

@@ -148,8 +148,6 @@ void request_end_operation(struct request *request)
     users_change_free(operation->users);
     own_request_free(operation->own);
     own_view_free(operation->view);
-    bucket_change_free(operation->bucket);
-    quota_change_free(operation->quota);
     *operation = (struct operation){0};
 }
 
@@ -166,7 +164,6 @@ void request_end(struct request *request)
     if (http->server->audit != NULL) request_audit(request, 0);
     list_remove(&request->waiter.link);
     if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
-    bucket_request_cancel(&request->bucket_request);
     request_end_operation(request);
     end_commands(request);
     if (request->backup != NULL) {

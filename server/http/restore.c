@@ -2,6 +2,7 @@
 
 #include "cluster/map/map.h"
 #include "cluster/node/users.h"
+#include "modules/buckets/together.h"
 #include "modules/quota/syntax.h"
 #include "server/http/internal.h"
 #include "storage/archive/backup_format.h"
@@ -89,13 +90,11 @@ static void on_filled(
 }
 
 /* Values would be lost in a bucket of another mode, or mean something else. */
-static void take_bucket(struct request *request, uint16_t id)
+static void take_bucket(
+    struct request *request, uint16_t id, struct bytes name, const struct bucket_settings *wanted)
 {
-    const struct node *node = request->http->server->node;
-    const struct bucket_request *bucket = &request->bucket_request;
-    const struct bucket_settings *wanted = &bucket->settings,
-                                 *here =
-                                     id == BUCKET_ABSENT ? NULL : node_bucket_settings(node, id);
+    const struct bucket_settings *here =
+        id == BUCKET_ABSENT ? NULL : node_bucket_settings(request->http->server->node, id);
     if (here == NULL || !request->compares ||
         (here->mode == wanted->mode && here->policy == wanted->policy &&
             here->tree == wanted->tree)) {
@@ -103,20 +102,20 @@ static void take_bucket(struct request *request, uint16_t id)
         return;
     }
     snprintf(request->message, sizeof request->message,
-        "the bucket '%s' is there already and has %s than in the backup (mode %s, not %s); drop it "
+        "the bucket '%.*s' is there already and has %s than in the backup (mode %s, not %s); drop "
+        "it "
         "first, while nobody uses it",
-        bucket->name,
+        (int)name.size, (const char *)name.at,
         here->mode == wanted->mode ? "another protocol, policy or tree" : "another mode",
         bucket_mode_name(here->mode), bucket_mode_name(wanted->mode));
     request->outcome = outcome_of(409, "bucket_exists", request->message);
 }
 
-static void on_named(
-    struct bucket_request *bucket, const struct answer_failure *failure, uint16_t id)
+static void on_named(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct request *request = CONTAINER_OF(bucket, struct request, bucket_request);
+    struct request *request = request_of_client(op->waiter.client);
     if (failure == NULL) {
-        take_bucket(request, id);
+        take_bucket(request, op->bucket, bytes_of_text(op->request.name), &op->request.settings);
     } else {
         take_failure(request, failure);
     }
@@ -125,45 +124,51 @@ static void on_named(
 
 static void name_bucket(struct request *request, struct bytes name, uint64_t kind, bool make)
 {
+    struct bucket_settings settings = {
+        .mode = (uint8_t)kind, .policy = (uint8_t)(kind >> 8), .tree = (uint8_t)(kind >> 16)};
     uint16_t id;
     enum err err = node_bucket_find(request->http->server->node, name, &id);
-    if (err == ERR_INVALID || name.size > NODE_BUCKET_NAME_MAX) {
+    if (err == ERR_INVALID || name.size > NODE_BUCKET_NAME_MAX)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
-        return;
-    }
-    struct bucket_request *bucket = &request->bucket_request;
-    *bucket = (struct bucket_request){.host = &request->http->server->op,
-        .what = make ? BUCKET_MAKE : BUCKET_FIND,
-        .settings = {(uint8_t)kind, (uint8_t)(kind >> 8), (uint8_t)(kind >> 16)},
-        .done = on_named};
-    memcpy(bucket->name, name.at, name.size);
-    if (err == OK)
-        take_bucket(request, id);
-    else if (bucket_request_start(bucket) != OK)
-        request->outcome = outcome_err(ERR_NOMEM);
+    else if (err == OK)
+        take_bucket(request, id, name, &settings);
+    else
+        request_await_bucket(request,
+            bucket_resolve(request_client(request), make ? BUCKET_MAKE : BUCKET_FIND, name,
+                &settings, on_named));
 }
 
-static void on_set(void *ctx, const struct answer_failure *failure)
+/* Responds with {"step":1} on success. */
+static void answer_set_step(
+    struct bucket_op *op, const struct answer_failure *failure, const char *step)
 {
-    struct request *request = ctx;
+    struct request *request = request_of_client(op->waiter.client);
     if (failure == NULL) {
-        take_number(request, request->operation.quota != NULL ? "quota" : "together", 1);
+        take_number(request, step, 1);
     } else {
         take_failure(request, failure);
     }
-    request_finish(request);
+    request_answer(request);
+}
+
+static void on_together(struct bucket_op *op, const struct answer_failure *failure)
+{
+    answer_set_step(op, failure, "together");
+}
+
+static void on_quota_set(struct bucket_op *op, const struct answer_failure *failure)
+{
+    answer_set_step(op, failure, "quota");
 }
 
 static void put_together(struct request *request, struct bytes name)
 {
     uint16_t id;
-    if (node_bucket_find(request->http->server->node, name, &id) == ERR_INVALID) {
+    if (node_bucket_find(request->http->server->node, name, &id) == ERR_INVALID)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
-        return;
-    }
-    request->operation.bucket =
-        bucket_put_together(&request->http->server->op, name, on_set, request);
-    if (request->operation.bucket == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    else
+        request_await_bucket(
+            request, bucket_put_together(request_client(request), name, on_together));
 }
 
 static void set_quota(struct request *request, const struct parameter *parameters)
@@ -177,9 +182,9 @@ static void set_quota(struct request *request, const struct parameter *parameter
         bad_query(request);
         return;
     }
-    request->operation.quota = quota_change_start(&request->http->server->op,
-        parameter_value(&parameters[AT_BUCKET]), &wish, on_set, request);
-    if (request->operation.quota == NULL) request->outcome = outcome_err(ERR_NOMEM);
+    request_await_bucket(request,
+        bucket_set_quota(
+            request_client(request), parameter_value(&parameters[AT_BUCKET]), &wish, on_quota_set));
 }
 
 static bool is_type(uint16_t bucket, uint8_t flags)
