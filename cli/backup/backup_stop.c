@@ -1,26 +1,17 @@
 #define _GNU_SOURCE
-#include <signal.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
+#include "base/signals.h"
 #include "cli/backup/backup.h"
 
 /* A backup has to be safe against kill -9 anyway, so a stop waits for nothing. It only takes away what would be left
  * behind. A handler gets no argument: hence the state of the process. */
 
-static const int signals[] = {SIGTERM, SIGINT, SIGHUP};
+static const int signals[] = {SIGTERM, SIGINT, SIGHUP, 0};
 static _Atomic(const char *) partial_path;
 static _Atomic(pid_t) command_group;
 static atomic_bool stop_is_normal;
-
-static sigset_t stop_signals(void)
-{
-    sigset_t set;
-    sigemptyset(&set);
-    for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
-        sigaddset(&set, signals[i]);
-    return set;
-}
 
 static void stop(int number)
 {
@@ -34,9 +25,9 @@ static void stop(int number)
 
 void backup_stop_catch(bool is_normal)
 {
-    struct sigaction action = {.sa_handler = stop, .sa_mask = stop_signals()}, before;
+    struct sigaction action = {.sa_handler = stop, .sa_mask = signal_set(signals)}, before;
     stop_is_normal = is_normal;
-    for (size_t i = 0; i < sizeof signals / sizeof *signals; i++) {
+    for (size_t i = 0; signals[i] != 0; i++) {
         /* under nohup, SIGHUP stays ignored */
         if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
             sigaction(signals[i], &action, NULL);
@@ -45,7 +36,7 @@ void backup_stop_catch(bool is_normal)
 
 void backup_stop_hold(bool held)
 {
-    sigset_t set = stop_signals();
+    sigset_t set = signal_set(signals);
     pthread_sigmask(held ? SIG_BLOCK : SIG_UNBLOCK, &set, NULL);
 }
 

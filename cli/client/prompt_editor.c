@@ -6,7 +6,6 @@
 #include <histedit.h>
 #include <locale.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
@@ -15,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/signals.h"
 #include "base/text.h"
 #include "cli/common/cli.h"
 
@@ -178,9 +178,7 @@ static void release_terminal(struct editor *editor)
 /* The signal does what it would have done. If the process is still there afterwards, it goes on with its line. */
 static void suffer(struct editor *editor, int number)
 {
-    sigset_t one;
-    sigemptyset(&one);
-    sigaddset(&one, number);
+    sigset_t one = SIGNAL_SET(number);
     fputc('\n', editor->screen);
     release_terminal(editor);
     raise(number);
@@ -262,7 +260,6 @@ static void bind_keys(EditLine *line)
 
 struct editor *editor_open(const char *history_path, editor_complete complete, void *ctx)
 {
-    static const int signals[] = {SIGINT, SIGWINCH, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP};
     struct editor *editor = malloc(sizeof *editor);
     if (editor == NULL) return NULL;
     *editor = (struct editor){.screen = isatty(STDOUT_FILENO) ? stdout : stderr,
@@ -273,9 +270,7 @@ struct editor *editor_open(const char *history_path, editor_complete complete, v
     /* in the locale C nothing but ASCII could be typed */
     const char *locale = setlocale(LC_CTYPE, "");
     if (locale == NULL || strcmp(locale, "C") == 0) setlocale(LC_CTYPE, "C.UTF-8");
-    sigemptyset(&editor->signals);
-    for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
-        sigaddset(&editor->signals, signals[i]);
+    editor->signals = SIGNAL_SET(SIGINT, SIGWINCH, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP);
     editor->signal_fd = signalfd(-1, &editor->signals, SFD_CLOEXEC);
     bool known = tcgetattr(STDIN_FILENO, &editor->before) == 0;
     editor->history = history_winit(); /* the simulator has a history_init() of its own */

@@ -3,13 +3,13 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "base/signals.h"
 #include "base/text.h"
 
 /* The alternate screen; no cursor; and no wrapping, for the moment between a new size and the lines that fit it. */
@@ -65,11 +65,7 @@ static void leave(struct screen *screen)
 
 bool screen_open(struct screen *screen)
 {
-    static const int numbers[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH};
-    sigset_t signals;
-    sigemptyset(&signals);
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
-        sigaddset(&signals, numbers[i]);
+    sigset_t signals = SIGNAL_SET(SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH);
     *screen = (struct screen){.signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK),
         .plain = !screen_is_there()};
     if (screen->signal_fd < 0) return false;
@@ -103,9 +99,7 @@ void screen_show(struct screen *screen, struct bytes lines)
 /* SIGCONT is the next event. The screen is entered only to show something, so a stopped job can be ended. */
 static void suspend(struct screen *screen)
 {
-    sigset_t stop;
-    sigemptyset(&stop);
-    sigaddset(&stop, SIGTSTP);
+    sigset_t stop = SIGNAL_SET(SIGTSTP);
     leave(screen);
     raise(SIGTSTP);
     pthread_sigmask(SIG_UNBLOCK, &stop, NULL);
