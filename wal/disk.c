@@ -16,19 +16,13 @@
 
 const char *log_io_name(enum log_io mode)
 {
-    switch (mode) {
-    case LOG_IO_AUTO:
-        return "auto";
-    case LOG_IO_DSYNC:
-        return "dsync";
-    case LOG_IO_RING_DSYNC:
-        return "ring-dsync";
-    case LOG_IO_RING_LINK:
-        return "ring-link";
-    case LOG_IO_POSIX:
-        return "posix";
-    }
-    UNREACHABLE();
+    static const char *const names[] = {[LOG_IO_AUTO] = "auto",
+        [LOG_IO_DSYNC] = "dsync",
+        [LOG_IO_RING_DSYNC] = "ring-dsync",
+        [LOG_IO_RING_LINK] = "ring-link",
+        [LOG_IO_POSIX] = "posix"};
+    ASSERT(mode < sizeof names / sizeof *names);
+    return names[mode];
 }
 
 /* Whether the device under the folder takes forced-unit-access writes, so that a durable write needs
@@ -125,18 +119,13 @@ enum err disk_open(
     return err;
 }
 
-void disk_follow(struct disk *disk)
-{
-    if (strcmp(disk->name, "posix") == 0) disk_posix_follow(disk);
-}
-
 void disk_close(struct disk *disk)
 {
     if (disk->ctx == NULL) return;
     if (strcmp(disk->name, "uring") == 0) {
         disk_uring_close(disk);
     } else if (strcmp(disk->name, "folder") == 0) {
-        disk_folder_close(disk);
+        disk_files_close(disk);
     } else {
         disk_posix_close(disk);
     }

@@ -14,14 +14,12 @@ struct disk_files {
     atomic_bool sync_by_write; /* RWF_DSYNC works; else fdatasync after the write */
 };
 
-/* Creates the folder (mode 0700) if it is absent, and opens it. */
-enum err disk_files_init(struct disk_files *files, const char *folder, bool direct) MUST_CHECK;
-/* Closes the folder; files that are open stay open. */
-void disk_files_deinit(struct disk_files *files);
-/* Fills in the blocking calls, write_durable included; the caller sets ctx. */
-void disk_files_table(struct disk *disk);
-/* disk_close() of what disk_folder_open() made. */
-void disk_folder_close(struct disk *disk);
+/* Creates the folder (mode 0700) if it is absent, and opens it as a disk that has only the blocking calls. Its ctx has
+ * `ctx_size` bytes: a struct disk_files, then zeros for the back end. */
+enum err disk_files_open(const char *folder, const char *name, bool direct, size_t ctx_size,
+    struct disk *disk_out) MUST_CHECK;
+/* Closes the folder and frees ctx; files that are open stay open. */
+void disk_files_close(struct disk *disk);
 /* Makes a file, writes a block durably through submit() and poll(), reads it back and removes it. */
 enum err disk_probe(const struct disk *disk) MUST_CHECK;
 

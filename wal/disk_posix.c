@@ -212,7 +212,7 @@ static enum err files_write_durable(
     return fdatasync(file) == 0 ? OK : err_from_errno(errno);
 }
 
-enum err disk_files_init(struct disk_files *files, const char *folder, bool direct)
+static enum err files_init(struct disk_files *files, const char *folder, bool direct)
 {
     files->direct = direct;
     atomic_init(&files->sync_by_write, direct);
@@ -227,47 +227,46 @@ enum err disk_files_init(struct disk_files *files, const char *folder, bool dire
     return err;
 }
 
-void disk_files_deinit(struct disk_files *files)
+enum err disk_files_open(
+    const char *folder, const char *name, bool direct, size_t ctx_size, struct disk *disk_out)
 {
-    (void)close(files->folder);
-}
-
-void disk_files_table(struct disk *disk)
-{
-    disk->open = files_open;
-    disk->close = files_close;
-    disk->size = files_size;
-    disk->read = files_read;
-    disk->write = files_write;
-    disk->sync = files_sync;
-    disk->sync_folder = files_sync_folder;
-    disk->fill = files_fill;
-    disk->rename = files_rename;
-    disk->remove = files_remove;
-    disk->list = files_list;
-    disk->write_durable = files_write_durable;
-}
-
-enum err disk_folder_open(const char *folder, struct disk *disk_out)
-{
-    struct disk_files *files = calloc(1, sizeof *files);
+    struct disk_files *files = calloc(1, ctx_size);
     if (files == NULL) return ERR_NOMEM;
-    enum err err = disk_files_init(files, folder, true);
+    enum err err = files_init(files, folder, direct);
     if (err != OK) {
         free(files);
         return err;
     }
-    *disk_out = (struct disk){.ctx = files, .name = "folder"};
-    disk_files_table(disk_out);
+    *disk_out = (struct disk){
+        .ctx = files,
+        .name = name,
+        .open = files_open,
+        .close = files_close,
+        .size = files_size,
+        .read = files_read,
+        .write = files_write,
+        .sync = files_sync,
+        .sync_folder = files_sync_folder,
+        .fill = files_fill,
+        .rename = files_rename,
+        .remove = files_remove,
+        .list = files_list,
+        .write_durable = files_write_durable,
+    };
     return OK;
 }
 
-void disk_folder_close(struct disk *disk)
+void disk_files_close(struct disk *disk)
 {
     struct disk_files *files = disk->ctx;
-    disk_files_deinit(files);
+    (void)close(files->folder);
     free(files);
     *disk = (struct disk){0};
+}
+
+enum err disk_folder_open(const char *folder, struct disk *disk_out)
+{
+    return disk_files_open(folder, "folder", true, sizeof(struct disk_files), disk_out);
 }
 
 /* The log thread */
@@ -397,32 +396,27 @@ static void posix_set_wake(void *ctx, void (*wake)(void *wake_ctx), void *wake_c
 enum err disk_posix_open(const char *folder, enum log_io mode, struct disk *disk_out)
 {
     ASSERT(mode == LOG_IO_AUTO || mode == LOG_IO_DSYNC || mode == LOG_IO_POSIX);
-    struct disk_posix *posix = calloc(1, sizeof *posix);
-    if (posix == NULL) return ERR_NOMEM;
-    enum err err = disk_files_init(&posix->files, folder, mode != LOG_IO_POSIX);
-    if (err != OK) {
-        free(posix);
-        return err;
-    }
+    struct disk disk;
+    TRY(disk_files_open(folder, "posix", mode != LOG_IO_POSIX, sizeof(struct disk_posix), &disk));
+    struct disk_posix *posix = disk.ctx;
     /* The priority helps most when all processors are busy. Signals are for the threads that expect them. */
     struct thread_config config = {
         .name = "log", .run = log_main, .ctx = posix, .nice = -10, .no_signals = true};
     if (thread_start(&posix->thread, config) != OK) {
-        disk_files_deinit(&posix->files);
-        free(posix);
+        disk_files_close(&disk);
         return ERR_NOMEM;
     }
     posix->cpu = -1;
-    *disk_out = (struct disk){.ctx = posix, .name = "posix"};
-    disk_files_table(disk_out);
-    disk_out->submit = posix_submit;
-    disk_out->poll = posix_poll;
-    disk_out->set_wake = posix_set_wake;
+    disk.submit = posix_submit;
+    disk.poll = posix_poll;
+    disk.set_wake = posix_set_wake;
+    *disk_out = disk;
     return OK;
 }
 
-void disk_posix_follow(struct disk *disk)
+void disk_follow(struct disk *disk)
 {
+    if (strcmp(disk->name, "posix") != 0) return;
     struct disk_posix *posix = disk->ctx;
     posix->follow = true;
 }
@@ -432,7 +426,5 @@ void disk_posix_close(struct disk *disk)
     struct disk_posix *posix = disk->ctx;
     if (posix == NULL) return;
     thread_stop(&posix->thread);
-    disk_files_deinit(&posix->files);
-    free(posix);
-    *disk = (struct disk){0};
+    disk_files_close(disk);
 }

@@ -46,7 +46,6 @@ struct disk_uring {
     struct io_uring ring;
     bool link;
     struct ring_op ops[SLOTS];
-    int busy;
     struct disk_op *waiting; /* no slot was free */
     struct disk_op *waiting_last;
     struct disk_op *failed; /* could not be submitted at all */
@@ -137,7 +136,6 @@ static void prepare(struct disk_uring *uring, struct ring_op *ring_op)
 
 static struct ring_op *free_slot(struct disk_uring *uring)
 {
-    if (uring->busy == SLOTS) return NULL;
     for (int i = 0; i < SLOTS; i++) {
         if (uring->ops[i].op == NULL) return &uring->ops[i];
     }
@@ -154,12 +152,10 @@ static void fail_all(struct disk_uring *uring, int number)
     for (int i = 0; i < SLOTS; i++) {
         struct ring_op *ring_op = &uring->ops[i];
         if (ring_op->op == NULL) continue;
-        ring_op->failure = number;
         struct disk_op *op = ring_op->op;
         op->next = uring->failed;
         uring->failed = op;
         ring_op->op = NULL;
-        uring->busy--;
     }
     while (uring->waiting != NULL) {
         struct disk_op *op = uring->waiting;
@@ -170,10 +166,17 @@ static void fail_all(struct disk_uring *uring, int number)
     raise_event(uring);
 }
 
+static void submit_prepared(struct disk_uring *uring)
+{
+    int failure = push_all(uring);
+    if (failure != 0) {
+        fail_all(uring, failure);
+    }
+}
+
 static void start(struct disk_uring *uring, struct ring_op *slot, struct disk_op *op)
 {
     *slot = (struct ring_op){.op = op, .delay = op->delay_us > 0};
-    uring->busy++;
     prepare(uring, slot);
 }
 
@@ -198,10 +201,7 @@ static void uring_submit(void *ctx, struct disk_op *op)
         return;
     }
     start(uring, slot, op);
-    int failure = push_all(uring);
-    if (failure != 0) {
-        fail_all(uring, failure);
-    }
+    submit_prepared(uring);
 }
 
 /* Notes one completion. True when none of the op is outstanding any more. */
@@ -251,7 +251,6 @@ static int uring_poll(void *ctx)
         }
         enum err err = ring_op->failure == 0 ? OK : err_from_errno(ring_op->failure);
         ring_op->op = NULL;
-        uring->busy--;
         struct disk_op *next = uring->waiting;
         if (next != NULL) {
             uring->waiting = next->next;
@@ -262,10 +261,7 @@ static int uring_poll(void *ctx)
         count++;
     }
     if (prepared) {
-        int failure = push_all(uring);
-        if (failure != 0) {
-            fail_all(uring, failure);
-        }
+        submit_prepared(uring);
     }
     while (uring->failed != NULL) {
         struct disk_op *op = uring->failed;
@@ -310,22 +306,15 @@ enum err disk_uring_open(const char *folder, enum log_io mode, struct disk *disk
     ASSERT(mode == LOG_IO_AUTO || mode == LOG_IO_RING_DSYNC || mode == LOG_IO_RING_LINK);
     const char *refused = getenv("DURAMEN_NO_URING");
     if (refused != NULL && strcmp(refused, "1") == 0) return ERR_UNSUPPORTED;
-    struct disk_uring *uring = calloc(1, sizeof *uring);
-    if (uring == NULL) return ERR_NOMEM;
+    struct disk disk;
+    TRY(disk_files_open(folder, "uring", true, sizeof(struct disk_uring), &disk));
+    struct disk_uring *uring = disk.ctx;
     uring->link = mode == LOG_IO_RING_LINK;
-    enum err err = disk_files_init(&uring->files, folder, true);
+    enum err err = ring_start(uring);
     if (err != OK) {
-        free(uring);
+        disk_files_close(&disk);
         return err;
     }
-    err = ring_start(uring);
-    if (err != OK) {
-        disk_files_deinit(&uring->files);
-        free(uring);
-        return err;
-    }
-    struct disk disk = {.ctx = uring, .name = "uring"};
-    disk_files_table(&disk);
     disk.submit = uring_submit;
     disk.poll = uring_poll;
     disk.set_wake = uring_set_wake;
@@ -348,7 +337,5 @@ void disk_uring_close(struct disk *disk)
     thread_join(&uring->waiter);
     io_uring_queue_exit(&uring->ring);
     (void)close(uring->event);
-    disk_files_deinit(&uring->files);
-    free(uring);
-    *disk = (struct disk){0};
+    disk_files_close(disk);
 }

@@ -193,8 +193,6 @@ enum err wal_verify(const struct wal_config *config, void (*found)(void *ctx, co
 enum log_io { LOG_IO_AUTO, LOG_IO_DSYNC, LOG_IO_RING_DSYNC, LOG_IO_RING_LINK, LOG_IO_POSIX };
 enum err disk_posix_open(const char *folder, enum log_io mode, struct disk *disk_out) MUST_CHECK;
 void disk_posix_close(struct disk *disk);
-/* disk_follow() for this back end. */
-void disk_posix_follow(struct disk *disk);
 enum err disk_uring_open(const char *folder, enum log_io mode, struct disk *disk_out) MUST_CHECK;
 void disk_uring_close(struct disk *disk);
 /* Opens the back end for `wanted`; auto chooses by the rule of docs/decisions/0003-log-io.md, after a real write and
