@@ -39,10 +39,8 @@ struct segment {
     struct slot *slot;
     struct segment_header header;
     bool valid;
-    bool chained;
     bool cut; /* the file is shorter than any slot was ever made */
     bool unreadable; /* its first block is */
-    lsn_t cover; /* first LSN it answers for */
 };
 
 struct recovery {
@@ -137,9 +135,7 @@ static enum err load_slot(struct recovery *r, uint32_t number)
     enum err err = disk->open(disk->ctx, name, flags, &slot->file);
     if (err != OK) {
         free(slot);
-        (void)snprintf(r->report->detail, sizeof r->report->detail, "%s cannot be opened: %s", name,
-            err_text(err));
-        return err;
+        return EXPLAIN(r->report, err, "%s cannot be opened: %s", name, err_text(err));
     }
     struct segment *segment = &r->segments[r->count++];
     segment->slot = slot;
@@ -160,29 +156,15 @@ static enum err load_slot(struct recovery *r, uint32_t number)
     err = segment_decode(block, header);
     if (err == ERR_CORRUPT) return OK;
     if (err == ERR_MISMATCH) {
-        (void)snprintf(r->report->detail, sizeof r->report->detail,
+        return EXPLAIN(r->report, err,
             "%s was written by a newer version of Duramen; start that version", name);
-        return err;
     }
     if (memcmp(header->store_id, r->config->store_id, 16) != 0) {
-        (void)snprintf(
-            r->report->detail, sizeof r->report->detail, "%s belongs to another node", name);
-        return ERR_CORRUPT;
+        return EXPLAIN(r->report, ERR_CORRUPT, "%s belongs to another node", name);
     }
     segment->valid = true;
     segment->cut = segment->cut || slot->size < header->slot_size;
-    segment->cover = header->prev_end_lsn + 1;
-    if ((header->flags & SEGMENT_CUT) == 0 && segment->cover != header->base_lsn) {
-        segment->cover = header->base_lsn;
-    }
-    slot->sequence = header->sequence;
-    slot->previous = header->prev_sequence;
-    slot->nonce = header->nonce;
-    slot->crc = header->crc;
-    slot->base = header->base_lsn;
-    slot->cover = segment->cover;
-    slot->end = header->base_lsn - 1;
-    slot->end_offset = DISK_BLOCK;
+    slot_set_segment(slot, header);
     if (header->sequence > r->sequence) {
         r->sequence = header->sequence;
     }
@@ -235,15 +217,12 @@ static enum err load_witness(struct recovery *r)
     struct note *noted = &r->noted;
     bool damaged;
     enum err err = witness_read(r->config->io, r->config->store_id, noted, &damaged);
-    char *detail = r->report->detail;
-    size_t room = sizeof r->report->detail;
     if (err == ERR_IO) {
         (void)snprintf(r->unreadable, sizeof r->unreadable, "the file witness");
     } else if (err != OK) {
-        (void)snprintf(detail, room, "the file witness %s",
+        return EXPLAIN(r->report, err, "the file witness %s",
             err == ERR_MISMATCH ? "was written by a newer version of Duramen; start that version"
                                 : err_text(err));
-        return err;
     } else if (damaged) {
         /* It is an end of the log that is missing, not a part: everything else still has to fit together. */
         static const char sentence[] = "the file witness, which records where the log ends, is "
@@ -255,11 +234,10 @@ static enum err load_witness(struct recovery *r)
     r->floor =
         r->config->segment_floor > noted->sequence ? r->config->segment_floor : noted->sequence;
     if (noted->stored <= r->config->applied) return OK;
-    (void)snprintf(detail, room,
+    return EXPLAIN(r->report, ERR_GAP,
         "the store (db/) has the log's records up to LSN %llu, but it had them up to %llu before: "
         "it is an older copy; put the newest back, or restore a backup into a new folder",
         (unsigned long long)r->config->applied, (unsigned long long)noted->stored);
-    return ERR_GAP;
 }
 
 /* Chain */
@@ -277,11 +255,6 @@ static struct segment *newest_below(struct recovery *r, uint64_t sequence)
     return best;
 }
 
-static bool links(const struct segment *older, const struct segment *newer)
-{
-    return older != NULL && older->header.sequence == newer->header.prev_sequence;
-}
-
 /* Fills r->chain. If a segment on the way is not there, what is newer than the hole cannot be used and
  * the chain ends below it; the promises of the newer ones will tell whether that is a loss. */
 static void build_chain(struct recovery *r)
@@ -290,23 +263,19 @@ static void build_chain(struct recovery *r)
     struct segment *segment = newest_below(r, UINT64_MAX);
     while (segment != NULL) {
         r->chain[r->chain_count++] = segment;
-        if (segment->cover <= wanted) break;
-        struct segment *before = newest_below(r, segment->header.prev_sequence + 1);
-        if (!links(before, segment) && segment->header.prev_sequence != 0) {
-            r->hole = segment->header.prev_sequence;
+        if (segment->slot->cover <= wanted) break;
+        uint64_t previous = segment->header.prev_sequence;
+        if (previous == 0) break;
+        segment = newest_below(r, previous + 1);
+        if (segment == NULL || segment->header.sequence != previous) {
+            r->hole = previous;
             r->chain_count = 0;
-        } else if (segment->header.prev_sequence == 0) {
-            before = NULL;
         }
-        segment = before;
     }
     for (size_t i = 0; i < r->chain_count / 2; i++) {
         struct segment *other = r->chain[i];
         r->chain[i] = r->chain[r->chain_count - 1 - i];
         r->chain[r->chain_count - 1 - i] = other;
-    }
-    for (size_t i = 0; i < r->chain_count; i++) {
-        r->chain[i]->chained = true;
     }
 }
 
@@ -441,8 +410,6 @@ static enum err judge(struct recovery *r, const struct segment *segment, uint64_
     r->expected = lsn;
     r->end_offset = offset;
     lsn_t known = r->promise;
-    char *detail = r->report->detail;
-    size_t room = sizeof r->report->detail;
     char name[SLOT_NAME] = "no slot";
     /* Of a segment that is nowhere to be found it helps to know which file may have had it. */
     bool missing = r->hole != 0 && !r->hole_seen;
@@ -450,19 +417,17 @@ static enum err judge(struct recovery *r, const struct segment *segment, uint64_
     const struct segment *cut = unknown ? cut_off(r, segment) : NULL;
     if (cut != NULL) {
         slot_name(cut->slot->number, name);
-        (void)snprintf(detail, room,
+        return EXPLAIN(r->report, ERR_CORRUPT,
             "%s is cut off: writes from LSN %llu on may be missing; accept the loss with "
             "--accept-loss %llu, or restore a backup",
             name, (unsigned long long)needed, (unsigned long long)needed);
-        return ERR_CORRUPT;
     }
     bool closed = r->noted.closed && r->noted.durable + 1 == needed;
     if (unknown && r->unreadable[0] != 0 && !closed) {
-        (void)snprintf(detail, room,
+        return EXPLAIN(r->report, ERR_CORRUPT,
             "%s, cannot be read: writes from LSN %llu on may be missing; repair the disk and start "
             "again, or accept the loss with --accept-loss %llu",
             r->unreadable, (unsigned long long)needed, (unsigned long long)needed);
-        return ERR_CORRUPT;
     }
     if (known < needed) return OK;
     char says[SLOT_NAME] = "the store";
@@ -475,21 +440,17 @@ static enum err judge(struct recovery *r, const struct segment *segment, uint64_
         slot_name(r->witness, says);
     }
     if (missing) {
-        (void)snprintf(detail, room,
+        return EXPLAIN(r->report, ERR_GAP,
             "segment %llu of the log is missing: LSN %llu and later up to %llu were durable (%s "
-            "says "
-            "so); accept their loss with --accept-loss %llu, or restore a backup",
+            "says so); accept their loss with --accept-loss %llu, or restore a backup",
             (unsigned long long)r->hole, (unsigned long long)needed, (unsigned long long)known,
             says, (unsigned long long)needed);
-        return ERR_GAP;
     }
-    (void)snprintf(detail, room,
+    return EXPLAIN(r->report, ERR_CORRUPT,
         "%s, offset %llu: the batch with LSN %llu is damaged, but up to LSN %llu all was durable "
-        "(%s "
-        "says so); accept the loss with --accept-loss %llu, or restore a backup",
+        "(%s says so); accept the loss with --accept-loss %llu, or restore a backup",
         name, (unsigned long long)offset, (unsigned long long)needed, (unsigned long long)known,
         says, (unsigned long long)needed);
-    return ERR_CORRUPT;
 }
 
 /* Checks one segment to its end. *stop_out: the log ends in it. */
@@ -566,7 +527,7 @@ static enum err scan(struct recovery *r)
 {
     const struct wal_config *config = r->config;
     r->expected = config->applied + 1;
-    if (r->chain_count == 0 || r->chain[0]->cover > config->applied + 1) {
+    if (r->chain_count == 0 || r->chain[0]->slot->cover > config->applied + 1) {
         /* Nothing holds applied + 1. That is right only for a log that never held anything else. */
         r->chain_count = 0;
         TRY(judge(r, NULL, 0, config->applied + 1));
@@ -576,24 +537,22 @@ static enum err scan(struct recovery *r)
          * Slots without content are those that an interrupted first opening made. */
         bool new = config->applied == 0 && r->floor == 0 && !config->begun;
         if (r->sequence == 0 && (new || config->fresh)) return OK;
-        (void)snprintf(r->report->detail, sizeof r->report->detail,
+        return EXPLAIN(r->report, ERR_GAP,
             "the log after LSN %llu is missing: no file in wal/ holds it; restore a backup, or "
             "accept the loss with --accept-loss %llu",
             (unsigned long long)config->applied, (unsigned long long)config->applied + 1);
-        return ERR_GAP;
     }
     bool stop = false;
     for (size_t i = 0; i < r->chain_count && !stop; i++) {
         TRY(scan_segment(r, i, &stop));
     }
     if (r->sequence < r->floor) {
-        (void)snprintf(r->report->detail, sizeof r->report->detail,
+        return EXPLAIN(r->report, ERR_GAP,
             "the newest segment is %llu, but there was segment %llu: files in wal/ are missing or "
             "older copies; put them back, or accept the loss of all after LSN %llu with "
             "--accept-loss %llu",
             (unsigned long long)r->sequence, (unsigned long long)r->floor,
             (unsigned long long)r->expected - 1, (unsigned long long)r->expected);
-        return ERR_GAP;
     }
     return OK;
 }
@@ -612,19 +571,15 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
     r->report->slots = (uint32_t)r->count;
     r->report->torn_tail = err == OK && r->looks_torn;
     if (err == OK && config->accept_loss != 0) {
-        (void)snprintf(r->report->detail, sizeof r->report->detail,
+        return EXPLAIN(r->report, ERR_INVALID,
             "the log is whole up to its end at LSN %llu: there is no loss to accept at LSN %llu; "
-            "start without "
-            "--accept-loss",
+            "start without --accept-loss",
             (unsigned long long)out->end, (unsigned long long)config->accept_loss);
-        return ERR_INVALID;
     }
     if (err == OK) {
-        (void)snprintf(r->report->detail, sizeof r->report->detail,
-            "%llu records up to LSN %llu replayed%s", (unsigned long long)r->report->records,
-            (unsigned long long)out->end,
+        return EXPLAIN(r->report, OK, "%llu records up to LSN %llu replayed%s",
+            (unsigned long long)r->report->records, (unsigned long long)out->end,
             r->report->torn_tail ? "; an unfinished write after them was dropped" : "");
-        return OK;
     }
     bool damaged = err == ERR_CORRUPT || err == ERR_GAP;
     /* The operator has to have read what is lost: a number that is only near cuts nothing. */
@@ -650,10 +605,8 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
               "are lost",
         "first_lsn=%llu last_lsn=%llu because=\"%s\"", (unsigned long long)out->end + 1,
         (unsigned long long)highest, r->report->detail);
-    (void)snprintf(r->report->detail, sizeof r->report->detail,
-        "the loss of LSN %llu to %llu was accepted", (unsigned long long)out->end + 1,
-        (unsigned long long)out->base - 1);
-    return OK;
+    return EXPLAIN(r->report, OK, "the loss of LSN %llu to %llu was accepted",
+        (unsigned long long)out->end + 1, (unsigned long long)out->base - 1);
 }
 
 static int compare_sequences(const void *a, const void *b)
@@ -670,12 +623,8 @@ static int compare_sequences(const void *a, const void *b)
  * never have left the page cache or the drive's. */
 static enum err hand_over(struct recovery *r, struct wal *wal, const struct recovered *out)
 {
-    for (size_t i = 0; i < r->chain_count; i++) {
+    for (size_t i = 0; i < r->chain_count && i <= r->end_index; i++) {
         struct slot *slot = r->chain[i]->slot;
-        if (i > r->end_index) {
-            r->chain[i]->chained = false;
-            continue;
-        }
         if (i == r->end_index) {
             slot->end = out->end;
             slot->end_offset = r->end_offset;

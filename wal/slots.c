@@ -41,6 +41,19 @@ struct slot *slot_list_pop(struct slot_list *list)
     return slot;
 }
 
+void slot_set_segment(struct slot *slot, const struct segment_header *header)
+{
+    slot->sequence = header->sequence;
+    slot->previous = header->prev_sequence;
+    slot->nonce = header->nonce;
+    slot->crc = header->crc;
+    slot->base = header->base_lsn;
+    slot->cover = (header->flags & SEGMENT_CUT) != 0 ? header->prev_end_lsn + 1 : header->base_lsn;
+    slot->end = header->base_lsn - 1;
+    slot->end_offset = DISK_BLOCK;
+    memset(slot->marks, 0, sizeof slot->marks);
+}
+
 void slot_mark(struct slot *slot, lsn_t first, uint64_t offset, uint32_t previous_crc)
 {
     size_t part = (size_t)(offset / (slot->size / SLOT_MARKS + 1));

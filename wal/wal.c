@@ -103,7 +103,6 @@ static struct chunk *chunk_open(struct wal *wal, size_t span)
     chunk->records = 0;
     chunk->sent = false;
     chunk->done = false;
-    chunk->result = OK;
     if (wal->newest != NULL) {
         wal->newest->next = chunk;
     } else {
@@ -160,15 +159,7 @@ static bool segment_start(struct wal *wal, lsn_t base, uint8_t *block)
     uint64_t mixed[4] = {header.sequence, base, (uint64_t)header.wall_ms, wal_now_ns(wal)};
     header.nonce = hash64(wal->io.seed, bytes_of(mixed, sizeof mixed));
     segment_encode(&header, block);
-    slot->sequence = header.sequence;
-    slot->previous = header.prev_sequence;
-    slot->nonce = header.nonce;
-    slot->crc = header.crc;
-    slot->base = base;
-    slot->cover = header.prev_end_lsn + 1;
-    slot->end = base - 1;
-    slot->end_offset = DISK_BLOCK;
-    memset(slot->marks, 0, sizeof slot->marks);
+    slot_set_segment(slot, &header);
     slot_list_push(&wal->used, slot);
     wal->previous_crc = header.crc;
     slots_changed(wal);
@@ -234,7 +225,6 @@ static void chunk_written(struct disk_op *op, enum err result)
     ASSERT(chunk->sent && !chunk->done && wal->in_flight > 0);
     wal->in_flight--;
     chunk->done = true;
-    chunk->result = result;
     uint64_t waited = (uint64_t)op->delay_us * 1000;
     uint64_t took = wal_now_ns(wal) - chunk->started_ns;
     histogram_record(&wal->sync_ns, took > waited ? took - waited : 0);
@@ -638,11 +628,10 @@ enum err wal_open(
     uint64_t slot_size = wal->config.slot_size;
     if (slot_size % DISK_BLOCK != 0 || slot_size < 8 * (uint64_t)DISK_BLOCK ||
         slot_size > 1u << 31) {
-        (void)snprintf(report->detail, sizeof report->detail,
+        free(wal);
+        return EXPLAIN(report, ERR_INVALID,
             "the slot size %llu is not a multiple of %d between 32 KiB and 2 GiB",
             (unsigned long long)slot_size, DISK_BLOCK);
-        free(wal);
-        return ERR_INVALID;
     }
     wal->seed = batch_seed(config->store_id);
     wal->chunk_size = slot_size / 2 < CHUNK_SIZE ? (size_t)slot_size / 2 : CHUNK_SIZE;
@@ -652,8 +641,7 @@ enum err wal_open(
     /* a slot's name may be in the cache alone, if the process that made it died before it could sync the folder */
     err = config->io->disk.sync_folder(config->io->disk.ctx);
     if (err != OK) {
-        (void)snprintf(report->detail, sizeof report->detail,
-            "the folder of the log cannot be synced: %s", err_text(err));
+        EXPLAIN(report, err, "the folder of the log cannot be synced: %s", err_text(err));
         goto out;
     }
     wal->next = wal->recovered.base;
@@ -667,8 +655,7 @@ enum err wal_open(
     wal->stored = config->applied;
     err = segment_first(wal);
     if (err != OK) {
-        (void)snprintf(report->detail, sizeof report->detail,
-            "the log cannot start a new segment: %s", err_text(err));
+        EXPLAIN(report, err, "the log cannot start a new segment: %s", err_text(err));
         goto out;
     }
     struct note note = end_note(wal);
@@ -685,8 +672,7 @@ enum err wal_open(
     return OK;
 out:
     if (report->detail[0] == 0) {
-        (void)snprintf(
-            report->detail, sizeof report->detail, "the log cannot be read: %s", err_text(err));
+        EXPLAIN(report, err, "the log cannot be read: %s", err_text(err));
     }
     wal_free(wal);
     return err;

@@ -63,7 +63,6 @@ struct chunk {
     bool pooled;
     bool sent;
     bool done;
-    enum err result;
     lsn_t promise;
     uint64_t sequence;
     uint64_t started_ns;
@@ -246,6 +245,8 @@ void slot_name(uint32_t number, char name[SLOT_NAME]);
 /* Adds a slot at the end; takes out the first one, or returns NULL. */
 void slot_list_push(struct slot_list *list, struct slot *slot);
 struct slot *slot_list_pop(struct slot_list *list);
+/* Sets the slot's fields for the segment with this header, which has no batches yet. */
+void slot_set_segment(struct slot *slot, const struct segment_header *header);
 /* Remembers the place of a batch in the sparse index. */
 void slot_mark(struct slot *slot, lsn_t first, uint64_t offset, uint32_t previous_crc);
 /* The last known place at or before the batch that holds lsn. */
@@ -289,6 +290,10 @@ enum err window_batch(struct window *window, uint32_t seed, uint64_t offset,
 
 /* The slot is taken from all readers that still need it: they lose their place (ERR_GAP). */
 void readers_lapse(struct wal *wal, const struct slot *slot);
+
+/* err_explain() into the detail of a struct wal_recovery. */
+#define EXPLAIN(report, err, ...)                                                                  \
+    err_explain(err, (report)->detail, sizeof((report)->detail), __VA_ARGS__)
 
 /* Reads the slots, replays, and fills wal->used, spare, sequence and next_number. Errors as wal_open(). */
 enum err recovery_run(
