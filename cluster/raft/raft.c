@@ -520,7 +520,7 @@ void raft_step(struct raft *raft, const struct raft_message *message, const uint
         raft_on_heartbeat_reply(raft, message);
         break;
     case RAFT_SNAPSHOT_REPLY:
-        raft_on_snapshot_reply(raft, message);
+        raft_snapshot_end(raft, message->from, !message->reject, message->index);
         break;
     case RAFT_TIMEOUT_NOW:
         on_timeout_now(raft);

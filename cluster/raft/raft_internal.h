@@ -53,9 +53,8 @@ const struct raft_progress *raft_progress_find(const struct raft *raft, raft_nod
 void raft_progress_sync(struct raft *raft);
 /* Start of a leader's term: all peers are probed from last + 1. */
 void raft_progress_reset(struct raft *raft);
-/* The answers to an append and to a snapshot. */
+/* The answer to an append. */
 void raft_on_append_reply(struct raft *raft, const struct raft_message *message);
-void raft_on_snapshot_reply(struct raft *raft, const struct raft_message *message);
 /* An answer to a heartbeat: revives a probe, detects lost appends. */
 void raft_progress_revive(
     struct raft *raft, struct raft_progress *peer, const struct raft_message *message);

@@ -29,8 +29,13 @@ struct raft_progress *raft_progress_of(struct raft *raft, raft_node node)
     return peer == NULL ? NULL : &raft->progress[peer - raft->progress];
 }
 
-static void window_clear(struct raft_progress *peer)
+/* Every state begins with nothing in flight. */
+static void enter_state(struct raft_progress *peer, enum raft_progress_state state, uint64_t next)
 {
+    peer->state = (uint8_t)state;
+    peer->next = next;
+    peer->probe_sent = false;
+    peer->snapshot = 0;
     peer->inflight_count = 0;
     peer->inflight_bytes = 0;
     peer->inflight_first = 0;
@@ -77,21 +82,13 @@ static void window_free(struct raft_progress *peer, uint64_t match)
 static void become_probe(struct raft *raft, struct raft_progress *peer, uint64_t next)
 {
     ASSERT(next > peer->match && next <= raft->last + 1);
-    window_clear(peer);
-    peer->state = RAFT_PROBE;
-    peer->next = next;
-    peer->probe_sent = false;
-    peer->snapshot = 0;
+    enter_state(peer, RAFT_PROBE, next);
     raft->append_due = true;
 }
 
 static void become_replicate(struct raft *raft, struct raft_progress *peer)
 {
-    window_clear(peer);
-    peer->state = RAFT_REPLICATE;
-    peer->next = peer->match + 1;
-    peer->probe_sent = false;
-    peer->snapshot = 0;
+    enter_state(peer, RAFT_REPLICATE, peer->match + 1);
     raft->append_due = true;
 }
 
@@ -206,11 +203,6 @@ void raft_on_append_reply(struct raft *raft, const struct raft_message *message)
     }
 }
 
-void raft_on_snapshot_reply(struct raft *raft, const struct raft_message *message)
-{
-    raft_snapshot_end(raft, message->from, !message->reject, message->index);
-}
-
 void raft_progress_revive(
     struct raft *raft, struct raft_progress *peer, const struct raft_message *message)
 {
@@ -299,11 +291,8 @@ void raft_snapshot_begin(struct raft *raft, raft_node to, uint64_t index)
     struct raft_progress *peer = raft_progress_of(raft, to);
     ASSERT(raft->role == RAFT_LEADER && peer != NULL);
     ASSERT(index <= raft->commit);
-    window_clear(peer);
-    peer->state = RAFT_SNAPSHOT;
+    enter_state(peer, RAFT_SNAPSHOT, peer->match + 1);
     peer->snapshot = index;
-    peer->next = peer->match + 1;
-    peer->probe_sent = false;
     peer->heard_ms = raft->now_ms;
 }
 

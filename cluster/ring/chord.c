@@ -45,14 +45,8 @@ struct chord_message *chord_send(
     ASSERT(out->count < CHORD_MESSAGES_MAX);
     ASSERT(to != 0 && to != chord->node);
     struct chord_message *message = &out->messages[out->count++];
-    message->type = (uint8_t)type;
-    message->purpose = CHORD_FOR_CLIENT;
-    message->last = false;
-    message->count = 0;
-    message->from = chord->node;
-    message->to = to;
-    message->origin = message->request = 0;
-    message->key = message->value = 0;
+    *message = (struct chord_message){
+        .type = (uint8_t)type, .purpose = CHORD_FOR_CLIENT, .from = chord->node, .to = to};
     return message;
 }
 
@@ -116,16 +110,13 @@ static void answer(struct chord *chord, const struct chord_message *find, struct
     bool own = find->origin == chord->node;
     struct chord_message *found =
         own ? &out->answer : chord_send(chord, out, find->origin, CHORD_FOUND);
-    found->type = CHORD_FOUND;
-    found->purpose = find->purpose;
-    found->last = false;
-    found->count = find->count;
-    found->from = chord->node;
-    found->to = find->origin;
-    found->origin = 0;
-    found->request = find->request;
-    found->key = find->key;
-    found->value = 0;
+    *found = (struct chord_message){.type = CHORD_FOUND,
+        .purpose = find->purpose,
+        .count = find->count,
+        .from = chord->node,
+        .to = find->origin,
+        .request = find->request,
+        .key = find->key};
     memcpy(found->nodes, find->nodes, find->count * sizeof find->nodes[0]);
     if (own && find->purpose == CHORD_FOR_CLIENT) out->found = true;
 }

@@ -81,16 +81,22 @@ void chord_drop_silent(struct chord *chord, uint64_t now_ms)
     changed(chord, now_ms);
 }
 
-void chord_heard(struct chord *chord, uint32_t node)
+/* In every entry that names the node. */
+static void set_asked(struct chord *chord, uint32_t node, uint32_t asked_ms)
 {
     for (uint32_t i = 0; i < chord->successor_count; i++) {
-        if (chord->successors[i].node == node) chord->successors[i].asked_ms = 0;
+        if (chord->successors[i].node == node) chord->successors[i].asked_ms = asked_ms;
     }
     for (uint32_t i = 0; i < chord->finger_count; i++) {
-        if (chord->fingers[i].node == node) chord->fingers[i].asked_ms = 0;
+        if (chord->fingers[i].node == node) chord->fingers[i].asked_ms = asked_ms;
     }
+    if (chord->predecessor.node == node) chord->predecessor.asked_ms = asked_ms;
+}
+
+void chord_heard(struct chord *chord, uint32_t node)
+{
+    set_asked(chord, node, 0);
     if (chord->predecessor.node != node) return;
-    chord->predecessor.asked_ms = 0;
     chord->candidate = (struct chord_entry){0};
     chord->unheard = 0;
 }
@@ -99,13 +105,7 @@ void chord_lost(struct chord *chord, uint32_t node, uint64_t now_ms)
 {
     uint32_t long_ago = (uint32_t)now_ms - chord->settings->answer_ms - 1;
     if (long_ago == 0) long_ago--;
-    for (uint32_t i = 0; i < chord->successor_count; i++) {
-        if (chord->successors[i].node == node) chord->successors[i].asked_ms = long_ago;
-    }
-    for (uint32_t i = 0; i < chord->finger_count; i++) {
-        if (chord->fingers[i].node == node) chord->fingers[i].asked_ms = long_ago;
-    }
-    if (chord->predecessor.node == node) chord->predecessor.asked_ms = long_ago;
+    set_asked(chord, node, long_ago);
     if (chord->candidate.node == node) chord->candidate = (struct chord_entry){0};
     chord_drop_silent(chord, now_ms);
     chord_check(chord);

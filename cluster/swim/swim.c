@@ -41,17 +41,12 @@ struct swim_settings swim_settings_default(void)
 
 const char *swim_state_name(enum swim_state state)
 {
-    switch (state) {
-    case SWIM_ALIVE:
-        return "alive";
-    case SWIM_SUSPECT:
-        return "suspect";
-    case SWIM_DEAD:
-        return "dead";
-    case SWIM_LEFT:
-        return "left";
-    }
-    UNREACHABLE();
+    static const char *const names[] = {[SWIM_ALIVE] = "alive",
+        [SWIM_SUSPECT] = "suspect",
+        [SWIM_DEAD] = "dead",
+        [SWIM_LEFT] = "left"};
+    ASSERT(state <= SWIM_LEFT);
+    return names[state];
 }
 
 void swim_init(struct swim *swim, uint16_t self, uint64_t incarnation,
