@@ -55,53 +55,38 @@ void catchup_send(struct group *group)
     ASSERT_IF(!host->failed, raft->message_count == 0 && !raft->hard_changed);
 }
 
-/* The least size of a message's body. */
-static const uint8_t body_min[WIRE_TYPES] = {[WIRE_SNAPSHOT_BEGIN] = 8,
-    [WIRE_SNAPSHOT_CHUNK] = 16,
-    [WIRE_HASH] = 16,
-    [WIRE_HOLD] = 8,
-    [WIRE_SNAPSHOT_ACK] = 24,
-    [WIRE_SNAPSHOT_DONE] = 24,
-    [WIRE_SNAPSHOT_END] = 24};
+static void on_hold(struct replica_host *host, uint16_t from, const struct message *message)
+{
+    (void)from;
+    throttle_on_hold(host, message->body);
+}
+
+static void on_refetch(struct replica_host *host, uint16_t from, const struct message *message)
+{
+    struct group *group = host->groups[message->group];
+    if (group != NULL && group->raft.leader == from) group_refetch(group);
+}
+
+static const struct {
+    size_t body_min; /* the handler may read so many bytes unchecked */
+    void (*handle)(struct replica_host *host, uint16_t from, const struct message *message);
+} handlers[WIRE_TYPES] = {
+    [WIRE_SNAPSHOT_BEGIN] = {8, incoming_on_begin},
+    [WIRE_SNAPSHOT_CHUNK] = {16, incoming_on_chunk},
+    [WIRE_SNAPSHOT_END] = {24, incoming_on_end},
+    [WIRE_SNAPSHOT_ACK] = {24, outgoing_on_ack},
+    [WIRE_SNAPSHOT_DONE] = {24, outgoing_on_done},
+    [WIRE_SNAPSHOT_WANTED] = {0, outgoing_on_wanted},
+    [WIRE_HASH] = {16, repair_on_hash},
+    [WIRE_HOLD] = {8, on_hold},
+    [WIRE_REFETCH] = {0, on_refetch},
+};
 
 void catchup_on_message(struct replica_host *host, uint16_t from, const struct message *message)
 {
     ASSERT(message->type < WIRE_TYPES); /* the owner has looked */
-    if (!wire_check(host, message, body_min[message->type])) return;
-    struct group *group = host->groups[message->group];
-    switch (message->type) {
-    case WIRE_SNAPSHOT_BEGIN:
-        incoming_on_begin(host, from, message);
-        break;
-    case WIRE_SNAPSHOT_CHUNK:
-        incoming_on_chunk(host, from, message);
-        break;
-    case WIRE_SNAPSHOT_END:
-        incoming_on_end(host, from, message);
-        break;
-    case WIRE_SNAPSHOT_ACK:
-        outgoing_on_ack(host, from, message);
-        break;
-    case WIRE_SNAPSHOT_DONE:
-        outgoing_on_done(host, from, message);
-        break;
-    case WIRE_SNAPSHOT_WANTED:
-        if (group != NULL && group->raft.role == RAFT_LEADER &&
-            raft_progress_of(&group->raft, from) != NULL)
-            outgoing_on_wanted(group, from, message);
-        break;
-    case WIRE_HASH:
-        repair_on_hash(host, from, message);
-        break;
-    case WIRE_HOLD:
-        throttle_on_hold(host, message->body);
-        break;
-    case WIRE_REFETCH:
-        if (group != NULL && group->raft.leader == from) group_refetch(group);
-        break;
-    default:
-        break;
-    }
+    if (!wire_check(host, message, handlers[message->type].body_min)) return;
+    if (handlers[message->type].handle != NULL) handlers[message->type].handle(host, from, message);
 }
 
 void catchup_turn(struct replica_host *host)

@@ -29,21 +29,20 @@ struct chunk {
  * wanted first. True: it is on its way, or will be when there is room. */
 bool outgoing_start(struct group *group, uint16_t to, uint64_t index);
 void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct message *message);
-/* What was read so far of the snapshot for that peer; false: there is none. */
-bool outgoing_progress(const struct replica_host *host, uint16_t range, uint16_t to,
-    uint64_t *entries_out, uint64_t *bytes_out);
 struct outgoing_state {
     uint64_t index; /* the log has to continue the snapshot from here */
     bool running; /* the peer has accepted it, and it is not paused */
     uint64_t size, left; /* bytes, at most */
     uint64_t progress_ns; /* when the peer last took a chunk, or had nothing to take */
+    bool reading; /* the snapshot is open in the store, and so much was read: */
+    uint64_t read_keys, read_bytes;
 };
 /* False: there is no snapshot for that peer. */
 bool outgoing_state(
     const struct replica_host *host, uint16_t range, uint16_t to, struct outgoing_state *state_out);
 void outgoing_on_done(struct replica_host *host, uint16_t from, const struct message *message);
 /* The peer asks for one. */
-void outgoing_on_wanted(struct group *group, uint16_t from, const struct message *message);
+void outgoing_on_wanted(struct replica_host *host, uint16_t from, const struct message *message);
 /* Sends what there is room for; each turn. */
 void outgoing_turn(struct replica_host *host);
 /* Sends again what may be lost, and gives up what does not move; each tick. */

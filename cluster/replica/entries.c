@@ -6,11 +6,6 @@
 
 enum { SAMPLE_EVERY = 64 };
 
-void entries_init(struct entries *entries, uint64_t next)
-{
-    *entries = (struct entries){.first = next};
-}
-
 static void free_all(struct entries *entries)
 {
     for (size_t i = 0; i < entries->ring.count; i++)

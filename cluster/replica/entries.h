@@ -30,10 +30,8 @@ struct entries {
     size_t bytes;
 };
 
-/* Empty; the first entry to come has index `next`. */
-void entries_init(struct entries *entries, uint64_t next);
 void entries_deinit(struct entries *entries);
-/* Forgets everything, samples too; the next to come is `next`. */
+/* Forgets everything, samples too; the next to come is `next`. Also initialises a zeroed struct. */
 void entries_reset(struct entries *entries, uint64_t next);
 /* A new entry with room for `size` bytes, to be filled and given to entries_add(). NULL: no memory. */
 struct entry *entry_new(uint64_t index, uint64_t term, uint8_t kind, size_t size);

@@ -22,15 +22,19 @@ struct run {
     size_t bytes;
 };
 
+struct feed_range {
+    bool needs; /* the peer lacks entries that are in the log only */
+    bool missed; /* the reader has gone past what comes next for it */
+    struct run *run; /* NULL: none */
+};
+
 struct feed {
     struct list_link link;
     uint16_t peer;
     struct wal_reader *reader;
     lsn_t after;
-    uint8_t *needs; /* by group */
-    uint8_t *missed; /* by group: the reader has gone past what comes next for it */
-    struct run **runs; /* by group; NULL: none */
     uint64_t moved_ns;
+    struct feed_range ranges[]; /* by group */
 };
 
 static void run_clear(struct run *run)
@@ -52,13 +56,10 @@ static void feed_free(struct replica_host *host, struct feed *feed)
 {
     list_remove(&feed->link);
     feed_close_reader(feed);
-    for (uint32_t i = 0; feed->runs != NULL && i < host->group_slots; i++) {
-        if (feed->runs[i] != NULL) run_clear(feed->runs[i]);
-        free(feed->runs[i]);
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        if (feed->ranges[i].run != NULL) run_clear(feed->ranges[i].run);
+        free(feed->ranges[i].run);
     }
-    free(feed->runs);
-    free(feed->needs);
-    free(feed->missed);
     free(feed);
 }
 
@@ -68,17 +69,10 @@ static struct feed *feed_of(struct replica_host *host, uint16_t peer)
         if (feed->peer == peer) return feed;
     }
     ASSERT(peer != host->config.number);
-    struct feed *feed = calloc(1, sizeof *feed);
+    struct feed *feed = calloc(1, sizeof *feed + host->group_slots * sizeof *feed->ranges);
     if (feed == NULL) return NULL;
     feed->peer = peer;
     list_prepend(&host->catchup.feeds, &feed->link);
-    feed->needs = calloc(host->group_slots, 1);
-    feed->missed = calloc(host->group_slots, 1);
-    feed->runs = calloc(host->group_slots, sizeof(struct run *));
-    if (feed->needs == NULL || feed->missed == NULL || feed->runs == NULL) {
-        feed_free(host, feed);
-        return NULL;
-    }
     feed->moved_ns = host->now_ns;
     host->stats.log_catch_ups++;
     return feed;
@@ -87,15 +81,15 @@ static struct feed *feed_of(struct replica_host *host, uint16_t peer)
 void feed_want(struct group *group, uint16_t peer)
 {
     struct feed *feed = feed_of(group->host, peer);
-    if (feed != NULL) feed->needs[group->id] = 1;
+    if (feed != NULL) feed->ranges[group->id].needs = true;
 }
 
 /* The group still needs the log for this peer: it leads, and what comes next is not in memory. */
 static bool still_needs(struct replica_host *host, struct feed *feed, uint32_t id)
 {
     struct group *group = host->groups[id];
-    if (feed->needs[id] == 0) return false;
-    feed->needs[id] = 0;
+    if (!feed->ranges[id].needs) return false;
+    feed->ranges[id].needs = false;
     if (group == NULL || group->raft.role != RAFT_LEADER) return false;
     const struct raft_progress *progress = raft_progress_of(&group->raft, feed->peer);
     if (progress == NULL || progress->state == RAFT_SNAPSHOT) return false;
@@ -104,14 +98,14 @@ static bool still_needs(struct replica_host *host, struct feed *feed, uint32_t i
         group_mark_dirty(group);
         return false;
     }
-    feed->needs[id] = 1;
+    feed->ranges[id].needs = true;
     return true;
 }
 
 /* It has to hear from the peer before it can take more. */
 static bool range_waits(struct replica_host *host, const struct feed *feed, uint32_t id)
 {
-    const struct run *run = feed->runs[id];
+    const struct run *run = feed->ranges[id].run;
     const struct raft_progress *progress = raft_progress_of(&host->groups[id]->raft, feed->peer);
     return (run != NULL && run->count > 0) ||
         (progress->state == RAFT_PROBE && progress->probe_sent);
@@ -125,7 +119,7 @@ static bool feed_open(struct replica_host *host, struct feed *feed)
     for (uint32_t i = 0; i < host->group_slots; i++) {
         if (!still_needs(host, feed, i)) continue;
         if (range_waits(host, feed, i)) continue;
-        feed->missed[i] = 0;
+        feed->ranges[i].missed = false;
         struct group *group = host->groups[i];
         lsn_t lsn = entries_lsn(&group->entries, raft_progress_of(&group->raft, feed->peer)->next);
         if (lsn > host->log.trimmed && (from == 0 || lsn < from)) from = lsn;
@@ -139,7 +133,7 @@ static bool feed_open(struct replica_host *host, struct feed *feed)
 /* Sends what the window has room for; the rest waits. */
 static void run_send(struct replica_host *host, struct feed *feed, uint32_t id)
 {
-    struct run *run = feed->runs[id];
+    struct run *run = feed->ranges[id].run;
     struct group *group = host->groups[id];
     if (run == NULL || run->count == 0) return;
     if (group == NULL || group->raft.role != RAFT_LEADER) {
@@ -176,25 +170,25 @@ static bool run_is_full(const struct run *run)
 static void feed_entry(struct replica_host *host, struct feed *feed, uint16_t id, lsn_t lsn,
     const struct entry_record *record)
 {
-    if (id >= host->group_slots || feed->needs[id] == 0 || feed->missed[id] != 0) return;
+    if (id >= host->group_slots || !feed->ranges[id].needs || feed->ranges[id].missed) return;
     struct group *group = host->groups[id];
     if (group == NULL || group->raft.role != RAFT_LEADER) return;
     const struct raft_progress *progress = raft_progress_of(&group->raft, feed->peer);
     if (progress == NULL) return;
-    struct run *run = feed->runs[id];
+    struct run *run = feed->ranges[id].run;
     uint64_t expected =
         run != NULL && run->count > 0 ? run->entries[0]->index + run->count : progress->next;
     if (record->index >= group->entries.first ||
         record->term != raft_term_at(&group->raft, record->index))
         return;
-    if (record->index > expected) feed->missed[id] = 1;
+    if (record->index > expected) feed->ranges[id].missed = true;
     if (record->index != expected) return;
-    if (run == NULL) run = feed->runs[id] = calloc(1, sizeof *run);
+    if (run == NULL) run = feed->ranges[id].run = calloc(1, sizeof *run);
     struct entry *entry = NULL;
     if (run != NULL && run->sent == 0 && !run_is_full(run))
         entry = entry_copy(record->index, record->term, record->kind, record->data);
     if (entry == NULL) {
-        feed->missed[id] = 1;
+        feed->ranges[id].missed = true;
         return;
     }
     entry->lsn = lsn;
@@ -217,7 +211,7 @@ static bool feed_is_read(struct replica_host *host, struct feed *feed)
 {
     if (feed->reader == NULL) return false;
     for (uint32_t i = 0; i < host->group_slots; i++) {
-        if (feed->missed[i] == 0 && still_needs(host, feed, i) && !range_waits(host, feed, i))
+        if (!feed->ranges[i].missed && still_needs(host, feed, i) && !range_waits(host, feed, i))
             return true;
     }
     return false;

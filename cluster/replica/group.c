@@ -48,7 +48,7 @@ struct group *group_create(
     uint64_t random = hash64(seed + host->config.number, bytes_of(&id, sizeof id));
     uint64_t now_ms = settings.leases ? host_lease_ms(host) : host->now_mono_ms;
     raft_init(&group->raft, host->config.number, &settings, restore, random, now_ms);
-    entries_init(&group->entries, restore->first);
+    entries_reset(&group->entries, restore->first);
     group->applied = restore->first - 1;
     group->applied_term = restore->first_term;
     group->applied_config = restore->config;

@@ -85,6 +85,18 @@ static void store_emptied(struct group *group)
     group_set_health(group, faulty ? HEALTH_REPLACING : HEALTH_INSTALLING);
 }
 
+/* Stops applying entries. False: the memtables still have data of the range, which a checkpoint would write over the
+ * snapshot later; that checkpoint is started now. */
+static bool pause_for_install(struct group *group)
+{
+    struct replica_host *host = group->host;
+    group->apply_paused = true;
+    group->paused_ns = host->now_ns;
+    if (!engine_range_in_memory(host->engine, group->id)) return true;
+    host_want_checkpoint(host);
+    return false;
+}
+
 static struct range_meta meta_of_votes(const struct group *group)
 {
     return (struct range_meta){
@@ -265,15 +277,7 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
         return;
     }
     if (in != NULL) incoming_give_up(group);
-    if (!has_place(host)) {
-        send_ack(host, from, group->id, id, 0, ACK_BUSY);
-        return;
-    }
-    /* what the memtables have of the range must not come down over the snapshot later */
-    group->apply_paused = true;
-    group->paused_ns = host->now_ns;
-    if (engine_range_in_memory(host->engine, group->id)) {
-        host_want_checkpoint(host);
+    if (!has_place(host) || !pause_for_install(group)) {
         send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
@@ -410,13 +414,7 @@ void catchup_drop_data(struct group *group)
 {
     struct replica_host *host = group->host;
     ASSERT(group->id != META_RANGE && group->raft.role != RAFT_LEADER);
-    if (group->incoming != NULL) return;
-    group->apply_paused = true;
-    group->paused_ns = host->now_ns;
-    if (engine_range_in_memory(host->engine, group->id)) {
-        host_want_checkpoint(host);
-        return;
-    }
+    if (group->incoming != NULL || !pause_for_install(group)) return;
     struct incoming *in = calloc(1, sizeof *in);
     if (in == NULL) return;
     /* Without its log it would vote for one that a majority has left behind: so it votes no more

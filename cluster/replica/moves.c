@@ -304,13 +304,15 @@ static uint64_t estimate_left(
     struct group *group, const struct raft_progress *progress, const struct move *move)
 {
     struct replica_host *host = group->host;
-    uint64_t keys = host->config.hooks->count_keys(group), read_keys = 0, read_bytes = 0;
-    if (outgoing_progress(host, group->id, move->to, &read_keys, &read_bytes)) {
-        uint64_t unsent = read_bytes > move->done ? read_bytes - move->done : 0;
-        uint64_t each = read_keys > 0 ? read_bytes / read_keys : bytes_of_a_key(host);
+    uint64_t keys = host->config.hooks->count_keys(group);
+    struct outgoing_state copy;
+    if (outgoing_state(host, group->id, move->to, &copy) && copy.reading) {
+        uint64_t unsent = copy.read_bytes > move->done ? copy.read_bytes - move->done : 0;
+        uint64_t each =
+            copy.read_keys > 0 ? copy.read_bytes / copy.read_keys : bytes_of_a_key(host);
         uint64_t *shown = &moves_of(group)->sent_key_bytes;
-        if (read_keys > 0) *shown = *shown == 0 ? each : (*shown * 3 + each) / 4;
-        return unsent + (keys > read_keys ? keys - read_keys : 0) * each;
+        if (copy.read_keys > 0) *shown = *shown == 0 ? each : (*shown * 3 + each) / 4;
+        return unsent + (keys > copy.read_keys ? keys - copy.read_keys : 0) * each;
     }
     uint64_t stored = keys * bytes_of_a_key(host);
     /* of a snapshot that is not read any more */

@@ -308,15 +308,6 @@ void outgoing_on_done(struct replica_host *host, uint16_t from, const struct mes
     outgoing_place_free(host);
 }
 
-bool outgoing_progress(const struct replica_host *host, uint16_t range, uint16_t to,
-    uint64_t *entries_out, uint64_t *bytes_out)
-{
-    const struct outgoing *out = outgoing_find(host, range, to);
-    if (out == NULL || out->source == NULL) return false;
-    snapshot_progress(out->source, entries_out, bytes_out);
-    return true;
-}
-
 bool outgoing_state(
     const struct replica_host *host, uint16_t range, uint16_t to, struct outgoing_state *state_out)
 {
@@ -326,13 +317,18 @@ bool outgoing_state(
         .running = out->taken || (out->accepted && !moves_is_paused(host->groups[range], to)),
         .size = out->size,
         .left = !out->ended && out->size > out->sent ? out->size - out->sent : 0,
-        .progress_ns = out->progress_ns};
+        .progress_ns = out->progress_ns,
+        .reading = out->source != NULL};
+    if (out->source != NULL)
+        snapshot_progress(out->source, &state_out->read_keys, &state_out->read_bytes);
     return true;
 }
 
-void outgoing_on_wanted(struct group *group, uint16_t from, const struct message *message)
+void outgoing_on_wanted(struct replica_host *host, uint16_t from, const struct message *message)
 {
-    ASSERT(group->raft.role == RAFT_LEADER);
+    struct group *group = host->groups[message->group];
+    if (group == NULL || group->raft.role != RAFT_LEADER) return;
+    if (raft_progress_of(&group->raft, from) == NULL) return;
     uint64_t least = message->body.size >= 8 ? load_u64(message->body.at) : 0;
     if (least > group->applied) least = group->applied;
     (void)outgoing_start(group, from, least);

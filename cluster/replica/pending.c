@@ -149,25 +149,28 @@ struct pending_entry *pending_add(struct pending *pending, const struct effect *
     return entry;
 }
 
+/* The place of the bucket's mark in pending->clears; their count if it has none. */
+static size_t find_clear(const struct pending *pending, uint16_t bucket)
+{
+    size_t i = 0;
+    while (i < pending->clears.count && pending->clears.at[i].bucket != bucket)
+        i++;
+    return i;
+}
+
 void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn)
 {
     ASSERT(pending->undo.count < pending->undo.capacity);
     struct pending_undo *undo = &pending->undo.at[pending->undo.count++];
-    *undo = (struct pending_undo){.bucket = bucket};
-    size_t i = 0;
-    while (i < pending->clears.count && pending->clears.at[i].bucket != bucket)
-        i++;
-    if (i < pending->clears.count) {
-        undo->existed = true;
-        undo->clear_lsn = pending->clears.at[i].lsn;
-        undo->clear_order = pending->clears.at[i].order;
+    size_t i = find_clear(pending, bucket);
+    *undo = (struct pending_undo){.existed = i < pending->clears.count, .mark.bucket = bucket};
+    if (undo->existed) {
+        undo->mark = pending->clears.at[i];
     } else {
         ASSERT(pending->clears.count < pending->clears.capacity);
         pending->clears.count++;
-        pending->clears.at[i].bucket = bucket;
     }
-    pending->clears.at[i].lsn = lsn;
-    pending->clears.at[i].order = ++pending->order;
+    pending->clears.at[i] = (struct pending_mark){bucket, lsn, ++pending->order};
 }
 
 void pending_keep(struct pending *pending)
@@ -211,12 +214,9 @@ void pending_undo_last(struct pending *pending)
     } else if (undo->entry != NULL) {
         unlink_entry(pending, undo->entry);
     } else {
-        size_t i = 0;
-        while (i < pending->clears.count && pending->clears.at[i].bucket != undo->bucket)
-            i++;
+        size_t i = find_clear(pending, undo->mark.bucket);
         ASSERT(i < pending->clears.count);
-        pending->clears.at[i].lsn = undo->clear_lsn;
-        pending->clears.at[i].order = undo->clear_order;
+        pending->clears.at[i] = undo->mark;
         if (!undo->existed) remove_clear(pending, i);
     }
 }

@@ -24,26 +24,24 @@ struct pending_entry {
     struct effect effect; /* key and value point to the transaction's memory, then to the log's */
 };
 
+/* Hides what a cleared bucket held before. */
+struct pending_mark {
+    uint16_t bucket;
+    lsn_t lsn;
+    uint64_t order;
+};
+
 struct pending_undo {
     struct pending_entry *entry; /* NULL: a clear */
     struct pending_entry before; /* valid if existed */
     bool existed;
-    uint16_t bucket;
-    lsn_t clear_lsn;
-    uint64_t clear_order;
+    struct pending_mark mark; /* of a clear: its bucket; and if existed, the mark before it */
 };
 
 /* An entry is in the queue once for every record that changed it. */
 struct pending_queued {
     struct pending_entry *entry;
     lsn_t lsn;
-};
-
-/* Hides what a cleared bucket held before. */
-struct pending_mark {
-    uint16_t bucket;
-    lsn_t lsn;
-    uint64_t order;
 };
 
 struct pending {

@@ -9,6 +9,8 @@
  * The WAL rule. The WAL keeps at most half of its budget for replicas. The room that is left of that half, divided by
  * the time that the catch-up still needs, is the rate at which the WAL may grow. A token bucket enforces the lowest
  * such rate. All ranges share the WAL, also those that other nodes lead, so the hold names every busy range.
+ * The bucket counts bytes, not time as base/rate.h does: the rate is planned anew ten times a second, and bytes that
+ * were logged at a lower rate must not go on costing the time of that rate.
  *
  * The lag rule. While a replica replays the log, its range may get one new entry for every two that the replica takes.
  *
@@ -337,31 +339,24 @@ static void enforce(struct replica_host *host, bool begins)
     }
 }
 
-static void free_all(struct list *laggards)
-{
-    LIST_EACH (laggards, struct laggard, link, laggard) {
-        list_remove(&laggard->link);
-        free(laggard);
-    }
-}
-
 void throttle_turn(struct replica_host *host)
 {
     struct throttle *throttle = throttle_of(host);
-    struct list done = {0};
     bool limited = throttle->rate != 0;
     throttle->awaits_checkpoint = throttle->awaits_checkpoint && host->catchup.checkpointing;
     LIST_EACH (&throttle->laggards, struct laggard, link, laggard) {
         if (follow(host, laggard)) continue;
         list_remove(&laggard->link);
-        list_append(&done, &laggard->link);
+        free(laggard);
     }
     if (ms_since(host, throttle->planned_ns) >= PLAN_MS) plan(host);
     if (throttle->rate != 0) enforce(host, !limited);
-    free_all(&done);
 }
 
 void throttle_free(struct replica_host *host)
 {
-    free_all(&throttle_of(host)->laggards);
+    LIST_EACH (&throttle_of(host)->laggards, struct laggard, link, laggard) {
+        list_remove(&laggard->link);
+        free(laggard);
+    }
 }
