@@ -314,12 +314,17 @@ enum err folder_write_note(const struct folder *folder, struct bytes lines)
     return err;
 }
 
-/* What the folder holds besides what an interrupted creation or restore, or the file system itself, leaves in an
- * empty one: "" if nothing. `lost` tells that it is our own data without an identity; `moved`, that wal/ and db/ are a
- * restore's, which did not come to its end. */
-static enum err look_around(
-    int folder_fd, char *foreign, size_t foreign_size, bool *lost_out, bool *moved_out)
+/* What a folder without an identity file contains. */
+struct contents {
+    char foreign[256]; /* the name of another program's file; "": none */
+    bool lost; /* our own data, whose identity file is missing */
+    bool moved; /* wal/ and db/ are those of an unfinished restore */
+};
+
+/* Ignores what the file system, or an interrupted creation or restore, leaves in an empty folder. */
+static enum err look_around(int folder_fd, struct contents *out)
 {
+    *out = (struct contents){0};
     int fd = file_open_folder(folder_fd, ".");
     DIR *folder = fd < 0 ? NULL : fdopendir(fd);
     if (folder == NULL) {
@@ -328,7 +333,6 @@ static enum err look_around(
         return err;
     }
     bool wal = false, db = false, witness = false, moved = false, moving;
-    foreign[0] = 0;
     for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
         const char *name = entry->d_name;
         static const char *const harmless[] = {".", "..", "lock", "identity.new", "incarnation",
@@ -345,43 +349,28 @@ static enum err look_around(
             wal = true;
         } else if (strcmp(name, "db") == 0) {
             db = true;
-        } else if (foreign[0] == 0) {
-            snprintf(foreign, foreign_size, "%s", name);
+        } else if (out->foreign[0] == 0) {
+            snprintf(out->foreign, sizeof out->foreign, "%s", name);
         }
     }
     closedir(folder);
-    *moved_out = moved && !witness;
-    if (*moved_out) wal = db = false;
-    *lost_out = witness || (wal && db);
-    if (foreign[0] == 0 && wal != db) snprintf(foreign, foreign_size, "%s", wal ? "wal" : "db");
+    out->moved = moved && !witness;
+    if (out->moved) wal = db = false;
+    out->lost = witness || (wal && db);
+    if (out->foreign[0] == 0 && wal != db)
+        snprintf(out->foreign, sizeof out->foreign, "%s", wal ? "wal" : "db");
     return OK;
 }
 
 enum err folder_check_empty(const char *path)
 {
-    char foreign[256];
-    bool lost, moved;
+    struct contents found;
     int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) return errno == ENOTDIR ? ERR_EXISTS : err_from_errno(errno);
-    enum err err = look_around(fd, foreign, sizeof foreign, &lost, &moved);
+    enum err err = look_around(fd, &found);
     close(fd);
     if (err != OK) return err;
-    return lost || foreign[0] != 0 ? ERR_EXISTS : OK;
-}
-
-static enum err sync_parent(const char *path)
-{
-    char parent[4096];
-    size_t size = strlen(path);
-    while (size > 1 && path[size - 1] == '/')
-        size--;
-    while (size > 0 && path[size - 1] != '/')
-        size--;
-    if (size == 0)
-        snprintf(parent, sizeof parent, ".");
-    else
-        snprintf(parent, sizeof parent, "%.*s", (int)size, path);
-    return file_sync_folder(AT_FDCWD, parent);
+    return found.lost || found.foreign[0] != 0 ? ERR_EXISTS : OK;
 }
 
 static enum err take_lock(
@@ -430,12 +419,11 @@ static enum err take_lock(
 
 enum err folder_clear_restore(const char *path)
 {
-    char foreign[256];
-    bool lost, moved;
+    struct contents found;
     int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0) return err_from_errno(errno);
-    enum err err = look_around(fd, foreign, sizeof foreign, &lost, &moved);
-    if (err == OK && !lost && foreign[0] == 0) cut_off_remove(fd, "", moved);
+    enum err err = look_around(fd, &found);
+    if (err == OK && !found.lost && found.foreign[0] == 0) cut_off_remove(fd, "", found.moved);
     close(fd);
     return err;
 }
@@ -466,7 +454,7 @@ static enum err create(int folder_fd, const char *path, const struct folder_iden
     /* first: without it an identity says that there was data */
     if (err == OK) err = make_new(folder_fd);
     if (err == OK) err = write_identity(folder_fd, &identity);
-    if (err == OK) err = sync_parent(path);
+    if (err == OK) err = file_sync_folder_of(path);
     if (err != OK)
         snprintf(detail, detail_size,
             "%s cannot be set up: %s; check its permissions and free space.", path, err_text(err));
@@ -501,25 +489,24 @@ static enum err open_path(
 static enum err recognise(int fd, const char *path, bool existing,
     struct folder_identity *identity_out, bool *absent_out, char *detail, size_t detail_size)
 {
-    char foreign[256] = {0};
-    bool lost = false, moved;
+    struct contents found = {0};
     enum err err = read_identity(fd, path, identity_out, detail, detail_size);
     bool absent = err == ERR_NOT_FOUND;
     *absent_out = absent;
-    if (absent) err = look_around(fd, foreign, sizeof foreign, &lost, &moved);
+    if (absent) err = look_around(fd, &found);
     if (err != OK && detail[0] == 0)
         snprintf(detail, detail_size, "%s cannot be read: %s.", path, err_text(err));
     if (err != OK) return err;
-    if (absent && lost)
+    if (absent && found.lost)
         return err_explain(ERR_CORRUPT, detail, detail_size,
             "%s holds data but its identity file is missing; put the file back from a copy, or "
             "restore a backup into a new folder.",
             path);
-    if (absent && foreign[0] != 0)
+    if (absent && found.foreign[0] != 0)
         return err_explain(ERR_MISMATCH, detail, detail_size,
             "The folder %s is not empty and not a Duramen data folder (it has '%.60s'); choose "
             "another.",
-            path, foreign);
+            path, found.foreign);
     if (absent && existing)
         return err_explain(ERR_NOT_FOUND, detail, detail_size,
             "%s is not a Duramen data folder: it is empty.", path);
@@ -553,25 +540,22 @@ enum err folder_open(const char *path, bool existing, const struct folder_identi
     enum err err = recognise(fd, path, existing, &folder.identity, &absent, detail, detail_size);
     if (err == OK) err = folder_check_links(fd, path, detail, detail_size);
     if (err == OK) err = take_lock(fd, path, &folder.lock_fd, detail, detail_size);
-    if (err != OK) goto fail;
-    if (!existing) folder_tighten(fd, path); /* who insists on that only has a look */
-    if (absent) {
+    if (err == OK && !existing) folder_tighten(fd, path); /* who insists on that only has a look */
+    if (err == OK && absent) {
         /* Somebody else may have created it between the look and the lock. */
         err = read_identity(fd, path, &folder.identity, detail, detail_size);
         if (err == ERR_NOT_FOUND) {
             err = create(fd, path, wanted, &folder.identity, detail, detail_size);
         }
-        if (err != OK) goto fail;
     }
     close(fd);
+    if (err != OK) {
+        folder_close(&folder);
+        return err;
+    }
     folder.new = folder_is_new(path);
     *folder_out = folder;
     return OK;
-
-fail:
-    if (folder.lock_fd >= 0) close(folder.lock_fd);
-    close(fd);
-    return err;
 }
 
 void folder_close(struct folder *folder)

@@ -18,18 +18,20 @@ static const char note_line[] = "duramen last start\n";
 
 enum { CRC_LINE = 13 }; /* "crc 01234567\n" */
 
-static int hex_digit(char c)
+static int hex_digit(uint8_t c)
 {
     if (c >= '0' && c <= '9') return c - '0';
     if (c >= 'a' && c <= 'f') return c - 'a' + 10;
     return -1;
 }
 
-static bool from_hex(const char *text, uint8_t *bytes, size_t size)
+/* False unless the text is two lower-case digits for each of `size` bytes. */
+static bool from_hex(struct bytes text, uint8_t *bytes, size_t size)
 {
+    if (text.size != 2 * size) return false;
     for (size_t i = 0; i < size; i++) {
-        int high = hex_digit(text[2 * i]);
-        int low = high < 0 ? -1 : hex_digit(text[2 * i + 1]);
+        int high = hex_digit(text.at[2 * i]);
+        int low = high < 0 ? -1 : hex_digit(text.at[2 * i + 1]);
         if (low < 0) return false;
         bytes[i] = (uint8_t)(high << 4 | low);
     }
@@ -67,20 +69,17 @@ size_t folder_identity_encode(char *at, const struct folder_identity *identity)
     return (size_t)size;
 }
 
-/* Takes one line that starts with `word` and a space off the front; NULL if it is another. */
-static const char *take_line(struct bytes *rest, const char *word, size_t *size_out)
+/* Takes one line that starts with `word` and a space off the front, and returns the rest of that line. If the line is
+ * another, nothing is taken and the result is empty. */
+static struct bytes take_line(struct bytes *rest, const char *word)
 {
-    size_t word_size = strlen(word);
-    if (rest->size == 0) return NULL;
-    const uint8_t *end = memchr(rest->at, '\n', rest->size);
-    if (end == NULL) return NULL;
-    size_t size = (size_t)(end - rest->at);
-    if (size < word_size + 1 || memcmp(rest->at, word, word_size) != 0) return NULL;
-    if (rest->at[word_size] != ' ') return NULL;
-    const char *value = (const char *)rest->at + word_size + 1;
-    *size_out = size - word_size - 1;
-    *rest = bytes_of(end + 1, rest->size - size - 1);
-    return value;
+    size_t front = strlen(word) + 1;
+    const uint8_t *end = rest->size == 0 ? NULL : memchr(rest->at, '\n', rest->size);
+    struct bytes line = bytes_of(rest->at, end == NULL ? 0 : (size_t)(end - rest->at));
+    if (line.size < front || memcmp(line.at, word, front - 1) != 0 || line.at[front - 1] != ' ')
+        return bytes_of("", 0);
+    *rest = bytes_skip(*rest, line.size + 1);
+    return bytes_skip(line, front);
 }
 
 /* It begins with this line, and ends with the checksum of all before that. */
@@ -100,39 +99,28 @@ enum err folder_identity_decode(struct bytes text, struct folder_identity *ident
     if (text.size > FOLDER_IDENTITY_MAX || !is_whole(text, magic_line)) return ERR_CORRUPT;
     size_t front = sizeof magic_line - 1;
     struct bytes rest = bytes_of(text.at + front, text.size - CRC_LINE - front);
-    size_t size;
     uint64_t number;
-    const char *value = take_line(&rest, "format", &size);
-    if (value == NULL || !bytes_decimal(bytes_of(value, size), UINT32_MAX, &number))
-        return ERR_CORRUPT;
+    if (!bytes_decimal(take_line(&rest, "format"), UINT32_MAX, &number)) return ERR_CORRUPT;
     identity.format = (uint32_t)number;
     if (number < FOLDER_FORMAT_LEAST || number > FOLDER_FORMAT) {
         identity_out->format = identity.format;
         return ERR_MISMATCH;
     }
-    value = take_line(&rest, "cluster", &size);
-    if (value == NULL || size != 32 || !from_hex(value, identity.cluster_id, 16))
-        return ERR_CORRUPT;
-    value = take_line(&rest, "node", &size);
-    if (value == NULL || size != 32 || !from_hex(value, identity.node_id, 16)) return ERR_CORRUPT;
-    value = take_line(&rest, "name", &size);
-    if (value == NULL || size >= sizeof identity.name) return ERR_CORRUPT;
-    memcpy(identity.name, value, size);
-    if (strnlen(identity.name, size) != size || !folder_name_valid(identity.name))
-        return ERR_CORRUPT;
-    value = take_line(&rest, "ranges", &size);
-    if (value == NULL || !bytes_decimal(bytes_of(value, size), UINT16_MAX - 1, &number) ||
-        number == 0)
+    if (!from_hex(take_line(&rest, "cluster"), identity.cluster_id, 16)) return ERR_CORRUPT;
+    if (!from_hex(take_line(&rest, "node"), identity.node_id, 16)) return ERR_CORRUPT;
+    struct bytes name = take_line(&rest, "name");
+    if (name.size >= sizeof identity.name) return ERR_CORRUPT;
+    memcpy(identity.name, name.at, name.size);
+    if (strlen(identity.name) != name.size || !folder_name_valid(identity.name)) return ERR_CORRUPT;
+    if (!bytes_decimal(take_line(&rest, "ranges"), UINT16_MAX - 1, &number) || number == 0)
         return ERR_CORRUPT;
     identity.ranges = (uint32_t)number;
-    value = take_line(&rest, "number", &size);
-    if (value == NULL || !bytes_decimal(bytes_of(value, size), UINT16_MAX, &number))
-        return ERR_CORRUPT;
+    if (!bytes_decimal(take_line(&rest, "number"), UINT16_MAX, &number)) return ERR_CORRUPT;
     identity.node_number = (uint16_t)number;
-    value = take_line(&rest, "restored_from", &size);
-    if (value == NULL || size < 34 || value[32] != ' ') return ERR_CORRUPT;
-    if (!from_hex(value, identity.restored_from, 16)) return ERR_CORRUPT;
-    if (!bytes_decimal(bytes_of(value + 33, size - 33), UINT64_MAX, &identity.restored_lsn))
+    struct bytes origin = take_line(&rest, "restored_from");
+    if (origin.size < 34 || origin.at[32] != ' ') return ERR_CORRUPT;
+    if (!from_hex(bytes_of(origin.at, 32), identity.restored_from, 16)) return ERR_CORRUPT;
+    if (!bytes_decimal(bytes_skip(origin, 33), UINT64_MAX, &identity.restored_lsn))
         return ERR_CORRUPT;
     if (rest.size != 0) return ERR_CORRUPT;
     *identity_out = identity;
@@ -157,26 +145,21 @@ enum err incarnation_decode(struct bytes text, struct start_history *history_out
 {
     char again[INCARNATION_MAX];
     struct start_history history = {0};
-    size_t size, front = sizeof incarnation_line - 1;
+    size_t front = sizeof incarnation_line - 1;
     uint64_t format;
     if (!is_whole(text, incarnation_line)) return ERR_CORRUPT;
     struct bytes rest = bytes_of(text.at + front, text.size - front);
-    const char *value = take_line(&rest, "format", &size);
-    if (value != NULL && bytes_decimal(bytes_of(value, size), UINT32_MAX, &format) && format > 1)
+    if (bytes_decimal(take_line(&rest, "format"), UINT32_MAX, &format) && format > 1)
         return ERR_MISMATCH;
-    value = take_line(&rest, "count", &size);
-    if (value == NULL || !bytes_decimal(bytes_of(value, size), UINT64_MAX - 1, &history.count))
+    if (!bytes_decimal(take_line(&rest, "count"), UINT64_MAX - 1, &history.count))
         return ERR_CORRUPT;
     for (uint32_t i = 0; i < START_HISTORY_MAX; i++) {
         uint8_t boot[8];
-        value = take_line(&rest, "boot", &size);
-        if (value == NULL) break;
-        if (size != 2 * sizeof boot || !from_hex(value, boot, sizeof boot)) return ERR_CORRUPT;
-        for (size_t byte = 0; byte < sizeof boot; byte++)
-            history.boots[i] = history.boots[i] << 8 | boot[byte];
+        if (!from_hex(take_line(&rest, "boot"), boot, sizeof boot)) break;
+        history.boots[i] = load_u64_be(boot);
     }
-    /* one form for each history */
-    size = incarnation_encode(again, &history);
+    /* one form for each history: this also refuses a malformed line */
+    size_t size = incarnation_encode(again, &history);
     if (!bytes_equal(text, bytes_of(again, size))) return ERR_CORRUPT;
     *history_out = history;
     return OK;
@@ -191,14 +174,13 @@ void note_encode(struct buffer *text, struct bytes lines)
 
 enum err note_decode(struct bytes text, struct bytes *lines_out)
 {
-    size_t size, front = sizeof note_line - 1;
+    size_t front = sizeof note_line - 1;
     uint64_t format;
     if (text.size > FOLDER_NOTE_MAX || !is_whole(text, note_line) ||
         memchr(text.at, '\0', text.size) != NULL)
         return ERR_CORRUPT;
     struct bytes rest = bytes_of(text.at + front, text.size - CRC_LINE - front);
-    const char *value = take_line(&rest, "format", &size);
-    if (value == NULL || !bytes_decimal(bytes_of(value, size), UINT32_MAX, &format) || format == 0)
+    if (!bytes_decimal(take_line(&rest, "format"), UINT32_MAX, &format) || format == 0)
         return ERR_CORRUPT;
     if (format > 1) return ERR_MISMATCH;
     *lines_out = rest;
