@@ -95,7 +95,6 @@ static void send_out(struct lane *lane, struct bytes tail)
     struct transport *transport = lane->transport;
     size_t size = transport->out.size + tail.size, wrote;
     COUNT(transport, packets_sent, 1);
-    COUNT(transport, bytes_sent, size);
     bool sound = link_write(lane->link, buffer_view(&transport->out), tail, &wrote);
     if (sound && wrote > 0) lane->moved_ms = now_ms();
     lane->broken = !sound || (wrote < size && !keep_rest(lane, tail, wrote));

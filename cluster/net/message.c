@@ -19,13 +19,6 @@ uint8_t *message_reserve(struct buffer *out, uint16_t type, uint32_t group, size
     return at + MESSAGE_HEADER_SIZE;
 }
 
-uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t size)
-{
-    uint8_t *at = message_reserve(out, type, group, size);
-    if (at != NULL) memset(at, 0, size);
-    return at;
-}
-
 bool message_put(
     struct buffer *out, uint16_t type, uint32_t group, struct bytes head, struct bytes tail)
 {

@@ -34,10 +34,8 @@ static inline size_t message_size(size_t size)
     return MESSAGE_HEADER_SIZE + round_up(size, 8);
 }
 
-/* Appends a message with `size` zero bytes of body and returns where the body goes: valid until the next change of
+/* Appends a message and returns where the caller writes all `size` bytes of its body: valid until the next change of
  * `out`. NULL: no memory, `out` is as it was but for `failed`. */
-uint8_t *message_add(struct buffer *out, uint16_t type, uint32_t group, size_t size) MUST_CHECK;
-/* The same, for who writes every byte of the body: it is not zeroed. */
 uint8_t *message_reserve(struct buffer *out, uint16_t type, uint32_t group, size_t size) MUST_CHECK;
 
 /* Appends a message whose body is `head`, then `tail`. False: no memory, as above. */

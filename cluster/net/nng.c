@@ -445,8 +445,6 @@ static bool handle_frames(struct transport *transport, const struct item *item, 
     switch (verdict) {
     case TRUST_OK:
         if (old != NULL) old->replaced_ms = now_ms();
-        COUNT(transport, packets_received, 1);
-        COUNT(transport, bytes_received, item->size);
         transport->current = *item;
         transport->current_rest = bytes_of(item->packet.body, envelope->body_size);
         return true;
@@ -789,14 +787,11 @@ enum err net_nng_open(
     const struct net_nng_config *config, struct net *net_out, char *detail, size_t detail_size)
 {
     if (sodium_init() < 0) {
-        (void)snprintf(detail, detail_size, "the crypto library does not start");
-        return ERR_UNSUPPORTED;
+        return err_explain(
+            ERR_UNSUPPORTED, detail, detail_size, "the crypto library does not start");
     }
     struct transport *transport = transport_new(config);
-    if (transport == NULL) {
-        (void)snprintf(detail, detail_size, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (transport == NULL) return err_explain(ERR_NOMEM, detail, detail_size, "out of memory");
     int result = listen_on(transport, config->listen);
     if (result != 0) {
         (void)snprintf(

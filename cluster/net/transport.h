@@ -249,8 +249,7 @@ struct transport {
 
     /* tests/cluster/net/counters.h reads and explains them */
     struct {
-        atomic_uint_least64_t frames_sent, packets_sent, bytes_sent;
-        atomic_uint_least64_t frames_received, packets_received, bytes_received;
+        atomic_uint_least64_t frames_sent, packets_sent, frames_received;
         atomic_uint_least64_t full, stalls, redials, refused_cluster, refused_clone, was_refused;
         atomic_uint_least64_t dropped_malformed, dropped_unauthentic, dropped_stale;
         atomic_uint_least64_t dropped_stranger, dropped_duplicate, dropped_unsent,

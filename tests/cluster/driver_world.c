@@ -87,7 +87,7 @@ void pass(uint64_t ms)
 void deliver_to(uint16_t range, uint16_t from, uint16_t type, struct bytes head, struct bytes body)
 {
     struct buffer frame = {0};
-    uint8_t *at = message_add(&frame, type, range, head.size + body.size);
+    uint8_t *at = message_reserve(&frame, type, range, head.size + body.size);
     if (head.size > 0) memcpy(at, head.at, head.size);
     if (body.size > 0) memcpy(at + head.size, body.at, body.size);
     struct net_peer peer = {.node = from, .boot = 1, .incarnation = 1};

@@ -101,7 +101,7 @@ static void make_peers(void)
 static void hear(uint8_t who, uint16_t type, struct bytes body)
 {
     struct buffer frame = {0};
-    uint8_t *at = message_add(&frame, type, who / 4 % 3, body.size);
+    uint8_t *at = message_reserve(&frame, type, who / 4 % 3, body.size);
     if (at == NULL) return;
     if (body.size > 0) memcpy(at, body.at, body.size);
     struct net_peer peer = {.node = who % (PEERS + 1), .boot = 1, .incarnation = 1};

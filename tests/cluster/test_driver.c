@@ -1129,7 +1129,7 @@ static void refuse_boot(uint64_t boot)
 {
     static const char why[] = "this folder is an older copy";
     struct buffer frame = {0};
-    uint8_t *at = message_add(&frame, WIRE_ANNOUNCE, SELF_LEADS, 8 + sizeof why);
+    uint8_t *at = message_reserve(&frame, WIRE_ANNOUNCE, SELF_LEADS, 8 + sizeof why);
     store_u64(at, boot);
     memcpy(at + 8, why, sizeof why);
     store_u16(at - MESSAGE_HEADER_SIZE + 2, 1);
@@ -1348,7 +1348,7 @@ Test(driver, an_answer_to_an_earlier_folder_is_not_taken)
         uint8_t body[JOIN_MESSAGE_MAX];
         struct buffer frame = {0};
         size_t size = join_answer_encode(body, false, &result);
-        memcpy(message_add(&frame, WIRE_JOIN_REPLY, 0, size), body, size);
+        memcpy(message_reserve(&frame, WIRE_JOIN_REPLY, 0, size), body, size);
         world.net.on_frame(&join, NULL, NET_CONTROL, buffer_view(&frame));
         buffer_deinit(&frame);
         cr_assert_eq(join_poll(&join), i == 0 ? ERR_AGAIN : OK);

@@ -32,7 +32,7 @@ static inline bool grow_frame(struct bytes frame, struct buffer *out)
     struct message message;
     while (message_next(&frame, &message) == OK) {
         size_t more = grows(message.type) ? sizeof field : 0;
-        uint8_t *at = message_add(out, message.type, message.group, message.body.size + more);
+        uint8_t *at = message_reserve(out, message.type, message.group, message.body.size + more);
         if (at == NULL) return false;
         store_u16(at - MESSAGE_HEADER_SIZE + 2, message.flags);
         if (message.body.size > 0) memcpy(at, message.body.at, message.body.size);

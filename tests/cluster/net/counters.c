@@ -8,10 +8,7 @@ void net_nng_counters(const struct net *net, struct net_nng_counters *out)
 #define TAKE(name) out->name = atomic_load_explicit(&transport->counters.name, memory_order_relaxed)
     TAKE(frames_sent);
     TAKE(packets_sent);
-    TAKE(bytes_sent);
     TAKE(frames_received);
-    TAKE(packets_received);
-    TAKE(bytes_received);
     TAKE(full);
     TAKE(stalls);
     TAKE(redials);

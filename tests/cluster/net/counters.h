@@ -6,8 +6,8 @@
 /* The counters of a net that net_nng_open() has made. */
 
 struct net_nng_counters {
-    uint64_t frames_sent, packets_sent, bytes_sent;
-    uint64_t frames_received, packets_received, bytes_received; /* delivered */
+    uint64_t frames_sent, packets_sent;
+    uint64_t frames_received; /* delivered */
     uint64_t full; /* send() said ERR_AGAIN */
     uint64_t stalls; /* connections closed because they took nothing for a second */
     uint64_t redials; /* lanes that did not connect and were replaced */

@@ -6,7 +6,7 @@ Test(message, what_was_added_comes_out_in_order)
 {
     struct buffer out = {0};
     for (uint32_t i = 0; i < 100; i++) {
-        uint8_t *body = message_add(&out, (uint16_t)(i + 1), i * 7, i);
+        uint8_t *body = message_reserve(&out, (uint16_t)(i + 1), i * 7, i);
         cr_assert_not_null(body);
         memset(body, (int)i, i);
     }
@@ -46,7 +46,7 @@ Test(message, a_body_may_be_built_piece_by_piece)
 Test(message, a_message_that_found_no_memory_leaves_nothing)
 {
     struct buffer out = {0};
-    cr_assert_not_null(message_add(&out, 1, 1, 3));
+    cr_assert_not_null(message_reserve(&out, 1, 1, 3));
     size_t before = SIZE_MAX / 4;
     out.capacity = out.size = before; /* as if it could not grow */
     cr_assert_not(message_put(&out, 2, 2, bytes_of_text("a"), bytes_of_text("b")));
@@ -60,7 +60,7 @@ Test(message, damaged_bytes_never_reach_outside)
 {
     struct buffer out = {0};
     for (uint32_t i = 0; i < 5; i++)
-        cr_assert_not_null(message_add(&out, 1, 2, i * 5));
+        cr_assert_not_null(message_reserve(&out, 1, 2, i * 5));
     for (size_t cut = 0; cut <= out.size; cut++) {
         uint8_t *copy = malloc(cut + 1); /* of its exact size, for the address sanitizer */
         memcpy(copy, out.at, cut);
