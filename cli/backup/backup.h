@@ -44,7 +44,7 @@ enum fetched partial_fill(struct partial *partial, struct operator_input *input,
 bool partial_rename(struct partial *partial, const char *path);
 void partial_close(struct partial *partial);
 
-/* As backup_verify(), but from the disk, and without leaving the file in the system's memory. `drops` (may be
+/* As backup_read(), but from the disk, and without leaving the file in the system's memory. `drops` (may be
  * NULL) gets its entries. */
 enum err backup_read_back(const char *path, const struct encryption_key *key,
     struct backup_drops *drops, struct backup_info *info_out, char *detail,

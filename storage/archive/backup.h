@@ -73,11 +73,8 @@ struct backup_info {
 struct encryption_key; /* storage/archive/encryption.h */
 
 /* Reads a whole backup file and checks every checksum. `key` is for an encrypted one, and may be NULL; ERR_PERMISSION
- * if it is not the file's. `detail` gets one sentence. */
-enum err backup_verify(const char *file, const struct encryption_key *key,
-    struct backup_info *info_out, char *detail, size_t detail_size) MUST_CHECK;
-/* The same, and gives the content of each block of entries, checked, to entries() (backup_entry_next() reads it). What
- * entries() returns ends it, and is returned. */
+ * if it is not the file's. `detail` gets one sentence. entries(), which may be NULL, gets the content of each checked
+ * block of entries (backup_entry_next() reads it); an error of entries() ends the reading and is returned. */
 enum err backup_read(const char *file, const struct encryption_key *key,
     enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
     char *detail, size_t detail_size) MUST_CHECK;

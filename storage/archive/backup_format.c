@@ -316,25 +316,20 @@ enum err backup_range_append(struct buffer *raw, const struct backup_range *rang
 
 enum err backup_range_next(struct bytes *rest, uint32_t format, struct backup_range *range_out)
 {
-    size_t size = format == 2 ? BACKUP_RANGE_SIZE_2 : BACKUP_RANGE_SIZE;
     if (rest->size == 0) return ERR_NOT_FOUND;
-    if (rest->size < size) return ERR_CORRUPT;
-    *range_out = (struct backup_range){
-        .index = load_u64(rest->at),
-        .term = load_u64(rest->at + 8),
-        .hash = load_u64(rest->at + 16),
-    };
-    if (range_out->index >= BACKUP_LSN_END) return ERR_CORRUPT;
+    struct codec_reader in = {.rest = *rest};
+    struct backup_range range = {.index = codec_get_u64(&in)};
+    range.term = codec_get_u64(&in);
+    range.hash = codec_get_u64(&in);
     if (format > 2) {
-        range_out->wall_ms = (int64_t)load_u64(rest->at + 24);
-        range_out->entries = load_u64(rest->at + 32);
-        memcpy(range_out->node, rest->at + 40, sizeof range_out->node);
-        size_t length = strnlen(range_out->node, sizeof range_out->node);
-        for (size_t i = length; i < sizeof range_out->node; i++) {
-            if (range_out->node[i] != 0) return ERR_CORRUPT;
-        }
-        if (length == sizeof range_out->node) return ERR_CORRUPT;
+        range.wall_ms = (int64_t)codec_get_u64(&in);
+        range.entries = codec_get_u64(&in);
+        codec_get_copy(&in, sizeof range.node, range.node);
     }
-    *rest = bytes_of(rest->at + size, rest->size - size);
+    for (size_t i = strnlen(range.node, sizeof range.node - 1); i < sizeof range.node; i++)
+        codec_expect(&in, range.node[i] == 0);
+    if (in.failed || range.index >= BACKUP_LSN_END) return ERR_CORRUPT;
+    *range_out = range;
+    *rest = in.rest;
     return OK;
 }

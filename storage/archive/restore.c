@@ -56,16 +56,13 @@ struct reader {
     bool named[NODE_BUCKETS_MAX]; /* the bucket exists */
     struct buffer stored, raw;
     struct buffer ranges; /* the content of the block of ranges */
+    struct backup_observer observer;
+    struct target *target; /* the store that gets the entries; NULL: they are only checked */
     char *detail;
     size_t detail_size;
 };
 
-/* What to do with what was read; NULL members: only check. */
-struct sink {
-    void *ctx;
-    enum err (*batch)(void *ctx, struct bytes raw);
-    struct backup_observer observer;
-};
+static enum err target_add(struct target *target, struct bytes raw);
 
 __attribute__((format(printf, 3, 4))) static enum err explain(
     struct reader *reader, enum err err, const char *format, ...)
@@ -186,7 +183,6 @@ static enum err check_ranges(struct reader *reader)
     struct backup_range range;
     uint64_t count = 0;
     enum err err;
-    if (reader->footer.blocks > 0) return ERR_CORRUPT;
     while ((err = backup_range_next(&rest, reader->format, &range)) == OK) {
         if (range.wall_ms > reader->time_ms) reader->time_ms = range.wall_ms;
         count++;
@@ -204,7 +200,6 @@ static enum err check_footer(struct reader *reader, uint64_t offset)
     if (footer.entries != reader->footer.entries || footer.blocks != reader->footer.blocks ||
         footer.bytes != offset)
         return ERR_CORRUPT;
-    reader->footer = footer;
     return OK;
 }
 
@@ -229,7 +224,7 @@ static enum err check_block(
     return ERR_CORRUPT;
 }
 
-static enum err read_block(struct reader *reader, const struct sink *sink, bool *end_out)
+static enum err read_block(struct reader *reader, bool *end_out)
 {
     uint64_t offset = reader->offset;
     uint8_t head[BACKUP_BLOCK_HEAD_SIZE];
@@ -254,11 +249,11 @@ static enum err read_block(struct reader *reader, const struct sink *sink, bool 
     if (err == ERR_CORRUPT) return damaged(reader, offset, "has malformed content");
     if (err != OK) return explain(reader, err, "%s.", err_text(err));
     if (!*end_out) reader->footer.blocks++;
-    const struct backup_observer *observer = &sink->observer;
+    const struct backup_observer *observer = &reader->observer;
     if (block.kind == BACKUP_ENTRIES) {
         struct bytes raw = buffer_view(&reader->raw);
         if (observer->entries != NULL) err = observer->entries(observer->ctx, raw);
-        if (err == OK && sink->batch != NULL) err = sink->batch(sink->ctx, raw);
+        if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
         if (err != OK && reader->detail[0] == 0)
             return explain(reader, err, "restoring stopped: %s.", err_text(err));
         TRY(err);
@@ -338,11 +333,11 @@ static void reader_close(struct reader *reader)
     buffer_deinit(&reader->ranges);
 }
 
-static enum err read_all(struct reader *reader, const struct sink *sink)
+static enum err read_all(struct reader *reader)
 {
     bool end = false;
     while (!end)
-        TRY(read_block(reader, sink, &end));
+        TRY(read_block(reader, &end));
     uint8_t more;
     enum err err = read_bytes(reader, &more, 1);
     if (err == OK)
@@ -400,8 +395,7 @@ struct target {
     const struct kv_ops *ops;
     struct kv *kv;
     struct kv_config config;
-    uint32_t ranges;
-    bool collections, users; /* as backup_header has them */
+    const struct backup_header *header;
     uint16_t local; /* the range of the node's own records; 0: there are none yet */
     struct buffer batch; /* entries that are not written yet */
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
@@ -415,12 +409,12 @@ static bool taken_over(const struct target *target, const struct backup_entry *e
     struct bytes name, ledger = bytes_of(BACKUP_USERS_KEY, sizeof BACKUP_USERS_KEY - 1);
     if (backup_entry_is_user(entry, &name) ||
         (entry->range == 0 && bytes_equal(entry->key, ledger)))
-        return target->users;
+        return target->header->users;
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0quota/", 8)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
-        (target->collections &&
+        (target->header->collections &&
             bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1))) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
 }
@@ -444,7 +438,7 @@ static enum err put_entries(struct target *target, struct kv_write *write)
     target->batch_given = 0;
     for (;;) {
         struct backup_entry entry;
-        enum err err = backup_entry_next(&rest, target->ranges, &entry);
+        enum err err = backup_entry_next(&rest, target->header->ranges, &entry);
         if (err == ERR_NOT_FOUND) return OK;
         TRY(err);
         if (!taken_over(target, &entry)) continue;
@@ -476,7 +470,7 @@ static enum err put_ranges(
 {
     struct bytes ranges = buffer_view(&reader->ranges);
     struct backup_range range;
-    for (uint32_t id = 0; id <= target->ranges; id++) {
+    for (uint32_t id = 0; id <= target->header->ranges; id++) {
         TRY(backup_range_next(&ranges, reader->format, &range));
         TRY(put_range(target, write, id, &range, reader->time_ms));
     }
@@ -489,7 +483,7 @@ static enum err put_ranges(
 static enum err put_level_used(struct target *target, struct kv_write *write)
 {
     struct value value = {.bytes = bytes_of("\4\0\0", 4), .version = LOCAL_INDEX};
-    if (!target->collections || target->local == 0) return OK;
+    if (!target->header->collections || target->local == 0) return OK;
     target->given++;
     return target->ops->put(write, target->local, bytes_of("\0\0level", 7), &value);
 }
@@ -539,9 +533,8 @@ static enum err flush_batch(struct target *target)
     return err;
 }
 
-static enum err on_batch(void *ctx, struct bytes raw)
+static enum err target_add(struct target *target, struct bytes raw)
 {
-    struct target *target = ctx;
     TRY(buffer_append(&target->batch, raw.at, raw.size));
     return target->batch.size >= BATCH_BYTES ? flush_batch(target) : OK;
 }
@@ -572,15 +565,12 @@ static enum err finish_target(
 }
 
 /* Fills the folder `path`, which exists and is empty. */
-static enum err fill_folder(struct reader *reader, struct sink *sink, const char *path)
+static enum err fill_folder(struct reader *reader, const char *path)
 {
-    struct target target = {.ops = &kv_lmdb,
-        .ranges = reader->header.ranges,
-        .collections = reader->header.collections,
-        .users = reader->header.users};
-    struct folder_identity identity = {.format = target.users ? FOLDER_FORMAT_USERS
-            : target.collections                              ? FOLDER_FORMAT_COLLECTIONS
-                                                              : FOLDER_FORMAT_STRINGS,
+    struct target target = {.ops = &kv_lmdb, .header = &reader->header};
+    struct folder_identity identity = {.format = reader->header.users ? FOLDER_FORMAT_USERS
+            : reader->header.collections                              ? FOLDER_FORMAT_COLLECTIONS
+                                                                      : FOLDER_FORMAT_STRINGS,
         .ranges = reader->header.ranges};
     TRY(folder_random_id(identity.cluster_id));
     TRY(folder_random_id(identity.node_id));
@@ -594,11 +584,11 @@ static enum err fill_folder(struct reader *reader, struct sink *sink, const char
     snprintf(db, sizeof db, "%s/db", path);
     snprintf(wal, sizeof wal, "%s/wal", path);
     if (mkdir(db, 0700) != 0 || mkdir(wal, 0700) != 0) return err_from_errno(errno);
-    target.config = (struct kv_config){.folder = db, .ranges = target.ranges + 1, .create = true};
+    target.config = (struct kv_config){.folder = db, .ranges = identity.ranges + 1, .create = true};
     TRY(target.ops->open(&target.config, &target.kv));
-    sink->ctx = &target;
-    sink->batch = on_batch;
-    enum err err = read_all(reader, sink);
+    reader->target = &target;
+    enum err err = read_all(reader);
+    reader->target = NULL;
     if (err == OK) err = finish_target(&target, identity.node_id, reader);
     if (err == OK) err = count_entries(&target, reader);
     if (target.kv != NULL) target.ops->close(target.kv);
@@ -657,7 +647,7 @@ static int make_temporary(const char *parent, const char *target, bool fresh, ch
 
 /* A new folder is built under another name beside it and appears whole. One that is there may be the root of a file
  * system, or stand where its owner can make no other: it is filled from within. */
-static enum err restore_into(struct reader *reader, struct sink *sink, const char *folder)
+static enum err restore_into(struct reader *reader, const char *folder)
 {
     char target[3900], temporary[3960], parent[3900];
     size_t size = strlen(folder);
@@ -690,7 +680,7 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
             "that you may write to.",
             parent, strerror(errno));
 
-    err = fill_folder(reader, sink, temporary);
+    err = fill_folder(reader, temporary);
     if (err == OK) err = file_sync_folder(AT_FDCWD, temporary);
     if (err == OK && !fresh) err = move_in(temporary, target);
     if (err == OK && fresh && rename(temporary, target) != 0) {
@@ -715,39 +705,25 @@ static enum err restore_into(struct reader *reader, struct sink *sink, const cha
     return err;
 }
 
-/* Reads the whole file into the sink; with a `folder`, restores it there. */
-static enum err read_file(const char *file, const struct encryption_key *key, struct sink sink,
-    const char *folder, struct backup_info *info_out, char *detail, size_t detail_size)
+enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
+    bool dry_run, const struct backup_observer *observer, struct backup_info *info_out,
+    char *detail, size_t detail_size)
 {
+    ASSERT(detail_size > 0);
     struct reader reader;
     enum err err = reader_open(&reader, file, key, detail, detail_size);
+    if (observer != NULL) reader.observer = *observer;
     if (err == OK)
-        err = folder == NULL ? read_all(&reader, &sink) : restore_into(&reader, &sink, folder);
+        err = dry_run || folder == NULL ? read_all(&reader) : restore_into(&reader, folder);
     if (err == OK) fill_info(&reader, info_out);
     reader_close(&reader);
     return err;
-}
-
-enum err backup_verify(const char *file, const struct encryption_key *key,
-    struct backup_info *info_out, char *detail, size_t detail_size)
-{
-    return read_file(file, key, (struct sink){0}, NULL, info_out, detail, detail_size);
 }
 
 enum err backup_read(const char *file, const struct encryption_key *key,
     enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
     char *detail, size_t detail_size)
 {
-    struct sink sink = {.observer = {.ctx = ctx, .entries = entries}};
-    return read_file(file, key, sink, NULL, info_out, detail, detail_size);
-}
-
-enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
-    bool dry_run, const struct backup_observer *observer, struct backup_info *info_out,
-    char *detail, size_t detail_size)
-{
-    ASSERT(detail_size > 0);
-    struct sink sink = {0};
-    if (observer != NULL) sink.observer = *observer;
-    return read_file(file, key, sink, dry_run ? NULL : folder, info_out, detail, detail_size);
+    struct backup_observer observer = {.ctx = ctx, .entries = entries};
+    return backup_restore(file, key, NULL, true, &observer, info_out, detail, detail_size);
 }

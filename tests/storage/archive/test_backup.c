@@ -95,7 +95,8 @@ static void restore_and_compare(struct scene *scene)
 
 static enum err verify_file(struct scene *scene)
 {
-    return backup_verify(scene->file, NULL, &scene->info, scene->detail, sizeof scene->detail);
+    return backup_read(
+        scene->file, NULL, NULL, NULL, &scene->info, scene->detail, sizeof scene->detail);
 }
 
 Test(backup, a_restored_store_equals_the_state_at_its_moment)
@@ -386,8 +387,8 @@ Test(backup, what_is_no_backup_is_refused_with_a_sentence)
     harness_write_file(scene.file, bytes_of_text("hello"));
     cr_assert_eq(verify_file(&scene), ERR_CORRUPT);
     cr_assert_not_null(strstr(scene.detail, "too short"));
-    cr_assert_eq(
-        backup_verify(scene.store.root, NULL, &scene.info, scene.detail, sizeof scene.detail),
+    cr_assert_eq(backup_read(scene.store.root, NULL, NULL, NULL, &scene.info, scene.detail,
+                     sizeof scene.detail),
         ERR_INVALID);
     scene_close(&scene);
 }
