@@ -8,10 +8,10 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Returns the code of getaddrinfo(). */
-static int look_up(const char *address, const char *colon, struct addrinfo **list_out)
+int dial_resolve(const char *address, struct addrinfo **list_out)
 {
     char host[256];
+    const char *colon = strrchr(address, ':');
     int bracket = address[0] == '[' && colon[-1] == ']';
     snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * bracket, address + bracket);
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -21,7 +21,7 @@ static int look_up(const char *address, const char *colon, struct addrinfo **lis
 bool dial_is_unknown(const char *address)
 {
     struct addrinfo *list;
-    int failed = look_up(address, strrchr(address, ':'), &list);
+    int failed = dial_resolve(address, &list);
     if (failed == 0) freeaddrinfo(list);
     return failed == EAI_NONAME;
 }
@@ -32,7 +32,7 @@ int dial(const char *address, unsigned timeout_s, const char **reason_out)
     *reason_out = "it is not HOST:PORT";
     if (colon == NULL || colon == address || colon[1] == '\0') return -1;
     struct addrinfo *list;
-    int failed = look_up(address, colon, &list);
+    int failed = dial_resolve(address, &list);
     *reason_out = gai_strerror(failed);
     if (failed != 0) return -1;
     int fd = -1, on = 1;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/dial.h"
 #include "base/logger.h"
 #include "server/core/tls.h"
 #include "server/peer.h"
@@ -26,22 +27,7 @@ static bool is_loopback(const struct addrinfo *address)
  * when the network is there. */
 static int resolve(const char *flag, const char *text, struct addrinfo **found_out)
 {
-    char host[256];
-    const char *colon = strrchr(text, ':');
-    size_t length = colon == NULL ? 0 : (size_t)(colon - text);
-    if (colon == NULL || length >= sizeof host || colon[1] == '\0') {
-        return SERVER_FAIL(
-            EXIT_USAGE, "--%s %s: write it as HOST:PORT, for example 127.0.0.1:7379", flag, text);
-    }
-    memcpy(host, text, length);
-    host[length] = '\0';
-    char *name = host;
-    if (length >= 2 && host[0] == '[' && host[length - 1] == ']') {
-        host[length - 1] = '\0';
-        name++;
-    }
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE | AI_NUMERICSERV};
-    int code = getaddrinfo(name[0] == '\0' ? NULL : name, colon + 1, &hints, found_out);
+    int code = dial_resolve(text, found_out);
     if (code == 0) return 0;
     return SERVER_FAIL(EXIT_FAILED,
         "--%s %s: this name cannot be resolved: %s; check it, or write an IP address", flag, text,
@@ -175,8 +161,7 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
     socklen_t size = sizeof *bound;
     if (code != 0 || getsockname(*fd_out, (struct sockaddr *)bound, &size) != 0) return code;
     server_describe_address(bound, shown, shown_size);
-    struct addrinfo own = {.ai_family = bound->ss_family, .ai_addr = (struct sockaddr *)bound};
-    if (plain && !is_loopback(&own)) {
+    if (plain && !server_is_loopback((struct sockaddr *)bound)) {
         log_warn("other machines can reach this address without TLS: passwords and data can be "
                  "read in transit; see --tls-listen, --tls-http and --require-tls",
             "%s=%s", flag, shown);
