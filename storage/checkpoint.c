@@ -123,10 +123,8 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     thread_lock(&checkpoint->thread);
     ASSERT(atomic_load(&checkpoint->state) == CHECKPOINT_IDLE);
     checkpoint->job = *job;
-    checkpoint->range = 0;
-    checkpoint->key_size = 0;
+    checkpoint->position = (struct checkpoint_position){0};
     checkpoint->cleared.count = 0;
-    checkpoint->cleared_done = 0;
     checkpoint->tight = false;
     checkpoint->repeats = 0;
     checkpoint->weight = checkpoint->config.chunk_puts;
@@ -155,10 +153,7 @@ double checkpoint_progress(const struct checkpoint *checkpoint)
 /* where a step got to; becomes the checkpoint's position once its transaction is committed */
 struct step {
     struct kv_write *write;
-    uint32_t range;
-    uint16_t key_size;
-    uint8_t key[KEY_SIZE_MAX_STORED];
-    size_t cleared_done;
+    struct checkpoint_position at;
     uint64_t entries;
     uint64_t weight; /* entries, big values counting more: what bounds a transaction */
     uint64_t weight_max;
@@ -176,11 +171,11 @@ static enum err note_partial(struct checkpoint *checkpoint, struct step *step, u
 static enum err step_clear_some(struct checkpoint *checkpoint, struct step *step)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    const struct kv_clear *clear = &checkpoint->cleared.at[step->cleared_done];
+    const struct kv_clear *clear = &checkpoint->cleared.at[step->at.cleared_done];
     bool done = false;
     TRY(note_partial(checkpoint, step, clear->range));
     TRY(ops->clear(step->write, clear->range, clear->bucket, (uint32_t)step->weight_max, &done));
-    if (done) step->cleared_done++;
+    if (done) step->at.cleared_done++;
     return OK;
 }
 
@@ -188,8 +183,8 @@ static enum err step_clear_some(struct checkpoint *checkpoint, struct step *step
 static enum err step_clear(struct checkpoint *checkpoint, struct step *step)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    const struct kv_clear *clears = checkpoint->cleared.at + step->cleared_done;
-    size_t count = checkpoint->cleared.count - step->cleared_done;
+    const struct kv_clear *clears = checkpoint->cleared.at + step->at.cleared_done;
+    size_t count = checkpoint->cleared.count - step->at.cleared_done;
     if (checkpoint->tight) return step_clear_some(checkpoint, step);
     TRY(ops->clear_ahead(step->write, clears, (uint32_t)count));
     for (size_t i = 0; i < count; i++) {
@@ -198,7 +193,7 @@ static enum err step_clear(struct checkpoint *checkpoint, struct step *step)
         TRY(ops->clear(step->write, clears[i].range, clears[i].bucket, UINT32_MAX, &done));
         ASSERT(done);
     }
-    step->cleared_done = checkpoint->cleared.count;
+    step->at.cleared_done = checkpoint->cleared.count;
     return OK;
 }
 
@@ -207,27 +202,27 @@ static enum err step_put_entries(struct checkpoint *checkpoint, struct step *ste
     const struct kv_ops *ops = checkpoint->config.ops;
     struct memtable_cursor cursor;
     struct memtable_entry entry;
-    memtable_seek(checkpoint->job.memtable, (uint16_t)step->range,
-        bytes_of(step->key, step->key_size), &cursor);
+    memtable_seek(checkpoint->job.memtable, (uint16_t)step->at.range,
+        bytes_of(step->at.key, step->at.key_size), &cursor);
     /* the position names the last key that is done */
-    if (step->key_size > 0 && memtable_cursor_get(&cursor, &entry) &&
-        bytes_equal(entry.key, bytes_of(step->key, step->key_size)))
+    if (step->at.key_size > 0 && memtable_cursor_get(&cursor, &entry) &&
+        bytes_equal(entry.key, bytes_of(step->at.key, step->at.key_size)))
         memtable_cursor_next(&cursor);
     *all_out = false;
     while (memtable_cursor_get(&cursor, &entry)) {
         if (step->weight >= step->weight_max) return OK;
         if (entry.tombstone) {
             TRY(ops->del(step->write, entry.range, entry.key));
-        } else if (!entry.tombstone) {
+        } else {
             TRY(ops->put(step->write, entry.range, entry.key, &entry.value));
         }
         /* before a snapshot can have the entry itself: whoever still has to ask the store is told of older ones only */
         memtable_settle(checkpoint->job.memtable, &entry, ops->replaced(step->write));
         step->entries++;
         step->weight += 1 + entry.value.bytes.size / DISK_BLOCK;
-        ASSERT(entry.key.size <= sizeof step->key);
-        memcpy(step->key, entry.key.at, entry.key.size);
-        step->key_size = (uint16_t)entry.key.size;
+        ASSERT(entry.key.size <= sizeof step->at.key);
+        memcpy(step->at.key, entry.key.at, entry.key.size);
+        step->at.key_size = (uint16_t)entry.key.size;
         memtable_cursor_next(&cursor);
     }
     *all_out = true;
@@ -237,15 +232,15 @@ static enum err step_put_entries(struct checkpoint *checkpoint, struct step *ste
 static enum err step_put_range(struct checkpoint *checkpoint, struct step *step)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    uint16_t range = (uint16_t)step->range;
+    uint16_t range = (uint16_t)step->at.range;
     bool all;
     TRY(step_put_entries(checkpoint, step, &all));
     if (!all) return note_partial(checkpoint, step, range);
     if (memtable_range_count(checkpoint->job.memtable, range) > 0) {
         TRY(range_table_write(checkpoint->config.table, ops, step->write, range));
     }
-    step->range++;
-    step->key_size = 0;
+    step->at.range++;
+    step->at.key_size = 0;
     return OK;
 }
 
@@ -253,7 +248,7 @@ static enum err step_put_range(struct checkpoint *checkpoint, struct step *step)
 static enum err step_metas(struct checkpoint *checkpoint, struct step *step)
 {
     struct range_table *table = checkpoint->config.table;
-    for (uint32_t range = 0; range < checkpoint->config.ranges; range++)
+    for (uint32_t range = 0; range < table->ranges; range++)
         TRY(range_table_write(table, checkpoint->config.ops, step->write, (uint16_t)range));
     return OK;
 }
@@ -261,10 +256,10 @@ static enum err step_metas(struct checkpoint *checkpoint, struct step *step)
 static enum err step_fill(struct checkpoint *checkpoint, struct step *step)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    if (step->cleared_done < checkpoint->cleared.count) return step_clear(checkpoint, step);
-    while (step->range < checkpoint->config.ranges && step->weight < step->weight_max)
+    if (step->at.cleared_done < checkpoint->cleared.count) return step_clear(checkpoint, step);
+    while (step->at.range < checkpoint->config.table->ranges && step->weight < step->weight_max)
         TRY(step_put_range(checkpoint, step));
-    if (step->range < checkpoint->config.ranges) return OK;
+    if (step->at.range < checkpoint->config.table->ranges) return OK;
     TRY(step_metas(checkpoint, step));
     TRY(meta_put_number(ops, step->write, META_APPLIED, 8, checkpoint->job.lsn));
     TRY(meta_put_number(ops, step->write, META_PROMISED, 8, checkpoint->job.promised));
@@ -276,10 +271,7 @@ static enum err step_fill(struct checkpoint *checkpoint, struct step *step)
 static void step_publish(struct checkpoint *checkpoint, const struct step *step)
 {
     thread_lock(&checkpoint->thread);
-    checkpoint->range = step->range;
-    checkpoint->key_size = step->key_size;
-    memcpy(checkpoint->key, step->key, step->key_size);
-    checkpoint->cleared_done = step->cleared_done;
+    checkpoint->position = step->at;
     atomic_fetch_add(&checkpoint->puts, step->entries);
     atomic_fetch_add(&checkpoint->merged, step->entries);
     if (step->finished) {
@@ -314,13 +306,7 @@ static void step_learn(struct checkpoint *checkpoint, enum err err)
 static enum err step_run(struct checkpoint *checkpoint)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    struct step step = {
-        .range = checkpoint->range,
-        .key_size = checkpoint->key_size,
-        .cleared_done = checkpoint->cleared_done,
-        .weight_max = step_weight(checkpoint),
-    };
-    memcpy(step.key, checkpoint->key, checkpoint->key_size);
+    struct step step = {.at = checkpoint->position, .weight_max = step_weight(checkpoint)};
     TRY(ops->write_begin(checkpoint->config.kv, &step.write));
     TRY(kv_finish(ops, step.write, step_fill(checkpoint, &step)));
     atomic_store(&checkpoint->failing, false);
@@ -333,10 +319,10 @@ enum err checkpoint_step(struct checkpoint *checkpoint)
 {
     if (atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) return OK;
     struct range_table *table = checkpoint->config.table;
-    range_table_lock(table);
+    pthread_mutex_lock(&table->order);
     enum err err = step_run(checkpoint);
     range_table_outcome(table, err == OK);
-    range_table_unlock(table);
+    pthread_mutex_unlock(&table->order);
     if (err != OK) step_learn(checkpoint, err);
     room_look(checkpoint);
     if (err == OK || err == ERR_AGAIN)

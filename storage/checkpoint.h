@@ -31,7 +31,6 @@ struct checkpoint_config {
     struct kv *kv;
     const struct clock *clock;
     struct range_table *table;
-    uint32_t ranges; /* highest range id + 1 */
     uint32_t chunk_puts;
     bool background;
     void *wake_ctx;
@@ -45,18 +44,22 @@ struct checkpoint_job {
     uint64_t segment;
 };
 
+/* How much of a job is in the store. */
+struct checkpoint_position {
+    size_t cleared_done; /* of checkpoint.cleared */
+    uint32_t range; /* entries of lower ranges are in the store */
+    uint16_t key_size; /* and those of `range` up to this key */
+    uint8_t key[KEY_SIZE_MAX_STORED];
+};
+
 struct checkpoint {
     struct checkpoint_config config;
     struct thread thread;
     _Atomic int state;
     struct checkpoint_job job;
 
-    /* where the job is; written by the worker, under the lock */
-    uint32_t range; /* entries of lower ranges are in the store */
-    uint16_t key_size; /* and those of `range` up to this key */
-    uint8_t key[KEY_SIZE_MAX_STORED];
+    struct checkpoint_position position; /* written by the worker, under the lock */
     ARRAY(struct kv_clear) cleared; /* lose what they have before the memtable's entries come */
-    size_t cleared_done; /* of these */
     uint64_t weight; /* of the next step; the worker's alone */
     uint32_t repeats; /* of the last step; the worker's alone */
     bool tight; /* a step of this job found no room; the worker's alone */

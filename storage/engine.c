@@ -392,13 +392,22 @@ static void install_ended(void *ctx, uint16_t range, enum err result, const stru
     engine_expiry_restart(engine);
 }
 
+/* Runs one step of a worker that has no thread. */
+static void step_inline(struct thread *thread, bool (*step)(void *ctx), void *ctx)
+{
+    ASSERT(!thread->started);
+    thread_lock(thread);
+    (void)step(ctx);
+    thread_unlock(thread);
+}
+
 static void poll_streams(struct engine *engine)
 {
     if (!engine->config.background) {
-        (void)sources_step(engine->sources);
-        (void)sinks_step(engine->sinks);
+        step_inline(&engine->sources.thread, sources_step, &engine->sources);
+        step_inline(&engine->sinks.thread, sinks_step, &engine->sinks);
     }
-    sinks_collect(engine->sinks, install_ended, engine);
+    sinks_collect(&engine->sinks, install_ended, engine);
 }
 
 enum err engine_poll(struct engine *engine)
@@ -530,7 +539,7 @@ enum err snapshot_open(struct engine *engine, uint16_t range, struct range_meta 
     struct snapshot **snapshot_out)
 {
     ASSERT(range <= engine->config.ranges);
-    return sources_open(engine->sources, range, meta_out, snapshot_out);
+    return sources_open(&engine->sources, range, meta_out, snapshot_out);
 }
 
 /* Nothing was ever applied to most ranges that a node is given; but a checkpoint that was cut short may have left a
@@ -554,7 +563,7 @@ enum err install_begin(struct engine *engine, uint16_t range, const struct range
 {
     ASSERT(!engine_range_in_memory(engine, range));
     bool empty = is_store_empty(engine, range);
-    TRY(sinks_begin(engine->sinks, range, empty, meta_while, done, ctx, install_out));
+    TRY(sinks_begin(&engine->sinks, range, empty, meta_while, done, ctx, install_out));
     engine->installing[range] = true;
     if (engine->image != NULL) image_on_install(engine->image, range);
     return OK;

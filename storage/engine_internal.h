@@ -2,7 +2,6 @@
 #define STORAGE_ENGINE_INTERNAL_H
 
 #include "storage/checkpoint.h"
-#include "storage/compaction.h"
 #include "storage/engine.h"
 #include "storage/expiry_heap.h"
 #include "storage/image.h"
@@ -30,6 +29,30 @@ struct waiter {
     uint64_t seal; /* number of the seal that covers what was applied then */
 };
 
+enum compaction_state {
+    COMPACTION_IDLE,
+    COMPACTION_WAITS, /* for checkpoints: only what is no longer in the store's newest states can go */
+    COMPACTION_RUNS,
+};
+
+/* engine_compact.c; zero-initialised is idle */
+struct compaction {
+    struct thread thread;
+    bool slowly; /* nobody waits for it */
+    _Atomic int state; /* enum compaction_state */
+    _Atomic int result; /* enum err, of the last one */
+    _Atomic uint64_t runs; /* that have ended */
+    _Atomic uint64_t given_bytes; /* by all of them */
+    /* the owner's */
+    uint32_t checkpoints; /* that are still to come before it */
+    bool waits; /* for one of these */
+    uint64_t failures; /* of checkpoint steps, when it began */
+    uint64_t runs_seen; /* that are known to have ended */
+    bool puts_known;
+    uint64_t puts; /* what had been written when this was last looked at */
+    uint64_t looked_ns;
+};
+
 struct engine {
     struct engine_config config;
     struct wal *wal;
@@ -42,17 +65,9 @@ struct engine {
     struct checkpoint checkpoint;
     struct scrub scrub;
     struct compaction compaction;
-    uint32_t compact_checkpoints; /* that are still to come before it */
-    bool compact_waits; /* for one of these */
-    uint64_t compact_failures; /* of steps, when it began */
-    uint64_t compact_runs; /* that are known to have ended */
-    bool compact_slowly;
-    bool compact_known; /* compact_puts is set */
-    uint64_t compact_puts; /* what had been written when this was last looked at */
-    uint64_t compact_looked_ns;
     struct range_table *table;
-    struct sources *sources;
-    struct sinks *sinks;
+    struct sources sources;
+    struct sinks sinks;
     bool *installing; /* by range id: what the store has is not usable, and its meta says so */
     lsn_t applied; /* low water as of the last seal */
     lsn_t checkpointed;

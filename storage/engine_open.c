@@ -6,13 +6,15 @@
 #include "base/logger.h"
 #include "storage/engine_internal.h"
 #include "storage/engine_meta.h"
-#include "storage/start_check.h"
+#include "storage/kv_check.h"
 
 /* Opening and closing: what the store says of itself, the replay of the log over it, and the last checkpoint. */
 
 enum {
     CHUNK_PUTS = 5000,
     CLOSE_ATTEMPTS = 3,
+    START_CHECK_MS = 2000,
+    START_CHECK_VALUE = 64 << 10, /* larger ones are not read: the scrub has time for them */
 };
 
 static enum err meta_number(
@@ -151,6 +153,61 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
     return load_ranges(engine, report);
 }
 
+struct start_check {
+    struct engine *engine;
+    struct engine_report *report;
+    uint64_t until_ns;
+    bool missing;
+};
+
+static void on_damaged_value(void *ctx, uint16_t range, struct bytes key)
+{
+    const struct start_check *start = ctx;
+    damage_note(start->engine->damage, range, key);
+}
+
+static void on_found(void *ctx, bool missing, const char *sentence)
+{
+    struct start_check *start = ctx;
+    log_error("the store is damaged", "%s", sentence);
+    if (missing && !start->missing)
+        snprintf(start->report->detail, sizeof start->report->detail,
+            "the store is damaged: %.200s; restore a backup into a new folder", sentence);
+    start->missing = start->missing || missing;
+}
+
+static bool has_time(void *ctx, uint16_t range, uint64_t values)
+{
+    (void)range, (void)values;
+    const struct start_check *start = ctx;
+    return engine_now_ns(start->engine) < start->until_ns;
+}
+
+/* Checks as much of the store as START_CHECK_MS allow. A store that has lost keys would answer that they never existed,
+ * so it is not served: ERR_CORRUPT. A damaged value is only noted: reading it returns an error. */
+static enum err check_store(struct engine *engine, struct engine_report *report)
+{
+    if (engine->config.kv->sum == NULL) return OK;
+    struct start_check start = {.engine = engine,
+        .report = report,
+        .until_ns = engine_now_ns(engine) + (uint64_t)START_CHECK_MS * 1000000u};
+    struct kv_check check = {
+        .ops = engine->config.kv,
+        .read = engine->read,
+        .ranges = engine->config.ranges,
+        .value_max = START_CHECK_VALUE,
+        .ctx = &start,
+        .found = on_found,
+        .unreadable_value = on_damaged_value,
+        .go_on = has_time,
+    };
+    enum err err = kv_check(&check);
+    if (!check.complete)
+        log_info("only a part of the store was checked, to keep the start short", "values=%llu",
+            (unsigned long long)check.values);
+    return err == ERR_CORRUPT && !start.missing ? OK : err;
+}
+
 /* The same roles as while serving, only that this thread waits for the checkpoint. If that has no room the active layer
  * outgrows its budget: a node on a full disk has to start, if only to be emptied. */
 static enum err seal_in_replay(struct engine *engine)
@@ -234,9 +291,9 @@ static enum err open_log(struct engine *engine, struct engine_report *report, bo
 static void engine_free(struct engine *engine)
 {
     if (engine->wal != NULL) wal_close(engine->wal);
-    sources_free(engine->sources);
-    sinks_free(engine->sinks);
-    compaction_deinit(&engine->compaction);
+    sources_deinit(&engine->sources);
+    sinks_deinit(&engine->sinks);
+    thread_stop(&engine->compaction.thread);
     scrub_deinit(&engine->scrub);
     checkpoint_deinit(&engine->checkpoint);
     layer_close(&engine->active);
@@ -252,9 +309,9 @@ static void engine_free(struct engine *engine)
     free(engine);
 }
 
-static enum err open_streams(struct engine *engine)
+static struct streams_config streams_config_of(const struct engine *engine)
 {
-    struct streams_config config = {
+    return (struct streams_config){
         .ops = engine->config.kv,
         .kv = engine->kv,
         .table = engine->table,
@@ -264,8 +321,6 @@ static enum err open_streams(struct engine *engine)
         .wake_ctx = engine->config.wake_ctx,
         .wake = engine->config.wake,
     };
-    TRY(sources_new(&config, &engine->sources));
-    return sinks_new(&config, &engine->sinks);
 }
 
 static enum err open_parts(struct engine *engine, struct engine_report *report)
@@ -285,8 +340,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     TRY(ops->read_begin(engine->kv, &engine->read));
     bool fresh = false;
     TRY(meta_load(engine, report, &fresh));
-    TRY(start_check(ops, engine->read, config->ranges, &config->io->clock, engine->damage,
-        report->detail, sizeof report->detail));
+    TRY(check_store(engine, report));
     ops->read_reset(engine->read);
     for (uint32_t range = 0; range <= config->ranges; range++)
         engine_load_counts(engine, (uint16_t)range);
@@ -298,20 +352,18 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
         .kv = engine->kv,
         .clock = &config->io->clock,
         .table = engine->table,
-        .ranges = config->ranges + 1,
         .chunk_puts = config->chunk_puts == 0 ? CHUNK_PUTS : config->chunk_puts,
         .background = config->background,
         .wake_ctx = config->wake_ctx,
         .wake = config->wake,
     };
     TRY(checkpoint_init(&engine->checkpoint, &checkpoint_config));
-    compaction_init(&engine->compaction, ops, engine->kv);
     scrub_init(&engine->scrub, ops, engine->kv, config->ranges + 1, engine->damage);
     if (config->checker != NULL)
         TRY(scrub_set_checker(&engine->scrub, config->checker, config->ranges - config->local));
-    TRY(open_streams(engine));
+    engine->sources.config = engine->sinks.config = streams_config_of(engine);
     TRY(open_log(engine, report, fresh));
-    return config->scrub && config->background ? scrub_start(&engine->scrub) : OK;
+    return scrub_set_running(&engine->scrub, config->scrub && config->background);
 }
 
 enum err engine_open(
@@ -381,6 +433,5 @@ void engine_close(struct engine *engine, bool checkpoint)
 
 enum err engine_set_scrub(struct engine *engine, bool on)
 {
-    scrub_stop(&engine->scrub);
-    return on ? scrub_start(&engine->scrub) : OK;
+    return scrub_set_running(&engine->scrub, on);
 }

@@ -109,8 +109,7 @@ enum { LAYERS = 3, STORE = 2 };
 
 struct engine_cursor {
     struct engine *engine;
-    struct memtable_cursor memory[STORE];
-    bool in_memory[STORE];
+    struct memtable_cursor memory[STORE]; /* unused if there is no such layer */
     void *store;
     bool have[LAYERS];
     bool advance[LAYERS];
@@ -122,8 +121,7 @@ struct engine_cursor {
 
 static void load_memory(struct engine_cursor *cursor, int layer)
 {
-    cursor->have[layer] = cursor->in_memory[layer] &&
-        memtable_cursor_get(&cursor->memory[layer], &cursor->entry[layer]);
+    cursor->have[layer] = memtable_cursor_get(&cursor->memory[layer], &cursor->entry[layer]);
 }
 
 static enum err load_store(struct engine_cursor *cursor, enum err err)
@@ -157,11 +155,9 @@ enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes 
     cursor->range = range;
     const struct memtable *memtables[STORE] = {engine->active.memtable, engine->sealed.memtable};
     for (int layer = 0; layer < STORE; layer++) {
-        cursor->in_memory[layer] = memtables[layer] != NULL;
-        if (memtables[layer] != NULL && memtable_range_cleared(memtables[layer], range))
-            cursor->cleared = true;
-        if (memtables[layer] != NULL)
-            memtable_seek(memtables[layer], range, from, &cursor->memory[layer]);
+        if (memtables[layer] == NULL) continue;
+        if (memtable_range_cleared(memtables[layer], range)) cursor->cleared = true;
+        memtable_seek(memtables[layer], range, from, &cursor->memory[layer]);
         load_memory(cursor, layer);
     }
     const struct kv_ops *ops = engine->config.kv;

@@ -9,9 +9,9 @@ struct image {
     struct engine *engine;
     struct kv_read *read; /* the store as of the seal; NULL: the checkpoint is not done */
     struct memtable *later; /* applied after the seal, up to the moment; NULL: not sealed yet */
-    bool *replaced; /* by range id: its data is not in what is read here */
     bool fixed;
     enum err failed;
+    bool replaced[]; /* by range id: its data is not in what is read here */
 };
 
 /* The store has what the sealed memtable had, and nothing later: no other checkpoint has begun. */
@@ -25,15 +25,11 @@ static void on_checkpoint(void *ctx, enum err err)
 enum err image_open(struct engine *engine, struct image **image_out)
 {
     if (engine->image != NULL) return ERR_BUSY;
-    struct image *image = calloc(1, sizeof *image);
-    bool *replaced = calloc(engine->config.ranges + 1, sizeof *replaced);
-    if (image == NULL || replaced == NULL) {
-        free(replaced);
-        free(image);
-        return ERR_NOMEM;
-    }
-    memcpy(replaced, engine->installing, (engine->config.ranges + 1) * sizeof *replaced);
-    *image = (struct image){.engine = engine, .replaced = replaced};
+    size_t flags_size = (engine->config.ranges + 1) * sizeof(bool);
+    struct image *image = calloc(1, sizeof *image + flags_size);
+    if (image == NULL) return ERR_NOMEM;
+    memcpy(image->replaced, engine->installing, flags_size);
+    image->engine = engine;
     engine->image = image;
     engine_checkpoint(engine, on_checkpoint, image); /* it may seal at once */
     if (image->failed != OK) {
@@ -53,7 +49,6 @@ void image_close(struct image *image)
     engine_checkpoint_forget(engine, image);
     if (image->read != NULL) engine->config.kv->read_end(image->read);
     if (image->later != NULL) memtable_free(image->later);
-    free(image->replaced);
     free(image);
 }
 

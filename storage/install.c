@@ -62,13 +62,6 @@ struct install {
     struct range_meta meta; /* the last one, once finishing */
 };
 
-struct sinks {
-    struct streams_config config;
-    struct thread thread;
-    struct list open;
-    size_t queued; /* of all installs */
-};
-
 /* ---- transactions ---- */
 
 /* A transaction whose meta is noted in the table. */
@@ -77,7 +70,7 @@ static enum err in_transaction(const struct streams_config *config,
 {
     struct kv_write *write;
     enum err err;
-    range_table_lock(config->table);
+    pthread_mutex_lock(&config->table->order);
     do {
         err = config->ops->write_begin(config->kv, &write);
         if (err != OK) break;
@@ -85,7 +78,7 @@ static enum err in_transaction(const struct streams_config *config,
         range_table_outcome(config->table, err == OK);
     } while (err == ERR_AGAIN); /* the map has grown, or room was found */
     if (err == OK && committed != NULL) committed(ctx);
-    range_table_unlock(config->table);
+    pthread_mutex_unlock(&config->table->order);
     return err;
 }
 
@@ -104,14 +97,6 @@ static enum err fill_reset(void *ctx, struct kv_write *write)
     struct range_meta meta = range_table_wanted(table, reset->range);
     meta.flags |= RANGE_META_INSTALLING;
     return range_table_write_as(table, ops, write, reset->range, &meta);
-}
-
-static enum err reset_step(const struct streams_config *config, uint16_t range, bool *done)
-{
-    struct reset reset = {.config = config, .range = range};
-    TRY(in_transaction(config, fill_reset, NULL, &reset));
-    *done = reset.done;
-    return OK;
 }
 
 /* What one install adds to a transaction. */
@@ -221,13 +206,13 @@ static void end(struct install *install, enum err result)
 /* lock held, let go of meanwhile */
 static void step_reset(struct sinks *sinks, struct install *install)
 {
-    bool done = false;
+    struct reset reset = {.config = &sinks->config, .range = install->range};
     thread_unlock(&sinks->thread);
-    enum err err = reset_step(&sinks->config, install->range, &done);
+    enum err err = in_transaction(&sinks->config, fill_reset, NULL, &reset);
     thread_lock(&sinks->thread);
     if (err != OK) {
         end(install, err);
-    } else if (done) {
+    } else if (reset.done) {
         install->phase = PHASE_LOAD;
     }
 }
@@ -290,9 +275,9 @@ static void step_load(struct sinks *sinks, struct install *first)
         load_done(&loads[i], err);
 }
 
-/* lock held; false: nothing to do */
-static bool step(struct sinks *sinks)
+bool sinks_step(void *ctx)
 {
+    struct sinks *sinks = ctx;
     struct install *install = next_turn(sinks);
     if (install == NULL) return false;
     if (install->phase == PHASE_RESET) {
@@ -303,50 +288,25 @@ static bool step(struct sinks *sinks)
         step_load(sinks, install);
     }
     thread_wake(&sinks->thread);
-    return true;
-}
-
-bool sinks_step(struct sinks *sinks)
-{
-    ASSERT(!sinks->thread.started);
-    thread_lock(&sinks->thread);
-    bool did = step(sinks);
-    thread_unlock(&sinks->thread);
-    return did;
-}
-
-static bool work(void *ctx)
-{
-    struct sinks *sinks = ctx;
-    if (!step(sinks)) return false;
-    thread_notify(&sinks->thread, sinks->config.wake, sinks->config.wake_ctx);
+    if (sinks->config.background)
+        thread_notify(&sinks->thread, sinks->config.wake, sinks->config.wake_ctx);
     return true;
 }
 
 /* ---- the owner's calls ---- */
 
-enum err sinks_new(const struct streams_config *config, struct sinks **sinks_out)
+void sinks_deinit(struct sinks *sinks)
 {
-    struct sinks *sinks = calloc(1, sizeof *sinks);
-    if (sinks == NULL) return ERR_NOMEM;
-    sinks->config = *config;
-    *sinks_out = sinks;
-    return OK;
-}
-
-void sinks_free(struct sinks *sinks)
-{
-    if (sinks == NULL) return;
     ASSERT(sinks->open.count == 0);
     thread_stop(&sinks->thread);
-    free(sinks);
 }
 
 enum err sinks_begin(struct sinks *sinks, uint16_t range, bool empty,
     const struct range_meta *meta_while, void (*done)(void *ctx, enum err result), void *ctx,
     struct install **install_out)
 {
-    struct thread_config config = {.name = "snapshot in", .step = work, .ctx = sinks, .nice = 10};
+    struct thread_config config = {
+        .name = "snapshot in", .step = sinks_step, .ctx = sinks, .nice = 10};
     if (sinks->config.background && !sinks->thread.started)
         TRY(thread_start(&sinks->thread, config));
     struct install *install = calloc(1, sizeof *install);

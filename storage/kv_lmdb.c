@@ -963,9 +963,7 @@ static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)
         /* slots of processes that died; on failure they only cost file space */
         int dead = 0;
         (void)mdb_reader_check(kv->env, &dead);
-        int file = -1;
-        (void)mdb_env_get_fd(kv->env, &file); /* an open environment has one */
-        lmdb_pages_init(&kv->pages, file);
+        (void)mdb_env_get_fd(kv->env, &kv->pages.file); /* an open environment has one */
         err = databases_open(kv, config->grows && !config->read_only);
     }
     if (err == OK && config->create && !config->read_only) err = sync_names(kv);

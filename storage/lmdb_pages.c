@@ -100,11 +100,6 @@ uint8_t *lmdb_memory_page(const void *at)
     return (uint8_t *)((uintptr_t)at - (uintptr_t)at % size);
 }
 
-void lmdb_pages_init(struct lmdb_pages *pages, int file)
-{
-    *pages = (struct lmdb_pages){.file = file};
-}
-
 void lmdb_pages_deinit(struct lmdb_pages *pages)
 {
     if (pages->map != NULL) munmap((void *)(uintptr_t)pages->map, pages->mapped);

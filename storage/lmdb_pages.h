@@ -19,8 +19,9 @@
 
 enum { LMDB_DEPTH_MAX = 32, LMDB_KEY_MAX = 511 };
 
+/* Zeroed at first, but for `file`. */
 struct lmdb_pages {
-    int file;
+    int file; /* data.mdb, which the caller keeps open */
     const uint8_t *map;
     size_t size; /* of the file: behind it the map has no pages */
     size_t mapped;
@@ -49,8 +50,6 @@ enum err lmdb_pages_create(int file, bool *made_out) MUST_CHECK;
 /* Where the page of this machine's memory begins that has the byte: what madvise() and mincore() want to be told. */
 uint8_t *lmdb_memory_page(const void *at);
 
-/* `file`: data.mdb, which the caller keeps open as long as this is used. */
-void lmdb_pages_init(struct lmdb_pages *pages, int file);
 void lmdb_pages_deinit(struct lmdb_pages *pages);
 /* For a write transaction that has just begun; `txn`: id of the transaction whose state it starts from. ERR_UNREADABLE:
  * the head of the file or its list of free pages is damaged. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 
@@ -112,10 +113,8 @@ struct cleared {
 struct memtable {
     uint64_t seed;
     uint32_t ranges;
-    uint8_t **chunks;
     uint32_t chunk_count; /* in use */
-    uint32_t chunks_mapped; /* in use or kept for later */
-    uint32_t chunk_capacity;
+    ARRAY(uint8_t *) chunks; /* mapped: in use or kept for later */
     size_t chunk_used; /* of the last one */
     size_t bytes;
     uint64_t count;
@@ -136,20 +135,14 @@ struct memtable {
 static bool arena_grow(struct memtable *memtable)
 {
     if (memtable->chunk_count == CHUNKS_MAX) return false;
-    if (memtable->chunk_count == memtable->chunk_capacity) {
-        uint32_t capacity = memtable->chunk_capacity == 0 ? 16 : memtable->chunk_capacity * 2;
-        uint8_t **chunks = realloc(memtable->chunks, capacity * sizeof *chunks);
-        if (chunks == NULL) return false;
-        memtable->chunks = chunks;
-        memtable->chunk_capacity = capacity;
-    }
-    if (memtable->chunk_count == memtable->chunks_mapped) {
+    if (memtable->chunk_count == memtable->chunks.count) {
+        if (!ARRAY_ROOM(&memtable->chunks, 1)) return false;
         /* no huge pages: zeroing one stops the caller for up to some milliseconds, and what they
          * save on address translation did not show in the measurements */
         uint8_t *chunk =
             mmap(NULL, CHUNK, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
         if (chunk == MAP_FAILED) return false;
-        memtable->chunks[memtable->chunks_mapped++] = chunk;
+        memtable->chunks.at[memtable->chunks.count++] = chunk;
     }
     if (memtable->chunk_count > 0) memtable->bytes += CHUNK - memtable->chunk_used;
     memtable->chunk_count++;
@@ -170,21 +163,21 @@ static uint8_t *arena_take(
     memtable->bytes += start + size - memtable->chunk_used;
     memtable->chunk_used = start + size;
     *ref_out = (memtable->chunk_count - 1) * (uint32_t)CHUNK_UNITS + (uint32_t)(start / 8);
-    return memtable->chunks[memtable->chunk_count - 1] + start;
+    return memtable->chunks.at[memtable->chunk_count - 1] + start;
 }
 
 /* Empties the arena; up to `keep` bytes stay mapped for what comes. */
 static void arena_reset(struct memtable *memtable, size_t keep)
 {
-    while (memtable->chunks_mapped * (size_t)CHUNK > keep)
-        munmap(memtable->chunks[--memtable->chunks_mapped], CHUNK);
+    while (memtable->chunks.count * (size_t)CHUNK > keep)
+        munmap(memtable->chunks.at[--memtable->chunks.count], CHUNK);
     memtable->chunk_count = 0;
     memtable->chunk_used = 0;
 }
 
 static inline struct record *record_at(const struct memtable *memtable, record_ref ref)
 {
-    uint8_t *chunk = memtable->chunks[ref / CHUNK_UNITS];
+    uint8_t *chunk = memtable->chunks.at[ref / CHUNK_UNITS];
     return (struct record *)(void *)(chunk + (size_t)(ref % CHUNK_UNITS) * 8);
 }
 
@@ -637,7 +630,7 @@ void memtable_free(struct memtable *memtable)
     if (memtable == NULL) return;
     cleared_reset(memtable);
     drop_all(memtable, 0);
-    free(memtable->chunks);
+    free(memtable->chunks.at);
     free(memtable->cleared);
     free(memtable);
 }

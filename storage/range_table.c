@@ -7,13 +7,8 @@
 
 struct range_table *range_table_new(uint32_t ranges)
 {
-    struct range_table *table = calloc(1, sizeof *table);
+    struct range_table *table = calloc(1, sizeof *table + ranges * sizeof *table->slots);
     if (table == NULL) return NULL;
-    table->slots = calloc(ranges, sizeof *table->slots);
-    if (table->slots == NULL) {
-        free(table);
-        return NULL;
-    }
     table->ranges = ranges;
     pthread_mutex_init(&table->order, NULL);
     pthread_mutex_init(&table->latch, NULL);
@@ -25,7 +20,6 @@ void range_table_free(struct range_table *table)
     if (table == NULL) return;
     pthread_mutex_destroy(&table->order);
     pthread_mutex_destroy(&table->latch);
-    free(table->slots);
     free(table);
 }
 
@@ -73,16 +67,6 @@ void range_table_want_hard(struct range_table *table, uint16_t range, const stru
     pthread_mutex_lock(&table->latch);
     range_meta_merge_hard(&table->slots[range].wanted, meta);
     pthread_mutex_unlock(&table->latch);
-}
-
-void range_table_lock(struct range_table *table)
-{
-    pthread_mutex_lock(&table->order);
-}
-
-void range_table_unlock(struct range_table *table)
-{
-    pthread_mutex_unlock(&table->order);
 }
 
 static bool same(const struct range_meta *a, const struct range_meta *b)

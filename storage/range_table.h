@@ -27,7 +27,7 @@ struct range_table {
     pthread_mutex_t order;
     pthread_mutex_t latch;
     uint32_t ranges; /* highest range id + 1 */
-    struct range_slot *slots;
+    struct range_slot slots[];
 };
 
 /* NULL: no memory. */
@@ -45,9 +45,6 @@ void range_table_want_hard(
     struct range_table *table, uint16_t range, const struct range_meta *meta);
 void range_meta_merge_hard(struct range_meta *meta, const struct range_meta *other);
 
-/* Take and release `order`. "Order held" below: between these two. */
-void range_table_lock(struct range_table *table);
-void range_table_unlock(struct range_table *table);
 /* Order held. Adds the range's meta to the transaction, as it is wanted now; nothing if that is stored already. */
 enum err range_table_write(struct range_table *table, const struct kv_ops *ops,
     struct kv_write *write, uint16_t range) MUST_CHECK;

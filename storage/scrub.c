@@ -203,21 +203,18 @@ static bool work(void *ctx)
     return true;
 }
 
-enum err scrub_start(struct scrub *scrub)
+enum err scrub_set_running(struct scrub *scrub, bool on)
 {
-    scrub->thread.stop = false; /* it may have run before */
+    thread_stop(&scrub->thread);
+    if (!on) return OK;
+    scrub->thread.stop = false;
     return thread_start(&scrub->thread,
         (struct thread_config){.name = "scrub", .step = work, .ctx = scrub, .nice = 19});
 }
 
-void scrub_stop(struct scrub *scrub)
-{
-    thread_stop(&scrub->thread);
-}
-
 void scrub_deinit(struct scrub *scrub)
 {
-    scrub_stop(scrub);
+    thread_stop(&scrub->thread);
     if (scrub->checker != NULL) (void)scrub->checker->end(&scrub->pass.check, false);
     free(scrub->findings);
     scrub->findings = NULL;

@@ -59,10 +59,8 @@ void scrub_init(struct scrub *scrub, const struct kv_ops *ops, struct kv *kv, ui
 /* Has ranges 1 to `data_ranges` checked by `checker`. Before the thread starts. ERR_NOMEM. */
 enum err scrub_set_checker(
     struct scrub *scrub, const struct range_checker *checker, uint32_t data_ranges) MUST_CHECK;
-/* Starts the thread. ERR_NOMEM. */
-enum err scrub_start(struct scrub *scrub) MUST_CHECK;
-/* Ends the thread after the value it is reading. It may be started again. */
-void scrub_stop(struct scrub *scrub);
+/* Ends the thread after the value it is reading. If `on`, starts a new one, which goes on from there. ERR_NOMEM. */
+enum err scrub_set_running(struct scrub *scrub, bool on) MUST_CHECK;
 /* Stops it, and frees its memory. */
 void scrub_deinit(struct scrub *scrub);
 /* Checks some values (the thread does this); returns how many bytes it read. */

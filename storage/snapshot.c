@@ -20,7 +20,7 @@
  * the worker finished, `taken` what the owner has asked for; the last one taken stays in place until the next
  * is.  */
 
-enum { OPEN_MAX = 4, AHEAD = 4, RING = AHEAD + 1 };
+enum { AHEAD = 4, RING = AHEAD + 1 };
 enum { SKIP_BYTES_MAX = 4 << 20 }; /* of values left out, in one read transaction */
 
 struct chunk_slot {
@@ -50,13 +50,6 @@ struct snapshot {
     size_t big_offset;
     _Atomic uint64_t entries;
     _Atomic uint64_t bytes;
-};
-
-struct sources {
-    struct streams_config config;
-    struct thread thread;
-    struct snapshot *open[OPEN_MAX];
-    unsigned turn;
 };
 
 /* ---- making chunks ---- */
@@ -170,17 +163,17 @@ static enum err make_chunk(struct snapshot *snapshot, struct chunk_slot *slot)
 /* lock held; NULL: nothing to do */
 static struct snapshot *next_turn(struct sources *sources)
 {
-    for (unsigned i = 0; i < OPEN_MAX; i++) {
-        struct snapshot *snapshot = sources->open[sources->turn++ % OPEN_MAX];
+    for (unsigned i = 0; i < SOURCES_MAX; i++) {
+        struct snapshot *snapshot = sources->open[sources->turn++ % SOURCES_MAX];
         if (snapshot == NULL || snapshot->ended) continue;
         if (snapshot->made - snapshot->taken < AHEAD) return snapshot;
     }
     return NULL;
 }
 
-/* lock held, let go of meanwhile; false: nothing to do */
-static bool step(struct sources *sources)
+bool sources_step(void *ctx)
 {
+    struct sources *sources = ctx;
     struct snapshot *snapshot = next_turn(sources);
     if (snapshot == NULL) return false;
     snapshot->busy = true;
@@ -196,55 +189,29 @@ static bool step(struct sources *sources)
         snapshot->result = err;
     }
     thread_wake(&sources->thread);
-    return true;
-}
-
-bool sources_step(struct sources *sources)
-{
-    ASSERT(!sources->thread.started);
-    thread_lock(&sources->thread);
-    bool did = step(sources);
-    thread_unlock(&sources->thread);
-    return did;
-}
-
-static bool work(void *ctx)
-{
-    struct sources *sources = ctx;
-    if (!step(sources)) return false;
-    thread_notify(&sources->thread, sources->config.wake, sources->config.wake_ctx);
+    if (sources->config.background)
+        thread_notify(&sources->thread, sources->config.wake, sources->config.wake_ctx);
     return true;
 }
 
 /* ---- the owner's calls ---- */
 
-enum err sources_new(const struct streams_config *config, struct sources **sources_out)
+void sources_deinit(struct sources *sources)
 {
-    struct sources *sources = calloc(1, sizeof *sources);
-    if (sources == NULL) return ERR_NOMEM;
-    sources->config = *config;
-    *sources_out = sources;
-    return OK;
-}
-
-void sources_free(struct sources *sources)
-{
-    if (sources == NULL) return;
-    for (int i = 0; i < OPEN_MAX; i++)
+    for (int i = 0; i < SOURCES_MAX; i++)
         ASSERT(sources->open[i] == NULL);
     thread_stop(&sources->thread);
-    free(sources);
 }
 
 static enum err add(struct sources *sources, struct snapshot *snapshot)
 {
     struct thread_config config = {
-        .name = "snapshot out", .step = work, .ctx = sources, .nice = 10};
+        .name = "snapshot out", .step = sources_step, .ctx = sources, .nice = 10};
     if (sources->config.background && !sources->thread.started)
         TRY(thread_start(&sources->thread, config));
     enum err err = ERR_AGAIN;
     thread_lock(&sources->thread);
-    for (int i = 0; i < OPEN_MAX && err != OK; i++) {
+    for (int i = 0; i < SOURCES_MAX && err != OK; i++) {
         if (sources->open[i] != NULL) continue;
         sources->open[i] = snapshot;
         err = OK;
@@ -316,7 +283,7 @@ void snapshot_close(struct snapshot *snapshot)
     snapshot->ended = true;
     while (snapshot->busy)
         thread_wait(&sources->thread);
-    for (int i = 0; i < OPEN_MAX; i++) {
+    for (int i = 0; i < SOURCES_MAX; i++) {
         if (sources->open[i] == snapshot) sources->open[i] = NULL;
     }
     thread_unlock(&sources->thread);

@@ -1,6 +1,8 @@
 #ifndef STORAGE_SNAPSHOT_H
 #define STORAGE_SNAPSHOT_H
 
+#include "base/list.h"
+#include "base/thread.h"
 #include "storage/engine.h"
 #include "storage/range_table.h"
 
@@ -20,24 +22,36 @@ struct streams_config {
     void (*wake)(void *ctx); /* from the threads; may be NULL */
 };
 
-struct sources;
-/* The thread starts with the first snapshot. ERR_NOMEM. */
-enum err sources_new(const struct streams_config *config, struct sources **sources_out) MUST_CHECK;
-/* All snapshots must be closed. NULL is allowed. */
-void sources_free(struct sources *sources);
-/* One chunk of one snapshot; false: nothing to do. */
-bool sources_step(struct sources *sources);
+enum { SOURCES_MAX = 4 };
+
+/* Zeroed, with its config set. The thread starts with the first snapshot. */
+struct sources {
+    struct streams_config config;
+    struct thread thread;
+    struct snapshot *open[SOURCES_MAX];
+    unsigned turn;
+};
+
+/* Stops the thread. All snapshots must be closed. */
+void sources_deinit(struct sources *sources);
+/* The thread's step, under its lock: makes one chunk of one snapshot. */
+bool sources_step(void *ctx);
 /* snapshot_open() */
 enum err sources_open(struct sources *sources, uint16_t range, struct range_meta *meta_out,
     struct snapshot **snapshot_out) MUST_CHECK;
 
-struct sinks;
-/* The thread starts with the first install. ERR_NOMEM. */
-enum err sinks_new(const struct streams_config *config, struct sinks **sinks_out) MUST_CHECK;
-/* All installs must be closed. NULL is allowed. */
-void sinks_free(struct sinks *sinks);
-/* One transaction of one install; false: nothing to do. */
-bool sinks_step(struct sinks *sinks);
+/* Zeroed, with its config set. The thread starts with the first install. */
+struct sinks {
+    struct streams_config config;
+    struct thread thread;
+    struct list open;
+    size_t queued; /* of all installs */
+};
+
+/* Stops the thread. All installs must be closed. */
+void sinks_deinit(struct sinks *sinks);
+/* The thread's step, under its lock: writes one transaction. */
+bool sinks_step(void *ctx);
 /* install_begin(). `empty`: the store has nothing of the range. */
 enum err sinks_begin(struct sinks *sinks, uint16_t range, bool empty,
     const struct range_meta *meta_while, void (*done)(void *ctx, enum err result), void *ctx,
