@@ -7,26 +7,17 @@
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/eventfd.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/logger.h"
-#include "base/thread.h"
 #include "server/peer.h"
 
-enum { PATH_SIZE = 4200, CRASHES = 2 };
+enum { CRASHES = 2 };
 
 static const int crash_signals[] = {SIGSEGV, SIGBUS, SIGABRT, SIGILL, SIGFPE};
 enum { CRASH_SIGNALS = sizeof crash_signals / sizeof *crash_signals };
-
-struct opening {
-    char path[PATH_SIZE];
-    int end_fd; /* written to when the watcher shall end */
-    int signal_fd;
-    struct thread watcher;
-};
 
 /* A signal handler has no argument of ours: where it writes, and what it stands before. It is installed once and stays,
  * since others may have been put before it meanwhile. */
@@ -59,15 +50,12 @@ static void watch(void *ctx)
     while (poll(wait, 2, -1) < 0) {
     }
     if (wait[1].revents != 0) return;
-    server_complain("stopped while the data was being opened; nothing is lost");
-    _exit(0);
+    _exit(SERVER_FAIL(0, "stopped while the data was being opened; nothing is lost"));
 }
 
-bool opening_begins(const struct folder *folder, int signal_fd, struct opening **opening_out)
+bool opening_begins(struct opening *opening, const struct folder *folder, int signal_fd)
 {
-    *opening_out = NULL;
-    struct opening *opening = calloc(1, sizeof *opening);
-    if (opening == NULL) return false;
+    *opening = (struct opening){.signal_fd = signal_fd};
     snprintf(opening->path, sizeof opening->path, "%s/opening", folder->path);
     struct stat status;
     bool crashed = stat(opening->path, &status) == 0 && status.st_size >= CRASHES;
@@ -79,18 +67,15 @@ bool opening_begins(const struct folder *folder, int signal_fd, struct opening *
             "path=%s", opening->path);
     atomic_store(&mark_fd, fd);
     pthread_once(&once, install);
-    opening->signal_fd = signal_fd;
     opening->end_fd = eventfd(0, EFD_CLOEXEC);
     struct thread_config config = {.name = "opening", .run = watch, .ctx = opening};
     /* without a watcher, a signal is seen when the data is open */
     if (opening->end_fd >= 0) (void)!thread_start(&opening->watcher, config);
-    *opening_out = opening;
     return crashed;
 }
 
 void opening_ends(struct opening *opening)
 {
-    if (opening == NULL) return;
     uint64_t one = 1;
     if (opening->watcher.started && write(opening->end_fd, &one, sizeof one) == (ssize_t)sizeof one)
         thread_join(&opening->watcher);
@@ -98,5 +83,4 @@ void opening_ends(struct opening *opening)
     int fd = atomic_exchange(&mark_fd, -1);
     if (fd >= 0) close(fd);
     (void)unlink(opening->path); /* absent is as good */
-    free(opening);
 }

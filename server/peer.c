@@ -34,11 +34,6 @@ struct peers {
     struct join_result joined;
 };
 
-static bool is_set(const char *text)
-{
-    return text != NULL && text[0] != '\0';
-}
-
 /* Nodes meet in spite of invisible characters (secrets_second()), but a rotation compares the exact bytes. */
 static void warn_of_unseen(const char *path, struct bytes secret)
 {
@@ -69,7 +64,7 @@ static int read_secrets(struct server *server, struct net_nng_config *net_config
 static int cut_seeds(struct server *server)
 {
     struct peers *peers = server->peers;
-    if (!is_set(server->config.join)) return 0;
+    if (server->config.join == NULL) return 0;
     peers->text = strdup(server->config.join);
     if (peers->text == NULL) return EXIT_FAILED;
     char *rest = peers->text;
@@ -87,7 +82,7 @@ static int cut_seeds(struct server *server)
 /* A password that a process on the same machine gets round by posing as a node would guard nothing. */
 static int stay_alone(const struct server_config *config)
 {
-    if (is_set(config->join))
+    if (config->join != NULL)
         return SERVER_FAIL(EXIT_USAGE,
             "--join %s: with a password the nodes need a secret that all of them "
             "share: set --cluster-secret-file",
@@ -123,7 +118,7 @@ int peer_open(struct server *server)
     if (code != 0) return code;
     snprintf(server->peer_text, sizeof server->peer_text, "off");
     if (address_is_off(text)) {
-        if (!is_set(config->join)) return 0;
+        if (config->join == NULL) return 0;
         return SERVER_FAIL(EXIT_USAGE,
             "--join %s needs the peer port, which is off; give --peer HOST:PORT, the address other "
             "nodes reach this one by",
@@ -137,7 +132,7 @@ int peer_open(struct server *server)
             "by; write that instead",
             text);
     struct net_nng_config net_config = {.listen = text};
-    if (is_set(config->cluster_secret_file)) {
+    if (config->cluster_secret_file != NULL) {
         code = read_secrets(server, &net_config);
     } else if (!loopback) {
         code = SERVER_FAIL(EXIT_USAGE,
@@ -268,7 +263,7 @@ static int ask_to_join(struct server *server, struct join *join)
                 return EXIT_FAILED;
             }
             if (limit_ms > 2 * JOIN_SAY_MS)
-                server_complain("still trying to join, for up to %u seconds: %s%s",
+                output_complain(NULL, NULL, "still trying to join, for up to %u seconds: %s%s",
                     config->join_timeout_s, why, founding);
         }
         if (interrupted(server))
@@ -297,7 +292,7 @@ static int found_cluster(struct server *server, struct folder *folder)
     struct folder_identity identity = folder->identity;
     identity.node_number = FIRST_NUMBER;
     /* a restored folder has the name of the node that sent the backup */
-    if (is_set(server->config.name))
+    if (server->config.name != NULL)
         snprintf(identity.name, sizeof identity.name, "%s", server->config.name);
     return write_identity(folder, &identity);
 }
@@ -308,8 +303,8 @@ static int join_cluster(struct server *server, struct folder *folder)
     struct join *join = calloc(1, sizeof *join);
     if (join == NULL) return EXIT_FAILED;
     struct join_request request = {.seeds = peer_seeds(server),
-        .name = is_set(config->name) ? config->name : "",
-        .zone = is_set(config->zone) ? config->zone : "",
+        .name = config->name != NULL ? config->name : "",
+        .zone = config->zone != NULL ? config->zone : "",
         .weight = (uint16_t)config->weight,
         .blank = folder->identity.node_number == 0 && !has_data(folder),
         .peer = server->peer_text,

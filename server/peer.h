@@ -1,6 +1,7 @@
 #ifndef SERVER_PEER_H
 #define SERVER_PEER_H
 
+#include "base/output.h"
 #include "cluster/map/members.h"
 #include "server/core/server.h"
 #include "storage/folder.h"
@@ -20,10 +21,8 @@ enum {
  * writes it down. Nothing happens for a folder that has a number. */
 int peer_settle(struct server *server, struct folder *folder);
 
-/* server/server.c: one sentence on standard error. */
-void server_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* Complains, and has the exit code as its value. */
-#define SERVER_FAIL(code, ...) (server_complain(__VA_ARGS__), (code))
+/* Writes one sentence to standard error, and has the exit code as its value. */
+#define SERVER_FAIL(code, ...) (output_complain(NULL, NULL, __VA_ARGS__), (code))
 enum { EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_DAMAGED = 3, EXIT_DURABILITY = 4 };
 
 /* The addresses that this node announces to members and clients. They keep the host names of the settings, because

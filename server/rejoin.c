@@ -118,17 +118,16 @@ bool rejoin_unfinished(const struct folder *folder)
  * identity still says the same, the repair is not finished (rejoin_unfinished). */
 static bool set_aside(struct folder *folder, uint16_t number)
 {
-    char aside[PATH_SIZE], to[PATH_SIZE + 16], witness[PATH_SIZE];
+    static const char *const names[] = {"wal", "db", "witness"};
+    char aside[PATH_SIZE], from[PATH_SIZE], to[PATH_SIZE + 16];
     snprintf(aside, sizeof aside, "%s/damaged-%u", folder->path, number);
-    snprintf(witness, sizeof witness, "%s/witness", folder->path);
     if (mkdir(aside, 0700) != 0 && errno != EEXIST) return false;
     if (file_sync_folder(AT_FDCWD, folder->path) != OK) return false;
-    snprintf(to, sizeof to, "%s/wal", aside);
-    if (rename(folder->wal, to) != 0 && errno != ENOENT) return false;
-    snprintf(to, sizeof to, "%s/db", aside);
-    if (rename(folder->db, to) != 0 && errno != ENOENT) return false;
-    snprintf(to, sizeof to, "%s/witness", aside);
-    if (rename(witness, to) != 0 && errno != ENOENT) return false;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        snprintf(from, sizeof from, "%s/%s", folder->path, names[i]);
+        snprintf(to, sizeof to, "%s/%s", aside, names[i]);
+        if (rename(from, to) != 0 && errno != ENOENT) return false;
+    }
     bool made = (mkdir(folder->wal, 0700) == 0 || errno == EEXIST) &&
         (mkdir(folder->db, 0700) == 0 || errno == EEXIST);
     return made && folder_set_new(folder, true) == OK;
@@ -172,7 +171,7 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
     memcpy(identity.node_id, request.store_id, sizeof identity.node_id);
     identity.node_number = result.number;
     if (!set_aside(folder, old) || folder_rewrite_identity(folder, &identity) != OK) {
-        server_complain("%s: the damaged files cannot be set aside: %m", folder->path);
+        output_complain(NULL, NULL, "%s: the damaged files cannot be set aside: %m", folder->path);
         return false;
     }
     log_warn(

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +19,7 @@
 #include "base/json_writer.h"
 #include "base/logger.h"
 #include "base/output.h"
+#include "base/signals.h"
 #include "cluster/node/join.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
@@ -74,14 +74,6 @@ enum {
     LISTEN_BACKLOG = 4096,
     COMMAND_BYTES_MAX = 64 << 20,
 };
-
-void server_complain(const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    output_vcomplain(NULL, NULL, format, arguments);
-    va_end(arguments);
-}
 
 /* ---- the loop ---- */
 
@@ -225,22 +217,6 @@ static void stop_listening(struct server *server)
     server->listen_fd = -1;
 }
 
-/* What would end a process that has no use for it. A script that was written for another program must not stop a
- * store. */
-static const int ignored_signals[] = {
-    SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGPWR, SIGSTKFLT};
-
-/* All that come through the descriptor. */
-static void handled_signals(sigset_t *signals)
-{
-    sigemptyset(signals);
-    sigaddset(signals, SIGTERM);
-    sigaddset(signals, SIGINT);
-    sigaddset(signals, SIGHUP);
-    for (size_t i = 0; i < sizeof ignored_signals / sizeof *ignored_signals; i++)
-        sigaddset(signals, ignored_signals[i]);
-}
-
 static void begin_to_stop(struct server *server)
 {
     server->hand_over_by_ns = server->now_ns + HAND_OVER_WITHIN_MS * 1000000ull;
@@ -327,10 +303,7 @@ static void on_signal(void *ctx)
         signal(SIGTERM, end_at_once);
         signal(SIGINT, end_at_once);
     }
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGTERM);
-    sigaddset(&signals, SIGINT);
+    sigset_t signals = SIGNAL_SET(SIGTERM, SIGINT);
     pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
     begin_to_stop(server);
 }
@@ -414,9 +387,10 @@ static int prepare_process(struct server *server)
     int code = share_descriptors(server);
     if (code != 0) return code;
 
-    /* before any thread is made, so that all of them inherit it */
-    sigset_t signals;
-    handled_signals(&signals);
+    /* The node ignores the signals after SIGHUP: a script that was written for another program must not stop a store.
+     * The mask is set before any thread is made, so that all threads inherit it. */
+    sigset_t signals = SIGNAL_SET(SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM,
+        SIGPROF, SIGIO, SIGXCPU, SIGPWR, SIGSTKFLT);
     pthread_sigmask(SIG_BLOCK, &signals, NULL);
     server->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     if (server->signal_fd < 0 ||
@@ -445,7 +419,7 @@ static void notify(const char *state)
 
 static int open_the_loop(struct server *server)
 {
-    const char *wanted = server->config.io == NULL ? "auto" : server->config.io;
+    const char *wanted = server->config.io;
     struct loop_config config = {
         .uring = strcmp(wanted, "posix") != 0,
         .tick_ms = TICK_MS,
@@ -554,7 +528,7 @@ static struct node_config node_config_of(
         .replace_after_s = config->replace_after_s,
         .replicas = config->replicas,
         .leases = config->leases,
-        .chord = config->routing != NULL && strcmp(config->routing, "chord") == 0,
+        .chord = strcmp(config->routing, "chord") == 0,
         .deadline_ms = config->deadline_ms,
         .create = folder->new,
         .joined = folder->identity.node_number != 1,
@@ -593,35 +567,30 @@ static int open_node(struct server *server, struct folder *folder)
         node_config.peers = known;
     }
     struct engine_report report = {0};
-    struct opening *opening;
+    struct opening opening;
     bool unfinished = rejoin_unfinished(folder);
-    bool crashed = opening_begins(folder, server->signal_fd, &opening);
+    bool crashed = opening_begins(&opening, folder, server->signal_fd);
     /* if the others cannot do without this copy, it is tried once more */
-    if (crashed && !unfinished &&
-        rejoin_folder(server, folder, "two starts in a row crashed while they opened it", false)) {
-        opening_ends(opening);
-        return EXIT_AGAIN;
+    bool renewed = crashed && !unfinished &&
+        rejoin_folder(server, folder, "two starts in a row crashed while they opened it", false);
+    enum err err =
+        renewed || unfinished ? ERR_CORRUPT : node_open(&node_config, &report, &server->node);
+    const char *detail = report.detail[0] != '\0' ? report.detail : report.log.detail;
+    if (unfinished) detail = "a repair was interrupted";
+    bool damaged = exit_code_of(err) == EXIT_DAMAGED || err == ERR_TRUNCATED;
+    if (damaged && !renewed) renewed = rejoin_folder(server, folder, detail, true);
+    opening_ends(&opening);
+    if (renewed) return EXIT_AGAIN;
+    if (err == ERR_UNSUPPORTED && report.detail[0] != '\0')
+        return SERVER_FAIL(EXIT_USAGE, "%s: %s", config->data, detail);
+    if (err == ERR_FULL) {
+        output_complain(NULL, "full",
+            "%s: the data cannot be opened: %s; free some space on its disk, or move the folder "
+            "to a larger one",
+            config->data, err_text(err));
+        return exit_code_of(err);
     }
-    enum err err = unfinished ? ERR_CORRUPT : node_open(&node_config, &report, &server->node);
     if (err != OK) {
-        const char *detail = report.detail[0] != '\0' ? report.detail : report.log.detail;
-        if (err == ERR_UNSUPPORTED && report.detail[0] != '\0') {
-            opening_ends(opening);
-            return SERVER_FAIL(EXIT_USAGE, "%s: %s", config->data, detail);
-        }
-        if (unfinished) detail = "a repair was interrupted";
-        bool damaged = exit_code_of(err) == EXIT_DAMAGED || err == ERR_TRUNCATED;
-        bool renewed = damaged && rejoin_folder(server, folder, detail, true);
-        opening_ends(opening);
-        if (renewed) return EXIT_AGAIN;
-        if (err == ERR_FULL) {
-            output_complain(NULL, "full",
-                "%s: the data cannot be opened: %s; free some space on its disk, or move the "
-                "folder "
-                "to a larger one",
-                config->data, err_text(err));
-            return exit_code_of(err);
-        }
         const char *way = damaged && rejoin_known_peers(folder, known, JOIN_PEERS_MAX) > 1
             ? "; or, as a member of a cluster: run `duramen member replace NAME` at another member "
               "and start here with an empty folder and --join"
@@ -629,7 +598,6 @@ static int open_node(struct server *server, struct folder *folder)
         return SERVER_FAIL(exit_code_of(err), "%s: the data cannot be opened: %s%s%s%s",
             config->data, err_text(err), detail[0] != '\0' ? ": " : "", detail, way);
     }
-    opening_ends(opening);
     server->now_ns = server_clock_ns(server);
     secret_tick(server);
     operations_open(server);
@@ -737,6 +705,7 @@ static int serve(struct server *server)
         "an empty folder and --join to come back");
 }
 
+/* Closes whatever the start has opened, however far it got. */
 static void close_all(struct server *server, bool checkpoint)
 {
     /* after a failed start there may be connections already */
@@ -765,17 +734,28 @@ static void close_all(struct server *server, bool checkpoint)
     if (server->listen_fd >= 0) close(server->listen_fd);
     if (server->http_fd >= 0) close(server->http_fd);
     if (server->signal_fd >= 0) close(server->signal_fd);
+    disk_close(&server->io.disk);
+    disk_close(&server->io.home);
+    /* after the disks: their threads may wake the loop until they have ended */
+    if (server->loop != NULL) loop_close(server->loop);
+    if (server->folder != NULL) folder_close(server->folder);
 }
 
-static int run_in_folder(
-    struct server *server, struct folder *folder, const struct process *process)
+static int open_folder(struct server *server, struct folder *folder)
 {
+    const struct server_config *config = &server->config;
+    struct folder_identity wanted = {.ranges = config->ranges};
+    char detail[512] = "";
+    if (config->name != NULL) snprintf(wanted.name, sizeof wanted.name, "%s", config->name);
+    enum err err = folder_open(config->data, false, &wanted, folder, detail, sizeof detail);
+    if (err != OK)
+        return SERVER_FAIL(exit_code_of(err), "%s", detail[0] != '\0' ? detail : err_text(err));
     server->folder = folder;
-    int settled = peer_settle(server, folder);
-    if (settled != 0) {
-        close_all(server, false);
-        return settled;
-    }
+    return 0;
+}
+
+static int open_disks(struct server *server, const struct folder *folder)
+{
     struct disk disk = {0};
     enum log_io mode;
     enum err err = disk_folder_open(folder->path, &server->io.home);
@@ -786,28 +766,14 @@ static int run_in_folder(
             folder->wal, log_io_name(server->config.log_io), err_text(err));
     if (sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS) disk_follow(&disk);
     server->io.disk = disk;
-    int code = open_the_loop(server);
-    if (code == 0) disk.set_wake(disk.ctx, wake_loop, &server->op);
-    if (code == 0) code = open_node(server, folder);
-    if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
-    if (code == 0) code = serve(server);
-    close_all(server, code == 0);
-    disk_close(&disk);
-    disk_close(&server->io.home);
-    /* last: the disk's threads may wake the loop until they have ended */
-    if (server->loop != NULL) loop_close(server->loop);
-    return code;
+    return 0;
 }
 
 static int run_once(struct server_config *config, struct process *process)
 {
+    struct folder folder = {0};
     struct server *server = calloc(1, sizeof *server);
-    struct folder *folder = calloc(1, sizeof *folder);
-    if (server == NULL || folder == NULL) {
-        free(server);
-        free(folder);
-        return SERVER_FAIL(EXIT_FAILED, "out of memory");
-    }
+    if (server == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
     server->config = *config;
     server->io.clock = clock_real();
     server->listen_fd = server->http_fd = server->signal_fd = -1;
@@ -817,23 +783,15 @@ static int run_once(struct server_config *config, struct process *process)
     int code = prepare_process(server);
     if (code == 0) code = bind_all(server);
     if (code == 0) code = process_settle(process, config);
-    if (code == 0) {
-        struct folder_identity wanted = {.ranges = config->ranges};
-        char detail[512] = "";
-        if (config->name != NULL) snprintf(wanted.name, sizeof wanted.name, "%s", config->name);
-        enum err err = folder_open(config->data, false, &wanted, folder, detail, sizeof detail);
-        if (err == OK) {
-            code = run_in_folder(server, folder, process);
-            folder_close(folder);
-        } else {
-            code = SERVER_FAIL(exit_code_of(err), "%s", detail[0] != '\0' ? detail : err_text(err));
-            close_all(server, false);
-        }
-    } else {
-        close_all(server, false);
-    }
-    peer_close(server);
-    free(folder);
+    if (code == 0) code = open_folder(server, &folder);
+    if (code == 0) code = peer_settle(server, &folder);
+    if (code == 0) code = open_disks(server, &folder);
+    if (code == 0) code = open_the_loop(server);
+    if (code == 0) server->io.disk.set_wake(server->io.disk.ctx, wake_loop, &server->op);
+    if (code == 0) code = open_node(server, &folder);
+    if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
+    if (code == 0) code = serve(server);
+    close_all(server, code == 0);
     free(server);
     return code;
 }
