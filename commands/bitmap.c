@@ -26,27 +26,6 @@ static bool offset_argument(
     return refuse(call, "bit offset is not an integer or out of range");
 }
 
-/* As call_get(); a key that is absent has no bytes. */
-static enum err get_bitmap(struct call *call, struct bytes key, struct value *value_out)
-{
-    enum err found = call_get(call, key, value_out);
-    if (found == ERR_NOT_FOUND) *value_out = (struct value){.bytes = bytes_of("", 0)};
-    return found;
-}
-
-/* Stores a copy of the key's value that has at least `least` bytes, for the caller to change at once. */
-static uint8_t *put_copy(struct call *call, const struct value *old, uint64_t least)
-{
-    if (!value_fits(call, least)) return NULL;
-    size_t size = least > old->bytes.size ? least : old->bytes.size;
-    uint8_t *at = call_put_begin(call, call->argv[1], size, old->expires_ms);
-    if (at == NULL) return NULL;
-    if (old->bytes.size > 0) memcpy(at, old->bytes.at, old->bytes.size);
-    memset(at + old->bytes.size, 0, size - old->bytes.size);
-    call_notify(call, NOTIFY_STRING, "setbit", call->argv[1]);
-    return at;
-}
-
 static bool bit_at(struct bytes bitmap, uint64_t offset)
 {
     return offset / 8 < bitmap.size && (bitmap.at[offset / 8] & 0x80 >> offset % 8) != 0;
@@ -63,7 +42,7 @@ static void run_getbit(struct call *call)
     struct value value;
     uint64_t offset;
     if (!offset_argument(call, call->argv[2], 0, &offset)) return;
-    if (get_bitmap(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
     answer_integer(&call->answer, bit_at(value.bytes, offset));
 }
 
@@ -75,10 +54,10 @@ static void run_setbit(struct call *call)
     if (!offset_argument(call, call->argv[2], 0, &offset)) return;
     if (!bounded_argument(call, call->argv[3], 0, 1, "bit is not an integer or out of range", &bit))
         return;
-    if (get_bitmap(call, call->argv[1], &old) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &old) == ERR_CORRUPT) return;
     bool was = bit_at(old.bytes, offset);
     if (was != (bit == 1) || offset / 8 >= old.bytes.size) {
-        uint8_t *at = put_copy(call, &old, offset / 8 + 1);
+        uint8_t *at = call_put_extended(call, "setbit", call->argv[1], &old, offset / 8 + 1);
         if (at == NULL) return;
         put_bit(at, offset, bit == 1);
     }
@@ -133,7 +112,7 @@ static void run_bitcount(struct call *call)
     uint64_t offset = 0, end = 0;
     int64_t count = 0;
     if (!parse_span(call, 2, &span)) return;
-    if (get_bitmap(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
     bool backwards = span.start < 0 && span.start > span.end;
     if (!backwards) (void)span_bits(&span, value.bytes.size, &offset, &end);
     while (offset < end) {
@@ -169,7 +148,7 @@ static void run_bitpos(struct call *call)
     if (!bounded_argument(call, call->argv[2], 0, 1, "The bit argument must be 1 or 0.", &bit))
         return;
     if (!parse_span(call, 3, &span)) return;
-    enum err found = get_bitmap(call, call->argv[1], &value);
+    enum err found = call_get_or_empty(call, call->argv[1], &value);
     if (found == ERR_CORRUPT) return;
     if (found == ERR_NOT_FOUND && bit == 0) position = 0;
     if (span_bits(&span, value.bytes.size, &first, &end)) {
@@ -275,7 +254,7 @@ static bool get_sources(struct call *call, enum bitop bitop, struct sources *sou
     if (sources->at == NULL) return false;
     for (uint32_t i = 0; i < sources->count; i++) {
         struct value value;
-        if (get_bitmap(call, call->argv[3 + i], &value) == ERR_CORRUPT) return false;
+        if (call_get_or_empty(call, call->argv[3 + i], &value) == ERR_CORRUPT) return false;
         if (!work_spend(work, value.bytes.size / BYTES_PER_STEP)) return false;
         sources->at[i] = value.bytes;
         if (value.bytes.size < sources->shortest) sources->shortest = value.bytes.size;
@@ -458,10 +437,10 @@ static void run_bitfield(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (get_bitmap(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
     struct bytes bitmap = value.bytes;
     if (fields_change(&fields, bitmap)) {
-        copy = put_copy(call, &value, fields.written_size);
+        copy = call_put_extended(call, "setbit", call->argv[1], &value, fields.written_size);
         if (copy == NULL) return;
         bitmap.at = copy;
         if (fields.written_size > bitmap.size) bitmap.size = fields.written_size;

@@ -61,8 +61,7 @@ bool parse_expire_options(struct call *call, uint32_t from, uint32_t end, uint32
         } else if (argument_is(option, "lt")) {
             options |= EXPIRE_LT;
         } else {
-            answer_error(&call->answer, ANSWER_WRONG, "Unsupported option %.*s",
-                (int)(option.size < 128 ? option.size : 128), (const char *)option.at);
+            answer_error(&call->answer, ANSWER_WRONG, "Unsupported option %.*s", QUOTED(option));
             return false;
         }
     }

@@ -11,11 +11,10 @@
 
 enum { BYTES_PER_STEP = 16 };
 
-/* As call_get(); a key that is absent has no bytes. */
+/* As call_get_or_empty(), and checks the header of the string. */
 static enum err get_hll(struct call *call, struct bytes key, struct value *value_out)
 {
-    enum err found = call_get(call, key, value_out);
-    if (found == ERR_NOT_FOUND) *value_out = (struct value){0};
+    enum err found = call_get_or_empty(call, key, value_out);
     if (found != OK || hll_is_one(value_out->bytes)) return found;
     answer_error(&call->answer, ANSWER_WRONG_TYPE, "Key is not a valid HyperLogLog string value.");
     return ERR_CORRUPT;
@@ -108,7 +107,6 @@ static void debug_dense(struct call *call, const struct value *old, bool shows_r
 
 static void run_pfdebug(struct call *call)
 {
-    enum { SHOWN_MAX = 128 };
     struct bytes what = call->argv[1];
     struct value value;
     enum err found = get_hll(call, call->argv[2], &value);
@@ -120,8 +118,8 @@ static void run_pfdebug(struct call *call)
     } else if (argument_is(what, "getreg") || argument_is(what, "todense")) {
         debug_dense(call, &value, argument_is(what, "getreg"));
     } else {
-        answer_error(&call->answer, ANSWER_WRONG, "Unknown PFDEBUG subcommand '%.*s'",
-            (int)(what.size < SHOWN_MAX ? what.size : SHOWN_MAX), (const char *)what.at);
+        answer_error(
+            &call->answer, ANSWER_WRONG, "Unknown PFDEBUG subcommand '%.*s'", QUOTED(what));
     }
 }
 

@@ -126,13 +126,6 @@ void reply_to_front(struct call *call, size_t mark, size_t end)
     if (!answer_insert(&call->answer, mark, bytes_of(front, written.size))) reply_no_memory(call);
 }
 
-void reply_subcommand_syntax_error(struct call *call)
-{
-    answer_error(&call->answer, ANSWER_WRONG,
-        "unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
-        NAME_SHOWN(call->argv[1]), argument_is(call->argv[0], "xinfo") ? "XINFO" : "XGROUP");
-}
-
 /* ---- groups ---- */
 
 struct collection *open_stream(struct call *call, struct bytes key)

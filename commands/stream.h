@@ -33,8 +33,6 @@ uint64_t reply_entries(struct call *call, struct collection *stream, struct stre
     uint32_t flags, uint64_t most);
 /* Moves the few bytes that were answered since `end` to `mark`: what begins an answer may be known only at its end. */
 void reply_to_front(struct call *call, size_t mark, size_t end);
-/* For options of a subcommand that make no sense. */
-void reply_subcommand_syntax_error(struct call *call);
 
 /* ---- groups ---- */
 

@@ -17,7 +17,7 @@ static bool parse_options(struct call *call, bool *create_out, int64_t *read_out
                     "value for ENTRIESREAD must be positive or -1", read_out))
                 return false;
         } else {
-            reply_subcommand_syntax_error(call);
+            reply_wrong_subcommand(call);
             return false;
         }
     }
@@ -42,7 +42,7 @@ static struct collection *open_group(struct call *call, struct stream_group *gro
 
 static bool has_at_most(struct call *call, uint32_t arguments)
 {
-    if (call->argc > arguments) reply_subcommand_syntax_error(call);
+    if (call->argc > arguments) reply_wrong_subcommand(call);
     return call->argc <= arguments;
 }
 

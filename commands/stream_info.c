@@ -26,14 +26,7 @@ static bool has_room(const struct report *report)
 static void show_name(const struct report *report, uint64_t fields, struct bytes name)
 {
     answer_map(&report->call->answer, fields);
-    answer_text(&report->call->answer, "name");
-    answer_bytes(&report->call->answer, name);
-}
-
-static void show_number(const struct report *report, const char *field, int64_t number)
-{
-    answer_text(&report->call->answer, field);
-    answer_integer(&report->call->answer, number);
+    reply_bytes_field(report->call, "name", name);
 }
 
 static void show_if_known(
@@ -66,7 +59,8 @@ static void show_progress(const struct report *report, const struct stream_group
 static void show_pending_count(
     const struct report *report, const char *field, uint64_t group, uint64_t consumer)
 {
-    show_number(report, field, (int64_t)stream_pending_count(report->stream, group, consumer));
+    reply_integer_field(
+        report->call, field, (int64_t)stream_pending_count(report->stream, group, consumer));
 }
 
 /* Arrays of what `show` says of each. */
@@ -99,7 +93,8 @@ static void show_consumers(const struct report *report, uint64_t group,
 static void show_group(const struct report *report, const struct stream_group *group)
 {
     show_name(report, 6, group->name);
-    show_number(report, "consumers", (int64_t)stream_consumer_count(report->stream, group->number));
+    reply_integer_field(
+        report->call, "consumers", (int64_t)stream_consumer_count(report->stream, group->number));
     show_pending_count(report, "pending", group->number, STREAM_ANY_CONSUMER);
     show_progress(report, group);
 }
@@ -115,8 +110,8 @@ static void show_consumer(
 {
     show_name(report, 4, consumer->name);
     show_pending_count(report, "pending", group, consumer->number);
-    show_number(report, "idle", ms_since(report->call, consumer->seen_ms));
-    show_number(report, "inactive",
+    reply_integer_field(report->call, "idle", ms_since(report->call, consumer->seen_ms));
+    reply_integer_field(report->call, "inactive",
         consumer->active_ms == -1 ? -1 : ms_since(report->call, consumer->active_ms));
 }
 
@@ -159,8 +154,8 @@ static void show_whole_consumer(
     const struct report *report, uint64_t group, const struct stream_consumer *consumer)
 {
     show_name(report, 5, consumer->name);
-    show_number(report, "seen-time", consumer->seen_ms);
-    show_number(report, "active-time", consumer->active_ms);
+    reply_integer_field(report->call, "seen-time", consumer->seen_ms);
+    reply_integer_field(report->call, "active-time", consumer->active_ms);
     show_pending(report, group, consumer->number);
 }
 
@@ -180,12 +175,12 @@ static void show_state(const struct report *report)
     uint64_t count = collection_count(report->stream);
     uint64_t batches =
         count == 0 ? 0 : (count - 1) / stream_batch(&report->call->host->encodings) + 1;
-    show_number(report, "length", (int64_t)count);
-    show_number(report, "radix-tree-keys", (int64_t)batches);
-    show_number(report, "radix-tree-nodes", (int64_t)batches + 1);
+    reply_integer_field(report->call, "length", (int64_t)count);
+    reply_integer_field(report->call, "radix-tree-keys", (int64_t)batches);
+    reply_integer_field(report->call, "radix-tree-nodes", (int64_t)batches + 1);
     show_id(report, "last-generated-id", state->last);
     show_id(report, "max-deleted-entry-id", state->deleted);
-    show_number(report, "entries-added", (int64_t)state->added);
+    reply_integer_field(report->call, "entries-added", (int64_t)state->added);
     show_id(report, "recorded-first-entry-id", state->first);
 }
 
@@ -208,7 +203,7 @@ static bool parse_full(struct call *call, uint64_t *most_out)
     int64_t most = COUNT_USUAL;
     bool counted = call->argc == 6 && argument_is(call->argv[4], "count");
     if (!argument_is(call->argv[3], "full") || (call->argc != 4 && !counted)) {
-        reply_subcommand_syntax_error(call);
+        reply_wrong_subcommand(call);
         return false;
     }
     if (counted && !integer_argument(call, call->argv[5], &most)) return false;
@@ -229,7 +224,7 @@ static void run_stream(struct call *call)
         answer_text(&call->answer, "groups");
         show_groups(&report, show_whole_group);
     } else {
-        show_number(&report, "groups", (int64_t)stream_group_count(report.stream));
+        reply_integer_field(call, "groups", (int64_t)stream_group_count(report.stream));
         show_end(&report, "first-entry", 0);
         show_end(&report, "last-entry", WALK_BACK);
     }

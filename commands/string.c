@@ -188,25 +188,19 @@ static void run_append(struct call *call)
 {
     struct value old;
     struct bytes more = call->argv[2];
-    enum err found = call_get(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND) old = (struct value){0};
+    if (call_get_or_empty(call, call->argv[1], &old) == ERR_CORRUPT) return;
     uint64_t size = (uint64_t)old.bytes.size + more.size;
-    if (!value_fits(call, size)) return;
-    uint8_t *at = call_put_begin(call, call->argv[1], size, old.expires_ms);
+    uint8_t *at = call_put_extended(call, "append", call->argv[1], &old, size);
     if (at == NULL) return;
-    if (old.bytes.size > 0) memcpy(at, old.bytes.at, old.bytes.size);
     if (more.size > 0) memcpy(at + old.bytes.size, more.at, more.size);
-    call_notify(call, NOTIFY_STRING, "append", call->argv[1]);
     answer_integer(&call->answer, (int64_t)size);
 }
 
 static void run_strlen(struct call *call)
 {
     struct value value;
-    enum err found = call_get(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
-    answer_integer(&call->answer, found == OK ? (int64_t)value.bytes.size : 0);
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    answer_integer(&call->answer, (int64_t)value.bytes.size);
 }
 
 static void run_getrange(struct call *call)
@@ -215,9 +209,8 @@ static void run_getrange(struct call *call)
     int64_t start, end;
     if (!integer_argument(call, call->argv[2], &start)) return;
     if (!integer_argument(call, call->argv[3], &end)) return;
-    enum err found = call_get(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
-    int64_t size = found == OK ? (int64_t)value.bytes.size : 0;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    int64_t size = (int64_t)value.bytes.size;
     bool none = start < 0 && end < 0 && start > end;
     if (start < 0) start = start < -size ? 0 : start + size;
     if (end < 0) end = end < -size ? 0 : end + size;
@@ -239,23 +232,16 @@ static void run_setrange(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "offset is out of range");
         return;
     }
-    enum err found = call_get(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND) old = (struct value){0};
+    if (call_get_or_empty(call, call->argv[1], &old) == ERR_CORRUPT) return;
     if (patch.size == 0) {
         answer_integer(&call->answer, (int64_t)old.bytes.size);
         return;
     }
     uint64_t end = (uint64_t)offset + patch.size;
-    if (!value_fits(call, end)) return;
-    uint64_t size = end > old.bytes.size ? end : old.bytes.size;
-    uint8_t *at = call_put_begin(call, call->argv[1], size, old.expires_ms);
+    uint8_t *at = call_put_extended(call, "setrange", call->argv[1], &old, end);
     if (at == NULL) return;
-    if (old.bytes.size > 0) memcpy(at, old.bytes.at, old.bytes.size);
-    if (size > old.bytes.size) memset(at + old.bytes.size, 0, size - old.bytes.size);
     memcpy(at + offset, patch.at, patch.size);
-    call_notify(call, NOTIFY_STRING, "setrange", call->argv[1]);
-    answer_integer(&call->answer, (int64_t)size);
+    answer_integer(&call->answer, (int64_t)(end > old.bytes.size ? end : old.bytes.size));
 }
 
 static void add_integer(struct call *call, int64_t amount)
@@ -264,9 +250,8 @@ static void add_integer(struct call *call, int64_t amount)
     char text[INTEGER_TEXT_MAX];
     int64_t number = 0;
     if (gossip_adds(call, call->argv[1], amount)) return;
-    enum err found = call_get(call, call->argv[1], &old);
+    enum err found = call_get_or_empty(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND) old = (struct value){0};
     if (found == OK && !integer_argument(call, old.bytes, &number)) return;
     struct bytes sum = increment_integer(call, &number, amount, text);
     if (sum.size == 0 || !put(call, "incrby", call->argv[1], sum, old.expires_ms)) return;
@@ -292,9 +277,8 @@ static void run_incrbyfloat(struct call *call)
     struct value old;
     char text[FLOAT_TEXT_MAX];
     long double number = 0, amount;
-    enum err found = call_get(call, call->argv[1], &old);
+    enum err found = call_get_or_empty(call, call->argv[1], &old);
     if (found == ERR_CORRUPT) return;
-    if (found == ERR_NOT_FOUND) old = (struct value){0};
     if (found == OK && !float_argument(call, old.bytes, &number)) return;
     if (!float_argument(call, call->argv[2], &amount)) return;
     struct bytes sum = increment_float(call, number, amount, text);

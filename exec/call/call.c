@@ -99,6 +99,13 @@ enum err call_get(struct call *call, struct bytes key, struct value *value_out)
     return ERR_CORRUPT;
 }
 
+enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err found = call_get(call, key, value_out);
+    if (found == ERR_NOT_FOUND) *value_out = (struct value){.bytes = bytes_of("", 0)};
+    return found;
+}
+
 void call_refuse_no_room(struct call *call, enum err err)
 {
     call->abort = true;
@@ -151,6 +158,19 @@ static uint8_t *put_begin(struct call *call, struct bytes key, const struct valu
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
 {
     return put_begin(call, key, &(struct value){.bytes.size = size, .expires_ms = expires_ms});
+}
+
+uint8_t *call_put_extended(
+    struct call *call, const char *event, struct bytes key, const struct value *old, uint64_t least)
+{
+    if (!value_fits(call, least)) return NULL;
+    size_t size = least > old->bytes.size ? least : old->bytes.size;
+    uint8_t *at = call_put_begin(call, key, size, old->expires_ms);
+    if (at == NULL) return NULL;
+    if (old->bytes.size > 0) memcpy(at, old->bytes.at, old->bytes.size);
+    memset(at + old->bytes.size, 0, size - old->bytes.size);
+    call_notify(call, NOTIFY_STRING, event, key);
+    return at;
 }
 
 bool call_allows_collections(struct call *call)

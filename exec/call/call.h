@@ -55,6 +55,8 @@ enum err call_get_any(struct call *call, struct bytes key, struct value *value_o
 enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out);
 /* As call_get_any(), for a string: another type is such an error. */
 enum err call_get(struct call *call, struct bytes key, struct value *value_out);
+/* As call_get(); with ERR_NOT_FOUND the value is an empty string without expiry. */
+enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out);
 /* As call_get_stored(), but neither counts nor answers, and returns any error as it is. */
 enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
 /* The range that has a key of the call. */
@@ -73,6 +75,10 @@ bool call_allows_collections(struct call *call);
 bool call_put_value(struct call *call, struct bytes key, const struct value *value);
 /* Returns room for a value of `size` bytes, which the caller fills at once; NULL: an error is answered. */
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
+/* Stores a copy of the string `old`, padded with zeros to at least `least` bytes, and reports the keyspace event. The
+ * caller changes the copy at once. NULL: the command has replied with an error. */
+uint8_t *call_put_extended(struct call *call, const char *event, struct bytes key,
+    const struct value *old, uint64_t least);
 bool call_delete(struct call *call, struct bytes key);
 /* The same for a record of this program's own in a hidden bucket. */
 bool call_put_hidden(
