@@ -3,7 +3,6 @@
 
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/logger.h"
@@ -189,24 +188,20 @@ int last_start_recall(struct config *config)
     /* what is wrong with the folder itself is said when it is opened */
     if (data == NULL || folder_read_identity(data, &identity, detail, sizeof detail) != OK)
         return CLI_DONE;
-    struct folder_note *note = malloc(sizeof *note);
-    if (note == NULL) return CLI_FAILED;
+    struct folder_note note;
     snprintf(place, sizeof place, "%s/" FOLDER_NOTE_NAME, data);
     bool afresh = gives_client_addresses(config) && config_given(config, "peer");
-    enum err err = folder_read_note(data, note);
-    int code = CLI_DONE;
-    if (err == OK) {
-        code = recall_all(config, note, place);
-    } else if (err != ERR_NOT_FOUND && afresh) {
+    enum err err = folder_read_note(data, &note);
+    if (err == OK) return recall_all(config, &note, place);
+    if (err == ERR_NOT_FOUND) return CLI_DONE;
+    if (afresh) {
         cli_complain("%s %s; this start does without it, and writes it anew", place, flaw_of(err));
-    } else if (err != ERR_NOT_FOUND) {
-        cli_complain("%s, which has the node's addresses and settings, %s; start once with "
-                     "--listen, --http, --peer and the node's other settings, which writes it anew",
-            place, flaw_of(err));
-        code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
+        return CLI_DONE;
     }
-    free(note);
-    return code;
+    return cli_error(err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED,
+        "%s, which has the node's addresses and settings, %s; start once with --listen, --http, "
+        "--peer and the node's other settings, which writes it anew",
+        place, flaw_of(err));
 }
 
 /* ---- writing ---- */
@@ -260,22 +255,18 @@ static void log_dropped(const struct config *config)
 {
     struct memory memories[CONFIG_SETTINGS];
     struct buffer dropped = {0};
-    struct folder_note *note = malloc(sizeof *note);
-    if (note != NULL && folder_read_note(config->server.data, note) == OK) {
-        (void)parse_note(note->lines, memories);
-        for (int i = 0; i < CONFIG_SETTINGS; i++) {
-            if (memories[i].index >= 0 && config->values[i].origin == CONFIG_DEFAULT) {
-                buffer_printf(
-                    &dropped, "%s%s", dropped.size > 0 ? "," : "", config_settings[i].name);
-            }
-        }
+    struct folder_note note;
+    if (folder_read_note(config->server.data, &note) != OK) return;
+    (void)parse_note(note.lines, memories);
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        if (memories[i].index >= 0 && config->values[i].origin == CONFIG_DEFAULT)
+            buffer_printf(&dropped, "%s%s", dropped.size > 0 ? "," : "", config_settings[i].name);
     }
     if (dropped.size > 0) {
         log_info("settings of the last start were not given, and are back at their defaults",
             "settings=%.*s", (int)dropped.size, (const char *)dropped.at);
     }
     buffer_deinit(&dropped);
-    free(note);
 }
 
 void last_start_note(const struct config *config, const struct server *server)

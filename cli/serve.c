@@ -131,21 +131,16 @@ static bool is_any_remembered(const struct config *config)
 /* What is fixed when a folder is created. What else may be wrong with it, server_run() finds and says. */
 static int settle_folder(struct config *config)
 {
-    struct folder *folder = malloc(sizeof *folder);
-    if (folder == NULL) return CLI_FAILED;
+    struct folder folder;
     struct folder_identity wanted = {0};
     char detail[512];
-    enum err err = folder_open(config->server.data, true, &wanted, folder, detail, sizeof detail);
-    bool settled = true;
-    if (err == OK) {
-        bool named = settle_name(config, &folder->identity);
-        settled = settle_ranges(config, &folder->identity) && named;
-        folder_close(folder);
-    }
-    free(folder);
+    enum err err = folder_open(config->server.data, true, &wanted, &folder, detail, sizeof detail);
     /* before the ports that it remembers are found in use, or others are picked */
     if (err == ERR_BUSY && is_any_remembered(config)) return cli_error(CLI_FAILED, "%s", detail);
-    return settled ? CLI_DONE : CLI_USAGE;
+    if (err != OK) return CLI_DONE;
+    folder_close(&folder);
+    bool named = settle_name(config, &folder.identity);
+    return settle_ranges(config, &folder.identity) && named ? CLI_DONE : CLI_USAGE;
 }
 
 /* The process list shows the environment, too. That of the client commands may be there as well. */

@@ -323,8 +323,9 @@ bool config_given(const struct config *config, const char *name)
     return config->values[index].origin != CONFIG_DEFAULT;
 }
 
-/* A variable of that prefix that no setting has: only a likely slip of the keyboard is worth a word. */
-static void complain_variable(const struct config *config, const char *name)
+/* Returns the index of the setting that the environment variable sets, or -1. An unknown variable is reported only if
+ * it looks like a typo. */
+static int find_variable(const struct config *config, const char *name)
 {
     char variables[CONFIG_SETTINGS][64];
     struct suggest suggest;
@@ -332,20 +333,11 @@ static void complain_variable(const struct config *config, const char *name)
     suggest_begin(&suggest, name + prefix);
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         config_variable(&config_settings[i], variables[i], sizeof variables[i]);
+        if (strcmp(variables[i], name) == 0) return i;
         suggest_offer(&suggest, variables[i] + prefix);
     }
     const char *meant = suggest_best(&suggest);
     if (meant != NULL) config_say(config, "%s: is unknown; did you mean DURAMEN_%s?", name, meant);
-}
-
-/* Returns the index of the setting that the environment variable sets, or -1. */
-static int find_variable(const char *name)
-{
-    for (int i = 0; i < CONFIG_SETTINGS; i++) {
-        char variable[64];
-        config_variable(&config_settings[i], variable, sizeof variable);
-        if (strcmp(variable, name) == 0) return i;
-    }
     return -1;
 }
 
@@ -360,10 +352,9 @@ enum err config_environment(struct config *config, const char *const *variables)
         struct bytes seen = text_trim(bytes_of(*variables, (size_t)(text - *variables)));
         snprintf(name, sizeof name, "%.*s", (int)seen.size, (const char *)seen.at);
         if (strncmp(name, "DURAMEN_", 8) != 0) continue;
-        int index = find_variable(name);
-        if (index < 0) {
-            complain_variable(config, name);
-        } else if (!config_settings[index].only_flag) {
+        int index = find_variable(config, name);
+        if (index < 0) continue;
+        if (!config_settings[index].only_flag) {
             enum err err = config_set(config, index, CONFIG_ENVIRONMENT, name, text + 1);
             if (err != OK) result = err;
         } else if (text[1] != '\0') {

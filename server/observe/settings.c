@@ -10,30 +10,22 @@
 #include "server/core/tls.h"
 #include "server/observe/slowlog.h"
 
-static void tell_logger(struct server *server)
+/* Updates every copy that a subsystem keeps of a setting. All other live settings are read from server->config. */
+static void update_copies(struct server *server)
 {
     const struct server_config *config = &server->config;
     logger_setup((enum log_level)option_word(LOG_LEVELS, config->log_level), config->log_json);
+    server->op.deadline_ns = config->deadline_ms * UINT64_C(1000000);
+    node_set_deadline(server->node, config->deadline_ms);
+    node_set_replace_after(server->node, config->replace_after_s);
+    server->op.script_timeout_ms = config->script_timeout_ms;
+    server->op.script_memory = config->script_memory;
+    slowlog_trim(server, config->slowlog_max);
+    settings_limit_connections(server, config->connections_max);
 }
 
-static void tell_deadline(struct server *server)
-{
-    server->op.deadline_ns = server->config.deadline_ms * UINT64_C(1000000);
-    node_set_deadline(server->node, server->config.deadline_ms);
-}
-
-static void tell_replace_after(struct server *server)
-{
-    node_set_replace_after(server->node, server->config.replace_after_s);
-}
-
-static void tell_scripts(struct server *server)
-{
-    server->op.script_timeout_ms = server->config.script_timeout_ms;
-    server->op.script_memory = server->config.script_memory;
-}
-
-static void tell_scrub(struct server *server)
+/* Stops or starts the scrub thread, so this must run only when that setting has changed. */
+static void update_scrub(struct server *server)
 {
     if (node_set_scrub(server->node, server->config.scrub) == OK) return;
     server->config.scrub = false;
@@ -42,48 +34,16 @@ static void tell_scrub(struct server *server)
         "scrub=no");
 }
 
-static void tell_slowlog(struct server *server)
-{
-    slowlog_trim(server, server->config.slowlog_max);
-}
-
-static void tell_connections(struct server *server)
-{
-    settings_limit_connections(server, server->config.connections_max);
-}
-
 /* What may change while the node runs. Not what other members rely on (leases, forget-after, routing), what moves data
  * and would move it back at the next start (zone, weight, replicas), what log and store were opened with, or what
  * guards the process and its addresses. */
-static const struct live {
-    const char *name;
-    void (*tell)(struct server *server); /* those who keep a copy; NULL: all read server->config */
-} lives[] = {
-    {"allowed-hosts", NULL},
-    {"client-memory", NULL},
-    {"connections", tell_connections},
-    {"deadline-ms", tell_deadline},
-    {"idle-timeout", NULL},
-    {"jobs-timeout", NULL},
-    {"log-format", tell_logger},
-    {"log-level", tell_logger},
-    {"output-limit", NULL},
-    {"redis-cluster", NULL},
-    {"replace-after", tell_replace_after},
-    {"script-memory", tell_scripts},
-    {"script-timeout", tell_scripts},
-    {"scrub", tell_scrub},
-    {"sentinel-names", NULL},
-    {"slowlog-len", tell_slowlog},
-    {"slowlog-us", NULL},
-};
-
-static const struct live *live_of(const struct setting *setting)
+static bool is_live(const struct setting *setting)
 {
-    for (size_t i = 0; i < sizeof lives / sizeof *lives; i++) {
-        if (strcmp(lives[i].name, setting->spec->name) == 0) return &lives[i];
-    }
-    return NULL;
+    static const char names[] = "allowed-hosts|client-memory|connections|deadline-ms|idle-timeout|"
+                                "jobs-timeout|log-format|log-level|output-limit|redis-cluster|"
+                                "replace-after|script-memory|script-timeout|scrub|sentinel-names|"
+                                "slowlog-len|slowlog-us";
+    return option_word(names, setting->spec->name) >= 0;
 }
 
 struct setting *settings_find(const struct settings *settings, const char *name)
@@ -188,7 +148,7 @@ const char *setting_refusal(
     struct option_value parsed;
     bool valid = parse(spec, value, &parsed);
     uint32_t most = server->config.settings->connections_most;
-    if (live_of(setting) == NULL) {
+    if (!is_live(setting)) {
         if (valid && is_in_force(server, setting, &parsed)) return NULL;
         if (option_word("name|ranges", spec->name) >= 0)
             return "can't set immutable config: it was fixed at the node's first start";
@@ -209,14 +169,15 @@ const char *setting_refusal(
 
 void setting_change(struct server *server, struct setting *setting, struct bytes value)
 {
-    const struct live *live = live_of(setting);
+    const char *name = setting->spec->name;
     struct option_value parsed;
-    if (live == NULL) return;
+    if (!is_live(setting)) return;
     bool valid = parse(setting->spec, value, &parsed);
     ASSERT(valid);
     if (is_in_force(server, setting, &parsed)) return;
-    log_info("a setting was changed until the node stops", "%s=%s", live->name, parsed.text);
+    log_info("a setting was changed until the node stops", "%s=%s", name, parsed.text);
     if (setting->room != NULL) memcpy(setting->room, parsed.text, sizeof parsed.text);
     option_store(setting->spec, &parsed, value.size > 0 ? setting->room : NULL, &server->config);
-    if (live->tell != NULL) live->tell(server);
+    update_copies(server);
+    if (strcmp(name, "scrub") == 0) update_scrub(server);
 }
