@@ -47,7 +47,6 @@ void modules_register(void)
         .quota_tend = quota_tend_due,
         .quota_is_open = quota_is_open,
         .quota_is_awaited = quota_is_awaited,
-        .quota_refusal = quota_refusal,
         .quota_note_garbage = quota_note_garbage,
         .quota_has_room = quota_has_room,
         .may_publish = messages_may_publish,

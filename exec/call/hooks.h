@@ -52,7 +52,6 @@ struct exec_hooks {
     /* The queued command need not wait for its bucket's quota. */
     bool (*quota_is_open)(struct op_host *host, const struct queued_command *queued);
     bool (*quota_is_awaited)(const struct node_execution *execution); /* by a command of this RPC */
-    const char *(*quota_refusal)(const struct op_host *host); /* the text of the last one */
     /* The open transaction has written this chore, which removes parts that still count as used. */
     void (*quota_note_garbage)(
         struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);

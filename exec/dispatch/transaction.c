@@ -319,7 +319,7 @@ static struct plan check_goes_on(const struct call *call, size_t mark)
             ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
     }
     if (call->answer.error == ANSWER_OVER_QUOTA && call->host->quotas != NULL)
-        return plan_refuse(ANSWER_OVER_QUOTA, exec_hooks.quota_refusal(call->host));
+        return plan_refuse(ANSWER_OVER_QUOTA, call->host->quota_refusal);
     if (call->abort && call->answer.error == ANSWER_FENCED)
         return plan_refuse(ANSWER_FENCED, FENCED_TEXT);
     if (call->abort) {

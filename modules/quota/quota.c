@@ -107,15 +107,15 @@ static int find_excess(struct book *book, const struct node_growth *growth, bool
 
 static void refuse(struct call *call, struct book *book, int measure)
 {
-    struct quotas *quotas = call->host->quotas;
+    struct op_host *host = call->host;
     const char *name = node_bucket_name(call->node, book->bucket);
-    snprintf(quotas->refusal, sizeof quotas->refusal,
+    snprintf(host->quota_refusal, sizeof host->quota_refusal,
         "command not allowed: bucket '%s' would be over its quota of %lld %s%s; nothing was "
         "changed",
         name != NULL ? name : "", (long long)book->ledger.quota.most.of[measure],
         measure == QUOTA_KEYS ? "keys" : "bytes",
         book->evictor != NULL ? ", whatever is evicted" : "");
-    answer_error(&call->answer, ANSWER_OVER_QUOTA, "%s", quotas->refusal);
+    answer_error(&call->answer, ANSWER_OVER_QUOTA, "%s", host->quota_refusal);
     book->refusals++;
 }
 
@@ -166,11 +166,6 @@ void quota_run(struct call *call, void (*run)(struct call *call))
     quota_before(call, &mark);
     run(call);
     quota_after(call, &mark);
-}
-
-const char *quota_refusal(const struct op_host *host)
-{
-    return host->quotas->refusal;
 }
 
 bool quota_is_open(struct op_host *host, const struct queued_command *queued)

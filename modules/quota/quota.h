@@ -37,8 +37,6 @@ void quota_before(struct call *call, struct quota_mark *mark_out);
 void quota_after(struct call *call, const struct quota_mark *mark);
 /* Calls run() between these two. */
 void quota_run(struct call *call, void (*run)(struct call *call));
-/* The sentence of the last refusal. */
-const char *quota_refusal(const struct op_host *host);
 /* For a transaction, which cannot begin again: it need not wait for this command. If it has to, the host is woken. */
 bool quota_is_open(struct op_host *host, const struct queued_command *queued);
 /* Any host: the request was given up because a command has to wait for a quota, and is to come again. */

@@ -54,7 +54,6 @@ struct quotas {
     uint64_t sweep_ns;
     uint32_t sweep_at;
     bool peeks; /* the command at hand does not use its key */
-    char refusal[sizeof((struct answer_failure *)NULL)->text];
 };
 
 /* NULL: the bucket has no quota. */
