@@ -280,49 +280,36 @@ void announce_starts(struct node *node)
     }
 }
 
-static void keep_question(struct node *node, uint16_t number, struct bytes question)
+static void note_program(struct node *node, struct peer *peer, const struct release *program)
 {
-    struct peer *peer = peer_of(node, number);
-    if (peer == NULL) return;
-    buffer_reset(&peer->question, JOIN_MESSAGE_MAX);
-    /* without memory for it the next question, or another peer, tells */
-    (void)!buffer_append(&peer->question, question.at, question.size);
-}
-
-static void note_program(struct node *node, uint16_t number, const struct release *program)
-{
-    struct peer *peer = peer_of(node, number);
-    if (peer == NULL) return;
     const char *own = node->config.release->version;
     bool news = !peer->program_heard || strcmp(peer->program.version, program->version) != 0;
     if (news && strcmp(program->version, own) != 0)
         log_info(
             "a member runs another version; new features stay off until all members are upgraded",
-            "member=%u version=%s own=%s", number,
+            "member=%u version=%s own=%s", peer->number,
             program->version[0] != '\0' ? program->version : "older", own);
     peer->program = *program;
     peer->program_heard = true;
 }
 
-void announce_on_message(struct node *node, uint16_t from, const struct message *message)
+bool announce_on_message(struct node *node, struct peer *peer, const struct message *message)
 {
+    uint16_t from = peer->number;
     struct join_question question;
     if (message->flags == ANNOUNCE_REFUSAL) {
         /* the answer: this process must not go on */
         struct codec_reader in = {.rest = message->body};
         uint64_t boot = codec_get_u64(&in);
-        if (message->group != node->config.number || in.failed) return;
-        if (boot != 0 && boot != own_boot(node)) return;
+        if (message->group != node->config.number || in.failed) return true;
+        if (boot != 0 && boot != own_boot(node)) return true;
         announce_refuse_self(node, "%.*s", (int)in.rest.size, (const char *)in.rest.at);
-        return;
+        return true;
     }
-    if (join_question_decode(message->body, &question) != OK) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (join_question_decode(message->body, &question) != OK) return false;
     if (message->group != from) {
         on_hearsay(node, message->group, &question);
-        return;
+        return true;
     }
     const struct member *member = members_by_number(&node->membership.table, from);
     /* that a member is gone stays true: everybody who knows may say it */
@@ -332,21 +319,24 @@ void announce_on_message(struct node *node, uint16_t from, const struct message 
             member->successor != 0 ? "another node has taken its place"
                                    : "it was removed from the cluster; start with an empty folder "
                                      "and --join to come back");
-        return;
+        return true;
     }
     struct members_identity identity = identity_of(&question);
     struct members_decision decision = {0};
     if (!starts_take(node, from, &identity, &decision)) {
         refuse_restart(node, from, question.starts.boots[0], question.peer, decision.detail);
-        return;
+        return true;
     }
     note_address(node, from, &question);
-    note_program(node, from, &question.program);
+    note_program(node, peer, &question.program);
     if (member == NULL || strcmp(member->peer, question.peer) != 0)
         pass_on(node, from, message->body);
-    keep_question(node, from, message->body);
-    starts_confirm(node, from);
+    buffer_reset(&peer->question, JOIN_MESSAGE_MAX);
+    /* without memory for it the next question, or another peer, tells */
+    (void)!buffer_append(&peer->question, message->body.at, message->body.size);
+    starts_confirm(node, peer);
     if (node_serves(node, META_RANGE)) (void)membership_propose(node, &decision);
+    return true;
 }
 
 /* ---- joining ---- */
@@ -412,20 +402,17 @@ static bool address_taken(struct node *node, const struct join_question *questio
     return false;
 }
 
-void announce_on_join(struct node *node, const struct message *message)
+bool announce_on_join(struct node *node, const struct message *message)
 {
     struct join_question question;
-    if (join_question_decode(message->body, &question) != OK) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (join_question_decode(message->body, &question) != OK) return false;
     if (!node_serves(node, META_RANGE)) {
         uint16_t leader = membership_leader(node);
         if (leader != 0 && leader != node->config.number)
             wire_send(&node->host, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
-        return;
+        return true;
     }
-    if (members_by_number(&node->membership.table, node->config.number) == NULL) return;
+    if (members_by_number(&node->membership.table, node->config.number) == NULL) return true;
     uint16_t numbers[MEMBERS_MAX];
     struct members_alive alive = membership_alive(node, numbers);
     struct members_identity identity = identity_of(&question);
@@ -437,18 +424,19 @@ void announce_on_join(struct node *node, const struct message *message)
             question.store_id, alive, &decision);
     } else if (question.rejoin_number == 0) {
         members_decide_join(&node->membership.table, &identity, question.replace, alive, &decision);
-        if (membership_is_changed(&decision) && address_taken(node, &question)) return;
+        if (membership_is_changed(&decision) && address_taken(node, &question)) return true;
     }
     /* the operator has had the holder of the name replaced; if it seems alive, that is of a moment ago: ask again */
     const struct member *holder = members_by_name(&node->membership.table, question.name);
     bool ending = holder != NULL && holder->replaceable && question.rejoin_number == 0;
-    if (!decision.accepted && ending && membership_looks_alive(node, holder->number)) return;
+    if (!decision.accepted && ending && membership_looks_alive(node, holder->number)) return true;
     reports_spare_copies(node, &decision);
     if (membership_is_changed(&decision)) {
         /* the answer comes to the next question, when this is committed */
         if (membership_propose(node, &decision) != 0)
             log_info("a node joins", "name=%s number=%u", question.name, decision.number);
-        return;
+        return true;
     }
     answer_join(node, &question, &decision);
+    return true;
 }

@@ -21,18 +21,18 @@ void backup_tell(struct node *node, uint16_t to, uint64_t id, enum backup_step s
     }
 }
 
-void backup_on_message(struct node *node, uint16_t from, const struct message *message)
+bool backup_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     struct codec_reader in = {.rest = message->body};
     uint64_t id = codec_get_u64(&in);
     uint32_t step = codec_get_u32(&in), attempt = codec_get_u32(&in);
-    if (in.failed) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-    } else if (step >= BACKUP_PREPARING) {
+    if (in.failed) return false;
+    if (step >= BACKUP_PREPARING) {
         backup_on_answer(node, from, id, (enum backup_step)step, attempt, in.rest);
     } else {
         backup_share_on_message(node, from, id, (enum backup_step)step, attempt, in.rest);
     }
+    return true;
 }
 
 /* False: nothing was said. */
@@ -43,7 +43,7 @@ static bool listen_to_itself(struct node *node)
     struct message message;
     node->backups.own = (struct buffer){0};
     while (message_next(&rest, &message) == OK)
-        backup_on_message(node, node->config.number, &message);
+        (void)backup_on_message(node, node->config.number, &message);
     bool any = said.size > 0;
     buffer_deinit(&said);
     return any;

@@ -1,5 +1,7 @@
 #include "cluster/node/membership_internal.h"
 
+#include "base/units.h"
+
 /* Leaders tell how their ranges are doing to those whom it concerns, and each member how it is doing to those with a
  * replica of range 0. A member that is not among them asks one of these for all of it: so /status and routing know the
  * same everywhere, and what a node sends does not grow with the number of members. The more there is to tell, the less
@@ -18,7 +20,7 @@ void digest_tick(struct node *node)
         return;
     }
     if (node->host.now_ns < membership->digest_ns) return;
-    membership->digest_ns = node->host.now_ns + (uint64_t)DIGEST_MS * 1000000;
+    membership->digest_ns = node->host.now_ns + DIGEST_MS * MILLISECOND;
     uint32_t count = membership->informed_count;
     for (uint32_t i = 0; i < count; i++) {
         uint16_t number = membership->informed[(membership->ask_at + i) % count];
@@ -43,9 +45,9 @@ void digest_on_wanted(struct node *node, uint16_t from)
     buffer_deinit(&digest);
 }
 
-void digest_on_message(struct node *node, struct bytes body)
+bool digest_on_message(struct node *node, struct bytes body)
 {
-    uint64_t wait_ns = body.size / BYTES_PER_MS * 1000000;
+    uint64_t wait_ns = body.size / BYTES_PER_MS * MILLISECOND;
     node->membership.digest_ns += wait_ns;
     node->membership.digest_wait_ns = wait_ns;
     for (struct codec_reader in = {.rest = body}; in.rest.size >= DIGEST_HEAD;) {
@@ -57,9 +59,7 @@ void digest_on_message(struct node *node, struct bytes body)
                     : range == MOVES_ENTRY ? moving_take(node, number, entry)
                     : range >= ENTRY_KINDS ? true /* newer nodes tell of it */
                                            : reports_take(node, range, number, age_ms, entry));
-        if (!taken) {
-            wire_dropped(&node->host, NODE_DROP_MALFORMED);
-            return;
-        }
+        if (!taken) return false;
     }
+    return true;
 }

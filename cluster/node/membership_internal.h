@@ -53,12 +53,12 @@ void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version);
 void table_copy_want(struct node *node);
 void table_copy_tick(struct node *node);
 void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body);
-void table_copy_on_table(struct node *node, struct bytes body);
+bool table_copy_on_table(struct node *node, struct bytes body);
 
 /* digest.c: how all ranges and members are doing, for members that their leaders do not tell */
 void digest_tick(struct node *node);
 void digest_on_wanted(struct node *node, uint16_t from);
-void digest_on_message(struct node *node, struct bytes body);
+bool digest_on_message(struct node *node, struct bytes body);
 /* What an entry is about: a range, or one of these. */
 enum { MOVES_ENTRY = 0xfffe, MEMBER_ENTRY = 0xffff };
 /* Appends an entry that member `number` reported `age_ms` ago. */
@@ -80,9 +80,9 @@ void announce_tick(struct node *node);
 void announce_to_peer(struct node *node, const struct peer *peer);
 /* Tells the leader of the table which starts were confirmed here, until the table has them. */
 void announce_starts(struct node *node);
-void announce_on_message(struct node *node, uint16_t from, const struct message *message);
+bool announce_on_message(struct node *node, struct peer *peer, const struct message *message);
 /* Somebody asks to join. */
-void announce_on_join(struct node *node, const struct message *message);
+bool announce_on_join(struct node *node, const struct message *message);
 /* This process must not go on. Who may say so: a member that has it from the committed table, or most of the members
  * with one voice; never a stranger. */
 void announce_refuse_self(struct node *node, const char *format, ...)
@@ -95,14 +95,14 @@ void detector_send(struct node *node);
 /* reports.c */
 /* Every range that is led here tells all members how it is doing. */
 void reports_send(struct node *node);
-void reports_on_message(struct node *node, uint16_t from, const struct message *message);
+bool reports_on_message(struct node *node, uint16_t from, const struct message *message);
 /* Appends what is known of a range to `out`, as its leader reports it, if anything is. */
 void reports_copy(struct node *node, uint32_t range, struct buffer *out);
 /* The same comes back, by hearsay: it was true `age_ms` ago. False: it is no report. */
 bool reports_take(
     struct node *node, uint32_t range, uint16_t leader, uint32_t age_ms, struct bytes report);
 /* A leader says where it is. */
-void reports_on_address(struct node *node, uint16_t from, struct bytes address);
+bool reports_on_address(struct node *node, const struct peer *peer, struct bytes address);
 /* Nobody gives a copy up that another one may need: refuses the decision otherwise. */
 void reports_spare_copies(struct node *node, struct members_decision *decision);
 

@@ -103,29 +103,27 @@ static void write_again(struct group *group, uint16_t bucket, struct bytes key, 
     group->repair.wrote_ms = node->host.now_mono_ms;
 }
 
-void mend_on_message(struct group *group, uint16_t from, const struct message *message)
+bool mend_on_message(struct group *group, uint16_t from, const struct message *message)
 {
     struct node *node = node_of(group->host);
     struct bytes body = message->body;
-    if (body.size < 8 + 2 || body.size > 8 + KEY_SIZE_MAX_STORED) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
-    if (!node_serves(node, group->id) || raft_progress_of(&group->raft, from) == NULL) return;
-    if (group->id == META_RANGE) return; /* who writes there compares with what it knows */
+    if (body.size < 8 + 2 || body.size > 8 + KEY_SIZE_MAX_STORED) return false;
+    if (!node_serves(node, group->id) || raft_progress_of(&group->raft, from) == NULL) return true;
+    if (group->id == META_RANGE) return true; /* who writes there compares with what it knows */
     uint16_t bucket = load_u16_be(body.at + 8);
     struct bytes key = bytes_of(body.at + 10, body.size - 10);
     /* a leader whose data differs from the others', or with pages that it cannot read, spreads nothing of it */
     if (group->damage == DAMAGE_RANGE) {
         hand_over(group, from);
-        return;
+        return true;
     }
     /* what is on its way mends it */
-    if (read_is_changing(node, group->id, bucket, key)) return;
+    if (read_is_changing(node, group->id, bucket, key)) return true;
     struct value value;
     enum err err = node_get_in(node, NODE_COMMITTED, group->id, bucket, key, &value);
     if (err == ERR_CORRUPT) hand_over(group, from);
     /* A key that is gone goes there as well. One that was written since is on its way there. */
-    if (err != OK || value.version > load_u64(body.at)) return;
+    if (err != OK || value.version > load_u64(body.at)) return true;
     write_again(group, bucket, key, value);
+    return true;
 }

@@ -9,7 +9,9 @@
 #include "cluster/swim/swim.h"
 
 /* struct node, and what the files of the driver share; nobody else includes this. Each part of the node is changed by
- * the file that it names, and read by others. */
+ * the file that it names, and read by others.
+ *
+ * A message handler that returns bool returns false for a malformed message, which receive.c then counts. */
 
 enum {
     INFORMED_MAX = 10, /* replicas of range 0: its voters and observers */
@@ -451,16 +453,16 @@ bool starts_take(struct node *node, uint16_t number, const struct members_identi
 /* A record of the log that a start was confirmed here. */
 enum err starts_replayed(struct node *node, struct bytes payload) MUST_CHECK;
 /* Tells the member's process so, once the log keeps it, and what it has acknowledged as far as is known here. */
-void starts_confirm(struct node *node, uint16_t number);
+void starts_confirm(struct node *node, struct peer *peer);
 void starts_on_durable(struct node *node);
 /* The table does not have the start yet: the log keeps it, also when it is cut off at a checkpoint. */
 void starts_keep(struct node *node, struct peer *peer);
 /* The answer; boot: of this process. */
-void starts_on_confirmed(struct node *node, uint16_t from, struct bytes body, uint64_t boot);
+bool starts_on_confirmed(struct node *node, struct peer *peer, struct bytes body, uint64_t boot);
 
 /* request.c and its neighbours */
-void requests_on_message(struct node *node, uint16_t from, const struct message *message);
-void stays_on_message(struct node *node, uint16_t from, const struct message *message);
+bool requests_on_message(struct node *node, uint16_t from, const struct message *message);
+bool stays_on_message(struct node *node, uint16_t from, const struct message *message);
 void requests_turn(struct node *node);
 /* The end of the turn has made something durable, in this thread: no event will follow. */
 void requests_flushed(struct node *node);
@@ -487,7 +489,7 @@ void receipt_write(struct node *node, struct node_execution *execution);
 
 /* routing.c: which node is asked for a range */
 void routing_tick(struct node *node);
-void routing_on_message(struct node *node, uint16_t from, const struct message *message);
+bool routing_on_message(struct node *node, uint16_t from, const struct message *message);
 void routing_peer_down(struct node *node, uint16_t number);
 /* This node has handed its ranges over: peers are to send it no more requests, whatever they believe it leads. */
 void routing_say_stopping(struct node *node);
@@ -501,7 +503,7 @@ void routing_doubt(struct node *node, uint16_t range);
 void routing_denied(struct node *node, uint16_t range, uint16_t from, uint16_t newer);
 
 /* backup_talk.c: backups that this node is asked for, and its part in others' */
-void backup_on_message(struct node *node, uint16_t from, const struct message *message);
+bool backup_on_message(struct node *node, uint16_t from, const struct message *message);
 void backup_turn(struct node *node);
 void backup_tick(struct node *node);
 void backup_peer_down(struct node *node, uint16_t number);
@@ -510,7 +512,7 @@ void backup_free(struct node *node);
 /* mend.c: damaged values are written again by their leader */
 /* Looks which of the values known as damaged still are, and tells the leaders of ranges that no replica has whole. */
 void mend_tick(struct node *node);
-void mend_on_message(struct group *group, uint16_t from, const struct message *message);
+bool mend_on_message(struct group *group, uint16_t from, const struct message *message);
 
 /* past.c: replica_hooks.awaited */
 void past_on_awaited(struct group *group);

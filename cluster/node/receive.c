@@ -1,11 +1,12 @@
 #include "cluster/node/membership_internal.h"
 
 #include "base/codec.h"
+#include "base/units.h"
 
 /* Frames of other nodes: who may say what, and who takes it. */
 
-static void dispatch(struct node *node, const struct net_peer *from, enum net_lane lane,
-    const struct message *message);
+static void dispatch(
+    struct node *node, struct peer *peer, enum net_lane lane, const struct message *message);
 
 /* Of a message in parts, all that still comes is of no use, and it counts once. */
 static void drop_parts(
@@ -15,18 +16,15 @@ static void drop_parts(
     assembly->dropped = id;
 }
 
-static void take_part(struct node *node, const struct net_peer *from, enum net_lane lane,
-    const struct message *message)
+static bool take_part(
+    struct node *node, struct peer *peer, enum net_lane lane, const struct message *message)
 {
-    struct peer *peer = peer_of(node, from->node);
     struct codec_reader in = {.rest = message->body};
     uint64_t id = codec_get_u64(&in), total = codec_get_u64(&in);
     uint32_t offset = codec_get_u32(&in), type = codec_get_u32(&in);
-    bool known = peer != NULL && id != 0 && type != WIRE_PART && type <= UINT16_MAX;
-    if (!known || in.rest.size == 0 || total > (uint64_t)NODE_REQUEST_MAX + (8u << 20)) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    bool known = id != 0 && type != WIRE_PART && type <= UINT16_MAX;
+    if (!known || in.rest.size == 0 || total > (uint64_t)NODE_REQUEST_MAX + (8u << 20))
+        return false;
     struct assembly *assembly = &peer->assembly[lane];
     if (offset == 0) {
         buffer_reset(&assembly->body, 0);
@@ -36,120 +34,107 @@ static void take_part(struct node *node, const struct net_peer *from, enum net_l
     /* a part before this one was lost: the rest is of no use */
     if (assembly->id != id || assembly->total != total || assembly->body.size != offset) {
         drop_parts(node, assembly, id, NODE_DROP_PART_MISSING);
-        return;
+        return true;
     }
     bool fits = in.rest.size <= total - offset;
     if (!fits || buffer_append(&assembly->body, in.rest.at, in.rest.size) != OK) {
         drop_parts(node, assembly, id, fits ? NODE_DROP_NO_MEMORY : NODE_DROP_MALFORMED);
         assembly->id = 0;
-        return;
+        return true;
     }
     ASSERT(assembly->body.size <= total);
-    if (assembly->body.size < total) return;
+    if (assembly->body.size < total) return true;
     struct message whole = {
         .type = (uint16_t)type, .group = message->group, .body = buffer_view(&assembly->body)};
-    dispatch(node, from, lane, &whole);
+    dispatch(node, peer, lane, &whole);
     buffer_reset(&assembly->body, 0);
     assembly->id = 0;
+    return true;
 }
 
-static void dispatch(struct node *node, const struct net_peer *from, enum net_lane lane,
-    const struct message *message)
+/* Passes the message to the handler of its type. False: the message is malformed. */
+static bool handle(
+    struct node *node, struct peer *peer, enum net_lane lane, const struct message *message)
 {
-    ASSERT(from->node != 0 &&
-        from->node != node->config.number); /* on_frame() took care of strangers */
-    struct peer *peer = peer_of(node, from->node);
-    bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND;
-    if (raft && (peer == NULL || !peer->confirms)) {
-        wire_dropped(&node->host, NODE_DROP_UNCONFIRMED);
-        return;
-    }
-    if (message->type >= WIRE_TYPES) {
-        wire_unknown(&node->host, from->node, "message", message->type);
-        return;
-    }
+    uint16_t from = peer->number;
     switch (message->type) {
     case WIRE_RAFT:
-        group_on_message(&node->host, from->node, message);
-        break;
+        group_on_message(&node->host, from, message);
+        return true;
     case WIRE_APPEND:
-        group_on_append(&node->host, from->node, message);
-        break;
+        group_on_append(&node->host, from, message);
+        return true;
     case WIRE_PART:
-        take_part(node, from, lane, message);
-        break;
+        return take_part(node, peer, lane, message);
     case WIRE_REQUEST:
     case WIRE_REPLY:
-        requests_on_message(node, from->node, message);
-        break;
+        return requests_on_message(node, from, message);
     case WIRE_STAY:
-        stays_on_message(node, from->node, message);
-        break;
+        return stays_on_message(node, from, message);
     case WIRE_SWIM:
         /* the message is padded to 8; the failure detector's codec knows its own end */
-        table_copy_on_hint(node, from->node, message->group);
-        swim_step(&node->membership.swim, from->node, message->body, node->host.now_ns / 1000000);
+        table_copy_on_hint(node, from, message->group);
+        swim_step(&node->membership.swim, from, message->body, node->host.now_ns / MILLISECOND);
         detector_send(node);
-        break;
+        return true;
     case WIRE_JOIN:
-        announce_on_join(node, message);
-        break;
+        return announce_on_join(node, message);
     case WIRE_ANNOUNCE:
-        announce_on_message(node, from->node, message);
-        break;
+        return announce_on_message(node, peer, message);
     case WIRE_CONFIRMED:
-        starts_on_confirmed(node, from->node, message->body, own_boot(node));
-        break;
+        return starts_on_confirmed(node, peer, message->body, own_boot(node));
     case WIRE_REPORT:
-        reports_on_message(node, from->node, message);
-        break;
+        return reports_on_message(node, from, message);
     case WIRE_ADDRESS:
-        reports_on_address(node, from->node, message->body);
-        break;
+        return reports_on_address(node, peer, message->body);
     case WIRE_LOAD:
-        if (!loads_take(node, from->node, message->body))
-            wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        break;
+        return loads_take(node, from, message->body);
     case WIRE_TABLE_WANTED:
-        table_copy_on_wanted(node, from->node, message->body);
-        break;
+        table_copy_on_wanted(node, from, message->body);
+        return true;
     case WIRE_TABLE:
-        table_copy_on_table(node, message->body);
-        break;
+        return table_copy_on_table(node, message->body);
     case WIRE_DIGEST_WANTED:
-        digest_on_wanted(node, from->node);
-        break;
+        digest_on_wanted(node, from);
+        return true;
     case WIRE_DIGEST:
-        digest_on_message(node, message->body);
-        break;
+        return digest_on_message(node, message->body);
     case WIRE_MOVES:
-        if (!moving_take(node, from->node, message->body))
-            wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        break;
+        return moving_take(node, from, message->body);
     case WIRE_RING:
-        routing_on_message(node, from->node, message);
-        break;
+        return routing_on_message(node, from, message);
     case WIRE_STOPPING:
-        if (peer != NULL) peer->stopping = true;
-        break;
+        peer->stopping = true;
+        return true;
     case WIRE_JOIN_REPLY:
         wire_dropped(&node->host, NODE_DROP_LATE); /* an answer to an earlier question */
-        break;
+        return true;
     case WIRE_BACKUP:
-        backup_on_message(node, from->node, message);
-        break;
+        return backup_on_message(node, from, message);
     case WIRE_TOLD:
-        if (node->config.told != NULL)
-            node->config.told(node->config.ctx, from->node, message->body);
-        break;
+        if (node->config.told != NULL) node->config.told(node->config.ctx, from, message->body);
+        return true;
     case WIRE_MEND:
-        if (wire_check(&node->host, message, 0) && node->host.groups[message->group] != NULL)
-            mend_on_message(node->host.groups[message->group], from->node, message);
-        break;
+        if (!wire_check(&node->host, message, 0) || node->host.groups[message->group] == NULL)
+            return true;
+        return mend_on_message(node->host.groups[message->group], from, message);
     default:
-        catchup_on_message(&node->host, from->node, message);
-        break;
+        catchup_on_message(&node->host, from, message);
+        return true;
     }
+}
+
+static void dispatch(
+    struct node *node, struct peer *peer, enum net_lane lane, const struct message *message)
+{
+    ASSERT(peer->number != node->config.number); /* on_frame() took care of strangers */
+    bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND;
+    if (raft && !peer->confirms)
+        wire_dropped(&node->host, NODE_DROP_UNCONFIRMED);
+    else if (message->type >= WIRE_TYPES)
+        wire_unknown(&node->host, peer->number, "message", message->type);
+    else if (!handle(node, peer, lane, message))
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
 }
 
 static void on_frame(
@@ -161,10 +146,10 @@ static void on_frame(
     struct message message;
     if (from->node == 0) {
         /* a stranger may ask to join and nothing else */
-        if (message_next(&frame, &message) == OK && message.type == WIRE_JOIN)
-            announce_on_join(node, &message);
-        else
+        if (message_next(&frame, &message) != OK || message.type != WIRE_JOIN)
             wire_dropped(&node->host, NODE_DROP_STRANGER);
+        else if (!announce_on_join(node, &message))
+            wire_dropped(&node->host, NODE_DROP_MALFORMED);
         return;
     }
     struct peer *peer = peer_of(node, from->node);
@@ -184,7 +169,7 @@ static void on_frame(
         membership_outdated(node, from->node);
     enum err err;
     while ((err = message_next(&frame, &message)) == OK)
-        dispatch(node, from, lane, &message);
+        dispatch(node, peer, lane, &message);
     if (err != ERR_NOT_FOUND) wire_dropped(&node->host, NODE_DROP_MALFORMED);
 }
 

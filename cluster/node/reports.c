@@ -117,21 +117,18 @@ static size_t encode_report(struct group *group, uint8_t *at)
     return encode(&report, *hash, at);
 }
 
-void reports_on_address(struct node *node, uint16_t from, struct bytes address)
+bool reports_on_address(struct node *node, const struct peer *peer, struct bytes address)
 {
     char text[MEMBERS_ADDRESS_MAX];
-    const struct peer *peer = peer_of(node, from);
-    if (peer == NULL || peer->addressed || address.size == 0) return;
+    if (peer->addressed || address.size == 0) return true;
     /* what is behind its end is for later versions */
     const uint8_t *end = memchr(address.at, 0, address.size);
     if (end != NULL) address.size = (size_t)(end - address.at);
-    if (address.size == 0 || address.size >= sizeof text) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (address.size == 0 || address.size >= sizeof text) return false;
     memcpy(text, address.at, address.size);
     text[address.size] = '\0';
-    membership_set_address(node, from, text);
+    membership_set_address(node, peer->number, text);
+    return true;
 }
 
 /* Who is told about a range by its leader: those with a replica, those that shall have one, and those that know of
@@ -248,25 +245,23 @@ static bool names(const struct range_report *report, uint16_t number)
     return false;
 }
 
-void reports_on_message(struct node *node, uint16_t from, const struct message *message)
+bool reports_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     struct range_report told;
     struct index_hash hash;
-    if (!wire_check(&node->host, message, 0)) return;
-    if (!decode(node, from, message->body, &told, &hash)) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (!wire_check(&node->host, message, 0)) return true;
+    if (!decode(node, from, message->body, &told, &hash)) return false;
     struct range_report *report = &node->host.reports[message->group];
-    if (told.term < report->term) return;
+    if (told.term < report->term) return true;
     *report = told;
     report->heard_ns = node->host.now_ns;
     struct group *group = node->host.groups[message->group];
-    if (group == NULL) return;
+    if (group == NULL) return true;
     bool named = names(report, node->config.number);
     if (named && report->term == group->raft.term)
         compare_hash(node, from, group, hash.index, hash.hash);
     look_for_self(node, group, report, named);
+    return true;
 }
 
 void reports_copy(struct node *node, uint32_t range, struct buffer *out)

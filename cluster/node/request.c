@@ -635,23 +635,23 @@ void requests_tick(struct node *node)
     settle_lost(node, &lost);
 }
 
-void requests_on_message(struct node *node, uint16_t from, const struct message *message)
+bool requests_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    if (!wire_check(&node->host, message, HEAD)) return;
+    if (!wire_check(&node->host, message, HEAD)) return true;
     const uint8_t *at = message->body.at;
     struct bytes body = bytes_of(at + HEAD, message->body.size - HEAD);
     uint64_t id = load_u64(at);
     if (message->type == WIRE_REQUEST) {
         uint32_t flags = load_u32(at + 8);
         if ((flags & REQUEST_RECEIPT) != 0) {
-            if (!wire_check(&node->host, message, RECEIPT_HEAD)) return;
+            if (!wire_check(&node->host, message, RECEIPT_HEAD)) return true;
             body = bytes_skip(message->body, RECEIPT_HEAD);
         }
         struct execution_item *item =
             execution_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
         if (item == NULL) {
             wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
-            return;
+            return true;
         }
         item->generation = generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
         item->vouched = load_u32(at + 12);
@@ -663,21 +663,19 @@ void requests_on_message(struct node *node, uint16_t from, const struct message 
             item->attempt = load_u16(at + HEAD + 6);
         }
         (void)take_item(node, item);
-        return;
+        return true;
     }
     uint32_t how = load_u32(at + 8);
     struct node_request *request = request_find(node, id);
     if (request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
         request->attempt != load_u16(at + 14)) {
         wire_dropped(&node->host, NODE_DROP_LATE);
-        return;
+        return true;
     }
-    if (how < REPLY_DONE || how > REPLY_STAYS) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (how < REPLY_DONE || how > REPLY_STAYS) return false;
     if (how == REPLY_NOT_LEADER) routing_denied(node, request->range, from, load_u16(at + 12));
     settle(node, request, (enum reply_how)how, body);
+    return true;
 }
 
 void requests_free(struct node *node)

@@ -127,21 +127,19 @@ static void ask_ring(struct node *node, uint16_t range)
     take_answer(node);
 }
 
-void routing_on_message(struct node *node, uint16_t from, const struct message *message)
+bool routing_on_message(struct node *node, uint16_t from, const struct message *message)
 {
     struct routing *routing = node->routing;
     struct chord_message decoded;
-    if (routing == NULL) return;
-    if (chord_wire_decode(message->body, &decoded) != OK) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (routing == NULL) return true;
+    if (chord_wire_decode(message->body, &decoded) != OK) return false;
     decoded.from = from;
     chord_step(&routing->chord, &decoded, node->host.now_mono_ms, &routing->out);
     send_output(node);
     take_answer(node);
     if (routing->out.found && routing->out.answer.request < node->host.group_slots)
         requests_route_again(node, (uint16_t)routing->out.answer.request);
+    return true;
 }
 
 /* The next member of the table: the ring asks it if it should be the next successor. */

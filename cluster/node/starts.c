@@ -165,10 +165,8 @@ static void confirm(struct node *node, struct peer *peer)
         bytes_of(head, sizeof head), buffer_view(&peer->acknowledged));
 }
 
-void starts_confirm(struct node *node, uint16_t number)
+void starts_confirm(struct node *node, struct peer *peer)
 {
-    struct peer *peer = peer_of(node, number);
-    if (peer == NULL) return;
     if (peer->logged_boot != peer->started_boot) log_start(node, peer);
     node->confirming += !peer->confirming;
     peer->confirming = true;
@@ -203,20 +201,17 @@ static void compare(struct node *node, uint16_t range, uint64_t term, uint64_t i
     group_suspend_vote(group, index);
 }
 
-void starts_on_confirmed(struct node *node, uint16_t from, struct bytes body, uint64_t boot)
+bool starts_on_confirmed(struct node *node, struct peer *peer, struct bytes body, uint64_t boot)
 {
-    struct peer *peer = peer_of(node, from);
     struct codec_reader in = {.rest = body};
     uint64_t confirmed_boot = codec_get_u64(&in);
-    if (in.failed) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
-    if (peer == NULL || peer->confirms || confirmed_boot != boot) return;
+    if (in.failed) return false;
+    if (peer->confirms || confirmed_boot != boot) return true;
     while (in.rest.size >= ACKNOWLEDGED_SIZE) {
         uint64_t range = codec_get_u64(&in), term = codec_get_u64(&in), index = codec_get_u64(&in);
-        if (range >= node->host.group_slots) return;
+        if (range >= node->host.group_slots) return true;
         compare(node, (uint16_t)range, term, index);
     }
     peer->confirms = true;
+    return true;
 }

@@ -134,16 +134,13 @@ static void take_missing(struct node *node, uint16_t from, uint64_t id)
     if (request != NULL && request->rests && request->sent_to == from) request_lose(node, request);
 }
 
-void stays_on_message(struct node *node, uint16_t from, const struct message *message)
+bool stays_on_message(struct node *node, uint16_t from, const struct message *message)
 {
-    if (!wire_check(&node->host, message, STAY_HEAD)) return;
+    if (!wire_check(&node->host, message, STAY_HEAD)) return true;
     struct codec_reader in = {.rest = message->body};
     uint32_t word = codec_get_u32(&in), count = codec_get_u32(&in);
     uint16_t range = (uint16_t)message->group;
-    if (word < STAY_END || word > STAY_MISSING || count > in.rest.size / 8) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
+    if (word < STAY_END || word > STAY_MISSING || count > in.rest.size / 8) return false;
     struct buffer missing = {0};
     for (size_t i = 0; i < count; i++) {
         uint64_t id = codec_get_u64(&in);
@@ -158,4 +155,5 @@ void stays_on_message(struct node *node, uint16_t from, const struct message *me
     if (word == STAY_MISSING && node->stays.ranges != NULL &&
         node->stays.ranges[range].leader == from)
         node->stays.ranges[range].unanswered = 0;
+    return true;
 }

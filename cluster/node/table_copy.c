@@ -170,24 +170,21 @@ static bool is_sound(struct bytes effects)
     return err == ERR_NOT_FOUND;
 }
 
-void table_copy_on_table(struct node *node, struct bytes body)
+bool table_copy_on_table(struct node *node, struct bytes body)
 {
     struct codec_reader in = {.rest = body};
     uint64_t index = codec_get_u64(&in);
     struct bytes effects = in.rest; /* the message is padded to 8, as effects are */
-    if (index == 0 || !is_sound(effects)) {
-        wire_dropped(&node->host, NODE_DROP_MALFORMED);
-        return;
-    }
-    if (index <= node->membership.version || is_replicating(node)) return;
+    if (index == 0 || !is_sound(effects)) return false;
+    if (index <= node->membership.version || is_replicating(node)) return true;
     buffer_reset(&node->membership.copy, SIZE_MAX);
     if (buffer_append(&node->membership.copy, body.at, body.size) != OK) {
         buffer_deinit(&node->membership.copy);
         wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
-        return;
+        return true;
     }
     struct members *before = malloc(sizeof *before);
-    if (before == NULL) return;
+    if (before == NULL) return true;
     *before = node->membership.table;
     members_init(&node->membership.table);
     starts_logged(&node->host, body);
@@ -198,4 +195,5 @@ void table_copy_on_table(struct node *node, struct bytes body)
     forget_missing(node, before);
     free(before);
     membership_table_changed(node);
+    return true;
 }
