@@ -60,40 +60,30 @@ static struct bytes take_text(struct bytes *name)
     return text;
 }
 
-static void put_key(struct json_writer *json, struct bytes name)
-{
-    json_put_string(json, "bucket", take_text(&name));
-    json_put_bytes(json, "key", name);
-}
-
-static void put_client(struct json_writer *json, struct bytes name)
-{
-    json_put_string(json, "protocol", take_text(&name));
-    json_put_string(json, "address", take_text(&name));
-    json_put_string(json, "user", take_text(&name));
-    json_put_string(json, "name", name);
-}
-
-static void list_hitters(const struct report *report, const struct hitters *slices,
-    void (*put)(struct json_writer *json, struct bytes name))
+static void list_keys(const struct report *report)
 {
     struct hitter_sum top[LISTED_MAX];
-    size_t count = hitters_top(slices, ACTIVITY_SLICES, LISTED_MAX, top);
+    size_t count = hitters_top(report->activity->keys, ACTIVITY_SLICES, LISTED_MAX, top);
     for (size_t i = 0; i < count; i++) {
         json_begin_object(report->json, NULL);
-        put(report->json, top[i].name);
+        json_put_string(report->json, "bucket", take_text(&top[i].name));
+        json_put_bytes(report->json, "key", top[i].name);
         put_rates(report, top[i].hits);
     }
 }
 
-static void list_keys(const struct report *report)
-{
-    list_hitters(report, report->activity->keys, put_key);
-}
-
 static void list_clients(const struct report *report)
 {
-    list_hitters(report, report->activity->clients, put_client);
+    struct hitter_sum top[LISTED_MAX];
+    size_t count = hitters_top(report->activity->clients, ACTIVITY_SLICES, LISTED_MAX, top);
+    for (size_t i = 0; i < count; i++) {
+        json_begin_object(report->json, NULL);
+        json_put_string(report->json, "protocol", take_text(&top[i].name));
+        json_put_string(report->json, "address", take_text(&top[i].name));
+        json_put_string(report->json, "user", take_text(&top[i].name));
+        json_put_string(report->json, "name", top[i].name);
+        put_rates(report, top[i].hits);
+    }
 }
 
 static void list_ranges(const struct report *report)

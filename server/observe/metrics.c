@@ -24,7 +24,7 @@ struct family {
     struct histogram *latency_ns;
 };
 
-/* Sums command statistics by group; returns how many groups. Free with families_free(). */
+/* Sums command statistics by group; returns how many groups. The caller frees their histograms. */
 static uint32_t families_gather(const struct server *server, struct family *families)
 {
     uint32_t commands;
@@ -46,12 +46,6 @@ static uint32_t families_gather(const struct server *server, struct family *fami
         if (family->latency_ns != NULL) histogram_merge(family->latency_ns, stats->latency_ns);
     }
     return count;
-}
-
-static void families_free(struct family *families, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++)
-        free(families[i].latency_ns);
 }
 
 static void about(struct buffer *out, const char *name, const char *type, const char *help)
@@ -278,8 +272,8 @@ static void metrics_commands(struct buffer *out, struct server *server)
         snprintf(label, sizeof label, "family=\"%s\"", families[i].name);
         buckets(out, "command_seconds", label, families[i].latency_ns, seconds_bounds,
             COUNT_OF(seconds_bounds), 1e9);
+        free(families[i].latency_ns);
     }
-    families_free(families, count);
 }
 
 static void metrics_log(struct buffer *out, const struct sample *sample)

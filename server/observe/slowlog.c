@@ -28,36 +28,30 @@ struct bytes argument_shown(const struct call *call, uint32_t position)
     return redact_argument(call->command->name, call->argv, position, false);
 }
 
-/* One argument as it is kept, in at most SLOWLOG_ROOM bytes. */
-static size_t shorten(const struct call *call, uint32_t position, uint32_t kept, uint8_t *at)
+/* Appends one argument as it is kept, in less than SLOWLOG_ROOM bytes. */
+static void shorten(const struct call *call, uint32_t position, uint32_t kept, struct buffer *out)
 {
-    struct bytes argument = argument_shown(call, position);
-    int size;
     if (kept < call->argc && position == kept - 1) {
-        size = snprintf((char *)at, SLOWLOG_ROOM, "... (%u more arguments)", call->argc - kept + 1);
-        return (size_t)size;
+        buffer_printf(out, "... (%u more arguments)", call->argc - kept + 1);
+        return;
     }
-    if (argument.size <= SLOWLOG_ARGUMENT_SIZE) {
-        if (argument.size > 0) memcpy(at, argument.at, argument.size);
-        return argument.size;
-    }
-    memcpy(at, argument.at, SLOWLOG_ARGUMENT_SIZE);
-    size = snprintf((char *)at + SLOWLOG_ARGUMENT_SIZE, SLOWLOG_ROOM - SLOWLOG_ARGUMENT_SIZE,
-        "... (%zu more bytes)", argument.size - SLOWLOG_ARGUMENT_SIZE);
-    return SLOWLOG_ARGUMENT_SIZE + (size_t)size;
+    struct bytes argument = argument_shown(call, position);
+    size_t size = argument.size < SLOWLOG_ARGUMENT_SIZE ? argument.size : SLOWLOG_ARGUMENT_SIZE;
+    (void)!buffer_append(out, argument.at, size); /* a fixed buffer cannot fail */
+    if (size < argument.size) buffer_printf(out, "... (%zu more bytes)", argument.size - size);
 }
 
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us)
 {
     if (server->config.slowlog_max == 0) return;
     uint32_t kept = call->argc < SLOWLOG_ARGUMENTS ? call->argc : SLOWLOG_ARGUMENTS;
-    uint8_t room[SLOWLOG_ARGUMENTS][SLOWLOG_ROOM];
-    size_t sizes[SLOWLOG_ARGUMENTS], total = 0;
+    struct buffer text = BUFFER_ON_STACK((size_t)SLOWLOG_ARGUMENTS * SLOWLOG_ROOM);
+    size_t starts[SLOWLOG_ARGUMENTS + 1] = {0};
     for (uint32_t i = 0; i < kept; i++) {
-        sizes[i] = shorten(call, i, kept, room[i]);
-        total += sizes[i];
+        shorten(call, i, kept, &text);
+        starts[i + 1] = text.size;
     }
-    struct slowlog_entry *entry = malloc(sizeof *entry + kept * sizeof(struct bytes) + total);
+    struct slowlog_entry *entry = malloc(sizeof *entry + kept * sizeof(struct bytes) + text.size);
     if (entry == NULL) return; /* a log of curiosities is not worth an error */
     entry->id = server->slowlog_next_id++;
     entry->wall_s = node_now_ms(call->node) / 1000;
@@ -65,12 +59,9 @@ void slowlog_record(struct server *server, const struct call *call, uint64_t dur
     entry->argc = kept;
     snprintf(entry->address, sizeof entry->address, "%s", call->client->address);
     snprintf(entry->name, sizeof entry->name, "%s", call->client->name);
-    uint8_t *at = (uint8_t *)&entry->argv[kept];
-    for (uint32_t i = 0; i < kept; i++) {
-        memcpy(at, room[i], sizes[i]);
-        entry->argv[i] = bytes_of(at, sizes[i]);
-        at += sizes[i];
-    }
+    const uint8_t *copy = memcpy(&entry->argv[kept], text.at, text.size);
+    for (uint32_t i = 0; i < kept; i++)
+        entry->argv[i] = bytes_of(copy + starts[i], starts[i + 1] - starts[i]);
     entry->link = (struct list_link){0};
     list_prepend(&server->slowlog, &entry->link);
     slowlog_trim(server, server->config.slowlog_max);

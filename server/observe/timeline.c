@@ -94,20 +94,14 @@ static bool is_full(const struct node_member *member)
 
 static void tell_state(struct timeline *timeline, const struct node_member *member)
 {
-    switch (member->state) {
-    case NODE_STATE_ALIVE:
-        tell(timeline, TIMELINE_INFO, "%s is up", member->name);
-        break;
-    case NODE_STATE_SUSPECT:
-        tell(timeline, TIMELINE_WARNING, "%s does not answer", member->name);
-        break;
-    case NODE_STATE_DEAD:
-        tell(timeline, TIMELINE_ERROR, "%s is dead", member->name);
-        break;
-    case NODE_STATE_LEFT:
-        tell(timeline, TIMELINE_INFO, "%s has left the cluster", member->name);
-        break;
-    }
+    static const struct {
+        enum timeline_level level;
+        const char *text;
+    } events[] = {[NODE_STATE_ALIVE] = {TIMELINE_INFO, "is up"},
+        [NODE_STATE_SUSPECT] = {TIMELINE_WARNING, "does not answer"},
+        [NODE_STATE_DEAD] = {TIMELINE_ERROR, "is dead"},
+        [NODE_STATE_LEFT] = {TIMELINE_INFO, "has left the cluster"}};
+    tell(timeline, events[member->state].level, "%s %s", member->name, events[member->state].text);
 }
 
 static void tell_changes(
@@ -196,11 +190,6 @@ static void tell_events(struct timeline *timeline, const struct timeline_look *l
 
 /* ---- samples ---- */
 
-static uint32_t larger(uint32_t a, uint32_t b)
-{
-    return a > b ? a : b;
-}
-
 /* NULL: the sample has no room for a further member. */
 static struct figures *figures_of(struct sample *sample, const char *name)
 {
@@ -229,11 +218,11 @@ static void add_look(struct sample *sample, const struct timeline_look *look)
         struct node_load load = look->members[i].load;
         if (!is_heard(&look->members[i])) continue;
         sample->commands += load.commands_per_second;
-        sample->p99_us = larger(sample->p99_us, load.p99_us);
+        if (load.p99_us > sample->p99_us) sample->p99_us = load.p99_us;
         struct figures *figures = figures_of(sample, look->members[i].name);
         if (figures == NULL) continue;
-        load.p50_us = larger(load.p50_us, figures->load.p50_us);
-        load.p99_us = larger(load.p99_us, figures->load.p99_us);
+        if (load.p50_us < figures->load.p50_us) load.p50_us = figures->load.p50_us;
+        if (load.p99_us < figures->load.p99_us) load.p99_us = figures->load.p99_us;
         figures->looks++;
         figures->commands += load.commands_per_second;
         figures->load = load;
