@@ -155,6 +155,11 @@ struct members_identity {
     uint16_t prepared; /* as in struct member */
 };
 
+static inline const char *text_or_empty(const char *text)
+{
+    return text == NULL ? "" : text;
+}
+
 /* All return decision_out->accepted and change nothing: the caller proposes the records of the decision. */
 
 /* The first node of a new cluster, number 1, a member at once. */

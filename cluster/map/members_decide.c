@@ -10,9 +10,8 @@
  * to propose, or a sentence that says why not. It takes effect only when its
  * records are applied, and the leader decides only when everything proposed is applied. */
 
-static bool refuse(struct members_decision *decision, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-static bool refuse(struct members_decision *decision, const char *format, ...)
+__attribute__((format(printf, 2, 3))) static bool refuse(
+    struct members_decision *decision, const char *format, ...)
 {
     memset(decision, 0, sizeof *decision);
     va_list arguments;
@@ -22,9 +21,8 @@ static bool refuse(struct members_decision *decision, const char *format, ...)
     return false;
 }
 
-static bool accept(struct members_decision *decision, uint16_t number, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-static bool accept(struct members_decision *decision, uint16_t number, const char *format, ...)
+__attribute__((format(printf, 3, 4))) static bool accept(
+    struct members_decision *decision, uint16_t number, const char *format, ...)
 {
     decision->accepted = true;
     decision->number = number;
@@ -33,11 +31,6 @@ static bool accept(struct members_decision *decision, uint16_t number, const cha
     vsnprintf(decision->detail, sizeof decision->detail, format, arguments);
     va_end(arguments);
     return true;
-}
-
-static void begin(struct members_decision *decision)
-{
-    memset(decision, 0, sizeof *decision);
 }
 
 static void change(struct members_decision *decision, const struct member *member)
@@ -55,20 +48,6 @@ static bool looks_alive(struct members_alive alive, uint16_t number)
 }
 
 /* ---- would a range lose its majority ---- */
-
-/* Nodes that may vote now, as long as all of them have everything. */
-static void count_holders(const struct members *members, struct members_alive alive,
-    uint32_t *holders_out, uint32_t *alive_out)
-{
-    *holders_out = 0;
-    *alive_out = 0;
-    for (uint32_t i = 0; i < members->count; i++) {
-        const struct member *member = &members->at[i];
-        if (!member->joined || member->state == MEMBER_REMOVED) continue;
-        (*holders_out)++;
-        *alive_out += looks_alive(alive, member->number);
-    }
-}
 
 /* Without `victim`. Of a dead one nothing can be moved: whether the others have all of it is known by range, and the
  * caller's to ask (cluster/node/reports.c). What a live one holds goes elsewhere, and even the range with the worst
@@ -95,8 +74,13 @@ static bool keeps_majorities(const struct members *members, const struct member 
             victim->name);
     }
     if (!looks_alive(alive, victim->number)) return true;
-    uint32_t holders, alive_holders;
-    count_holders(members, alive, &holders, &alive_holders);
+    uint32_t holders = 0, alive_holders = 0; /* nodes that may vote now */
+    for (uint32_t i = 0; i < members->count; i++) {
+        const struct member *member = &members->at[i];
+        if (!member->joined || member->state == MEMBER_REMOVED) continue;
+        holders++;
+        alive_holders += looks_alive(alive, member->number);
+    }
     if (holders <= members->replicas && alive_holders * 2 <= holders) {
         return refuse(decision,
             "only %u of %u nodes look alive, which is no majority; start the others first",
@@ -113,11 +97,6 @@ static bool keeps_majorities(const struct members *members, const struct member 
 
 /* ---- texts of a node ---- */
 
-static const char *text_or_empty(const char *text)
-{
-    return text == NULL ? "" : text;
-}
-
 static bool printable(const char *text, size_t max)
 {
     size_t size = strnlen(text, max);
@@ -129,13 +108,8 @@ static bool printable(const char *text, size_t max)
 
 static bool name_legal(const char *name)
 {
-    static const char others[] = "0123456789._-";
-    size_t size = strnlen(name, MEMBERS_NAME_MAX);
-    for (size_t i = 0; i < size; i++) {
-        bool letter = (name[i] >= 'a' && name[i] <= 'z') || (name[i] >= 'A' && name[i] <= 'Z');
-        if (!letter && strchr(others, name[i]) == NULL) return false;
-    }
-    return size > 0 && size < MEMBERS_NAME_MAX;
+    size_t size = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
+    return size > 0 && size < MEMBERS_NAME_MAX && name[size] == '\0';
 }
 
 static void copy_text(char *target, const char *text, size_t max)
@@ -344,7 +318,7 @@ bool members_decide_found(const struct members *members, const struct members_id
 {
     ASSERT(members->count == 0 && members->next_number == 1);
     ASSERT(replicas >= 1 && replicas <= MEMBERS_REPLICAS_MAX);
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const char *name = text_or_empty(identity->name);
     if (name[0] != '\0' && !name_legal(name))
         return refuse(decision_out, "the name is not valid; choose another with --name");
@@ -359,7 +333,7 @@ bool members_decide_found(const struct members *members, const struct members_id
 bool members_decide_join(const struct members *members, const struct members_identity *identity,
     bool replace, struct members_alive alive, struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const char *name = text_or_empty(identity->name);
     if (name[0] != '\0' && !name_legal(name)) {
         return refuse(decision_out,
@@ -407,7 +381,7 @@ static bool identity_fits(const struct members *members, uint16_t number,
 bool members_decide_restart(const struct members *members, uint16_t number,
     const struct members_identity *identity, struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     if (!identity_fits(members, number, identity, decision_out)) return false;
     const struct member *member = members_by_number(members, number);
     if (member->successor != 0) {
@@ -424,7 +398,7 @@ bool members_decide_rejoin(const struct members *members, uint16_t number,
     const struct members_identity *identity, const uint8_t new_store_id[MEMBERS_STORE_ID],
     struct members_alive alive, struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const struct member *member = members_by_number(members, number);
     const struct member *heir = members_by_store(members, new_store_id);
     /* who did not hear the answer asks again, and the old number may have been removed meanwhile */
@@ -444,9 +418,8 @@ bool members_decide_rejoin(const struct members *members, uint16_t number,
         return refuse(decision_out, "%s is being removed", member->name);
     if (!details_legal(members, identity, decision_out)) return false;
     /* it asks, so it runs; but what it held is gone, so the majorities must be those of the others */
-    struct members_alive others = {.count = 0};
     uint16_t numbers[MEMBERS_MAX];
-    others.numbers = numbers;
+    struct members_alive others = {.numbers = numbers};
     for (uint32_t i = 0; i < alive.count && others.count < MEMBERS_MAX; i++) {
         if (alive.numbers[i] != number) numbers[others.count++] = alive.numbers[i];
     }
@@ -470,7 +443,7 @@ static bool find_name(const struct members *members, const char *name,
 bool members_decide_remove(const struct members *members, const char *name,
     struct members_alive alive, struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const struct member *member;
     if (!find_name(members, name, &member, decision_out)) return false;
     if (member->state != MEMBER_LEAVING) {
@@ -487,7 +460,7 @@ bool members_decide_remove(const struct members *members, const char *name,
 bool members_decide_replace(const struct members *members, const char *name,
     struct members_alive alive, struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const struct member *member;
     if (!find_name(members, name, &member, decision_out)) return false;
     if (looks_alive(alive, member->number)) {
@@ -518,7 +491,7 @@ static bool set_state(const struct member *member, uint8_t state, struct members
 bool members_decide_down(const struct members *members, uint16_t number, struct members_alive alive,
     struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const struct member *member = members_by_number(members, number);
     if (member == NULL || (member->state != MEMBER_MEMBER && member->state != MEMBER_JOINING))
         return refuse(decision_out, "number %u is not a running member", (unsigned)number);
@@ -542,7 +515,7 @@ bool members_decide_down(const struct members *members, uint16_t number, struct 
 bool members_decide_up(const struct members *members, uint16_t number, struct members_alive alive,
     struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const struct member *member = members_by_number(members, number);
     if (member == NULL || member->state != MEMBER_DOWN)
         return refuse(decision_out, "number %u is not down", (unsigned)number);
@@ -553,7 +526,7 @@ bool members_decide_up(const struct members *members, uint16_t number, struct me
 bool members_decide_gone(const struct members *members, uint16_t number, bool named,
     struct members_decision *decision_out)
 {
-    begin(decision_out);
+    *decision_out = (struct members_decision){0};
     const struct member *member = members_by_number(members, number);
     if (member == NULL || member->state != MEMBER_LEAVING)
         return refuse(decision_out, "number %u is not leaving", (unsigned)number);

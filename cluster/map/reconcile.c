@@ -126,11 +126,13 @@ static struct reconcile_step none(void)
     return step_of(RECONCILE_NONE, 0);
 }
 
-static struct reconcile_step joint(const struct reconcile_input *input, const struct set *next)
+/* Returns a step of this kind to the voters in `next`, or none if the change is not safe now. */
+static struct reconcile_step change_voters(const struct reconcile_input *input,
+    enum reconcile_kind kind, uint16_t node, const struct set *next)
 {
-    ASSERT(may_become(input, next));
+    if (!may_become(input, next)) return none();
     ASSERT(listed(next->at, next->count, input->self));
-    struct reconcile_step step = {.kind = RECONCILE_JOINT, .voter_count = (uint8_t)next->count};
+    struct reconcile_step step = {.kind = kind, .node = node, .voter_count = (uint8_t)next->count};
     memcpy(step.voters, next->at, next->count * sizeof next->at[0]);
     return step;
 }
@@ -139,8 +141,7 @@ static struct reconcile_step promote(const struct reconcile_input *input, uint16
 {
     struct set next = voters_without(input, 0);
     set_add(&next, node);
-    if (!may_become(input, &next)) return none();
-    return step_of(RECONCILE_PROMOTE, node);
+    return change_voters(input, RECONCILE_PROMOTE, node, &next);
 }
 
 /* ---- learners ---- */
@@ -240,7 +241,7 @@ static struct reconcile_step step_swap(
 {
     struct set next = voters_without(input, victim);
     set_add(&next, node);
-    return may_become(input, &next) ? joint(input, &next) : none();
+    return change_voters(input, RECONCILE_JOINT, 0, &next);
 }
 
 static struct reconcile_step step_grow(const struct reconcile_input *input, const struct view *view)
@@ -251,7 +252,7 @@ static struct reconcile_step step_grow(const struct reconcile_input *input, cons
         struct set next = voters_without(input, 0);
         set_add(&next, view->ready[0]);
         set_add(&next, view->ready[1]);
-        if (may_become(input, &next)) return joint(input, &next);
+        if (may_become(input, &next)) return change_voters(input, RECONCILE_JOINT, 0, &next);
     }
     if (view->ready_count == 0) return none();
     bool second_coming = view->coming > 0 || (view->outside > 0 && input->may_add);
@@ -268,7 +269,7 @@ static struct reconcile_step step_shrink(
     bool surplus = view->extra_dead && input->voter_count > input->desired_count;
     if (view->missing > 0 && !surplus) return none();
     struct set next = voters_without(input, view->extra);
-    return may_become(input, &next) ? step_of(RECONCILE_REMOVE_VOTER, view->extra) : none();
+    return change_voters(input, RECONCILE_REMOVE_VOTER, view->extra, &next);
 }
 
 /* This node leads and is to go: somebody wanted must be able to lead first. */

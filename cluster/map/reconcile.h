@@ -64,8 +64,8 @@ enum reconcile_kind {
 struct reconcile_step {
     enum reconcile_kind kind;
     uint16_t node; /* of all but JOINT and LEAVE_JOINT */
-    uint16_t
-        voters[RECONCILE_VOTERS_MAX]; /* JOINT: sorted; those that were learners are so no more */
+    /* PROMOTE, JOINT and REMOVE_VOTER: the next voters, sorted; those that were learners are so no more */
+    uint16_t voters[RECONCILE_VOTERS_MAX];
     uint8_t voter_count;
 };
 

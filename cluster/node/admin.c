@@ -19,7 +19,7 @@ static void execute_transfer(
     if (member == NULL || group == NULL) {
         reply_text(reply, false, "there is no such member or range");
     } else if (member->number == node->config.number) {
-        reconciling_keep(node, group);
+        reconciling_keep(node, group, 0);
         reply_text(reply, true, "it leads already");
     } else if (!raft_config_is_voter(&group->raft.config, member->number)) {
         reply_text(reply, false,

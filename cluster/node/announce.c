@@ -1,6 +1,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/units.h"
 #include "cluster/node/join.h"
 #include "cluster/node/membership_internal.h"
 
@@ -16,23 +17,42 @@ enum {
     ANNOUNCE_REFUSAL = 1, /* message.flags */
 };
 
-static struct members_identity own_identity(const struct node *node)
+static struct members_identity identity_of(const struct join_question *question)
 {
     struct members_identity identity = {
-        .name = node->name,
-        .zone = text_or_empty(node->config.zone),
-        .peer = text_or_empty(node->config.peer),
-        .resp = text_or_empty(node->config.resp),
-        .http = text_or_empty(node->config.http),
-        .tls_resp = text_or_empty(node->config.tls_resp),
-        .tls_http = text_or_empty(node->config.tls_http),
-        .starts = node->config.starts,
-        .weight = node->config.weight,
-        .program = *node->config.release,
-        .prepared = node->membership.prepared,
+        .name = question->name,
+        .zone = question->zone,
+        .peer = question->peer,
+        .resp = question->resp,
+        .http = question->http,
+        .tls_resp = question->tls_resp,
+        .tls_http = question->tls_http,
+        .starts = question->starts,
+        .weight = question->weight,
+        .program = question->program,
+        .prepared = question->prepared,
     };
-    memcpy(identity.store_id, node->config.store_id, 16);
+    memcpy(identity.store_id, question->store_id, 16);
     return identity;
+}
+
+/* Describes this process for its announcements. */
+static struct join_question own_question(const struct node *node)
+{
+    const struct node_config *config = &node->config;
+    struct join_question question = {.starts = config->starts,
+        .weight = config->weight,
+        .program = *config->release,
+        .prepared = node->membership.prepared};
+    memcpy(question.store_id, config->store_id, 16);
+    snprintf(question.name, sizeof question.name, "%s", node->name);
+    snprintf(question.zone, sizeof question.zone, "%s", text_or_empty(config->zone));
+    snprintf(question.peer, sizeof question.peer, "%s", text_or_empty(config->peer));
+    snprintf(question.resp, sizeof question.resp, "%s", text_or_empty(config->resp));
+    snprintf(question.http, sizeof question.http, "%s", text_or_empty(config->http));
+    snprintf(question.tls_resp, sizeof question.tls_resp, "%s", text_or_empty(config->tls_resp));
+    snprintf(question.tls_http, sizeof question.tls_http, "%s", text_or_empty(config->tls_http));
+    return question;
 }
 
 /* the record says what this process can; not while a leader of an older version writes it */
@@ -77,30 +97,13 @@ static bool left_alone(const struct node *node)
     return meta != NULL && meta->raft.now_ms - meta->raft.heard_ms > ALONE_MS;
 }
 
-static size_t own_question(const struct node *node, uint8_t *at)
-{
-    struct members_identity identity = own_identity(node);
-    struct join_question question = {.starts = node->config.starts,
-        .weight = node->config.weight,
-        .program = identity.program,
-        .prepared = identity.prepared};
-    memcpy(question.store_id, node->config.store_id, 16);
-    snprintf(question.name, sizeof question.name, "%s", node->name);
-    snprintf(question.zone, sizeof question.zone, "%s", identity.zone);
-    snprintf(question.peer, sizeof question.peer, "%s", identity.peer);
-    snprintf(question.resp, sizeof question.resp, "%s", identity.resp);
-    snprintf(question.http, sizeof question.http, "%s", identity.http);
-    snprintf(question.tls_resp, sizeof question.tls_resp, "%s", identity.tls_resp);
-    snprintf(question.tls_http, sizeof question.tls_http, "%s", identity.tls_http);
-    return join_question_encode(at, &question);
-}
-
 void announce_to_peer(struct node *node, const struct peer *peer)
 {
     uint8_t bytes[JOIN_MESSAGE_MAX];
     if (peer->confirms && program_is_told(node)) return;
+    struct join_question own = own_question(node);
     wire_send(&node->host, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number,
-        bytes_of(bytes, own_question(node, bytes)));
+        bytes_of(bytes, join_question_encode(bytes, &own)));
 }
 
 /* Asks at the addresses of --join, too, as long as the others are not found: all may have moved. */
@@ -122,7 +125,8 @@ static void ask_hints(struct node *node, bool wanted, struct bytes question)
 static void decide_self(struct node *node)
 {
     ASSERT(node_serves(node, META_RANGE));
-    struct members_identity identity = own_identity(node);
+    struct join_question own = own_question(node);
+    struct members_identity identity = identity_of(&own);
     struct members_decision decision;
     bool first = members_by_number(&node->membership.table, node->config.number) == NULL;
     if (first) {
@@ -141,12 +145,13 @@ void announce_tick(struct node *node)
     if (node->host.now_ns < node->membership.announce_ns ||
         (founding && !node_serves(node, META_RANGE)))
         return;
-    node->membership.announce_ns = node->host.now_ns + (uint64_t)ANNOUNCE_MS * 1000000;
+    node->membership.announce_ns = node->host.now_ns + ANNOUNCE_MS * MILLISECOND;
     bool told = announced(node), lost = left_alone(node), known = program_is_told(node);
     if (!(told && known) && node_serves(node, META_RANGE)) decide_self(node);
     if (node->config.io->net.ctx == NULL) return;
     uint8_t bytes[JOIN_MESSAGE_MAX];
-    struct bytes question = bytes_of(bytes, own_question(node, bytes));
+    struct join_question own = own_question(node);
+    struct bytes question = bytes_of(bytes, join_question_encode(bytes, &own));
     PEER_EACH (node, peer) {
         if (!peer->addressed) continue;
         bool leads = peer->number == membership_leader(node);
@@ -155,25 +160,6 @@ void announce_tick(struct node *node)
                 question);
     }
     ask_hints(node, !told || lost, question);
-}
-
-static struct members_identity identity_of(const struct join_question *question)
-{
-    struct members_identity identity = {
-        .name = question->name,
-        .zone = question->zone,
-        .peer = question->peer,
-        .resp = question->resp,
-        .http = question->http,
-        .tls_resp = question->tls_resp,
-        .tls_http = question->tls_http,
-        .starts = question->starts,
-        .weight = question->weight,
-        .program = question->program,
-        .prepared = question->prepared,
-    };
-    memcpy(identity.store_id, question->store_id, 16);
-    return identity;
 }
 
 /* Tells a process that it must not go on. `boot`: the one that is meant; 0: whoever is there. What an earlier process

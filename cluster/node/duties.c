@@ -1,5 +1,7 @@
 #include "cluster/node/membership_internal.h"
 
+#include "base/units.h"
+
 /* What has to be done about members from time to time. */
 
 enum {
@@ -67,12 +69,6 @@ static uint64_t odd_for_s(struct node *node, const struct member *member)
     return peer->odd_ns == 0 ? 0 : (node->host.now_ns - peer->odd_ns) / 1000000000;
 }
 
-static void forget_odd(struct node *node)
-{
-    PEER_EACH (node, peer)
-        peer->odd_ns = 0;
-}
-
 /* It has not said that it leaves, nor does it seem to be gone: a process that gets no time is still there. Where one
  * was replaced, its successor may answer at the same address. */
 static bool has_clients(const struct node *node, const struct member *member)
@@ -125,8 +121,10 @@ void node_leave(struct node *node)
 static void meta_duties(struct node *node)
 {
     ASSERT(node_serves(node, META_RANGE));
-    bool new = node->host.now_ns - node->membership.duties_ns > (uint64_t)DUTIES_GAP_MS * 1000000;
-    if (new) forget_odd(node);
+    if (node->host.now_ns - node->membership.duties_ns > DUTIES_GAP_MS * MILLISECOND) {
+        PEER_EACH (node, peer)
+            peer->odd_ns = 0;
+    }
     node->membership.duties_ns = node->host.now_ns;
     if (placement_tend(node)) return;
     uint16_t numbers[MEMBERS_MAX];

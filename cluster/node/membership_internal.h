@@ -9,11 +9,6 @@
  * reconciling.c brings their replicas to where the table wants them, duties.c does what is due. Nobody else includes
  * this. */
 
-static inline const char *text_or_empty(const char *text)
-{
-    return text == NULL ? "" : text;
-}
-
 /* The number that this process drew at its start. */
 static inline uint64_t own_boot(const struct node *node)
 {
@@ -146,7 +141,8 @@ ticket_t last_backup_execute(struct node *node, struct buffer *reply);
 /* reconciling.c */
 /* One guarded step for each range that is led here; data that nobody wants here any more goes. */
 void reconciling_tick(struct node *node);
-/* The lead of the range, which this node has, does not go home for the next ten minutes. */
-void reconciling_keep(struct node *node, struct group *group);
+/* The lead of the range, which this node has, does not go home for the next ten minutes. `giver`: the member that has
+ * transferred the lead to this node, or 0. */
+void reconciling_keep(struct node *node, struct group *group, uint16_t giver);
 
 #endif

@@ -1,23 +1,12 @@
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/node/membership_internal.h"
 
 /* Which nodes shall hold which range is a record of range 0, beside the table of members. Its leader writes the next
  * one in the same entry as the change that asks for it, so nobody ever sees one without the other. */
 
 enum { STOCK_MS = 10000 };
-
-/* What place_change() needs, for one use. */
-struct draft {
-    struct place_range *ranges;
-    struct place_work *work;
-};
-
-static void draft_free(struct draft *draft)
-{
-    free(draft->ranges);
-    free(draft->work);
-}
 
 bool placement_applied(struct node *node, struct bytes key, const struct bytes *value)
 {
@@ -90,33 +79,37 @@ static uint32_t without_idle(const struct node *node, const struct members *tabl
     return kept;
 }
 
-/* False: no memory, or no range may be placed yet. */
-static bool draft_make(struct node *node, const struct members *table, struct draft *draft_out)
+/* Fills `ranges`, which is zeroed, with the placement that the next one starts from. False: it is not known yet. */
+static bool present_placement(struct node *node, struct place_range *ranges)
 {
-    uint32_t slots = node->config.ranges + 1;
-    struct draft draft = {
-        .ranges = calloc(slots, sizeof *draft.ranges), .work = malloc(place_work_size())};
-    bool ready = draft.ranges != NULL && draft.work != NULL;
-    if (ready && node->membership.placed) {
-        memcpy(draft.ranges, node->membership.placement, slots * sizeof *draft.ranges);
-    } else if (ready) {
-        uint64_t *since = &node->membership.stock_ns;
-        if (*since == 0) *since = node->host.now_ns;
-        /* a range without a majority must not hold up the others for ever */
-        bool patient = node->host.now_ns - *since < (uint64_t)STOCK_MS * 1000000;
-        ready = take_stock(node, draft.ranges) || !patient;
+    struct node_membership *membership = &node->membership;
+    if (membership->placed) {
+        memcpy(ranges, membership->placement, (node->config.ranges + 1) * sizeof *ranges);
+        return true;
     }
-    if (!ready) {
-        draft_free(&draft);
-        return false;
+    if (membership->stock_ns == 0) membership->stock_ns = node->host.now_ns;
+    /* a range without a majority must not hold up the others for ever */
+    bool patient = node->host.now_ns - membership->stock_ns < STOCK_MS * MILLISECOND;
+    return take_stock(node, ranges) || !patient;
+}
+
+/* Returns the placement for `table`, which the caller frees. NULL: no memory, or no range may be placed yet. */
+static struct place_range *next_placement(struct node *node, const struct members *table)
+{
+    struct place_range *ranges = calloc(node->config.ranges + 1, sizeof *ranges);
+    struct place_work *work = malloc(place_work_size());
+    if (ranges == NULL || work == NULL || !present_placement(node, ranges)) {
+        free(ranges);
+        free(work);
+        return NULL;
     }
     struct place_node places[MEMBERS_MAX];
     uint32_t count = without_idle(node, table, places, members_places(table, places));
-    place_change(draft.ranges, places, count, node->config.ranges, table->replicas, draft.work);
+    place_change(ranges, places, count, node->config.ranges, table->replicas, work);
+    free(work);
     uint16_t wholes[NODE_BUCKETS_MAX];
-    place_wholes(draft.ranges, node->config.ranges, wholes, together_ranges(node, wholes));
-    *draft_out = draft;
-    return true;
+    place_wholes(ranges, node->config.ranges, wholes, together_ranges(node, wholes));
+    return ranges;
 }
 
 /* Into the open transaction. */
@@ -149,10 +142,10 @@ bool placement_follow(struct node *node, const struct members_decision *decision
     if (!asks_for_another(&node->membership.table, &after)) return true;
     if (!node->membership.placed && members_present(&after) <= 1)
         return true; /* nothing to place */
-    struct draft draft;
-    if (!draft_make(node, &after, &draft)) return true; /* placement_tend() comes back to it */
-    bool done = put(node, draft.ranges);
-    draft_free(&draft);
+    struct place_range *ranges = next_placement(node, &after);
+    if (ranges == NULL) return true; /* placement_tend() comes back to it */
+    bool done = put(node, ranges);
+    free(ranges);
     return done;
 }
 
@@ -165,16 +158,16 @@ bool placement_tend(struct node *node)
     if (!placed && members_present(table) <= 1) return false;
     size_t size = place_encoded_max(node->config.ranges);
     if (meta->raft.last != meta->applied || node_admit(node, size) != OK) return false;
-    struct draft draft;
-    if (!draft_make(node, table, &draft)) return false;
-    size_t bytes = (node->config.ranges + 1) * sizeof *draft.ranges;
-    bool fits = placed && memcmp(draft.ranges, node->membership.placement, bytes) == 0;
+    struct place_range *ranges = next_placement(node, table);
+    if (ranges == NULL) return false;
+    size_t bytes = (node->config.ranges + 1) * sizeof *ranges;
+    bool fits = placed && memcmp(ranges, node->membership.placement, bytes) == 0;
     ticket_t ticket = 0;
     if (!fits) {
         node_txn_begin(node);
-        ticket = txn_end(node, put(node, draft.ranges));
+        ticket = txn_end(node, put(node, ranges));
     }
     if (fits || ticket != 0) node->membership.tended_epoch = table->epoch;
-    draft_free(&draft);
+    free(ranges);
     return ticket != 0;
 }

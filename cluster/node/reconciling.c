@@ -1,3 +1,4 @@
+#include "base/units.h"
 #include "cluster/map/reconcile.h"
 #include "cluster/node/membership_internal.h"
 
@@ -45,45 +46,14 @@ static uint8_t erase(uint16_t *set, uint8_t count, uint16_t node)
 
 /* Those who vote now do so until the new voters have all that the old ones know: also what is kept without a leader, of
  * which the log says nothing. */
-static void begin_joint(struct raft_config *config)
+static void begin_joint(struct raft_config *config, const struct reconcile_step *step)
 {
     memcpy(config->old_voters, config->voters, sizeof config->old_voters);
     config->old_count = config->voter_count;
-}
-
-/* `config` changed by one step of the reconciler (enum reconcile_kind). */
-static void next_config(struct raft_config *config, int kind, uint16_t node, const uint16_t *voters,
-    uint8_t voter_count)
-{
-    switch (kind) {
-    case RECONCILE_ADD_LEARNER:
-        ASSERT(config->learner_count < RAFT_LEARNERS_MAX);
-        config->learner_count = insert(config->learners, config->learner_count, node);
-        break;
-    case RECONCILE_REMOVE_LEARNER:
-        config->learner_count = erase(config->learners, config->learner_count, node);
-        break;
-    case RECONCILE_PROMOTE:
-        ASSERT(config->voter_count < RAFT_VOTERS_MAX);
-        begin_joint(config);
-        config->learner_count = erase(config->learners, config->learner_count, node);
-        config->voter_count = insert(config->voters, config->voter_count, node);
-        break;
-    case RECONCILE_REMOVE_VOTER:
-        begin_joint(config);
-        config->voter_count = erase(config->voters, config->voter_count, node);
-        break;
-    case RECONCILE_JOINT:
-        begin_joint(config);
-        config->voter_count = 0;
-        for (uint8_t i = 0; i < voter_count; i++) {
-            config->voter_count = insert(config->voters, config->voter_count, voters[i]);
-            config->learner_count = erase(config->learners, config->learner_count, voters[i]);
-        }
-        break;
-    default:
-        ASSERT(false);
-    }
+    memcpy(config->voters, step->voters, step->voter_count * sizeof *step->voters);
+    config->voter_count = step->voter_count;
+    for (uint8_t i = 0; i < step->voter_count; i++)
+        config->learner_count = erase(config->learners, config->learner_count, step->voters[i]);
 }
 
 static void fill_desired(struct node *node, const struct group *group,
@@ -130,8 +100,17 @@ static bool take_step(struct group *group, const struct reconcile_step *step)
     case RECONCILE_LEAVE_JOINT:
         raft_config_leave(&group->raft.config, &next);
         break;
-    default:
-        next_config(&next, step->kind, step->node, step->voters, step->voter_count);
+    case RECONCILE_ADD_LEARNER:
+        ASSERT(next.learner_count < RAFT_LEARNERS_MAX);
+        next.learner_count = insert(next.learners, next.learner_count, step->node);
+        break;
+    case RECONCILE_REMOVE_LEARNER:
+        next.learner_count = erase(next.learners, next.learner_count, step->node);
+        break;
+    case RECONCILE_PROMOTE:
+    case RECONCILE_JOINT:
+    case RECONCILE_REMOVE_VOTER:
+        begin_joint(&next, step);
         break;
     }
     return group_propose_config(group, &next);
@@ -160,18 +139,13 @@ static uint64_t boots_of(struct node *node, uint16_t home, uint16_t giver)
         (before == NULL || !before->up ? 0 : before->boot);
 }
 
-static void keep(struct node *node, struct group *group, uint16_t giver)
+void reconciling_keep(struct node *node, struct group *group, uint16_t giver)
 {
     uint16_t home = node->membership.placement[group->id].leader;
     lead_of(group)->kept_from = home == node->config.number ? 0 : home;
     lead_of(group)->kept_giver = giver;
     lead_of(group)->kept_boots = boots_of(node, home, giver);
     lead_of(group)->kept_ns = node->host.now_ns;
-}
-
-void reconciling_keep(struct node *node, struct group *group)
-{
-    keep(node, group, 0);
 }
 
 /* The first look at a range that is led here now. If the lead came by a hand-over, and not to its home, then it was
@@ -183,7 +157,8 @@ static void note_origin(struct node *node, struct group *group)
     bool called = group->called_ns != 0 && !passed(node, group->called_ns, CALLED_MS) &&
         passed(node, node->membership.placed_ns, PLACED_MS);
     lead_of(group)->kept_from = 0;
-    if (called && place_has(wanted, group->called_by)) keep(node, group, group->called_by);
+    if (called && place_has(wanted, group->called_by))
+        reconciling_keep(node, group, group->called_by);
 }
 
 /* It stays for a while then, unless one of the two starts anew: a node that stops gives its leads away for that
@@ -260,7 +235,7 @@ static void reconcile_group(struct node *node, struct group *group)
         .change_pending = raft->config_index > raft->commit || !raft_serving(raft),
         .may_add = moves_may_add(group),
         .hurry = lead_of(group)->reconcile_ns != 0 &&
-            node->host.now_ns - lead_of(group)->reconcile_ns > (uint64_t)HURRY_MS * 1000000,
+            node->host.now_ns - lead_of(group)->reconcile_ns > HURRY_MS * MILLISECOND,
     };
     fill_desired(node, group, &input, observers);
     memcpy(input.voters, config->voters, sizeof input.voters);
@@ -283,7 +258,7 @@ static void reconcile_group(struct node *node, struct group *group)
     /* how long it has been on the way somewhere */
     if (settled && step.kind == RECONCILE_NONE) {
         /* everybody is to know where it is now, and others arrive in the same moment */
-        uint64_t soon_ns = node->host.now_ns + (uint64_t)TOLD_MS * 1000000;
+        uint64_t soon_ns = node->host.now_ns + TOLD_MS * MILLISECOND;
         if (lead_of(group)->reconcile_ns != 0 && node->membership.report_ns > soon_ns)
             node->membership.report_ns = soon_ns;
         lead_of(group)->reconcile_ns = 0;

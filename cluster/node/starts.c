@@ -142,9 +142,8 @@ void starts_keep(struct node *node, struct peer *peer)
 
 void starts_keep_all(struct node *node)
 {
-    for (uint32_t i = 0; i < node->peers.count && !node->host.failed; i++) {
-        struct peer *peer = node->peers.at[i];
-        if (peer == NULL || peer->started == 0) continue;
+    PEER_EACH (node, peer) {
+        if (peer->started == 0 || node->host.failed) continue;
         if (peer->logged_boot != peer->started_boot)
             log_start(node, peer);
         else
