@@ -1,5 +1,8 @@
 #include "base/text.h"
 
+#include <stdarg.h>
+#include <stdio.h>
+
 /* Unicode's white space, then what has no width: marks of joining, of direction and of byte order. The last stand
  * within texts, too, where files were put together. */
 static const char *const blanks[] = {" ", "\t", "\r", "\n", "\v", "\f", "\xc2\x85", "\u00a0",
@@ -9,11 +12,6 @@ static const char *const blanks[] = {" ", "\t", "\r", "\n", "\v", "\f", "\xc2\x8
 enum { BLANKS = sizeof blanks / sizeof *blanks };
 
 static const char byte_order_mark[] = "\ufeff";
-
-static struct bytes behind(struct bytes text, size_t size)
-{
-    return bytes_of(text.at + size, text.size - size);
-}
 
 size_t text_blank(struct bytes text)
 {
@@ -58,7 +56,7 @@ bool text_is_utf8(struct bytes text)
     while (text.size > 0) {
         size_t size = text_character(text);
         if (size == 0) return false;
-        text = behind(text, size);
+        text = bytes_skip(text, size);
     }
     return true;
 }
@@ -71,7 +69,7 @@ const char *text_open(struct bytes file, struct bytes *text_out)
     bool wide = file.size >= 2 && (file.at[0] == 0) != (file.at[1] == 0);
     if (marked || wide) return "is UTF-16, as some programs save text; save it as UTF-8";
     struct bytes mark = bytes_of_text(byte_order_mark);
-    *text_out = behind(file, bytes_have_prefix(file, mark) ? mark.size : 0);
+    *text_out = bytes_skip(file, bytes_have_prefix(file, mark) ? mark.size : 0);
     return NULL;
 }
 
@@ -82,16 +80,16 @@ bool text_line(struct bytes *rest, struct bytes *line_out)
     while (size < rest->size && rest->at[size] != '\n' && rest->at[size] != '\r')
         size++;
     *line_out = bytes_of(rest->at, size);
-    *rest = behind(*rest, size);
+    *rest = bytes_skip(*rest, size);
     size_t end = bytes_have_prefix(*rest, bytes_of_text("\r\n")) ? 2 : rest->size > 0;
-    *rest = behind(*rest, end);
+    *rest = bytes_skip(*rest, end);
     return true;
 }
 
 struct bytes text_trim(struct bytes text)
 {
     for (size_t size; (size = text_blank(text)) > 0;)
-        text = behind(text, size);
+        text = bytes_skip(text, size);
     for (size_t size; (size = last_blank(text)) > 0;)
         text.size -= size;
     return text;
@@ -122,7 +120,7 @@ static bool unquote(struct bytes text, struct bytes *inner_out)
     const uint8_t *end = memchr(text.at + 1, text.at[0], text.size - 1);
     if (end == NULL) return false;
     size_t size = (size_t)(end - text.at) + 1;
-    struct bytes rest = text_trim(behind(text, size));
+    struct bytes rest = text_trim(bytes_skip(text, size));
     if (rest.size > 0 && strchr(remarks, rest.at[0]) == NULL) return false;
     *inner_out = bytes_of(text.at + 1, size - 2);
     return true;
@@ -137,9 +135,18 @@ struct bytes text_value(struct bytes text)
 
 bool text_is_unclear(struct bytes text)
 {
-    struct bytes inner, rest = behind(text, text_before(text, remarks).size);
+    struct bytes inner, rest = bytes_skip(text, text_before(text, remarks).size);
     if (rest.size < 2 || unquote(text_trim(text), &inner)) return false;
-    return rest.at[1] != rest.at[0] && text_blank(behind(rest, 1)) == 0;
+    return rest.at[1] != rest.at[0] && text_blank(bytes_skip(rest, 1)) == 0;
+}
+
+void text_append(char *text, size_t size, const char *format, ...)
+{
+    size_t used = strlen(text);
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text + used, size - used, format, arguments);
+    va_end(arguments);
 }
 
 const char *text_password(struct bytes file, struct bytes *password_out)

@@ -28,6 +28,10 @@ size_t text_blank(struct bytes text);
 size_t text_character(struct bytes text);
 bool text_is_utf8(struct bytes text);
 
+/* Appends printf-formatted text to the C string in `text`, which has `size` bytes. What does not fit is cut off. */
+void text_append(char *text, size_t size, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
 /* The password in a file, or in a line that was typed: all of its first line, whatever that has. NULL, or why there is
  * none: "has ...". */
 const char *text_password(struct bytes file, struct bytes *password_out);

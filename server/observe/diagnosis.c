@@ -1,10 +1,7 @@
 #include "server/observe/diagnosis.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-#include <string.h>
-
 #include "base/check.h"
+#include "base/text.h"
 
 enum {
     MAJORITY_PATIENCE_MS = 1000, /* a broken connection is made again; a write waits for longer */
@@ -311,25 +308,14 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
 
 /* ---- words ---- */
 
-static void append(char *text, size_t size, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-static void append(char *text, size_t size, const char *format, ...)
-{
-    size_t used = strlen(text);
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(text + used, size - used, format, arguments);
-    va_end(arguments);
-}
-
 #define WAIT_ADVICE "stop no node until `duramen status --wait` says OK"
 
 /* Adds a clause to `why` or `advice`. */
 #define SAY(text, ...)                                                                             \
-    (append(text, VERDICT_TEXT_MAX, "%s", (text)[0] == '\0' ? "" : "; "),                          \
-        append(text, VERDICT_TEXT_MAX, __VA_ARGS__))
+    (text_append(text, VERDICT_TEXT_MAX, "%s", (text)[0] == '\0' ? "" : "; "),                     \
+        text_append(text, VERDICT_TEXT_MAX, __VA_ARGS__))
 #define NOTE(verdict, ...)                                                                         \
-    append((verdict)->notes[next_note(verdict)], VERDICT_NOTE_MAX, __VA_ARGS__)
+    text_append((verdict)->notes[next_note(verdict)], VERDICT_NOTE_MAX, __VA_ARGS__)
 
 static uint32_t next_note(struct verdict *verdict)
 {
@@ -353,10 +339,10 @@ static struct names names_of(const struct diagnosis *diagnosis, member_test *tes
         if (!test(member)) continue;
         if (shown++ == 0) names.first = member->name;
         const char *before = shown == 1 ? "" : shown == names.count ? " and " : ", ";
-        append(names.text, sizeof names.text, "%s%s", before, member->name);
+        text_append(names.text, sizeof names.text, "%s%s", before, member->name);
     }
     if (shown < names.count)
-        append(names.text, sizeof names.text, " and %u more", names.count - shown);
+        text_append(names.text, sizeof names.text, " and %u more", names.count - shown);
     return names;
 }
 
@@ -474,10 +460,10 @@ static void say_refusals(const struct diagnosis *diagnosis, struct verdict *verd
     const char *before = " (";
     for (int blockage = BLOCKAGE_MAJORITY; blockage < BLOCKAGES; blockage++) {
         if (diagnosis->refusing[blockage] == 0) continue;
-        append(verdict->why, VERDICT_TEXT_MAX, "%s%s", before, lacks[blockage]);
+        text_append(verdict->why, VERDICT_TEXT_MAX, "%s%s", before, lacks[blockage]);
         before = ", ";
     }
-    append(verdict->why, VERDICT_TEXT_MAX, ")");
+    text_append(verdict->why, VERDICT_TEXT_MAX, ")");
 }
 
 static void say_well(const struct diagnosis *diagnosis, struct verdict *verdict)
@@ -519,7 +505,7 @@ bool diagnosis_is_fragile(const struct diagnosis *diagnosis, char sentence_out[V
     struct names left = names_of(diagnosis, carries_on);
     if (left.count == 0 || left.count >= 3) return false;
     sentence_out[0] = '\0';
-    append(sentence_out, VERDICT_NOTE_MAX,
+    text_append(sentence_out, VERDICT_NOTE_MAX,
         left.count == 2 ? "only two running nodes are left, %s, and the failure of either now "
                           "stops %s; add a third with --join"
                         : "only one running node is left, %s, and its failure now stops %s and may "
