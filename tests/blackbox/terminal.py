@@ -192,11 +192,15 @@ class Terminal:
     def text(self):
         return "\n".join(self.lines())
 
+    def is_drawing(self):
+        """A full-screen program has drawn only part of a frame, so rows of the last frame may still show."""
+        return 1049 in self.screen.modes and self.screen.row < self.screen.rows - 1 and not self.raw.endswith(b"\033[J")
+
     def wait_for(self, *patterns, seconds=60.0):
         """Returns the screen's text when it has all these regular expressions at once; ^ and $ are about lines."""
         def shown():
             text = self.text()
-            return all(re.search(pattern, text, re.M) for pattern in patterns) and (text,)
+            return not self.is_drawing() and all(re.search(pattern, text, re.M) for pattern in patterns) and (text,)
 
         try:
             return eventually(shown, seconds, "the screen shows %r" % (patterns,))[0]
