@@ -151,15 +151,16 @@ static void run_collection_scan(struct call *call)
 
 const struct command commands_collection_scan[] = {
     {"hscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
-        "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "hash", "2.8.0", PAGE,
+        "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "2.8.0", PAGE,
         "Incrementally iterate the fields and values of a hash", .kind = KIND_SCAN,
-        .variant = TYPE_HASH},
+        .variant = TYPE_HASH, .group = "hash"},
     {"sscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
-        "key cursor [MATCH pattern] [COUNT count]", "set", "2.8.0", PAGE,
-        "Incrementally iterate the members of a set", .kind = KIND_SCAN, .variant = TYPE_SET},
+        "key cursor [MATCH pattern] [COUNT count]", "2.8.0", PAGE,
+        "Incrementally iterate the members of a set", .kind = KIND_SCAN, .variant = TYPE_SET,
+        .group = "set"},
     {"zscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
-        "key cursor [MATCH pattern] [COUNT count]", "sorted-set", "2.8.0", PAGE,
+        "key cursor [MATCH pattern] [COUNT count]", "2.8.0", PAGE,
         "Incrementally iterate the members and scores of a sorted set", .kind = KIND_SCAN,
-        .variant = TYPE_ZSET},
+        .variant = TYPE_ZSET, .group = "sorted-set"},
     {.name = NULL},
 };

@@ -180,16 +180,16 @@ static void run_stored_put(struct call *call)
 }
 
 const struct command commands_dump[] = {
-    {"dump", 2, COMMAND_READ, ONE_KEY(READ), run_dump, "key", "generic", "2.6.0",
-        "O(size of the value)", "Get the value of a key in the format of Redis"},
+    {"dump", 2, COMMAND_READ, ONE_KEY(READ), run_dump, "key", "2.6.0", "O(size of the value)",
+        "Get the value of a key in the format of Redis"},
     {"restore", -4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_restore,
-        "key ttl-ms dump [REPLACE] [ABSTTL]", "generic", "2.6.0", "O(size of the value)",
+        "key ttl-ms dump [REPLACE] [ABSTTL]", "2.6.0", "O(size of the value)",
         "Create a key from what DUMP has given", .categories = "@keyspace @write @slow @dangerous"},
-    {"stored|get", 3, COMMAND_READ | COMMAND_VERSIONED, ONE_KEY(READ), run_stored_get, "",
-        "generic", "1.0.0", "O(1)", "Get a small collection as it is stored", .permitted_as = "get",
+    {"stored|get", 3, COMMAND_READ | COMMAND_VERSIONED, ONE_KEY(READ), run_stored_get, "", "1.0.0",
+        "O(1)", "Get a small collection as it is stored", .permitted_as = "get",
         .categories = "@keyspace @read"},
     {"stored|put", 5, COMMAND_WRITE | COMMAND_VERSIONED, ONE_KEY(READ_WRITE), run_stored_put, "",
-        "generic", "1.0.0", "O(1)", "Set a small collection as it was stored",
-        .permitted_as = "set", .categories = "@keyspace @write"},
+        "1.0.0", "O(1)", "Set a small collection as it was stored", .permitted_as = "set",
+        .categories = "@keyspace @write"},
     {.name = NULL},
 };

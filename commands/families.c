@@ -8,21 +8,30 @@
 
 void commands_register(void)
 {
-    static const struct command *const families[] = {commands_string, commands_key,
-        commands_keyspace, commands_expire, commands_transaction, commands_once, commands_own,
-        commands_bitmap, commands_hyperloglog, commands_lcs, commands_dump, commands_bucket,
-        commands_hash, commands_field_expiry, commands_collection_scan, commands_list, commands_set,
-        commands_job, commands_script, commands_function, commands_versioned, commands_zset,
-        commands_zset_range, commands_zset_combine, commands_stream, commands_stream_write,
-        commands_stream_read, commands_stream_group, commands_stream_pending, commands_stream_info,
-        commands_geo, commands_pubsub, commands_sort};
+    static const struct {
+        const struct command *rows;
+        const char *group;
+    } families[] = {{commands_string, "string"}, {commands_key, "generic"},
+        {commands_keyspace, "generic"}, {commands_expire, "generic"},
+        {commands_transaction, "transactions"}, {commands_once, "generic"},
+        {commands_own, "generic"}, {commands_bitmap, "bitmap"},
+        {commands_hyperloglog, "hyperloglog"}, {commands_lcs, "string"}, {commands_dump, "generic"},
+        {commands_bucket, "server"}, {commands_hash, "hash"}, {commands_field_expiry, "hash"},
+        {commands_collection_scan, NULL}, {commands_list, "list"}, {commands_set, "set"},
+        {commands_job, "generic"}, {commands_script, "scripting"}, {commands_function, "scripting"},
+        {commands_versioned, "string"}, {commands_zset, "sorted-set"},
+        {commands_zset_range, "sorted-set"}, {commands_zset_combine, "sorted-set"},
+        {commands_stream, "stream"}, {commands_stream_write, "stream"},
+        {commands_stream_read, "stream"}, {commands_stream_group, "stream"},
+        {commands_stream_pending, "stream"}, {commands_stream_info, "stream"},
+        {commands_geo, "geo"}, {commands_pubsub, "pubsub"}, {commands_sort, "generic"}};
     modules_register();
-    if (command_find(bytes_of_text(families[0]->name)) != NULL) return;
+    if (command_find(bytes_of_text(families[0].rows->name)) != NULL) return;
     mode_register(&mode_directory);
     mode_register(&mode_quorum);
     mode_register(&mode_gossip);
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
-        command_table_add(families[i]);
+        command_table_add(families[i].rows, families[i].group);
     }
     users_index_commands();
 }

@@ -153,17 +153,14 @@ static void run_pfselftest(struct call *call)
 
 const struct command commands_hyperloglog[] = {
     {"pfadd", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_pfadd,
-        "key [element]...", "hyperloglog", "2.8.9", "O(1) for each element",
-        "Add elements to a HyperLogLog"},
-    {"pfcount", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_pfcount, "key...",
-        "hyperloglog", "2.8.9", PER_KEY,
-        "Estimate how many different elements HyperLogLogs have seen"},
+        "key [element]...", "2.8.9", "O(1) for each element", "Add elements to a HyperLogLog"},
+    {"pfcount", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_pfcount, "key...", "2.8.9",
+        PER_KEY, "Estimate how many different elements HyperLogLogs have seen"},
     {"pfdebug", 3, COMMAND_WRITE | COMMAND_ADMIN, SPECS(KEY_AT(2, READ_WRITE)), run_pfdebug,
-        "subcommand key", "hyperloglog", "2.8.9", "O(1)", "Look into a HyperLogLog"},
+        "subcommand key", "2.8.9", "O(1)", "Look into a HyperLogLog"},
     {"pfmerge", -2, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_RANGE(2, -1, READ)),
-        run_pfmerge, "target [key]...", "hyperloglog", "2.8.9", PER_KEY,
-        "Merge HyperLogLogs into one"},
-    {"pfselftest", 1, COMMAND_ADMIN, NO_KEYS, run_pfselftest, "", "hyperloglog", "2.8.9", "O(1)",
+        run_pfmerge, "target [key]...", "2.8.9", PER_KEY, "Merge HyperLogLogs into one"},
+    {"pfselftest", 1, COMMAND_ADMIN, NO_KEYS, run_pfselftest, "", "2.8.9", "O(1)",
         "Check the encodings and the estimator of HyperLogLogs"},
     {.name = NULL},
 };

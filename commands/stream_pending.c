@@ -306,17 +306,17 @@ static void run_xautoclaim(struct call *call)
 
 const struct command commands_stream_pending[] = {
     {"xack", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
-        run_xack, "key group id...", "stream", "5.0.0", "O(log N) for each id",
+        run_xack, "key group id...", "5.0.0", "O(log N) for each id",
         "Acknowledge entries, so that they are no longer pending"},
     {"xautoclaim", -6, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_xautoclaim,
-        "key group consumer idle-ms first [COUNT count] [JUSTID]", "stream", "6.2.0",
+        "key group consumer idle-ms first [COUNT count] [JUSTID]", "6.2.0",
         "O(log N) for each entry", "Give a consumer entries that have been pending for long"},
     {"xclaim", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ_WRITE), run_xclaim,
         "key group consumer idle-ms id... [IDLE ms] [TIME time-ms] [RETRYCOUNT count] [FORCE] "
         "[JUSTID]",
-        "stream", "5.0.0", "O(log N) for each id", "Give pending entries to another consumer"},
+        "5.0.0", "O(log N) for each id", "Give pending entries to another consumer"},
     {"xpending", -3, COMMAND_READ, ONE_KEY(READ), run_xpending,
-        "key group [[IDLE ms] first last count [consumer]]", "stream", "5.0.0",
+        "key group [[IDLE ms] first last count [consumer]]", "5.0.0",
         "O(log N) for each entry or consumer", "Get the pending entries of a group"},
     {.name = NULL},
 };

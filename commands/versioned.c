@@ -216,16 +216,16 @@ static bool check_request(const struct permission_check *check)
 
 const struct command commands_versioned[] = {
     {"kv|get", VERSIONED_ARITY, COMMAND_READ | COMMAND_FAST | COMMAND_VERSIONED, ONE_KEY(READ),
-        run_get, "", "string", "1.0.0", "O(1)", "Get the value of a key with its version",
+        run_get, "", "1.0.0", "O(1)", "Get the value of a key with its version",
         .check_permissions = check_request, .permitted_as = "get"},
     {"kv|put", VERSIONED_ARITY, COMMAND_WRITE | COMMAND_FAST | COMMAND_VERSIONED,
-        ONE_KEY(OVERWRITE), run_put, "", "string", "1.0.0", "O(1)",
+        ONE_KEY(OVERWRITE), run_put, "", "1.0.0", "O(1)",
         "Set the value of a key, if its version is as expected", .check_permissions = check_request,
         .permitted_as = "set"},
     {"kv|delete", VERSIONED_ARITY,
         COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES | COMMAND_DELETES | COMMAND_VERSIONED,
-        ONE_KEY(WRITE), run_delete, "", "generic", "1.0.0", "O(1)",
+        ONE_KEY(WRITE), run_delete, "", "1.0.0", "O(1)",
         "Delete a key, if its version is as expected", .check_permissions = check_request,
-        .permitted_as = "del"},
+        .permitted_as = "del", .group = "generic"},
     {.name = NULL},
 };

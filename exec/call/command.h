@@ -88,7 +88,6 @@ struct command {
     /* The arguments, for help and COMMAND DOCS. A word in lower case is a value, any other stands for itself. [a] is
      * optional, a... repeats, and a|b is a choice that reaches to the enclosing brackets or parentheses. */
     const char *syntax;
-    const char *group; /* as in COMMAND DOCS: string, generic, server, ... */
     const char *since;
     const char *complexity;
     const char *summary;
@@ -97,6 +96,8 @@ struct command {
     enum command_kind kind; /* a subcommand that sets none has that of its container */
     uint32_t variant; /* tells a `run` that several rows share which command it runs, such as LEFT for LPOP */
     uint32_t inner_at; /* see COMMAND_WRAPS */
+    const char
+        *group; /* as in COMMAND DOCS: string, generic, server, ...; NULL: that of its family */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
     const char *categories;
     /* Completes keys->runs where the specs are not enough: finds the keys among the options, or lowers an access
@@ -118,8 +119,9 @@ struct command {
     uint32_t subcommands; /* how many it has */
 };
 
-/* Adds a family: rows up to one with a NULL name. Called before any other thread looks at the table. */
-void command_table_add(const struct command *family);
+/* Adds a family: rows up to one with a NULL name. `group` is for the rows that state none. Called before any other
+ * thread looks at the table. */
+void command_table_add(const struct command *family, const char *group);
 /* NULL if unknown. Case-insensitive. */
 const struct command *command_find(struct bytes name);
 const struct command *command_table(uint32_t *count_out);

@@ -77,7 +77,7 @@ static void derive_keys(struct command *command)
     ASSERT(command->only_key < (uint32_t)abs(command->arity));
 }
 
-void command_table_add(const struct command *family)
+void command_table_add(const struct command *family, const char *group)
 {
     for (; family->name != NULL; family++) {
         size_t size = strlen(family->name);
@@ -87,6 +87,7 @@ void command_table_add(const struct command *family)
         ASSERT(command_has(family, COMMAND_VERSIONED) == (family->permitted_as != NULL));
         struct command *command = &command_index.commands[command_index.count];
         *command = *family;
+        if (command->group == NULL) command->group = group;
         if (!command_is_top_level(family) && !command_has(family, COMMAND_VERSIONED)) {
             struct bytes name = bytes_of(family->name, strcspn(family->name, "|"));
             struct command *container = &command_index.commands[command_place(command_find(name))];

@@ -187,7 +187,7 @@ static void run_once(struct call *call)
 
 const struct command commands_once[] = {
     {"duramen.once", -5, COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_WRAPS, NO_KEYS, run_once,
-        "client sequence command [argument]...", "generic", "1.0.0", "That of the command",
+        "client sequence command [argument]...", "1.0.0", "That of the command",
         "Run a command that writes once for a client and sequence number, however often it is sent",
         .inner_at = ONCE_WRAPPED},
     {.name = NULL},

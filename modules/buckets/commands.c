@@ -389,29 +389,29 @@ static void run_select(struct call *call)
 }
 
 const struct command commands_bucket[] = {
-    {"bucket", -2, 0, NO_KEYS, NULL, "", "server", "1.0.0", "Depends on subcommand",
+    {"bucket", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand",
         "A container for commands about buckets"},
     {"bucket|create", -5, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2)), run_create,
         "bucket MODE (leader|directory|quorum|gossip) [TOGETHER] [REPLICAS count] [PROTOCOL "
         "(arrow|ivy|arvy)] [POLICY policy] [TREE tree] [MAXKEYS count] [MAXBYTES size] [EVICTION "
         "policy]",
-        "server", "1.0.0", "O(1)", "Create a bucket with the given mode",
+        "1.0.0", "O(1)", "Create a bucket with the given mode",
         .categories = "@admin @slow @dangerous"},
     {"bucket|drop", 3, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_drop, "bucket",
-        "server", "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
+        "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
         .categories = "@keyspace @write @admin @slow @dangerous"},
-    {"bucket|help", 2, 0, NO_KEYS, reply_help, "", "server", "1.0.0", "O(1)",
+    {"bucket|help", 2, 0, NO_KEYS, reply_help, "", "1.0.0", "O(1)",
         "Return helpful text about the different subcommands", .help = bucket_help},
     {"bucket|info", 3, COMMAND_FOLLOWS, SPECS(BUCKET_AT(2), ALL_KEYS(READ)), run_info, "bucket",
-        "server", "1.0.0", "O(1)", "What kind of bucket it is"},
-    {"bucket|list", 2, 0, NO_KEYS, run_list, "", "server", "1.0.0", "O(N) with the buckets",
+        "1.0.0", "O(1)", "What kind of bucket it is"},
+    {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) with the buckets",
         "All named buckets"},
     {"bucket|set", -4, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_set,
-        "bucket (TOGETHER|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "server", "1.0.0",
+        "bucket (TOGETHER|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "1.0.0",
         "O(N) with the ranges", "Set the quota of a bucket, or keep its keys in one range",
         .categories = "@admin @slow @dangerous"},
     {"select", 2, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_SELECTS,
-        SPECS(BUCKET_AT(1)), run_select, "bucket", "connection", "1.0.0", "O(1)",
-        "Change the selected database or bucket for the current connection"},
+        SPECS(BUCKET_AT(1)), run_select, "bucket", "1.0.0", "O(1)",
+        "Change the selected database or bucket for the current connection", .group = "connection"},
     {.name = NULL},
 };

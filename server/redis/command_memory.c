@@ -118,19 +118,19 @@ static const char *const memory_help[] = {
 };
 
 const struct command commands_memory[] = {
-    {"memory", -2, 0, NO_KEYS, NULL, "", "server", "4.0.0", "Depends on subcommand.",
+    {"memory", -2, 0, NO_KEYS, NULL, "", "4.0.0", "Depends on subcommand.",
         "A container for memory diagnostics commands"},
-    {"memory|help", 2, 0, NO_KEYS, reply_help, "", "server", "4.0.0", "O(1)",
+    {"memory|help", 2, 0, NO_KEYS, reply_help, "", "4.0.0", "O(1)",
         "Show helpful text about the different subcommands", .help = memory_help},
     {"memory|usage", -3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_memory_usage,
-        "key [SAMPLES count]", "server", "4.0.0", "O(1)", "Estimate the memory usage of a key"},
-    {"memory|doctor", 2, 0, NO_KEYS, run_memory_doctor, "", "server", "4.0.0", "O(1)",
+        "key [SAMPLES count]", "4.0.0", "O(1)", "Estimate the memory usage of a key"},
+    {"memory|doctor", 2, 0, NO_KEYS, run_memory_doctor, "", "4.0.0", "O(1)",
         "Outputs memory problems report"},
-    {"memory|malloc-stats", 2, 0, NO_KEYS, run_memory_malloc_stats, "", "server", "4.0.0", "O(1)",
+    {"memory|malloc-stats", 2, 0, NO_KEYS, run_memory_malloc_stats, "", "4.0.0", "O(1)",
         "Show allocator internal stats"},
-    {"memory|purge", 2, 0, NO_KEYS, run_memory_purge, "", "server", "4.0.0",
+    {"memory|purge", 2, 0, NO_KEYS, run_memory_purge, "", "4.0.0",
         "Depends on how much memory is free", "Ask the allocator to release memory"},
-    {"memory|stats", 2, COMMAND_COUNTS | COMMAND_FOLLOWS, NO_KEYS, run_memory_stats, "", "server",
-        "4.0.0", "O(1)", "Show memory usage details"},
+    {"memory|stats", 2, COMMAND_COUNTS | COMMAND_FOLLOWS, NO_KEYS, run_memory_stats, "", "4.0.0",
+        "O(1)", "Show memory usage details"},
     {.name = NULL},
 };

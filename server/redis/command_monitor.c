@@ -125,6 +125,6 @@ static void run_monitor(struct call *call)
 
 const struct command commands_monitor[] = {
     {"monitor", 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_ALL_BUCKETS, SPECS(ALL_KEYS(READ)),
-        run_monitor, "", "server", "1.0.0", "O(1)", "Listen for all commands that clients send"},
+        run_monitor, "", "1.0.0", "O(1)", "Listen for all commands that clients send"},
     {.name = NULL},
 };

@@ -264,17 +264,15 @@ static void run_trackinginfo(struct call *call)
 
 const struct command commands_tracking[] = {
     {"client|caching", 3, COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_caching, "YES|NO",
-        "connection", "6.0.0", "O(1)",
-        "Instruct the server about tracking or not keys in the next request",
+        "6.0.0", "O(1)", "Instruct the server about tracking or not keys in the next request",
         .kind = KIND_CLIENT_CACHING},
-    {"client|getredir", 2, COMMAND_LOADING, NO_KEYS, run_getredir, "", "connection", "6.0.0",
-        "O(1)", "Get tracking notifications redirection client ID if any"},
+    {"client|getredir", 2, COMMAND_LOADING, NO_KEYS, run_getredir, "", "6.0.0", "O(1)",
+        "Get tracking notifications redirection client ID if any"},
     {"client|tracking", -3, COMMAND_LOADING, NO_KEYS, run_tracking,
-        "(ON|OFF) [REDIRECT id] [BCAST] [PREFIX prefix]... [OPTIN|OPTOUT] [NOLOOP]", "connection",
-        "6.0.0", "O(1). Some options may introduce additional complexity.",
+        "(ON|OFF) [REDIRECT id] [BCAST] [PREFIX prefix]... [OPTIN|OPTOUT] [NOLOOP]", "6.0.0",
+        "O(1). Some options may introduce additional complexity.",
         "Enable or disable server assisted client side caching support"},
-    {"client|trackinginfo", 2, COMMAND_LOADING, NO_KEYS, run_trackinginfo, "", "connection",
-        "6.2.0", "O(1)",
+    {"client|trackinginfo", 2, COMMAND_LOADING, NO_KEYS, run_trackinginfo, "", "6.2.0", "O(1)",
         "Return information about server assisted client side caching for the connection"},
     {.name = NULL},
 };
