@@ -29,15 +29,11 @@ static bool legal_bucket_name(struct bytes name)
 
 static bool numbered_bucket(struct bytes name, uint16_t *bucket_out)
 {
-    if (name.size == 0 || name.size > 2) return false;
-    uint16_t number = 0;
-    for (size_t i = 0; i < name.size; i++) {
-        if (name.at[i] < '0' || name.at[i] > '9') return false;
-        number = (uint16_t)(number * 10 + (name.at[i] - '0'));
-    }
-    if (name.size == 2 && name.at[0] == '0') return false;
-    *bucket_out = number;
-    return number < NODE_BUCKETS_NUMBERED;
+    uint64_t number;
+    bool padded = name.size > 1 && name.at[0] == '0';
+    if (padded || !bytes_decimal(name, NODE_BUCKETS_NUMBERED - 1, &number)) return false;
+    *bucket_out = (uint16_t)number;
+    return true;
 }
 
 /* The one of a record; NULL: there is no such id. */
@@ -194,11 +190,7 @@ static void note_proposed(struct node *node, uint16_t id, bool used)
 
 static bool put_generation(struct node *node, struct bytes key, uint32_t generation)
 {
-    uint8_t *value = generation == 0
-        ? NULL
-        : node_put_in(node, META_RANGE, META_BUCKET, key, GENERATION_SIZE, 0);
-    if (value != NULL) store_u32(value, generation);
-    return generation == 0 || value != NULL;
+    return generation == 0 || txn_put_u32(node, META_RANGE, META_BUCKET, key, generation);
 }
 
 static enum err put_name(struct node *node, struct bytes name, const struct bucket_record *record)
@@ -228,21 +220,6 @@ enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *recor
 enum err bucket_write(struct node *node, const struct bucket_record *record)
 {
     return put_name(node, bytes_of_text(node_bucket_name(node, record->id)), record);
-}
-
-enum err bucket_count_closing(struct node *node, uint32_t *closing_out)
-{
-    struct bytes key = bytes_of_text(META_CLOSINGS_KEY);
-    struct value value;
-    enum err err = node_get_in(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &value);
-    if (err != OK && err != ERR_NOT_FOUND) return err;
-    if (err == OK && value.bytes.size != sizeof(uint32_t)) return ERR_CORRUPT;
-    uint32_t closing = err == OK ? load_u32(value.bytes.at) + 1 : 1;
-    uint8_t *at = node_put_in(node, META_RANGE, META_BUCKET, key, sizeof closing, 0);
-    if (at == NULL) return ERR_NOMEM;
-    store_u32(at, closing);
-    *closing_out = closing;
-    return OK;
 }
 
 static enum err read_quota(struct node *node, uint16_t id, struct bucket_quota *quota_out)

@@ -23,10 +23,8 @@ bool level_note_use(struct node *node, uint16_t range)
     struct lead *lead = lead_of(group_of(&node->host, range));
     if (!lead->level_used) lead->level_used = says_used(node, NODE_COMMITTED, range);
     if (lead->level_used || says_used(node, NODE_PENDING, range)) return true;
-    uint8_t *at = node_put_in(
-        node, range, used_bucket(node, range), bytes_of_text(used_key), sizeof(uint32_t), 0);
-    if (at != NULL) store_u32(at, LEVEL_COLLECTIONS);
-    return at != NULL;
+    return txn_put_u32(
+        node, range, used_bucket(node, range), bytes_of_text(used_key), LEVEL_COLLECTIONS);
 }
 
 bool level_is_used(struct node *node, uint16_t range)

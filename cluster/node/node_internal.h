@@ -358,13 +358,18 @@ bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct
 /* As node_get_in(), and finds expired keys too. */
 enum err read_with_expired(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;
+/* Reads a record whose value is a u32; a missing record is 0. ERR_CORRUPT: the value has another size. */
+enum err read_u32(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, uint32_t *number_out) MUST_CHECK;
+/* Puts such a record in the open transaction. False: no room. */
+bool txn_put_u32(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint32_t number);
 /* Takes note of a record of META_BUCKET. */
 void bucket_load(struct node *node, struct bytes key, struct bytes value);
 /* The bucket's record in the pending view of range 0; ERR_NOT_FOUND: it is dropped there. */
 enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *record_out) MUST_CHECK;
-/* In the open transaction: writes one that was read; counts one more closing, and gives its number. */
+/* In the open transaction: writes one that was read. */
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
-enum err bucket_count_closing(struct node *node, uint32_t *closing_out) MUST_CHECK;
 
 /* users.c: range 0 has come as a stored record of META_BUCKET, as a whole copy, as an entry */
 void users_loaded(struct node *node, struct bytes key, struct bytes value);
@@ -390,9 +395,6 @@ uint16_t together_choose(const struct node *node, uint16_t id);
 void together_tend(struct node *node);
 
 /* numbers.c: numbers of buckets are given out again */
-/* A number that the range keeps in NUMBERS_BUCKET; 0 if it has none. */
-enum err numbers_read(struct node *node, enum node_view view, uint16_t range, struct bytes key,
-    uint32_t *number_out) MUST_CHECK;
 /* OK: what the range has under this number is that bucket's. ERR_NOT_FOUND: it is an older one's, or this node has not
  * heard of all. Another error: it cannot be read. */
 enum err numbers_look(

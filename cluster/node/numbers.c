@@ -13,8 +13,6 @@
  *
  * In range 0 is the present one. */
 
-static const char range_key[] = NUMBERS_GENERATION_KEY;
-
 /* The bucket of clients that keys under this number belong to: also what is hidden of it. 0: none of those
  * that have names. */
 static uint16_t owner_of(uint16_t bucket)
@@ -43,23 +41,11 @@ static bool is_there(const struct named_bucket *bucket)
 
 /* ---- what a range has ---- */
 
-enum err numbers_read(
-    struct node *node, enum node_view view, uint16_t range, struct bytes key, uint32_t *number_out)
-{
-    struct value value;
-    *number_out = 0;
-    enum err err = node_get_in(node, view, range, NUMBERS_BUCKET, key, &value);
-    if (err == ERR_NOT_FOUND) return OK;
-    if (err == OK && value.bytes.size != sizeof(uint32_t)) err = ERR_CORRUPT;
-    if (err == OK) *number_out = load_u32(value.bytes.at);
-    return err;
-}
-
 static enum err generation_of(
     struct node *node, enum node_view view, uint16_t range, uint32_t *generation_out)
 {
-    return numbers_read(
-        node, view, range, bytes_of(range_key, sizeof range_key - 1), generation_out);
+    return read_u32(
+        node, view, range, NUMBERS_BUCKET, bytes_of_text(NUMBERS_GENERATION_KEY), generation_out);
 }
 
 static bool has_numbers(const struct node *node, uint16_t range)
@@ -128,11 +114,8 @@ static bool renew(struct node *node, uint16_t range)
     uint32_t before;
     if (generation_of(node, NODE_PENDING, range, &before) != OK) return false;
     if (before >= node->buckets.generation) return false;
-    uint8_t *at = node_put_in(node, range, NUMBERS_BUCKET,
-        bytes_of(range_key, sizeof range_key - 1), sizeof(uint32_t), 0);
-    if (at == NULL) return false;
-    store_u32(at, node->buckets.generation);
-    bool room = true;
+    bool room = txn_put_u32(node, range, NUMBERS_BUCKET, bytes_of_text(NUMBERS_GENERATION_KEY),
+        node->buckets.generation);
     for (uint32_t i = 0; i < node->buckets.count && room; i++) {
         const struct named_bucket *named = &node->buckets.named[i];
         if (is_there(named) && named->generation <= before) continue;

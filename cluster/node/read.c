@@ -80,6 +80,18 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
     return OK;
 }
 
+enum err read_u32(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, uint32_t *number_out)
+{
+    struct value value;
+    *number_out = 0;
+    enum err err = node_get_in(node, view, range, bucket, key, &value);
+    if (err == ERR_NOT_FOUND) return OK;
+    if (err == OK && value.bytes.size != sizeof(uint32_t)) err = ERR_CORRUPT;
+    if (err == OK) *number_out = load_u32(value.bytes.at);
+    return err;
+}
+
 bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
 {
     struct value value;
@@ -333,30 +345,21 @@ bool node_counted(struct node *node)
     return false;
 }
 
-/* Keys that the ranges of this node have of older buckets of the same number. */
-static uint64_t count_older(
-    struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket)
-{
-    uint64_t keys = 0;
-    uint32_t first = only_range == 0 ? 1 : only_range;
-    uint32_t last = only_range == 0 ? node->config.ranges : only_range;
-    for (uint32_t range = first; range <= last && bucket >= NODE_BUCKETS_NUMBERED; range++) {
-        if (numbers_look(node, view, (uint16_t)range, bucket) == ERR_NOT_FOUND)
-            keys += engine_count_range(node->host.engine, (uint16_t)range, bucket);
-    }
-    return keys;
-}
-
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket)
 {
-    int64_t keys =
-        (int64_t)(only_range == 0 ? engine_count(node->host.engine, bucket)
-                                  : engine_count_range(node->host.engine, only_range, bucket));
-    if (keys > 0) keys -= (int64_t)count_older(node, view, only_range, bucket);
-    for (uint32_t range = 1; range <= node->config.ranges && view == NODE_PENDING; range++) {
-        if ((only_range == 0 || range == only_range) &&
-            numbers_look(node, view, (uint16_t)range, bucket) == OK)
-            keys += pending_count(node, (uint16_t)range, bucket);
+    struct engine *engine = node->host.engine;
+    int64_t keys = (int64_t)(only_range == 0 ? engine_count(engine, bucket)
+                                             : engine_count_range(engine, only_range, bucket));
+    /* a range may still have the keys of an older bucket with the same id */
+    bool may_have_older = keys > 0 && bucket >= NODE_BUCKETS_NUMBERED;
+    if (!may_have_older && view == NODE_COMMITTED) return (uint64_t)keys;
+    uint32_t last = only_range == 0 ? node->config.ranges : only_range;
+    for (uint16_t range = only_range == 0 ? 1 : only_range;
+         range <= last && range <= node->config.ranges; range++) {
+        enum err shown = numbers_look(node, view, range, bucket);
+        if (shown == ERR_NOT_FOUND && may_have_older)
+            keys -= (int64_t)engine_count_range(engine, range, bucket);
+        if (shown == OK && view == NODE_PENDING) keys += pending_count(node, range, bucket);
     }
     return keys < 0 ? 0 : (uint64_t)keys;
 }

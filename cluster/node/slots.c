@@ -52,15 +52,10 @@ uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKE
 
 static const char range_key[] = "closings";
 
-static struct bytes key_of_range(void)
-{
-    return bytes_of(range_key, sizeof range_key - 1);
-}
-
 static enum err closings_of(
     struct node *node, enum node_view view, uint16_t range, uint32_t *closings_out)
 {
-    return numbers_read(node, view, range, key_of_range(), closings_out);
+    return read_u32(node, view, range, NUMBERS_BUCKET, bytes_of_text(range_key), closings_out);
 }
 
 enum err together_note_closing(struct node *node, uint16_t range, uint32_t closing)
@@ -68,10 +63,8 @@ enum err together_note_closing(struct node *node, uint16_t range, uint32_t closi
     uint32_t noted;
     TRY(closings_of(node, NODE_PENDING, range, &noted));
     if (noted >= closing) return OK;
-    uint8_t *at = node_put_in(node, range, NUMBERS_BUCKET, key_of_range(), sizeof closing, 0);
-    if (at == NULL) return ERR_NOMEM;
-    store_u32(at, closing);
-    return OK;
+    return txn_put_u32(node, range, NUMBERS_BUCKET, bytes_of_text(range_key), closing) ? OK
+                                                                                       : ERR_NOMEM;
 }
 
 bool together_ahead(const struct node *node, struct group *group)

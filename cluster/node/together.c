@@ -61,7 +61,9 @@ enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing
     TRY(bucket_read(node, bucket, &record));
     if (record.settings.mode != BUCKET_LEADER) return ERR_MISMATCH;
     if (!record.settings.together && record.closing == 0) {
-        TRY(bucket_count_closing(node, &record.closing));
+        struct bytes key = bytes_of_text(META_CLOSINGS_KEY);
+        TRY(read_u32(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &record.closing));
+        if (!txn_put_u32(node, META_RANGE, META_BUCKET, key, ++record.closing)) return ERR_NOMEM;
         TRY(bucket_write(node, &record));
     }
     *closing_out = record.closing;

@@ -363,6 +363,14 @@ uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct 
     return node_put_as(node, range, bucket, key, &value);
 }
 
+bool txn_put_u32(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint32_t number)
+{
+    uint8_t *at = node_put_in(node, range, bucket, key, sizeof number, 0);
+    if (at != NULL) store_u32(at, number);
+    return at != NULL;
+}
+
 uint8_t *node_put(
     struct node *node, uint16_t bucket, struct bytes key, size_t value_size, int64_t expires_ms)
 {
