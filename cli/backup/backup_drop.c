@@ -155,28 +155,19 @@ static void warn(const char *path, const struct bucket_sizes *bucket, uint32_t b
         cli_bytes((double)bucket->here.bytes).text, others, path);
 }
 
-static uint64_t lower(uint64_t one, uint64_t other)
-{
-    return one < other ? one : other;
-}
-
-static uint64_t higher(uint64_t one, uint64_t other)
-{
-    return one > other ? one : other;
-}
-
 /* Takes the backup at hand into `least` and `kept`. True: the backup must stay for this bucket. It need not if a newer
  * one that stays has as much, or else a bucket that fills and drains would keep ever more backups. */
 static bool follow(struct bucket_sizes *bucket)
 {
     struct size here = bucket->here, kept = bucket->kept;
     if (!bucket->dropped) {
-        bucket->least.keys = lower(bucket->least.keys, here.keys);
-        bucket->least.bytes = lower(bucket->least.bytes, here.bytes);
+        if (here.keys < bucket->least.keys) bucket->least.keys = here.keys;
+        if (here.bytes < bucket->least.bytes) bucket->least.bytes = here.bytes;
         return false;
     }
     bucket->least = here;
-    bucket->kept = (struct size){higher(kept.keys, here.keys), higher(kept.bytes, here.bytes)};
+    if (here.keys > kept.keys) bucket->kept.keys = here.keys;
+    if (here.bytes > kept.bytes) bucket->kept.bytes = here.bytes;
     return here.keys > 0 && (here.keys > kept.keys || here.bytes > kept.bytes);
 }
 

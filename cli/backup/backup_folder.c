@@ -9,6 +9,8 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "base/bytes.h"
+
 #define STAMP "duramen-%Y%m%dT%H%M%S"
 
 enum { MILLIS_AT = sizeof "duramen-20261226T104833." - 1, CLUSTER_AT = MILLIS_AT + 5, DIGITS = 8 };
@@ -44,7 +46,7 @@ static int newest_first(const void *a, const void *b)
     return strcmp(((const struct backup_name *)b)->text, ((const struct backup_name *)a)->text);
 }
 
-static enum err list_names(DIR *listing, struct buffer *names)
+static enum err list_names(DIR *listing, struct backup_folder *folder)
 {
     for (;;) {
         struct backup_name name;
@@ -56,39 +58,28 @@ static enum err list_names(DIR *listing, struct buffer *names)
         if (fstatat(dirfd(listing), name.text, &status, AT_SYMLINK_NOFOLLOW) != 0) {
             if (errno != ENOENT) return err_from_errno(errno);
         } else if (S_ISREG(status.st_mode)) {
-            TRY(buffer_append(names, &name, sizeof name));
+            if (!ARRAY_ROOM(&folder->names, 1)) return ERR_NOMEM;
+            folder->names.at[folder->names.count++] = name;
         }
     }
 }
 
 enum err backup_folder_init(struct backup_folder *folder, const char *path)
 {
-    struct buffer names = {0};
     DIR *listing = opendir(path);
     if (listing == NULL) return err_from_errno(errno);
-    enum err err = list_names(listing, &names);
+    enum err err = list_names(listing, folder);
     closedir(listing);
-    if (err != OK) {
-        buffer_deinit(&names);
-        return err;
-    }
-    folder->names = (struct backup_name *)names.at;
-    folder->count = names.size / sizeof *folder->names;
-    if (folder->count > 0) qsort(folder->names, folder->count, sizeof *folder->names, newest_first);
-    return OK;
-}
-
-void backup_folder_deinit(struct backup_folder *folder)
-{
-    free(folder->names);
-    *folder = (struct backup_folder){0};
+    if (err == OK && folder->names.count > 0)
+        qsort(folder->names.at, folder->names.count, sizeof *folder->names.at, newest_first);
+    return err;
 }
 
 struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id)
 {
-    bool behind = folder->count > 0 && now_ms <= folder->names[0].time_ms;
-    return name_of(behind ? folder->names[0].time_ms + 1 : now_ms, cluster_id);
+    bool behind = folder->names.count > 0 && now_ms <= folder->names.at[0].time_ms;
+    return name_of(behind ? folder->names.at[0].time_ms + 1 : now_ms, cluster_id);
 }
 
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id)

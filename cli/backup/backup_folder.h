@@ -1,7 +1,10 @@
 #ifndef CLI_BACKUP_BACKUP_FOLDER_H
 #define CLI_BACKUP_BACKUP_FOLDER_H
 
-#include "base/buffer.h"
+#include <stdint.h>
+
+#include "base/array.h"
+#include "base/err.h"
 
 /* The backups in a folder, by their names: duramen-20261226T104833.123Z-5f3a9c01.backup has the time in UTC and the
  * first digits of the cluster's id. Names sort in the order in which the backups were made. */
@@ -14,13 +17,12 @@ struct backup_name {
 };
 
 struct backup_folder {
-    struct backup_name *names; /* of regular files, the newest first */
-    size_t count;
+    ARRAY(struct backup_name) names; /* of regular files, the newest first */
 };
 
-/* Files with other names are none of ours. After an error errno has the reason. */
+/* Fills a zeroed `folder`; the caller frees names.at, also after an error. Files with other names are none of ours.
+ * After an error errno has the reason. */
 enum err backup_folder_init(struct backup_folder *folder, const char *path) MUST_CHECK;
-void backup_folder_deinit(struct backup_folder *folder);
 /* For a backup that begins at `now_ms`: it sorts after all that are there, whatever the clock has done. */
 struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id);

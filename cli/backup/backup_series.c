@@ -119,7 +119,7 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
         return false;
     }
     round->path = path;
-    const struct backup_name *last = round->older.names;
+    const struct backup_name *last = round->older.names.at;
     if (name.time_ms - began_ms > NOTED_MS) {
         cli_complain("the clock is behind the time in the name of %s, so the new backup is named "
                      "just after that; check the clock",
@@ -179,14 +179,14 @@ static bool remove_old(struct round *round)
 {
     const char *cluster_id = round->info.cluster_id;
     size_t keep = round->input->keep, good = 1; /* the new one */
-    if (keep == 0 || round->older.count == 0) return true;
+    if (keep == 0 || round->older.names.count == 0) return true;
     round->drops = backup_drops_new(round->info.time_ms);
     if (round->drops == NULL) cli_complain("%s", err_text(ERR_NOMEM));
     bool done = round->drops != NULL && is_good(round, round->path) &&
         remove_if_due(round, round->path, false);
-    for (size_t i = 0; i < round->older.count && done; i++) {
-        if (!backup_name_is_of(&round->older.names[i], cluster_id)) continue;
-        char *path = path_in(round->dir, round->older.names[i].text);
+    for (size_t i = 0; i < round->older.names.count && done; i++) {
+        if (!backup_name_is_of(&round->older.names.at[i], cluster_id)) continue;
+        char *path = path_in(round->dir, round->older.names.at[i].text);
         done = path != NULL;
         if (done && is_good(round, path)) done = remove_if_due(round, path, ++good > keep);
         free(path);
@@ -212,7 +212,7 @@ static int run_round(struct series *series, bool *made_out)
         if (!removed) code = CLI_FAILED;
     }
     if (round.fd >= 0) close(round.fd);
-    backup_folder_deinit(&round.older);
+    free(round.older.names.at);
     json_decref(round.removed);
     json_decref(round.kept);
     free(round.drops);

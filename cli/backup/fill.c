@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/list.h"
 #include "base/thread.h"
 #include "cli/backup/backup_key.h"
 #include "cli/backup/backup_structure.h"
@@ -33,7 +34,7 @@ enum {
 };
 
 struct batch {
-    struct batch *next;
+    struct list_link link; /* in fill_run.batches */
     struct buffer body;
     uint64_t to; /* entries of the file up to its last one */
     uint64_t bytes;
@@ -64,9 +65,9 @@ struct fill_run {
     double began, shown;
     struct thread lanes[LANES]; /* all share the lock of the first */
     /* under the lock: */
-    struct batch *first, *last; /* in the file's order, until all before them are acknowledged */
+    struct list batches; /* in the file's order, until all before them are acknowledged */
     struct batch *unsent; /* the first that no lane has taken */
-    uint64_t waiting, waiting_bytes;
+    uint64_t waiting_bytes; /* of `batches` */
     uint64_t done, done_bytes;
     uint64_t keys; /* that are there, as they were put */
     double progressed;
@@ -151,6 +152,7 @@ __attribute__((format(printf, 3, 4))) static bool ask_step(
 static void free_batch(struct batch *batch)
 {
     if (batch == NULL) return;
+    list_remove(&batch->link);
     buffer_deinit(&batch->body);
     free(batch);
 }
@@ -159,13 +161,10 @@ static void free_batch(struct batch *batch)
 static void take_progress(struct fill_run *run)
 {
     run->progressed = cli_now_s();
-    while (run->first != NULL && run->first->done) {
-        struct batch *batch = run->first;
-        run->first = batch->next;
-        if (run->first == NULL) run->last = NULL;
+    LIST_EACH (&run->batches, struct batch, link, batch) {
+        if (!batch->done) break;
         run->done = batch->to;
         run->done_bytes += batch->bytes;
-        run->waiting--;
         run->waiting_bytes -= batch->bytes;
         free_batch(batch);
     }
@@ -207,7 +206,7 @@ static void lane(void *argument)
             thread_wait(run->lanes);
             continue;
         }
-        run->unsent = batch->next;
+        run->unsent = LIST_NEXT_OF(batch, struct batch, link);
         uint64_t keys, done = done_in_all(run);
         thread_unlock(run->lanes);
         bool sent = deliver(run, batch, done, detail, &keys);
@@ -224,21 +223,15 @@ static void lane(void *argument)
     thread_unlock(run->lanes);
 }
 
-/* under the lock */
-static void show(struct fill_run *run)
+/* under the lock: waits until something changes, or it is time to show the progress */
+static void wait_a_little(struct fill_run *run)
 {
+    thread_wait_for(run->lanes, 100000000);
     if (!run->terminal || run->info.entries == 0 || !cli_progress_due(&run->shown)) return;
     double part = (double)run->done / (double)run->info.entries;
     double seconds = run->shown - run->began;
     double fresh = (double)(run->done - run->from) / (double)run->info.entries;
     cli_bar(part, (double)run->done_bytes, seconds, fresh > 0 ? seconds * (1 - part) / fresh : 0);
-}
-
-/* under the lock: until something changes, or it is time to show it */
-static void wait_a_little(struct fill_run *run)
-{
-    thread_wait_for(run->lanes, 100000000);
-    show(run);
 }
 
 /* Gives the open batch to the lanes once there is room. ERR_CLOSED: they have given up. */
@@ -249,16 +242,14 @@ static enum err push(struct fill_run *run)
     run->open = NULL;
     batch->to = run->read;
     thread_lock(run->lanes);
-    while (!run->failed && run->waiting > 0 &&
-        (run->waiting >= WAITING_BATCHES || run->waiting_bytes + batch->bytes > WAITING_BYTES))
+    while (!run->failed && run->batches.count > 0 &&
+        (run->batches.count >= WAITING_BATCHES ||
+            run->waiting_bytes + batch->bytes > WAITING_BYTES))
         wait_a_little(run);
     bool failed = run->failed;
     if (!failed) {
-        if (run->last != NULL) run->last->next = batch;
-        if (run->first == NULL) run->first = batch;
-        run->last = batch;
+        list_append(&run->batches, &batch->link);
         if (run->unsent == NULL) run->unsent = batch;
-        run->waiting++;
         run->waiting_bytes += batch->bytes;
         thread_wake(run->lanes);
     }
@@ -415,16 +406,13 @@ static enum err send_all(struct fill_run *run, struct backup_info *info)
     run->ended = true;
     run->failed = run->failed || err != OK;
     thread_wake(run->lanes);
-    while (!run->failed && run->first != NULL)
+    while (!run->failed && run->batches.count > 0)
         wait_a_little(run);
     thread_unlock(run->lanes);
     for (int i = 0; i < started; i++)
         thread_join(&run->lanes[i]);
-    while (run->first != NULL) {
-        struct batch *next = run->first->next;
-        free_batch(run->first);
-        run->first = next;
-    }
+    LIST_EACH (&run->batches, struct batch, link, batch)
+        free_batch(batch);
     free_batch(run->open);
     if (run->lane_detail[0] == '\0') return run->failed && err == OK ? ERR_CLOSED : err;
     memcpy(run->detail, run->lane_detail, sizeof run->detail);
