@@ -41,7 +41,6 @@ struct errand {
     struct buffer order;
     uint32_t node; /* that was told, by its place in: */
     uint32_t count;
-    uint16_t *numbers;
     struct schedule_node *nodes;
     uint64_t heard_ns;
     bool was_full;
@@ -97,7 +96,7 @@ static void tell(
 
 static uint16_t runner_of(const struct errand *errand)
 {
-    return errand->numbers[errand->node];
+    return errand->nodes[errand->node].member;
 }
 
 static void errand_end(struct waiter *waiter)
@@ -107,7 +106,6 @@ static void errand_end(struct waiter *waiter)
         tell(waiter->host, runner_of(errand), ERRAND_DROP, errand->id, (struct bytes){0});
     list_remove(&errand->link);
     buffer_deinit(&errand->order);
-    free(errand->numbers);
     free(errand->nodes);
 }
 
@@ -178,24 +176,23 @@ static bool find_nodes(struct op_host *host, struct errand *errand)
     struct node *node = host->node;
     uint32_t room = node_members(node, NULL, 0) + 1; /* its own record may not be counted yet */
     struct node_member *members = malloc(room * sizeof *members);
-    errand->numbers = malloc(room * sizeof *errand->numbers);
     errand->nodes = calloc(room, sizeof *errand->nodes);
-    if (members == NULL || errand->numbers == NULL || errand->nodes == NULL) {
+    if (members == NULL || errand->nodes == NULL) {
         free(members);
         return false;
     }
     uint32_t count = node_members(node, members, room);
-    errand->numbers[errand->count++] = node_number(node);
+    /* also one without data can run it: what it reads comes from others */
+    errand->nodes[errand->count++] =
+        (struct schedule_node){.member = node_number(node), .has_data = true};
     for (uint32_t i = 0; i < count && i < room; i++) {
         uint16_t number = members[i].number;
         if (number == node_number(node) || !node_reaches(node, number)) continue;
-        errand->nodes[errand->count] = (struct schedule_node){
-            .queue = members[i].load.jobs, .suspect = members[i].state != NODE_STATE_ALIVE};
-        errand->numbers[errand->count++] = number;
+        errand->nodes[errand->count++] = (struct schedule_node){.member = number,
+            .has_data = true,
+            .queue = members[i].load.jobs,
+            .suspect = members[i].state != NODE_STATE_ALIVE};
     }
-    /* also one without data can run it: what it reads comes from others */
-    for (uint32_t i = 0; i < errand->count; i++)
-        errand->nodes[i].has_data = true;
     free(members);
     return true;
 }
@@ -203,7 +200,7 @@ static bool find_nodes(struct op_host *host, struct errand *errand)
 static uint32_t place_of(const struct errand *errand, uint16_t number)
 {
     uint32_t i = 0;
-    while (i < errand->count && errand->numbers[i] != number)
+    while (i < errand->count && errand->nodes[i].member != number)
         i++;
     return i < errand->count ? i : SCHEDULE_NOBODY;
 }
@@ -236,20 +233,10 @@ static void on_time(struct waiter *waiter)
     waiter_sleep(waiter, host->turn_ns(host->ctx) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
 }
 
-static struct errand *errand_new(struct op_host *host, struct op_client *client)
+bool errand_start(struct call *call)
 {
     static const struct waiter_kind waits = {
         .end = errand_end, .wake = on_time, .is_long = true, .may_have_written = true};
-    struct errand *errand = waiter_new(&waits, sizeof *errand, host, client);
-    if (errand == NULL) return NULL;
-    errand->id = 1 + op_random(host, UINT64_MAX >> 1);
-    errand->node = SCHEDULE_NOBODY;
-    list_append(&errands_of(host)->errands, &errand->link);
-    return errand;
-}
-
-bool errand_start(struct call *call)
-{
     struct op_host *host = call->host;
     struct op_client *client = call->client;
     struct job_input input;
@@ -260,8 +247,13 @@ bool errand_start(struct call *call)
             "an executable can run only in a bucket of mode leader");
         return false;
     }
-    struct errand *errand = errand_new(host, client);
-    if (errand != NULL) run_put_order(&errand->order, call->argv[JOB_NAME], client, &input);
+    struct errand *errand = waiter_new(&waits, sizeof *errand, host, client);
+    if (errand != NULL) {
+        errand->id = 1 + op_random(host, UINT64_MAX >> 1);
+        errand->node = SCHEDULE_NOBODY;
+        list_append(&errands_of(host)->errands, &errand->link);
+        run_put_order(&errand->order, call->argv[JOB_NAME], client, &input);
+    }
     if (errand == NULL || errand->order.failed || !find_nodes(host, errand)) {
         waiter_block(call, errand, false);
         return false;
@@ -303,13 +295,12 @@ static void tell_state(struct op_host *host, const struct guest *guest)
 static void take_guest(struct op_host *host, uint16_t from, uint64_t id, struct bytes order)
 {
     struct errands *errands = errands_of(host);
-    struct guest *guest = NULL;
     if (!errands_enabled(host)) {
         tell(host, from, ERRAND_ABSENT, id, (struct bytes){0});
         return;
     }
     struct run *run = run_new(host, &errands->config, order);
-    if (run != NULL) guest = calloc(1, sizeof *guest);
+    struct guest *guest = run != NULL ? malloc(sizeof *guest) : NULL;
     if (guest == NULL) {
         if (run != NULL) run_free(run);
         tell(host, from, ERRAND_FULL, id, (struct bytes){0});

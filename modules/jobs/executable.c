@@ -48,13 +48,6 @@ struct run {
 
 /* ---- what is to run ---- */
 
-static void put_texts(struct buffer *out, uint32_t count, const struct bytes *texts)
-{
-    codec_put_u32(out, count);
-    for (uint32_t i = 0; i < count; i++)
-        codec_put_text(out, texts[i]);
-}
-
 static uint32_t get_texts(struct codec_reader *reader, uint32_t most, struct bytes *texts)
 {
     uint32_t count = codec_get_u32(reader);
@@ -69,8 +62,8 @@ void run_put_order(struct buffer *out, struct bytes name, const struct op_client
 {
     codec_put_u16(out, client->bucket);
     codec_put_text(out, name);
-    put_texts(out, input->key_count, input->keys);
-    put_texts(out, input->arg_count, input->args);
+    forward_put_arguments(out, input->key_count, input->keys);
+    forward_put_arguments(out, input->arg_count, input->args);
     if (client->generation != 0) codec_put_u32(out, client->generation);
 }
 
@@ -316,34 +309,29 @@ static struct change *change_of(struct run *run, struct bytes key)
     return NULL;
 }
 
-/* SET key value [PX ms], or DEL key. */
-static bool take_change(struct run *run, uint32_t argc, const struct bytes *argv)
+/* Takes SET key value [PX ms], or DEL key; anything else fails the run. */
+static void take_change(struct run *run, uint32_t argc, const struct bytes *argv)
 {
-    struct change change = {.kind = CHANGE_SET, .at = buffer_view(&run->values).size};
+    int64_t ttl_ms = 0;
     bool deletes = argc == 2 && argument_is(argv[0], "del");
-    bool expires = argc == 5 && argument_is(argv[3], "px") &&
-        bytes_integer(argv[4], &change.ttl_ms) && change.ttl_ms > 0;
+    bool expires =
+        argc == 5 && argument_is(argv[3], "px") && bytes_integer(argv[4], &ttl_ms) && ttl_ms > 0;
     if (!deletes && !(argument_is(argv[0], "set") && (argc == 3 || expires))) {
         fail(run, ANSWER_JOB_FAILED,
             "on descriptor 3 a job says SET key value, SET key value PX milliseconds, or DEL key");
-        return false;
+        return;
     }
-    struct change *place = change_of(run, argv[1]);
-    if (place == NULL) {
+    struct change *change = change_of(run, argv[1]);
+    if (change == NULL) {
         fail(run, ANSWER_JOB_FAILED, "the job writes a key that it was not given");
-        return false;
-    }
-    if (deletes) {
-        change.kind = CHANGE_DELETE;
+    } else if (deletes) {
+        change->kind = CHANGE_DELETE;
     } else {
-        change.size = argv[2].size;
-        if (buffer_append(&run->values, argv[2].at, argv[2].size) != OK) {
+        *change = (struct change){
+            .kind = CHANGE_SET, .ttl_ms = ttl_ms, .at = run->values.size, .size = argv[2].size};
+        if (buffer_append(&run->values, argv[2].at, argv[2].size) != OK)
             fail(run, ANSWER_FAILED, "out of memory");
-            return false;
-        }
     }
-    *place = change;
-    return true;
 }
 
 /* False: the run has failed. */
@@ -355,9 +343,8 @@ static bool take_changes(struct run *run)
         .command_max = RUN_CHANGES_MAX};
     struct bytes rest = buffer_view(&run->child.changes);
     struct resp_parser parser;
-    bool sound = true;
     resp_parser_init(&parser);
-    while (sound && rest.size > 0) {
+    while (run->stage != STAGE_ENDED && rest.size > 0) {
         size_t consumed;
         uint32_t argc;
         const struct bytes *argv;
@@ -365,14 +352,13 @@ static bool take_changes(struct run *run)
         if (resp_parse(&parser, &limits, rest, &consumed, &argc, &argv, &error) != RESP_COMMAND) {
             fail(run, ANSWER_JOB_FAILED,
                 "what the job wrote to descriptor 3 is not a complete command");
-            sound = false;
             break;
         }
-        if (argc > 0) sound = take_change(run, argc, argv);
+        if (argc > 0) take_change(run, argc, argv);
         rest = bytes_of(rest.at + consumed, rest.size - consumed);
     }
     resp_parser_deinit(&parser);
-    return sound;
+    return run->stage != STAGE_ENDED;
 }
 
 static bool has_changes(const struct run *run)
@@ -440,16 +426,13 @@ static void judge_child(struct run *run)
 /* The changes as a program over all keys: whatever is wrong with one of them, none is made. */
 static bool submit_program(struct run *run)
 {
-    struct bytes argv[JOB_KEYS_MAX * 2 + 8];
     struct buffer program = {0}, text = {0};
     char keys[16];
-    uint32_t argc = 0, values = 0;
     snprintf(keys, sizeof keys, "%u", run->key_count);
-    argv[argc++] = bytes_of_text("job");
-    argv[argc++] = bytes_of_text("run");
-    argv[argc++] = (struct bytes){0}; /* the program, when it is written */
-    argv[argc++] = bytes_of_text("keys");
-    argv[argc++] = bytes_of_text(keys);
+    /* the program takes the place of the name when it is written */
+    struct bytes argv[JOB_KEYS_MAX * 2 + 8] = {bytes_of_text("job"), bytes_of_text("run"),
+        run->name, bytes_of_text("keys"), bytes_of_text(keys)};
+    uint32_t argc = JOB_NAME + 3, values = 0;
     for (uint32_t i = 0; i < run->key_count; i++)
         argv[argc++] = run->keys[i];
     argv[argc++] = bytes_of_text("args");
@@ -466,7 +449,7 @@ static bool submit_program(struct run *run)
         argv[argc++] = bytes_of(buffer_view(&run->values).at + change->at, change->size);
     }
     job_put_text(&text, run->name, buffer_view(&program));
-    argv[2] = buffer_view(&text);
+    argv[JOB_NAME] = buffer_view(&text);
     bool taken = op_submit(&run->client, argc, argv, program.size + run->values.size);
     buffer_deinit(&program);
     buffer_deinit(&text);

@@ -65,14 +65,6 @@ static bool put(
     return true;
 }
 
-static bool put_numbered(
-    struct node *node, uint16_t bucket, struct key key, uint64_t number, struct bytes rest)
-{
-    uint8_t head[sizeof number];
-    store_u64(head, number);
-    return put(node, bucket, key, bytes_of(head, sizeof head), rest);
-}
-
 static bool drop(struct node *node, struct key key)
 {
     return node_delete_in(node, CATALOG_RANGE, SCRIPT_BUCKET, bytes_of(key.at, key.size));
@@ -176,7 +168,8 @@ enum err catalog_add(struct op_host *host, const struct sha *sha, struct bytes t
         TRY(count_seen(node, &ledger, sha, text.size));
     }
     struct key key = key_of('s', sha_bytes(sha));
-    bool room = put_numbered(node, SCRIPT_BUCKET, key, loaded ? 0 : ledger.seen, text) &&
+    uint64_t place = loaded ? 0 : ledger.seen;
+    bool room = put(node, SCRIPT_BUCKET, key, bytes_of(&place, sizeof place), text) &&
         ledger_write(node, &ledger);
     return room ? OK : ERR_NOMEM;
 }
@@ -263,9 +256,11 @@ bool catalog_store_libraries(struct op_host *host, struct bytes libraries)
 {
     struct key key = key_of('f', bytes_of(NULL, 0));
     ASSERT(libraries.size <= CATALOG_LIBRARY_BYTES);
-    if (libraries.size > 0)
-        return put_numbered(host->node, LIBRARY_BUCKET, key, new_version(host), libraries);
-    return node_delete_in(host->node, CATALOG_RANGE, LIBRARY_BUCKET, bytes_of(key.at, key.size));
+    if (libraries.size == 0)
+        return node_delete_in(
+            host->node, CATALOG_RANGE, LIBRARY_BUCKET, bytes_of(key.at, key.size));
+    uint64_t version = new_version(host);
+    return put(host->node, LIBRARY_BUCKET, key, bytes_of(&version, sizeof version), libraries);
 }
 
 /* ---- leases ---- */

@@ -246,12 +246,12 @@ static void run_restore(struct call *call)
 
 /* ---- looking ---- */
 
-static void answer_function(struct answer *answer, const struct script_function *function)
+static void answer_function(struct call *call, const struct script_function *function)
 {
+    struct answer *answer = &call->answer;
     unsigned flags = function->flags & (SCRIPT_FLAG_LAST * 2 - 1);
     answer_map(answer, 3);
-    answer_text(answer, "name");
-    answer_bytes(answer, function->name);
+    reply_bytes_field(call, "name", function->name);
     answer_text(answer, "description");
     if (function->description.at != NULL) {
         answer_bytes(answer, function->description);
@@ -265,21 +265,18 @@ static void answer_function(struct answer *answer, const struct script_function 
     }
 }
 
-static void answer_library(struct answer *answer, struct catalog_library *library, bool with_code)
+static void answer_library(struct call *call, struct catalog_library *library, bool with_code)
 {
+    struct answer *answer = &call->answer;
     struct script_function function;
     answer_map(answer, with_code ? 4 : 3);
-    answer_text(answer, "library_name");
-    answer_bytes(answer, library->name);
-    answer_text(answer, "engine");
-    answer_text(answer, "LUA");
+    reply_bytes_field(call, "library_name", library->name);
+    reply_text_field(call, "engine", "LUA");
     answer_text(answer, "functions");
     answer_array(answer, library->function_count);
     while (catalog_next_function(&library->functions, &function))
-        answer_function(answer, &function);
-    if (!with_code) return;
-    answer_text(answer, "library_code");
-    answer_bytes(answer, library->text);
+        answer_function(call, &function);
+    if (with_code) reply_bytes_field(call, "library_code", library->text);
 }
 
 static void run_list(struct call *call)
@@ -307,7 +304,7 @@ static void run_list(struct call *call)
     size_t mark = answer_size(&call->answer), array = answer_array_begin(&call->answer);
     while (work <= GLOB_WORK_MAX && catalog_next_library(&libraries, &library)) {
         if (pattern != NULL && !glob_match(*pattern, library.name, true, &work)) continue;
-        answer_library(&call->answer, &library, with_code);
+        answer_library(call, &library, with_code);
         count++;
     }
     answer_array_end(&call->answer, array, count);
@@ -328,14 +325,10 @@ static void run_stats(struct call *call)
     answer_map(answer, 2);
     answer_text(answer, "running_script");
     answer_null(answer);
-    answer_text(answer, "engines");
-    answer_map(answer, 1);
-    answer_text(answer, "LUA");
-    answer_map(answer, 2);
-    answer_text(answer, "libraries_count");
-    answer_integer(answer, libraries);
-    answer_text(answer, "functions_count");
-    answer_integer(answer, functions);
+    reply_map_field(call, "engines", 1);
+    reply_map_field(call, "LUA", 2);
+    reply_integer_field(call, "libraries_count", libraries);
+    reply_integer_field(call, "functions_count", functions);
 }
 
 static const char *const function_help[] = {

@@ -17,6 +17,7 @@ struct schedule_node {
     bool full; /* it takes no more now */
     bool has_data; /* schedule_add_key()'s */
     double score;
+    uint16_t member; /* its number in the cluster; only the caller reads this */
 };
 
 /* The job uses a key whose data these nodes have, by their indexes. `leader`: one of them, or SCHEDULE_NOBODY. Data
