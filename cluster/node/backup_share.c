@@ -41,14 +41,15 @@ struct backup_share {
     struct image *image;
     struct backup_part *part; /* NULL: nothing was asked for yet */
     ARRAY(struct share_range) ranges;
-    bool *gathered; /* by range id: node_config.gathered() said so, */
-    uint32_t generation; /* in this generation of numbers of buckets */
 
     struct buffer block; /* what is left of the one that is being sent */
     struct buffer window[BACKUP_WINDOW];
     uint64_t made, taken, allowed; /* chunks */
     bool ended;
     uint64_t moved_ns;
+
+    uint32_t generation; /* of numbers of buckets, in which `gathered` holds */
+    bool gathered[]; /* by range id: node_config.gathered() said so */
 };
 
 static void tell(struct node *node, enum backup_step step, struct bytes content)
@@ -93,7 +94,6 @@ static bool close_share(struct node *node, bool wait)
         buffer_deinit(&share->window[i]);
     buffer_deinit(&share->block);
     free(share->ranges.at);
-    free(share->gathered);
     free(share);
     node->backups.share = NULL;
     return true;
@@ -108,12 +108,9 @@ void backup_share_free(struct node *node)
 
 static void open_share(struct node *node, uint16_t from, uint64_t id, uint32_t attempt)
 {
-    struct backup_share *share = calloc(1, sizeof *share);
-    bool *gathered = calloc(node->host.group_slots, sizeof *gathered);
-    enum err err = share == NULL || gathered == NULL ? ERR_NOMEM
-                                                     : image_open(node->host.engine, &share->image);
+    struct backup_share *share = calloc(1, sizeof *share + node->host.group_slots * sizeof(bool));
+    enum err err = share == NULL ? ERR_NOMEM : image_open(node->host.engine, &share->image);
     if (err != OK) {
-        free(gathered);
         free(share);
         /* too many wait for a checkpoint, but not for long: it is asked for again */
         if (err == ERR_BUSY)
@@ -124,7 +121,6 @@ static void open_share(struct node *node, uint16_t from, uint64_t id, uint32_t a
     }
     share->id = id;
     share->to = from;
-    share->gathered = gathered;
     share->heard_ns = node->host.now_ns;
     node->backups.share = share;
 }

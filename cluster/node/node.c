@@ -178,8 +178,7 @@ enum err node_open(
     if (node->config.replicas == 0) node->config.replicas = 3;
     if (node->config.release == NULL) node->config.release = &release_own;
     snprintf(node->name, sizeof node->name, "%s", config->name == NULL ? "node" : config->name);
-    for (int i = 0; i < 16; i++)
-        snprintf(node->cluster_id + (size_t)i * 2, 3, "%02x", config->cluster_id[i]);
+    bytes_hex(bytes_of(config->cluster_id, sizeof config->cluster_id), node->cluster_id);
     for (int i = 0; i < NODE_BUCKETS_NUMBERED; i++)
         snprintf(node->buckets.numbered[i].name, NODE_BUCKET_NAME_MAX, "%d", i);
     /* they rise, and are far from their end */

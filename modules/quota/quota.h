@@ -41,9 +41,6 @@ void quota_run(struct call *call, void (*run)(struct call *call));
 bool quota_is_open(struct op_host *host, const struct queued_command *queued);
 /* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
 bool quota_is_awaited(const struct node_execution *execution);
-/* Any host: finds the buckets that are to be tended although no command has written there: keys have expired, or were
- * cleared; rounds are due, or under way. */
-void quota_sweep(struct op_host *host);
 void quota_tend_due(struct op_host *host);
 /* Any host, when a transaction of commands has ended: evicts, and tells other leaders. */
 static inline void quota_tend(struct op_host *host)
@@ -55,9 +52,8 @@ static inline void quota_tend(struct op_host *host)
 void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
 bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes);
 
-/* The turn() and close() of quota_module. The host need not have a quota. */
+/* The turn() of quota_module. The host need not have a quota. */
 void quota_turn(struct op_host *host);
-void quota_close(struct op_host *host);
 
 /* For tests; any host, between transactions. Returns how the bucket's ledger is wrong; NULL: it is not. */
 const char *quota_check(struct op_host *host, uint16_t bucket);

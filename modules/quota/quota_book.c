@@ -86,22 +86,17 @@ void book_open(struct book *book)
     put_in(&book->host->quotas->due, book);
 }
 
-/* The open transaction, or the last, has written such a chore. `book` may be NULL. */
-static void book_note_garbage(struct book *book, uint16_t range, struct bytes chore)
+void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore)
 {
+    struct book *book = book_of(host, bucket);
     if (book == NULL || book->ledger.quota.most.of[QUOTA_BYTES] == 0 ||
         book->garbage_count == GARBAGE_MAX)
         return;
     struct garbage *garbage = &book->garbage[book->garbage_count++];
     ASSERT(chore.size == sizeof garbage->chore);
-    *garbage = (struct garbage){.write = book->host->quotas->write, .range = range};
+    *garbage = (struct garbage){.write = host->quotas->write, .range = range};
     memcpy(garbage->chore, chore.at, chore.size);
     book->stale = true; /* other leaders must hear of it before they evict */
-}
-
-void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore)
-{
-    book_note_garbage(book_of(host, bucket), range, chore);
 }
 
 /* An earlier write has left garbage, and this one might be refused for it. */
@@ -211,7 +206,8 @@ static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
     book->evictions++;
     quota_host(book->host)->keys_evicted++;
     if (eviction.large && node_level(book->host->node) < LEVEL_USAGE)
-        book_note_garbage(book, eviction.range, bytes_of(eviction.chore, sizeof eviction.chore));
+        quota_note_garbage(book->host, book->bucket, eviction.range,
+            bytes_of(eviction.chore, sizeof eviction.chore));
     follow(book);
     return true;
 }
@@ -432,6 +428,16 @@ static void book_free(struct book *book)
     free(book);
 }
 
+static void quota_close(struct op_host *host)
+{
+    if (host->quotas == NULL) return;
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
+        book_free(host->quotas->books[id]);
+    heat_deinit(&host->quotas->heat);
+    free(host->quotas);
+    host->quotas = NULL;
+}
+
 static struct book *book_new(struct op_host *host, uint16_t bucket, uint16_t first, uint16_t last)
 {
     struct book *book = calloc(1, sizeof *book);
@@ -509,7 +515,9 @@ static bool has_drifted(const struct book *book)
     return memcmp(&drift, &book->drift, sizeof drift) != 0;
 }
 
-void quota_sweep(struct op_host *host)
+/* Finds the buckets that are to be tended although no command has written there: keys have expired, or were cleared;
+ * rounds are due, or under way. */
+static void quota_sweep(struct op_host *host)
 {
     struct quotas *quotas = host->quotas;
     if (quotas == NULL) return;
@@ -568,16 +576,6 @@ static void quota_told(struct op_host *host, uint16_t from, struct bytes message
         if (book->ledger.own_count > 0) tell(book, from, (struct ledger_note){.round = note.round});
     }
     put_in(&host->quotas->due, book);
-}
-
-void quota_close(struct op_host *host)
-{
-    if (host->quotas == NULL) return;
-    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
-        book_free(host->quotas->books[id]);
-    heat_deinit(&host->quotas->heat);
-    free(host->quotas);
-    host->quotas = NULL;
 }
 
 const char *quota_check(struct op_host *host, uint16_t bucket)
