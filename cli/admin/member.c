@@ -10,12 +10,6 @@
 
 enum { NAME_SIZE_MAX = 63 };
 
-static const char *version_of(const json_t *member)
-{
-    const char *version = text_of(member, "version");
-    return version[0] == '\0' ? "older" : version;
-}
-
 static bool has_tls(const json_t *member)
 {
     return text_of(member, "tls_resp")[0] != '\0' || text_of(member, "tls_http")[0] != '\0';
@@ -24,8 +18,8 @@ static bool has_tls(const json_t *member)
 /* Each member has two rows; the second has its addresses with TLS, if there are any. */
 static bool describe_member(const void *members, size_t index, struct layout_row *row)
 {
-    static const char *const names[] = {"name", "state", "resp", "http", "peer", "zone"};
-    enum { NAME, RESP = 2, HTTP, VERSION = sizeof names / sizeof *names };
+    static const char *const names[] = {"name", "state", "resp", "http", "peer", "zone", "version"};
+    enum { NAME, RESP = 2, HTTP, VERSION = 6 };
     const json_t *member = json_array_get(members, index / 2);
     row->continues = index % 2 == 1;
     if (row->continues) {
@@ -34,9 +28,9 @@ static bool describe_member(const void *members, size_t index, struct layout_row
         LAYOUT_CELL(row, HTTP, "%s", cell_of(member, "tls_http"));
         return has_tls(member);
     }
-    for (int i = 0; i < VERSION; i++)
+    for (int i = 0; i <= VERSION; i++)
         LAYOUT_CELL(row, i, "%s", text_of(member, names[i]));
-    LAYOUT_CELL(row, VERSION, "%s", version_of(member));
+    if (row->cells[VERSION][0] == '\0') LAYOUT_CELL(row, VERSION, "older");
     return true;
 }
 

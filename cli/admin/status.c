@@ -45,9 +45,8 @@ static enum client_outcome ask(struct operator_input *input, struct client_resp 
     if (door == DOOR_NONE) return CLIENT_UNAVAILABLE;
     if (door != DOOR_RESP) {
         struct client_request request = {.path = "/status"};
-        enum err err;
-        enum client_outcome outcome = operator_http(input, resp, &request, &err);
-        look->hopeless = err == ERR_PERMISSION;
+        enum client_outcome outcome = operator_http(input, resp, &request);
+        look->hopeless = request.err == ERR_PERMISSION;
         if (outcome == CLIENT_DONE && request.answer.size == 0) buffer_printf(&request.answer, "?");
         look->text = request.answer;
         if (outcome != CLIENT_DONE) buffer_deinit(&look->text);

@@ -1,6 +1,6 @@
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "base/text.h"
 #include "cli/client/keys.h"
 
 /* `duramen del`: one DEL over RESP; key by key over HTTP, and where a node takes only keys of one slot. */
@@ -85,8 +85,7 @@ static int run_del(const struct command_line *line)
         json_put_uint(&json, "deleted", del.deleted);
         json_end_document(&json);
     } else if (outcome != CLIENT_DONE && job->done > 0) {
-        char *detail = job->resp.detail;
-        snprintf(detail + strlen(detail), sizeof job->resp.detail - strlen(detail),
+        text_append(job->resp.detail, sizeof job->resp.detail,
             "; the first %zu of the %zu keys are gone", (size_t)job->done, del.count);
     }
     int code = keys_end(job, outcome);

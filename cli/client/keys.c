@@ -98,10 +98,10 @@ enum client_outcome keys_http(struct keys_job *job, struct client_request *reque
     snprintf(path, sizeof path, "%s%s%s", bucket != NULL ? "/buckets/" : "",
         bucket != NULL ? bucket : "", start);
     if (!client_path_add(path, sizeof path - strlen(end), key)) return keys_strange(job);
-    snprintf(path + strlen(path), sizeof path - strlen(path), "%s", end);
+    text_append(path, sizeof path, "%s", end);
     request->path = path;
     request->what = start;
-    enum client_outcome outcome = operator_http(&job->input->nodes, &job->resp, request, NULL);
+    enum client_outcome outcome = operator_http(&job->input->nodes, &job->resp, request);
     request->path = NULL;
     bool lacks = outcome == CLIENT_REFUSED && strcmp(request->code, "bucket_not_found") == 0;
     return lacks && bucket != NULL ? client_resp_lacks(&job->resp, bucket) : outcome;

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "base/text.h"
 #include "cli/client/keys.h"
 #include "resp/reply.h"
 
@@ -212,11 +213,8 @@ static int run_scan(const struct command_line *line)
     keys_begin(job, line);
     output_begin_stream();
     enum client_outcome outcome = keys_try(job);
-    if (outcome != CLIENT_DONE && job->done > 0) {
-        char *detail = job->resp.detail;
-        snprintf(detail + strlen(detail), sizeof job->resp.detail - strlen(detail),
-            "; the list is not complete");
-    }
+    if (outcome != CLIENT_DONE && job->done > 0)
+        text_append(job->resp.detail, sizeof job->resp.detail, "; the list is not complete");
     struct bytes prefix = buffer_view(&job->key);
     bool starred = !job->input->hex_key && prefix.size > 0 && prefix.at[prefix.size - 1] == '*';
     if (outcome == CLIENT_DONE && job->done == 0 && starred)

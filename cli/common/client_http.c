@@ -322,8 +322,9 @@ static enum err ask(struct client_request *request, const char *host)
 enum err client_send(struct client_request *request)
 {
     enum { MISDIRECTED = 421 };
-    enum err err = ask(request, NULL);
-    return request->status != MISDIRECTED ? err : ask(request, "Host: localhost");
+    request->err = ask(request, NULL);
+    if (request->status == MISDIRECTED) request->err = ask(request, "Host: localhost");
+    return request->err;
 }
 
 bool client_path_add(char *path, size_t size, struct bytes text)

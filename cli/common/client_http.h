@@ -36,6 +36,7 @@ struct client_request {
     bool (*gives_up)(void *ctx);
     void *ctx;
     /* the result: */
+    enum err err; /* as client_send() or operator_try() has returned it */
     struct buffer answer; /* the caller's to release */
     long status; /* 0: there was no answer */
     bool sent; /* false: the node has certainly not seen the request */

@@ -273,7 +273,7 @@ enum client_outcome client_resp_judge(struct client_resp *resp)
     return outcome;
 }
 
-enum client_outcome client_resp_await(struct client_resp *resp)
+static enum client_outcome await_reply(struct client_resp *resp)
 {
     double until_s = cli_now_s() + PATIENCE_S;
     enum err err;
@@ -291,7 +291,7 @@ enum client_outcome client_resp_await(struct client_resp *resp)
 enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count)
 {
-    if (client_resp_send(resp, words, count)) return client_resp_await(resp);
+    if (client_resp_send(resp, words, count)) return await_reply(resp);
     /* a node may refuse a long command by its beginning, and close the connection */
     bool refused = client_resp_receive(resp, 0) == OK && client_resp_judge(resp) == CLIENT_REFUSED;
     client_resp_close(resp);

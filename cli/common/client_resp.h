@@ -65,9 +65,7 @@ bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_
 enum err client_resp_receive(struct client_resp *resp, int timeout_ms) MUST_CHECK;
 /* If the last `reply` is an error, sets `detail` and `code`, and is not CLIENT_DONE. */
 enum client_outcome client_resp_judge(struct client_resp *resp);
-/* Waits for the next `reply` while the node shows that it lives, and judges it: an error is not CLIENT_DONE. */
-enum client_outcome client_resp_await(struct client_resp *resp);
-/* Sends, and awaits. */
+/* Sends, waits for the `reply` while the node shows that it lives, and judges it: an error is not CLIENT_DONE. */
 enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count);
 /* The same with up to 8 texts, which end with NULL. */

@@ -37,15 +37,14 @@ enum client_outcome operator_in_turn(
         if (used == 0 ||
             (used + strlen(resp->detail) + ADVICE_ROOM < sizeof all &&
                 strstr(all, resp->detail) == NULL)) {
-            snprintf(all + used, sizeof all - used, "%s%.500s", used > 0 ? "; " : "", resp->detail);
+            text_append(all, sizeof all, "%s%.500s", used > 0 ? "; " : "", resp->detail);
             advised = advised || resp->advised;
         }
         input->current = (input->current + 1) % input->node_count;
         if (tried >= input->node_count) break;
     }
-    size_t used = strlen(all);
     if (!advised) {
-        snprintf(all + used, sizeof all - used, "; %s",
+        text_append(all, sizeof all, "; %s",
             strcmp(resp->code, "unavailable") == 0 ? "`duramen status` says what the cluster lacks"
                                                    : OPERATOR_NODE_ADVICE);
     }
@@ -59,8 +58,8 @@ enum client_door operator_knock(struct operator_input *input, struct client_resp
         resp, operator_login(input), operator_node(input), input->last_chance ? LAST_S : PASS_ON_S);
 }
 
-enum client_outcome operator_http(struct operator_input *input, struct client_resp *resp,
-    struct client_request *request, enum err *err_out)
+enum client_outcome operator_http(
+    struct operator_input *input, struct client_resp *resp, struct client_request *request)
 {
     bool reads = !request->post && !request->remove && request->put.at == NULL;
     request->node = resp->node;
@@ -69,7 +68,6 @@ enum client_outcome operator_http(struct operator_input *input, struct client_re
     buffer_reset(&request->answer, 0);
     enum err err = client_send(request);
     request->node = operator_node(input);
-    if (err_out != NULL) *err_out = err;
     if (err == OK) return CLIENT_DONE;
     memcpy(resp->detail, request->detail, sizeof resp->detail);
     memcpy(resp->code, request->code, sizeof resp->code);
@@ -107,9 +105,8 @@ static enum client_outcome identify_by_resp(struct client_resp *resp, struct ide
 static enum client_outcome identify_by_http(
     struct operator_input *input, struct client_resp *resp, struct identity *identity)
 {
-    bool tls = remote_encrypts(&resp->login->access);
     struct client_request request = {.path = "/status"};
-    enum client_outcome outcome = operator_http(input, resp, &request, NULL);
+    enum client_outcome outcome = operator_http(input, resp, &request);
     json_t *status = operator_json(&request), *member;
     snprintf(identity->cluster, sizeof identity->cluster, "%s", text_of(status, "cluster_id"));
     snprintf(identity->name, sizeof identity->name, "%s", text_of(status, "node"));
@@ -118,9 +115,9 @@ static enum client_outcome identify_by_http(
     {
         if (!text_is(member, "name", identity->name)) continue;
         snprintf(identity->resp, sizeof identity->resp, "%s",
-            text_of(member, tls ? "tls_resp" : "resp"));
+            operator_member_address(input, member, DOOR_RESP));
         snprintf(identity->http, sizeof identity->http, "%s",
-            text_of(member, tls ? "tls_http" : "http"));
+            operator_member_address(input, member, DOOR_HTTP));
     }
     json_decref(status);
     return outcome;
@@ -208,45 +205,39 @@ bool operator_connect(struct operator_input *input, struct client_resp *resp)
     return false;
 }
 
-struct errand {
-    struct client_request *request;
-    enum err err;
-};
-
 /* What answers the probe in its own way may be a proxy in front of a node, so it gets the request, too. */
 static enum client_outcome ask_over_http(
     struct operator_input *input, struct client_resp *resp, void *ctx)
 {
-    struct errand *errand = ctx;
-    errand->request->node = operator_node(input);
-    errand->request->status = 0;
-    errand->request->sent = false;
+    struct client_request *request = ctx;
+    request->node = operator_node(input);
+    request->status = 0;
+    request->sent = false;
     enum client_door door = operator_knock(input, resp);
-    errand->err = resp->advised ? ERR_PERMISSION : ERR_CLOSED;
+    request->err = resp->advised ? ERR_PERMISSION : ERR_CLOSED;
     if (door == DOOR_NONE) return CLIENT_UNAVAILABLE;
     if (door == DOOR_RESP) {
         enum client_outcome outcome = cross(input, resp, DOOR_HTTP);
-        if (outcome == CLIENT_REFUSED || resp->advised) errand->err = ERR_PERMISSION;
+        if (outcome == CLIENT_REFUSED || resp->advised) request->err = ERR_PERMISSION;
         if (outcome != CLIENT_DONE) return outcome;
         memcpy(input->nodes[input->current], resp->node, sizeof resp->node);
     }
-    return operator_http(input, resp, errand->request, &errand->err);
+    return operator_http(input, resp, request);
 }
 
 enum err operator_try(struct operator_input *input, struct client_request *request)
 {
     struct client_resp resp = {0};
-    struct errand errand = {.request = request};
-    enum client_outcome outcome = operator_in_turn(input, &resp, ask_over_http, &errand);
+    enum client_outcome outcome = operator_in_turn(input, &resp, ask_over_http, request);
     client_resp_close(&resp);
     if (outcome != CLIENT_DONE) memcpy(request->code, resp.code, sizeof request->code);
-    if (outcome == CLIENT_UNKNOWN && errand.err == ERR_CLOSED) {
+    if (outcome == CLIENT_UNKNOWN && request->err == ERR_CLOSED) {
         snprintf(request->detail, sizeof request->detail,
             "it is not known whether the change was made: %.400s", resp.detail);
     } else if (outcome != CLIENT_DONE) {
         memcpy(request->detail, resp.detail, sizeof request->detail);
     }
-    return errand.err;
+    return request->err;
 }
 
 /* Members are taken only from a node that is on the port that was named. Else ports are mapped on the way, and what
@@ -276,16 +267,17 @@ void operator_learn_from(struct operator_input *input, const json_t *status)
 {
     struct operator_input more = *input;
     const char *port = port_of(operator_node(input));
-    bool tls = remote_encrypts(&input->login.access), direct = false;
+    bool direct = false;
     size_t index;
     const json_t *member;
     json_array_foreach(json_object_get(status, "members"), index, member)
     {
         if (text_is(member, "name", text_of(status, "node"))) {
-            direct = strcmp(port_of(text_of(member, tls ? "tls_http" : "http")), port) == 0 ||
-                strcmp(port_of(text_of(member, tls ? "tls_resp" : "resp")), port) == 0;
+            direct =
+                strcmp(port_of(operator_member_address(input, member, DOOR_HTTP)), port) == 0 ||
+                strcmp(port_of(operator_member_address(input, member, DOOR_RESP)), port) == 0;
         } else if (!text_is(member, "state", "left")) {
-            operator_add_member(&more, member);
+            operator_add_member(&more, member, DOOR_HTTP);
         }
     }
     if (direct) *input = more;
@@ -296,7 +288,7 @@ bool operator_learn(struct operator_input *input, struct client_resp *resp, enum
     struct client_request request = {.path = "/status"};
     enum client_outcome outcome = door == DOOR_RESP
         ? client_resp_ask(resp, "CLUSTER", "NODES", NULL)
-        : operator_http(input, resp, &request, NULL);
+        : operator_http(input, resp, &request);
     json_t *status = operator_json(&request);
     if (outcome == CLIENT_DONE && door == DOOR_RESP) learn_by_resp(input, resp->reply);
     if (outcome == CLIENT_DONE && door != DOOR_RESP) operator_learn_from(input, status);

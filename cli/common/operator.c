@@ -82,29 +82,37 @@ const char *operator_take_password(void *values, const char *text)
     return NULL;
 }
 
+const char *operator_member_address(
+    const struct operator_input *input, const json_t *member, enum client_door door)
+{
+    bool tls = remote_encrypts(&input->login.access);
+    if (door == DOOR_RESP) return text_of(member, tls ? "tls_resp" : "resp");
+    return text_of(member, tls ? "tls_http" : "http");
+}
+
 /* Who listens on all addresses is found where its peers find it; if that is its own
  * machine alone, where the node was found that told of it. */
-void operator_add_member(struct operator_input *input, const json_t *member)
+void operator_add_member(struct operator_input *input, const json_t *member, enum client_door door)
 {
-    char address[2 * OPTION_ADDRESS_SIZE];
-    const char *door = remote_encrypts(&input->login.access) ? "tls_http" : "http";
-    const char *http = text_of(member, door), *peer = text_of(member, "peer");
-    if (strncmp(http, "0.0.0.0:", 8) == 0 || strncmp(http, "[::]:", 5) == 0) {
+    char full[2 * OPTION_ADDRESS_SIZE];
+    const char *address = operator_member_address(input, member, door);
+    const char *peer = text_of(member, "peer");
+    if (strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0) {
         bool local = operator_is_loopback(peer) || strrchr(peer, ':') == NULL;
         const char *host = local ? operator_node(input) : peer;
-        snprintf(address, sizeof address, "%.*s%s", (int)(strrchr(host, ':') - host), host,
-            strrchr(http, ':'));
-        http = address;
+        snprintf(full, sizeof full, "%.*s%s", (int)(strrchr(host, ':') - host), host,
+            strrchr(address, ':'));
+        address = full;
     }
-    if (operator_is_loopback(operator_node(input)) || !operator_is_loopback(http))
-        (void)operator_add_node(input, bytes_of_text(http));
+    if (operator_is_loopback(operator_node(input)) || !operator_is_loopback(address))
+        (void)operator_add_node(input, bytes_of_text(address));
 }
 
 void operator_add_members(struct operator_input *input, const json_t *status)
 {
     const json_t *members = json_object_get(status, "members");
     for (size_t i = 0; i < json_array_size(members); i++)
-        operator_add_member(input, json_array_get(members, i));
+        operator_add_member(input, json_array_get(members, i), DOOR_HTTP);
 }
 
 const struct client_login *operator_login(struct operator_input *input)

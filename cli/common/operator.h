@@ -69,10 +69,13 @@ const char *operator_take_password(void *values, const char *text);
 bool operator_is_loopback(const char *address);
 /* Appends a node, unless it is there or the list is full. False: that is no address. */
 bool operator_add_node(struct operator_input *input, struct bytes address);
-/* Appends where a member of /status takes HTTP, with TLS if that is used, if it has such an address. One that is only
- * for the member's own machine does not count from another: somebody else would get the password. */
-void operator_add_member(struct operator_input *input, const json_t *member);
-/* The same for all members of that status. */
+/* Returns the RESP or HTTP address of a member of /status, with TLS if that is used. */
+const char *operator_member_address(
+    const struct operator_input *input, const json_t *member, enum client_door door);
+/* Appends that address, if the member has one. An address that is only for the member's own machine does not count from
+ * another: a different process would get the password. */
+void operator_add_member(struct operator_input *input, const json_t *member, enum client_door door);
+/* Appends the HTTP addresses of all members of that status. */
 void operator_add_members(struct operator_input *input, const json_t *status);
 /* What the flags say, with the environment's password if they have none. */
 const struct client_login *operator_login(struct operator_input *input);
@@ -92,10 +95,10 @@ typedef enum client_outcome (*operator_attempt)(
 enum client_outcome operator_in_turn(
     struct operator_input *input, struct client_resp *resp, operator_attempt attempt, void *ctx);
 /* For attempts: client_resp_open() with the current node, and a request to what that has found to be HTTP. A request
- * that only reads is never CLIENT_UNKNOWN. `err_out` may be NULL. */
+ * that only reads is never CLIENT_UNKNOWN. */
 enum client_door operator_knock(struct operator_input *input, struct client_resp *resp);
-enum client_outcome operator_http(struct operator_input *input, struct client_resp *resp,
-    struct client_request *request, enum err *err_out);
+enum client_outcome operator_http(
+    struct operator_input *input, struct client_resp *resp, struct client_request *request);
 /* Connects to the RESP door of the first node that answers, whichever of its addresses was given, logs in, and enters
  * input->bucket, which must exist. False: resp->detail says why not, and what to do. */
 bool operator_connect(struct operator_input *input, struct client_resp *resp);

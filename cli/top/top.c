@@ -154,8 +154,8 @@ static int run_top(const struct command_line *line)
         .first.input = input->operator,
         .attended = input->count == 0 && !output_json() && isatty(STDOUT_FILENO)};
     top.on_screen = top.attended && screen_is_there();
-    json_t *status = top_ask_status(&top.first, true);
-    if (status == NULL) return cli_fail(top.first.resp.code, "%s", top.first.detail);
+    json_t *status = top_find_status(&top.first);
+    if (status == NULL) return cli_fail(top.first.resp.code, "%s", top.first.resp.detail);
     int code = watch(&top, status);
     json_decref(top.frame);
     if (!top_poll_close(&top.poll)) output_exit_now(code);

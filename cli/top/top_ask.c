@@ -1,7 +1,5 @@
 #include "cli/top/top_ask.h"
 
-#include <stdio.h>
-
 #include "cli/admin/status.h"
 
 enum { PATIENCE_S = 5, NOT_FOUND = 404 };
@@ -72,7 +70,7 @@ static enum client_outcome try_node(
     enum client_door door = operator_knock(input, resp);
     if (door == DOOR_NONE) return CLIENT_UNAVAILABLE;
     enum client_outcome outcome =
-        door == DOOR_RESP ? client_resp_login(resp) : operator_http(input, resp, &request, NULL);
+        door == DOOR_RESP ? client_resp_login(resp) : operator_http(input, resp, &request);
     if (door == DOOR_RESP && outcome == CLIENT_DONE) {
         struct operator_input alone = *input;
         operator_pin(&alone);
@@ -96,38 +94,26 @@ static enum client_outcome try_node(
               : "does not answer like a Duramen node");
 }
 
-json_t *top_ask_status(struct top_line *line, bool in_turn)
+json_t *top_find_status(struct top_line *line)
 {
-    if (!in_turn) {
-        json_t *status = ask(line, "/status");
-        if (status_complete(status)) return status;
-        json_decref(status);
-        return NULL;
-    }
     struct search search = {0};
     (void)operator_in_turn(&line->input, &line->resp, try_node, &search);
     client_resp_close(&line->resp);
     line->by_resp = search.by_resp;
-    snprintf(
-        line->detail, sizeof line->detail, "%s", search.status == NULL ? line->resp.detail : "");
     return search.status;
+}
+
+json_t *top_ask_status(struct top_line *line)
+{
+    json_t *status = ask(line, "/status");
+    if (status_complete(status)) return status;
+    json_decref(status);
+    return NULL;
 }
 
 json_t *top_ask_activity(struct top_line *line)
 {
     return ask(line, "/activity");
-}
-
-/* Appends the member's address to the one node of `input`, through which it was told of. */
-static bool add_door(struct operator_input *input, const json_t *member, bool resp)
-{
-    json_t *door = json_pack("{ss ss ss}", "peer", text_of(member, "peer"), "http",
-        text_of(member, resp ? "resp" : "http"), "tls_http",
-        text_of(member, resp ? "tls_resp" : "tls_http"));
-    input->node_count = 1;
-    operator_add_member(input, door);
-    json_decref(door);
-    return input->node_count == 2;
 }
 
 /* The teller stays where it was found: its own idea of its address may not hold here. */
@@ -142,8 +128,10 @@ bool top_line_to_member(struct top_line *line, const struct top_line *teller, co
     input->node_count = 1;
     line->by_resp = teller->by_resp;
     if (text_is(member, "name", text_of(status, "node"))) return true;
-    line->by_resp = !add_door(input, member, false);
-    if (line->by_resp && !add_door(input, member, true)) {
+    operator_add_member(input, member, DOOR_HTTP);
+    line->by_resp = input->node_count == 1;
+    if (line->by_resp) operator_add_member(input, member, DOOR_RESP);
+    if (input->node_count == 1) {
         input->node_count = 0;
         return false;
     }

@@ -9,14 +9,13 @@ struct top_line {
     struct operator_input input; /* its current node is asked */
     bool by_resp;
     struct client_resp resp; /* stays open; the owner closes it */
-    /* of the last question: */
-    enum { TOP_ANSWERED, TOP_SILENT, TOP_OLDER, TOP_REFUSED } outcome;
-    char detail[CLIENT_DETAIL_SIZE]; /* if a status could not be had in turn */
+    enum { TOP_ANSWERED, TOP_SILENT, TOP_OLDER, TOP_REFUSED } outcome; /* of the last question */
 };
 
-/* Both return NULL if there is no answer. `in_turn`: all nodes of the line are tried, whatever they speak, and it is
- * left at the one that answers. */
-json_t *top_ask_status(struct top_line *line, bool in_turn);
+/* Tries all nodes of the line, whatever they speak, and leaves it at the one that answers. NULL: see resp.detail. */
+json_t *top_find_status(struct top_line *line);
+/* Both ask only the current node, and return NULL if it does not answer. */
+json_t *top_ask_status(struct top_line *line);
 json_t *top_ask_activity(struct top_line *line);
 
 /* Points the line to a member of the status that has come through `teller`. False: it has no node now. */

@@ -176,8 +176,9 @@ json_t *top_frame(const struct top_poll *poll)
     json_int_t now_ms = cli_wall_ms();
     const json_t *status = top_poll_status(poll);
     if (status == NULL) {
+        const char *why = poll->failure[0] != '\0' ? poll->failure : "see whether the nodes run";
         return json_pack("{sI s{sI so}}", "at_ms", now_ms, "no_answer", "seconds",
-            (json_int_t)(cli_now_s() - poll->status_s), "why", result_text(top_poll_failure(poll)));
+            (json_int_t)(cli_now_s() - poll->status_s), "why", result_text(why));
     }
     json_t *frame = json_pack("{sI so so}", "at_ms", now_ms, "node", copy_of(status, "node"),
         "verdict", copy_of(status, "verdict"));

@@ -30,7 +30,6 @@ struct probe {
     uint64_t answered_round;
     json_t *activity; /* of answered_round */
     const char *missing;
-    char detail[CLIENT_DETAIL_SIZE];
 };
 
 #define SILENT "does not answer"
@@ -40,8 +39,10 @@ static void ask(void *ctx)
 {
     struct probe *probe = ctx;
     struct question *question = &probe->question;
-    if (question->wants_status)
-        question->status = top_ask_status(&question->line, question->in_turn);
+    if (question->wants_status) {
+        question->status =
+            question->in_turn ? top_find_status(&question->line) : top_ask_status(&question->line);
+    }
     if (question->wants_activity) question->activity = top_ask_activity(&question->line);
     question->done_s = cli_now_s();
     probe->done = true;
@@ -198,7 +199,10 @@ static void finish(struct top_poll *poll, struct probe *probe)
     thread_join(&probe->thread);
     probe->running = false;
     probe->late = question->done_s - question->asked_s > TOP_ROUND_S;
-    memcpy(probe->detail, question->line.detail, sizeof probe->detail);
+    if (question->in_turn) {
+        snprintf(poll->failure, sizeof poll->failure, "%s",
+            question->status == NULL ? question->line.resp.detail : "");
+    }
     if (cli_now_s() - question->done_s > 2 * TOP_ROUND_S) {
         json_decref(question->activity);
         json_decref(question->status);
@@ -227,12 +231,6 @@ bool top_poll_take(struct top_poll *poll)
         if (probe->question.wants_activity || top_poll_status(poll) == NULL) complete = false;
     }
     return complete;
-}
-
-const char *top_poll_failure(const struct top_poll *poll)
-{
-    const struct probe *seed = seed_of(poll);
-    return seed->detail[0] != '\0' ? seed->detail : "see whether the nodes run";
 }
 
 struct top_member top_poll_member(const struct top_poll *poll, const char *name)

@@ -20,6 +20,7 @@ struct top_poll {
     json_t *status; /* the last one */
     uint64_t status_round;
     double status_s; /* when that came: cli_now_s() */
+    char failure[CLIENT_DETAIL_SIZE]; /* why the nodes of --node last gave none, or "" */
 };
 
 /* `status`, which it takes, has come through `first`, which it borrows. False: no memory. */
@@ -38,8 +39,6 @@ static inline const json_t *top_poll_status(const struct top_poll *poll)
 {
     return poll->status_round == poll->round ? poll->status : NULL;
 }
-/* Why there is none, as a sentence. */
-const char *top_poll_failure(const struct top_poll *poll);
 
 struct top_member {
     const json_t *activity; /* as top_poll_status() */
