@@ -145,7 +145,8 @@ static int recall(struct config *config, const struct memory *memory, const char
     }
     enum err err = config_set(config, memory->index, CONFIG_FOLDER, place, text);
     if (err != OK) return err == ERR_NOMEM ? CLI_FAILED : CLI_USAGE;
-    config->values[memory->index].picked = text == address && memory->port != NULL;
+    config->rows[memory->index].remembered = config->values[memory->index].origin == CONFIG_FOLDER;
+    config->rows[memory->index].picked = text == address && memory->port != NULL;
     config->values[memory->index].was_in_file = memory->from_file;
     return CLI_DONE;
 }
@@ -207,14 +208,14 @@ int last_start_recall(struct config *config)
 /* ---- writing ---- */
 
 /* The host stays as it was given: a name may have another address next time. */
-static void put_address(struct buffer *lines, const struct config_value *value, const char *served)
+static void put_address(struct buffer *lines, const char *text, bool picked, const char *served)
 {
-    const char *colon = strrchr(value->text, ':'), *port = strrchr(served, ':');
-    if (colon == NULL || (!value->picked && strcmp(colon, ":0") != 0)) {
-        buffer_printf(lines, " %s", value->text);
+    const char *colon = strrchr(text, ':'), *port = strrchr(served, ':');
+    if (colon == NULL || (!picked && strcmp(colon, ":0") != 0)) {
+        buffer_printf(lines, " %s", text);
         return;
     }
-    buffer_printf(lines, " %.*s:0", (int)(colon - value->text), value->text);
+    buffer_printf(lines, " %.*s:0", (int)(colon - text), text);
     if (port != NULL) buffer_printf(lines, " %s", port + 1);
 }
 
@@ -241,7 +242,8 @@ static void put_setting(
     bool kept = setting->kind != OPTION_SECRET && strpbrk(value->text, "\r\n") == NULL;
     buffer_printf(lines, "%s %s", from_file ? "file" : "given", setting->name);
     if (kept && setting->kind == OPTION_ADDRESS) {
-        put_address(lines, value, settings_served_at(server, setting->name));
+        put_address(lines, value->text, config->rows[index].picked,
+            settings_served_at(server, setting->name));
     } else if (kept && names_file(index, value->text)) {
         put_path(lines, value->text);
     } else if (kept) {
@@ -269,8 +271,9 @@ static void log_dropped(const struct config *config)
     buffer_deinit(&dropped);
 }
 
-void last_start_note(const struct config *config, const struct server *server)
+void last_start_note(void *ctx, const struct server *server)
 {
+    const struct config *config = ctx;
     struct buffer lines = {0}, recalled = {0};
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         const struct config_value *value = &config->values[i];

@@ -9,7 +9,7 @@
 /* Fills in what flags, environment and file have left out, with the origin CONFIG_FOLDER. Changes nothing in the
  * folder. Complains, and returns an exit code. */
 int last_start_recall(struct config *config);
-/* Writes down the settings of a node that serves. A failure is logged, and the node goes on. */
-void last_start_note(const struct config *config, const struct server *server);
+/* Writes down the settings of a node that serves. A failure is logged, and the node goes on. `ctx`: the config. */
+void last_start_note(void *ctx, const struct server *server);
 
 #endif

@@ -156,29 +156,15 @@ static void hide_secret_variables(void)
     }
 }
 
-static void on_served(void *ctx, const struct server *server)
-{
-    last_start_note(ctx, server);
-}
-
 static int run_with_settings(struct config *config, struct process *process)
 {
     _Static_assert(
         offsetof(struct config, server) == 0, "the table's fields are the server's, too");
     _Static_assert((int)CONFIG_SETTINGS <= SETTINGS_MAX, "CONFIG has room for all");
-    struct setting rows[CONFIG_SETTINGS];
-    struct settings settings = {rows, CONFIG_SETTINGS, .served = on_served, config};
-    for (int i = 0; i < CONFIG_SETTINGS; i++) {
-        const struct config_value *value = &config->values[i];
-        rows[i] = (struct setting){&config_settings[i],
-            .remembered = value->origin == CONFIG_FOLDER, .picked = value->picked};
-    }
+    struct settings settings = {config->rows, CONFIG_SETTINGS, .served = last_start_note, config};
     struct server_config server = config->server;
     server.settings = &settings;
-    int code = server_run(&server, process);
-    for (int i = 0; i < CONFIG_SETTINGS; i++)
-        free(rows[i].room);
-    return code;
+    return server_run(&server, process);
 }
 
 static int run_server(struct config *config)

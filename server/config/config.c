@@ -298,8 +298,10 @@ void config_take_older(struct config *config, int index)
 enum err config_init(struct config *config)
 {
     /* no default is wrong, so there is nothing to complain of */
-    for (int i = 0; i < CONFIG_SETTINGS; i++)
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        config->rows[i].spec = &config_settings[i];
         TRY(config_set(config, i, CONFIG_DEFAULT, "", ""));
+    }
     return OK;
 }
 
@@ -311,6 +313,7 @@ void config_deinit(struct config *config)
             explicit_bzero(text, strlen(text));
         free(text);
         free(config->values[i].asked);
+        free(config->rows[i].room);
         forget_older(&config->values[i]);
     }
     memset(config, 0, sizeof *config);

@@ -3,6 +3,7 @@
 
 #include "base/option.h"
 #include "server/core/server.h"
+#include "server/observe/settings.h"
 
 /* Every setting of a node, from five places: flag > environment > file > the folder's last start > default.
  *
@@ -22,7 +23,7 @@ struct config_value {
     char *asked; /* the text before it was cut down to what this machine has; or NULL */
     enum config_origin origin;
     char place[280]; /* "file:line", "DURAMEN_X", "--x"; "" for a default */
-    bool picked, was_in_file; /* of CONFIG_FOLDER: the system chose the port; a file gave it once */
+    bool was_in_file; /* of CONFIG_FOLDER: a file gave it once */
 };
 
 struct config {
@@ -32,6 +33,7 @@ struct config {
     char *password;
     char *password_file;
     struct config_value values[CONFIG_SETTINGS];
+    struct setting rows[CONFIG_SETTINGS]; /* as the running node sees them */
     /* Gets each sentence that says what is wrong and what to write instead. NULL: standard error does. */
     void (*complain)(void *ctx, const char *sentence);
     void *ctx;

@@ -4,7 +4,7 @@
 #include "base/option.h"
 
 /* The table of settings as a running node sees it, and their changes by CONFIG SET: these are of this node, and last
- * until it stops. Whoever starts the node (cli/serve.c) owns the table. */
+ * until it stops. The rows belong to the struct config of cli/serve.c. */
 
 struct server;
 
