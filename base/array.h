@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 /* A growing array: elements at[0 .. count). Zero-initialised is empty and valid; free(array.at) frees it.
  *
@@ -29,5 +30,14 @@
 /* Doubles the capacity, 0 or a power of two, until there are `more` places than before, each of `size` bytes,
  * and returns where the elements are now. Without memory they and the capacity stay as they were. */
 void *array_grow(void *at, size_t *capacity, size_t more, size_t size);
+
+/* True if `value` is among the first `count` elements of a plain array. */
+static inline bool array_has_u16(const uint16_t *at, size_t count, uint16_t value)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (at[i] == value) return true;
+    }
+    return false;
+}
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/check.h"
 
 /* Decisions of range 0's leader about the member table. Each takes a table and returns records
@@ -41,10 +42,7 @@ static void change(struct members_decision *decision, const struct member *membe
 
 static bool looks_alive(struct members_alive alive, uint16_t number)
 {
-    for (uint32_t i = 0; i < alive.count; i++) {
-        if (alive.numbers[i] == number) return true;
-    }
-    return false;
+    return array_has_u16(alive.numbers, alive.count, number);
 }
 
 /* ---- would a range lose its majority ---- */

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "cluster/map/members.h"
 
@@ -8,14 +9,6 @@
 static uint16_t at_least_first(uint16_t protocol)
 {
     return protocol < RELEASE_FIRST ? RELEASE_FIRST : protocol;
-}
-
-static bool is_alive(struct members_alive alive, uint16_t number)
-{
-    for (uint32_t i = 0; i < alive.count; i++) {
-        if (alive.numbers[i] == number) return true;
-    }
-    return false;
 }
 
 /* What holds for all present members. */
@@ -35,7 +28,7 @@ static struct common common_of(const struct members *members, struct members_ali
         if (highest < common.highest) common.highest = highest;
         if (!member->joined) continue;
         if (member->prepared < common.prepared) common.prepared = member->prepared;
-        common.there = common.there && is_alive(alive, member->number);
+        common.there = common.there && array_has_u16(alive.numbers, alive.count, member->number);
     }
     return common;
 }

@@ -1,5 +1,6 @@
 #include "cluster/map/place.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/map/place_internal.h"
@@ -19,10 +20,7 @@ struct rule {
 
 bool place_has(const struct place_range *range, uint16_t node)
 {
-    for (uint32_t i = 0; i < range->count; i++) {
-        if (range->nodes[i] == node) return true;
-    }
-    return false;
+    return array_has_u16(range->nodes, range->count, node);
 }
 
 uint32_t place_draw(uint32_t a, uint32_t b, uint32_t limit)
@@ -113,21 +111,14 @@ struct zones {
     uint32_t count;
 };
 
-static bool in_zones(const struct zones *zones, uint16_t zone)
-{
-    for (uint32_t i = 0; i < zones->count; i++) {
-        if (zones->at[i] == zone) return true;
-    }
-    return false;
-}
-
 static struct zones zones_without(
     const struct place_work *work, const struct place_range *range, uint32_t without)
 {
     struct zones zones = {.count = 0};
     for (uint32_t i = 0; i < range->count; i++) {
         uint16_t zone = work->seats[range->nodes[i]].zone;
-        if (i != without && !in_zones(&zones, zone)) zones.at[zones.count++] = zone;
+        if (i != without && !array_has_u16(zones.at, zones.count, zone))
+            zones.at[zones.count++] = zone;
     }
     return zones;
 }
@@ -195,7 +186,8 @@ static void fill(struct place_work *work, const struct rule *rule, uint32_t id)
             const struct place_seat *seat = &work->seats[node];
             uint64_t wants = appetite(work, rule, seat);
             if (best < work->count && wants <= most) continue;
-            if (place_has(range, (uint16_t)node) || (fresh && in_zones(&zones, seat->zone)))
+            if (place_has(range, (uint16_t)node) ||
+                (fresh && array_has_u16(zones.at, zones.count, seat->zone)))
                 continue;
             best = node;
             most = wants;
@@ -228,7 +220,7 @@ static uint16_t reach(struct place_work *work, const struct rule *rule, uint32_t
     for (uint32_t i = 0; i < *rest;) {
         uint16_t node = work->rest[i];
         struct place_seat *seat = &work->seats[node];
-        bool narrow = zones.count < rule->zones && in_zones(&zones, seat->zone);
+        bool narrow = zones.count < rule->zones && array_has_u16(zones.at, zones.count, seat->zone);
         if (narrow || place_has(range, node)) {
             i++;
             continue;

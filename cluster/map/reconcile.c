@@ -1,5 +1,6 @@
 #include "cluster/map/reconcile.h"
 
+#include "base/array.h"
 #include "base/check.h"
 
 /* Why groups grow from 1 to 3 voters and not over 2: with two voters both are needed, so such a group
@@ -21,27 +22,19 @@ struct set {
     uint32_t count;
 };
 
-static bool listed(const uint16_t *numbers, uint32_t count, uint16_t number)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (numbers[i] == number) return true;
-    }
-    return false;
-}
-
 static bool is_voter(const struct reconcile_input *input, uint16_t number)
 {
-    return listed(input->voters, input->voter_count, number);
+    return array_has_u16(input->voters, input->voter_count, number);
 }
 
 static bool is_learner(const struct reconcile_input *input, uint16_t number)
 {
-    return listed(input->learners, input->learner_count, number);
+    return array_has_u16(input->learners, input->learner_count, number);
 }
 
 static bool is_desired(const struct reconcile_input *input, uint16_t number)
 {
-    return listed(input->desired, input->desired_count, number);
+    return array_has_u16(input->desired, input->desired_count, number);
 }
 
 static const struct reconcile_peer *peer_of(const struct reconcile_input *input, uint16_t number)
@@ -131,7 +124,7 @@ static struct reconcile_step change_voters(const struct reconcile_input *input,
     enum reconcile_kind kind, uint16_t node, const struct set *next)
 {
     if (!may_become(input, next)) return none();
-    ASSERT(listed(next->at, next->count, input->self));
+    ASSERT(array_has_u16(next->at, next->count, input->self));
     struct reconcile_step step = {.kind = kind, .node = node, .voter_count = (uint8_t)next->count};
     memcpy(step.voters, next->at, next->count * sizeof next->at[0]);
     return step;
@@ -154,7 +147,7 @@ static struct reconcile_step step_learners(const struct reconcile_input *input)
     for (uint32_t i = 0; i < input->learner_count; i++) {
         uint16_t node = input->learners[i];
         if (is_desired(input, node)) continue;
-        if (listed(input->observers, input->observer_count, node)) continue;
+        if (array_has_u16(input->observers, input->observer_count, node)) continue;
         if (!majority_active(input, input->voters, input->voter_count)) return none();
         return step_of(RECONCILE_REMOVE_LEARNER, node);
     }
@@ -341,8 +334,9 @@ static void check_step(const struct reconcile_input *input, const struct reconci
     ASSERT(!input->change_pending && input->old_count == 0);
     for (uint32_t i = 0; i < input->voter_count; i++) {
         uint16_t node = input->voters[i];
-        bool stays = step->kind == RECONCILE_JOINT ? listed(step->voters, step->voter_count, node)
-                                                   : node != step->node;
+        bool stays = step->kind == RECONCILE_JOINT
+            ? array_has_u16(step->voters, step->voter_count, node)
+            : node != step->node;
         if (stays) continue;
         ASSERT(node != input->self);
         ASSERT(!is_desired(input, node));

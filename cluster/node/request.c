@@ -457,14 +457,6 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
     return execution.stays ? EVALUATION_STAYS : EVALUATION_DONE;
 }
 
-static bool blocked(const uint16_t *origins, uint32_t count, uint16_t origin)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (origins[i] == origin) return true;
-    }
-    return false;
-}
-
 /* False: there is no room for it now. */
 static bool run_execution(struct node *node, struct execution_item *item)
 {
@@ -493,7 +485,7 @@ static void run_executions(struct node *node)
         struct execution_item *item = LIST_HEAD_OF(queue, struct execution_item, link);
         list_remove(&item->link);
         stop_awaiting(node, item);
-        if (blocked(origins, origin_count, item->origin)) {
+        if (array_has_u16(origins, origin_count, item->origin)) {
             item_enqueue(node, item);
         } else if (node->host.now_ns >= item->deadline_ns) {
             if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_EXPIRED);

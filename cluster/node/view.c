@@ -62,10 +62,8 @@ struct members_alive membership_alive(const struct node *node, uint16_t *numbers
 
 bool membership_informed(const struct node *node, uint16_t number)
 {
-    for (uint32_t i = 0; i < node->membership.informed_count; i++) {
-        if (node->membership.informed[i] == number) return true;
-    }
-    return node->membership.informed_count == 0;
+    uint32_t count = node->membership.informed_count;
+    return count == 0 || array_has_u16(node->membership.informed, count, number);
 }
 
 /* A node that learns of leaders by digests keeps this one until the next, unless it cannot be reached. */

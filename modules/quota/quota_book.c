@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/units.h"
 #include "cluster/node/usage.h"
 #include "exec/call/collections.h"
@@ -291,10 +292,7 @@ struct addressees {
 static void add_addressee(struct addressees *all, const struct node *node, uint16_t number)
 {
     if (number == 0 || number == node_number(node) || all->count == NODE_MEMBERS_MAX) return;
-    for (uint32_t i = all->count; i-- > 0;) {
-        if (all->at[i] == number) return;
-    }
-    all->at[all->count++] = number;
+    if (!array_has_u16(all->at, all->count, number)) all->at[all->count++] = number;
 }
 
 /* At first the leaders of all other ranges; `again` whoever may lead those that are still awaited. */
