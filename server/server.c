@@ -722,7 +722,7 @@ static void close_all(struct server *server, bool checkpoint)
     if (server->node != NULL) node_close(server->node, checkpoint);
     verdict_close(server);
     timeline_close(server->timeline);
-    slowlog_reset(server);
+    slowlog_trim(server, 0);
     activity_close(server);
     if (server->command_stats != NULL) {
         uint32_t count;

@@ -18,16 +18,6 @@ void slowlog_trim(struct server *server, uint32_t most)
     }
 }
 
-void slowlog_reset(struct server *server)
-{
-    slowlog_trim(server, 0);
-}
-
-struct bytes argument_shown(const struct call *call, uint32_t position)
-{
-    return redact_argument(call->command->name, call->argv, position, false);
-}
-
 /* Appends one argument as it is kept, in less than SLOWLOG_ROOM bytes. */
 static void shorten(const struct call *call, uint32_t position, uint32_t kept, struct buffer *out)
 {
@@ -35,7 +25,7 @@ static void shorten(const struct call *call, uint32_t position, uint32_t kept, s
         buffer_printf(out, "... (%u more arguments)", call->argc - kept + 1);
         return;
     }
-    struct bytes argument = argument_shown(call, position);
+    struct bytes argument = redact_argument(call->command->name, call->argv, position, false);
     size_t size = argument.size < SLOWLOG_ARGUMENT_SIZE ? argument.size : SLOWLOG_ARGUMENT_SIZE;
     (void)!buffer_append(out, argument.at, size); /* a fixed buffer cannot fail */
     if (size < argument.size) buffer_printf(out, "... (%zu more bytes)", argument.size - size);

@@ -19,8 +19,5 @@ struct slowlog_entry {
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us);
 /* Drops the oldest until there are `most`. */
 void slowlog_trim(struct server *server, uint32_t most);
-void slowlog_reset(struct server *server);
-/* An argument as the slow log and monitors may show it: never a password. */
-struct bytes argument_shown(const struct call *call, uint32_t position);
 
 #endif

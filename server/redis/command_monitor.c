@@ -4,8 +4,8 @@
 #include "exec/call/waiter.h"
 #include "modules/acl/rights.h"
 #include "modules/pubsub/messages.h"
+#include "server/core/redact.h"
 #include "server/observe/activity.h"
-#include "server/observe/slowlog.h"
 #include "server/redis/command.h"
 
 /* MONITOR: a line for each command that a client gives to any node, and for each that a script runs. A command is
@@ -20,7 +20,7 @@ static void append_arguments(struct buffer *line, const struct call *call)
     size_t room = SHOWN_BYTES_MAX;
     uint32_t i = 0;
     for (; i < call->argc && i < SHOWN_ARGUMENTS_MAX && room > 0; i++) {
-        struct bytes argument = argument_shown(call, i);
+        struct bytes argument = redact_argument(call->command->name, call->argv, i, false);
         size_t size = argument.size < room ? argument.size : room;
         buffer_printf(line, " \"");
         escape_bytes(line, bytes_of(argument.at, size));

@@ -665,7 +665,7 @@ static void run_slowlog_len(struct call *call)
 
 static void run_slowlog_reset(struct call *call)
 {
-    slowlog_reset(call_server(call));
+    slowlog_trim(call_server(call), 0);
     reply_ok(call);
 }
 

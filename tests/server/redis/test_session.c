@@ -227,7 +227,7 @@ static void finish(void)
     node_close(server->node, false);
     disk_posix_close(&fixture->real);
     loop_close(server->loop);
-    slowlog_reset(server);
+    slowlog_trim(server, 0);
     nftw(fixture->folder, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
     free(fixture);
 }
