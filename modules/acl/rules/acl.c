@@ -274,9 +274,10 @@ static enum err apply_change(struct acl_user *draft, const struct acl_reading *r
         i = last + 1;
         enum acl_flaw flaw = apply(draft, reading, rule);
         if (flaw == ACL_FLAW_MEMORY) return ERR_NOMEM;
-        if (flaw != ACL_FLAW_NONE)
+        if (flaw != ACL_FLAW_NONE) {
             return REFUSE(
                 "Error in ACL SETUSER modifier '%.*s': %s", SHOWN(rule), flaw_texts[flaw]);
+        }
     }
     return OK;
 }
