@@ -28,7 +28,11 @@ bool bucket_record_decode(struct bytes value, struct bucket_record *record_out)
     memcpy(at, value.at, value.size);
     if (load_u16(at + 6) >= MAP_SLOTS) return false;
     *record_out = (struct bucket_record){.id = load_u16(at),
-        .settings = {at[2], at[3], at[4], at[5] != 0, load_u16(at + 6)},
+        .settings = {.mode = at[2],
+            .policy = at[3],
+            .tree = at[4],
+            .together = at[5] != 0,
+            .slot = load_u16(at + 6)},
         .closing = load_u32(at + 8)};
     return true;
 }

@@ -206,9 +206,10 @@ static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
     }
     book->evictions++;
     quota_host(book->host)->keys_evicted++;
-    if (eviction.large && node_level(book->host->node) < LEVEL_USAGE)
+    if (eviction.large && node_level(book->host->node) < LEVEL_USAGE) {
         quota_note_garbage(book->host, book->bucket, eviction.range,
             bytes_of(eviction.chore, sizeof eviction.chore));
+    }
     follow(book);
     return true;
 }
