@@ -16,101 +16,84 @@ static void await(struct call *call, struct bucket_op *op)
     waiter_block(call, op, op != NULL);
 }
 
-static void answer_number(struct answer *answer, const char *name, uint64_t number)
-{
-    answer_text(answer, name);
-    answer_integer(answer, (int64_t)number);
-}
-
-static void answer_string(struct answer *answer, const char *name, const char *text)
-{
-    answer_text(answer, name);
-    answer_text(answer, text);
-}
-
 enum { FIGURES = 5, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
 
 /* How it is used. */
-static void answer_figures(
-    struct op_host *host, struct answer *answer, uint16_t bucket, uint64_t keys)
+static void answer_figures(struct call *call, uint16_t bucket, uint64_t keys)
 {
-    struct node_busy busy = node_busy(host->node, bucket);
-    answer_number(answer, "keys", keys);
-    answer_number(answer, "replicas", node_copies(host->node));
-    answer_number(answer, "reads_per_second", busy.reads);
-    answer_number(answer, "writes_per_second", busy.writes);
-    answer_number(answer, "errors_per_second", busy.errors);
-    if (!bucket_has(host->node, bucket, MODE_MERGES)) return;
-    uint64_t hints = node_hints(host->node);
-    answer_number(answer, "hints", hints);
-    answer_number(answer, "replicas_differ", hints > 0);
+    struct node_busy busy = node_busy(call->node, bucket);
+    reply_integer_field(call, "keys", (int64_t)keys);
+    reply_integer_field(call, "replicas", node_copies(call->node));
+    reply_integer_field(call, "reads_per_second", (int64_t)busy.reads);
+    reply_integer_field(call, "writes_per_second", (int64_t)busy.writes);
+    reply_integer_field(call, "errors_per_second", (int64_t)busy.errors);
+    if (!bucket_has(call->node, bucket, MODE_MERGES)) return;
+    uint64_t hints = node_hints(call->node);
+    reply_integer_field(call, "hints", (int64_t)hints);
+    reply_integer_field(call, "replicas_differ", hints > 0);
 }
 
-static void answer_together(const struct node *node, struct answer *answer, uint16_t bucket)
+static void answer_together(struct call *call, uint16_t bucket)
 {
-    uint16_t range = node_bucket_range(node, bucket);
-    const char *leader = node_member_name(node, node_range_leader(node, range));
-    answer_number(answer, "together", 1);
-    answer_number(answer, "range", range);
-    answer_string(answer, "leader", leader != NULL ? leader : "");
-    answer_string(answer, "cost", TOGETHER_COST);
+    uint16_t range = node_bucket_range(call->node, bucket);
+    const char *leader = node_member_name(call->node, node_range_leader(call->node, range));
+    reply_integer_field(call, "together", 1);
+    reply_integer_field(call, "range", range);
+    reply_text_field(call, "leader", leader != NULL ? leader : "");
+    reply_text_field(call, "cost", TOGETHER_COST);
 }
 
-static void answer_quota(struct answer *answer, const struct bucket_quota *quota)
+static void answer_quota(struct call *call, const struct bucket_quota *quota)
 {
-    answer_number(answer, "max_keys", (uint64_t)quota->most.of[QUOTA_KEYS]);
-    answer_number(answer, "max_bytes", (uint64_t)quota->most.of[QUOTA_BYTES]);
-    answer_string(answer, "eviction", quota_policy_name(quota->policy));
+    reply_integer_field(call, "max_keys", quota->most.of[QUOTA_KEYS]);
+    reply_integer_field(call, "max_bytes", quota->most.of[QUOTA_BYTES]);
+    reply_text_field(call, "eviction", quota_policy_name(quota->policy));
 }
 
 /* `more` pairs follow. */
-static void answer_bucket(
-    const struct node *node, struct answer *answer, uint16_t bucket, uint64_t more)
+static void answer_bucket(struct call *call, uint16_t bucket, uint64_t more)
 {
-    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    bool directory = bucket_has(node, bucket, MODE_LEASES);
+    const struct bucket_settings *settings = node_bucket_settings(call->node, bucket);
+    bool directory = bucket_has(call->node, bucket, MODE_LEASES);
     if (quota_is_set(&settings->quota)) more += QUOTA_PARTS;
-    answer_map(answer, (directory ? 5 : settings->together ? 6 : 2) + more);
-    answer_string(answer, "name", node_bucket_name(node, bucket));
-    answer_string(answer, "mode", bucket_mode_name(settings->mode));
-    if (settings->together) answer_together(node, answer, bucket);
-    if (quota_is_set(&settings->quota)) answer_quota(answer, &settings->quota);
+    answer_map(&call->answer, (directory ? 5 : settings->together ? 6 : 2) + more);
+    reply_text_field(call, "name", node_bucket_name(call->node, bucket));
+    reply_text_field(call, "mode", bucket_mode_name(settings->mode));
+    if (settings->together) answer_together(call, bucket);
+    if (quota_is_set(&settings->quota)) answer_quota(call, &settings->quota);
     if (!directory) return;
-    answer_string(answer, "protocol", bucket_protocol_name(settings->policy));
-    answer_string(answer, "policy", directory_policy_name(settings->policy));
-    answer_string(answer, "tree", own_tree_name(settings->tree));
+    reply_text_field(call, "protocol", bucket_protocol_name(settings->policy));
+    reply_text_field(call, "policy", directory_policy_name(settings->policy));
+    reply_text_field(call, "tree", own_tree_name(settings->tree));
 }
 
 /* `bytes` NULL: as this node has heard. */
-static void answer_info(struct op_host *host, struct answer *answer, uint16_t bucket, uint64_t keys,
-    const int64_t *bytes)
+static void answer_info(struct call *call, uint16_t bucket, uint64_t keys, const int64_t *bytes)
 {
-    struct quota_figures figures = quota_figures(host, bucket);
+    struct quota_figures figures = quota_figures(call->host, bucket);
     bool limited = quota_limits(&figures.quota);
-    bool gossip = bucket_has(host->node, bucket, MODE_MERGES);
-    answer_bucket(host->node, answer, bucket,
-        FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u));
-    answer_figures(host, answer, bucket, keys);
+    bool gossip = bucket_has(call->node, bucket, MODE_MERGES);
+    answer_bucket(
+        call, bucket, FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u));
+    answer_figures(call, bucket, keys);
     if (!limited) return;
-    answer_number(
-        answer, "bytes", (uint64_t)(bytes != NULL ? *bytes : figures.use.of[QUOTA_BYTES]));
-    answer_number(answer, "quota_refusals", figures.refusals);
-    answer_number(answer, "evicted_keys", figures.evictions);
+    reply_integer_field(call, "bytes", bytes != NULL ? *bytes : figures.use.of[QUOTA_BYTES]);
+    reply_integer_field(call, "quota_refusals", (int64_t)figures.refusals);
+    reply_integer_field(call, "evicted_keys", (int64_t)figures.evictions);
 }
 
-static void answer_all(const struct op_client *client, struct answer *answer)
+static void answer_all(struct call *call)
 {
-    const struct node *node = client->host->node;
     uint64_t count = 0;
-    size_t place = answer_array_begin(answer);
-    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
-        if (!bucket_is_listed(node, (uint16_t)id) ||
-            !client_may_know_bucket(client, sight_bucket(node, (uint16_t)id)))
+    size_t place = answer_array_begin(&call->answer);
+    for (uint32_t id = 0; id < node_bucket_count(call->node); id++) {
+        if (!bucket_is_listed(call->node, (uint16_t)id) ||
+            !client_may_know_bucket(call->client, sight_bucket(call->node, (uint16_t)id)))
             continue;
-        answer_bucket(node, answer, (uint16_t)id, 0);
+        answer_bucket(call, (uint16_t)id, 0);
         count++;
     }
-    answer_array_end(answer, place, count);
+    answer_array_end(&call->answer, place, count);
 }
 
 /* ---- its keys, of which this node's own copies may not have the newest ---- */
@@ -154,8 +137,7 @@ static void on_counted(struct scatter *scatter, const struct answer_failure *fai
     /* as many as this node has are better than none */
     if (failure != NULL) count->keys = mode_count_keys(call.host, 0, bucket);
     if (node_bucket_name(call.node, bucket) != NULL)
-        answer_info(
-            call.host, &call.answer, bucket, count->keys, failure == NULL ? &count->bytes : NULL);
+        answer_info(&call, bucket, count->keys, failure == NULL ? &count->bytes : NULL);
     else
         answer_error(&call.answer, ANSWER_WRONG, "the bucket was dropped just now");
     waiter_finish(&count->op.waiter);
@@ -257,8 +239,7 @@ static void run_info(struct call *call)
         await(call, bucket_op_begin(op, BUCKET_FIND, count_keys));
     } else if (node_bucket_find(call->node, call->argv[2], &bucket) == OK) {
         /* a transaction cannot wait for other nodes: it is told what this one has */
-        answer_info(
-            call->host, &call->answer, bucket, mode_count_keys(call->host, 0, bucket), NULL);
+        answer_info(call, bucket, mode_count_keys(call->host, 0, bucket), NULL);
     } else {
         answer_error(&call->answer, ANSWER_WRONG, "there is no such bucket");
     }
@@ -268,14 +249,14 @@ static void on_listed(struct bucket_op *op, const struct answer_failure *failure
 {
     struct call call = waiter_call(&op->waiter);
     (void)failure; /* the buckets that this node knows are listed anyway */
-    answer_all(call.client, &call.answer);
+    answer_all(&call);
     waiter_finish(&op->waiter);
 }
 
 static void run_list(struct call *call)
 {
     if (call->in_exec)
-        answer_all(call->client, &call->answer);
+        answer_all(call);
     else
         await(call, bucket_find_all(call->client, on_listed));
 }

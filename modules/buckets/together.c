@@ -77,12 +77,13 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
     if (!bucket_op_found(op, failure)) return;
     ASSERT(op->bucket < NODE_BUCKETS_MAX);
     together->generation = node_bucket_generation(node);
-    if (!bucket_has(node, op->bucket, MODE_TOGETHER))
+    if (!bucket_has(node, op->bucket, MODE_TOGETHER)) {
         bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
-    else if (node_level(node) < LEVEL_COLLECTIONS)
+    } else if (node_level(node) < LEVEL_COLLECTIONS) {
         bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEVEL);
-    else if (!run(together, TOGETHER_LOOK))
+    } else if (!run(together, TOGETHER_LOOK)) {
         bucket_op_fail(op, ANSWER_FAILED, "out of memory");
+    }
 }
 
 struct bucket_op *bucket_put_together(
