@@ -207,75 +207,46 @@ static bool make_room(struct txn *txn, size_t argc)
     return txn->argv != NULL && buffer_reserve(&txn->texts, room) != NULL;
 }
 
-/* Hands the command over; false: not now. */
-static bool submit(struct txn *txn, size_t argc)
+/* Checks one of the client's commands in txn->argv, and notes what it may do. May decide the outcome. */
+static void check_command(struct txn *txn, uint32_t argc)
 {
-    return request_submit(txn->request, (uint32_t)argc, txn->argv, txn->writes);
-}
-
-static bool submit_word(struct txn *txn, const char *word)
-{
-    txn->argv[0] = bytes_of_text(word);
-    return submit(txn, 1);
-}
-
-static bool submit_watch(struct txn *txn)
-{
-    const json_t *item, *compare = json_object_get(txn->body, "compare");
-    size_t i;
-    txn->argv[0] = bytes_of_text("watch");
-    json_array_foreach(compare, i, item) txn->argv[i + 1] =
-        argument_of(txn, json_object_get(item, "key"));
-    if (txn->request->outcome.status != 0) return false;
-    return submit(txn, json_array_size(compare) + 1);
-}
-
-static bool submit_command(struct txn *txn)
-{
-    const json_t *item, *list = json_array_get(txn->commands, txn->next);
-    size_t i;
-    json_array_foreach(list, i, item) txn->argv[i] = argument_of(txn, item);
-    const struct command *command =
-        command_resolve((uint32_t)json_array_size(list), txn->argv, NULL);
+    struct request *request = txn->request;
+    const struct command *command = command_resolve(argc, txn->argv, NULL);
     if (command != NULL && !command_is_of_keys(command) &&
         !command_has(command, COMMAND_PUBLISHES) && command->kind != KIND_SCRIPT_TEXT) {
-        snprintf(txn->request->message, sizeof txn->request->message,
+        snprintf(request->message, sizeof request->message,
             "'%s' is not about keys; send it over a Redis (RESP) connection", command->name);
-        txn->request->outcome = bad_txn(txn->request->message);
+        request->outcome = bad_txn(request->message);
     }
-    if (txn->request->outcome.status != 0) return false;
     if (command != NULL && (command->flags & COMMAND_WRITE) != 0) txn->writes = true;
     uint32_t skipped;
-    if (command != NULL)
-        command = command_inner(command, (uint32_t)json_array_size(list), txn->argv, &skipped);
+    if (command != NULL) command = command_inner(command, argc, txn->argv, &skipped);
     txn->has_script = command != NULL && command_has(command, COMMAND_SCRIPT);
-    request_client(txn->request)->script_error = false;
-    return submit(txn, json_array_size(list));
+    request_client(request)->script_error = false;
 }
 
-/* False: not now, or the outcome is decided. */
+/* Submits the command of the current step. False: not now, or the outcome is decided. */
 static bool submit_next(struct txn *txn)
 {
-    size_t argc = 1;
-    if (txn->step == TXN_WATCH) argc += json_array_size(json_object_get(txn->body, "compare"));
-    if (txn->step == TXN_QUEUE || txn->step == TXN_SINGLE)
-        argc = json_array_size(json_array_get(txn->commands, txn->next));
-    if (!make_room(txn, argc)) {
-        txn->request->outcome = outcome_err(ERR_NOMEM);
+    static const char *const names[TXN_SINGLE + 1] = {
+        [TXN_WATCH] = "watch", [TXN_MULTI] = "multi", [TXN_EXEC] = "exec"};
+    struct request *request = txn->request;
+    const char *name = names[txn->step]; /* NULL: the client's next command */
+    bool watches = txn->step == TXN_WATCH;
+    const json_t *list = watches ? json_object_get(txn->body, "compare") : NULL;
+    if (name == NULL) list = json_array_get(txn->commands, txn->next);
+    if (!make_room(txn, (name != NULL) + json_array_size(list))) {
+        request->outcome = outcome_err(ERR_NOMEM);
         return false;
     }
-    switch (txn->step) {
-    case TXN_WATCH:
-        return submit_watch(txn);
-    case TXN_MULTI:
-        return submit_word(txn, "multi");
-    case TXN_EXEC:
-        return submit_word(txn, "exec");
-    case TXN_QUEUE:
-    case TXN_SINGLE:
-        return submit_command(txn);
+    uint32_t argc = 0;
+    if (name != NULL) txn->argv[argc++] = bytes_of_text(name);
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *item = json_array_get(list, i);
+        txn->argv[argc++] = argument_of(txn, watches ? json_object_get(item, "key") : item);
     }
-    UNREACHABLE();
+    if (name == NULL) check_command(txn, argc);
+    return request->outcome.status == 0 && request_submit(request, argc, txn->argv, txn->writes);
 }
 
 /* ---- answers ---- */
