@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/json_writer.h"
 
 /* Numbers change all the time where there is load, and nobody misses one that is a few seconds old. A leader, a copy,
  * a fault are told at once. So a range's text is compared twice, with and without its numbers. */
@@ -88,6 +89,7 @@ static void take_part(struct walk *walk, struct bytes name, struct bytes text)
     if (range && words != part->words) part->urgent = true;
     part->hash = hash;
     part->words = words;
+    part->name = name;
     part->text = text;
 }
 
@@ -101,7 +103,6 @@ static void take_ranges(struct walk *walk, struct bytes report, size_t at, size_
     }
 }
 
-/* A field's text is with its name, so that it can be told as it is. */
 static void take_fields(struct walk *walk, struct bytes report)
 {
     static const char ranges[] = "\"ranges\"";
@@ -112,7 +113,7 @@ static void take_fields(struct walk *walk, struct bytes report)
         if (bytes_equal(name, bytes_of_text(ranges)) && value < end && report.at[value] == '[') {
             take_ranges(walk, report, value, end);
         } else {
-            take_part(walk, name, bytes_of(report.at + at, end - at));
+            take_part(walk, name, bytes_of(report.at + value, end - value));
         }
         at = end;
     }
@@ -120,49 +121,42 @@ static void take_fields(struct walk *walk, struct bytes report)
 
 /* ---- telling ---- */
 
-static bool is_range(const struct changes_part *part)
+static void tell(struct changes_part *part, struct json_writer *json)
 {
-    return part->text.at[0] != '"';
-}
-
-static enum err tell(struct changes_part *part, struct buffer *out, const char *before)
-{
-    TRY(buffer_append(out, before, strlen(before)));
-    TRY(buffer_append(out, part->text.at, part->text.size));
+    json_put_raw(json, NULL, part->text);
     part->owed = part->urgent = false;
-    return OK;
 }
 
-static enum err tell_ranges(struct changes *changes, struct buffer *out, bool first)
+static void tell_ranges(struct changes *changes, struct json_writer *json)
 {
-    const char *before = first ? "\"ranges\":[" : ",\"ranges\":[";
     uint32_t counters = 0;
     bool any = false;
     size_t count = changes->parts.count, start = changes->next;
     for (size_t i = 0; i < count; i++) {
         size_t at = (start + i) % count;
         struct changes_part *part = &changes->parts.at[at];
-        if (!is_range(part) || !part->owed) continue;
+        if (part->name.size > 0 || !part->owed) continue;
         if (!part->urgent && counters == CHANGES_COUNTERS_MAX) continue;
         if (!part->urgent && ++counters == CHANGES_COUNTERS_MAX) changes->next = at + 1;
-        TRY(tell(part, out, any ? "," : before));
+        if (!any) json_begin_array(json, "ranges");
         any = true;
+        tell(part, json);
     }
-    return any ? buffer_append(out, "]", 1) : OK;
+    if (any) json_end(json);
 }
 
 static enum err tell_all(struct changes *changes, struct buffer *out)
 {
-    bool first = true;
-    TRY(buffer_append(out, "{", 1));
+    struct json_writer json = json_begin_document(out);
     for (size_t i = 0; i < changes->parts.count; i++) {
         struct changes_part *part = &changes->parts.at[i];
-        if (is_range(part) || !part->owed) continue;
-        TRY(tell(part, out, first ? "" : ","));
-        first = false;
+        if (part->name.size == 0 || !part->owed) continue;
+        json_put_name(&json, bytes_of(part->name.at + 1, part->name.size - 2));
+        tell(part, &json);
     }
-    TRY(tell_ranges(changes, out, first));
-    return buffer_append(out, "}", 1);
+    tell_ranges(changes, &json);
+    json_end(&json);
+    return out->failed ? ERR_NOMEM : OK;
 }
 
 enum err changes_take(

@@ -17,7 +17,8 @@ enum { CHANGES_COUNTERS_MAX = 128 };
 struct changes_part {
     uint64_t hash;
     uint64_t words; /* hash of what is not a number */
-    struct bytes text; /* in the report that is being looked at */
+    struct bytes name; /* of a field, with its quotes; empty for an element of `ranges` */
+    struct bytes text; /* the value; both are in the report that is being looked at */
     bool owed; /* has changed since it was last told */
     bool urgent; /* in more than its numbers */
 };
