@@ -86,12 +86,33 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
     return commands->submitted;
 }
 
+static void on_ticket(struct ticket_waiter *waiter, enum ticket_state state)
+{
+    struct request *request = CONTAINER_OF(waiter, struct request, waiter);
+    if (state == TICKET_UNKNOWN)
+        request->outcome = outcome_error(NODE_UNKNOWN, request->commands.writes);
+    if (state == TICKET_REFUSED) request->outcome = outcome_error(NODE_UNAVAILABLE, true);
+    if (request->waits_for_ticket) request_retry(request);
+    request->waits_for_ticket = false;
+    waiter->ticket = 0;
+}
+
+void request_await(struct request *request)
+{
+    if (request->commands.ticket == 0) return;
+    ASSERT(!request->waits_for_ticket);
+    request->waiter =
+        (struct ticket_waiter){.ticket = request->commands.ticket, .on_ready = on_ticket};
+    request->commands.ticket = 0;
+    server_wait(request->http->server, &request->waiter);
+    request->waits_for_ticket = request->waiter.ticket != 0;
+}
+
 bool request_has_reply(struct request *request)
 {
     struct commands *commands = &request->commands;
     if (!commands->answered) return false;
-    request_await(request, commands->ticket, commands->writes);
-    commands->ticket = 0;
+    request_await(request);
     if (request->waits_for_ticket || request->outcome.status != 0) return false;
     commands->submitted = false;
     return true;

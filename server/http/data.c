@@ -229,7 +229,7 @@ void request_run_key(struct request *request)
     } else {
         buffer_deinit(&reply);
     }
-    request_await(request, commands->ticket, commands->writes);
+    request_await(request);
 }
 
 /* ---- operator's changes ---- */
@@ -500,7 +500,6 @@ static void write_listing(struct request *request)
     buffer_deinit(&cursor);
     request_end_json(request, &listing.json);
     if (err != OK) request->outcome = outcome_err(err);
-    request_count_bytes(request);
     request_end_operation(request);
 }
 

@@ -124,7 +124,6 @@ struct request {
     bool remote_active;
     bool throttled; /* waits for room since began_ns */
     bool waits_for_ticket;
-    bool writes; /* something may have changed if the ticket's fate is unknown */
     enum auth_result auth;
     struct user *user; /* held, once `auth` is AUTH_OK; NULL on a public route */
     bool awaits_users; /* `auth` is AUTH_WAIT because this node does not know them yet */
@@ -326,9 +325,6 @@ void request_retry(struct request *request);
 /* For handlers: it runs again in the next turn; or when there is room for writes, until its deadline. */
 void request_defer(struct request *request);
 void request_wait_for_room(struct request *request);
-/* For handlers: no outcome is told before the ticket is done, and one that comes to nothing replaces the outcome. The
- * request runs again if it has had to wait (`waits_for_ticket`). */
-void request_await(struct request *request, ticket_t ticket, bool writes);
 /* Keeps server.client_bytes in step with the buffers. */
 void request_count_bytes(struct request *request);
 /* May the request hold `all`, `more` of which is new? False: the memory of clients is used up, and the outcome says so.
@@ -355,6 +351,9 @@ void request_keep_checking(struct request *request, const char *needs);
 struct op_client *request_client(struct request *request);
 /* `writes`: an unknown fate is 504, not 503. False: no room; the handler runs again, or the outcome is decided. */
 bool request_submit(struct request *request, uint32_t argc, const struct bytes *argv, bool writes);
+/* Holds the outcome until the reply's ticket is done; a ticket that fails replaces the outcome. The request runs again
+ * if it has had to wait (`waits_for_ticket`). */
+void request_await(struct request *request);
 /* True, once for each command: its reply may be told. False: the handler runs again, or the outcome is decided. */
 bool request_has_reply(struct request *request);
 void request_close_client(struct request *request);

@@ -229,16 +229,12 @@ static void on_own_done(
     request_finish(request);
 }
 
-struct own_wish {
-    uint64_t epoch, ttl_ms, wait_ms;
-};
-
 /* False: the outcome is decided. */
-static bool read_own_wish(struct request *request, struct own_wish *wish)
+static bool read_operation(struct request *request, struct own_operation *operation_out)
 {
     struct parameter parameters[] = {{.name = "epoch"}, {.name = "ttl_ms"}, {.name = "wait_ms"}};
     bool post = request->method == METHOD_POST;
-    *wish = (struct own_wish){.ttl_ms = OWN_TTL_MS, .wait_ms = OWN_WAIT_MS};
+    uint64_t epoch = 0, ttl_ms = OWN_TTL_MS, wait_ms = OWN_WAIT_MS;
     if (request_query(request, parameters, post ? 3 : 1) != OK) {
         return request_fail(request, 400, "bad_query",
             post ? "POST takes ?ttl_ms= and ?wait_ms=, or ?epoch= and ?ttl_ms= to renew"
@@ -248,41 +244,33 @@ static bool read_own_wish(struct request *request, struct own_wish *wish)
         return request_fail(
             request, 400, "bad_epoch", "give ?epoch= with the epoch that POST returned");
     }
-    if (!parameter_number(&parameters[0], 1, INT64_MAX, &wish->epoch)) {
+    if (!parameter_number(&parameters[0], 1, INT64_MAX, &epoch)) {
         request_fail(
             request, 400, "bad_epoch", "the epoch must be the positive number that POST returned");
-    } else if (!parameter_number(&parameters[1], 1, OWN_TTL_MAX_MS, &wish->ttl_ms)) {
+    } else if (!parameter_number(&parameters[1], 1, OWN_TTL_MAX_MS, &ttl_ms)) {
         request_fail(
             request, 400, "bad_ttl", "ttl_ms is a number of milliseconds from 1 to one day");
-    } else if (!parameter_number(&parameters[2], 0, OWN_TTL_MAX_MS, &wish->wait_ms)) {
+    } else if (!parameter_number(&parameters[2], 0, OWN_TTL_MAX_MS, &wait_ms)) {
         request_fail(
             request, 400, "bad_wait", "wait_ms is a number of milliseconds from 0 to one day");
     }
+    *operation_out = (struct own_operation){.what = epoch != 0 ? OWN_RENEW : OWN_ACQUIRE,
+        .epoch = epoch,
+        .ttl_ms = (uint32_t)ttl_ms,
+        .wait_ms = (uint32_t)wait_ms};
+    if (!post) operation_out->what = request->method == METHOD_DELETE ? OWN_RELEASE : OWN_CHECK;
     return request->outcome.status == 0;
-}
-
-static struct own_operation operation_of(const struct request *request, const struct own_wish *wish)
-{
-    struct own_operation operation = {.what = wish->epoch != 0 ? OWN_RENEW : OWN_ACQUIRE,
-        .epoch = wish->epoch,
-        .ttl_ms = (uint32_t)wish->ttl_ms,
-        .wait_ms = (uint32_t)wish->wait_ms};
-    if (request->method != METHOD_POST) {
-        operation.what = request->method == METHOD_DELETE ? OWN_RELEASE : OWN_CHECK;
-    }
-    return operation;
 }
 
 void request_run_own(struct request *request)
 {
     struct own_object object;
-    struct own_wish wish;
-    if (!read_own_wish(request, &wish)) return;
+    struct own_operation operation = {0};
+    if (!read_operation(request, &operation)) return;
     if (request->method == METHOD_POST &&
-        !request_demand(request, wish.epoch != 0 ? "own.renew KEY" : "own KEY"))
+        !request_demand(request, operation.what == OWN_RENEW ? "own.renew KEY" : "own KEY"))
         return;
     if (!find_object(request, &object)) return;
-    struct own_operation operation = operation_of(request, &wish);
     if (operation.what == OWN_ACQUIRE) {
         request->own_acquires = true;
         request_keep_checking(request, "own KEY");
@@ -291,9 +279,7 @@ void request_run_own(struct request *request)
     }
     request->operation.own =
         own_request_start(&request->http->server->op, &object, operation, on_own_done, request);
-    if (request->operation.own != NULL) return;
-    request_end_operation(request);
-    request->outcome = outcome_err(ERR_NOMEM);
+    if (request->operation.own == NULL) request->outcome = outcome_err(ERR_NOMEM);
 }
 
 void request_stop_waiting(struct request *request)

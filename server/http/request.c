@@ -120,26 +120,6 @@ void request_wait_for_room(struct request *request)
     request_defer(request);
 }
 
-static void on_ticket(struct ticket_waiter *waiter, enum ticket_state state)
-{
-    struct request *request = CONTAINER_OF(waiter, struct request, waiter);
-    if (state == TICKET_UNKNOWN) request->outcome = outcome_error(NODE_UNKNOWN, request->writes);
-    if (state == TICKET_REFUSED) request->outcome = outcome_error(NODE_UNAVAILABLE, true);
-    if (request->waits_for_ticket) request_retry(request);
-    request->waits_for_ticket = false;
-    waiter->ticket = 0;
-}
-
-void request_await(struct request *request, ticket_t ticket, bool writes)
-{
-    if (ticket == 0) return;
-    ASSERT(!request->waits_for_ticket);
-    request->writes = writes;
-    request->waiter = (struct ticket_waiter){.ticket = ticket, .on_ready = on_ticket};
-    server_wait(request->http->server, &request->waiter);
-    request->waits_for_ticket = request->waiter.ticket != 0;
-}
-
 void request_end_operation(struct request *request)
 {
     struct operation *operation = &request->operation;
@@ -149,6 +129,7 @@ void request_end_operation(struct request *request)
     own_request_free(operation->own);
     own_view_free(operation->view);
     *operation = (struct operation){0};
+    request_count_bytes(request);
 }
 
 void request_finish(struct request *request)

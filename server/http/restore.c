@@ -84,9 +84,7 @@ static void on_filled(
     } else {
         take_failure(request, failure);
     }
-    request_end_operation(request);
-    request_count_bytes(request);
-    request_answer(request);
+    request_finish(request);
 }
 
 /* Values would be lost in a bucket of another mode, or mean something else. */
@@ -256,7 +254,6 @@ static void start(struct request *request, enum fill_step step, const struct par
     request_count_bytes(request);
     if (err == OK) return;
     request_end_operation(request);
-    request_count_bytes(request);
     if (err == ERR_CORRUPT)
         request_fail(request, 400, "bad_entries",
             "the body has no entries of a backup; nothing was written");
