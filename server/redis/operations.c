@@ -16,13 +16,18 @@
 
 void operations_register(void)
 {
-    static const struct command *const families[] = {commands_connection, commands_server,
-        commands_sentinel, commands_monitor, commands_latency, commands_memory, commands_acl,
-        commands_describe, commands_cluster, commands_tracking, commands_watch, commands_page};
+    static const struct {
+        const struct command *rows;
+        const char *group;
+    } families[] = {{commands_connection, "connection"}, {commands_server, "server"},
+        {commands_sentinel, "sentinel"}, {commands_monitor, "server"}, {commands_latency, "server"},
+        {commands_memory, "server"}, {commands_acl, "server"}, {commands_describe, "server"},
+        {commands_cluster, "cluster"}, {commands_tracking, "connection"},
+        {commands_watch, "connection"}, {commands_page, "generic"}};
     if (command_find(bytes_of_text(commands_connection->name)) != NULL) return;
     commands_register();
     for (size_t i = 0; i < sizeof families / sizeof *families; i++)
-        command_table_add(families[i]);
+        command_table_add(families[i].rows, families[i].group);
     users_index_commands();
 }
 
