@@ -95,6 +95,14 @@ enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out)
     return ANSWER_WRONG;
 }
 
+enum answer_error answer_discard_cause(struct bytes text)
+{
+    struct bytes because = bytes_of_text(DISCARDED_BECAUSE);
+    if (answer_error_of(text, &text) != ANSWER_DISCARDED || !bytes_have_prefix(text, because))
+        return ANSWER_SOUND;
+    return answer_error_of(bytes_skip(text, because.size), &text);
+}
+
 enum answer_error answer_error_in(struct bytes answer, struct bytes *text_out)
 {
     struct answer_piece piece;

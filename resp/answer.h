@@ -60,6 +60,8 @@ enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out);
 
 /* A text of ANSWER_DISCARDED begins so if the reason behind it is an error too, as "WORD text". */
 #define DISCARDED_BECAUSE "Transaction discarded because of: "
+/* Returns that inner error of a whole "WORD text"; ANSWER_SOUND: there is none. */
+enum answer_error answer_discard_cause(struct bytes text);
 
 /* An error to be answered later. */
 struct answer_failure {

@@ -124,15 +124,10 @@ struct outcome outcome_of_failure(struct request *request, const struct answer_f
 
 struct outcome outcome_of_reply(struct request *request, struct bytes text)
 {
-    struct bytes message, because = bytes_of_text(DISCARDED_BECAUSE);
+    struct bytes message;
     enum answer_error error = answer_error_of(text, &message);
-    struct outcome outcome = outcome_of_answer(request, error, message);
-    if (error == ANSWER_DISCARDED && bytes_have_prefix(message, because)) {
-        /* a log without space is one, and a lack of rights, whatever it has kept from being done */
-        struct bytes why = bytes_of(message.at + because.size, message.size - because.size);
-        error = answer_error_of(why, &why);
-        if (error == ANSWER_NO_ROOM || error == ANSWER_FORBIDDEN)
-            outcome = outcome_of_answer(request, error, message);
-    }
-    return outcome;
+    enum answer_error cause = answer_discard_cause(text);
+    /* a full WAL and a missing permission keep their status, also if they have aborted a transaction */
+    if (cause == ANSWER_NO_ROOM || cause == ANSWER_FORBIDDEN) error = cause;
+    return outcome_of_answer(request, error, message);
 }
