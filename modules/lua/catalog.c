@@ -256,9 +256,10 @@ bool catalog_store_libraries(struct op_host *host, struct bytes libraries)
 {
     struct key key = key_of('f', bytes_of(NULL, 0));
     ASSERT(libraries.size <= CATALOG_LIBRARY_BYTES);
-    if (libraries.size == 0)
+    if (libraries.size == 0) {
         return node_delete_in(
             host->node, CATALOG_RANGE, LIBRARY_BUCKET, bytes_of(key.at, key.size));
+    }
     uint64_t version = new_version(host);
     return put(host->node, LIBRARY_BUCKET, key, bytes_of(&version, sizeof version), libraries);
 }
