@@ -10,6 +10,7 @@ the control sequences that our programs have a use for; any other fails the test
 """
 
 import codecs
+import contextlib
 import fcntl
 import os
 import re
@@ -163,7 +164,8 @@ class Terminal:
 
     def __exit__(self, *_):
         if not self.has_ended():
-            self.signal(signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):  # it has just ended, and the shell has not said so yet
+                self.signal(signal.SIGKILL)
         self.shell.kill()
         self.shell.wait()
         self.told.close()
