@@ -136,16 +136,17 @@ static bool substitute(struct job_found *found, struct call *call, uint32_t plac
 /* A client that takes what may be old does so for programs that only read. */
 static void look_whether_it_reads(struct job_found *found, struct call *call)
 {
+    const char *form = call->command->read_only_form;
     struct bytes name, text;
     struct job_program *program;
     struct job_fault fault;
-    if (!call->client->takes_stale || call->command->kind != KIND_JOB_RUN ||
+    if (!call->client->takes_stale || form == NULL ||
         !job_get_text(buffer_view(&found->text), &name, &text) ||
         job_compile(text, &program, &fault) != OK)
         return;
     if (!job_writes(program)) {
-        call->command = command_find(bytes_of_text("job|read"));
-        found->argv[JOB_NAME - 1] = bytes_of_text("read");
+        call->command = command_find(bytes_of_text(form));
+        found->argv[JOB_NAME - 1] = bytes_of_text(strchr(form, '|') + 1);
     }
     job_program_free(program);
 }
