@@ -71,3 +71,22 @@ void bytes_hex(struct bytes bytes, char *text_out)
     }
     *text_out = '\0';
 }
+
+bool bytes_from_hex(struct bytes text, uint8_t *bytes_out, size_t size)
+{
+    if (text.size != 2 * size) return false;
+    for (size_t i = 0; i < text.size; i++) {
+        int digit = bytes_hex_digit(text.at[i]);
+        if (digit < 0 || text.at[i] != lower(text.at[i])) return false;
+        bytes_out[i / 2] = (uint8_t)(i % 2 == 0 ? digit << 4 : bytes_out[i / 2] | digit);
+    }
+    return true;
+}
+
+int bytes_hex_digit(uint8_t byte)
+{
+    if (byte >= '0' && byte <= '9') return byte - '0';
+    if (byte >= 'a' && byte <= 'f') return byte - 'a' + 10;
+    if (byte >= 'A' && byte <= 'F') return byte - 'A' + 10;
+    return -1;
+}

@@ -65,6 +65,11 @@ bool bytes_decimal(struct bytes text, uint64_t max, uint64_t *value_out);
 bool bytes_integer(struct bytes text, int64_t *value_out);
 /* Writes two lower-case digits for each byte, and a NUL. */
 void bytes_hex(struct bytes bytes, char *text_out);
+/* The inverse of bytes_hex(). Returns false unless the text is two lower-case digits for each of `size` bytes; a part
+ * of the output may then be written. */
+bool bytes_from_hex(struct bytes text, uint8_t *bytes_out, size_t size);
+/* Returns the value of a hexadecimal digit in either case, or -1. */
+int bytes_hex_digit(uint8_t byte);
 
 /* Little-endian scalars at any alignment: the byte order of every disk and wire format of ours. */
 static inline uint16_t load_u16(const void *at)

@@ -125,14 +125,6 @@ static bool is_space(uint8_t byte)
     return byte == ' ' || (byte >= '\t' && byte <= '\r');
 }
 
-static int hex_digit(uint8_t byte)
-{
-    if (byte >= '0' && byte <= '9') return byte - '0';
-    if (byte >= 'a' && byte <= 'f') return byte - 'a' + 10;
-    if (byte >= 'A' && byte <= 'F') return byte - 'A' + 10;
-    return -1;
-}
-
 static uint8_t unescape(uint8_t byte)
 {
     static const char letters[] = "nrtba", controls[] = "\n\r\t\b\a";
@@ -168,9 +160,9 @@ static bool inline_word(struct bytes line, size_t *position, uint8_t *target, si
                 if (line.at[i + 1] == '\'') byte = line.at[++i];
                 target[used++] = byte;
             } else if (line.at[i + 1] == 'x' && i + 3 < line.size &&
-                hex_digit(line.at[i + 2]) >= 0 && hex_digit(line.at[i + 3]) >= 0) {
-                target[used++] =
-                    (uint8_t)(hex_digit(line.at[i + 2]) * 16 + hex_digit(line.at[i + 3]));
+                bytes_hex_digit(line.at[i + 2]) >= 0 && bytes_hex_digit(line.at[i + 3]) >= 0) {
+                int high = bytes_hex_digit(line.at[i + 2]);
+                target[used++] = (uint8_t)(high * 16 + bytes_hex_digit(line.at[i + 3]));
                 i += 3;
             } else {
                 target[used++] = unescape(line.at[++i]);

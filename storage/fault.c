@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 
 /* Signal handlers and what a thread is guarded by belong to the process, so this is one of the few places with
@@ -46,15 +47,9 @@ static void put_number(char **at, const char *end, uint64_t number)
 static uint64_t hex(const char **at)
 {
     uint64_t number = 0;
-    for (;; (*at)++) {
-        char c = **at;
-        if (c >= '0' && c <= '9')
-            number = number * 16 + (uint64_t)(c - '0');
-        else if (c >= 'a' && c <= 'f')
-            number = number * 16 + (uint64_t)(c - 'a' + 10);
-        else
-            return number;
-    }
+    for (int digit; (digit = bytes_hex_digit((uint8_t)(**at))) >= 0; (*at)++)
+        number = number * 16 + (uint64_t)digit;
+    return number;
 }
 
 /* A line of /proc/self/maps: "from-to rwxp offset device inode path". Is the address in it, and the file ours? */

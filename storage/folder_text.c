@@ -18,26 +18,6 @@ static const char note_line[] = "duramen last start\n";
 
 enum { CRC_LINE = 13 }; /* "crc 01234567\n" */
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    return -1;
-}
-
-/* False unless the text is two lower-case digits for each of `size` bytes. */
-static bool from_hex(struct bytes text, uint8_t *bytes, size_t size)
-{
-    if (text.size != 2 * size) return false;
-    for (size_t i = 0; i < size; i++) {
-        int high = hex_digit(text.at[2 * i]);
-        int low = high < 0 ? -1 : hex_digit(text.at[2 * i + 1]);
-        if (low < 0) return false;
-        bytes[i] = (uint8_t)(high << 4 | low);
-    }
-    return true;
-}
-
 bool folder_name_valid(const char *name)
 {
     size_t size = strnlen(name, sizeof((struct folder_identity *)0)->name);
@@ -106,8 +86,8 @@ enum err folder_identity_decode(struct bytes text, struct folder_identity *ident
         identity_out->format = identity.format;
         return ERR_MISMATCH;
     }
-    if (!from_hex(take_line(&rest, "cluster"), identity.cluster_id, 16)) return ERR_CORRUPT;
-    if (!from_hex(take_line(&rest, "node"), identity.node_id, 16)) return ERR_CORRUPT;
+    if (!bytes_from_hex(take_line(&rest, "cluster"), identity.cluster_id, 16)) return ERR_CORRUPT;
+    if (!bytes_from_hex(take_line(&rest, "node"), identity.node_id, 16)) return ERR_CORRUPT;
     struct bytes name = take_line(&rest, "name");
     if (name.size >= sizeof identity.name) return ERR_CORRUPT;
     memcpy(identity.name, name.at, name.size);
@@ -119,7 +99,7 @@ enum err folder_identity_decode(struct bytes text, struct folder_identity *ident
     identity.node_number = (uint16_t)number;
     struct bytes origin = take_line(&rest, "restored_from");
     if (origin.size < 34 || origin.at[32] != ' ') return ERR_CORRUPT;
-    if (!from_hex(bytes_of(origin.at, 32), identity.restored_from, 16)) return ERR_CORRUPT;
+    if (!bytes_from_hex(bytes_of(origin.at, 32), identity.restored_from, 16)) return ERR_CORRUPT;
     if (!bytes_decimal(bytes_skip(origin, 33), UINT64_MAX, &identity.restored_lsn))
         return ERR_CORRUPT;
     if (rest.size != 0) return ERR_CORRUPT;
@@ -155,7 +135,7 @@ enum err incarnation_decode(struct bytes text, struct start_history *history_out
         return ERR_CORRUPT;
     for (uint32_t i = 0; i < START_HISTORY_MAX; i++) {
         uint8_t boot[8];
-        if (!from_hex(take_line(&rest, "boot"), boot, sizeof boot)) break;
+        if (!bytes_from_hex(take_line(&rest, "boot"), boot, sizeof boot)) break;
         history.boots[i] = load_u64_be(boot);
     }
     /* one form for each history: this also refuses a malformed line */

@@ -60,10 +60,9 @@ bool key_text_from_hex(struct buffer *out, struct bytes text)
     size_t digits = 0;
     if (room == NULL) return false;
     for (size_t i = 0; i < text.size; i++) {
-        int letter = tolower(text.at[i]);
-        if (isspace(letter)) continue;
-        if (!isxdigit(letter)) return false;
-        int value = isdigit(letter) ? letter - '0' : letter - 'a' + 10;
+        if (isspace(text.at[i])) continue;
+        int value = bytes_hex_digit(text.at[i]);
+        if (value < 0) return false;
         room[digits / 2] = (uint8_t)(digits % 2 == 0 ? value << 4 : room[digits / 2] | value);
         digits++;
     }

@@ -21,14 +21,6 @@ static bool is_digit(uint8_t byte)
     return byte >= '0' && byte <= '9';
 }
 
-static int hex_value(uint8_t byte)
-{
-    if (is_digit(byte)) return byte - '0';
-    if (byte >= 'a' && byte <= 'f') return byte - 'a' + 10;
-    if (byte >= 'A' && byte <= 'F') return byte - 'A' + 10;
-    return -1;
-}
-
 static bool is_alphanumeric(uint8_t byte)
 {
     return is_digit(byte) || (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
@@ -266,9 +258,9 @@ static enum http_event check_chunk_size(struct http_parser *parser, struct bytes
 {
     uint64_t size = 0;
     size_t at = 0;
-    for (; at < line.size && hex_value(line.at[at]) >= 0; at++) {
+    for (; at < line.size && bytes_hex_digit(line.at[at]) >= 0; at++) {
         if (at == 15) return refuse(parser, 400, "a chunk size has more than 15 digits");
-        size = size << 4 | (uint64_t)hex_value(line.at[at]);
+        size = size << 4 | (uint64_t)bytes_hex_digit(line.at[at]);
     }
     if (at == 0 || (at < line.size && line.at[at] != ';'))
         return refuse(parser, 400, "a chunk does not begin with its size in hexadecimal");
@@ -414,8 +406,8 @@ enum err http_percent_decode(
         if (is_control(byte)) return ERR_INVALID;
         if (byte == '%') {
             if (text.size - i < 3) return ERR_INVALID;
-            int high = hex_value(text.at[i + 1]);
-            int low = hex_value(text.at[i + 2]);
+            int high = bytes_hex_digit(text.at[i + 1]);
+            int low = bytes_hex_digit(text.at[i + 2]);
             if (high < 0 || low < 0) return ERR_INVALID;
             byte = (uint8_t)(high << 4 | low);
             i += 2;
@@ -457,7 +449,7 @@ enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *po
         name = bytes_of(host.at + 1, (size_t)(end - host.at) - 1);
         rest = bytes_of(end + 1, host.size - name.size - 2);
         for (size_t i = 0; i < name.size; i++) {
-            if (hex_value(name.at[i]) < 0 && name.at[i] != ':' && name.at[i] != '.')
+            if (bytes_hex_digit(name.at[i]) < 0 && name.at[i] != ':' && name.at[i] != '.')
                 return ERR_INVALID;
         }
     } else {

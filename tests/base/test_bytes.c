@@ -5,6 +5,21 @@
 #include "base/check.h"
 #include "base/hash.h"
 
+Test(bytes, hex_is_read_back_only_as_it_is_written)
+{
+    uint8_t all[256], back[256];
+    char text[2 * sizeof all + 1];
+    for (size_t i = 0; i < sizeof all; i++)
+        all[i] = (uint8_t)i;
+    bytes_hex(bytes_of(all, sizeof all), text);
+    cr_assert(bytes_from_hex(bytes_of_text(text), back, sizeof back));
+    cr_assert_arr_eq(back, all, sizeof all);
+    const char *const bad[] = {"", "a", "abc", "aB", "Ab", "ag", " a"};
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
+        cr_assert_not(bytes_from_hex(bytes_of_text(bad[i]), back, 1), "%s", bad[i]);
+    cr_assert_eq(bytes_hex_digit('B'), 11);
+}
+
 Test(bytes, order_is_that_of_memcmp_with_prefixes_first)
 {
     const struct bytes ordered[] = {

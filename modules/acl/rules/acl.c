@@ -93,27 +93,13 @@ static enum acl_flaw begin_anew(struct acl_user *user, const struct acl_reading 
     return add_selector(user, reading, bytes_of_text(""));
 }
 
-static bool parse_digest(struct bytes digits, struct acl_digest *digest_out)
-{
-    if (digits.size != 2 * sizeof digest_out->at) return false;
-    *digest_out = (struct acl_digest){0};
-    for (size_t i = 0; i < digits.size; i++) {
-        uint8_t digit = digits.at[i];
-        bool decimal = digit >= '0' && digit <= '9';
-        if (!decimal && (digit < 'a' || digit > 'f')) return false;
-        int value = decimal ? digit - '0' : digit - 'a' + 10;
-        digest_out->at[i / 2] |= (uint8_t)(i % 2 == 0 ? value << 4 : value);
-    }
-    return true;
-}
-
 /* >PASSWORD and #DIGEST add, <PASSWORD and !DIGEST remove */
 static enum acl_flaw apply_to_passwords(struct acl_user *user, uint8_t mark, struct bytes text)
 {
     struct acl_digest digest;
     if (mark == '>' || mark == '<') {
         digest = acl_digest_of(text);
-    } else if (!parse_digest(text, &digest)) {
+    } else if (!bytes_from_hex(text, digest.at, sizeof digest.at)) {
         return ACL_FLAW_DIGEST;
     }
     size_t found = 0, count = user->passwords.count;
