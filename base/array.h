@@ -40,4 +40,25 @@ static inline bool array_has_u16(const uint16_t *at, size_t count, uint16_t valu
     return false;
 }
 
+/* Binary search in a plain array of structs that is sorted by a uint16_t `member`. Returns the index of the first
+ * element whose member is not below `key`, or `count` if there is none. */
+#define ARRAY_LOWER_BOUND(at, count, type, member, key)                                            \
+    array_lower_bound(at, count, sizeof(type), offsetof(type, member), key)
+
+static inline size_t array_lower_bound(
+    const void *at, size_t count, size_t size, size_t offset, uint16_t key)
+{
+    size_t low = 0, high = count;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        const void *member = (const char *)at + middle * size + offset;
+        if (*(const uint16_t *)member < key) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
 #endif

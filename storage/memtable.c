@@ -777,16 +777,8 @@ void memtable_forget(struct memtable *memtable, uint16_t range, struct bytes key
 
 static size_t cleared_find(const struct memtable *memtable, uint16_t bucket)
 {
-    size_t low = 0, high = memtable->cleared_count;
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        if (memtable->cleared[middle].bucket < bucket) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low;
+    return ARRAY_LOWER_BOUND(
+        memtable->cleared, memtable->cleared_count, struct cleared, bucket, bucket);
 }
 
 static enum err cleared_add(struct memtable *memtable, uint16_t range, uint16_t bucket)

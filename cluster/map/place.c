@@ -66,16 +66,8 @@ static void take_seats(struct place_work *work, const struct place_node *nodes)
 static uint16_t seat_of(const struct place_work *work, uint16_t number)
 {
     if (number == 0) return PLACE_NOBODY;
-    uint32_t low = 0, high = work->count;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (work->seats[middle].number == number) return (uint16_t)middle;
-        if (work->seats[middle].number < number) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    size_t seat = ARRAY_LOWER_BOUND(work->seats, work->count, struct place_seat, number, number);
+    if (seat < work->count && work->seats[seat].number == number) return (uint16_t)seat;
     for (uint32_t i = 0; i < work->count; i++) {
         if (work->seats[i].replaces == number) return (uint16_t)i;
     }

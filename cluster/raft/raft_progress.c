@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "base/array.h"
+
 /* What the leader knows of each peer. PROBE: it is not known up to where the logs agree; one append is sent at a
  * time, the next after an answer to it or to a heartbeat. REPLICATE: appends are sent up to the limits of the
  * window (thesis 10.2.1). SNAPSHOT: nothing is appended while the driver sends one; this ends when an append reply
@@ -9,18 +11,10 @@
 
 const struct raft_progress *raft_progress_find(const struct raft *raft, raft_node node)
 {
-    uint32_t low = 0;
-    uint32_t high = raft->progress_count;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (raft->progress[middle].node < node) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    if (low == raft->progress_count || raft->progress[low].node != node) return NULL;
-    return &raft->progress[low];
+    size_t index =
+        ARRAY_LOWER_BOUND(raft->progress, raft->progress_count, struct raft_progress, node, node);
+    if (index == raft->progress_count || raft->progress[index].node != node) return NULL;
+    return &raft->progress[index];
 }
 
 struct raft_progress *raft_progress_of(struct raft *raft, raft_node node)

@@ -1,5 +1,6 @@
 #include "cluster/swim/swim.h"
 
+#include "base/array.h"
 #include "base/check.h"
 #include "cluster/swim/wire.h"
 
@@ -76,15 +77,7 @@ void swim_init(struct swim *swim, uint16_t self, uint64_t incarnation,
 /* Index of the first peer that is not below `node`. */
 static uint32_t peer_place(const struct swim *swim, uint16_t node)
 {
-    uint32_t low = 0, high = swim->peer_count;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (swim->peers[middle].node < node)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)ARRAY_LOWER_BOUND(swim->peers, swim->peer_count, struct swim_peer, node, node);
 }
 
 static const struct swim_peer *peer_find(const struct swim *swim, uint16_t node)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
@@ -63,16 +64,8 @@ void verdict_close(struct server *server)
 
 static uint16_t index_of(const struct verdict_watch *watch, uint16_t number)
 {
-    uint32_t low = 0, high = watch->count;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (watch->known[middle].number == number) return (uint16_t)middle;
-        if (watch->known[middle].number < number) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
+    size_t at = ARRAY_LOWER_BOUND(watch->known, watch->count, struct acquaintance, number, number);
+    if (at < watch->count && watch->known[at].number == number) return (uint16_t)at;
     return DIAGNOSIS_NOBODY;
 }
 

@@ -20,6 +20,18 @@ Test(array, keeps_what_was_added)
     free(array.at);
 }
 
+Test(array, lower_bound_is_the_first_element_not_below_the_key)
+{
+    struct row {
+        uint64_t other;
+        uint16_t key;
+    } rows[] = {{.key = 2}, {.key = 4}, {.key = 4}, {.key = 6}};
+    const size_t expected[] = {0, 0, 0, 1, 1, 3, 3, 4};
+    for (uint16_t key = 0; key < 8; key++)
+        cr_assert_eq(ARRAY_LOWER_BOUND(rows, 4, struct row, key, key), expected[key]);
+    cr_assert_eq(ARRAY_LOWER_BOUND(NULL, 0, struct row, key, 1), 0);
+}
+
 Test(array, makes_room_for_many)
 {
     ARRAY(uint16_t) array = {0};
