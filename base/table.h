@@ -5,6 +5,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/list.h"
+
 /* A hash table of structs that embed a link. It grows by one chain at a time, so that no insertion has to move
  * everything. It compares hashes only: the caller goes through the links with the same hash and compares. */
 
@@ -30,5 +32,10 @@ void table_remove(struct table *table, struct table_link *link);
 /* The first link with this hash, and the next one; NULL: there is none (any more). */
 struct table_link *table_find(const struct table *table, uint64_t hash);
 struct table_link *table_next(const struct table_link *link);
+
+/* Declares `item` and iterates over the structs with this hash. The body must not change the table. */
+#define TABLE_EACH(table, hash, type, member, item)                                                \
+    for (type *item = CONTAINER_OR_NULL(table_find(table, hash), type, member); item != NULL;      \
+         item = CONTAINER_OR_NULL(table_next(&item->member), type, member))
 
 #endif

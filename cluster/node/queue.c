@@ -48,14 +48,9 @@ static struct queue_place *place_of(struct list_link *link)
     return CONTAINER_OR_NULL(link, struct queue_place, link);
 }
 
-/* Returns the first queue of the key from `link` on, or NULL. */
-static struct key_queue *find_from(struct table_link *link, uint16_t bucket, struct bytes key)
+static bool is_of_key(const struct key_queue *queue, uint16_t bucket, struct bytes key)
 {
-    for (; link != NULL; link = table_next(link)) {
-        struct key_queue *queue = CONTAINER_OF(link, struct key_queue, by_key);
-        if (queue->bucket == bucket && bytes_equal(key_of(queue), key)) return queue;
-    }
-    return NULL;
+    return queue->bucket == bucket && bytes_equal(key_of(queue), key);
 }
 
 /* Finds or makes it; NULL: no memory. */
@@ -64,11 +59,10 @@ static struct key_queue *queue_of(
 {
     uint64_t hash = hash64(queues->seed + terms->bucket, key);
     struct bytes group = terms->group.size <= GROUP_MAX ? terms->group : bytes_of(NULL, 0);
-    struct key_queue *queue = find_from(table_find(&queues->by_key, hash), terms->bucket, key);
-    for (; queue != NULL; queue = find_from(table_next(&queue->by_key), terms->bucket, key)) {
-        if (is_for(queue, terms, group)) return queue;
+    TABLE_EACH (&queues->by_key, hash, struct key_queue, by_key, queue) {
+        if (is_of_key(queue, terms->bucket, key) && is_for(queue, terms, group)) return queue;
     }
-    queue = malloc(sizeof *queue + key.size + group.size);
+    struct key_queue *queue = malloc(sizeof *queue + key.size + group.size);
     if (queue == NULL) return NULL;
     *queue = (struct key_queue){.notices_loss = terms->notices_loss,
         .type = terms->type,
@@ -124,15 +118,18 @@ static void make_ready(struct key_queues *queues, struct key_queue *queue)
 bool queues_have_key(const struct key_queues *queues, uint16_t bucket, struct bytes key)
 {
     uint64_t hash = hash64(queues->seed + bucket, key);
-    return find_from(table_find(&queues->by_key, hash), bucket, key) != NULL;
+    TABLE_EACH (&queues->by_key, hash, struct key_queue, by_key, queue) {
+        if (is_of_key(queue, bucket, key)) return true;
+    }
+    return false;
 }
 
 void queues_note_key(struct key_queues *queues, uint16_t bucket, struct bytes key)
 {
     uint64_t hash = hash64(queues->seed + bucket, key);
-    for (struct key_queue *queue = find_from(table_find(&queues->by_key, hash), bucket, key);
-         queue != NULL; queue = find_from(table_next(&queue->by_key), bucket, key))
-        make_ready(queues, queue);
+    TABLE_EACH (&queues->by_key, hash, struct key_queue, by_key, queue) {
+        if (is_of_key(queue, bucket, key)) make_ready(queues, queue);
+    }
 }
 
 void queues_note_clear(struct key_queues *queues)

@@ -342,9 +342,7 @@ void node_wake(struct node *node, uint64_t awaits)
 {
     /* the table has the newest first */
     ARRAY(struct execution_item *) found = {0};
-    struct table_link *link = table_find(&node->requests.by_awaits, awaits);
-    for (; link != NULL; link = table_next(link)) {
-        struct execution_item *item = CONTAINER_OF(link, struct execution_item, by_awaits);
+    TABLE_EACH (&node->requests.by_awaits, awaits, struct execution_item, by_awaits, item) {
         bool woken = item->link.list != &node->requests.awaiting;
         struct execution_item **place = woken ? NULL : ARRAY_ADD(&found);
         if (place != NULL) *place = item; /* without memory it comes again when it is late */

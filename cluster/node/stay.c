@@ -26,9 +26,7 @@ static uint64_t hash_of(uint16_t origin, uint64_t id)
 
 static struct execution_item *find(const struct node *node, uint16_t origin, uint64_t id)
 {
-    struct table_link *link = table_find(&node->stays.by_id, hash_of(origin, id));
-    for (; link != NULL; link = table_next(link)) {
-        struct execution_item *item = CONTAINER_OF(link, struct execution_item, by_id);
+    TABLE_EACH (&node->stays.by_id, hash_of(origin, id), struct execution_item, by_id, item) {
         if (item->origin == origin && item->id == id) return item;
     }
     return NULL;

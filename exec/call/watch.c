@@ -113,9 +113,8 @@ static void watch_leave(struct watches *watches, struct watch *watch)
 void watch_touch(struct op_host *host, uint16_t bucket, struct bytes key)
 {
     if (host->watches == NULL || host->watches->absent.count == 0) return;
-    struct table_link *link = table_find(&host->watches->absent, watch_hash(host, bucket, key));
-    for (; link != NULL; link = table_next(link)) {
-        struct watch *watch = CONTAINER_OF(link, struct watch, absent);
+    uint64_t hash = watch_hash(host, bucket, key);
+    TABLE_EACH (&host->watches->absent, hash, struct watch, absent, watch) {
         ASSERT(watch->entered);
         if (watch_is(watch, bucket, key)) watch->touched = true;
     }
@@ -176,12 +175,11 @@ static struct watch *watch_new(struct op_client *client, struct bytes key, bool 
     /* without the client's share all who watch one key would be in one chain */
     uint64_t hash =
         watch_hash(client->host, client->bucket, key) + list * UINT64_C(0x9e3779b97f4a7c15);
-    struct table_link *link = table_find(&watches->known, hash);
-    for (; link != NULL && !*known_out; link = table_next(link)) {
-        const struct watch *watch = CONTAINER_OF(link, struct watch, known);
-        *known_out = watch->list == list && watch_is(watch, client->bucket, key);
+    TABLE_EACH (&watches->known, hash, struct watch, known, other) {
+        *known_out = other->list == list && watch_is(other, client->bucket, key);
+        if (*known_out) return NULL;
     }
-    struct watch *watch = *known_out ? NULL : calloc(1, sizeof *watch);
+    struct watch *watch = calloc(1, sizeof *watch);
     if (watch == NULL) return NULL;
     if (buffer_append(&watch->base.key, key.at, key.size) != OK ||
         !table_insert(&watches->known, &watch->known, hash)) {

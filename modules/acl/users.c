@@ -92,9 +92,7 @@ bool user_needs_no_password(const struct op_host *host, const struct user *user)
 
 struct user *users_find(struct op_host *host, struct bytes name)
 {
-    struct table_link *link = table_find(&host->users->by_name, hash64(host->seed, name));
-    for (; link != NULL; link = table_next(link)) {
-        struct user *user = CONTAINER_OF(link, struct user, by_name);
+    TABLE_EACH (&host->users->by_name, hash64(host->seed, name), struct user, by_name, user) {
         if (bytes_equal(bytes_of_text(user->name), name)) return user;
     }
     return NULL;

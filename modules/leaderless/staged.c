@@ -5,9 +5,7 @@
 
 static struct staged_key *find_hashed(struct staged_keys *staged, struct bytes key, uint64_t hash)
 {
-    struct table_link *link = table_find(&staged->found, hash);
-    for (; link != NULL; link = table_next(link)) {
-        struct staged_key *at = CONTAINER_OF(link, struct staged_key, link);
+    TABLE_EACH (&staged->found, hash, struct staged_key, link, at) {
         if (bytes_equal(at->key, key)) return at;
     }
     return NULL;

@@ -74,9 +74,7 @@ static uint64_t hash_of(const struct catalog_copy *copy, const struct sha *sha)
 
 static struct entry *entry_find(struct catalog_copy *copy, const struct sha *sha)
 {
-    struct table_link *link = table_find(&copy->entries, hash_of(copy, sha));
-    for (; link != NULL; link = table_next(link)) {
-        struct entry *entry = CONTAINER_OF(link, struct entry, link);
+    TABLE_EACH (&copy->entries, hash_of(copy, sha), struct entry, link, entry) {
         if (!bytes_equal(sha_bytes(&entry->sha), sha_bytes(sha))) continue;
         list_remove(&entry->by_use);
         list_append(&copy->by_use, &entry->by_use);

@@ -224,9 +224,7 @@ static struct tracked_key *find_key(
     struct tracking *tracking, struct bytes name, uint64_t *hash_out)
 {
     *hash_out = hash64(op_hash_seed(&tracking->server->op), name);
-    for (struct table_link *link = table_find(&tracking->keys, *hash_out); link != NULL;
-         link = table_next(link)) {
-        struct tracked_key *key = CONTAINER_OF(link, struct tracked_key, by_name);
+    TABLE_EACH (&tracking->keys, *hash_out, struct tracked_key, by_name, key) {
         if (bytes_equal(bytes_of(key->name, key->size), name)) return key;
     }
     return NULL;
@@ -283,9 +281,7 @@ static struct read *read_of(struct tracker *tracker, struct tracked_key *key)
     struct tracking *tracking = tracking_of(tracker);
     uint64_t hash =
         hash64(key->by_name.hash, bytes_of(&tracker->session->client.id, sizeof(uint64_t)));
-    for (struct table_link *link = table_find(&tracking->reads, hash); link != NULL;
-         link = table_next(link)) {
-        struct read *read = CONTAINER_OF(link, struct read, by_both);
+    TABLE_EACH (&tracking->reads, hash, struct read, by_both, read) {
         if (read->key == key && read->tracker == tracker) return read;
     }
     struct read *read = calloc(1, sizeof *read);

@@ -55,9 +55,7 @@ const struct script *script_find(
     if (sha.size != SCRIPT_SHA_SIZE) return NULL;
     for (size_t i = 0; i < SCRIPT_SHA_SIZE; i++)
         lower[i] = (char)(sha.at[i] >= 'A' && sha.at[i] <= 'F' ? sha.at[i] | 0x20 : sha.at[i]);
-    for (struct table_link *link = table_find(&interpreter->by_sha, hash_of(lower)); link != NULL;
-         link = table_next(link)) {
-        struct compiled *compiled = CONTAINER_OF(link, struct compiled, by_sha);
+    TABLE_EACH (&interpreter->by_sha, hash_of(lower), struct compiled, by_sha, compiled) {
         if (compiled->kind != kind || memcmp(compiled->script.sha, lower, sizeof lower) != 0)
             continue;
         list_remove(&compiled->by_use);

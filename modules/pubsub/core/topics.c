@@ -14,9 +14,7 @@ static uint64_t hash_of(const struct pubsub *pubsub, enum topic_kind kind, struc
 
 struct topic *topic_find(const struct pubsub *pubsub, enum topic_kind kind, struct bytes name)
 {
-    struct table_link *link = table_find(&pubsub->by_name, hash_of(pubsub, kind, name));
-    for (; link != NULL; link = table_next(link)) {
-        struct topic *topic = CONTAINER_OF(link, struct topic, by_name);
+    TABLE_EACH (&pubsub->by_name, hash_of(pubsub, kind, name), struct topic, by_name, topic) {
         if (topic->kind == kind && bytes_equal(topic_name(topic), name)) return topic;
     }
     return NULL;
@@ -75,9 +73,8 @@ struct subscription *topics_subscription(const struct pubsub *pubsub,
 {
     const struct topic *topic = topic_find(pubsub, kind, name);
     if (topic == NULL) return NULL;
-    struct table_link *link = table_find(&pubsub->by_both, hash_of_both(topic, subscriber));
-    for (; link != NULL; link = table_next(link)) {
-        struct subscription *found = CONTAINER_OF(link, struct subscription, by_both);
+    uint64_t hash = hash_of_both(topic, subscriber);
+    TABLE_EACH (&pubsub->by_both, hash, struct subscription, by_both, found) {
         if (found->topic == topic && found->subscriber == subscriber) return found;
     }
     return NULL;
