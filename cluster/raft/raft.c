@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/prng.h"
 
 /* Roles, elections, the dispatch of messages, and what a leader does with time. The log view is in raft_log.c,
@@ -466,7 +467,6 @@ static bool accept_term(struct raft *raft, const struct raft_message *message)
     if (asks && message->term >= raft->term && !may_vote(raft, message)) return false;
     if (message->term == raft->term) return true;
     if (message->term < raft->term) {
-        if (message->type == RAFT_READ_INDEX) return true;
         answer_stale(raft, message);
         return false;
     }
@@ -525,11 +525,6 @@ void raft_step(struct raft *raft, const struct raft_message *message, const uint
     case RAFT_TIMEOUT_NOW:
         on_timeout_now(raft);
         break;
-    case RAFT_READ_INDEX:
-        raft_on_read_index(raft, message);
-        break;
-    case RAFT_READ_INDEX_REPLY:
-        break; /* the host's */
     }
     raft_check(raft);
 }
@@ -565,8 +560,7 @@ static bool check_quorum(struct raft *raft)
 bool raft_is_at_rest(const struct raft *raft)
 {
     return raft->role == RAFT_LEADER && raft->progress_count == 0 && raft_is_sole_voter(raft) &&
-        raft->commit == raft->last && raft->message_count == 0 && raft->read_count == 0 &&
-        !raft->settings.leases;
+        raft->commit == raft->last && raft->message_count == 0 && !raft->settings.leases;
 }
 
 static void tick_leader(struct raft *raft)
@@ -737,12 +731,7 @@ bool raft_transfer(struct raft *raft, raft_node to)
     if (raft->role != RAFT_LEADER || raft->transfer_to != 0) return false;
     if (to == 0) to = most_advanced(raft);
     if (to == 0 || to == raft->self) return false;
-    const struct raft_config *config = &raft->config;
-    bool voter = false;
-    for (uint32_t i = 0; i < config->voter_count; i++) {
-        voter |= config->voters[i] == to;
-    }
-    if (!voter) return false;
+    if (!array_has_u16(raft->config.voters, raft->config.voter_count, to)) return false;
     raft_drop_lease(raft);
     raft->transfer_to = to;
     raft->transfer_until_ms = raft->now_ms + raft->settings.election_ms;

@@ -68,8 +68,6 @@ enum raft_message_type {
     RAFT_HEARTBEAT_REPLY, /* index, log_term: the last entry, durable or not */
     RAFT_SNAPSHOT_REPLY, /* from the host: a snapshot at `index` is installed; or reject: it failed */
     RAFT_TIMEOUT_NOW, /* transfer: campaign at once, without pre-vote */
-    RAFT_READ_INDEX, /* a follower's driver asks for a read index (context = its own number) */
-    RAFT_READ_INDEX_REPLY,
 };
 
 struct raft_message {
@@ -87,7 +85,7 @@ struct raft_message {
     uint64_t log_term; /* of that entry; in a rejecting APPEND_REPLY: term of the hint */
     uint64_t hint; /* rejecting APPEND_REPLY: highest index that may match */
     uint64_t commit;
-    uint64_t round; /* HEARTBEAT and its reply: read round; READ_INDEX: context */
+    uint64_t round; /* HEARTBEAT and its reply: read round */
 };
 
 enum raft_role { RAFT_FOLLOWER, RAFT_PRECANDIDATE, RAFT_CANDIDATE, RAFT_LEADER };
@@ -196,15 +194,10 @@ struct raft {
     bool append_due; /* raft_append_next() may have something for somebody */
     bool
         config_wanted; /* leader: the joint configuration is committed; propose raft_config_leave() */
-    uint32_t message_count, read_count;
+    uint32_t message_count;
 
     /* From here on valid up to the counts, and not touched behind them: a small group costs little memory. */
     struct raft_message messages[RAFT_MESSAGES_MAX];
-    /* READ_INDEX of followers, waiting for their round */
-    struct {
-        uint64_t context, index, round;
-        raft_node to;
-    } reads[64];
     struct raft_progress progress[RAFT_PEERS_MAX]; /* of all but self, sorted by node */
 };
 

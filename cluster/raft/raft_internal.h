@@ -64,10 +64,9 @@ void raft_progress_tick(struct raft *raft);
 /* raft_read.c */
 /* Starts a round: heartbeats to all peers, or to voters only when reads wait for it. */
 void raft_round_start(struct raft *raft, bool lazy);
-/* An answer may confirm a round; a follower's question for a read index starts one. */
+/* An answer may confirm a round. */
 void raft_on_heartbeat_reply(struct raft *raft, const struct raft_message *message);
-void raft_on_read_index(struct raft *raft, const struct raft_message *message);
-/* The leader's role ended: reads are refused, the lease is void. */
+/* The leader's role ended: no further round is wanted, and the lease is void. */
 void raft_read_stop(struct raft *raft);
 
 #endif

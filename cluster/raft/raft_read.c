@@ -25,29 +25,6 @@ static void renew_lease(struct raft *raft, uint64_t round)
     if (until > raft->lease_until_ms) raft->lease_until_ms = until;
 }
 
-static void answer_read(
-    struct raft *raft, raft_node to, uint64_t context, uint64_t index, bool reject)
-{
-    struct raft_message *reply = raft_emit(raft, RAFT_READ_INDEX_REPLY, to);
-    reply->round = context;
-    reply->index = index;
-    reply->reject = reject;
-}
-
-static void answer_reads(struct raft *raft)
-{
-    uint32_t kept = 0;
-    for (uint32_t i = 0; i < raft->read_count; i++) {
-        if (raft->reads[i].round <= raft->round_confirmed) {
-            answer_read(
-                raft, raft->reads[i].to, raft->reads[i].context, raft->reads[i].index, false);
-        } else {
-            raft->reads[kept++] = raft->reads[i];
-        }
-    }
-    raft->read_count = kept;
-}
-
 /* True if a further round was confirmed. */
 static bool confirm(struct raft *raft)
 {
@@ -56,7 +33,6 @@ static bool confirm(struct raft *raft)
     if (round <= raft->round_confirmed) return false;
     raft->round_confirmed = round;
     renew_lease(raft, round);
-    answer_reads(raft);
     return true;
 }
 
@@ -122,27 +98,8 @@ bool raft_read_vouched(const struct raft *raft, raft_node from, uint32_t term)
             are_majority(config->old_voters, config->old_count, raft->self, from));
 }
 
-void raft_on_read_index(struct raft *raft, const struct raft_message *message)
-{
-    uint64_t round = 0;
-    if (raft->read_count < sizeof raft->reads / sizeof *raft->reads) round = raft_read_round(raft);
-    if (round == 0 || round <= raft->round_confirmed) {
-        answer_read(raft, message->from, message->round, raft->commit, round == 0);
-        return;
-    }
-    raft->reads[raft->read_count].context = message->round;
-    raft->reads[raft->read_count].index = raft->commit;
-    raft->reads[raft->read_count].round = round;
-    raft->reads[raft->read_count].to = message->from;
-    raft->read_count++;
-}
-
 void raft_read_stop(struct raft *raft)
 {
-    for (uint32_t i = 0; i < raft->read_count; i++) {
-        answer_read(raft, raft->reads[i].to, raft->reads[i].context, 0, true);
-    }
-    raft->read_count = 0;
     raft->round_wanted = false;
     raft->round_eager = 0;
     raft_drop_lease(raft);

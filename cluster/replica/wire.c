@@ -214,7 +214,7 @@ void wire_send_words(struct replica_host *host, uint16_t to, enum net_lane lane,
 
 void wire_encode_raft(uint8_t *at, const struct raft_message *message)
 {
-    ASSERT(message->type >= RAFT_PREVOTE && message->type <= RAFT_READ_INDEX_REPLY);
+    ASSERT(message->type >= RAFT_PREVOTE && message->type <= RAFT_TIMEOUT_NOW);
     store_u64(at,
         (uint64_t)message->type | (message->reject ? 1u << 8 : 0) |
             (message->forced ? 1u << 9 : 0) | (message->lazy ? 1u << 10 : 0) |
@@ -244,7 +244,7 @@ enum err wire_decode_raft(struct bytes bytes, struct raft_message *message_out)
         .commit = load_u64(bytes.at + 40),
         .round = load_u64(bytes.at + 48),
     };
-    bool known = message_out->type >= RAFT_PREVOTE && message_out->type <= RAFT_READ_INDEX_REPLY;
+    bool known = message_out->type >= RAFT_PREVOTE && message_out->type <= RAFT_TIMEOUT_NOW;
     /* No elections get there. Taken over, it would leave no term for the next one. */
     bool reached = message_out->term <= UINT64_MAX / 2;
     return known && reached && word >> 12 == 0 ? OK : ERR_CORRUPT;

@@ -23,7 +23,7 @@ static void check_raft(struct bytes input)
     struct raft_message message;
     uint8_t again[WIRE_RAFT_SIZE];
     if (wire_decode_raft(input, &message) != OK) return;
-    ASSERT(message.type >= RAFT_PREVOTE && message.type <= RAFT_READ_INDEX_REPLY);
+    ASSERT(message.type >= RAFT_PREVOTE && message.type <= RAFT_TIMEOUT_NOW);
     /* who sent it says the connection, and what it waits for only the sender knows */
     ASSERT(message.from == 0 && message.to == 0 && !message.after_log);
     wire_encode_raft(again, &message);

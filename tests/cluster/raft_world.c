@@ -7,8 +7,7 @@
 #include "base/check.h"
 
 static const char *const TYPES[] = {"?", "PREVOTE", "PREVOTE_REPLY", "VOTE", "VOTE_REPLY", "APPEND",
-    "APPEND_REPLY", "HEARTBEAT", "HEARTBEAT_REPLY", "SNAPSHOT_REPLY", "TIMEOUT_NOW", "READ_INDEX",
-    "READ_INDEX_REPLY"};
+    "APPEND_REPLY", "HEARTBEAT", "HEARTBEAT_REPLY", "SNAPSHOT_REPLY", "TIMEOUT_NOW"};
 static const char *const ROLES[] = {"follower", "precandidate", "candidate", "leader"};
 static const char *const STATES[] = {"probe", "replicate", "snapshot"};
 
@@ -202,10 +201,6 @@ void world_give_log(struct world *world, raft_node node, const char *terms, uint
 static void enqueue(struct world *world, const struct world_message *message)
 {
     set_broken(world, raft_monitor_sent(&world->monitor, &message->m));
-    if (message->m.type == RAFT_READ_INDEX_REPLY) {
-        world->read_replies++;
-        world->read_reply = message->m;
-    }
     if (world->pending_count == WORLD_PENDING) {
         world->dropped++;
         return;

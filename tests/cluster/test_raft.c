@@ -1000,7 +1000,7 @@ static struct raft_monitor monitors[4];
 /* what the messages did; each must have happened */
 static struct {
     uint64_t sent;
-    uint64_t effective[RAFT_READ_INDEX_REPLY + 1]; /* by type: it changed or answered something */
+    uint64_t effective[RAFT_TIMEOUT_NOW + 1]; /* by type: it changed or answered something */
     uint64_t accepted, truncated, changed, undone, contradicted;
     uint64_t followed, committed, voted, elected, deposed;
 } did;
@@ -1100,7 +1100,7 @@ static void step_nonsense(struct raft *raft)
     memcpy(&before, state.core, sizeof state.core);
     raft_step(raft, &n.m, n.terms, n.configs, n.count, &accept);
     look_at(raft, &after);
-    if (n.m.type <= RAFT_READ_INDEX_REPLY)
+    if (n.m.type <= RAFT_TIMEOUT_NOW)
         did.effective[n.m.type] += memcmp(&state, &after, sizeof state) != 0;
     check_own(&before, raft, &n, &accept);
     count_effects(&before, raft, &n, &accept);
@@ -1162,7 +1162,7 @@ Test(raft, nonsense_from_a_peer_does_no_harm)
         }
     }
     happened("messages were sent", did.sent);
-    for (uint8_t type = RAFT_PREVOTE; type <= RAFT_READ_INDEX_REPLY; type++) {
+    for (uint8_t type = RAFT_PREVOTE; type <= RAFT_TIMEOUT_NOW; type++) {
         char what[40];
         snprintf(what, sizeof what, "message type %u had an effect", type);
         happened(what, did.effective[type]);
@@ -1321,47 +1321,6 @@ Test(raft, who_sends_a_read_on_vouches_for_the_leader)
     begin(5);
     world_elect(&world, 1);
     cr_assert_not(raft_read_vouched(at(1), 2, (uint32_t)at(1)->term), "two of five");
-}
-
-Test(raft, a_follower_asks_the_leader_for_an_index)
-{
-    begin(3);
-    world_elect(&world, 1);
-    world_propose(&world, 1);
-    world_settle(&world);
-    struct raft_message ask = {.type = RAFT_READ_INDEX, .from = 3, .to = 1, .round = 77};
-    ask.term = at(3)->term;
-    world_send(&world, &ask);
-    world_deliver(&world, 0, false);
-    cr_assert_eq(world.read_replies, 0, "not before a majority was heard");
-    world_settle(&world);
-    cr_assert_eq(world.read_replies, 1);
-    cr_assert_eq(world.read_reply.round, 77);
-    cr_assert_eq(world.read_reply.index, at(1)->commit);
-    cr_assert_not(world.read_reply.reject);
-    ask.to = 2;
-    world_send(&world, &ask);
-    world_settle(&world);
-    cr_assert(world.read_reply.reject, "2 does not lead");
-    /* the role ends while one waits */
-    ask.to = 1;
-    world_send(&world, &ask);
-    world_deliver(&world, 0, false);
-    ask.round = 78;
-    world_send(&world, &ask);
-    world_deliver(&world, world.pending_count - 1, false);
-    int position = world_find(&world, RAFT_HEARTBEAT, 1, 3);
-    cr_assert_geq(position, 0);
-    world_deliver(&world, (uint32_t)position, false);
-    world_deliver(&world, (uint32_t)world_find(&world, RAFT_HEARTBEAT_REPLY, 3, 1), false);
-    cr_assert_eq(world.read_replies, 3, "the second one came after that round");
-    cr_assert_eq(world.read_reply.round, 77);
-    raft_step_down(at(1));
-    world_ready(&world, 1);
-    cr_assert(world.read_reply.reject);
-    cr_assert_eq(world.read_reply.round, 78);
-    cr_assert_eq(world.read_reply.to, 3);
-    cr_assert_eq(world.read_replies, 4);
 }
 
 Test(raft, a_lease_counts_from_the_moment_a_round_was_sent)

@@ -69,7 +69,6 @@ static void load_node(struct world_node *host, const struct saved_node *saved)
 {
     memcpy(&host->raft, saved->head, sizeof saved->head);
     memcpy(&host->raft.progress_count, saved->middle, sizeof saved->middle);
-    host->raft.read_count = 0;
     host->raft.message_count = 0;
     host->up = saved->up;
     host->dirty = saved->dirty;
