@@ -258,7 +258,7 @@ static struct reconcile_step step_grow(const struct reconcile_input *input, cons
 static struct reconcile_step step_shrink(
     const struct reconcile_input *input, const struct view *view)
 {
-    if (view->extra == 0 || input->restored_alone) return none();
+    if (view->extra == 0) return none();
     bool surplus = view->extra_dead && input->voter_count > input->desired_count;
     if (view->missing > 0 && !surplus) return none();
     struct set next = voters_without(input, view->extra);
@@ -268,7 +268,6 @@ static struct reconcile_step step_shrink(
 /* This node leads and is to go: somebody wanted must be able to lead first. */
 static struct reconcile_step step_go(const struct reconcile_input *input, const struct view *view)
 {
-    if (input->restored_alone) return none();
     uint16_t to = heir(input);
     if (to != 0) return step_of(RECONCILE_TRANSFER, to);
     bool wanted_voter = false;
@@ -282,7 +281,7 @@ static struct reconcile_step step_voters(const struct reconcile_input *input)
 {
     struct view view = look(input);
     struct reconcile_step step = none();
-    bool may_swap = view.ready_count > 0 && view.extra != 0 && !input->restored_alone;
+    bool may_swap = view.ready_count > 0 && view.extra != 0;
     /* a dead voter is replaced before anything grows: it is what takes the slack away */
     if (may_swap && view.extra_dead) step = step_swap(input, view.extra, view.ready[0]);
     if (step.kind == RECONCILE_NONE && input->voter_count < input->desired_count)
@@ -311,8 +310,7 @@ bool reconcile_is_well(const struct reconcile_input *input)
 static struct reconcile_step step_leader(const struct reconcile_input *input)
 {
     uint16_t to = input->preferred;
-    if (to == 0 || to == input->self || !input->may_transfer || input->restored_alone)
-        return none();
+    if (to == 0 || to == input->self || !input->may_transfer) return none();
     if (!is_voter(input, to)) return none();
     if (!reconcile_is_well(input)) return none();
     return step_of(RECONCILE_TRANSFER, to);
@@ -340,7 +338,6 @@ static void check_step(const struct reconcile_input *input, const struct reconci
         if (stays) continue;
         ASSERT(node != input->self);
         ASSERT(!is_desired(input, node));
-        ASSERT(!input->restored_alone);
         ASSERT_IF(is_active(input, node), !dead_extra(input));
     }
 }

@@ -35,7 +35,7 @@ struct reconcile_input {
     const uint16_t *observers; /* wanted as learners for good (meta group) */
     uint32_t observer_count;
     /* the configuration in force */
-    uint16_t voters[RECONCILE_VOTERS_MAX], old_voters[RECONCILE_VOTERS_MAX];
+    uint16_t voters[RECONCILE_VOTERS_MAX];
     uint16_t learners[RECONCILE_LEARNERS_MAX];
     uint8_t voter_count, old_count, learner_count;
     /* of all but self; one that is missing counts as dead */
@@ -44,7 +44,6 @@ struct reconcile_input {
     uint64_t last, commit;
     bool
         change_pending; /* the newest configuration is not committed, or nothing of the own term is */
-    bool restored_alone; /* this node has the only copy (restored): the group only grows */
     bool may_add; /* there is room for one more learner that catches up */
     bool may_transfer; /* the lead may go to the preferred leader now, if all replicas are well */
     bool hurry; /* waited long enough for a second learner: promote the first one without it */

@@ -239,7 +239,6 @@ static void reconcile_group(struct node *node, struct group *group)
     };
     fill_desired(node, group, &input, observers);
     memcpy(input.voters, config->voters, sizeof input.voters);
-    memcpy(input.old_voters, config->old_voters, sizeof input.old_voters);
     memcpy(input.learners, config->learners, sizeof input.learners);
     for (uint32_t i = 0; i < raft->progress_count; i++) {
         const struct raft_progress *progress = &raft->progress[i];
