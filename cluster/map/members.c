@@ -354,15 +354,11 @@ static uint32_t find_placeable(const struct members *members, uint16_t out[MEMBE
     return count;
 }
 
-uint32_t members_placeable(const struct members *members, uint16_t numbers_out[MEMBERS_MAX],
-    uint16_t zones_out[MEMBERS_MAX])
+uint32_t members_placeable(const struct members *members, uint16_t numbers_out[MEMBERS_MAX])
 {
-    uint16_t places[MEMBERS_MAX], firsts[MEMBERS_MAX];
-    uint32_t count = find_placeable(members, places), zones = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        numbers_out[i] = members->at[places[i]].number;
-        zones_out[i] = zone_of(members, places[i], firsts, &zones);
-    }
+    uint32_t count = find_placeable(members, numbers_out);
+    for (uint32_t i = 0; i < count; i++)
+        numbers_out[i] = members->at[numbers_out[i]].number;
     return count;
 }
 

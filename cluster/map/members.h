@@ -109,9 +109,8 @@ const struct member *members_by_store(
 uint32_t members_present(const struct members *members);
 
 /* The nodes that may hold replicas: all in state MEMBER; if they are fewer than `replicas`, also those that are DOWN (a
- * replica is replaced, not just given up). zones_out[i]: equal numbers for equal zones. Returns the count. */
-uint32_t members_placeable(const struct members *members, uint16_t numbers_out[MEMBERS_MAX],
-    uint16_t zones_out[MEMBERS_MAX]);
+ * replica is replaced, not just given up). Returns the count. */
+uint32_t members_placeable(const struct members *members, uint16_t numbers_out[MEMBERS_MAX]);
 /* The same for place_change(). While the successor of a member has not started, that one keeps its place for it. */
 uint32_t members_places(const struct members *members, struct place_node out[MEMBERS_MAX]);
 
@@ -144,15 +143,17 @@ struct members_decision {
 void members_after(const struct members *members, const struct members_decision *decision,
     struct members *after_out);
 
-/* What a node says of itself. Texts may be NULL for "". */
+/* What a node says of itself when it asks to join or announces a start. */
 struct members_identity {
-    uint16_t weight; /* in hundredths; 0: PLACE_WEIGHT_ONE */
-    const char *name; /* join only; "": made up from the number */
-    const char *zone, *peer, *resp, *http, *tls_resp, *tls_http;
     uint8_t store_id[MEMBERS_STORE_ID];
     struct start_history starts; /* of its folder */
     struct release program;
     uint16_t prepared; /* as in struct member */
+    uint16_t weight; /* in hundredths; 0: PLACE_WEIGHT_ONE */
+    char name[MEMBERS_NAME_MAX]; /* join only; "": made up from the number */
+    char zone[MEMBERS_ZONE_MAX];
+    char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
+    char tls_resp[MEMBERS_ADDRESS_MAX], tls_http[MEMBERS_ADDRESS_MAX]; /* "": none; members only */
 };
 
 static inline const char *text_or_empty(const char *text)

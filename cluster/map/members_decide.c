@@ -58,8 +58,8 @@ static bool keeps_majorities(const struct members *members, const struct member 
     for (uint32_t i = 0; i < after.count; i++) {
         if (after.at[i].number == victim->number) after.at[i].state = MEMBER_LEAVING;
     }
-    uint16_t numbers[MEMBERS_MAX], zones[MEMBERS_MAX];
-    uint32_t count = members_placeable(&after, numbers, zones), dead = 0;
+    uint16_t numbers[MEMBERS_MAX];
+    uint32_t count = members_placeable(&after, numbers), dead = 0;
     uint16_t first_dead = 0;
     for (uint32_t i = 0; i < count; i++) {
         if (looks_alive(alive, numbers[i])) continue;
@@ -106,8 +106,9 @@ static bool printable(const char *text, size_t max)
 
 static bool name_legal(const char *name)
 {
+    if (!printable(name, MEMBERS_NAME_MAX)) return false;
     size_t size = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
-    return size > 0 && size < MEMBERS_NAME_MAX && name[size] == '\0';
+    return size > 0 && name[size] == '\0';
 }
 
 static void copy_text(char *target, const char *text, size_t max)
@@ -131,13 +132,13 @@ static bool details_legal(const struct members *members, const struct members_id
         identity->peer, identity->resp, identity->http, identity->tls_resp, identity->tls_http};
     for (uint32_t i = 0; i < 5; i++) {
         unsigned room = i < 3 ? MEMBERS_ADDRESS_MAX : MEMBERS_TLS_MAX;
-        if (!printable(text_or_empty(addresses[i]), room)) {
+        if (!printable(addresses[i], room)) {
             return refuse(decision,
                 "an address has more than %u characters, or some that are not allowed; change it",
                 room - 1);
         }
     }
-    if (!printable(text_or_empty(identity->zone), MEMBERS_ZONE_MAX)) {
+    if (!printable(identity->zone, MEMBERS_ZONE_MAX)) {
         return refuse(decision,
             "the zone has more than %u characters, or some that are not allowed; change it",
             MEMBERS_ZONE_MAX - 1u);
@@ -148,14 +149,14 @@ static bool details_legal(const struct members *members, const struct members_id
 static void set_details(struct member *member, const struct members_identity *identity)
 {
     member->weight = identity->weight == 0 ? PLACE_WEIGHT_ONE : identity->weight;
-    copy_text(member->peer, text_or_empty(identity->peer), MEMBERS_ADDRESS_MAX);
-    copy_text(member->resp, text_or_empty(identity->resp), MEMBERS_ADDRESS_MAX);
-    copy_text(member->http, text_or_empty(identity->http), MEMBERS_ADDRESS_MAX);
-    copy_text(member->zone, text_or_empty(identity->zone), MEMBERS_ZONE_MAX);
+    copy_text(member->peer, identity->peer, MEMBERS_ADDRESS_MAX);
+    copy_text(member->resp, identity->resp, MEMBERS_ADDRESS_MAX);
+    copy_text(member->http, identity->http, MEMBERS_ADDRESS_MAX);
+    copy_text(member->zone, identity->zone, MEMBERS_ZONE_MAX);
     member->program = identity->program;
     member->prepared = identity->prepared;
-    copy_text(member->tls_resp, text_or_empty(identity->tls_resp), MEMBERS_TLS_MAX);
-    copy_text(member->tls_http, text_or_empty(identity->tls_http), MEMBERS_TLS_MAX);
+    copy_text(member->tls_resp, identity->tls_resp, MEMBERS_TLS_MAX);
+    copy_text(member->tls_http, identity->tls_http, MEMBERS_TLS_MAX);
 }
 
 static bool same_program(const struct member *a, const struct member *b)
@@ -204,7 +205,7 @@ static bool admit(const struct members *members, const struct members_identity *
         .boot = identity->starts.boots[0]};
     memcpy(member.store_id, identity->store_id, MEMBERS_STORE_ID);
     set_details(&member, identity);
-    const char *name = replaced != NULL ? replaced->name : text_or_empty(identity->name);
+    const char *name = replaced != NULL ? replaced->name : identity->name;
     if (name[0] == '\0') {
         make_name(members, member.number, member.name);
     } else {
@@ -317,7 +318,7 @@ bool members_decide_found(const struct members *members, const struct members_id
     ASSERT(members->count == 0 && members->next_number == 1);
     ASSERT(replicas >= 1 && replicas <= MEMBERS_REPLICAS_MAX);
     *decision_out = (struct members_decision){0};
-    const char *name = text_or_empty(identity->name);
+    const char *name = identity->name;
     if (name[0] != '\0' && !name_legal(name))
         return refuse(decision_out, "the name is not valid; choose another with --name");
     if (!details_legal(members, identity, decision_out)) return false;
@@ -332,14 +333,14 @@ bool members_decide_join(const struct members *members, const struct members_ide
     bool replace, struct members_alive alive, struct members_decision *decision_out)
 {
     *decision_out = (struct members_decision){0};
-    const char *name = text_or_empty(identity->name);
+    const char *name = identity->name;
     if (name[0] != '\0' && !name_legal(name)) {
         return refuse(decision_out,
             "a name has up to %u letters, digits, '.', '_' and '-', and nothing else",
             MEMBERS_NAME_MAX - 1u);
     }
     if (!details_legal(members, identity, decision_out)) return false;
-    if (text_or_empty(identity->peer)[0] == '\0')
+    if (identity->peer[0] == '\0')
         return refuse(
             decision_out, "a node without a peer address cannot be reached by the others");
     const struct member *same = members_by_store(members, identity->store_id);

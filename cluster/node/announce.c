@@ -17,42 +17,23 @@ enum {
     ANNOUNCE_REFUSAL = 1, /* message.flags */
 };
 
-static struct members_identity identity_of(const struct join_question *question)
-{
-    struct members_identity identity = {
-        .name = question->name,
-        .zone = question->zone,
-        .peer = question->peer,
-        .resp = question->resp,
-        .http = question->http,
-        .tls_resp = question->tls_resp,
-        .tls_http = question->tls_http,
-        .starts = question->starts,
-        .weight = question->weight,
-        .program = question->program,
-        .prepared = question->prepared,
-    };
-    memcpy(identity.store_id, question->store_id, 16);
-    return identity;
-}
-
 /* Describes this process for its announcements. */
-static struct join_question own_question(const struct node *node)
+static struct members_identity own_identity(const struct node *node)
 {
     const struct node_config *config = &node->config;
-    struct join_question question = {.starts = config->starts,
+    struct members_identity identity = {.starts = config->starts,
         .weight = config->weight,
         .program = *config->release,
         .prepared = node->membership.prepared};
-    memcpy(question.store_id, config->store_id, 16);
-    snprintf(question.name, sizeof question.name, "%s", node->name);
-    snprintf(question.zone, sizeof question.zone, "%s", text_or_empty(config->zone));
-    snprintf(question.peer, sizeof question.peer, "%s", text_or_empty(config->peer));
-    snprintf(question.resp, sizeof question.resp, "%s", text_or_empty(config->resp));
-    snprintf(question.http, sizeof question.http, "%s", text_or_empty(config->http));
-    snprintf(question.tls_resp, sizeof question.tls_resp, "%s", text_or_empty(config->tls_resp));
-    snprintf(question.tls_http, sizeof question.tls_http, "%s", text_or_empty(config->tls_http));
-    return question;
+    memcpy(identity.store_id, config->store_id, 16);
+    snprintf(identity.name, sizeof identity.name, "%s", node->name);
+    snprintf(identity.zone, sizeof identity.zone, "%s", text_or_empty(config->zone));
+    snprintf(identity.peer, sizeof identity.peer, "%s", text_or_empty(config->peer));
+    snprintf(identity.resp, sizeof identity.resp, "%s", text_or_empty(config->resp));
+    snprintf(identity.http, sizeof identity.http, "%s", text_or_empty(config->http));
+    snprintf(identity.tls_resp, sizeof identity.tls_resp, "%s", text_or_empty(config->tls_resp));
+    snprintf(identity.tls_http, sizeof identity.tls_http, "%s", text_or_empty(config->tls_http));
+    return identity;
 }
 
 /* the record says what this process can; not while a leader of an older version writes it */
@@ -101,7 +82,7 @@ void announce_to_peer(struct node *node, const struct peer *peer)
 {
     uint8_t bytes[JOIN_MESSAGE_MAX];
     if (peer->confirms && program_is_told(node)) return;
-    struct join_question own = own_question(node);
+    struct join_question own = {.identity = own_identity(node)};
     wire_send(&node->host, peer->number, NET_CONTROL, WIRE_ANNOUNCE, node->config.number,
         bytes_of(bytes, join_question_encode(bytes, &own)));
 }
@@ -125,8 +106,7 @@ static void ask_hints(struct node *node, bool wanted, struct bytes question)
 static void decide_self(struct node *node)
 {
     ASSERT(node_serves(node, META_RANGE));
-    struct join_question own = own_question(node);
-    struct members_identity identity = identity_of(&own);
+    struct members_identity identity = own_identity(node);
     struct members_decision decision;
     bool first = members_by_number(&node->membership.table, node->config.number) == NULL;
     if (first) {
@@ -150,7 +130,7 @@ void announce_tick(struct node *node)
     if (!(told && known) && node_serves(node, META_RANGE)) decide_self(node);
     if (node->config.io->net.ctx == NULL) return;
     uint8_t bytes[JOIN_MESSAGE_MAX];
-    struct join_question own = own_question(node);
+    struct join_question own = {.identity = own_identity(node)};
     struct bytes question = bytes_of(bytes, join_question_encode(bytes, &own));
     PEER_EACH (node, peer) {
         if (!peer->addressed) continue;
@@ -189,13 +169,14 @@ void announce_refuse_self(struct node *node, const char *format, ...)
     log_error("the cluster refuses this node", "why=\"%s\"", node->membership.refusal);
 }
 
-static void note_address(struct node *node, uint16_t number, const struct join_question *question)
+static void note_address(
+    struct node *node, uint16_t number, const struct members_identity *identity)
 {
     struct peer *peer = peer_of(node, number);
-    if (peer == NULL || question->peer[0] == '\0' || question->starts.count <= peer->address_start)
+    if (peer == NULL || identity->peer[0] == '\0' || identity->starts.count <= peer->address_start)
         return;
-    peer->address_start = question->starts.count;
-    snprintf(peer->address, sizeof peer->address, "%s", question->peer);
+    peer->address_start = identity->starts.count;
+    snprintf(peer->address, sizeof peer->address, "%s", identity->peer);
     membership_set_address(node, number, peer->address);
 }
 
@@ -211,7 +192,7 @@ static void pass_on(struct node *node, uint16_t number, struct bytes question)
 /* A start is told of that the process which runs now does not have behind it. Those who know of it do not even talk to
  * that process, so it would wait for them for ever. */
 static void end_copy(
-    struct node *node, uint16_t number, const struct join_question *told, const char *why)
+    struct node *node, uint16_t number, const struct members_identity *told, const char *why)
 {
     ASSERT(number != node->config.number);
     const struct peer *peer = peer_of(node, number);
@@ -227,16 +208,15 @@ static void end_copy(
         refuse_restart(node, number, boot, member != NULL ? member->peer : told->peer, why);
 }
 
-static void on_hearsay(struct node *node, uint32_t number, const struct join_question *question)
+static void on_hearsay(struct node *node, uint32_t number, const struct members_identity *identity)
 {
-    struct members_identity identity = identity_of(question);
     struct members_decision decision = {0};
     if (number == 0 || number > NODE_NUMBERS_MAX || number == node->config.number) return;
-    if (!starts_take(node, (uint16_t)number, &identity, &decision)) {
-        end_copy(node, (uint16_t)number, question, decision.detail);
+    if (!starts_take(node, (uint16_t)number, identity, &decision)) {
+        end_copy(node, (uint16_t)number, identity, decision.detail);
         return;
     }
-    note_address(node, (uint16_t)number, question);
+    note_address(node, (uint16_t)number, identity);
     if (node_serves(node, META_RANGE)) (void)membership_propose(node, &decision);
 }
 
@@ -252,14 +232,15 @@ void announce_starts(struct node *node)
         const struct member *member = members_by_number(&node->membership.table, peer->number);
         bool told = join_question_decode(body, &question) != OK ||
             (member != NULL &&
-                (member->state == MEMBER_REMOVED || member->incarnation >= question.starts.count));
+                (member->state == MEMBER_REMOVED ||
+                    member->incarnation >= question.identity.starts.count));
         if (told) {
             buffer_deinit(&peer->question);
             continue;
         }
         starts_keep(node, peer);
         if (leader == node->config.number) {
-            on_hearsay(node, peer->number, &question);
+            on_hearsay(node, peer->number, &question.identity);
         } else if (leader != 0) {
             wire_send(&node->host, leader, NET_CONTROL, WIRE_ANNOUNCE, peer->number, body);
         }
@@ -283,6 +264,7 @@ bool announce_on_message(struct node *node, struct peer *peer, const struct mess
 {
     uint16_t from = peer->number;
     struct join_question question;
+    const struct members_identity *identity = &question.identity;
     if (message->flags == ANNOUNCE_REFUSAL) {
         /* the answer: this process must not go on */
         struct codec_reader in = {.rest = message->body};
@@ -294,28 +276,27 @@ bool announce_on_message(struct node *node, struct peer *peer, const struct mess
     }
     if (join_question_decode(message->body, &question) != OK) return false;
     if (message->group != from) {
-        on_hearsay(node, message->group, &question);
+        on_hearsay(node, message->group, identity);
         return true;
     }
     const struct member *member = members_by_number(&node->membership.table, from);
     /* that a member is gone stays true: everybody who knows may say it */
     bool gone = member != NULL && (member->state == MEMBER_REMOVED || member->successor != 0);
     if (gone) {
-        refuse_restart(node, from, 0, question.peer,
+        refuse_restart(node, from, 0, identity->peer,
             member->successor != 0 ? "another node has taken its place"
                                    : "it was removed from the cluster; start with an empty folder "
                                      "and --join to come back");
         return true;
     }
-    struct members_identity identity = identity_of(&question);
     struct members_decision decision = {0};
-    if (!starts_take(node, from, &identity, &decision)) {
-        refuse_restart(node, from, question.starts.boots[0], question.peer, decision.detail);
+    if (!starts_take(node, from, identity, &decision)) {
+        refuse_restart(node, from, identity->starts.boots[0], identity->peer, decision.detail);
         return true;
     }
-    note_address(node, from, &question);
-    note_program(node, peer, &question.program);
-    if (member == NULL || strcmp(member->peer, question.peer) != 0)
+    note_address(node, from, identity);
+    note_program(node, peer, &identity->program);
+    if (member == NULL || strcmp(member->peer, identity->peer) != 0)
         pass_on(node, from, message->body);
     buffer_reset(&peer->question, JOIN_MESSAGE_MAX);
     /* without memory for it the next question, or another peer, tells */
@@ -327,7 +308,7 @@ bool announce_on_message(struct node *node, struct peer *peer, const struct mess
 
 /* ---- joining ---- */
 
-static void answer_join(struct node *node, const struct join_question *question,
+static void answer_join(struct node *node, const struct members_identity *identity,
     const struct members_decision *decision)
 {
     struct join_result result = {
@@ -336,12 +317,12 @@ static void answer_join(struct node *node, const struct join_question *question,
         .replicas = node->membership.table.replicas,
         .level = node->membership.table.goal,
     };
-    memcpy(result.store_id, question->store_id, 16);
+    memcpy(result.store_id, identity->store_id, 16);
     memcpy(result.cluster_id, node->config.cluster_id, 16);
     const struct member *member = members_by_number(&node->membership.table, decision->number);
     if (decision->accepted && member == NULL) return; /* it will ask again */
     if (!decision->accepted)
-        log_warn("a node may not join", "name=%s why=\"%s\"", question->name, decision->detail);
+        log_warn("a node may not join", "name=%s why=\"%s\"", identity->name, decision->detail);
     if (member != NULL) snprintf(result.name, sizeof result.name, "%s", member->name);
     snprintf(result.detail, sizeof result.detail, "%.190s", decision->detail);
     for (uint32_t i = 0; i < node->membership.table.count && result.peer_count < JOIN_PEERS_MAX;
@@ -354,7 +335,7 @@ static void answer_join(struct node *node, const struct join_question *question,
     }
     uint8_t bytes[JOIN_MESSAGE_MAX];
     struct bytes body = bytes_of(bytes, join_answer_encode(bytes, !decision->accepted, &result));
-    send_to_address(node, question->peer, (struct message){.type = WIRE_JOIN_REPLY, .body = body});
+    send_to_address(node, identity->peer, (struct message){.type = WIRE_JOIN_REPLY, .body = body});
 }
 
 /* Who asks for a new number has no process under the old one. If there is one, the folder that asks is a copy. */
@@ -373,16 +354,16 @@ static bool runs_elsewhere(struct node *node, uint16_t number, struct members_de
 
 /* The answer would go to that member. Either it has died a moment ago, then the newcomer is let in when that is
  * known; or the address is wrong. */
-static bool address_taken(struct node *node, const struct join_question *question)
+static bool address_taken(struct node *node, const struct members_identity *identity)
 {
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
         const struct member *member = &node->membership.table.at[i];
-        if (member->state == MEMBER_REMOVED || strcmp(member->peer, question->peer) != 0) continue;
-        if (memcmp(member->store_id, question->store_id, sizeof question->store_id) == 0) continue;
+        if (member->state == MEMBER_REMOVED || strcmp(member->peer, identity->peer) != 0) continue;
+        if (memcmp(member->store_id, identity->store_id, sizeof identity->store_id) == 0) continue;
         if (!membership_looks_alive(node, member->number)) continue;
         log_warn("a node asks to join with the address of a running member; give it another --peer "
                  "address",
-            "peer=%s member=%s", question->peer, member->name);
+            "peer=%s member=%s", identity->peer, member->name);
         return true;
     }
     return false;
@@ -391,6 +372,7 @@ static bool address_taken(struct node *node, const struct join_question *questio
 bool announce_on_join(struct node *node, const struct message *message)
 {
     struct join_question question;
+    const struct members_identity *identity = &question.identity;
     if (join_question_decode(message->body, &question) != OK) return false;
     if (!node_serves(node, META_RANGE)) {
         uint16_t leader = membership_leader(node);
@@ -401,28 +383,27 @@ bool announce_on_join(struct node *node, const struct message *message)
     if (members_by_number(&node->membership.table, node->config.number) == NULL) return true;
     uint16_t numbers[MEMBERS_MAX];
     struct members_alive alive = membership_alive(node, numbers);
-    struct members_identity identity = identity_of(&question);
     struct members_decision decision;
     if (question.rejoin_number != 0 && !runs_elsewhere(node, question.rejoin_number, &decision)) {
-        struct members_identity old = identity;
+        struct members_identity old = *identity;
         memcpy(old.store_id, question.rejoin_store_id, 16);
         members_decide_rejoin(&node->membership.table, question.rejoin_number, &old,
-            question.store_id, alive, &decision);
+            identity->store_id, alive, &decision);
     } else if (question.rejoin_number == 0) {
-        members_decide_join(&node->membership.table, &identity, question.replace, alive, &decision);
-        if (membership_is_changed(&decision) && address_taken(node, &question)) return true;
+        members_decide_join(&node->membership.table, identity, question.replace, alive, &decision);
+        if (membership_is_changed(&decision) && address_taken(node, identity)) return true;
     }
     /* the operator has had the holder of the name replaced; if it seems alive, that is of a moment ago: ask again */
-    const struct member *holder = members_by_name(&node->membership.table, question.name);
+    const struct member *holder = members_by_name(&node->membership.table, identity->name);
     bool ending = holder != NULL && holder->replaceable && question.rejoin_number == 0;
     if (!decision.accepted && ending && membership_looks_alive(node, holder->number)) return true;
     reports_spare_copies(node, &decision);
     if (membership_is_changed(&decision)) {
         /* the answer comes to the next question, when this is committed */
         if (membership_propose(node, &decision) != 0)
-            log_info("a node joins", "name=%s number=%u", question.name, decision.number);
+            log_info("a node joins", "name=%s number=%u", identity->name, decision.number);
         return true;
     }
-    answer_join(node, &question, &decision);
+    answer_join(node, identity, &decision);
     return true;
 }

@@ -16,29 +16,30 @@ enum { ROUND_MAX = 16 }; /* attempts after which every seed has been asked */
 
 size_t join_question_encode(uint8_t *at, const struct join_question *question)
 {
+    const struct members_identity *identity = &question->identity;
     struct buffer out = buffer_fixed(at, JOIN_MESSAGE_MAX);
-    codec_put_bytes(&out, bytes_of(question->store_id, 16));
+    codec_put_bytes(&out, bytes_of(identity->store_id, 16));
     codec_put_bytes(&out, bytes_of(question->rejoin_store_id, 16));
-    codec_put_u64(&out, question->starts.count);
-    codec_put_u64(&out, question->starts.boots[0]);
+    codec_put_u64(&out, identity->starts.count);
+    codec_put_u64(&out, identity->starts.boots[0]);
     codec_put_u16(&out, question->rejoin_number);
     codec_put_u16(&out, question->replace);
-    codec_put_string(&out, question->name, sizeof question->name);
-    codec_put_string(&out, question->zone, sizeof question->zone);
-    codec_put_string(&out, question->peer, sizeof question->peer);
-    codec_put_string(&out, question->resp, sizeof question->resp);
-    codec_put_string(&out, question->http, sizeof question->http);
-    for (uint32_t i = 1; i < START_HISTORY_MAX && question->starts.boots[i] != 0; i++)
-        codec_put_u64(&out, question->starts.boots[i]);
+    codec_put_string(&out, identity->name, sizeof identity->name);
+    codec_put_string(&out, identity->zone, sizeof identity->zone);
+    codec_put_string(&out, identity->peer, sizeof identity->peer);
+    codec_put_string(&out, identity->resp, sizeof identity->resp);
+    codec_put_string(&out, identity->http, sizeof identity->http);
+    for (uint32_t i = 1; i < START_HISTORY_MAX && identity->starts.boots[i] != 0; i++)
+        codec_put_u64(&out, identity->starts.boots[i]);
     codec_put_u64(&out, 0); /* ends the list; older nodes read no further */
-    codec_put_u64(&out, question->weight);
-    codec_put_u16(&out, question->program.lowest);
-    codec_put_u16(&out, question->program.highest);
-    codec_put_u16(&out, question->prepared);
-    codec_put_string(&out, question->program.version, sizeof question->program.version);
-    if (question->tls_resp[0] != '\0' || question->tls_http[0] != '\0' || question->founders != 0) {
-        codec_put_string(&out, question->tls_resp, sizeof question->tls_resp);
-        codec_put_string(&out, question->tls_http, sizeof question->tls_http);
+    codec_put_u64(&out, identity->weight);
+    codec_put_u16(&out, identity->program.lowest);
+    codec_put_u16(&out, identity->program.highest);
+    codec_put_u16(&out, identity->prepared);
+    codec_put_string(&out, identity->program.version, sizeof identity->program.version);
+    if (identity->tls_resp[0] != '\0' || identity->tls_http[0] != '\0' || question->founders != 0) {
+        codec_put_string(&out, identity->tls_resp, sizeof identity->tls_resp);
+        codec_put_string(&out, identity->tls_http, sizeof identity->tls_http);
     }
     if (question->founders != 0) codec_put_u64(&out, question->founders);
     return out.size;
@@ -47,18 +48,19 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
 /* Older nodes do not say what they speak, nor anything of TLS or founders. */
 static bool take_program(struct codec_reader *in, struct join_question *question)
 {
-    struct release *program = &question->program;
+    struct members_identity *identity = &question->identity;
+    struct release *program = &identity->program;
     if (in->rest.size < 3 * sizeof(uint16_t)) return true;
     program->lowest = codec_get_u16(in);
     program->highest = codec_get_u16(in);
-    question->prepared = codec_get_u16(in);
+    identity->prepared = codec_get_u16(in);
     codec_get_string(in, sizeof program->version, program->version);
     for (const char *at = program->version; *at != '\0'; at++)
         codec_expect(in, *at > 0x20 && *at < 0x7f);
     if (in->failed || program->lowest > program->highest) return false;
-    codec_get_string(in, sizeof question->tls_resp, question->tls_resp);
-    codec_get_string(in, sizeof question->tls_http, question->tls_http);
-    if (in->failed) memset(question->tls_resp, 0, sizeof question->tls_resp);
+    codec_get_string(in, sizeof identity->tls_resp, identity->tls_resp);
+    codec_get_string(in, sizeof identity->tls_http, identity->tls_http);
+    if (in->failed) memset(identity->tls_resp, 0, sizeof identity->tls_resp);
     question->founders = codec_get_u64(in);
     return true;
 }
@@ -67,26 +69,27 @@ enum err join_question_decode(struct bytes bytes, struct join_question *question
 {
     struct codec_reader in = {.rest = bytes};
     struct join_question question = {0};
-    codec_get_copy(&in, 16, question.store_id);
+    struct members_identity *identity = &question.identity;
+    codec_get_copy(&in, 16, identity->store_id);
     codec_get_copy(&in, 16, question.rejoin_store_id);
-    question.starts.count = codec_get_u64(&in);
-    question.starts.boots[0] = codec_get_u64(&in);
+    identity->starts.count = codec_get_u64(&in);
+    identity->starts.boots[0] = codec_get_u64(&in);
     question.rejoin_number = codec_get_u16(&in);
     question.replace = codec_get_u16(&in) != 0;
-    codec_get_string(&in, sizeof question.name, question.name);
-    codec_get_string(&in, sizeof question.zone, question.zone);
-    codec_get_string(&in, sizeof question.peer, question.peer);
-    codec_get_string(&in, sizeof question.resp, question.resp);
-    codec_get_string(&in, sizeof question.http, question.http);
+    codec_get_string(&in, sizeof identity->name, identity->name);
+    codec_get_string(&in, sizeof identity->zone, identity->zone);
+    codec_get_string(&in, sizeof identity->peer, identity->peer);
+    codec_get_string(&in, sizeof identity->resp, identity->resp);
+    codec_get_string(&in, sizeof identity->http, identity->http);
     if (in.failed) return ERR_CORRUPT;
     /* The remaining fields are optional. The list of earlier starts ends with a 0 or with the message. */
     uint64_t boot = codec_get_u64(&in);
     for (uint32_t i = 1; i < START_HISTORY_MAX && boot != 0; i++, boot = codec_get_u64(&in))
-        question.starts.boots[i] = boot;
+        identity->starts.boots[i] = boot;
     uint64_t weight = codec_get_u64(&in);
     if (boot == 0 && !in.failed) {
         if (weight > UINT16_MAX || !take_program(&in, &question)) return ERR_CORRUPT;
-        question.weight = (uint16_t)weight; /* whether it is one is decided with the rest */
+        identity->weight = (uint16_t)weight; /* whether it is one is decided with the rest */
     }
     *question_out = question;
     return OK;
@@ -168,7 +171,7 @@ static void hear_question(struct join *join, struct bytes body)
     uint16_t count = seed_count(&join->request);
     uint64_t until_ns = clock->monotonic_ns(clock->ctx) + UINT64_C(2000000) * ASK_EVERY_MS * count;
     for (uint16_t i = 0; i < count; i++) {
-        if (strcmp(join->request.seeds[i], question.peer) == 0)
+        if (strcmp(join->request.seeds[i], question.identity.peer) == 0)
             join->blank_until_ns[i] = question.founders == join->founders ? until_ns : 0;
     }
 }
@@ -230,20 +233,21 @@ static void ask(struct join *join)
 {
     const struct join_request *request = &join->request;
     struct join_question question = {
-        .starts = {.count = request->incarnation, .boots = {load_u64(request->store_id)}},
+        .identity.starts = {.count = request->incarnation, .boots = {load_u64(request->store_id)}},
         .rejoin_number = request->rejoin_number,
         .replace = request->replace,
-        .weight = request->weight,
-        .program = request->release == NULL ? release_own : *request->release,
+        .identity.weight = request->weight,
+        .identity.program = request->release == NULL ? release_own : *request->release,
         .founders = join->founders,
     };
-    memcpy(question.store_id, request->store_id, 16);
+    struct members_identity *identity = &question.identity;
+    memcpy(identity->store_id, request->store_id, 16);
     memcpy(question.rejoin_store_id, request->rejoin_store_id, 16);
-    snprintf(question.name, sizeof question.name, "%s", request->name);
-    snprintf(question.zone, sizeof question.zone, "%s", request->zone);
-    snprintf(question.peer, sizeof question.peer, "%s", request->peer);
-    snprintf(question.resp, sizeof question.resp, "%s", request->resp);
-    snprintf(question.http, sizeof question.http, "%s", request->http);
+    snprintf(identity->name, sizeof identity->name, "%s", request->name);
+    snprintf(identity->zone, sizeof identity->zone, "%s", request->zone);
+    snprintf(identity->peer, sizeof identity->peer, "%s", request->peer);
+    snprintf(identity->resp, sizeof identity->resp, "%s", request->resp);
+    snprintf(identity->http, sizeof identity->http, "%s", request->http);
     uint8_t bytes[JOIN_MESSAGE_MAX];
     struct bytes body = bytes_of(bytes, join_question_encode(bytes, &question));
     /* one seed at a time, more of a long list; a lost question is asked again */

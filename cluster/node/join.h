@@ -3,8 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/io.h"
-#include "base/start_history.h"
-#include "cluster/map/release.h"
+#include "cluster/map/members.h"
 
 /* How a new node enters a cluster: it asks any running node, by its peer address, and is a member
  * when the meta group has committed its entry; then it knows its number, the cluster's id and
@@ -36,15 +35,10 @@ struct join_request {
  * they grow at their end, and nothing else in them changes. */
 enum { JOIN_MESSAGE_MAX = 2048 };
 struct join_question {
-    uint8_t store_id[16], rejoin_store_id[16];
-    struct start_history starts;
+    uint8_t rejoin_store_id[16];
     uint16_t rejoin_number;
     bool replace;
-    uint16_t weight;
-    struct release program;
-    uint16_t prepared; /* as in struct members_identity */
-    char name[64], zone[64], peer[80], resp[80], http[80];
-    char tls_resp[80], tls_http[80]; /* "": none; said by members only */
+    struct members_identity identity;
     uint64_t founders; /* hash of the seeds, if the asker is blank and one of them; else 0 */
 };
 struct join_result;

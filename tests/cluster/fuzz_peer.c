@@ -135,7 +135,7 @@ static void check_run(struct bytes input)
 static void check_question(struct bytes input)
 {
     /* without gaps up to its last text */
-    enum { SIZE = offsetof(struct join_question, http) + sizeof((struct join_question *)0)->http };
+    enum { SIZE = offsetof(struct join_question, identity.tls_resp) };
     struct join_question question, again;
     uint8_t bytes[JOIN_MESSAGE_MAX];
     if (join_question_decode(input, &question) != OK) return;

@@ -11,7 +11,7 @@ static void question_from(uint16_t number, uint16_t type, const struct join_ques
 {
     uint8_t body[JOIN_MESSAGE_MAX];
     struct join_question whole = *question;
-    whole.program = release_own;
+    whole.identity.program = release_own;
     size_t size = join_question_encode(body, &whole);
     deliver_to(number, number, type, bytes_of(body, size), bytes_of(NULL, 0));
     settle();
@@ -22,11 +22,11 @@ Test(announce, a_start_that_no_leader_has_noted_is_noted_by_the_next)
     begin(SELF_LEADS, false);
     run(1500);
     struct join_question question = {
-        .store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1"};
+        .identity = {.store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1"}};
     question_from(0, WIRE_JOIN, &question);
     const struct member *member = members_by_number(&world.node->membership.table, 2);
     cr_assert_neq(member, NULL);
-    question.starts.count = 5;
+    question.identity.starts.count = 5;
     world.node->handing_over = true; /* nobody leads the table */
     question_from(2, WIRE_ANNOUNCE, &question);
     cr_assert_lt(member->incarnation, 5);
@@ -38,10 +38,10 @@ Test(announce, a_start_that_no_leader_has_noted_is_noted_by_the_next)
 /* asks to join, in its first start */
 static struct join_question second_node(void)
 {
-    return (struct join_question){.store_id = "second",
-        .starts = {.count = 1, .boots = {10}},
-        .name = "n2",
-        .peer = "10.0.0.2:1"};
+    return (struct join_question){.identity = {.store_id = "second",
+                                      .starts = {.count = 1, .boots = {10}},
+                                      .name = "n2",
+                                      .peer = "10.0.0.2:1"}};
 }
 
 static bool copy_is_taken(void)
@@ -61,7 +61,7 @@ Test(announce, a_start_that_was_confirmed_is_known_after_a_restart)
     struct join_question question = second_node();
     question_from(0, WIRE_JOIN, &question);
     world.node->handing_over = true; /* nobody leads the table, which would have it, too */
-    question.starts = (struct start_history){.count = 2, .boots = {20, 10}};
+    question.identity.starts = (struct start_history){.count = 2, .boots = {20, 10}};
     question_from(2, WIRE_ANNOUNCE, &question);
     cr_assert_not(copy_is_taken());
     restart();
@@ -81,12 +81,12 @@ Test(announce, a_copy_that_some_took_for_the_newest_is_ended_when_the_newest_is_
     run(1500);
     struct join_question question = second_node();
     question_from(0, WIRE_JOIN, &question);
-    question.starts = (struct start_history){.count = 2, .boots = {21, 10}};
+    question.identity.starts = (struct start_history){.count = 2, .boots = {21, 10}};
     question_from(2, WIRE_ANNOUNCE, &question);
     buffer_reset(&world.sent[0], 0);
     /* peer 3 knows two starts that the copy has never seen */
-    question.starts = (struct start_history){.count = 3, .boots = {30, 20, 10}};
-    question.program = release_own;
+    question.identity.starts = (struct start_history){.count = 3, .boots = {30, 20, 10}};
+    question.identity.program = release_own;
     third_tells_of_second(&question);
     struct bytes rest = buffer_view(&world.sent[0]);
     struct message message;
@@ -103,7 +103,7 @@ Test(announce, nobody_is_ended_by_word_of_an_earlier_start)
     struct join_question question = second_node();
     question_from(0, WIRE_JOIN, &question);
     struct join_question now = question;
-    now.starts = (struct start_history){.count = 2, .boots = {20, 10}};
+    now.identity.starts = (struct start_history){.count = 2, .boots = {20, 10}};
     question_from(2, WIRE_ANNOUNCE, &now);
     run(100);
     buffer_reset(&world.sent[0], 0);
@@ -119,7 +119,7 @@ Test(announce, word_of_a_program_that_is_refused_ends_no_later_one)
     struct join_question question = second_node();
     question_from(0, WIRE_JOIN, &question);
     buffer_reset(&world.sent[0], 0);
-    question.program = (struct release){.lowest = 1, .highest = 1, .version = "0.2.0"};
+    question.identity.program = (struct release){.lowest = 1, .highest = 1, .version = "0.2.0"};
     third_tells_of_second(&question);
     struct bytes rest = buffer_view(&world.sent[0]);
     struct message message;
@@ -132,7 +132,7 @@ Test(announce, a_member_whose_connection_broke_gets_no_vote)
     begin(SELF_LEADS, false);
     run(1500);
     struct join_question question = {
-        .store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1"};
+        .identity = {.store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1"}};
     question_from(0, WIRE_JOIN, &question);
     question_from(2, WIRE_ANNOUNCE, &question);
     world.node->membership.reconcile_ns = 0;
@@ -147,8 +147,10 @@ Test(announce, a_leader_is_named_to_clients_only_while_it_can_be_reached)
 {
     begin(SELF_LEADS, false);
     run(1500);
-    struct join_question question = {
-        .store_id = "second", .starts = {.count = 1}, .peer = "10.0.0.2:1", .resp = "10.0.0.2:2"};
+    struct join_question question = {.identity = {.store_id = "second",
+                                         .starts = {.count = 1},
+                                         .peer = "10.0.0.2:1",
+                                         .resp = "10.0.0.2:2"}};
     question_from(0, WIRE_JOIN, &question);
     question_from(2, WIRE_ANNOUNCE, &question);
     settle();

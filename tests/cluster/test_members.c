@@ -64,12 +64,14 @@ static void refused(const struct table *table, const char *part)
 /* Store `store` says it is `name`, in its `incarnation`th start. */
 static struct members_identity identity_of(const char *name, uint16_t store, uint64_t incarnation)
 {
-    struct members_identity identity = {.name = name,
-        .peer = "10.0.0.1:7000",
+    struct members_identity identity = {.peer = "10.0.0.1:7000",
         .resp = "10.0.0.1:6379",
         .http = "10.0.0.1:8080",
         .zone = "z",
         .starts = {.count = incarnation, .boots = {store * 1000u + incarnation}}};
+    /* a name that is too long has no NUL */
+    for (size_t i = 0; name != NULL && name[i] != '\0' && i < sizeof identity.name; i++)
+        identity.name[i] = name[i];
     memset(identity.store_id, (uint8_t)store, sizeof identity.store_id);
     if (store > UINT8_MAX) {
         identity.store_id[0] = (uint8_t)(store >> 8);
@@ -287,12 +289,12 @@ Test(members, a_newcomer_gets_the_next_number_and_is_a_member_when_it_starts)
     cr_assert_eq(table.decision.number, 2);
     commit(&table);
     cr_assert_eq(state_of(&table, 2), MEMBER_JOINING);
-    uint16_t numbers[MEMBERS_MAX], zones[MEMBERS_MAX];
-    cr_assert_eq(members_placeable(&table.members, numbers, zones), 1, "it holds nothing yet");
+    uint16_t numbers[MEMBERS_MAX];
+    cr_assert_eq(members_placeable(&table.members, numbers), 1, "it holds nothing yet");
     cr_assert(restart(&table, 2, 2, 1));
     commit(&table);
     cr_assert_eq(state_of(&table, 2), MEMBER_MEMBER);
-    cr_assert_eq(members_placeable(&table.members, numbers, zones), 2);
+    cr_assert_eq(members_placeable(&table.members, numbers), 2);
     cr_assert_eq(members_by_name(&table.members, "b")->number, 2);
 }
 
@@ -306,7 +308,7 @@ Test(members, asking_again_is_harmless)
     cr_assert_eq(table.decision.number, 2);
     cr_assert_eq(table.decision.changed_count, 0, "nothing to propose");
     struct members_identity moved = identity_of("b", 2, 0);
-    moved.peer = "10.0.0.2:7000";
+    snprintf(moved.peer, sizeof moved.peer, "%s", "10.0.0.2:7000");
     cr_assert(members_decide_join(&table.members, &moved, false, nobody, &table.decision));
     cr_assert_eq(table.decision.changed_count, 1);
     commit(&table);
@@ -370,14 +372,14 @@ Test(members, illegal_texts_are_refused)
     cr_assert(!join(&table, longest, 2, false, nobody));
     refused(&table, "a name has up to 63");
     struct members_identity identity = identity_of("b", 2, 0);
-    identity.peer = longest;
+    memcpy(identity.peer, longest, sizeof identity.peer);
     cr_assert(!members_decide_join(&table.members, &identity, false, nobody, &table.decision));
     refused(&table, "an address");
-    identity.peer = "";
+    snprintf(identity.peer, sizeof identity.peer, "%s", "");
     cr_assert(!members_decide_join(&table.members, &identity, false, nobody, &table.decision));
     refused(&table, "peer address");
-    identity.peer = "host:1";
-    identity.zone = "a\nb";
+    snprintf(identity.peer, sizeof identity.peer, "%s", "host:1");
+    snprintf(identity.zone, sizeof identity.zone, "%s", "a\nb");
     cr_assert(!members_decide_join(&table.members, &identity, false, nobody, &table.decision));
     refused(&table, "the zone");
 }
@@ -662,19 +664,19 @@ Test(members, a_node_is_not_declared_down_while_more_than_a_third_look_dead)
     cr_assert(members_decide_down(&table.members, 3, ALIVE(1, 2), &table.decision));
     commit(&table);
     cr_assert_eq(state_of(&table, 3), MEMBER_DOWN);
-    uint16_t numbers[MEMBERS_MAX], zones[MEMBERS_MAX];
-    cr_assert_eq(members_placeable(&table.members, numbers, zones), 3,
-        "nobody else could hold what it holds");
+    uint16_t numbers[MEMBERS_MAX];
+    cr_assert_eq(
+        members_placeable(&table.members, numbers), 3, "nobody else could hold what it holds");
     cr_assert(join(&table, "d", 4, false, ALIVE(1, 2)));
     commit(&table);
     cr_assert(restart(&table, 4, 4, 1));
     commit(&table);
-    cr_assert_eq(members_placeable(&table.members, numbers, zones), 3);
+    cr_assert_eq(members_placeable(&table.members, numbers), 3);
     cr_assert_eq(numbers[2], 4, "now somebody can");
     cr_assert(!members_decide_up(&table.members, 3, ALIVE(1, 2, 4), &table.decision));
     cr_assert(members_decide_up(&table.members, 3, ALIVE(1, 2, 3, 4), &table.decision));
     commit(&table);
-    cr_assert_eq(members_placeable(&table.members, numbers, zones), 4);
+    cr_assert_eq(members_placeable(&table.members, numbers), 4);
 }
 
 static bool has_place(const struct table *table, uint16_t number, uint16_t replaces)
@@ -727,16 +729,16 @@ Test(members, equal_zones_have_equal_numbers)
     static const char *const names[] = {"x", "y", "x", ""};
     for (uint16_t i = 1; i <= 4; i++) {
         struct members_identity identity = identity_of(NULL, (uint8_t)i, 2);
-        identity.zone = names[i - 1];
+        snprintf(identity.zone, sizeof identity.zone, "%s", names[i - 1]);
         cr_assert(members_decide_restart(&table.members, i, &identity, &table.decision));
         commit(&table);
     }
-    uint16_t numbers[MEMBERS_MAX], zones[MEMBERS_MAX];
-    cr_assert_eq(members_placeable(&table.members, numbers, zones), 4);
-    cr_assert_eq(zones[0], zones[2]);
-    cr_assert_neq(zones[0], zones[1]);
-    cr_assert_neq(zones[0], zones[3]);
-    cr_assert_neq(zones[1], zones[3]);
+    struct place_node places[MEMBERS_MAX];
+    cr_assert_eq(members_places(&table.members, places), 4);
+    cr_assert_eq(places[0].zone, places[2].zone);
+    cr_assert_neq(places[0].zone, places[1].zone);
+    cr_assert_neq(places[0].zone, places[3].zone);
+    cr_assert_neq(places[1].zone, places[3].zone);
 }
 
 Test(members, the_number_of_replicas_is_kept_in_the_table)

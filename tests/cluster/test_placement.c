@@ -32,14 +32,11 @@ static void commit(const struct members_decision *decision)
 
 static void join(uint16_t number)
 {
-    char name[8], peer[16];
-    snprintf(name, sizeof name, "n%u", number);
-    snprintf(peer, sizeof peer, "10.0.0.%u:1", number);
-    struct members_identity identity = {.name = name,
-        .peer = peer,
-        .store_id = {(uint8_t)number},
+    struct members_identity identity = {.store_id = {(uint8_t)number},
         .starts = {.count = 1, .boots = {number}},
         .program = release_own};
+    snprintf(identity.name, sizeof identity.name, "n%u", number);
+    snprintf(identity.peer, sizeof identity.peer, "10.0.0.%u:1", number);
     struct members_alive nobody = {.count = 0};
     struct members_decision decision;
     members_decide_join(&world.node->membership.table, &identity, false, nobody, &decision);

@@ -39,12 +39,12 @@ Test(records, an_entry_that_the_log_could_not_be_read_with_is_not_taken)
 
 Test(records, the_starts_in_a_question_end_at_the_first_that_is_not_known)
 {
-    struct join_question question = {.starts = {.count = 9, .boots = {5, 4}}}, decoded;
+    struct join_question question = {.identity.starts = {.count = 9, .boots = {5, 4}}}, decoded;
     size_t size = join_question_encode(wire, &question);
     store_u64(wire + size, 0);
     store_u64(wire + size + 8, 2);
     cr_assert_eq(join_question_decode(bytes_of(wire, size + 16), &decoded), OK);
-    cr_assert_eq(decoded.starts.boots[1], 4);
+    cr_assert_eq(decoded.identity.starts.boots[1], 4);
     for (uint32_t i = 2; i < START_HISTORY_MAX; i++)
-        cr_assert_eq(decoded.starts.boots[i], 0, "what is said again must be the same");
+        cr_assert_eq(decoded.identity.starts.boots[i], 0, "what is said again must be the same");
 }

@@ -11,8 +11,8 @@ static void check_table(const struct members *members)
     ASSERT(members->count <= MEMBERS_MAX);
     ASSERT(members->next_number != 0);
     ASSERT(members->replicas >= 1 && members->replicas <= MEMBERS_REPLICAS_MAX);
-    uint16_t numbers[MEMBERS_MAX], zones[MEMBERS_MAX];
-    ASSERT(members_placeable(members, numbers, zones) <= members->count);
+    uint16_t numbers[MEMBERS_MAX];
+    ASSERT(members_placeable(members, numbers) <= members->count);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
