@@ -42,7 +42,7 @@ static void run_getbit(struct call *call)
     struct value value;
     uint64_t offset;
     if (!offset_argument(call, call->argv[2], 0, &offset)) return;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
     answer_integer(&call->answer, bit_at(value.bytes, offset));
 }
 
@@ -54,7 +54,7 @@ static void run_setbit(struct call *call)
     if (!offset_argument(call, call->argv[2], 0, &offset)) return;
     if (!bounded_argument(call, call->argv[3], 0, 1, "bit is not an integer or out of range", &bit))
         return;
-    if (call_get_or_empty(call, call->argv[1], &old) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
     bool was = bit_at(old.bytes, offset);
     if (was != (bit == 1) || offset / 8 >= old.bytes.size) {
         uint8_t *at = call_put_extended(call, "setbit", call->argv[1], &old, offset / 8 + 1);
@@ -112,7 +112,7 @@ static void run_bitcount(struct call *call)
     uint64_t offset = 0, end = 0;
     int64_t count = 0;
     if (!parse_span(call, 2, &span)) return;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
     bool backwards = span.start < 0 && span.start > span.end;
     if (!backwards) (void)span_bits(&span, value.bytes.size, &offset, &end);
     while (offset < end) {
@@ -149,7 +149,7 @@ static void run_bitpos(struct call *call)
         return;
     if (!parse_span(call, 3, &span)) return;
     enum err found = call_get_or_empty(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND && bit == 0) position = 0;
     if (span_bits(&span, value.bytes.size, &first, &end)) {
         uint64_t offset = find_bit(value.bytes, bit == 1, first, end);
@@ -254,7 +254,7 @@ static bool get_sources(struct call *call, enum bitop bitop, struct sources *sou
     if (sources->at == NULL) return false;
     for (uint32_t i = 0; i < sources->count; i++) {
         struct value value;
-        if (call_get_or_empty(call, call->argv[3 + i], &value) == ERR_CORRUPT) return false;
+        if (call_get_or_empty(call, call->argv[3 + i], &value) == ERR_REPLIED) return false;
         if (!work_spend(work, value.bytes.size / BYTES_PER_STEP)) return false;
         sources->at[i] = value.bytes;
         if (value.bytes.size < sources->shortest) sources->shortest = value.bytes.size;
@@ -437,7 +437,7 @@ static void run_bitfield(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
     struct bytes bitmap = value.bytes;
     if (fields_change(&fields, bitmap)) {
         copy = call_put_extended(call, "setbit", call->argv[1], &value, fields.written_size);

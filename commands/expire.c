@@ -24,7 +24,7 @@ static void run_expire(struct call *call)
     }
     when += base;
     enum err found = call_get_any(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND || !expire_allowed(options, value.expires_ms, when)) {
         answer_integer(&call->answer, 0);
         return;
@@ -46,7 +46,7 @@ static void run_ttl(struct call *call)
     uint32_t unit = call->command->variant;
     struct value value;
     enum err found = call_get_any(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     int64_t answer = -1;
     if (found == ERR_NOT_FOUND) {
         answer = -2;
@@ -63,7 +63,7 @@ static void run_persist(struct call *call)
 {
     struct value value;
     enum err found = call_get_any(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     bool persists = found == OK && value.expires_ms != 0;
     value.expires_ms = 0;
     if (persists && !call_put_value(call, call->argv[1], &value)) return;

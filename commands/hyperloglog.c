@@ -17,7 +17,7 @@ static enum err get_hll(struct call *call, struct bytes key, struct value *value
     enum err found = call_get_or_empty(call, key, value_out);
     if (found != OK || hll_is_one(value_out->bytes)) return found;
     answer_error(&call->answer, ANSWER_WRONG_TYPE, "Key is not a valid HyperLogLog string value.");
-    return ERR_CORRUPT;
+    return ERR_REPLIED;
 }
 
 /* Merges what get_hll() has given. False: an error is answered, or will be. */
@@ -37,7 +37,7 @@ static bool merge_others(struct call *call, struct hll *hll)
 {
     for (uint32_t i = 2; i < call->argc; i++) {
         struct value value;
-        if (get_hll(call, call->argv[i], &value) == ERR_CORRUPT) return false;
+        if (get_hll(call, call->argv[i], &value) == ERR_REPLIED) return false;
         if (!merge(call, hll, value.bytes)) return false;
     }
     return true;
@@ -55,7 +55,7 @@ static void run_pfadd(struct call *call)
     struct hll hll = {0};
     struct value old;
     enum err found = get_hll(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT || (call->argc > 2 && !merge(call, &hll, old.bytes))) return;
+    if (found == ERR_REPLIED || (call->argc > 2 && !merge(call, &hll, old.bytes))) return;
     bool changed = found == ERR_NOT_FOUND;
     for (uint32_t i = 2; i < call->argc; i++)
         changed = hll_add(&hll, call->argv[i]) || changed;
@@ -70,7 +70,7 @@ static void run_pfcount(struct call *call)
     struct value first;
     int64_t count;
     enum err found = get_hll(call, call->argv[1], &first);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found != OK || call->argc > 2 || !hll_cached_count(first.bytes, &count)) {
         if (!merge(call, &hll, first.bytes) || !merge_others(call, &hll)) return;
         count = hll_count(&hll);
@@ -82,7 +82,7 @@ static void run_pfmerge(struct call *call)
 {
     struct hll hll = {0};
     struct value old;
-    if (get_hll(call, call->argv[1], &old) == ERR_CORRUPT) return;
+    if (get_hll(call, call->argv[1], &old) == ERR_REPLIED) return;
     if (!merge(call, &hll, old.bytes) || !merge_others(call, &hll)) return;
     if (!put_hll(call, call->argv[1], &hll, &old)) return;
     call_notify(call, NOTIFY_STRING, "pfadd", call->argv[1]);
@@ -110,7 +110,7 @@ static void run_pfdebug(struct call *call)
     struct bytes what = call->argv[1];
     struct value value;
     enum err found = get_hll(call, call->argv[2], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND) {
         answer_error(&call->answer, ANSWER_WRONG, "The specified key does not exist");
     } else if (argument_is(what, "encoding")) {

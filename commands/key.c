@@ -15,7 +15,7 @@ static void run_del(struct call *call)
         size_t mark = answer_size(&call->answer);
         enum err found = call_get_any(call, call->argv[i], &value);
         /* a damaged value is the one thing left to do with which is deleting it */
-        if (found == ERR_CORRUPT) answer_back(&call->answer, mark);
+        if (found == ERR_REPLIED) answer_back(&call->answer, mark);
         if (found == ERR_NOT_FOUND) continue;
         if (!call_delete(call, call->argv[i])) return;
         call_notify(call, NOTIFY_GENERIC, "del", call->argv[i]);
@@ -30,7 +30,7 @@ static void run_exists(struct call *call)
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
         enum err found = call_get_any(call, call->argv[i], &value);
-        if (found == ERR_CORRUPT) return;
+        if (found == ERR_REPLIED) return;
         if (found == OK) count++;
     }
     answer_integer(&call->answer, count);
@@ -40,7 +40,7 @@ static void run_type(struct call *call)
 {
     struct value value;
     enum err found = call_get_any(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     answer_status(&call->answer, found == OK ? type_name(value.flags) : "none");
 }
 
@@ -52,7 +52,7 @@ static void run_rename(struct call *call)
     struct value value, other;
     struct bytes from = call->argv[1], to = call->argv[2];
     enum err found = call_get_any(call, from, &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND) {
         answer_error(&call->answer, ANSWER_WRONG, "no such key");
         return;
@@ -60,7 +60,7 @@ static void run_rename(struct call *call)
     bool done = !bytes_equal(from, to);
     if (done && only_new) {
         enum err taken = call_get_any(call, to, &other);
-        if (taken == ERR_CORRUPT) return;
+        if (taken == ERR_REPLIED) return;
         if (taken == OK) done = false;
     }
     if (done && !call_move(call, from, &value, to)) return;
@@ -119,19 +119,18 @@ static void run_copy(struct call *call)
     }
     if (!call_reaches_bucket(call, target, call->argv[2])) return;
     enum err found = call_get_any(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     bool copied = found == OK;
     call->bucket = target;
     if (copied && !replace) {
         found = call_get_any(call, call->argv[2], &other);
         copied = found == ERR_NOT_FOUND;
     }
-    if (copied && !call_copy(call, source, call->argv[1], &value, call->argv[2])) {
-        found = ERR_CORRUPT; /* the error is written */
-    }
+    if (copied && !call_copy(call, source, call->argv[1], &value, call->argv[2]))
+        found = ERR_REPLIED;
     if (copied) call_notify(call, NOTIFY_GENERIC, "copy_to", call->argv[2]);
     call->bucket = source;
-    if (found != ERR_CORRUPT) answer_integer(&call->answer, copied);
+    if (found != ERR_REPLIED) answer_integer(&call->answer, copied);
 }
 
 /* OBJECT. Encodings are Redis's names for what the value looks like, not for how it is stored. */

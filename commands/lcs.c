@@ -56,7 +56,7 @@ static bool get_string(struct call *call, struct bytes key, struct bytes *string
         return refuse(call, "The specified keys must contain string values");
     }
     *string_out = found == OK ? value.bytes : bytes_of("", 0);
-    return found != ERR_CORRUPT;
+    return found != ERR_REPLIED;
 }
 
 /* `places` has a row for each value of a byte: where the second string has it. */

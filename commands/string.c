@@ -29,7 +29,7 @@ static void run_get(struct call *call)
 {
     struct value value;
     enum err found = call_get(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     reply_value(call, found, &value);
 }
 
@@ -48,7 +48,7 @@ static void run_set(struct call *call)
     if ((request.options & (SET_NX | SET_XX | SET_GET | SET_KEEPTTL)) != 0) {
         found =
             ((request.options & SET_GET) != 0 ? call_get : call_get_any)(call, call->argv[1], &old);
-        if (found == ERR_CORRUPT) return;
+        if (found == ERR_REPLIED) return;
     }
     if ((request.options & SET_GET) != 0) count_lookup(call, call->argv[1], found);
     bool refused = ((request.options & SET_NX) != 0 && found == OK) ||
@@ -76,7 +76,7 @@ static void run_setnx(struct call *call)
 {
     struct value old;
     enum err found = call_get_any(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND && !put(call, "set", call->argv[1], call->argv[2], 0)) return;
     answer_integer(&call->answer, found == ERR_NOT_FOUND);
 }
@@ -94,7 +94,7 @@ static void run_getset(struct call *call)
 {
     struct value old;
     enum err found = call_get(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     count_lookup(call, call->argv[1], found);
     if (!put(call, "set", call->argv[1], call->argv[2], 0)) return;
     reply_value(call, found, &old);
@@ -104,7 +104,7 @@ static void run_getdel(struct call *call)
 {
     struct value old;
     enum err found = call_get(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     count_lookup(call, call->argv[1], found);
     if (found == OK && !call_delete(call, call->argv[1])) return;
     if (found == OK) call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
@@ -118,7 +118,7 @@ static void run_getex(struct call *call)
     int64_t expires_ms = 0;
     if (!parse_set_options(call, 2, call->argc, SET_PERSIST | SET_EXPIRES, &request)) return;
     enum err found = call_get(call, call->argv[1], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     count_lookup(call, call->argv[1], found);
     if (found == ERR_NOT_FOUND) {
         answer_null(&call->answer);
@@ -146,7 +146,7 @@ static void run_mget(struct call *call)
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
         enum err found = call_get_any(call, call->argv[i], &value);
-        if (found == ERR_CORRUPT) {
+        if (found == ERR_REPLIED) {
             /* an error amid an array is no reply: it becomes the whole one */
             answer_back(&call->answer, mark);
             answer_error(
@@ -188,7 +188,7 @@ static void run_append(struct call *call)
 {
     struct value old;
     struct bytes more = call->argv[2];
-    if (call_get_or_empty(call, call->argv[1], &old) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
     uint64_t size = (uint64_t)old.bytes.size + more.size;
     uint8_t *at = call_put_extended(call, "append", call->argv[1], &old, size);
     if (at == NULL) return;
@@ -199,7 +199,7 @@ static void run_append(struct call *call)
 static void run_strlen(struct call *call)
 {
     struct value value;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
     answer_integer(&call->answer, (int64_t)value.bytes.size);
 }
 
@@ -209,7 +209,7 @@ static void run_getrange(struct call *call)
     int64_t start, end;
     if (!integer_argument(call, call->argv[2], &start)) return;
     if (!integer_argument(call, call->argv[3], &end)) return;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
     int64_t size = (int64_t)value.bytes.size;
     bool none = start < 0 && end < 0 && start > end;
     if (start < 0) start = start < -size ? 0 : start + size;
@@ -232,7 +232,7 @@ static void run_setrange(struct call *call)
         answer_error(&call->answer, ANSWER_WRONG, "offset is out of range");
         return;
     }
-    if (call_get_or_empty(call, call->argv[1], &old) == ERR_CORRUPT) return;
+    if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
     if (patch.size == 0) {
         answer_integer(&call->answer, (int64_t)old.bytes.size);
         return;
@@ -251,7 +251,7 @@ static void add_integer(struct call *call, int64_t amount)
     int64_t number = 0;
     if (gossip_adds(call, call->argv[1], amount)) return;
     enum err found = call_get_or_empty(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == OK && !integer_argument(call, old.bytes, &number)) return;
     struct bytes sum = increment_integer(call, &number, amount, text);
     if (sum.size == 0 || !put(call, "incrby", call->argv[1], sum, old.expires_ms)) return;
@@ -278,7 +278,7 @@ static void run_incrbyfloat(struct call *call)
     char text[FLOAT_TEXT_MAX];
     long double number = 0, amount;
     enum err found = call_get_or_empty(call, call->argv[1], &old);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == OK && !float_argument(call, old.bytes, &number)) return;
     if (!float_argument(call, call->argv[2], &amount)) return;
     struct bytes sum = increment_float(call, number, amount, text);

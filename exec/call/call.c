@@ -79,7 +79,7 @@ enum err call_get_stored(struct call *call, struct bytes key, struct value *valu
     if (command_has(call->command, COMMAND_READ)) count_lookup(call, key, err);
     if (err == OK || err == ERR_NOT_FOUND) return err;
     reply_unreadable(call, err);
-    return ERR_CORRUPT;
+    return ERR_REPLIED;
 }
 
 enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
@@ -96,7 +96,7 @@ enum err call_get(struct call *call, struct bytes key, struct value *value_out)
     enum err err = call_get_any(call, key, value_out);
     if (err != OK || value_out->flags == TYPE_STRING) return err;
     reply_wrong_type(call);
-    return ERR_CORRUPT;
+    return ERR_REPLIED;
 }
 
 enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out)

@@ -48,12 +48,12 @@ struct call {
 
 /* ---- keys (exec/call/call.c) ---- */
 
-/* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_CORRUPT after answering an error. Keys over KEY_SIZE_MAX
- * were refused already. */
+/* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_REPLIED if the value cannot be read. Keys over
+ * KEY_SIZE_MAX were refused already. */
 enum err call_get_any(struct call *call, struct bytes key, struct value *value_out);
 /* The same, but finds a hash whose fields have all expired, until that is removed: for those who open it anyway. */
 enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out);
-/* As call_get_any(), for a string: another type is such an error. */
+/* As call_get_any(), for a string. Another type gives ERR_REPLIED, after a WRONGTYPE error. */
 enum err call_get(struct call *call, struct bytes key, struct value *value_out);
 /* As call_get(); with ERR_NOT_FOUND the value is an empty string without expiry. */
 enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out);
@@ -67,7 +67,8 @@ bool call_spans_ranges(const struct call *call);
 bool call_reaches(struct call *call, struct bytes key);
 /* The reply depends on a key that the client's command does not name: CLIENT TRACKING must learn of it. */
 void call_note_derived(const struct call *call, struct bytes key);
-/* Stores a string; on lack of room answers an error and returns false. */
+/* Stores a string; on lack of room answers an error and returns false. `expires_ms` replaces the key's expiry (0: none).
+ * The caller reports the keyspace event with call_notify(). */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
 /* Collections may be stored: all members know them. False: an error is answered. */
 bool call_allows_collections(struct call *call);

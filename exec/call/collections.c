@@ -92,7 +92,7 @@ struct collection *call_open_among(struct call *call, struct bytes key, uint32_t
     struct value value;
     if (!has_collections(call)) return NULL;
     enum err found = (types == 1u << TYPE_HASH ? call_get_stored : call_get_any)(call, key, &value);
-    if (found == ERR_CORRUPT) return NULL;
+    if (found == ERR_REPLIED) return NULL;
     if (found == ERR_NOT_FOUND)
         value = (struct value){.flags = (uint8_t)(31 - __builtin_clz(types))};
     if ((types >> value_type(value.flags) & 1) != 0) return call_open_value(call, key, &value);

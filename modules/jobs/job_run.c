@@ -111,7 +111,7 @@ static enum err look(struct run *run, uint32_t key, struct value *value_out)
         TRY(call_get_any(run->call, run->input->keys[key], value_out));
         if (value_out->flags == TYPE_STRING) return OK;
         slot->collection = call_open_value(run->call, run->input->keys[key], value_out);
-        if (slot->collection == NULL) return ERR_CORRUPT;
+        if (slot->collection == NULL) return ERR_REPLIED;
         if (!collection_exists(slot->collection)) { /* its fields have expired */
             call_discard(run->call, slot->collection);
             return ERR_NOT_FOUND;
@@ -181,14 +181,14 @@ static enum err use_collection(
     if (absent) {
         slot->collection = call_create(
             run->call, run->input->keys[request->key], type == TYPE_STRING ? TYPE_SET : type, 0);
-        if (slot->collection == NULL) return ERR_CORRUPT;
+        if (slot->collection == NULL) return ERR_REPLIED;
     } else if (slot->state != SLOT_OPEN || collection_type(slot->collection) == TYPE_STREAM ||
         (type != TYPE_STRING && type != collection_type(slot->collection))) {
         return ERR_MISMATCH;
     }
     TRY(job_use_collection(slot->collection, request, run->score, reply_out));
     bool empty = collection_count(slot->collection) == 0;
-    if (work_error(call_work(run->call)) != OK) return ERR_CORRUPT;
+    if (work_error(call_work(run->call)) != OK) return ERR_REPLIED;
     if (absent && empty) {
         call_discard(run->call, slot->collection);
     } else if (empty) {

@@ -24,7 +24,7 @@ static void run_memory_usage(struct call *call)
         }
     }
     enum err found = call_get_any(call, call->argv[2], &value);
-    if (found == ERR_CORRUPT) return;
+    if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND) {
         answer_null(&call->answer);
         return;
