@@ -88,7 +88,7 @@ struct command {
     /* The arguments, for help and COMMAND DOCS. A word in lower case is a value, any other stands for itself. [a] is
      * optional, a... repeats, and a|b is a choice that reaches to the enclosing brackets or parentheses. */
     const char *syntax;
-    const char *since;
+    const char *since; /* the version of Redis that added it; "1.0.0" if Redis lacks it */
     const char *complexity;
     const char *summary;
 
@@ -96,8 +96,7 @@ struct command {
     enum command_kind kind; /* a subcommand that sets none has that of its container */
     uint32_t variant; /* tells a `run` that several rows share which command it runs, such as LEFT for LPOP */
     uint32_t inner_at; /* see COMMAND_WRAPS */
-    const char
-        *group; /* as in COMMAND DOCS: string, generic, server, ...; NULL: that of its family */
+    const char *group; /* for COMMAND DOCS, such as "generic"; NULL: that of its family */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
     const char *categories;
     /* Completes keys->runs where the specs are not enough: finds the keys among the options, or lowers an access
