@@ -571,14 +571,16 @@ static int open_node(struct server *server, struct folder *folder)
     bool unfinished = rejoin_unfinished(folder);
     bool crashed = opening_begins(&opening, folder, server->signal_fd);
     /* if the others cannot do without this copy, it is tried once more */
-    bool renewed = crashed && !unfinished &&
-        rejoin_folder(server, folder, "two starts in a row crashed while they opened it", false);
-    enum err err =
-        renewed || unfinished ? ERR_CORRUPT : node_open(&node_config, &report, &server->node);
+    if (crashed && !unfinished &&
+        rejoin_folder(server, folder, "two starts in a row crashed while they opened it", false)) {
+        opening_ends(&opening);
+        return EXIT_AGAIN;
+    }
+    enum err err = unfinished ? ERR_CORRUPT : node_open(&node_config, &report, &server->node);
     const char *detail = report.detail[0] != '\0' ? report.detail : report.log.detail;
     if (unfinished) detail = "a repair was interrupted";
     bool damaged = exit_code_of(err) == EXIT_DAMAGED || err == ERR_TRUNCATED;
-    if (damaged && !renewed) renewed = rejoin_folder(server, folder, detail, true);
+    bool renewed = damaged && rejoin_folder(server, folder, detail, true);
     opening_ends(&opening);
     if (renewed) return EXIT_AGAIN;
     if (err == ERR_UNSUPPORTED && report.detail[0] != '\0')
