@@ -12,8 +12,7 @@ struct page;
 struct page_request {
     struct op_host *host;
     const struct op_client *client; /* NULL: all keys are wanted */
-    const char
-        *permitted_as; /* the page has only the keys on which `client` may run this command */
+    const char *permitted_as; /* only keys on which `client` may run this command */
     uint16_t bucket;
     /* Of a directory bucket, whose keys move: not these, but the objects that somebody has the right to (each has a
      * record in its own range). Their values mean nothing. */

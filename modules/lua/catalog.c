@@ -168,8 +168,9 @@ enum err catalog_add(struct op_host *host, const struct sha *sha, struct bytes t
         TRY(count_seen(node, &ledger, sha, text.size));
     }
     struct key key = key_of('s', sha_bytes(sha));
-    uint64_t place = loaded ? 0 : ledger.seen;
-    bool room = put(node, SCRIPT_BUCKET, key, bytes_of(&place, sizeof place), text) &&
+    uint8_t place[8];
+    store_u64(place, loaded ? 0 : ledger.seen);
+    bool room = put(node, SCRIPT_BUCKET, key, bytes_of(place, sizeof place), text) &&
         ledger_write(node, &ledger);
     return room ? OK : ERR_NOMEM;
 }
@@ -260,8 +261,9 @@ bool catalog_store_libraries(struct op_host *host, struct bytes libraries)
         return node_delete_in(
             host->node, CATALOG_RANGE, LIBRARY_BUCKET, bytes_of(key.at, key.size));
     }
-    uint64_t version = new_version(host);
-    return put(host->node, LIBRARY_BUCKET, key, bytes_of(&version, sizeof version), libraries);
+    uint8_t version[8];
+    store_u64(version, new_version(host));
+    return put(host->node, LIBRARY_BUCKET, key, bytes_of(version, sizeof version), libraries);
 }
 
 /* ---- leases ---- */

@@ -87,7 +87,7 @@ static void entry_free(struct catalog_copy *copy, struct entry *entry)
 {
     copy->figures.scripts -= entry->has_text;
     copy->figures.script_bytes -= entry->text.size;
-    rpc_cancel(&entry->inquiry.rpc);
+    rpc_cancel(&entry->inquiry.rpc); /* only when the whole copy is freed */
     table_remove(&copy->entries, &entry->link);
     list_remove(&entry->by_use);
     buffer_deinit(&entry->text);

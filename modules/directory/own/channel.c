@@ -52,7 +52,9 @@ enum err channel_get_number(
 
 enum err channel_put_number(struct node *node, uint16_t range, struct bytes key, uint64_t number)
 {
-    struct value value = {.bytes = bytes_of(&number, sizeof number)};
+    uint8_t stored[8];
+    store_u64(stored, number);
+    struct value value = {.bytes = bytes_of(stored, sizeof stored)};
     return node_put_value(node, range, OWN_LANE_BUCKET, key, &value) ? OK : ERR_NOMEM;
 }
 
