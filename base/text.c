@@ -140,6 +140,29 @@ bool text_is_unclear(struct bytes text)
     return rest.at[1] != rest.at[0] && text_blank(bytes_skip(rest, 1)) == 0;
 }
 
+bool text_cut(struct bytes *rest, uint8_t separator, struct bytes *before_out)
+{
+    *before_out = *rest;
+    if (rest->size == 0) return false;
+    const uint8_t *found = memchr(rest->at, separator, rest->size);
+    if (found != NULL) before_out->size = (size_t)(found - rest->at);
+    *rest = bytes_skip(*rest, before_out->size + (found != NULL));
+    return found != NULL;
+}
+
+bool text_next_word(struct bytes *rest, const char *separators, struct bytes *word_out)
+{
+    size_t size = 0;
+    while (rest->size > 0 && strchr(separators, rest->at[0]) != NULL)
+        *rest = bytes_skip(*rest, 1);
+    while (size < rest->size && strchr(separators, rest->at[size]) == NULL)
+        size++;
+    if (size == 0) return false;
+    *word_out = bytes_of(rest->at, size);
+    *rest = bytes_skip(*rest, size);
+    return true;
+}
+
 void text_append(char *text, size_t size, const char *format, ...)
 {
     size_t used = strlen(text);

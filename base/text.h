@@ -28,6 +28,12 @@ size_t text_blank(struct bytes text);
 size_t text_character(struct bytes text);
 bool text_is_utf8(struct bytes text);
 
+/* Splits *rest at its first `separator`: *before_out is the front, and *rest what follows the separator. False: there
+ * is no separator, so *before_out is the whole text and *rest is empty. */
+bool text_cut(struct bytes *rest, uint8_t separator, struct bytes *before_out);
+/* Takes the next word off *rest. Runs of `separators` and zero bytes divide the words. False: no word is left. */
+bool text_next_word(struct bytes *rest, const char *separators, struct bytes *word_out);
+
 /* Appends printf-formatted text to the C string in `text`, which has `size` bytes. What does not fit is cut off. */
 void text_append(char *text, size_t size, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/text.h"
 
 enum { VERSION = 1, FLAG_CHOSEN = 1, FLAG_PAUSED = 2, FLAG_PAUSED_ALL = 4, FLAGS = 7 };
 
@@ -49,12 +50,8 @@ enum err move_settings_decode(struct bytes value, struct move_settings *settings
 /* The next word of the text, which is cut off from it. */
 static struct bytes take_word(struct bytes *text)
 {
-    size_t size = 0;
-    while (size < text->size && text->at[size] != ' ')
-        size++;
-    struct bytes word = bytes_of(text->at, size);
-    size_t taken = size < text->size ? size + 1 : size;
-    *text = bytes_of(text->at + taken, text->size - taken);
+    struct bytes word;
+    (void)text_cut(text, ' ', &word);
     return word;
 }
 

@@ -155,8 +155,7 @@ static const struct route *find_route(struct request *request)
 static bool is_host_of(const char *address, struct bytes name)
 {
     struct bytes host;
-    uint16_t port;
-    return address != NULL && http_host_parse(bytes_of_text(address), &host, &port) == OK &&
+    return address != NULL && http_host_parse(bytes_of_text(address), &host) == OK &&
         bytes_equal_nocase(name, host);
 }
 
@@ -194,8 +193,7 @@ static bool is_own_name(struct request *request, struct bytes name)
 static bool host_allowed(struct request *request, struct bytes host)
 {
     struct bytes name;
-    uint16_t port;
-    return http_host_parse(host, &name, &port) == OK &&
+    return http_host_parse(host, &name) == OK &&
         (is_own_name(request, name) || loop_has_name(&connection_of(request)->stream, name));
 }
 

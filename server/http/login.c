@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/base64.h"
+#include "base/text.h"
 #include "server/http/internal.h"
 
 /* Who sends a request. Each one says so anew: with Authorization, else by the connection's certificate, else not at
@@ -28,10 +29,10 @@ static void on_verdict(void *ctx, enum auth_result result, struct user *user)
 
 static bool split(struct bytes text, struct login_claim *claim)
 {
-    const uint8_t *colon = text.size == 0 ? NULL : memchr(text.at, ':', text.size);
-    if (colon == NULL) return false;
-    if (colon != text.at) claim->name = bytes_of(text.at, (size_t)(colon - text.at));
-    claim->password = bytes_skip(text, (size_t)(colon - text.at) + 1);
+    struct bytes name;
+    if (!text_cut(&text, ':', &name)) return false;
+    if (name.size > 0) claim->name = name;
+    claim->password = text;
     return true;
 }
 

@@ -14,50 +14,23 @@
 
 #include "server/http/parse.h"
 
+#include <ctype.h>
+
 #include "base/check.h"
+#include "base/text.h"
 
-static bool is_digit(uint8_t byte)
-{
-    return byte >= '0' && byte <= '9';
-}
-
-static bool is_alphanumeric(uint8_t byte)
-{
-    return is_digit(byte) || (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
-}
+#define LIST_SEPARATORS ", \t"
 
 /* RFC 9110 5.6.2: the bytes of methods and field names */
 static bool is_token(uint8_t byte)
 {
-    return is_alphanumeric(byte) || (byte != 0 && strchr("-!#$%&'*+.^_`|~", byte) != NULL);
-}
-
-static bool is_control(uint8_t byte)
-{
-    return byte < 0x20 || byte == 0x7f;
-}
-
-/* Takes the next element off a list that commas or blanks separate; false at the end. */
-static bool list_next(struct bytes *rest, struct bytes *element_out)
-{
-    size_t start = 0;
-    for (size_t at = 0; at <= rest->size; at++) {
-        if (at < rest->size && rest->at[at] != ',' && rest->at[at] != ' ' && rest->at[at] != '\t')
-            continue;
-        if (at > start) {
-            *element_out = bytes_of(rest->at + start, at - start);
-            *rest = bytes_skip(*rest, at);
-            return true;
-        }
-        start = at + 1;
-    }
-    return false;
+    return isalnum(byte) || (byte != 0 && strchr("-!#$%&'*+.^_`|~", byte) != NULL);
 }
 
 bool http_list_has(struct bytes list, struct bytes wanted)
 {
     struct bytes element;
-    while (list_next(&list, &element)) {
+    while (text_next_word(&list, LIST_SEPARATORS, &element)) {
         if (bytes_equal_nocase(element, wanted)) return true;
     }
     return false;
@@ -134,7 +107,7 @@ static enum http_event check_request_line(struct http_parser *parser, struct byt
     struct bytes method = bytes_of(line.at, at);
     size_t start = ++at;
     while (at < line.size && line.at[at] != ' ') {
-        if (is_control(line.at[at]) || line.at[at] == '#')
+        if (iscntrl(line.at[at]) || line.at[at] == '#')
             return refuse(parser, 400, "the request target holds a control byte or a fragment");
         at++;
     }
@@ -142,8 +115,8 @@ static enum http_event check_request_line(struct http_parser *parser, struct byt
     if (target.size == 0 || at == line.size)
         return refuse(parser, 400, "the request line has no target or no version");
     struct bytes version = bytes_of(line.at + at + 1, line.size - at - 1);
-    if (version.size != 8 || memcmp(version.at, "HTTP/", 5) != 0 || !is_digit(version.at[5]) ||
-        version.at[6] != '.' || !is_digit(version.at[7]))
+    if (version.size != 8 || memcmp(version.at, "HTTP/", 5) != 0 || !isdigit(version.at[5]) ||
+        version.at[6] != '.' || !isdigit(version.at[7]))
         return refuse(parser, 400, "the request line does not end in an HTTP version");
     if (version.at[5] != '1' || version.at[7] > '1')
         return refuse(parser, 505, "only HTTP/1.0 and HTTP/1.1 are spoken here");
@@ -178,7 +151,7 @@ static enum http_event take_field(struct http_parser *parser, struct bytes name,
     } else if (bytes_is_word(name, "content-range")) {
         head->partial = true;
     } else if (bytes_is_word(name, "content-encoding")) {
-        while (list_next(&value, &coding))
+        while (text_next_word(&value, LIST_SEPARATORS, &coding))
             head->encoded |= !bytes_is_word(coding, "identity");
     }
     return HTTP_MORE;
@@ -198,7 +171,7 @@ static enum http_event check_field(struct http_parser *parser, struct bytes line
     struct bytes name = bytes_of(line.at, at);
     struct bytes value = bytes_trim(bytes_of(line.at + at + 1, line.size - at - 1));
     for (size_t i = 0; i < value.size; i++) {
-        if (is_control(value.at[i]) && value.at[i] != '\t')
+        if (iscntrl(value.at[i]) && value.at[i] != '\t')
             return refuse(parser, 400, "a header field holds a control byte");
     }
     bool length = bytes_is_word(name, "content-length");
@@ -209,9 +182,8 @@ static enum http_event check_field(struct http_parser *parser, struct bytes line
         return refuse(parser, 400, "a trailer holds a field that is allowed only in the header");
     if (host) {
         struct bytes host_name;
-        uint16_t port;
         if (parser->kept[HTTP_KEPT_HOST].size > 0) return refuse(parser, 400, "more than one Host");
-        if (http_host_parse(value, &host_name, &port) != OK)
+        if (http_host_parse(value, &host_name) != OK)
             return refuse(parser, 400, "Host is not a host name");
         return keep(parser, HTTP_KEPT_HOST, value);
     }
@@ -267,7 +239,7 @@ static enum http_event check_chunk_size(struct http_parser *parser, struct bytes
     if (line.size - at > HTTP_CHUNK_EXTENSION_MAX)
         return refuse(parser, 400, "a chunk extension is longer than 256 bytes");
     for (size_t i = at; i < line.size; i++) {
-        if (is_control(line.at[i]) && line.at[i] != '\t')
+        if (iscntrl(line.at[i]) && line.at[i] != '\t')
             return refuse(parser, 400, "a chunk extension holds a control byte");
     }
     if (size > parser->body_max - parser->body) return refuse(parser, 413, too_large);
@@ -380,19 +352,13 @@ enum err http_target_parse(struct bytes target, struct http_target *target_out)
         while (end < rest.size && rest.at[end] != '/' && rest.at[end] != '?')
             end++;
         struct bytes name;
-        uint16_t port;
         parts.authority = bytes_of(rest.at + 7, end - 7);
-        TRY(http_host_parse(parts.authority, &name, &port));
+        TRY(http_host_parse(parts.authority, &name));
         rest = bytes_of(rest.at + end, rest.size - end);
         if (rest.size == 0) rest = bytes_of("/", 1);
     }
     if (rest.size == 0 || rest.at[0] != '/') return ERR_INVALID;
-    const uint8_t *mark = memchr(rest.at, '?', rest.size);
-    parts.path = rest;
-    if (mark != NULL) {
-        parts.path.size = (size_t)(mark - rest.at);
-        parts.query = bytes_of(mark + 1, rest.size - parts.path.size - 1);
-    }
+    if (text_cut(&rest, '?', &parts.path)) parts.query = rest;
     *target_out = parts;
     return OK;
 }
@@ -403,7 +369,7 @@ enum err http_percent_decode(
     size_t size = 0;
     for (size_t i = 0; i < text.size; i++) {
         uint8_t byte = text.at[i];
-        if (is_control(byte)) return ERR_INVALID;
+        if (iscntrl(byte)) return ERR_INVALID;
         if (byte == '%') {
             if (text.size - i < 3) return ERR_INVALID;
             int high = bytes_hex_digit(text.at[i + 1]);
@@ -424,53 +390,40 @@ enum err http_percent_decode(
 bool http_query_next(struct bytes *rest, struct bytes *name_out, struct bytes *value_out)
 {
     while (rest->size > 0) {
-        const uint8_t *end = memchr(rest->at, '&', rest->size);
-        struct bytes pair = bytes_of(rest->at, end == NULL ? rest->size : (size_t)(end - rest->at));
-        size_t taken = pair.size + (end == NULL ? 0 : 1);
-        *rest = bytes_skip(*rest, taken);
+        struct bytes pair;
+        (void)text_cut(rest, '&', &pair);
         if (pair.size == 0) continue;
-        const uint8_t *equals = memchr(pair.at, '=', pair.size);
-        size_t name_size = equals == NULL ? pair.size : (size_t)(equals - pair.at);
-        *name_out = bytes_of(pair.at, name_size);
-        *value_out = equals == NULL ? bytes_of(pair.at + pair.size, 0)
-                                    : bytes_of(equals + 1, pair.size - name_size - 1);
+        (void)text_cut(&pair, '=', name_out);
+        *value_out = pair;
         return true;
     }
     return false;
 }
 
-enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *port_out)
+enum err http_host_parse(struct bytes host, struct bytes *name_out)
 {
-    struct bytes name;
-    struct bytes rest;
+    struct bytes name, port = host;
     if (host.size > 0 && host.at[0] == '[') {
-        const uint8_t *end = memchr(host.at, ']', host.size);
-        if (end == NULL) return ERR_INVALID;
-        name = bytes_of(host.at + 1, (size_t)(end - host.at) - 1);
-        rest = bytes_of(end + 1, host.size - name.size - 2);
+        struct bytes between;
+        port = bytes_skip(host, 1);
+        if (!text_cut(&port, ']', &name)) return ERR_INVALID;
+        (void)text_cut(&port, ':', &between);
+        if (between.size > 0) return ERR_INVALID;
         for (size_t i = 0; i < name.size; i++) {
             if (bytes_hex_digit(name.at[i]) < 0 && name.at[i] != ':' && name.at[i] != '.')
                 return ERR_INVALID;
         }
     } else {
-        const uint8_t *colon = host.size > 0 ? memchr(host.at, ':', host.size) : NULL;
-        name = bytes_of(host.at, colon == NULL ? host.size : (size_t)(colon - host.at));
-        rest = bytes_of(host.at + name.size, host.size - name.size);
+        (void)text_cut(&port, ':', &name);
         for (size_t i = 0; i < name.size; i++) {
             uint8_t byte = name.at[i];
-            if (!is_alphanumeric(byte) && byte != '-' && byte != '.' && byte != '_')
-                return ERR_INVALID;
+            if (!isalnum(byte) && byte != '-' && byte != '.' && byte != '_') return ERR_INVALID;
         }
     }
-    uint64_t port = 0;
+    uint64_t number;
     if (name.size == 0 || name.size > 255) return ERR_INVALID;
-    if (rest.size > 0) {
-        if (rest.at[0] != ':') return ERR_INVALID;
-        if (rest.size > 1 && !bytes_decimal(bytes_of(rest.at + 1, rest.size - 1), 65535, &port))
-            return ERR_INVALID;
-    }
+    if (port.size > 0 && !bytes_decimal(port, 65535, &number)) return ERR_INVALID;
     *name_out = name;
-    *port_out = (uint16_t)port;
     return OK;
 }
 
@@ -486,8 +439,7 @@ enum err http_origin_host(struct bytes origin, struct bytes *host_out)
     }
     struct bytes host = bytes_of(origin.at + scheme, origin.size - scheme);
     struct bytes name;
-    uint16_t port;
-    TRY(http_host_parse(host, &name, &port));
+    TRY(http_host_parse(host, &name));
     *host_out = host;
     return OK;
 }

@@ -108,8 +108,8 @@ enum err http_percent_decode(
 /* Takes the next name=value pair, still encoded, off the front of *rest; false at the end. */
 bool http_query_next(struct bytes *rest, struct bytes *name_out, struct bytes *value_out);
 
-/* Splits "name", "name:port", "[v6]:port"; the brackets are not part of the name. port 0: none given. */
-enum err http_host_parse(struct bytes host, struct bytes *name_out, uint16_t *port_out) MUST_CHECK;
+/* Checks "name", "name:port" or "[v6]:port", and returns the name without brackets. */
+enum err http_host_parse(struct bytes host, struct bytes *name_out) MUST_CHECK;
 /* "http://host:port" of an Origin header; ERR_INVALID for "null" and everything else. */
 enum err http_origin_host(struct bytes origin, struct bytes *host_out) MUST_CHECK;
 

@@ -93,11 +93,10 @@ static void check_small(struct bytes input)
         ASSERT(size <= input.size && size <= sizeof decoded);
     bool match;
     struct bytes host;
-    uint16_t port;
     if (versions_match(input, 5, false, &match) == OK && match) {
         ASSERT(versions_match(input, 5, true, &match) == OK && match);
     }
-    if (http_host_parse(input, &host, &port) == OK) ASSERT(host.size > 0 && host.size <= 255);
+    if (http_host_parse(input, &host) == OK) ASSERT(host.size > 0 && host.size <= 255);
     (void)!http_origin_host(input, &host);
     if (base64_decode(input, decoded, sizeof decoded, &size) == OK) {
         /* one text per byte string, but for the alphabet and the padding */

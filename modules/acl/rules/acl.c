@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/text.h"
 
 /* Users are made in one way only: from their text, which they own and their patterns point into. A change reads the
  * older text into a draft, applies its rules there, writes the draft's text, and loads that. So the node that made a
@@ -31,19 +32,7 @@ static const char *const flaw_texts[] = {
     [ACL_FLAW_SELECTORS_FULL] = "A user has up to 64 selectors",
 };
 
-/* Takes the next word off; false: there is none. */
-static bool next_word(struct bytes *rest, struct bytes *word_out)
-{
-    while (rest->size > 0 && acl_has_blank(bytes_of(rest->at, 1)))
-        *rest = bytes_skip(*rest, 1);
-    size_t size = 0;
-    while (size < rest->size && !acl_has_blank(bytes_of(rest->at + size, 1)))
-        size++;
-    if (size == 0) return false;
-    *word_out = bytes_of(rest->at, size);
-    *rest = bytes_skip(*rest, size);
-    return true;
-}
+#define BLANKS " \t\n\v\f\r" /* as acl_has_blank() has them */
 
 static bool opens(struct bytes rule)
 {
@@ -78,7 +67,7 @@ static enum acl_flaw add_selector(
     *selector = (struct acl_selector){0};
     enum acl_flaw flaw = ACL_FLAW_NONE;
     if (reading->all_channels) flaw = acl_selector_apply(selector, reading, bytes_of_text("&*"));
-    for (struct bytes rule; flaw == ACL_FLAW_NONE && next_word(&rules, &rule);)
+    for (struct bytes rule; flaw == ACL_FLAW_NONE && text_next_word(&rules, BLANKS, &rule);)
         flaw = acl_selector_apply(selector, reading, rule);
     return flaw;
 }
@@ -169,9 +158,9 @@ static enum err read_text(struct acl_user *user, const struct acl_table *table, 
 {
     struct acl_reading reading = {.table = table, .stored = true};
     enum acl_flaw flaw = begin_anew(user, &reading);
-    for (struct bytes rule; flaw == ACL_FLAW_NONE && next_word(&text, &rule);) {
+    for (struct bytes rule; flaw == ACL_FLAW_NONE && text_next_word(&text, BLANKS, &rule);) {
         for (struct bytes word = rule; opens(rule) && !ends_stored_selector(word);) {
-            if (!next_word(&text, &word)) return ERR_INVALID;
+            if (!text_next_word(&text, BLANKS, &word)) return ERR_INVALID;
             rule.size = (size_t)(word.at + word.size - rule.at);
         }
         flaw = apply(user, &reading, rule);

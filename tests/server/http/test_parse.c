@@ -237,26 +237,24 @@ Test(http_framing, fields_and_body_are_taken_out)
     }
 }
 
-static bool host(const char *text, const char *name, uint16_t port)
+static bool host(const char *text, const char *name)
 {
     struct bytes got;
-    uint16_t got_port = 1;
-    if (http_host_parse(of(text), &got, &got_port) != OK) return false;
-    return bytes_equal(got, of(name)) && got_port == port;
+    return http_host_parse(of(text), &got) == OK && bytes_equal(got, of(name));
 }
 
 Test(http_host, names_addresses_and_ports)
 {
     struct bytes name;
-    cr_assert(host("a.b-c_d", "a.b-c_d", 0));
-    cr_assert(host("127.0.0.1:80", "127.0.0.1", 80));
-    cr_assert(host("[::1]:65535", "::1", 65535));
-    cr_assert(host("[::1]", "::1", 0));
-    cr_assert(host("a:", "a", 0));
+    cr_assert(host("a.b-c_d", "a.b-c_d"));
+    cr_assert(host("127.0.0.1:80", "127.0.0.1"));
+    cr_assert(host("[::1]:65535", "::1"));
+    cr_assert(host("[::1]", "::1"));
+    cr_assert(host("a:", "a"));
     static const char *const bad[] = {
         "", ":80", "a:65536", "a:x", "a b", "a/b", "a@b", "[::1", "[::1]x", "::1", "[g]"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
-        cr_assert(!host(bad[i], bad[i], 0), "%s", bad[i]);
+        cr_assert_eq(http_host_parse(of(bad[i]), &name), ERR_INVALID, "%s", bad[i]);
     cr_assert_eq(http_origin_host(of("http://a:1"), &name), OK);
     cr_assert(bytes_equal(name, of("a:1")));
     cr_assert_eq(http_origin_host(of("https://a"), &name), OK);
