@@ -85,12 +85,6 @@ static void ask(struct node_backup *backup, struct source *source, enum backup_s
     backup_tell(backup->node, source->node, backup->id, step, backup->attempt, bytes_of(NULL, 0));
 }
 
-static void ask_all(struct node_backup *backup, enum backup_step step)
-{
-    for (size_t i = 0; i < backup->sources.count; i++)
-        ask(backup, &backup->sources.at[i], step);
-}
-
 static const char *name_of(const struct node_backup *backup, uint16_t number)
 {
     const char *name = node_member_name(backup->node, number);
@@ -115,9 +109,10 @@ static bool put_out(struct node_backup *backup, struct buffer *bytes)
 
 static void release_sources(struct node_backup *backup)
 {
-    ask_all(backup, BACKUP_CLOSE);
-    for (size_t i = 0; i < backup->sources.count; i++)
+    for (size_t i = 0; i < backup->sources.count; i++) {
+        ask(backup, &backup->sources.at[i], BACKUP_CLOSE);
         buffer_deinit(&backup->sources.at[i].block);
+    }
     backup->sources.count = 0;
 }
 

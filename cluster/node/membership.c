@@ -127,11 +127,9 @@ void membership_table_changed(struct node *node)
 {
     ASSERT(!node->host.opening && node->membership.table.count <= MEMBERS_MAX);
     node->membership.placed_epoch = node->membership.epoch;
-    uint32_t present = 0;
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
         const struct member *member = &node->membership.table.at[i];
         bool gone = member->state == MEMBER_REMOVED;
-        present += gone ? 0 : 1;
         if (member->number == node->config.number) {
             if (!gone && member->name[0] != '\0')
                 snprintf(node->name, sizeof node->name, "%s", member->name);
@@ -150,7 +148,7 @@ void membership_table_changed(struct node *node)
     const struct group *meta = node->host.groups[META_RANGE];
     bool sole =
         meta != NULL && raft_is_sole_voter(&meta->raft) && meta->raft.config.learner_count == 0;
-    bool alone = present <= 1 && sole;
+    bool alone = members_present(&node->membership.table) <= 1 && sole;
     if (node->membership.alone && !alone)
         node->membership.report_ns = 0; /* nothing was reported while nobody listened */
     node->membership.alone = alone;

@@ -81,8 +81,7 @@ void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes b
 
 uint32_t node_replicas(const struct node *node)
 {
-    uint32_t wanted = node->membership.table.replicas;
-    return wanted == 0 ? node->config.replicas : wanted;
+    return node->membership.table.replicas;
 }
 
 int64_t node_wall_ns(const struct node *node, uint64_t *monotonic_ns_out)

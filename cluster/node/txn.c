@@ -132,7 +132,7 @@ static bool reserve_effect(struct node *node, struct group *group, size_t size)
     size_t heads = (node->txn.touched_count + 1) * (size_t)TXN_PART_HEAD;
     size_t most = wal_record_size_max(engine_wal(node->host.engine));
     if (node->txn.bytes + node->txn.spare + size + heads > most) return false;
-    return ARRAY_ROOM(&node->txn.effects, 1) && pending_reserve(&group->pending, 1) == OK;
+    return ARRAY_ROOM(&node->txn.effects, 1) && pending_reserve(&group->pending) == OK;
 }
 
 static void touch(struct node *node, uint16_t range)

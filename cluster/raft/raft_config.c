@@ -2,19 +2,12 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 
 /* Who is in the group. An entry's payload: version 1, the three counts, then the nodes as u16. */
 
 enum { CONFIG_VERSION = 1 };
-
-static bool contains(const raft_node *nodes, size_t count, raft_node node)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (nodes[i] == node) return true;
-    }
-    return false;
-}
 
 static bool is_sorted_set(const raft_node *nodes, size_t count)
 {
@@ -31,13 +24,13 @@ static bool same_set(const raft_node *a, size_t a_count, const raft_node *b, siz
 
 bool raft_config_is_voter(const struct raft_config *config, raft_node node)
 {
-    return contains(config->voters, config->voter_count, node) ||
-        contains(config->old_voters, config->old_count, node);
+    return array_has_u16(config->voters, config->voter_count, node) ||
+        array_has_u16(config->old_voters, config->old_count, node);
 }
 
 bool raft_config_is_learner(const struct raft_config *config, raft_node node)
 {
-    return contains(config->learners, config->learner_count, node);
+    return array_has_u16(config->learners, config->learner_count, node);
 }
 
 bool raft_config_valid(const struct raft_config *config)
@@ -158,7 +151,7 @@ static size_t count_missing(
 {
     size_t missing = 0;
     for (size_t i = 0; i < count; i++) {
-        missing += !contains(in, in_count, nodes[i]);
+        missing += !array_has_u16(in, in_count, nodes[i]);
     }
     return missing;
 }

@@ -800,7 +800,6 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
         .log_term = append->previous_term,
         .commit = append->commit < last ? append->commit : last,
     };
-    if (append->commit < append->previous) message.commit = append->commit;
     uint8_t head[WIRE_RAFT_SIZE + 8];
     wire_encode_raft(head, &message);
     store_u64(head + WIRE_RAFT_SIZE, count);

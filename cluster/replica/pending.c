@@ -101,25 +101,15 @@ static enum err grow_slots(struct pending *pending)
     return OK;
 }
 
-enum err pending_reserve(struct pending *pending, size_t effects)
+enum err pending_reserve(struct pending *pending)
 {
-    while (pending->count + effects > pending->slot_count)
-        TRY(grow_slots(pending));
+    if (pending->count == pending->slot_count) TRY(grow_slots(pending));
     /* the open transaction's entries are queued too, when it is kept */
-    if (!RING_ROOM(&pending->queue, pending->undo.count + effects) ||
-        !ARRAY_ROOM(&pending->undo, effects) || !ARRAY_ROOM(&pending->clears, effects))
+    if (!RING_ROOM(&pending->queue, pending->undo.count + 1) || !ARRAY_ROOM(&pending->undo, 1) ||
+        !ARRAY_ROOM(&pending->clears, 1))
         return ERR_NOMEM;
-    size_t spare = 0;
-    for (struct pending_entry *entry = pending->free; entry != NULL && spare < effects;
-         entry = entry->chain)
-        spare++;
-    for (; spare < effects; spare++) {
-        struct pending_entry *entry = calloc(1, sizeof *entry);
-        if (entry == NULL) return ERR_NOMEM;
-        entry->chain = pending->free;
-        pending->free = entry;
-    }
-    return OK;
+    if (pending->free == NULL) pending->free = calloc(1, sizeof *pending->free);
+    return pending->free == NULL ? ERR_NOMEM : OK;
 }
 
 struct pending_entry *pending_add(struct pending *pending, const struct effect *effect, lsn_t lsn)

@@ -66,8 +66,8 @@ enum pending_found pending_find(const struct pending *pending, uint16_t range, u
 /* True if a pending clear hides the committed keys of the bucket. */
 bool pending_cleared(const struct pending *pending, uint16_t bucket);
 
-/* Makes sure the next `effects` calls of pending_add or pending_clear cannot fail. */
-enum err pending_reserve(struct pending *pending, size_t effects) MUST_CHECK;
+/* Makes sure the next call of pending_add or pending_clear cannot fail. */
+enum err pending_reserve(struct pending *pending) MUST_CHECK;
 /* Enters an effect of the open transaction; key and value must stay where they are. Returns its entry. */
 struct pending_entry *pending_add(struct pending *pending, const struct effect *effect, lsn_t lsn);
 void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn);

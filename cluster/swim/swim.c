@@ -221,7 +221,6 @@ static void finish(struct swim *swim)
             .node = peer->node,
             .before = (enum swim_state)peer->reported,
             .state = (enum swim_state)peer->state,
-            .incarnation = peer->incarnation,
         };
         peer->reported = peer->state;
     }
@@ -307,10 +306,7 @@ static void add_sync(struct swim *swim, struct swim_wire *wire)
 static void send(
     struct swim *swim, enum swim_type type, uint16_t to, uint16_t target, uint32_t sequence)
 {
-    if (swim->message_count == SWIM_MESSAGES_MAX) {
-        swim->counters.dropped++;
-        return;
-    }
+    if (swim->message_count == SWIM_MESSAGES_MAX) return;
     struct swim_wire wire = {
         .type = (uint8_t)type,
         .state = swim->left ? SWIM_LEFT : SWIM_ALIVE,
@@ -327,7 +323,6 @@ static void send(
     message->to = to;
     message->size = swim_wire_encode(message->bytes, &wire);
     ASSERT(message->size <= SWIM_MESSAGE_MAX);
-    swim->counters.sent++;
 }
 
 /* Up to `wanted` different peers for which `fits` says yes, other than `except`; returns how many. */
@@ -387,9 +382,7 @@ static void peer_confirm(struct swim *swim, struct swim_peer *peer, uint16_t acc
     if (!swim->settings.lifeguard || peer->confirmer_count == SWIM_CONFIRMERS_MAX) return;
     if (accuser == peer->node) return;
     if (accuser != swim->self && peer_find(swim, accuser) == NULL) return;
-    for (unsigned i = 0; i < peer->confirmer_count; i++) {
-        if (peer->confirmers[i] == accuser) return;
-    }
+    if (array_has_u16(peer->confirmers, peer->confirmer_count, accuser)) return;
     peer->confirmers[peer->confirmer_count++] = accuser;
     peer->sends = 0;
 }
@@ -506,7 +499,6 @@ static void probe_start(
     };
     peer->urgent = false;
     peer->probed_ms = swim->clock_ms;
-    swim->counters.probes++;
     send(swim, SWIM_PING, peer->node, peer->node, probe->sequence);
 }
 
@@ -709,14 +701,6 @@ static void take_ping_req(struct swim *swim, uint16_t from, const struct swim_wi
     }
 }
 
-static bool asked_of(const struct swim_probe *probe, uint16_t helper)
-{
-    for (unsigned i = 0; i < probe->helper_count; i++) {
-        if (probe->helpers[i] == helper) return true;
-    }
-    return false;
-}
-
 /* The probe of ours that a message about `wire->target` belongs to. */
 static struct swim_probe *probe_answered(struct swim *swim, const struct swim_wire *wire)
 {
@@ -733,7 +717,8 @@ static void take_ack(struct swim *swim, uint16_t from, const struct swim_wire *w
         uint32_t rtt = (uint32_t)(passed < RTT_MAX_MS ? passed : RTT_MAX_MS);
         peer->rtt_ms = peer->rtt_ms == 0 ? rtt : (7 * peer->rtt_ms + rtt) / 8;
     }
-    if (probe != NULL && (from == probe->target || asked_of(probe, from))) {
+    if (probe != NULL &&
+        (from == probe->target || array_has_u16(probe->helpers, probe->helper_count, from))) {
         probe->target = 0;
         health_improve(swim);
         return;

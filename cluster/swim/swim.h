@@ -72,7 +72,6 @@ struct swim_message {
 struct swim_event {
     uint16_t node;
     enum swim_state before, state;
-    uint64_t incarnation;
 };
 
 struct swim_peer {
@@ -114,8 +113,7 @@ struct swim_counters {
         foreign; /* messages from, or updates about, nodes that are no members; messages for somebody else */
     uint64_t refuted; /* accusations of this node it has answered */
     uint64_t stalls; /* calls that came late */
-    uint64_t probes, failed_probes;
-    uint64_t sent, dropped; /* messages; dropped: too many for one call */
+    uint64_t failed_probes;
 };
 
 struct swim {

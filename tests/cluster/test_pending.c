@@ -24,13 +24,13 @@ static void add(uint8_t kind, const char *key, const char *value, lsn_t lsn)
 {
     struct effect effect = {
         .kind = kind, .range = 1, .key = bytes_of_text(key), .value = bytes_of_text(value)};
-    cr_assert_eq(pending_reserve(&pending, 1), OK);
+    cr_assert_eq(pending_reserve(&pending), OK);
     pending_add(&pending, &effect, lsn);
 }
 
 static void clear(uint16_t bucket, lsn_t lsn)
 {
-    cr_assert_eq(pending_reserve(&pending, 1), OK);
+    cr_assert_eq(pending_reserve(&pending), OK);
     pending_clear(&pending, bucket, lsn);
 }
 
