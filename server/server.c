@@ -331,7 +331,7 @@ static int start_listening(struct server *server)
 {
     if (server->listen_fd >= 0 &&
         (listen(server->listen_fd, LISTEN_BACKLOG) != 0 ||
-            loop_listen(server->loop, server->listen_fd, session_accept, server) != OK))
+            loop_listen(server->loop, server->listen_fd, session_take, server) != OK))
         return SERVER_FAIL(EXIT_FAILED,
             "--listen %s cannot be listened on: %m; choose another port", server->config.listen);
     if (server->http_fd >= 0 &&

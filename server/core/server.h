@@ -274,6 +274,11 @@ enum { CLIENT_LITTLE = 64 << 10 };
 uint64_t clients_room(const struct server *server);
 /* All clients together use more memory than --client-memory allows. */
 bool clients_over_budget(const struct server *server);
+/* The op_door.greedy() of both front ends: clients are over their budget, and this one holds more than a little. */
+static inline bool client_over_budget(const struct op_client *client, uint64_t held)
+{
+    return held > CLIENT_LITTLE && clients_over_budget(client->host->ctx);
+}
 /* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
 bool clients_have_plenty(const struct server *server);
 

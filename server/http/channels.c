@@ -113,7 +113,7 @@ void request_subscribe(struct request *request)
 {
     /* it is given no commands */
     static const struct op_door door = {
-        .give_up = on_give_up, .greedy = request_is_greedy, .push = on_push};
+        .give_up = on_give_up, .greedy = client_over_budget, .push = on_push};
     struct op_client *client = request_client(request);
     if (client->subscriptions == 0) {
         if (!has_channels(request, client)) return;

@@ -35,16 +35,11 @@ static void on_keeps(struct op_client *client, uint64_t bytes)
     request_count_bytes(request_of_client(client));
 }
 
-bool request_is_greedy(const struct op_client *client, uint64_t held)
-{
-    return held > CLIENT_LITTLE && clients_over_budget(request_of_client(client)->http->server);
-}
-
 static const struct op_door door = {.answered = on_answered,
     .resume = on_resume,
     .give_up = on_give_up,
     .keeps = on_keeps,
-    .greedy = request_is_greedy};
+    .greedy = client_over_budget};
 
 struct op_client *request_client(struct request *request)
 {

@@ -310,12 +310,6 @@ void connection_on_verdict(void *ctx, enum auth_result result)
     connection_wake(connection);
 }
 
-void connection_accept(void *ctx, int fd)
-{
-    const struct http *http = ctx;
-    http_take(http->server, fd, NULL);
-}
-
 void http_take(void *ctx, int fd, struct loop_tls *tls)
 {
     static const struct loop_stream_ops ops = {.on_data = on_data,

@@ -62,8 +62,7 @@ enum err http_open(struct server *server, int listen_fd)
 {
     struct http *http = calloc(1, sizeof *http);
     if (http == NULL) return ERR_NOMEM;
-    enum err err =
-        listen_fd < 0 ? OK : loop_listen(server->loop, listen_fd, connection_accept, http);
+    enum err err = listen_fd < 0 ? OK : loop_listen(server->loop, listen_fd, http_take, server);
     if (err != OK) {
         free(http);
         return err;

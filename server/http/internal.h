@@ -276,7 +276,6 @@ static inline bool request_is_older(const struct request *request, uint64_t age_
 
 /* ---- server/http/connection.c ---- */
 
-void connection_accept(void *ctx, int fd);
 /* Parses, runs and sends as far as it can; from the loop's own calls only. */
 void connection_advance(struct connection *connection);
 void connection_on_verdict(void *ctx, enum auth_result result);
@@ -357,8 +356,6 @@ void request_await(struct request *request);
 /* True, once for each command: its reply may be told. False: the handler runs again, or the outcome is decided. */
 bool request_has_reply(struct request *request);
 void request_close_client(struct request *request);
-/* The op_door.greedy() of every request. */
-bool request_is_greedy(const struct op_client *client, uint64_t held);
 
 /* ---- server/http/outcome.c ---- */
 

@@ -16,8 +16,7 @@ struct gate_door {
     int fd; /* listening, non-blocking, and the caller's; -1: none */
     bool plain_too; /* who does not begin with TLS is let in as he is */
     const char *refusal; /* or else is told this, unless it is NULL */
-    /* From gate_poll(). Takes a descriptor in blocking mode, and `tls`, which is NULL for a plain connection. */
-    void (*take)(void *ctx, int fd, struct loop_tls *tls);
+    loop_accept_fn *take; /* called from gate_poll() */
     void *ctx;
 };
 

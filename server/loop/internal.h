@@ -14,7 +14,7 @@ struct loop_source {
     bool listening;
     bool armed; /* the kernel watches it */
     bool gone; /* unlistened or unwatched */
-    void (*on_accept)(void *ctx, int fd);
+    loop_accept_fn *on_accept;
     void (*on_ready)(void *ctx);
     void *ctx;
     struct list_link link;

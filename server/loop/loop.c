@@ -189,7 +189,7 @@ void loop_accept(struct loop *loop, struct loop_source *source)
     for (int i = 0; i < ACCEPTS && !source->gone; i++) {
         int fd = accept4(source->fd, NULL, NULL, SOCK_CLOEXEC);
         if (fd >= 0) {
-            source->on_accept(source->ctx, fd);
+            source->on_accept(source->ctx, fd, NULL);
             continue;
         }
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
@@ -200,7 +200,7 @@ void loop_accept(struct loop *loop, struct loop_source *source)
     }
 }
 
-enum err loop_listen(struct loop *loop, int fd, void (*on_accept)(void *ctx, int fd), void *ctx)
+enum err loop_listen(struct loop *loop, int fd, loop_accept_fn *on_accept, void *ctx)
 {
     return add_source(loop,
         (struct loop_source){.fd = fd, .listening = true, .on_accept = on_accept, .ctx = ctx});
@@ -225,11 +225,7 @@ void loop_deliver_end(struct loop_stream *stream)
 {
     if ((stream->flags & (LOOP_ENDED | LOOP_CLOSING)) != 0) return;
     stream->flags |= LOOP_ENDED;
-    if (stream->ops->on_end != NULL) {
-        stream->ops->on_end(stream);
-    } else {
-        loop_close_stream(stream);
-    }
+    stream->ops->on_end(stream);
 }
 
 void loop_start_stream(

@@ -22,8 +22,7 @@ struct loop_tls;
 struct loop_stream_ops {
     /* Bytes arrived; borrowed for the call. The owner may pause, send or close in it. */
     void (*on_data)(struct loop_stream *stream, struct bytes bytes);
-    /* The peer has finished sending (it may still read): the owner sends what it owes and closes. May
-     * be NULL: then the loop closes. */
+    /* The peer has finished sending (it may still read): the owner sends what it owes and closes. */
     void (*on_end)(struct loop_stream *stream);
     /* The bytes given to loop_send() are out (all of them) and may be reused. */
     void (*on_sent)(struct loop_stream *stream);
@@ -77,9 +76,10 @@ void loop_set_tick(struct loop *loop, uint32_t tick_ms);
 /* Streams that had data in this turn so far: 1 means that one client is alone. */
 uint32_t loop_turn_streams(const struct loop *loop);
 
+/* Takes a new connection, in blocking mode. `tls` is NULL unless the gate has made a TLS handshake on it. */
+typedef void loop_accept_fn(void *ctx, int fd, struct loop_tls *tls);
 /* Accepts on a listening, non-blocking descriptor; backs off by itself when descriptors run out. */
-enum err loop_listen(
-    struct loop *loop, int fd, void (*on_accept)(void *ctx, int fd), void *ctx) MUST_CHECK;
+enum err loop_listen(struct loop *loop, int fd, loop_accept_fn *on_accept, void *ctx) MUST_CHECK;
 /* Takes the descriptor, a connected stream socket in blocking mode; data starts to flow. */
 void loop_start_stream(
     struct loop *loop, struct loop_stream *stream, const struct loop_stream_ops *ops, int fd);

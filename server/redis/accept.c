@@ -26,11 +26,6 @@ static bool push_out_stranger(struct server *server)
     return true;
 }
 
-void session_accept(void *ctx, int fd)
-{
-    session_take(ctx, fd, NULL);
-}
-
 void session_take(void *ctx, int fd, struct loop_tls *tls)
 {
     struct server *server = ctx;

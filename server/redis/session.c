@@ -99,12 +99,6 @@ static void account(struct session *session)
     session_count(session, bytes - session->counted_bytes);
 }
 
-/* All clients together use more memory than --client-memory allows, and this one has more than a little: `held`. */
-static bool session_greedy(const struct session *session, uint64_t held)
-{
-    return held > CLIENT_LITTLE && clients_over_budget(session->server);
-}
-
 /* A login with TLS needs the memory of that, too: up to half of all that clients may have. */
 static bool holds_more_than_a_login(const struct session *session)
 {
@@ -550,7 +544,7 @@ static void on_input(struct conn *conn, size_t size, bool probed)
         replied(session, 0);
     }
     if (session->asked_ns == 0) session->asked_ns = server->now_ns;
-    if (session_greedy(session, conn->queue.input.size) && !stopped(session) &&
+    if (client_over_budget(&session->client, conn->queue.input.size) && !stopped(session) &&
         resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
         server->op.throttled++;
     run_input(session);
@@ -680,11 +674,6 @@ static void on_keeps(struct op_client *client, uint64_t bytes)
     session_count(session_of_client(client), bytes);
 }
 
-static bool on_greedy(const struct op_client *client, uint64_t held)
-{
-    return session_greedy(session_of_client(client), held);
-}
-
 static bool on_crowded(struct op_client *client)
 {
     struct session *session = session_of_client(client);
@@ -721,7 +710,7 @@ const struct op_door session_door = {.answered = on_answered,
     .resume = on_resume,
     .give_up = on_give_up,
     .keeps = on_keeps,
-    .greedy = on_greedy,
+    .greedy = client_over_budget,
     .crowded = on_crowded,
     .waits = on_waits,
     .place = cluster_place,

@@ -88,9 +88,7 @@ static inline struct session *session_find(const struct server *server, uint64_t
     return NULL;
 }
 
-/* server/redis/accept.c */
-void session_accept(void *ctx, int fd);
-/* The same for a connection from the gate. */
+/* The loop_accept_fn of the RESP ports; `ctx` is the server (server/redis/accept.c). */
 void session_take(void *ctx, int fd, struct loop_tls *tls);
 /* Serves one that is filled in, and frees it when its connection has ended. */
 void session_start(struct session *session, int fd, struct loop_tls *tls);

@@ -117,9 +117,10 @@ static void on_closed(struct loop_stream *stream)
 static const struct loop_stream_ops stream_ops = {
     .on_data = on_data, .on_end = on_end, .on_sent = on_sent, .on_closed = on_closed};
 
-static void on_accept(void *ctx, int fd)
+static void on_accept(void *ctx, int fd, struct loop_tls *tls)
 {
     struct world *world = ctx;
+    cr_assert_null(tls);
     cr_assert_lt(world->accepted, CONNECTIONS_MAX);
     struct connection *connection = calloc(1, sizeof *connection);
     cr_assert_not_null(connection);

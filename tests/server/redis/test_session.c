@@ -236,7 +236,7 @@ static int dial(void)
 {
     int pair[2];
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM, 0, pair), 0);
-    session_accept(&fixture->server, pair[0]);
+    session_take(&fixture->server, pair[0], NULL);
     return pair[1];
 }
 
