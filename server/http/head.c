@@ -79,13 +79,10 @@ static void take_key(struct request *request, struct bytes text)
     const struct node *node = request->http->server->node;
     /* until the level is known, a command with a long key waits for it */
     size_t most = node_knows_level(node) ? node_key_max(node) : KEY_SIZE_MAX;
-    switch (http_percent_decode(text, false, request->key, most, &request->key_size)) {
-    case OK:
-        return;
-    case ERR_TOO_LARGE:
+    enum err err = http_percent_decode(text, false, request->key, most, &request->key_size);
+    if (err == ERR_TOO_LARGE) {
         request_refuse(request, outcome_too_long(request, "key", most));
-        return;
-    default:
+    } else if (err != OK) {
         request_refuse(request, outcome_of(400, "bad_key", "the key holds a bad percent escape"));
     }
 }
@@ -208,11 +205,10 @@ static void check_body(struct request *request)
             outcome_of(400, "partial_body",
                 "a part of a value cannot be written: send all of it, without Content-Range"));
     if (!request->head->encoded) return;
-    struct outcome outcome = outcome_of(415, "encoded_body",
-        "the body is taken as it is: send it without Content-Encoding, or without the header if "
-        "the encoded bytes are the value");
-    outcome.encodings = "identity";
-    request_refuse(request, outcome);
+    request_refuse(request,
+        outcome_of(415, "encoded_body",
+            "the body is taken as it is: send it without Content-Encoding, or without the header "
+            "if the encoded bytes are the value"));
 }
 
 static void check_browser(struct request *request)
@@ -251,34 +247,21 @@ static void check_quotas(struct request *request)
 
 void request_take_auth(struct request *request, enum auth_result result)
 {
+    static const struct outcome refusals[] = {
+        [AUTH_WRONG] = {401, "unauthorized", "a password is needed",
+            .challenge = "Basic realm=\"duramen\", charset=\"UTF-8\""},
+        [AUTH_LIMITED] = {429, "too_many_attempts",
+            "too many wrong passwords from this address; try again later", .retry_s = 1},
+        [AUTH_BUSY] = {503, "busy", "too many passwords are being checked; try again",
+            .retry_s = 1},
+    };
     request->auth = result;
-    switch (result) {
-    case AUTH_OK:
+    if (result == AUTH_OK) {
         check_quotas(request);
-        return;
-    case AUTH_WAIT:
-        return;
-    case AUTH_WRONG:
-        request_refuse(request,
-            (struct outcome){.status = 401,
-                .code = "unauthorized",
-                .message = "a password is needed",
-                .challenge = "Basic realm=\"duramen\", charset=\"UTF-8\""});
-        return;
-    case AUTH_LIMITED:
-        request_refuse(request,
-            (struct outcome){.status = 429,
-                .code = "too_many_attempts",
-                .message = "too many wrong passwords from this address; try again later",
-                .retry_s = 1});
-        return;
-    case AUTH_BUSY:
-        request_refuse(request,
-            outcome_busy(request->http->server->op.users_unsure
-                    ? USERS_UNKNOWN_TEXT
-                    : "too many passwords are being checked; try again",
-                1));
-        return;
+    } else if (result == AUTH_BUSY && request->http->server->op.users_unsure) {
+        request_refuse(request, outcome_busy(USERS_UNKNOWN_TEXT, 1));
+    } else if (result != AUTH_WAIT) {
+        request_refuse(request, refusals[result]);
     }
 }
 
@@ -298,10 +281,8 @@ static void check_method(struct request *request)
     } else if (http_list_has(bytes_of_text(route->allow), method)) {
         check_body(request);
     } else {
-        struct outcome outcome =
-            outcome_of(405, "method_not_allowed", "this path does not take this method");
-        outcome.allow = route->allow;
-        request_refuse(request, outcome);
+        request_refuse(
+            request, outcome_of(405, "method_not_allowed", "this path does not take this method"));
     }
 }
 

@@ -61,9 +61,7 @@ struct outcome {
     unsigned status;
     const char *code; /* of an error */
     const char *message;
-    const char *allow;
     const char *challenge; /* WWW-Authenticate */
-    const char *encodings; /* Accept-Encoding: those that a body may have */
     uint64_t version; /* ETag, if not 0 */
     uint64_t size; /* 304: of the string that is not sent */
     uint8_t value_type; /* of the value, sent or not */

@@ -190,9 +190,9 @@ static void answer_plain(struct request *request)
         json_error_document(body, outcome->code, bytes_of_text(outcome->message));
     struct buffer *out = begin_head(request, outcome->status, outcome->version);
     out->failed |= body->failed;
-    put_field(out, "Allow: ", outcome->allow);
+    if (outcome->status == 405) put_field(out, "Allow: ", request->route->allow);
     put_field(out, "WWW-Authenticate: ", outcome->challenge);
-    put_field(out, "Accept-Encoding: ", outcome->encodings);
+    if (outcome->status == 415) put_field(out, "Accept-Encoding: ", "identity");
     if (outcome->retry_s != 0) put_number(out, "Retry-After: ", outcome->retry_s, "\r\n");
     put(out, NO_STORE);
     end_head(request, outcome->status, body->size > 0 ? type : NULL, buffer_view(body));

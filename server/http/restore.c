@@ -73,18 +73,25 @@ static void take_failure(struct request *request, const struct answer_failure *f
     }
 }
 
-static void on_filled(
-    void *ctx, const struct answer_failure *failure, const struct fill_answer *answer)
+/* Responds with the failure of a step, or else with {"name":number}. */
+static void finish_step(struct request *request, const struct answer_failure *failure,
+    const char *name, uint64_t number)
 {
-    struct request *request = ctx;
-    if (failure == NULL && request->compares) {
-        take_number(request, "keys", answer->keys);
-    } else if (failure == NULL) {
-        take_number(request, "done", answer->done);
+    if (failure == NULL) {
+        take_number(request, name, number);
     } else {
         take_failure(request, failure);
     }
     request_finish(request);
+}
+
+static void on_filled(
+    void *ctx, const struct answer_failure *failure, const struct fill_answer *answer)
+{
+    struct request *request = ctx;
+    uint64_t number = 0;
+    if (failure == NULL) number = request->compares ? answer->keys : answer->done;
+    finish_step(request, failure, request->compares ? "keys" : "done", number);
 }
 
 /* Values would be lost in a bucket of another mode, or mean something else. */
@@ -136,27 +143,14 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
                 &settings, on_named));
 }
 
-/* Responds with {"step":1} on success. */
-static void answer_set_step(
-    struct bucket_op *op, const struct answer_failure *failure, const char *step)
-{
-    struct request *request = request_of_client(op->waiter.client);
-    if (failure == NULL) {
-        take_number(request, step, 1);
-    } else {
-        take_failure(request, failure);
-    }
-    request_answer(request);
-}
-
 static void on_together(struct bucket_op *op, const struct answer_failure *failure)
 {
-    answer_set_step(op, failure, "together");
+    finish_step(request_of_client(op->waiter.client), failure, "together", 1);
 }
 
 static void on_quota_set(struct bucket_op *op, const struct answer_failure *failure)
 {
-    answer_set_step(op, failure, "quota");
+    finish_step(request_of_client(op->waiter.client), failure, "quota", 1);
 }
 
 static void put_together(struct request *request, struct bytes name)
