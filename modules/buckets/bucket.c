@@ -215,6 +215,7 @@ bool bucket_op_scatter(struct bucket_op *op, struct range_run ranges,
     op->scatter = (struct scatter){.host = op->waiter.host,
         .first = ranges.first,
         .last = ranges.last,
+        .mode = op->mode,
         .ask = ask,
         .take = take,
         .done = on_scattered};

@@ -42,6 +42,7 @@ struct bucket_op {
     struct bucket_request request;
     uint16_t bucket; /* the last request's result; BUCKET_ABSENT: there is no such bucket */
     struct scatter scatter;
+    const struct mode *mode; /* the scatter.mode of bucket_op_scatter(); usually NULL */
     struct answer_failure failure; /* kept for `done` while further steps run */
 };
 

@@ -129,9 +129,9 @@ static bool take_count(
     return true;
 }
 
-static void on_counted(struct scatter *scatter, const struct answer_failure *failure)
+static void on_counted(struct bucket_op *op, const struct answer_failure *failure)
 {
-    struct count *count = bucket_op_of(scatter);
+    struct count *count = (struct count *)op;
     uint16_t bucket = count->op.bucket;
     struct call call = waiter_call(&count->op.waiter);
     /* as many as this node has are better than none */
@@ -154,14 +154,9 @@ static void count_keys(struct bucket_op *op, const struct answer_failure *failur
     }
     struct range_run ranges = scatter_ranges(node, op->bucket);
     count->limited = quota_limits(&node_bucket_settings(node, op->bucket)->quota);
-    op->scatter = (struct scatter){.host = op->waiter.host,
-        .first = ranges.first,
-        .last = ranges.last,
-        .mode = mode_of(node, op->bucket),
-        .ask = ask_count,
-        .take = take_count,
-        .done = on_counted};
-    if (scatter_start(&op->scatter) != OK) bucket_op_fail(op, ANSWER_FAILED, "out of memory");
+    op->mode = mode_of(node, op->bucket);
+    if (!bucket_op_scatter(op, ranges, ask_count, take_count, on_counted))
+        bucket_op_fail(op, ANSWER_FAILED, "out of memory");
 }
 
 /* ---- BUCKET ---- */

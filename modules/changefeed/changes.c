@@ -12,7 +12,6 @@ struct collecting {
     const struct changes_request *request;
     struct changes_reply reply;
     struct buffer *out;
-    size_t full_at; /* out->size */
     uint32_t looked_at;
 };
 
@@ -62,7 +61,7 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
             continue;
         if (before.kind != 0) change_put(collecting->out, &before);
         *to = change.place;
-        if (collecting->out->size >= collecting->full_at) return false;
+        if (collecting->out->size >= CHANGES_REPLY_BYTES) return false;
         before = change;
     }
     before.ends_entry = true;
@@ -70,7 +69,7 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
     *to = (struct place){.index = entry->index + 1};
     collecting->looked_at += change.place.effect + 1;
     return entry->index < collecting->request->last &&
-        collecting->out->size < collecting->full_at && collecting->looked_at < LOOKED_AT_MAX;
+        collecting->out->size < CHANGES_REPLY_BYTES && collecting->looked_at < LOOKED_AT_MAX;
 }
 
 struct changes_reply changes_collect(
@@ -82,8 +81,7 @@ struct changes_reply changes_collect(
     struct place from = request->from.index != 0 ? request->from : (struct place){applied + 1, 0};
     struct collecting collecting = {.request = request,
         .reply = {.table = node_table_version(node), .from = from, .to = from},
-        .out = out,
-        .full_at = CHANGES_REPLY_BYTES};
+        .out = out};
     static const uint8_t head[1 + CHANGES_REPLY_HEAD] = {FORWARD_DONE};
     ASSERT(out->size == 0);
     enum err err = buffer_append(out, head, sizeof head);

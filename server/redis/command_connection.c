@@ -125,15 +125,10 @@ static void run_reset(struct call *call)
     answer_status(&call->answer, "RESET");
 }
 
-static void run_readonly(struct call *call)
+/* READONLY has the variant true, READWRITE false. */
+static void run_read_mode(struct call *call)
 {
-    call->client->takes_stale = true;
-    reply_ok(call);
-}
-
-static void run_readwrite(struct call *call)
-{
-    call->client->takes_stale = false;
+    call->client->takes_stale = call->command->variant != 0;
     reply_ok(call);
 }
 
@@ -742,10 +737,10 @@ const struct command commands_connection[] = {
         COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE |
             COMMAND_SUBSCRIBED,
         NO_KEYS, run_quit, "", "1.0.0", "O(1)", "Close the connection"},
-    {"readonly", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_readonly, "",
+    {"readonly", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_read_mode, "",
         "3.0.0", "O(1)", "Enables read queries for a connection to a replica",
-        .categories = "@fast @connection", .group = "cluster"},
-    {"readwrite", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_readwrite,
+        .categories = "@fast @connection", .group = "cluster", .variant = true},
+    {"readwrite", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_read_mode,
         "", "3.0.0", "O(1)", "Disables read queries for a connection to a replica",
         .categories = "@fast @connection", .group = "cluster"},
     {"reset", 1,

@@ -96,17 +96,10 @@ static const struct instance *choose_master(struct call *call, const struct inst
     return master;
 }
 
-static void reply_number_text(struct call *call, uint64_t number)
-{
-    char text[NUMBER_SIZE];
-    snprintf(text, sizeof text, "%llu", (unsigned long long)number);
-    answer_text(&call->answer, text);
-}
-
 static void reply_number_field(struct call *call, const char *name, uint64_t number)
 {
     answer_text(&call->answer, name);
-    reply_number_text(call, number);
+    answer_decimal(&call->answer, number);
 }
 
 /* `more` fields follow. */
@@ -140,7 +133,7 @@ static void run_master_address(struct call *call)
     const struct instance *master = choose_master(call, instances);
     answer_array(&call->answer, 2);
     answer_text(&call->answer, master->endpoint.host);
-    reply_number_text(call, master->endpoint.port);
+    answer_decimal(&call->answer, master->endpoint.port);
     free(instances);
 }
 

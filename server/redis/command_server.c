@@ -532,10 +532,9 @@ static void run_role(struct call *call)
 static bool timeout_is_valid(struct call *call)
 {
     int64_t timeout;
-    if (!bytes_integer(call->argv[call->argc - 1], &timeout)) {
-        answer_error(&call->answer, ANSWER_WRONG, "timeout is not an integer or out of range");
+    if (!bounded_argument(call, call->argv[call->argc - 1], INT64_MIN, INT64_MAX,
+            "timeout is not an integer or out of range", &timeout))
         return false;
-    }
     if (timeout < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
     return timeout >= 0;
 }

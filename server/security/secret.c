@@ -250,8 +250,9 @@ static void on_answer(struct server *server, uint16_t from, uint8_t stage, uint8
         (const char *)in->rest.at);
 }
 
-void secret_told(struct server *server, uint16_t from, struct bytes message)
+static void secret_told(struct op_host *host, uint16_t from, struct bytes message)
 {
+    struct server *server = host->ctx;
     struct codec_reader in = {.rest = message};
     (void)codec_get_u8(&in); /* SECRET_WORD */
     uint8_t kind = codec_get_u8(&in), step = codec_get_u8(&in), flags = codec_get_u8(&in);
@@ -265,13 +266,8 @@ void secret_told(struct server *server, uint16_t from, struct bytes message)
     if (kind == KIND_GIVE && order.step == ROTATION_ACCEPT) send_order(server, from, &order);
 }
 
-static void on_message(struct op_host *host, uint16_t from, struct bytes message)
-{
-    secret_told(host->ctx, from, message);
-}
-
 struct module secret_module = {
-    .message = on_message, .message_first = SECRET_WORD, .message_last = SECRET_WORD};
+    .message = secret_told, .message_first = SECRET_WORD, .message_last = SECRET_WORD};
 
 /* ---- what all members have ---- */
 

@@ -14,8 +14,7 @@ void secret_close(struct server *server);
 void secret_tick(struct server *server);
 /* Reads the file again, and appends a sentence without its full stop. False: it is of no use, and nothing changes. */
 bool secret_reload(struct server *server, struct buffer *said);
-/* Handles another member's message about the cluster secret. */
-void secret_told(struct server *server, uint16_t from, struct bytes message);
+/* Handles the messages of other members about the cluster secret. */
 extern struct module secret_module;
 
 /* For /status, as further members of a JSON object: of this node; of its connections to a member. */

@@ -4,6 +4,7 @@
 #include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/net/nng.h"
+#include "exec/call/module.h"
 #include "server/security/secret.h"
 #include "server/security/secret_file.h"
 
@@ -160,7 +161,8 @@ static void deliver(struct message message)
     /* at the end of its memory, so that a read beyond it is seen */
     uint8_t room[MESSAGE_MAX], *at = room + sizeof room - message.size;
     memcpy(at, message.at, message.size);
-    secret_told(&members[message.to - 1].server, message.from, bytes_of(at, message.size));
+    struct op_host host = {.ctx = &members[message.to - 1].server};
+    secret_module.message(&host, message.from, bytes_of(at, message.size));
 }
 
 static void deliver_since(size_t first)
