@@ -376,36 +376,50 @@ static void say_absent(const struct diagnosis *diagnosis, struct verdict *verdic
     }
 }
 
-/* Reports a fault if any member has it. The first format is for one member, the second for several; each format takes
- * the members' names. */
-static void say_fault(const struct diagnosis *diagnosis, struct verdict *verdict, member_test *test,
-    const char *why_one, const char *why_several, const char *advice)
+static void say_disks(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
-    struct names names = names_of(diagnosis, test);
-    if (names.count == 0) return;
-    SAY(verdict->why, by_count(names.count, why_one, why_several), names.text);
-    SAY(verdict->advice, advice, names.text);
+    struct names names = names_of(diagnosis, is_full);
+    if (names.count > 0) {
+        SAY(verdict->why, names.count == 1 ? "the disk of %s is full" : "the disks of %s are full",
+            names.text);
+        SAY(verdict->advice, "free disk space on %s, or delete keys and run `duramen compact`",
+            names.text);
+    }
+    names = names_of(diagnosis, is_stalled);
+    if (names.count > 0) {
+        SAY(verdict->why, "writes to the %s of %s hang", by_count(names.count, "disk", "disks"),
+            names.text);
+        SAY(verdict->advice, "check the storage of %s (`dmesg`, `iostat -x`)", names.text);
+    }
+    names = names_of(diagnosis, is_nearly_full);
+    if (names.count > 0) {
+        SAY(verdict->why,
+            names.count == 1 ? "the disk of %s is nearly full" : "the disks of %s are nearly full",
+            names.text);
+        SAY(verdict->advice, "free disk space on %s soon, or delete keys and run `duramen compact`",
+            names.text);
+    }
 }
 
-static void say_storage(const struct diagnosis *diagnosis, struct verdict *verdict)
+static void say_damage(const struct diagnosis *diagnosis, struct verdict *verdict)
 {
-    static const char damaged[] = "damaged data was found on %s";
-    static const char broken[] = "broken collections were found on %s";
-    say_fault(diagnosis, verdict, is_full, "the disk of %s is full", "the disks of %s are full",
-        "free disk space on %s, or delete keys and run `duramen compact`");
-    say_fault(diagnosis, verdict, is_stalled, "writes to the disk of %s hang",
-        "writes to the disks of %s hang", "check the storage of %s (`dmesg`, `iostat -x`)");
-    say_fault(diagnosis, verdict, is_nearly_full, "the disk of %s is nearly full",
-        "the disks of %s are nearly full",
-        "free disk space on %s soon, or delete keys and run `duramen compact`");
-    say_fault(diagnosis, verdict, is_damaged, damaged, damaged,
-        diagnosis_copies(diagnosis) > 1
-            ? "check the disk of %s while the other copies repair it"
-            : "write the keys that the log of %s names again, or restore a backup (`duramen "
-              "restore`)");
-    /* All replicas have the same structure, so none can repair it. */
-    say_fault(diagnosis, verdict, has_broken, broken, broken,
-        "delete the keys that the log of %s names, and write them again");
+    struct names names = names_of(diagnosis, is_damaged);
+    if (names.count > 0) {
+        SAY(verdict->why, "damaged data was found on %s", names.text);
+        SAY(verdict->advice,
+            diagnosis_copies(diagnosis) > 1
+                ? "check the disk of %s while the other copies repair it"
+                : "write the keys that the log of %s names again, or restore a backup (`duramen "
+                  "restore`)",
+            names.text);
+    }
+    names = names_of(diagnosis, has_broken);
+    if (names.count > 0) {
+        SAY(verdict->why, "broken collections were found on %s", names.text);
+        /* All replicas have the same structure, so none can repair it. */
+        SAY(verdict->advice, "delete the keys that the log of %s names, and write them again",
+            names.text);
+    }
 }
 
 static void say_certificates(const struct diagnosis *diagnosis, struct verdict *verdict)
@@ -580,7 +594,8 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     } else {
         say_absent(diagnosis, verdict);
     }
-    say_storage(diagnosis, verdict);
+    say_disks(diagnosis, verdict);
+    say_damage(diagnosis, verdict);
     if (lacks && !early) say_missing(diagnosis, verdict);
     say_certificates(diagnosis, verdict);
     if (verdict->why[0] == '\0') {
