@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/text.h"
 #include "cli/common/cli.h"
 #include "cli/common/result.h"
 #include "tls/certificate.h"
@@ -51,8 +52,7 @@ static const char *take_hosts(void *values, const char *text)
         if (!certificate_host_valid(host))
             return "write host names or IP addresses without ports, separated by commas";
         if (used + host.size + 1 >= sizeof input->hosts) return "write fewer hosts";
-        snprintf(input->hosts + used, sizeof input->hosts - used, ",%.*s", (int)host.size,
-            (const char *)host.at);
+        text_append(input->hosts, sizeof input->hosts, ",%.*s", (int)host.size, host.at);
         if (text[size] == '\0') return NULL;
     }
 }

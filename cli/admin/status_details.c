@@ -64,16 +64,12 @@ static void print_value(const char *name, const json_t *value, bool bytes)
 /* Whatever else the node says about itself, in its order: "memory  rss 12.5 MiB, memtable 19 KiB". */
 static void print_details(const json_t *status)
 {
-    static const char *const known[] = {
-        "node", "cluster_id", "version", "members", "ranges", "wal", "meta", "io", "verdict"};
+    static const char known[] = "node|cluster_id|version|members|ranges|wal|meta|io|verdict";
     const char *name, *part;
     const json_t *value, *part_value;
     json_object_foreach((json_t *)status, name, value)
     {
-        bool shown = json_is_array(value);
-        for (size_t i = 0; i < sizeof known / sizeof *known; i++)
-            shown = shown || strcmp(known[i], name) == 0;
-        if (shown) continue;
+        if (json_is_array(value) || option_word(known, name) >= 0) continue;
         bool bytes = strcmp(name, "memory") == 0 || strcmp(name, "disk") == 0;
         int width = printf("%s ", name);
         printf("%*s", width < 12 ? 12 - width : 0, "");

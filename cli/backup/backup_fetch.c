@@ -28,7 +28,6 @@ struct download {
     struct backup_check check;
     struct encryption *encryption;
     struct buffer encrypted; /* not yet written */
-    bool terminal;
     double started_s, shown_s;
 };
 
@@ -129,15 +128,15 @@ static enum fetched transfer(struct operator_input *input, struct download *down
 {
     enum { PATIENCE_S = 300 }; /* it begins with a checkpoint */
     const char *why = download->check.detail;
-    download->terminal = isatty(STDERR_FILENO) != 0;
+    bool terminal = isatty(STDERR_FILENO) != 0;
     download->started_s = download->shown_s = cli_now_s();
     struct client_request request = {.path = input->local ? "/backup?consistency=local" : "/backup",
         .patience_s = PATIENCE_S,
         .on_body = write_body,
-        .on_progress = download->terminal ? show_download : NULL,
+        .on_progress = terminal ? show_download : NULL,
         .ctx = download};
     enum err err = operator_try(input, &request);
-    if (download->terminal) fputs("\r\033[K", stderr);
+    if (terminal) fputs("\r\033[K", stderr);
     if (err == OK && download->check.complete && write_end(download)) return FETCHED;
     if (download->error != 0) return complain_of_write(download->name, download->error);
     if (err == OK) {

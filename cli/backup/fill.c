@@ -37,7 +37,6 @@ struct batch {
     struct list_link link; /* in fill_run.batches */
     struct buffer body;
     uint64_t to; /* entries of the file up to its last one */
-    uint64_t bytes;
     bool done;
     char more[PATH_SIZE -
         200]; /* parameters that say whose value the body is; empty: it has entries */
@@ -164,8 +163,8 @@ static void take_progress(struct fill_run *run)
     LIST_EACH (&run->batches, struct batch, link, batch) {
         if (!batch->done) break;
         run->done = batch->to;
-        run->done_bytes += batch->bytes;
-        run->waiting_bytes -= batch->bytes;
+        run->done_bytes += batch->body.size;
+        run->waiting_bytes -= batch->body.size;
         free_batch(batch);
     }
 }
@@ -244,13 +243,13 @@ static enum err push(struct fill_run *run)
     thread_lock(run->lanes);
     while (!run->failed && run->batches.count > 0 &&
         (run->batches.count >= WAITING_BATCHES ||
-            run->waiting_bytes + batch->bytes > WAITING_BYTES))
+            run->waiting_bytes + batch->body.size > WAITING_BYTES))
         wait_a_little(run);
     bool failed = run->failed;
     if (!failed) {
         list_append(&run->batches, &batch->link);
         if (run->unsent == NULL) run->unsent = batch;
-        run->waiting_bytes += batch->bytes;
+        run->waiting_bytes += batch->body.size;
         thread_wake(run->lanes);
     }
     thread_unlock(run->lanes);
@@ -297,7 +296,6 @@ static enum err send_alone(struct fill_run *run, const struct backup_entry *entr
         (long long)entry->value.expires_ms, entry->value.flags);
     if (!client_path_add(batch->more, sizeof batch->more, key)) return ERR_CORRUPT;
     TRY(buffer_append(&batch->body, value.at, value.size));
-    batch->bytes = value.size;
     return push(run);
 }
 
@@ -307,9 +305,8 @@ static enum err send_entry(struct fill_run *run, const struct backup_entry *entr
     struct batch *batch = open_batch(run);
     if (batch == NULL) return ERR_NOMEM;
     TRY(backup_entry_append(&batch->body, entry));
-    batch->bytes = batch->body.size;
     bool once = load_u16_be(entry->key.at) == ONCE_BUCKET;
-    return batch->bytes >= (once ? BATCH_BYTES_ONCE : BATCH_BYTES) ? push(run) : OK;
+    return batch->body.size >= (once ? BATCH_BYTES_ONCE : BATCH_BYTES) ? push(run) : OK;
 }
 
 /* The others. */

@@ -89,9 +89,8 @@ uint64_t guard_ends_ns(const struct guard *guard)
 
 void guard_end(struct guard *guard)
 {
-    uint64_t one = 1;
     atomic_store(&guard->over, true);
-    (void)!write(guard->news, &one, sizeof one); /* cannot fail: nobody else writes there */
+    (void)eventfd_write(guard->news, 1); /* cannot fail: nobody else writes there */
 }
 
 /* ---- what is to be ended ---- */
