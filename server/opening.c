@@ -76,8 +76,7 @@ bool opening_begins(struct opening *opening, const struct folder *folder, int si
 
 void opening_ends(struct opening *opening)
 {
-    uint64_t one = 1;
-    if (opening->watcher.started && write(opening->end_fd, &one, sizeof one) == (ssize_t)sizeof one)
+    if (opening->watcher.started && eventfd_write(opening->end_fd, 1) == 0)
         thread_join(&opening->watcher);
     if (opening->end_fd >= 0) close(opening->end_fd);
     int fd = atomic_exchange(&mark_fd, -1);

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/logger.h"
+#include "base/option.h"
 #include "server/peer.h"
 #include "server/seccomp.h"
 
@@ -112,9 +113,7 @@ static int drop_capabilities(bool all)
 static bool is_empty(DIR *folder)
 {
     for (const struct dirent *entry; (entry = readdir(folder)) != NULL;) {
-        const char *name = entry->d_name;
-        if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && strcmp(name, "lost+found") != 0)
-            return false;
+        if (option_word(".|..|lost+found", entry->d_name) < 0) return false;
     }
     return true;
 }

@@ -535,16 +535,14 @@ static void metrics_user_quotas(struct buffer *out, const struct users *users)
 static void per_move(
     struct buffer *out, struct server *server, const struct node_move *moves, uint32_t count)
 {
-    static const struct {
-        const char *name, *help;
-    } each[] = {
-        {"move_done_bytes", "Bytes sent of a range that is being moved from this node."},
-        {"move_left_bytes", "Bytes of a moving range still to be sent, estimated."},
-        {"move_rate_bytes", "Bytes a second at which a moving range is sent."},
-        {"move_eta_seconds", "Seconds until a range's move is done, at the current rate."},
+    static const struct series each[] = {
+        {"move_done_bytes", "gauge", "Bytes sent of a range that is being moved from this node."},
+        {"move_left_bytes", "gauge", "Bytes of a moving range still to be sent, estimated."},
+        {"move_rate_bytes", "gauge", "Bytes a second at which a moving range is sent."},
+        {"move_eta_seconds", "gauge", "Seconds until a range's move is done, at the current rate."},
     };
     for (int which = 0; which < (int)COUNT_OF(each); which++) {
-        about(out, each[which].name, "gauge", each[which].help);
+        about(out, each[which].name, each[which].type, each[which].help);
         for (uint32_t i = 0; i < count; i++) {
             const char *name = node_member_name(server->node, moves[i].to);
             const struct node_move *move = &moves[i];
