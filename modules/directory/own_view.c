@@ -37,10 +37,8 @@ uint32_t own_view_missing(
         node_range_status(node, view->vertices[i].range, &range);
         for (uint32_t r = 0; r < range.replica_count && count < max; r++) {
             uint16_t number = range.replicas[r].number;
-            bool known = node_reaches(node, number);
-            for (uint32_t k = 0; k < count && !known; k++)
-                known = out[k] == number;
-            if (!known) out[count++] = number;
+            if (!node_reaches(node, number) && !array_has_u16(out, count, number))
+                out[count++] = number;
         }
     }
     return count;

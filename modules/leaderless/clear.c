@@ -239,7 +239,7 @@ void execution_cleared(struct op_host *host, const struct node_execution *execut
     if (clearing != NULL) clearing_free(clearing);
 }
 
-void clearings_turn(struct op_host *host)
+static void clearings_turn(struct op_host *host)
 {
     if (clearings_of(host)->count == 0) return;
     uint64_t now_ns = host->turn_ns(host->ctx);
@@ -263,7 +263,7 @@ void clearings_turn(struct op_host *host)
     }
 }
 
-void clearings_close(struct op_host *host)
+static void clearings_close(struct op_host *host)
 {
     LIST_EACH (clearings_of(host), struct clearing, link, clearing) {
         clearing_free(clearing);

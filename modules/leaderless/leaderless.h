@@ -34,8 +34,6 @@ struct leaderless *op_leaderless(struct op_host *host);
 bool execution_clear(struct op_host *host, struct node_execution *execution, uint64_t id,
     bool begun, uint16_t first, uint16_t last, bool *done_out);
 void execution_cleared(struct op_host *host, const struct node_execution *execution, uint64_t id);
-void clearings_turn(struct op_host *host);
-void clearings_close(struct op_host *host);
 extern struct module clear_module;
 
 #endif

@@ -52,15 +52,13 @@ static enum err page_records(struct op_host *host, uint16_t range, uint16_t buck
 {
     enum { AT_ONCE = 1000 };
     struct prefixed visit = {.prefix = prefix, .left = limit, .each = each, .ctx = ctx};
-    struct node_position position = {.only_range = range};
     bool done = false;
     if (after.at == NULL || bytes_compare(after, prefix) < 0) after = prefix;
     /* the prefix itself may be a key */
     bool from = after.at == prefix.at && prefix.size > 0;
-    size_t size = after.size - from;
-    position.range = after.size > 0 || after.at != NULL ? range : 0;
-    position.key_size = (uint16_t)size;
-    if (size > 0) memcpy(position.key, after.at, size);
+    struct node_position position = {.only_range = range};
+    if (after.at != NULL)
+        position = node_position_behind(range, bytes_of(after.at, after.size - from));
     while (!done && !visit.ended)
         TRY(walk_records(host, bucket, &position, AT_ONCE, &done, visit_prefixed, &visit));
     *more_out = visit.more;

@@ -52,10 +52,8 @@ static void find_wholes(struct fill *fill)
     const struct node *node = fill->request.host->node;
     for (uint32_t bucket = 0; bucket < node_bucket_count(node); bucket++) {
         uint16_t range = node_bucket_range(node, (uint16_t)bucket);
-        bool is_new = range != 0;
-        for (uint32_t i = 0; i < fill->whole_count && is_new; i++)
-            is_new = fill->wholes[i] != range;
-        if (is_new) fill->wholes[fill->whole_count++] = range;
+        if (range != 0 && !array_has_u16(fill->wholes, fill->whole_count, range))
+            fill->wholes[fill->whole_count++] = range;
     }
 }
 

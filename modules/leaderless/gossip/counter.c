@@ -117,9 +117,8 @@ static __int128 total(struct rows cells)
     return sum;
 }
 
-static int64_t total_in_range(struct rows cells)
+static int64_t saturated(__int128 sum)
 {
-    __int128 sum = total(cells);
     if (sum > INT64_MAX) return INT64_MAX;
     return sum < INT64_MIN ? INT64_MIN : (int64_t)sum;
 }
@@ -127,13 +126,13 @@ static int64_t total_in_range(struct rows cells)
 int64_t counter_value(struct bytes stored)
 {
     struct record record;
-    return total_in_range(items_of(stored, &record).cells);
+    return saturated(total(items_of(stored, &record).cells));
 }
 
 uint8_t *cells_carry(uint8_t *to, struct rows cells, const struct stamp *stamp)
 {
     uint8_t row[CELL_SIZE];
-    struct cell cell = {.last = *stamp, .born = stamp->time, .sum = total_in_range(cells)};
+    struct cell cell = {.last = *stamp, .born = stamp->time, .sum = saturated(total(cells))};
     put_cell(row, &cell);
     return rows_put(to, (struct rows){.at = row, .count = cells_show(cells)}, CELL_SIZE);
 }
@@ -152,7 +151,7 @@ static bool begin_again(struct cell *cell, int64_t change, uint64_t time)
 {
     enum { LONG_AGO = 1 };
     __int128 sum = (__int128)cell->sum - cell->removed_sum + change;
-    int64_t kept = sum > INT64_MAX ? INT64_MAX : sum < INT64_MIN ? INT64_MIN : (int64_t)sum;
+    int64_t kept = saturated(sum);
     __int128 rest = kept - sum;
     if (rest > INT64_MAX || rest < INT64_MIN) return false;
     *cell = (struct cell){.born = time,

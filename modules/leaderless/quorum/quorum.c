@@ -2,14 +2,12 @@
 
 #include <stddef.h>
 
+#include "base/array.h"
 #include "base/check.h"
 
 bool quorum_votes(const struct quorum_config *config, uint16_t node)
 {
-    for (uint8_t i = 0; i < config->count; i++) {
-        if (config->voters[i] == node) return true;
-    }
-    return false;
+    return array_has_u16(config->voters, config->count, node);
 }
 
 static struct quorum_member *member_of(const struct quorum *quorum, uint16_t node)

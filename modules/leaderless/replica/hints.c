@@ -314,10 +314,8 @@ static bool is_due(const struct neighbour *neighbour)
 
 static bool is_told(const struct quorum_config *config, uint16_t member)
 {
-    bool told = quorum_votes(config, member);
-    for (uint8_t i = 0; i < config->before_count; i++)
-        told = told || config->before[i] == member;
-    return told;
+    return quorum_votes(config, member) ||
+        array_has_u16(config->before, config->before_count, member);
 }
 
 /* Whoever is away may have been replaced. What is kept for it goes to those who vote now, unless its bucket is gone. */

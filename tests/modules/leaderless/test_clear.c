@@ -106,7 +106,7 @@ static uint64_t still_ns(void *ctx)
 
 static void turn(struct op_host *host)
 {
-    clearings_turn(host);
+    clear_module.turn(host);
     for (int i = 0; i < BUCKETS; i++) {
         struct leaderless_request *request = fixture.under_way[i];
         fixture.under_way[i] = NULL;
@@ -177,8 +177,8 @@ Test(clear, a_former_leader_deletes_nothing_when_the_next_one_has_answered)
     fixture.deleted[0] = 0; /* the key is written again */
     pass(&former);
     cr_assert_eq(fixture.deleted[0], 0);
-    clearings_close(&former);
-    clearings_close(&next);
+    clear_module.close(&former);
+    clear_module.close(&next);
 }
 
 Test(clear, what_one_leader_has_begun_no_other_calls_done)
@@ -189,8 +189,8 @@ Test(clear, what_one_leader_has_begun_no_other_calls_done)
     cr_assert_eq(ask(&next, true), FAILED);
     cr_assert_eq(fixture.error, ANSWER_UNKNOWN);
     cr_assert_eq(ask(&earlier, true), FAILED);
-    clearings_close(&first);
-    clearings_close(&earlier);
+    clear_module.close(&first);
+    clear_module.close(&earlier);
 }
 
 Test(clear, keys_are_deleted_only_while_a_request_waits)
@@ -202,7 +202,7 @@ Test(clear, keys_are_deleted_only_while_a_request_waits)
     cr_assert_eq(fixture.deleted[1], 0);
     cr_assert_eq(ask(&host, true), WAITS);
     cr_assert_eq(fixture.deleted[1], 1);
-    clearings_close(&host);
+    clear_module.close(&host);
 }
 
 Test(clear, nothing_has_begun_where_there_are_no_keys)
@@ -214,5 +214,5 @@ Test(clear, nothing_has_begun_where_there_are_no_keys)
     cr_assert_eq(ask(&host, false), WAITS);
     turn(&host);
     cr_assert_eq(ask(&host, false), CLEARED);
-    clearings_close(&host);
+    clear_module.close(&host);
 }
