@@ -14,6 +14,7 @@
 
 enum {
     RUNS_MAX = 16, /* processes at the same time */
+    FULL_WAIT_MS = 50, /* a run waits so long for one of them to end, before ERRAND_FULL */
     ASK_EVERY_MS = 500,
     SILENCE_MS = 5000, /* then nobody is there */
 };
@@ -122,8 +123,7 @@ static void finish(struct errand *errand, enum answer_error error, struct bytes 
 /* Tells the best node that is left to run it. */
 static void choose(struct op_host *host, struct errand *errand)
 {
-    /* a node that takes no more has waited before it said so */
-    errand->node = schedule_choose(errand->nodes, errand->count, SCHEDULE_WAIT_MS);
+    errand->node = schedule_choose(errand->nodes, errand->count);
     errand->heard_ns = host->turn_ns(host->ctx);
     waiter_sleep(
         &errand->waiter, host->turn_ns(host->ctx) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
@@ -324,7 +324,7 @@ static void guest_turn(struct op_host *host, struct guest *guest)
     if (guest->ended) return;
     if (run_is_new(guest->run)) {
         if (errands->running >= RUNS_MAX) {
-            if (host->turn_ns(host->ctx) - guest->since_ns < SCHEDULE_WAIT_MS * MILLISECOND) return;
+            if (host->turn_ns(host->ctx) - guest->since_ns < FULL_WAIT_MS * MILLISECOND) return;
             tell(host, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
             guest_free(errands, guest);
             return;

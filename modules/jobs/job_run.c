@@ -319,8 +319,7 @@ bool job_prefers_copy(const struct call *call)
     if (!command_keys(call->command, call->argc, call->argv, &keys)) return true;
     for (uint32_t i = 0; i < keys.count; i++)
         schedule_add_key(nodes, replicas, reached ? 2 : 1, LEADER, true);
-    /* what is known of the leader's queue is a second old: waiting would not say more */
-    return schedule_choose(nodes, 2, SCHEDULE_WAIT_MS) == HERE;
+    return schedule_choose(nodes, 2) == HERE;
 }
 
 bool job_perform(struct call *call, const struct job_work *work, struct buffer *result)

@@ -23,20 +23,12 @@ static double score_of(const struct schedule_node *node)
     return node->score - queue - (node->suspect ? SUSPICION : 0);
 }
 
-/* The first one of the highest score. */
-static uint32_t best_of(const struct schedule_node *nodes, uint32_t count, bool full_too)
+uint32_t schedule_choose(const struct schedule_node *nodes, uint32_t count)
 {
     uint32_t best = SCHEDULE_NOBODY;
     for (uint32_t i = 0; i < count; i++) {
-        if (!nodes[i].has_data || (nodes[i].full && !full_too)) continue;
+        if (!nodes[i].has_data || nodes[i].full) continue;
         if (best == SCHEDULE_NOBODY || score_of(&nodes[i]) > score_of(&nodes[best])) best = i;
     }
     return best;
-}
-
-uint32_t schedule_choose(const struct schedule_node *nodes, uint32_t count, uint32_t waited_ms)
-{
-    uint32_t best = best_of(nodes, count, true);
-    if (best == SCHEDULE_NOBODY || !nodes[best].full) return best;
-    return waited_ms < SCHEDULE_WAIT_MS ? SCHEDULE_NOBODY : best_of(nodes, count, false);
 }

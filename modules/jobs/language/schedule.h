@@ -6,10 +6,7 @@
 
 /* Which node is to run a job: the one with most of its data, unless it is busy or seems to be down. Pure. */
 
-enum {
-    SCHEDULE_WAIT_MS = 50, /* for the best node, when it takes no more */
-    SCHEDULE_NOBODY = UINT32_MAX, /* wait, or there is no node */
-};
+enum { SCHEDULE_NOBODY = UINT32_MAX }; /* in the place of an index: there is no such node */
 
 struct schedule_node {
     uint32_t queue; /* of jobs that wait there */
@@ -24,7 +21,7 @@ struct schedule_node {
  * that may be old counts only if the job may use that. */
 void schedule_add_key(struct schedule_node *nodes, const uint32_t *replicas, uint32_t count,
     uint32_t leader, bool stale);
-/* The node to run it, by its index, after it has waited for so long. */
-uint32_t schedule_choose(const struct schedule_node *nodes, uint32_t count, uint32_t waited_ms);
+/* Returns the index of the first node with the highest score, among those that have data and are not full. */
+uint32_t schedule_choose(const struct schedule_node *nodes, uint32_t count);
 
 #endif

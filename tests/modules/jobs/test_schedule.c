@@ -16,7 +16,7 @@ static void add_keys(struct schedule_node *nodes, uint32_t leader, uint32_t coun
 
 static uint32_t choose(const struct schedule_node *nodes)
 {
-    return schedule_choose(nodes, NODES, 0);
+    return schedule_choose(nodes, NODES);
 }
 
 Test(schedule, the_leader_of_most_keys_is_best)
@@ -50,14 +50,13 @@ Test(schedule, a_copy_is_used_when_the_leader_has_much_to_do)
     cr_assert_eq(choose(nodes), C);
 }
 
-Test(schedule, a_full_node_is_waited_for_a_while)
+Test(schedule, a_full_node_is_skipped)
 {
     struct schedule_node nodes[NODES] = {[B] = {.full = true}};
     add_keys(nodes, B, 1, true);
-    cr_assert_eq(schedule_choose(nodes, NODES, SCHEDULE_WAIT_MS - 1), SCHEDULE_NOBODY);
-    cr_assert_eq(schedule_choose(nodes, NODES, SCHEDULE_WAIT_MS), A);
+    cr_assert_eq(choose(nodes), A);
     nodes[B].full = false;
-    cr_assert_eq(schedule_choose(nodes, NODES, 0), B);
+    cr_assert_eq(choose(nodes), B);
     nodes[A].full = nodes[B].full = nodes[C].full = true;
-    cr_assert_eq(schedule_choose(nodes, NODES, SCHEDULE_WAIT_MS), SCHEDULE_NOBODY);
+    cr_assert_eq(choose(nodes), SCHEDULE_NOBODY);
 }
