@@ -44,11 +44,14 @@ static enum err refuse_errno(char *reason, const char *name)
     return err;
 }
 
-/* Whether nobody but the node's user and root can change it. */
-static bool is_safe(const struct stat *status)
+/* Refuses a file or folder that a user other than the node's or root can change. */
+static enum err check_owner(const struct stat *status, const char *name, char *reason)
 {
-    return (status->st_uid == geteuid() || status->st_uid == 0) &&
-        (status->st_mode & (S_IWGRP | S_IWOTH)) == 0;
+    bool trusted = status->st_uid == geteuid() || status->st_uid == 0;
+    if (trusted && (status->st_mode & (S_IWGRP | S_IWOTH)) == 0) return OK;
+    return refuse(reason, ERR_PERMISSION, name,
+        "can be changed by others: it has to belong to the node's user or root (chown), "
+        "and only its owner may write it (chmod go-w)");
 }
 
 static enum err check_file(int folder, const char *name, char *reason)
@@ -62,10 +65,7 @@ static enum err check_file(int folder, const char *name, char *reason)
     if (!S_ISREG(status.st_mode))
         return refuse(
             reason, ERR_PERMISSION, name, "is not a regular file (and links are not followed)");
-    if (!is_safe(&status))
-        return refuse(reason, ERR_PERMISSION, name,
-            "can be changed by others: it has to belong to the node's user or root (chown), "
-            "and only its owner may write it (chmod go-w)");
+    TRY(check_owner(&status, name, reason));
     if (faccessat(folder, name, X_OK, AT_EACCESS) != 0)
         return refuse(reason, ERR_PERMISSION, name, "cannot be executed (chmod +x)");
     return OK;
@@ -76,16 +76,9 @@ static enum err open_folder(const struct child_command *command, int *folder_out
     struct stat status;
     int folder = open(command->folder, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (folder < 0) return refuse_errno(reason, command->folder);
-    enum err err = OK;
-    if (fstat(folder, &status) != 0) {
-        err = refuse_errno(reason, command->folder);
-    } else if (!is_safe(&status)) {
-        err = refuse(reason, ERR_PERMISSION, command->folder,
-            "can be changed by others: it has to belong to the node's user or root (chown), "
-            "and only its owner may write it (chmod go-w)");
-    } else {
-        err = check_file(folder, command->arguments[0], reason);
-    }
+    enum err err = fstat(folder, &status) == 0 ? check_owner(&status, command->folder, reason)
+                                               : refuse_errno(reason, command->folder);
+    if (err == OK) err = check_file(folder, command->arguments[0], reason);
     if (err != OK) {
         close(folder);
         return err;
