@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/text.h"
 #include "cluster/node/usage.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/once.h"
@@ -75,10 +76,8 @@ bool job_read(uint16_t bucket, struct bytes record, struct job_record *job_out)
 
 bool job_is_open_to(const struct op_client *client, enum acl_access access, struct bytes *name)
 {
-    const uint8_t *space = name->size == 0 ? NULL : memchr(name->at, ' ', name->size);
-    size_t size = space == NULL ? name->size : (size_t)(space - name->at);
-    struct bytes owner = space == NULL ? bytes_of_text("") : bytes_skip(*name, size + 1);
-    name->size = size;
+    struct bytes owner = *name;
+    (void)text_cut(&owner, ' ', name);
     return bytes_equal(owner, rights_owner(client)) || client_may_use_all(client, access);
 }
 

@@ -1,5 +1,6 @@
 /* The first line of a script ("#!lua flags=no-writes,allow-oom") or of a library ("#!lua name=mine"). */
 #include "base/check.h"
+#include "base/text.h"
 #include "modules/lua/sandbox/script_internal.h"
 #include "resp/answer.h"
 #include "resp/resp.h"
@@ -42,10 +43,9 @@ static bool refuse(struct answer *answer, const char *text, struct bytes word)
 
 static bool read_flags(struct bytes list, struct answer *answer, struct shebang *shebang)
 {
-    for (size_t start = 0, end; list.size > 0 && start <= list.size; start = end + 1) {
-        for (end = start; end < list.size && list.at[end] != ',';)
-            end++;
-        struct bytes name = bytes_of(list.at + start, end - start);
+    for (bool more = list.size > 0; more;) {
+        struct bytes name;
+        more = text_cut(&list, ',', &name);
         unsigned flag = shebang_flag(name);
         if (flag == 0 || !bytes_equal(name, bytes_of_text(script_flag_name(flag))))
             return refuse(answer, "Unexpected flag in script shebang: ", name);
