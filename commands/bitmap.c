@@ -165,17 +165,16 @@ enum bitop { BIT_AND, BIT_OR, BIT_XOR, BIT_NOT, BIT_DIFF, BIT_DIFF1, BIT_ANDOR, 
 
 static bool parse_bitop(struct call *call, enum bitop *bitop_out)
 {
-    static const char *const names[] = {"AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"};
-    for (enum bitop bitop = BIT_AND; bitop <= BIT_ONE; bitop++) {
-        if (!bytes_equal_nocase(call->argv[1], bytes_of_text(names[bitop]))) continue;
-        bool compares = bitop == BIT_DIFF || bitop == BIT_DIFF1 || bitop == BIT_ANDOR;
-        *bitop_out = bitop;
-        if (bitop == BIT_NOT ? call->argc == 4 : !compares || call->argc > 4) return true;
-        answer_error(&call->answer, ANSWER_WRONG, "BITOP %s must be called with %s.", names[bitop],
-            compares ? "at least two source keys" : "a single source key");
-        return false;
-    }
-    return refuse_syntax(call);
+    static const char *const names[] = {
+        "AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE", NULL};
+    int index = argument_index(call->argv[1], names);
+    if (index < 0) return refuse_syntax(call);
+    enum bitop bitop = *bitop_out = (enum bitop)index;
+    bool compares = bitop == BIT_DIFF || bitop == BIT_DIFF1 || bitop == BIT_ANDOR;
+    if (bitop == BIT_NOT ? call->argc == 4 : !compares || call->argc > 4) return true;
+    answer_error(&call->answer, ANSWER_WRONG, "BITOP %s must be called with %s.", names[bitop],
+        compares ? "at least two source keys" : "a single source key");
+    return false;
 }
 
 /* For the three that compare the first source with all others, `result` is the OR of those. */
@@ -304,16 +303,6 @@ struct fields {
     uint64_t written_size; /* of the shortest string that has all that are written; 0: none is */
 };
 
-static bool overflow_argument(struct call *call, struct bytes argument, enum overflow *overflow_out)
-{
-    static const char *const names[] = {"wrap", "sat", "fail"};
-    for (enum overflow overflow = OVERFLOW_WRAP; overflow <= OVERFLOW_FAIL; overflow++) {
-        *overflow_out = overflow;
-        if (argument_is(argument, names[overflow])) return true;
-    }
-    return refuse(call, "Invalid OVERFLOW type specified");
-}
-
 static bool type_argument(struct call *call, struct bytes argument, struct field *field)
 {
     int64_t width;
@@ -333,16 +322,13 @@ static bool type_argument(struct call *call, struct bytes argument, struct field
 static uint32_t parse_field(
     struct call *call, const struct bytes *argv, uint32_t count, struct field *field)
 {
-    if (count >= 3 && argument_is(argv[0], "get")) {
-        field->verb = FIELD_GET;
-    } else if (count >= 4 && argument_is(argv[0], "set")) {
-        field->verb = FIELD_SET;
-    } else if (count >= 4 && argument_is(argv[0], "incrby")) {
-        field->verb = FIELD_INCRBY;
-    } else {
+    static const char *const verbs[] = {"get", "set", "incrby", NULL};
+    int verb = argument_index(argv[0], verbs);
+    if (verb < 0 || count < (verb == FIELD_GET ? 3 : 4)) {
         reply_syntax_error(call);
         return 0;
     }
+    field->verb = (enum field_verb)verb;
     if (!type_argument(call, argv[1], field)) return 0;
     if (!offset_argument(call, argv[2], field->width, &field->offset)) return 0;
     if (field->verb == FIELD_GET) return 3;
@@ -351,6 +337,7 @@ static uint32_t parse_field(
 
 static bool parse_fields(struct call *call, struct fields *fields)
 {
+    static const char *const overflows[] = {"wrap", "sat", "fail", NULL};
     struct work *work = call_work(call);
     enum overflow overflow = OVERFLOW_WRAP;
     *fields = (struct fields){
@@ -358,7 +345,9 @@ static bool parse_fields(struct call *call, struct fields *fields)
     if (fields->at == NULL) return false;
     for (uint32_t i = 2; i < call->argc;) {
         if (i + 1 < call->argc && argument_is(call->argv[i], "overflow")) {
-            if (!overflow_argument(call, call->argv[i + 1], &overflow)) return false;
+            int index = argument_index(call->argv[i + 1], overflows);
+            if (index < 0) return refuse(call, "Invalid OVERFLOW type specified");
+            overflow = (enum overflow)index;
             i += 2;
             continue;
         }

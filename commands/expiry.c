@@ -49,21 +49,16 @@ uint32_t expiry_unit(uint32_t options)
 
 bool parse_expire_options(struct call *call, uint32_t from, uint32_t end, uint32_t *so_far)
 {
+    static const char *const words[] = {"nx", "xx", "gt", "lt", NULL}; /* as the bits */
     uint32_t options = *so_far;
     for (uint32_t i = from; i < end; i++) {
         struct bytes option = call->argv[i];
-        if (argument_is(option, "nx")) {
-            options |= EXPIRE_NX;
-        } else if (argument_is(option, "xx")) {
-            options |= EXPIRE_XX;
-        } else if (argument_is(option, "gt")) {
-            options |= EXPIRE_GT;
-        } else if (argument_is(option, "lt")) {
-            options |= EXPIRE_LT;
-        } else {
+        int bit = argument_index(option, words);
+        if (bit < 0) {
             answer_error(&call->answer, ANSWER_WRONG, "Unsupported option %.*s", QUOTED(option));
             return false;
         }
+        options |= 1u << bit;
     }
     if ((options & EXPIRE_NX) != 0 && (options & (EXPIRE_XX | EXPIRE_GT | EXPIRE_LT)) != 0) {
         return refuse(call, "NX and XX, GT or LT options at the same time are not compatible");

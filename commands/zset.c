@@ -53,14 +53,12 @@ struct collection *zset_create(struct call *call, struct bytes key, uint64_t cou
 
 uint32_t zadd_options(const struct call *call, uint32_t allowed, uint32_t *next)
 {
-    static const char *const words[] = {"nx", "xx", "gt", "lt", "ch", "incr"}; /* as the bits */
+    static const char *const bits[] = {"nx", "xx", "gt", "lt", "ch", "incr", NULL};
     uint32_t options = 0;
     for (; *next < call->argc; ++*next) {
-        uint32_t option = 0;
-        for (uint32_t i = 0; i < sizeof words / sizeof *words; i++)
-            option |= (uint32_t)argument_is(call->argv[*next], words[i]) << i;
-        if ((option & allowed) == 0) break;
-        options |= option;
+        int bit = argument_index(call->argv[*next], bits);
+        if (bit < 0 || (allowed & 1u << bit) == 0) break;
+        options |= 1u << bit;
     }
     return options;
 }

@@ -10,7 +10,7 @@
  * Redis. */
 
 enum outcome { ANSWERED, STORED, COUNTED };
-enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT, AGGREGATES };
+enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
 
 struct input {
     struct collection *collection;
@@ -67,17 +67,9 @@ static bool weight_arguments(struct call *call, struct combination *all, const s
     return true;
 }
 
-static bool aggregate_argument(struct call *call, struct combination *all, struct bytes word)
-{
-    static const char *const words[AGGREGATES] = {"sum", "min", "max", "count"};
-    for (all->aggregate = 0; all->aggregate < AGGREGATES; all->aggregate++) {
-        if (argument_is(word, words[all->aggregate])) return true;
-    }
-    return refuse_syntax(call);
-}
-
 static bool read_options(struct call *call, struct combination *all, uint32_t next)
 {
+    static const char *const aggregates[] = {"sum", "min", "max", "count", NULL};
     bool weighs = all->operation != DIFFERENCE && all->outcome != COUNTED;
     while (next < call->argc) {
         struct bytes word = call->argv[next++];
@@ -86,7 +78,9 @@ static bool read_options(struct call *call, struct combination *all, uint32_t ne
             if (!weight_arguments(call, all, &call->argv[next])) return false;
             next += all->input_count;
         } else if (weighs && left > 0 && argument_is(word, "aggregate")) {
-            if (!aggregate_argument(call, all, call->argv[next++])) return false;
+            int index = argument_index(call->argv[next++], aggregates);
+            if (index < 0) return refuse_syntax(call);
+            all->aggregate = (enum aggregate)index;
         } else if (all->outcome == ANSWERED && argument_is(word, "withscores")) {
             all->with_scores = true;
         } else if (all->outcome == COUNTED && left > 0 && argument_is(word, "limit")) {

@@ -67,7 +67,7 @@ bool call_spans_ranges(const struct call *call);
 bool call_reaches(struct call *call, struct bytes key);
 /* The reply depends on a key that the client's command does not name: CLIENT TRACKING must learn of it. */
 void call_note_derived(const struct call *call, struct bytes key);
-/* Stores a string; on lack of room answers an error and returns false. `expires_ms` replaces the key's expiry (0: none).
+/* Stores a string; without room, answers an error and returns false. `expires_ms` replaces the key's expiry (0: none).
  * The caller reports the keyspace event with call_notify(). */
 bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms);
 /* Collections may be stored: all members know them. False: an error is answered. */

@@ -94,7 +94,7 @@ struct command {
 
     /* The following fields are optional; a row sets them by name. */
     enum command_kind kind; /* a subcommand that sets none has that of its container */
-    uint32_t variant; /* tells a `run` that several rows share which command it runs, such as LEFT for LPOP */
+    uint32_t variant; /* tells a shared `run` which command it runs, such as LEFT for LPOP */
     uint32_t inner_at; /* see COMMAND_WRAPS */
     const char *group; /* for COMMAND DOCS, such as "generic"; NULL: that of its family */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
@@ -192,6 +192,8 @@ static inline bool argument_is(struct bytes argument, const char *word)
 {
     return bytes_is_word(argument, word);
 }
+/* Returns the index of the argument among `words`, which end with NULL, ignoring case; -1: it is none of them. */
+int argument_index(struct bytes argument, const char *const *words);
 /* Whether one of the arguments from position `from` on is this lower-case word. */
 bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, const char *word);
 

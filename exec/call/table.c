@@ -258,6 +258,14 @@ void arguments_copy(struct bytes *copy, uint32_t argc, const struct bytes *argv)
     }
 }
 
+int argument_index(struct bytes argument, const char *const *words)
+{
+    for (int i = 0; words[i] != NULL; i++) {
+        if (argument_is(argument, words[i])) return i;
+    }
+    return -1;
+}
+
 bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, const char *word)
 {
     for (uint32_t i = from; i < argc; i++) {
