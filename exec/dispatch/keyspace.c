@@ -363,13 +363,11 @@ static void done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct keyspace_command *command = command_of(scatter);
     if (scatter->writes) op_client_writes(command->waiter.client);
-    if (failure == NULL && command->work == WORK_RANDOM && command->found_count == 0 &&
-        draw(command))
-        return;
     if (failure != NULL) {
         waiter_fail(&command->waiter, failure);
         return;
     }
+    if (command->work == WORK_RANDOM && command->found_count == 0 && draw(command)) return;
     struct call call = waiter_call(&command->waiter);
     answer_done(command, &call);
     waiter_finish(&command->waiter);
@@ -389,7 +387,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .first = first,
         .last = last,
         .writes = command->work == WORK_CLEAR,
-        .begins =
+        .may_have_run =
             command->work == WORK_CLEAR && mode_any_leaderless(command->waiter.host->node) != NULL,
         .mode = mode_of(command->waiter.host->node, command->bucket),
         .repeated = command->pattern.size,

@@ -4,14 +4,10 @@
 
 static void on_reply(void *ctx, struct rpc_reply *reply);
 
-/* `text` NULL: nobody has said why. */
-static void note_failure(
-    struct scatter *scatter, enum node_outcome outcome, enum answer_error error, const char *text)
+/* Only the first failure is reported. */
+static void note_failure(struct scatter *scatter, enum answer_error error, const char *text)
 {
-    ASSERT(outcome != NODE_REPLIED);
-    /* what is worst is told: that something may have happened */
-    if (!scatter->failed || outcome == NODE_UNKNOWN) scatter->outcome = outcome;
-    if (!scatter->failed && text != NULL) scatter->failure = answer_failure_of(error, text);
+    if (!scatter->failed) scatter->failure = answer_failure_of(error, text);
     scatter->failed = true;
 }
 
@@ -50,7 +46,7 @@ static bool ask_next(struct scatter *scatter, struct scatter_slot *slot)
     slot->range = (uint16_t)scatter->next++;
     buffer_reset(&slot->place, 0);
     enum err err = ask(scatter, slot);
-    if (err != OK) note_failure(scatter, NODE_UNAVAILABLE, ANSWER_FAILED, "out of memory");
+    if (err != OK) note_failure(scatter, ANSWER_FAILED, "out of memory");
     return err == OK;
 }
 
@@ -65,8 +61,7 @@ static const struct answer_failure *verdict(struct scatter *scatter)
 {
     ASSERT_IF(!scatter->failed, scatter->next > scatter->last);
     if (!scatter->failed) return NULL;
-    bool partly = scatter->outcome == NODE_UNKNOWN || scatter->replied || scatter->begins;
-    if (scatter->writes && partly) {
+    if (scatter->writes && scatter->may_have_run) {
         scatter->failure = answer_failure_of(ANSWER_UNKNOWN,
             "some of the ranges have answered and some have not: it may have been applied in part");
     } else if (scatter->failure.text[0] == '\0') {
@@ -84,15 +79,15 @@ static void take_reply(struct scatter *scatter, struct scatter_slot *slot, struc
     if (codec_get_u8(&reader) != FORWARD_DONE) {
         struct answer_failure failure;
         bool said = forward_get_failure(&reader, &failure);
-        note_failure(scatter, NODE_UNAVAILABLE, failure.error, said ? failure.text : nonsense);
+        note_failure(scatter, failure.error, said ? failure.text : nonsense);
         return;
     }
-    scatter->replied = true;
+    scatter->may_have_run = true;
     bool range_done = scatter->take(scatter, slot, &reader);
     if (reader.failed) {
-        note_failure(scatter, NODE_UNAVAILABLE, ANSWER_WRONG, nonsense);
+        note_failure(scatter, ANSWER_WRONG, nonsense);
     } else if (!range_done && ask(scatter, slot) != OK) {
-        note_failure(scatter, NODE_UNAVAILABLE, ANSWER_FAILED, "out of memory");
+        note_failure(scatter, ANSWER_FAILED, "out of memory");
     }
 }
 
@@ -102,8 +97,9 @@ static void on_reply(void *ctx, struct rpc_reply *reply)
     struct scatter *scatter = slot->scatter;
     ASSERT(scatter->running > 0);
     scatter->running--;
+    if (reply->outcome == NODE_UNKNOWN) scatter->may_have_run = true;
     if (reply->outcome != NODE_REPLIED) {
-        note_failure(scatter, reply->outcome, ANSWER_SOUND, NULL);
+        scatter->failed = true;
     } else if (!scatter->failed || scatter->writes) {
         take_reply(scatter, slot, reply->reader.rest);
     }

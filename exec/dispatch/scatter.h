@@ -25,7 +25,8 @@ struct scatter {
     struct op_host *host;
     uint16_t first, last; /* ranges */
     bool writes; /* each range runs its request once */
-    bool begins; /* who has not done it may have done a part */
+    /* Some range may have applied the write. The owner sets this if even a request that fails may change data. */
+    bool may_have_run;
     /* Of the bucket, or NULL. With MODE_MERGES a read asks this node's own replicas, once they have caught up. */
     const struct mode *mode;
     size_t repeated; /* bytes copied into each request; more means fewer requests at a time */
@@ -41,8 +42,7 @@ struct scatter {
     /* its own */
     uint32_t generation; /* of the numbers of buckets that it asks about */
     uint32_t next, running;
-    bool failed, replied;
-    enum node_outcome outcome;
+    bool failed;
     struct answer_failure failure; /* of a range; no text: none has said why */
     struct scatter_slot slots[SCATTER_SLOTS];
 };
