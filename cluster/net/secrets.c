@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "base/text.h"
 #include "cluster/net/seal.h"
 
@@ -134,28 +135,19 @@ const char *secrets_parse(struct bytes file, struct secrets *out)
     return out->used.fingerprint == out->other.fingerprint ? "has the same secret twice" : NULL;
 }
 
-static size_t put(uint8_t *at, struct bytes bytes)
-{
-    memcpy(at, bytes.at, bytes.size);
-    return bytes.size;
-}
-
-static size_t put_line(uint8_t *at, const char *word, const struct secret *secret)
+static void put_line(struct buffer *file, const char *word, const struct secret *secret)
 {
     bool hex = false;
     for (size_t i = 0; i < secret->size; i++)
         hex = hex || secret->at[i] <= ' ' || secret->at[i] > '~';
-    size_t size = put(at, bytes_of_text(word));
-    if (hex) size += put(at + size, bytes_of_text(hex_suffix));
-    at[size++] = ' ';
+    buffer_printf(file, "%s%s ", word, hex ? hex_suffix : "");
     if (hex) {
-        bytes_hex(secret_bytes(secret), (char *)at + size);
-        size += 2 * secret->size;
+        bytes_hex(secret_bytes(secret), buffer_reserve(file, 2 * secret->size + 1));
+        buffer_wrote(file, 2 * secret->size);
     } else {
-        size += put(at + size, secret_bytes(secret));
+        codec_put_bytes(file, secret_bytes(secret));
     }
-    at[size++] = '\n';
-    return size;
+    codec_put_u8(file, '\n');
 }
 
 size_t secrets_format(const struct secrets *secrets, uint8_t out[SECRETS_TEXT_MAX])
@@ -163,11 +155,12 @@ size_t secrets_format(const struct secrets *secrets, uint8_t out[SECRETS_TEXT_MA
     struct bytes used = secret_bytes(&secrets->used), rest;
     bool one = secrets->stage == SECRETS_ONE;
     bool bare = one && !is_marked(used, &rest) && text_without_end(used).size == used.size;
-    size_t size = put(out, bare ? used : bytes_of_text(mark));
-    out[size++] = '\n';
-    if (!bare) size += put_line(out + size, words[SECRETS_ONE], &secrets->used);
-    if (!one) size += put_line(out + size, words[secrets->stage], &secrets->other);
-    return size;
+    struct buffer file = buffer_fixed(out, SECRETS_TEXT_MAX);
+    codec_put_bytes(&file, bare ? used : bytes_of_text(mark));
+    codec_put_u8(&file, '\n');
+    if (!bare) put_line(&file, words[SECRETS_ONE], &secrets->used);
+    if (!one) put_line(&file, words[secrets->stage], &secrets->other);
+    return file.size;
 }
 
 /* ---- on the way to a member ---- */
