@@ -3,17 +3,6 @@
 #include "modules/restore/fill.h"
 #include "types/collection/check.h"
 
-static void on_found(void *ctx, const struct collection_finding *finding)
-{
-    const struct range_check *check = ctx;
-    check->found(check->ctx,
-        &(struct range_finding){.bucket = finding->bucket,
-            .key = finding->key,
-            .version = finding->version,
-            .problem = finding->problem,
-            .orphans = finding->orphans});
-}
-
 static void add(struct range_check *check, struct bytes stored, const struct value *value)
 {
     if (stored.size < sizeof(uint16_t) || check->failed) return;
@@ -24,7 +13,7 @@ static void add(struct range_check *check, struct bytes stored, const struct val
     if (!fill_is_of_collections(bucket, value->flags)) return;
     if (check->state == NULL) {
         check->state = collection_check_new(&(struct collection_check_config){
-            .memory = check->memory, .ctx = check, .found = on_found});
+            .memory = check->memory, .ctx = check->ctx, .found = check->found});
     }
     if (check->state == NULL) {
         check->failed = true;

@@ -40,7 +40,7 @@ FOLDERS = {
     "storage": "wal",
     "storage/archive": "wal storage",
     "types": "",
-    "types/collection": "storage/effect.h storage/memtable.h",
+    "types/collection": "storage/effect.h storage/memtable.h storage/range_check.h",
     "types/rdb": TYPES,
     "resp": "",
     "exec/wire": "resp",

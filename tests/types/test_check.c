@@ -21,7 +21,7 @@ struct trial {
     uint64_t broken, orphans;
 };
 
-static void on_found(void *ctx, const struct collection_finding *finding)
+static void on_found(void *ctx, const struct range_finding *finding)
 {
     struct trial *trial = ctx;
     ASSERT(finding->bucket == BUCKET);

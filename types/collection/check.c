@@ -106,7 +106,7 @@ static void outline_deinit(const struct collection_check *check, struct outline 
 
 static void report(const struct collection_check *check, struct header *header, const char *problem)
 {
-    struct collection_finding finding = {.bucket = load_u16_be(header->name.at),
+    struct range_finding finding = {.bucket = load_u16_be(header->name.at),
         .key = bytes_of(header->bytes, header->key_size),
         .version = header->version,
         .problem = problem};
@@ -285,7 +285,7 @@ void collection_check_key(
     }
     if (err == ERR_CORRUPT) {
         check->config.found(check->config.ctx,
-            &(struct collection_finding){.bucket = bucket,
+            &(struct range_finding){.bucket = bucket,
                 .key = key,
                 .version = value->version,
                 .problem = "the value is not a valid collection"});
@@ -381,7 +381,7 @@ void collection_check_chore(
 
 static void report_orphans(const struct collection_check *check)
 {
-    struct collection_finding finding = {0};
+    struct range_finding finding = {0};
     for (size_t i = 0; i < check->unreached.count; i++) {
         const struct outline *outline = &check->unreached.at[i];
         finding.bucket = load_u16_be(outline->name.at);

@@ -1,7 +1,7 @@
 #ifndef TYPES_COLLECTION_CHECK_H
 #define TYPES_COLLECTION_CHECK_H
 
-#include "storage/memtable.h"
+#include "storage/range_check.h"
 
 /* Checks the structure of the collections of one range: every value can be decoded, every page and string that a
  * collection refers to exists exactly once, the counts in headers and pages agree with the leaves, and every part
@@ -10,22 +10,12 @@
  * The caller adds all keys, then all parts, then all chores, each sorted by bucket and key. The store and a backup have
  * this order, so the check needs one sequential pass and no lookups. */
 
-struct collection_finding {
-    uint16_t bucket;
-    /* Either a broken collection: */
-    struct bytes key;
-    uint64_t version; /* of the key */
-    const char *problem; /* for people */
-    /* or, if this is not 0, so many parts in the bucket that nothing refers to. */
-    uint64_t orphans;
-};
-
 struct collection_check_config {
     /* Bytes that the check may still take; several checks may share them. It needs about 100 for each large collection,
      * and 60 for each part of one collection at a time. */
     size_t *memory;
     void *ctx;
-    void (*found)(void *ctx, const struct collection_finding *finding);
+    void (*found)(void *ctx, const struct range_finding *finding);
 };
 
 struct collection_check;
