@@ -82,6 +82,12 @@ static enum resp_result fail(const char **error_out, const char *text)
     return RESP_ERROR;
 }
 
+static enum resp_result fail_no_memory(struct resp_parser *parser, const char **error_out)
+{
+    parser->out_of_memory = true;
+    return fail(error_out, "ERR out of memory");
+}
+
 #define HEADER_NUMBER_LIMIT INT64_C(1000000000000000000) /* a count or size has up to 18 digits */
 
 enum line { LINE_MORE, LINE_BAD, LINE_OK };
@@ -206,7 +212,7 @@ static enum resp_result parse_inline(struct resp_parser *parser, const struct re
     /* unescaping only shortens */
     parser->scratch.head = parser->scratch.size = 0;
     uint8_t *target = buffer_reserve(&parser->scratch, length + 1);
-    if (target == NULL) return fail(error_out, "ERR out of memory");
+    if (target == NULL) return fail_no_memory(parser, error_out);
     size_t position = 0;
     for (;;) {
         while (position < line.size && is_space(line.at[position]))
@@ -215,7 +221,7 @@ static enum resp_result parse_inline(struct resp_parser *parser, const struct re
         size_t size;
         if (!inline_word(line, &position, target, &size))
             return fail(error_out, "ERR Protocol error: unbalanced quotes in request");
-        if (!push_argument(parser, target, size)) return fail(error_out, "ERR out of memory");
+        if (!push_argument(parser, target, size)) return fail_no_memory(parser, error_out);
         parser->total += size;
         target += size;
     }
@@ -368,7 +374,7 @@ static enum resp_result parse_arguments(struct resp_parser *parser,
         enum resp_result result = parse_bulk_end(input, &end, error_out);
         if (result != RESP_COMMAND) return result;
         if (!push_argument(parser, input.at + *position, size))
-            return fail(error_out, "ERR out of memory");
+            return fail_no_memory(parser, error_out);
         *position = end;
         parser->bulk_left = -1;
         parser->arguments_left--;

@@ -33,6 +33,7 @@ struct resp_parser {
     uint32_t retained; /* arguments of earlier commands in argv; the caller may add `argc` to it */
     uint32_t argc; /* of the current command, behind the retained ones */
     uint32_t capacity;
+    bool out_of_memory; /* the cause of RESP_ERROR was a failed allocation, not the input */
     struct bytes *argv;
     struct buffer scratch; /* arguments of an inline command, unescaped */
     char error[96];

@@ -107,7 +107,7 @@ bool shebang_read(
         .command_max = RESP_INLINE_MAX};
     const struct bytes none = {0}, *words;
     struct resp_parser parser;
-    const char *error = "";
+    const char *error;
     size_t size;
     uint32_t count;
     bool plain = kind == SCRIPT_PLAIN, sound;
@@ -119,7 +119,7 @@ bool shebang_read(
         ASSERT(count > 0 && words[0].size >= 2);
         shebang_out->code = bytes_skip(text, size - 1);
         sound = (plain ? read_plain : read_library)(count, words, answer, shebang_out);
-    } else if (strcmp(error, "ERR out of memory") == 0) {
+    } else if (parser.out_of_memory) {
         answer_error(answer, ANSWER_FAILED, "%s", err_text(ERR_NOMEM));
         sound = false;
     } else if (plain && memchr(text.at, '\n', text.size) != NULL) {
