@@ -354,7 +354,7 @@ def test_what_is_written_while_a_bucket_is_counted():
 
 
 def test_backups_have_quotas():
-    with Node() as node, node.client() as client, Cluster(3) as cluster:
+    with Cluster(3) as cluster, Node() as node, node.client() as client:
         folder = temp_folder()
         fill(client, names(50))
         check(run("bucket", "set", "0", "--max-keys", "10", "--node", node.http_address).code == 0)
