@@ -3,7 +3,6 @@
 #include "exec/call/part_store.h"
 #include "exec/call/waiter.h"
 #include "exec/call/watch.h"
-#include "exec/dispatch/execute.h"
 #include "exec/dispatch/key_counts.h"
 #include "modules/acl/rights.h"
 #include "modules/acl/users_news.h"

@@ -45,6 +45,8 @@ void range_table_want_hard(
     struct range_table *table, uint16_t range, const struct range_meta *meta);
 void range_meta_merge_hard(struct range_meta *meta, const struct range_meta *other);
 
+/* "Order held" below: the caller has locked `order`. */
+
 /* Order held. Adds the range's meta to the transaction, as it is wanted now; nothing if that is stored already. */
 enum err range_table_write(struct range_table *table, const struct kv_ops *ops,
     struct kv_write *write, uint16_t range) MUST_CHECK;

@@ -206,8 +206,8 @@ static bool work(void *ctx)
 enum err scrub_set_running(struct scrub *scrub, bool on)
 {
     thread_stop(&scrub->thread);
+    scrub->thread.stop = false; /* steps without a thread read the flag, too */
     if (!on) return OK;
-    scrub->thread.stop = false;
     return thread_start(&scrub->thread,
         (struct thread_config){.name = "scrub", .step = work, .ctx = scrub, .nice = 19});
 }

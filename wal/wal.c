@@ -1,7 +1,6 @@
 #define _GNU_SOURCE
 #include "wal/wal.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 

@@ -353,9 +353,10 @@ uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range,
     /* a range may still have the keys of an older bucket with the same id */
     bool may_have_older = keys > 0 && bucket >= NODE_BUCKETS_NUMBERED;
     if (!may_have_older && view == NODE_COMMITTED) return (uint64_t)keys;
-    uint32_t last = only_range == 0 ? node->config.ranges : only_range;
-    for (uint16_t range = only_range == 0 ? 1 : only_range;
-         range <= last && range <= node->config.ranges; range++) {
+    uint16_t first = only_range == 0 ? 1 : only_range;
+    uint32_t last = node->config.ranges;
+    if (only_range != 0 && only_range < last) last = only_range;
+    for (uint16_t range = first; range <= last; range++) {
         enum err shown = numbers_look(node, view, range, bucket);
         if (shown == ERR_NOT_FOUND && may_have_older)
             keys -= (int64_t)engine_count_range(engine, range, bucket);

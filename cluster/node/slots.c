@@ -63,8 +63,8 @@ enum err together_note_closing(struct node *node, uint16_t range, uint32_t closi
     uint32_t noted;
     TRY(closings_of(node, NODE_PENDING, range, &noted));
     if (noted >= closing) return OK;
-    return txn_put_u32(node, range, NUMBERS_BUCKET, bytes_of_text(range_key), closing) ? OK
-                                                                                       : ERR_NOMEM;
+    bool put = txn_put_u32(node, range, NUMBERS_BUCKET, bytes_of_text(range_key), closing);
+    return put ? OK : ERR_NOMEM;
 }
 
 bool together_ahead(const struct node *node, struct group *group)

@@ -1,6 +1,5 @@
 #include "exec/call/host.h"
 
-#include "base/check.h"
 #include "base/logger.h"
 
 uint64_t op_hash_seed(struct op_host *host)

@@ -461,8 +461,9 @@ static void take_reply(struct lane *lane, struct bytes reply)
     } else if (lane->batch) {
         take_batch(lane, answers);
     } else {
+        size_t at = 0;
         ASSERT(lane->sent == 1);
-        answer(lane, &(size_t){0}, answers, bytes_of(answers->at, answers->size));
+        answer(lane, &at, answers, bytes_of(answers->at, answers->size));
         lane->alone = false;
     }
     answers_leave(lane->pipeline, answers);

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "exec/wire/wire.h"
 #include "modules/acl/rights.h"
 
 /* As in Redis, only the newest entries are looked at for one that is alike. */

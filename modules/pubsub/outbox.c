@@ -1,7 +1,6 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "exec/call/mode.h"
 #include "exec/call/part_store.h"
 #include "exec/wire/wire.h"
 #include "modules/pubsub/messages.h"

@@ -107,9 +107,8 @@ static void take_bucket(
         return;
     }
     snprintf(request->message, sizeof request->message,
-        "the bucket '%.*s' is there already and has %s than in the backup (mode %s, not %s); drop "
-        "it "
-        "first, while nobody uses it",
+        "the bucket '%.*s' is there already and has %s than in the backup (mode %s, not %s); "
+        "drop it first, while nobody uses it",
         (int)name.size, (const char *)name.at,
         here->mode == wanted->mode ? "another protocol, policy or tree" : "another mode",
         bucket_mode_name(here->mode), bucket_mode_name(wanted->mode));

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/base64.h"
-#include "base/check.h"
 #include "base/text.h"
 #include "exec/dispatch/transaction.h"
 #include "resp/reply.h"

@@ -1,6 +1,5 @@
 #define _GNU_SOURCE
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/json_writer.h"
 #include "cluster/node/backup.h"
