@@ -199,7 +199,6 @@ static void run_tracking(struct call *call)
     tracker->flags = (tracker->flags & ~(uint32_t)(CHOSEN | TRACKER_BROKEN)) | options.flags;
     tracking_set_target(tracker, options.target);
     tracker->redirect = options.target != NULL ? options.target->client.id : 0;
-    if (options.target != NULL) options.target->flags |= SESSION_TARGET;
     answer_on(call, tracker);
 }
 

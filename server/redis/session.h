@@ -20,7 +20,6 @@ enum session_flags {
     SESSION_CLOSING = 512,
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
     SESSION_RUNNING = 4096, /* run_input() is on the stack */
-    SESSION_TARGET = 1 << 16, /* invalidations of others are, or were, redirected to it */
 };
 
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when

@@ -746,21 +746,28 @@ static void on_review(struct waiter *waiter, const struct acl_user *before)
     if (!kept && (tracker->flags & TRACKER_STARTS) == 0) forget_all(tracker);
 }
 
-static void keep_checking(
-    struct tracker *tracker, struct tracker_review *review, struct session *session)
+/* The redirect target has closed, or is being replaced. */
+static void on_target_end(struct waiter *waiter)
 {
-    static const struct waiter_kind checks = {.review = on_review};
+    ((struct tracker_review *)waiter)->tracker->target = NULL;
+}
+
+static void keep_checking(struct tracker *tracker, struct tracker_review *review,
+    const struct waiter_kind *kind, struct session *session)
+{
     waiter_end(&review->waiter);
     review->tracker = tracker;
-    if (session != NULL)
-        waiter_add(&review->waiter, &checks, &session->server->op, &session->client);
+    if (session != NULL) waiter_add(&review->waiter, kind, &session->server->op, &session->client);
 }
 
 void tracking_set_target(struct tracker *tracker, struct session *target)
 {
-    tracker->target = target;
-    keep_checking(tracker, &tracker->of_client, tracker->session);
-    keep_checking(tracker, &tracker->of_target, target == tracker->session ? NULL : target);
+    static const struct waiter_kind of_client = {.review = on_review};
+    static const struct waiter_kind of_target = {.end = on_target_end, .review = on_review};
+    struct session *other = target == tracker->session ? NULL : target;
+    keep_checking(tracker, &tracker->of_client, &of_client, tracker->session);
+    keep_checking(tracker, &tracker->of_target, &of_target, other);
+    tracker->target = target; /* last: ending the old target's waiter clears it */
 }
 
 void tracking_stop(struct session *session)
@@ -788,13 +795,4 @@ void tracking_stop(struct session *session)
     session->client.author = 0;
     session->client.read_nothing = false;
     close_unused(session->server);
-}
-
-void tracking_forget(struct session *session)
-{
-    struct tracking *tracking = session->server->tracking;
-    if (tracking == NULL || (session->flags & SESSION_TARGET) == 0) return;
-    LIST_EACH (&tracking->trackers, struct tracker, link, tracker) {
-        if (tracker->target == session) tracker->target = NULL;
-    }
 }

@@ -75,8 +75,6 @@ bool tracking_add_prefix(struct tracker *tracker, struct bytes prefix);
 void tracking_set_target(struct tracker *tracker, struct session *target);
 /* Harmless for one that is not tracked. */
 void tracking_stop(struct session *session);
-/* The session ends: nobody can redirect to it any more. */
-void tracking_forget(struct session *session);
 /* The session's op_door.derived(). */
 void tracking_derived(struct op_client *client, struct bytes keys);
 /* Invalidates the keys that were read first until the table is within its limits. */
