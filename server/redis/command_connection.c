@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "commands/refuse.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/transaction.h"
@@ -284,11 +285,8 @@ static bool text_valid(struct bytes text)
 static bool client_name_valid(struct call *call, struct bytes name)
 {
     enum { MOST = sizeof((struct session *)NULL)->name - 1 };
-    if (!text_valid(name)) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "Client names cannot contain spaces, newlines or special characters.");
-        return false;
-    }
+    if (!text_valid(name))
+        return refuse(call, "Client names cannot contain spaces, newlines or special characters.");
     if (name.size > MOST) {
         answer_error(
             &call->answer, ANSWER_WRONG, "Client names cannot be longer than %d bytes.", (int)MOST);
@@ -526,10 +524,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
     }
     for (uint32_t i = 2; i < call->argc; i += 2) {
         struct bytes option = call->argv[i];
-        if (i + 1 >= call->argc) {
-            reply_syntax_error(call);
-            return false;
-        }
+        if (i + 1 >= call->argc) return refuse_syntax(call);
         struct bytes argument = call->argv[i + 1];
         if (argument_is(option, "id")) {
             if (!bounded_argument(call, argument, 1, INT64_MAX,
@@ -552,8 +547,7 @@ static bool parse_kill(struct call *call, struct kill_filter *filter)
         } else if (argument_is(option, "skipme") && argument_is(argument, "no")) {
             filter->skip_me = false;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     return true;

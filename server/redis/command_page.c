@@ -1,3 +1,4 @@
+#include "commands/refuse.h"
 #include "exec/call/mode.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/page.h"
@@ -103,14 +104,12 @@ static bool take_options(struct call *call, struct page_request *request,
         } else if (numeric && argument_is(name, "count")) {
             request->limit = number < COUNT_MAX ? (uint32_t)number : COUNT_MAX;
         } else if (!numeric || !argument_is(name, "cursor")) {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         } else if (cursor_find(call->host, request->bucket, number, position) &&
             position->range == 0) {
             request->after = bytes_of(position->key, position->key_size);
         } else {
-            answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
-            return false;
+            return refuse(call, "invalid cursor");
         }
     }
     return true;

@@ -1,3 +1,4 @@
+#include "commands/refuse.h"
 #include "exec/call/mode.h"
 #include "exec/call/waiter.h"
 #include "modules/changefeed/tail.h"
@@ -18,21 +19,15 @@ struct options {
     uint32_t count;
 };
 
-static bool fail(struct call *call, const char *text)
-{
-    answer_error(&call->answer, ANSWER_WRONG, "%s", text);
-    return false;
-}
-
 static bool read_target(struct call *call, struct bytes argument, struct options *options)
 {
     int64_t id;
     if (options->target != NULL)
-        return fail(call, "A client can only redirect to a single other client");
+        return refuse(call, "A client can only redirect to a single other client");
     if (!integer_argument(call, argument, &id)) return false;
     options->target = session_find(call_server(call), (uint64_t)id);
     return options->target != NULL ||
-        fail(call, "The client ID you want redirect to does not exist");
+        refuse(call, "The client ID you want redirect to does not exist");
 }
 
 static bool read_options(struct call *call, struct options *options)
@@ -54,8 +49,7 @@ static bool read_options(struct call *call, struct options *options)
         } else if (argument_is(option, "noloop")) {
             options->flags |= TRACKER_NOLOOP;
         } else {
-            reply_syntax_error(call);
-            return false;
+            return refuse_syntax(call);
         }
     }
     return true;
@@ -67,18 +61,18 @@ static bool modes_fit(struct call *call, const struct options *options)
     const struct tracker *tracker = call_session(call)->tracker;
     uint32_t flags = options->flags, before = tracker != NULL ? tracker->flags : flags;
     if ((flags & TRACKER_BCAST) == 0 && options->count > 0)
-        return fail(call, "PREFIX option requires BCAST mode to be enabled");
+        return refuse(call, "PREFIX option requires BCAST mode to be enabled");
     if (((flags ^ before) & TRACKER_BCAST) != 0) {
-        return fail(call,
+        return refuse(call,
             "You can't switch BCAST mode on/off before disabling tracking for this client, and "
             "then re-enabling it with a different mode.");
     }
     if ((flags & TRACKER_BCAST) != 0 && (flags & OPT) != 0)
-        return fail(call, "OPTIN and OPTOUT are not compatible with BCAST");
+        return refuse(call, "OPTIN and OPTOUT are not compatible with BCAST");
     if ((flags & OPT) == OPT)
-        return fail(call, "You can't specify both OPTIN mode and OPTOUT mode");
+        return refuse(call, "You can't specify both OPTIN mode and OPTOUT mode");
     if (((flags | before) & OPT) == OPT) {
-        return fail(call,
+        return refuse(call,
             "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and "
             "then re-enabling it with a different mode.");
     }
@@ -100,10 +94,10 @@ static bool prefixes_fit(struct call *call, const struct options *options)
     const struct tracker *tracker = call_session(call)->tracker;
     size_t had = tracker != NULL ? tracker->prefixes.count : 0;
     if (had + options->count > PREFIXES_MAX)
-        return fail(call, "a client tracks up to 256 prefixes");
+        return refuse(call, "a client tracks up to 256 prefixes");
     for (uint32_t i = 0; i < options->count; i++) {
         struct bytes prefix = options->prefixes[i];
-        if (prefix.size > KEY_SIZE_MAX) return fail(call, "prefix is longer than 4096 bytes");
+        if (prefix.size > KEY_SIZE_MAX) return refuse(call, "prefix is longer than 4096 bytes");
         for (size_t k = 0; k < had; k++) {
             if (overlap(call, prefix, buffer_view(&tracker->prefixes.at[k].prefix), "an existing"))
                 return false;
@@ -120,7 +114,7 @@ static bool is_possible(struct call *call)
     if (!node_knows_level(call->node)) {
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_PROGRAMS) {
-        (void)fail(call, "keys cannot be tracked until all nodes run the new version");
+        (void)refuse(call, "keys cannot be tracked until all nodes run the new version");
     } else if (!bucket_has(call->node, call->client->bucket, MODE_LEADERS)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a bucket without leaders has no log of its changes, so its keys cannot be tracked");
@@ -207,7 +201,7 @@ static void run_caching(struct call *call)
     struct tracker *tracker = call_session(call)->tracker;
     bool yes = argument_is(call->argv[2], "yes");
     if (tracker == NULL) {
-        (void)fail(call,
+        (void)refuse(call,
             "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or "
             "OPTOUT mode enabled");
     } else if (!yes && !argument_is(call->argv[2], "no")) {
