@@ -11,13 +11,6 @@ enum { GRAPH_ROWS = 4, GRAPH_COLUMNS = 80 };
 
 static const char *const event_names[LATENCY_EVENTS] = {"command", "fast-command"};
 
-/* The oldest is the first. */
-static const struct latency_sample *sample_at(const struct latency_event *event, uint32_t index)
-{
-    ASSERT(index < event->count);
-    return &event->samples[index];
-}
-
 void latency_record(struct server *server, const struct call *call, uint64_t duration_ms)
 {
     struct latency_event *event = &server->latency[command_has(call->command, COMMAND_FAST)];
@@ -49,7 +42,7 @@ static void run_latest(struct call *call)
     for (size_t i = 0; i < LATENCY_EVENTS; i++) {
         const struct latency_event *event = &call_server(call)->latency[i];
         if (event->count == 0) continue;
-        const struct latency_sample *newest = sample_at(event, event->count - 1);
+        const struct latency_sample *newest = &event->samples[event->count - 1];
         answer_array(&call->answer, 4);
         answer_text(&call->answer, event_names[i]);
         answer_integer(&call->answer, newest->wall_s);
@@ -67,8 +60,8 @@ static void run_history(struct call *call)
     answer_array(&call->answer, count);
     for (uint32_t i = 0; i < count; i++) {
         answer_array(&call->answer, 2);
-        answer_integer(&call->answer, sample_at(event, i)->wall_s);
-        answer_integer(&call->answer, sample_at(event, i)->ms);
+        answer_integer(&call->answer, event->samples[i].wall_s);
+        answer_integer(&call->answer, event->samples[i].ms);
     }
 }
 
@@ -99,7 +92,7 @@ static void run_graph(struct call *call)
     uint32_t first = event->count > GRAPH_COLUMNS ? event->count - GRAPH_COLUMNS : 0;
     int64_t high = 0, low = INT64_MAX;
     for (uint32_t i = first; i < event->count; i++) {
-        int64_t ms = sample_at(event, i)->ms;
+        int64_t ms = event->samples[i].ms;
         if (ms > high) high = ms;
         if (ms < low) low = ms;
     }
@@ -108,13 +101,13 @@ static void run_graph(struct call *call)
         QUOTED(call->argv[2]), (long long)high, (long long)low, (long long)event->highest_ms);
     for (int64_t row = GRAPH_ROWS - 1; row >= 0; row--) {
         for (uint32_t i = first; i < event->count; i++)
-            buffer_printf(&text, sample_at(event, i)->ms * GRAPH_ROWS > row * high ? "#" : " ");
+            buffer_printf(&text, event->samples[i].ms * GRAPH_ROWS > row * high ? "#" : " ");
         buffer_printf(&text, "\n");
     }
     int64_t now_s = node_now_ms(call->node) / 1000;
     buffer_printf(&text, "from %lld to %lld seconds ago\n",
-        (long long)(now_s - sample_at(event, first)->wall_s),
-        (long long)(now_s - sample_at(event, event->count - 1)->wall_s));
+        (long long)(now_s - event->samples[first].wall_s),
+        (long long)(now_s - event->samples[event->count - 1].wall_s));
     reply_verbatim_and_free(call, &text);
 }
 

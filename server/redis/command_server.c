@@ -40,6 +40,7 @@ struct parameter {
     const char *(*take)(struct call *call, struct bytes value, bool sets);
     char room[96]; /* for a `text` that is NULL although it has a take() */
     struct setting *setting; /* instead of all these */
+    char *const *tls_path; /* of a TLS file: the field of server.config that holds its path */
     bool of_quota; /* set_quota() sets it */
     const char *flag; /* that changes it at a start */
 };
@@ -295,12 +296,9 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
         parameter_at("stream-node-max-entries", &limits->stream_entries, 0, INT64_MAX),
         {"timeout", .number = config->idle_timeout_s, .set = set_timeout, .most = INT32_MAX},
         {"tls-auth-clients", .text = config_tls_clients(server), .take = config_tls_take_clients},
-        {"tls-ca-cert-file", .text = config->tls_ca == NULL ? "" : config->tls_ca,
-            .take = config_tls_take_ca},
-        {"tls-cert-file", .text = config->tls_cert == NULL ? "" : config->tls_cert,
-            .take = config_tls_take_cert},
-        {"tls-key-file", .text = config->tls_key == NULL ? "" : config->tls_key,
-            .take = config_tls_take_key},
+        {"tls-ca-cert-file", .tls_path = &config->tls_ca},
+        {"tls-cert-file", .tls_path = &config->tls_cert},
+        {"tls-key-file", .tls_path = &config->tls_key},
         {"tls-port", .text = tls_colon == NULL ? "0" : tls_colon + 1,
             .flag = "--tls-listen HOST:PORT"},
         {"tls-prefer-server-ciphers", .text = "yes"},
@@ -338,6 +336,8 @@ static const char *parameter_text(
     if (parameter->setting != NULL) {
         return setting_text(call_server(call), parameter->setting, room);
     }
+    if (parameter->tls_path != NULL)
+        return *parameter->tls_path == NULL ? "" : *parameter->tls_path;
     if (parameter->text != NULL) return parameter->text;
     if (parameter->take != NULL) return parameter->room;
     snprintf(room, SETTING_ROOM, "%lld", (long long)parameter->number);
@@ -382,6 +382,8 @@ static const char *parameter_refusal(
 {
     if (parameter->setting != NULL)
         return setting_refusal(call_server(call), parameter->setting, value, room);
+    if (parameter->tls_path != NULL)
+        return config_tls_take_path(call_server(call), *parameter->tls_path, value, false);
     if (parameter->of_quota) return quota_refusal_of(call, parameter->name, value);
     if (parameter->take != NULL) return parameter->take(call, value, false);
     if (parameter->set == NULL && parameter->place == NULL) {
@@ -461,11 +463,15 @@ static void run_config_set(struct call *call)
     }
     for (size_t i = 0; i < known; i++) {
         if (chosen[i] == 0) continue;
-        if (parameters[i].setting != NULL)
-            setting_change(call_server(call), parameters[i].setting, call->argv[chosen[i]]);
-        if (parameters[i].place != NULL) *parameters[i].place = parameters[i].number;
-        if (parameters[i].set != NULL) parameters[i].set(call_server(call), parameters[i].number);
-        if (parameters[i].take != NULL) (void)parameters[i].take(call, call->argv[chosen[i]], true);
+        const struct parameter *parameter = &parameters[i];
+        struct bytes value = call->argv[chosen[i]];
+        if (parameter->setting != NULL)
+            setting_change(call_server(call), parameter->setting, value);
+        if (parameter->place != NULL) *parameter->place = parameter->number;
+        if (parameter->set != NULL) parameter->set(call_server(call), parameter->number);
+        if (parameter->take != NULL) (void)parameter->take(call, value, true);
+        if (parameter->tls_path != NULL)
+            (void)config_tls_take_path(call_server(call), *parameter->tls_path, value, true);
     }
     set_quota(call);
 }

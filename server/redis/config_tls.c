@@ -77,26 +77,12 @@ const char *config_tls_take_protocols(struct call *call, struct bytes value, boo
     return load(call_server(call), rules, sets);
 }
 
-static const char *take_path(struct server *server, const char *path, struct bytes value, bool sets)
+const char *config_tls_take_path(
+    struct server *server, const char *path, struct bytes value, bool sets)
 {
     if (!bytes_equal(value, bytes_of_text(path == NULL ? "" : path))) {
         return "Unable to update TLS configuration: paths are set when a node starts; restart it "
                "with --tls-cert, --tls-key or --tls-ca";
     }
     return path == NULL ? NULL : load(server, rules_of(server), sets);
-}
-
-const char *config_tls_take_cert(struct call *call, struct bytes value, bool sets)
-{
-    return take_path(call_server(call), call_server(call)->config.tls_cert, value, sets);
-}
-
-const char *config_tls_take_key(struct call *call, struct bytes value, bool sets)
-{
-    return take_path(call_server(call), call_server(call)->config.tls_key, value, sets);
-}
-
-const char *config_tls_take_ca(struct call *call, struct bytes value, bool sets)
-{
-    return take_path(call_server(call), call_server(call)->config.tls_ca, value, sets);
 }

@@ -16,8 +16,7 @@ const char *config_tls_protocols(const struct server *server);
 const char *config_tls_take_clients(struct call *call, struct bytes value, bool sets);
 const char *config_tls_take_protocols(struct call *call, struct bytes value, bool sets);
 /* No path is taken from a client. Naming the present one reads the files again, which is how Redis is told to. */
-const char *config_tls_take_cert(struct call *call, struct bytes value, bool sets);
-const char *config_tls_take_key(struct call *call, struct bytes value, bool sets);
-const char *config_tls_take_ca(struct call *call, struct bytes value, bool sets);
+const char *config_tls_take_path(
+    struct server *server, const char *path, struct bytes value, bool sets);
 
 #endif
