@@ -298,10 +298,8 @@ static void on_closed(struct loop_stream *stream)
     free(connection);
 }
 
-void connection_on_verdict(void *ctx, enum auth_result result)
+void connection_on_verdict(struct connection *connection, enum auth_result result)
 {
-    struct connection *connection = ctx;
-    if (connection->phase == PHASE_CLOSED) return;
     /* any other fault of the request is told only to those who have the password */
     if (result != AUTH_OK) connection->request.outcome = (struct outcome){0};
     request_take_auth(&connection->request, result);

@@ -383,10 +383,7 @@ void request_run_admin(struct request *request)
 /* Of this node only; /status shows how far it is. */
 void request_compact(struct request *request)
 {
-    if (request->head->target.query.size > 0) {
-        request_fail(request, 400, "bad_query", "a compaction takes no parameters");
-        return;
-    }
+    if (!request_has_no_query(request, "a compaction takes no parameters")) return;
     enum err err = engine_compact(node_engine(request->http->server->node));
     if (err == ERR_UNSUPPORTED) {
         request_fail(request, 409, "refused", "this store cannot give disk space back");

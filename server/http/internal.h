@@ -276,7 +276,7 @@ static inline bool request_is_older(const struct request *request, uint64_t age_
 
 /* Parses, runs and sends as far as it can; from the loop's own calls only. */
 void connection_advance(struct connection *connection);
-void connection_on_verdict(void *ctx, enum auth_result result);
+void connection_on_verdict(struct connection *connection, enum auth_result result);
 void connection_check_time(struct connection *connection);
 
 /* ---- server/http/places.c ---- */
@@ -309,6 +309,8 @@ void logins_turn(struct http *http);
 void request_begin(struct request *request, struct http *http, const struct http_head *head);
 /* Each parameter at most once, and no other. */
 enum err request_query(struct request *request, struct parameter *parameters, size_t count);
+/* For a route without parameters. False: there is a query, and the outcome is 400 with `refusal`. */
+bool request_has_no_query(struct request *request, const char *refusal);
 void request_take_body(struct request *request, struct bytes data);
 void request_run(struct request *request);
 /* Takes back all that is under way, and frees all; harmless if it has ended. */

@@ -171,9 +171,8 @@ static void drop_bucket(struct request *request)
 
 void request_run_bucket(struct request *request)
 {
-    if (request->head->target.query.size > 0) {
-        request_fail(request, 400, "bad_query", "a bucket takes no parameters");
-    } else if (request->method == METHOD_PUT) {
+    if (!request_has_no_query(request, "a bucket takes no parameters")) return;
+    if (request->method == METHOD_PUT) {
         make_bucket(request);
     } else if (!request_has_bucket(request, NULL)) {
         return;
@@ -387,10 +386,7 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
 void request_show_directory(struct request *request)
 {
     struct own_object object;
-    if (request->head->target.query.size > 0) {
-        request_fail(request, 400, "bad_query", "a directory takes no parameters");
-        return;
-    }
+    if (!request_has_no_query(request, "a directory takes no parameters")) return;
     if (!find_object(request, &object)) return;
     request->operation.view =
         own_view_start(&request->http->server->op, &object, on_viewed, request);

@@ -6,10 +6,7 @@ void request_reload(struct request *request)
 {
     struct server *server = request->http->server;
     struct buffer said = {0}, *out = &request->value;
-    if (request->head->target.query.size > 0) {
-        request_fail(request, 400, "bad_query", "a reload takes no parameters");
-        return;
-    }
+    if (!request_has_no_query(request, "a reload takes no parameters")) return;
     bool good = server->reload(server, &said);
     /* what is said has paths in it, and is too long for the message of an outcome */
     if (good) {

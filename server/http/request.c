@@ -39,6 +39,12 @@ enum err request_query(struct request *request, struct parameter *parameters, si
     return OK;
 }
 
+bool request_has_no_query(struct request *request, const char *refusal)
+{
+    return request->head->target.query.size == 0 ||
+        request_fail(request, 400, "bad_query", refusal);
+}
+
 void request_count_bytes(struct request *request)
 {
     const struct commands *commands = &request->commands;

@@ -113,9 +113,8 @@ static size_t items_of(struct bytes body, size_t *bytes_out)
 /* Whoever means something by these is not to believe that it was heard. False: the outcome is decided. */
 static bool has_only_body(struct request *request)
 {
-    if (request->head->target.query.size > 0) {
-        request->outcome = outcome_of(400, "bad_query", "a transaction takes no parameters");
-    } else if (request->head->client.at != NULL || request->head->sequence.at != NULL) {
+    if (!request_has_no_query(request, "a transaction takes no parameters")) return false;
+    if (request->head->client.at != NULL || request->head->sequence.at != NULL) {
         request->outcome = outcome_of(400, "bad_sequence",
             "Duramen-Client and Duramen-Sequence are for requests to a single key; in a "
             "transaction write [\"DURAMEN.ONCE\", CLIENT, NUMBER, COMMAND...]");
