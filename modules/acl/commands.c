@@ -126,15 +126,6 @@ static void reply_buckets(struct call *call, const struct acl_selector *selector
     if (selector->buckets_named) reply_part(call, "buckets", selector, ACL_PART_BUCKETS);
 }
 
-static bool is_readable(struct call *call, const struct user *user)
-{
-    if (user->unreadable) {
-        answer_error(&call->answer, ANSWER_DAMAGED,
-            "the record of this user cannot be read, so it may do nothing");
-    }
-    return !user->unreadable;
-}
-
 static void run_getuser(struct call *call)
 {
     const struct user *user = users_find(call->host, call->argv[2]);
@@ -142,7 +133,11 @@ static void run_getuser(struct call *call)
         answer_null(&call->answer);
         return;
     }
-    if (!is_readable(call, user)) return;
+    if (user->unreadable) {
+        answer_error(&call->answer, ANSWER_DAMAGED,
+            "the record of this user cannot be read, so it may do nothing");
+        return;
+    }
     const struct acl_user *acl = user->acl;
     const struct acl_selector *selectors = acl->selectors.at;
     answer_map(&call->answer,

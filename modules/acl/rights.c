@@ -357,17 +357,13 @@ struct plan rights_check(const struct call *call, bool report)
 static void review(struct waiter *waiter, const struct acl_user *before)
 {
     const struct waiter_kind *kind = waiter->kind;
-    const struct op_client *client = waiter->client;
     const struct waiting_command *kept = waiter->command;
     if (kind->review != NULL) {
         kind->review(waiter, before);
     } else if (kind->is_long && kept != NULL) {
         struct answer_failure failure;
-        struct attempt attempt = {.command = kept->command,
-            .argc = kept->argc,
-            .argv = kept->argv,
-            .bucket = sight_bucket(client->host->node, client->bucket)};
-        if (rights_demand(client, &attempt, &failure)) return;
+        struct call call = client_call(waiter->client, kept->command, kept->argc, kept->argv);
+        if (rights_recheck(&call, &failure)) return;
         if (kind->may_have_written) {
             failure = answer_failure_of(ANSWER_UNKNOWN,
                 "the command was stopped because this user lost its permissions for it; it may or "

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/text.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/together.h"
 #include "modules/directory/own.h"
@@ -65,14 +66,10 @@ static __attribute__((format(printf, 2, 3))) bool refuse(
 static bool refuse_value(char text_out[160], const char *property, struct bytes value,
     const char *(*name_of)(uint32_t number))
 {
-    int size = snprintf(text_out, 160, "'%.*s' is no %s; choose from",
-        (int)(value.size < 32 ? value.size : 32), (const char *)value.at, property);
-    for (uint32_t i = 0; name_of(i) != NULL && size < 140; i++)
-        size += snprintf(text_out + size, 160 - (size_t)size, "%s%s",
-            i == 0                       ? " "
-                : name_of(i + 1) == NULL ? " and "
-                                         : ", ",
-            name_of(i));
+    snprintf(text_out, 160, "'%.*s' is no %s; choose from %s",
+        (int)(value.size < 32 ? value.size : 32), (const char *)value.at, property, name_of(0));
+    for (uint32_t i = 1; name_of(i) != NULL; i++)
+        text_append(text_out, 160, "%s%s", name_of(i + 1) == NULL ? " and " : ", ", name_of(i));
     return false;
 }
 
