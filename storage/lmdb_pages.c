@@ -355,38 +355,23 @@ size_t lmdb_tree_ahead(const struct lmdb_pages *pages, const struct lmdb_tree *t
     return count;
 }
 
-/* Visits the pages below `root`; leaves only if asked, and then hands them to each(). */
-static enum err walk(const struct lmdb_pages *pages, struct spot root, unsigned depth, bool leaves,
-    bool (*each)(const struct lmdb_pages *pages, const uint8_t *leaf, uint64_t *left),
+/* Checks the content of a leaf. Returns false to end the walk: the leaf is damaged, or *left has reached 0. */
+typedef bool leaf_check(const struct lmdb_pages *pages, const uint8_t *leaf, uint64_t *left);
+
+/* Checks the subtree of `depth` levels at `spot`, depth first. Without `each` the leaves are not read. Returns false
+ * at the first damaged page, or when each() does. */
+static bool walk(const struct lmdb_pages *pages, struct spot spot, unsigned depth, leaf_check *each,
     uint64_t *left)
 {
-    struct {
-        struct spot spot;
-        const uint8_t *page;
-        unsigned next;
-    } way[LMDB_DEPTH_MAX];
-    if (depth == 0 || depth > LMDB_DEPTH_MAX) return ERR_UNREADABLE;
-    unsigned level = 0;
-    way[0].spot = root;
-    way[0].page = NULL;
-    for (;;) {
-        if (way[level].page == NULL) {
-            bool skipped = way[level].spot.leaf && !leaves;
-            way[level].page = skipped ? NULL : check_page(pages, &way[level].spot);
-            if (!skipped && way[level].page == NULL) return ERR_UNREADABLE;
-            way[level].next = 0;
-            if (way[level].spot.leaf && leaves && !each(pages, way[level].page, left))
-                return *left == 0 ? OK : ERR_UNREADABLE;
-        }
-        if (way[level].spot.leaf || way[level].next == node_count(way[level].page)) {
-            if (level == 0) return OK;
-            level--;
-            continue;
-        }
-        way[level + 1].spot =
-            child_of(&way[level].spot, way[level].page, way[level].next++, level + 2 == depth);
-        way[++level].page = NULL;
+    if (depth == 0 || depth > LMDB_DEPTH_MAX) return false;
+    if (spot.leaf && each == NULL) return true;
+    const uint8_t *page = check_page(pages, &spot);
+    if (page == NULL) return false;
+    if (spot.leaf) return each(pages, page, left);
+    for (unsigned i = 0; i < node_count(page); i++) {
+        if (!walk(pages, child_of(&spot, page, i, depth == 2), depth - 1, each, left)) return false;
     }
+    return true;
 }
 
 static bool values_leaf(const struct lmdb_pages *pages, const uint8_t *leaf, uint64_t *left)
@@ -401,8 +386,8 @@ static bool values_leaf(const struct lmdb_pages *pages, const uint8_t *leaf, uin
 enum err lmdb_tree_whole(const struct lmdb_pages *pages, const struct lmdb_tree *tree)
 {
     if (tree->root == LMDB_EMPTY) return OK;
-    uint64_t left = 1;
-    return walk(pages, root_of(tree), tree->depth, tree->has_overflow, values_leaf, &left);
+    leaf_check *each = tree->has_overflow ? values_leaf : NULL;
+    return walk(pages, root_of(tree), tree->depth, each, NULL) ? OK : ERR_UNREADABLE;
 }
 
 /* A leaf of the list of free pages: each node has u64 count | u64 pages, falling. false: damaged, or *left is 0 */
@@ -439,5 +424,6 @@ enum err lmdb_pages_begin(struct lmdb_pages *pages, uint64_t txn)
     if (pages->free_root == LMDB_EMPTY) return OK;
     struct spot root = {.page = pages->free_root, .leaf = pages->free_depth == 1, .numbers = true};
     uint64_t left = FREE_CHECKED;
-    return walk(pages, root, pages->free_depth, true, free_leaf, &left);
+    return walk(pages, root, pages->free_depth, free_leaf, &left) || left == 0 ? OK
+                                                                               : ERR_UNREADABLE;
 }
