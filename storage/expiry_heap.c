@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 
-enum { CHUNK_BYTES = 64 * 1024 };
+enum { CHUNK_BYTES = 64 * 1024, ENTRIES_LEAST = 256 };
 
 struct expiry_chunk {
     struct expiry_chunk *next;
@@ -19,7 +19,7 @@ void expiry_heap_deinit(struct expiry_heap *heap)
         free(heap->chunks);
         heap->chunks = next;
     }
-    free(heap->entries);
+    free(heap->entries.at);
     *heap = (struct expiry_heap){0};
 }
 
@@ -43,25 +43,21 @@ static const uint8_t *keep_key(struct expiry_heap *heap, struct bytes key)
 
 static void place(struct expiry_heap *heap, const struct expiry_entry *entry)
 {
-    size_t hole = heap->count++;
-    while (hole > 0 && heap->entries[(hole - 1) / 2].expires_ms > entry->expires_ms) {
-        heap->entries[hole] = heap->entries[(hole - 1) / 2];
+    size_t hole = heap->entries.count++;
+    while (hole > 0 && heap->entries.at[(hole - 1) / 2].expires_ms > entry->expires_ms) {
+        heap->entries.at[hole] = heap->entries.at[(hole - 1) / 2];
         hole = (hole - 1) / 2;
     }
-    heap->entries[hole] = *entry;
+    heap->entries.at[hole] = *entry;
 }
 
 enum err expiry_heap_add(
     struct expiry_heap *heap, int64_t expires_ms, uint16_t range, struct bytes key)
 {
     ASSERT(expires_ms > 0);
-    if (heap->count == heap->capacity) {
-        size_t capacity = heap->capacity == 0 ? 256 : heap->capacity * 2;
-        struct expiry_entry *entries = realloc(heap->entries, capacity * sizeof *entries);
-        if (entries == NULL) return ERR_NOMEM;
-        heap->bytes += (capacity - heap->capacity) * sizeof *entries;
-        heap->entries = entries;
-        heap->capacity = capacity;
+    if (heap->entries.count == heap->entries.capacity) {
+        if (!ARRAY_ROOM(&heap->entries, ENTRIES_LEAST)) return ERR_NOMEM;
+        heap->bytes += (heap->entries.capacity - heap->entries.count) * sizeof *heap->entries.at;
     }
     const uint8_t *kept = keep_key(heap, key);
     if (kept == NULL) return ERR_NOMEM;
@@ -74,7 +70,7 @@ enum err expiry_heap_add(
 void expiry_heap_put_back(
     struct expiry_heap *heap, const struct expiry_entry *entry, int64_t expires_ms)
 {
-    ASSERT(heap->count < heap->capacity);
+    ASSERT(heap->entries.count < heap->entries.capacity);
     struct expiry_entry later = *entry;
     later.expires_ms = expires_ms;
     place(heap, &later);
@@ -82,20 +78,20 @@ void expiry_heap_put_back(
 
 bool expiry_heap_take(struct expiry_heap *heap, int64_t until, struct expiry_entry *entry_out)
 {
-    if (heap->count == 0 || heap->entries[0].expires_ms > until) return false;
-    *entry_out = heap->entries[0];
-    struct expiry_entry last = heap->entries[--heap->count];
+    if (heap->entries.count == 0 || heap->entries.at[0].expires_ms > until) return false;
+    *entry_out = heap->entries.at[0];
+    struct expiry_entry last = heap->entries.at[--heap->entries.count];
     size_t hole = 0;
     for (;;) {
         size_t child = 2 * hole + 1;
-        if (child >= heap->count) break;
-        if (child + 1 < heap->count &&
-            heap->entries[child + 1].expires_ms < heap->entries[child].expires_ms)
+        if (child >= heap->entries.count) break;
+        if (child + 1 < heap->entries.count &&
+            heap->entries.at[child + 1].expires_ms < heap->entries.at[child].expires_ms)
             child++;
-        if (heap->entries[child].expires_ms >= last.expires_ms) break;
-        heap->entries[hole] = heap->entries[child];
+        if (heap->entries.at[child].expires_ms >= last.expires_ms) break;
+        heap->entries.at[hole] = heap->entries.at[child];
         hole = child;
     }
-    heap->entries[hole] = last;
+    heap->entries.at[hole] = last;
     return true;
 }

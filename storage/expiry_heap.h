@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 
+#include "base/array.h"
 #include "base/bytes.h"
 #include "base/err.h"
 
@@ -21,9 +22,7 @@ struct expiry_chunk;
 
 /* Zero-initialised is empty. */
 struct expiry_heap {
-    struct expiry_entry *entries;
-    size_t count;
-    size_t capacity;
+    ARRAY(struct expiry_entry) entries;
     struct expiry_chunk *chunks;
     size_t bytes;
 };

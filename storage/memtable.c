@@ -43,6 +43,8 @@ enum {
     SEGMENT_BITS = 10,
     /* regrow a node's skip at a split only if that many bytes are won: it reads all its records */
     REGROW_LEAST = 4,
+    UNSETTLED_LEAST = 64, /* the first capacities of these two arrays */
+    CLEARED_LEAST = 8,
 };
 
 typedef uint32_t record_ref; /* 0: none */
@@ -119,13 +121,9 @@ struct memtable {
     size_t bytes;
     uint64_t count;
     struct big *bigs;
-    struct cleared *cleared; /* ordered by bucket */
-    size_t cleared_count;
-    size_t cleared_capacity;
+    ARRAY(struct cleared) cleared; /* ordered by bucket */
     struct tally keys;
-    record_ref *unsettled; /* some of them may have been settled or dropped since */
-    size_t unsettled_count;
-    size_t unsettled_capacity;
+    ARRAY(record_ref) unsettled; /* some of them may have been settled or dropped since */
     struct segment segments[SEGMENTS];
     struct tree trees[];
 };
@@ -602,21 +600,20 @@ static void drop_all(struct memtable *memtable, size_t keep)
     index_free(memtable);
     arena_reset(memtable, keep);
     tally_deinit(&memtable->keys);
-    free(memtable->unsettled);
-    memtable->unsettled = NULL;
-    memtable->unsettled_count = memtable->unsettled_capacity = 0;
+    free(memtable->unsettled.at);
+    memset(&memtable->unsettled, 0, sizeof memtable->unsettled);
     memset(memtable->trees, 0, memtable->ranges * sizeof *memtable->trees);
     memtable->count = 0;
     memtable->bytes = sizeof *memtable + memtable->ranges * sizeof *memtable->trees +
-        memtable->cleared_capacity * sizeof *memtable->cleared +
-        memtable->cleared_count * bitmap_size(memtable);
+        memtable->cleared.capacity * sizeof *memtable->cleared.at +
+        memtable->cleared.count * bitmap_size(memtable);
 }
 
 static void cleared_reset(struct memtable *memtable)
 {
-    for (size_t i = 0; i < memtable->cleared_count; i++)
-        free(memtable->cleared[i].ranges);
-    memtable->cleared_count = 0;
+    for (size_t i = 0; i < memtable->cleared.count; i++)
+        free(memtable->cleared.at[i].ranges);
+    memtable->cleared.count = 0;
 }
 
 void memtable_reset(struct memtable *memtable, size_t keep)
@@ -631,7 +628,7 @@ void memtable_free(struct memtable *memtable)
     cleared_reset(memtable);
     drop_all(memtable, 0);
     free(memtable->chunks.at);
-    free(memtable->cleared);
+    free(memtable->cleared.at);
     free(memtable);
 }
 
@@ -660,13 +657,10 @@ static uint16_t bucket_of(struct bytes key)
 /* Where the key's bucket is counted, with room for one more that is not settled; NULL: no memory. */
 static int64_t *counted_at(struct memtable *memtable, uint16_t range, struct bytes key)
 {
-    if (memtable->unsettled_count == memtable->unsettled_capacity) {
-        size_t capacity = memtable->unsettled_capacity == 0 ? 64 : memtable->unsettled_capacity * 2;
-        record_ref *unsettled = realloc(memtable->unsettled, capacity * sizeof *unsettled);
-        if (unsettled == NULL) return NULL;
-        memtable->bytes += (capacity - memtable->unsettled_capacity) * sizeof *unsettled;
-        memtable->unsettled = unsettled;
-        memtable->unsettled_capacity = capacity;
+    if (memtable->unsettled.count == memtable->unsettled.capacity) {
+        if (!ARRAY_ROOM(&memtable->unsettled, UNSETTLED_LEAST)) return NULL;
+        size_t added = memtable->unsettled.capacity - memtable->unsettled.count;
+        memtable->bytes += added * sizeof *memtable->unsettled.at;
     }
     size_t before = memtable->keys.bytes;
     int64_t *keys = tally_bucket(&memtable->keys, bucket_of(key));
@@ -679,7 +673,7 @@ static void note_below(
     struct memtable *memtable, struct record *record, record_ref ref, enum below below)
 {
     record->below = (uint8_t)below;
-    if (below == BELOW_UNKNOWN) memtable->unsettled[memtable->unsettled_count++] = ref;
+    if (below == BELOW_UNKNOWN) memtable->unsettled.at[memtable->unsettled.count++] = ref;
 }
 
 static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
@@ -778,30 +772,27 @@ void memtable_forget(struct memtable *memtable, uint16_t range, struct bytes key
 static size_t cleared_find(const struct memtable *memtable, uint16_t bucket)
 {
     return ARRAY_LOWER_BOUND(
-        memtable->cleared, memtable->cleared_count, struct cleared, bucket, bucket);
+        memtable->cleared.at, memtable->cleared.count, struct cleared, bucket, bucket);
 }
 
 static enum err cleared_add(struct memtable *memtable, uint16_t range, uint16_t bucket)
 {
     size_t place = cleared_find(memtable, bucket);
-    if (place == memtable->cleared_count || memtable->cleared[place].bucket != bucket) {
-        if (memtable->cleared_count == memtable->cleared_capacity) {
-            size_t capacity = memtable->cleared_capacity == 0 ? 8 : memtable->cleared_capacity * 2;
-            struct cleared *cleared = realloc(memtable->cleared, capacity * sizeof *cleared);
-            if (cleared == NULL) return ERR_NOMEM;
-            memtable->bytes += (capacity - memtable->cleared_capacity) * sizeof *cleared;
-            memtable->cleared = cleared;
-            memtable->cleared_capacity = capacity;
+    if (place == memtable->cleared.count || memtable->cleared.at[place].bucket != bucket) {
+        if (memtable->cleared.count == memtable->cleared.capacity) {
+            if (!ARRAY_ROOM(&memtable->cleared, CLEARED_LEAST)) return ERR_NOMEM;
+            size_t added = memtable->cleared.capacity - memtable->cleared.count;
+            memtable->bytes += added * sizeof *memtable->cleared.at;
         }
         uint64_t *ranges = calloc(1, bitmap_size(memtable));
         if (ranges == NULL) return ERR_NOMEM;
-        memmove(memtable->cleared + place + 1, memtable->cleared + place,
-            (memtable->cleared_count - place) * sizeof *memtable->cleared);
-        memtable->cleared[place] = (struct cleared){.bucket = bucket, .ranges = ranges};
-        memtable->cleared_count++;
+        memmove(memtable->cleared.at + place + 1, memtable->cleared.at + place,
+            (memtable->cleared.count - place) * sizeof *memtable->cleared.at);
+        memtable->cleared.at[place] = (struct cleared){.bucket = bucket, .ranges = ranges};
+        memtable->cleared.count++;
         memtable->bytes += bitmap_size(memtable);
     }
-    memtable->cleared[place].ranges[range / 64] |= UINT64_C(1) << range % 64;
+    memtable->cleared.at[place].ranges[range / 64] |= UINT64_C(1) << range % 64;
     return OK;
 }
 
@@ -845,18 +836,18 @@ enum err memtable_clear_bucket(struct memtable *memtable, uint16_t range, uint16
 
 bool memtable_cleared(const struct memtable *memtable, uint16_t range, uint16_t bucket)
 {
-    if (memtable->cleared_count == 0) return false;
+    if (memtable->cleared.count == 0) return false;
     size_t place = cleared_find(memtable, bucket);
-    if (place == memtable->cleared_count) return false;
-    const struct cleared *cleared = &memtable->cleared[place];
+    if (place == memtable->cleared.count) return false;
+    const struct cleared *cleared = &memtable->cleared.at[place];
     if (cleared->bucket != bucket) return false;
     return (cleared->ranges[range / 64] >> range % 64 & 1) != 0;
 }
 
 bool memtable_range_cleared(const struct memtable *memtable, uint16_t range)
 {
-    for (size_t i = 0; i < memtable->cleared_count; i++) {
-        if ((memtable->cleared[i].ranges[range / 64] >> range % 64 & 1) != 0) return true;
+    for (size_t i = 0; i < memtable->cleared.count; i++) {
+        if ((memtable->cleared.at[i].ranges[range / 64] >> range % 64 & 1) != 0) return true;
     }
     return false;
 }
@@ -864,10 +855,10 @@ bool memtable_range_cleared(const struct memtable *memtable, uint16_t range)
 void memtable_each_cleared(const struct memtable *memtable,
     void (*each)(void *ctx, uint16_t range, uint16_t bucket), void *ctx)
 {
-    for (size_t i = 0; i < memtable->cleared_count; i++) {
+    for (size_t i = 0; i < memtable->cleared.count; i++) {
         for (uint32_t range = 0; range < memtable->ranges; range++) {
-            if ((memtable->cleared[i].ranges[range / 64] >> range % 64 & 1) != 0)
-                each(ctx, (uint16_t)range, memtable->cleared[i].bucket);
+            if ((memtable->cleared.at[i].ranges[range / 64] >> range % 64 & 1) != 0)
+                each(ctx, (uint16_t)range, memtable->cleared.at[i].bucket);
         }
     }
 }
@@ -896,7 +887,7 @@ enum memtable_found memtable_get(
         }
         if ((record->state & RECORD_DEAD) == 0) return MEMTABLE_GONE;
     }
-    if (memtable->cleared_count > 0 && key.size >= 2 &&
+    if (memtable->cleared.count > 0 && key.size >= 2 &&
         memtable_cleared(memtable, range, load_u16_be(key.at)))
         return MEMTABLE_GONE;
     return MEMTABLE_MISS;
@@ -992,16 +983,16 @@ const struct tally *memtable_keys(const struct memtable *memtable)
 
 bool memtable_unsettled(struct memtable *memtable, struct memtable_entry *entry_out)
 {
-    while (memtable->unsettled_count > 0) {
+    while (memtable->unsettled.count > 0) {
         const struct record *record =
-            record_at(memtable, memtable->unsettled[memtable->unsettled_count - 1]);
+            record_at(memtable, memtable->unsettled.at[memtable->unsettled.count - 1]);
         if ((record->state & RECORD_DEAD) == 0 &&
             __atomic_load_n(&record->below, __ATOMIC_SEQ_CST) == BELOW_UNKNOWN) {
             *entry_out = (struct memtable_entry){
                 .record = record, .range = record->range, .key = record_key(record)};
             return true;
         }
-        memtable->unsettled_count--;
+        memtable->unsettled.count--;
     }
     return false;
 }

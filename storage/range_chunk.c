@@ -13,7 +13,8 @@ _Static_assert(ENTRY_FRONT + 8 == RANGE_ENTRY_FRONT_MAX, "the front of an entry 
 void range_chunk_begin(struct range_chunk *chunk, uint8_t *at, size_t capacity)
 {
     ASSERT(capacity > RANGE_CHUNK_FRONT);
-    *chunk = (struct range_chunk){.at = at, .capacity = capacity, .size = RANGE_CHUNK_FRONT};
+    *chunk = (struct range_chunk){.out = buffer_fixed(at, capacity)};
+    buffer_wrote(&chunk->out, RANGE_CHUNK_FRONT);
 }
 
 static size_t front_size(const struct value *value)
@@ -25,25 +26,22 @@ static size_t front_size(const struct value *value)
 static void put_front(struct range_chunk *chunk, struct bytes key, const struct value *value)
 {
     ASSERT(key.size <= KEY_SIZE_MAX_STORED && value->bytes.size <= VALUE_SIZE_MAX);
-    struct buffer out = buffer_fixed(chunk->at + chunk->size, chunk->capacity - chunk->size);
-    codec_put_u16(&out, (uint16_t)key.size);
-    codec_put_u8(&out, value->flags);
-    codec_put_u8(&out, value->expires_ms != 0 ? OPTION_EXPIRES : 0);
-    codec_put_u32(&out, (uint32_t)value->bytes.size);
-    codec_put_u64(&out, value->version);
-    if (value->expires_ms != 0) codec_put_u64(&out, (uint64_t)value->expires_ms);
-    codec_put_bytes(&out, key);
-    chunk->size += out.size;
+    codec_put_u16(&chunk->out, (uint16_t)key.size);
+    codec_put_u8(&chunk->out, value->flags);
+    codec_put_u8(&chunk->out, value->expires_ms != 0 ? OPTION_EXPIRES : 0);
+    codec_put_u32(&chunk->out, (uint32_t)value->bytes.size);
+    codec_put_u64(&chunk->out, value->version);
+    if (value->expires_ms != 0) codec_put_u64(&chunk->out, (uint64_t)value->expires_ms);
+    codec_put_bytes(&chunk->out, key);
     chunk->entries++;
 }
 
 bool range_chunk_add(struct range_chunk *chunk, struct bytes key, const struct value *value)
 {
     size_t size = front_size(value) + key.size + value->bytes.size;
-    if (size > chunk->capacity - chunk->size) return false;
+    if (size > chunk->out.capacity - chunk->out.size) return false;
     put_front(chunk, key, value);
-    if (value->bytes.size > 0) memcpy(chunk->at + chunk->size, value->bytes.at, value->bytes.size);
-    chunk->size += value->bytes.size;
+    codec_put_bytes(&chunk->out, value->bytes);
     return true;
 }
 
@@ -51,30 +49,28 @@ size_t range_chunk_part(
     struct range_chunk *chunk, struct bytes key, const struct value *value, size_t offset)
 {
     ASSERT(chunk->entries == 0 && offset < value->bytes.size);
-    ASSERT(chunk->capacity - chunk->size > front_size(value) + key.size + PART_FRONT);
+    ASSERT(chunk->out.capacity - chunk->out.size > front_size(value) + key.size + PART_FRONT);
     put_front(chunk, key, value);
-    store_u32(chunk->at + chunk->size, (uint32_t)offset);
-    chunk->size += PART_FRONT;
-    size_t room = chunk->capacity - chunk->size;
+    codec_put_u32(&chunk->out, (uint32_t)offset);
+    size_t room = chunk->out.capacity - chunk->out.size;
     size_t left = value->bytes.size - offset;
     size_t size = left < room ? left : room;
-    memcpy(chunk->at + chunk->size, value->bytes.at + offset, size);
-    chunk->size += size;
+    codec_put_bytes(&chunk->out, bytes_of(value->bytes.at + offset, size));
     return size;
 }
 
 struct bytes range_chunk_end(struct range_chunk *chunk, uint16_t range, uint8_t kind)
 {
     ASSERT(chunk->entries > 0);
-    uint8_t *at = chunk->at;
+    uint8_t *at = chunk->out.at;
     store_u32(at, MAGIC);
-    store_u32(at + 8, (uint32_t)chunk->size);
+    store_u32(at + 8, (uint32_t)chunk->out.size);
     store_u32(at + 12, chunk->entries);
     store_u16(at + 16, range);
     at[18] = kind;
     memset(at + 19, 0, RANGE_CHUNK_FRONT - 19);
-    store_u32(at + 4, crc32c(0, at + 8, chunk->size - 8));
-    return bytes_of(at, chunk->size);
+    store_u32(at + 4, crc32c(0, at + 8, chunk->out.size - 8));
+    return bytes_of(at, chunk->out.size);
 }
 
 enum err range_chunk_open(

@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 
+#include "base/buffer.h"
 #include "base/bytes.h"
 #include "base/err.h"
 #include "storage/memtable.h"
@@ -26,9 +27,7 @@ enum {
 
 /* A chunk that is being written. */
 struct range_chunk {
-    uint8_t *at;
-    size_t capacity;
-    size_t size;
+    struct buffer out; /* a buffer_fixed(); its front is written last */
     uint32_t entries;
 };
 

@@ -32,7 +32,7 @@ Test(expiry_heap, gives_the_earliest_first_and_nothing_that_is_not_due)
         taken++;
     }
     cr_assert(taken > 4000 && taken < 6000);
-    cr_assert_eq((size_t)taken + heap.count, 10000);
+    cr_assert_eq((size_t)taken + heap.entries.count, 10000);
     cr_assert(heap.bytes > 0);
     expiry_heap_deinit(&heap);
 }
