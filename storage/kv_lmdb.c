@@ -202,11 +202,11 @@ static void on_lmdb_assert(MDB_env *env, const char *message)
     fault_raise(message);
 }
 
-static int txn_begin(MDB_env *env, unsigned flags, MDB_txn **txn_out)
+int lmdb_txn_begin(MDB_env *env, MDB_txn **txn_out)
 {
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
-    int code = mdb_txn_begin(env, NULL, flags, txn_out);
+    int code = mdb_txn_begin(env, NULL, MDB_RDONLY, txn_out);
     fault_guard_end(&guard);
     return code;
 }
@@ -229,7 +229,7 @@ int lmdb_entry_get(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *stored
     return code;
 }
 
-static int cursor_new(MDB_txn *txn, MDB_dbi database, MDB_cursor **cursor_out)
+int lmdb_cursor_new(MDB_txn *txn, MDB_dbi database, MDB_cursor **cursor_out)
 {
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
@@ -269,7 +269,7 @@ static enum err lmdb_read_begin(struct kv *kv, struct kv_read **read_out)
     if (read == NULL) return ERR_NOMEM;
     read->kv = kv;
     snapshot_enter(kv);
-    int code = txn_begin(kv->env, MDB_RDONLY, &read->txn);
+    int code = lmdb_txn_begin(kv->env, &read->txn);
     if (code != MDB_SUCCESS) {
         snapshot_leave(kv);
         free(read);
@@ -328,7 +328,7 @@ static void read_again(struct kv_read *read)
     if (read->spoiled != NULL) {
         mdb_txn_reset(read->txn);
         (void)!txn_renew(read->txn); /* as above */
-    } else if (txn_begin(read->kv->env, MDB_RDONLY, &again) == MDB_SUCCESS) {
+    } else if (lmdb_txn_begin(read->kv->env, &again) == MDB_SUCCESS) {
         read->spoiled = read->txn;
         read->txn = again;
     }
@@ -431,7 +431,7 @@ static enum err lmdb_counts(struct kv_read *read, uint16_t range,
     ASSERT(read->active);
     uint32_t database = read->kv->range_count + OTHER_COUNTS;
     MDB_cursor *cursor;
-    int code = cursor_new(read->txn, read->kv->counts, &cursor);
+    int code = lmdb_cursor_new(read->txn, read->kv->counts, &cursor);
     if (code != MDB_SUCCESS) return read_result(read, database, code);
     uint8_t front[COUNT_NAME];
     MDB_val key = lmdb_count_name(front, range, NULL), stored;
@@ -502,7 +502,7 @@ static enum err lmdb_cursor_open(struct kv_read *read, uint16_t range, void **cu
     if (cursor == NULL) return ERR_NOMEM;
     cursor->read = read;
     cursor->range = range;
-    int code = cursor_new(read->txn, read->kv->ranges[range], &cursor->lmdb);
+    int code = lmdb_cursor_new(read->txn, read->kv->ranges[range], &cursor->lmdb);
     if (code != MDB_SUCCESS) {
         free(cursor);
         return read_result(read, range, code);
@@ -588,7 +588,7 @@ static int enter_long(struct cursor *cursor, struct bytes from)
     struct lmdb_long_walk *walk = cursor->long_walk;
     if (walk == NULL) return ENOMEM;
     if (walk->pieces == NULL) {
-        int code = cursor_new(mdb_cursor_txn(cursor->lmdb), kv->pieces, &walk->pieces);
+        int code = lmdb_cursor_new(mdb_cursor_txn(cursor->lmdb), kv->pieces, &walk->pieces);
         if (code != MDB_SUCCESS) return code;
     }
     struct bytes head = bytes_of(cursor->key.mv_data, KEY_PIECE);
@@ -702,7 +702,7 @@ static enum err lmdb_expired(struct kv_read *read, struct kv_expiry from, int64_
     ASSERT(read->active);
     uint32_t database = read->kv->range_count + OTHER_EXPIRY;
     MDB_cursor *cursor;
-    int code = cursor_new(read->txn, read->kv->expiry, &cursor);
+    int code = lmdb_cursor_new(read->txn, read->kv->expiry, &cursor);
     if (code != MDB_SUCCESS) return read_result(read, database, code);
     uint8_t start[EXPIRY_FRONT + KEY_NAME_MAX], long_key[KEY_SIZE_MAX_STORED];
     if (from.ms < 1) from = (struct kv_expiry){.ms = 1};
@@ -847,7 +847,7 @@ static enum err databases_open(struct kv *kv, bool grows)
     MDB_txn *txn;
     MDB_stat stat;
     bool lacks_last = false;
-    int code = txn_begin(kv->env, MDB_RDONLY, &txn);
+    int code = lmdb_txn_begin(kv->env, &txn);
     if (code != MDB_SUCCESS) return lmdb_err(code);
     bool fresh = mdb_env_stat(kv->env, &stat) == MDB_SUCCESS && stat.ms_entries == 0;
     if (fresh && !kv->read_only) {
@@ -997,10 +997,9 @@ static bool free_next(MDB_cursor *cursor, uint64_t *txn, uint64_t *pages_out)
 
 static uint64_t free_pages(MDB_txn *txn)
 {
-    enum { FREE_DBI = 0 }; /* LMDB's own */
     MDB_cursor *cursor;
     uint64_t total = 0, id = 0, pages;
-    if (cursor_new(txn, FREE_DBI, &cursor) != MDB_SUCCESS) return 0;
+    if (lmdb_cursor_new(txn, FREE_LISTS, &cursor) != MDB_SUCCESS) return 0;
     while (free_next(cursor, &id, &pages))
         total += pages;
     mdb_cursor_close(cursor);

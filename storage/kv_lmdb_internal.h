@@ -27,6 +27,7 @@ enum {
     GROW_WAIT_S = 10,
     META_FRONT = 4,
     META_MAX = 64 << 10,
+    FREE_LISTS = 0, /* the MDB_dbi of LMDB's lists of free pages */
 };
 #define SUM_FORMAT "sum/%05u"
 /* In the store's folder: the last process ended because of damage, and this says where. */
@@ -133,7 +134,10 @@ void lmdb_note_unreadable(struct kv *kv, uint32_t database);
 /* Doubles the map; no write transaction may be open. False: it cannot grow now. */
 bool lmdb_map_grow(struct kv *kv);
 
-/* mdb_get() and mdb_cursor_get(), which return MDB_CORRUPTED after a fault (fault.h). */
+/* A read-only mdb_txn_begin(), mdb_cursor_open(), mdb_get() and mdb_cursor_get(), which return MDB_CORRUPTED after a
+ * fault (fault.h). */
+int lmdb_txn_begin(MDB_env *env, MDB_txn **txn_out);
+int lmdb_cursor_new(MDB_txn *txn, MDB_dbi database, MDB_cursor **cursor_out);
 int lmdb_entry_get(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *stored);
 int lmdb_cursor_move(MDB_cursor *cursor, MDB_val *key, MDB_val *stored, MDB_cursor_op move);
 /* The value of an entry; ERR_CORRUPT fills in its version as stored. */

@@ -26,7 +26,6 @@
 
 enum {
     PAGE = 4096,
-    FREE_LISTS = 0, /* LMDB's own database */
     FRONT_PAGES = 4096, /* of those that LMDB takes next: they keep their blocks */
     RUN_LEAST = 4, /* pages: a smaller hole is not worth its place in the file's map */
     MOVE_PAGES = 64, /* at a time: others wait for what comes free, and may be faster */
@@ -95,16 +94,6 @@ static bool take_list(struct pages *pages, MDB_cursor *cursor)
     return more && !pages->damaged;
 }
 
-static int begin(struct kv *kv, MDB_txn **txn_out, MDB_cursor **cursor_out)
-{
-    struct fault_guard guard;
-    if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
-    int code = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, txn_out);
-    if (code == MDB_SUCCESS) code = mdb_cursor_open(*txn_out, FREE_LISTS, cursor_out);
-    fault_guard_end(&guard);
-    return code;
-}
-
 /* All free pages but the first `front`; `newest`: those that the last transaction freed, too. kv->writer is held.
  * free() the marks. */
 static enum err find_pages(struct kv *kv, uint64_t front, bool newest, struct pages *pages)
@@ -112,7 +101,8 @@ static enum err find_pages(struct kv *kv, uint64_t front, bool newest, struct pa
     MDB_txn *txn = NULL;
     MDB_cursor *cursor = NULL;
     MDB_envinfo info;
-    int code = begin(kv, &txn, &cursor);
+    int code = lmdb_txn_begin(kv->env, &txn);
+    if (code == MDB_SUCCESS) code = lmdb_cursor_new(txn, FREE_LISTS, &cursor);
     if (code == MDB_SUCCESS) {
         mdb_env_info(kv->env, &info);
         *pages = (struct pages){
