@@ -380,11 +380,10 @@ static enum err take_lock(
         openat(folder_fd, "lock", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
     if (fd < 0) {
         bool permission = errno == EACCES || errno == EPERM || errno == EROFS;
-        enum err err = permission ? ERR_PERMISSION : err_from_errno(errno);
-        snprintf(detail, detail_size, "%s cannot be written to (%s); %s.", path, strerror(errno),
+        return err_explain(permission ? ERR_PERMISSION : err_from_errno(errno), detail, detail_size,
+            "%s cannot be written to (%s); %s.", path, strerror(errno),
             permission ? "make it writable for this user, or run as its owner"
                        : "check the file system it is on");
-        return err;
     }
     int locked = flock(fd, LOCK_EX | LOCK_NB);
     if (locked != 0 && (errno == EWOULDBLOCK || errno == EINTR)) {
@@ -469,11 +468,10 @@ static enum err open_path(
     int fd = file_open_folder(AT_FDCWD, path);
     if (fd < 0 && errno == ENOENT && !existing) {
         if (mkdir(path, 0700) != 0 && errno != EEXIST) {
-            enum err err = err_from_errno(errno);
-            snprintf(detail, detail_size, "%s cannot be created (%s); %s.", path, strerror(errno),
+            return err_explain(errno == EROFS ? ERR_PERMISSION : err_from_errno(errno), detail,
+                detail_size, "%s cannot be created (%s); %s.", path, strerror(errno),
                 errno == ENOENT ? "create the folder above it first"
                                 : "check the permissions of the folder above it");
-            return errno == EROFS ? ERR_PERMISSION : err;
         }
         fd = file_open_folder(AT_FDCWD, path);
     }

@@ -22,13 +22,8 @@ bool folder_name_valid(const char *name)
 {
     size_t size = strnlen(name, sizeof((struct folder_identity *)0)->name);
     if (size == 0 || size >= sizeof((struct folder_identity *)0)->name) return false;
-    for (size_t i = 0; i < size; i++) {
-        char c = name[i];
-        bool fine = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-            c == '_' || c == '-' || (c == '.' && i > 0);
-        if (!fine) return false;
-    }
-    return true;
+    const char *allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    return name[0] != '.' && strspn(name, allowed) == size;
 }
 
 size_t folder_identity_encode(char *at, const struct folder_identity *identity)
