@@ -112,10 +112,7 @@ void range_table_outcome(struct range_table *table, bool committed)
 {
     for (uint32_t range = 0; range < table->ranges; range++) {
         struct range_slot *slot = &table->slots[range];
-        if (slot->touched && committed) {
-            slot->stored = slot->written;
-            slot->in_store = true;
-        }
+        if (slot->touched && committed) slot->stored = slot->written;
         slot->touched = false;
     }
 }

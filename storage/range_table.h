@@ -19,7 +19,7 @@ struct range_slot {
     /* the rest under order */
     struct range_meta stored;
     struct range_meta written; /* by the transaction under way */
-    bool in_store;
+    bool in_store; /* range_table_load() has found a meta */
     bool touched; /* `written` is valid */
 };
 

@@ -568,7 +568,6 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
         out->prev_offset = r->end_offset;
     }
     r->report->recovered = r->report->last = out->end;
-    r->report->slots = (uint32_t)r->count;
     r->report->torn_tail = err == OK && r->looks_torn;
     if (err == OK && config->accept_loss != 0) {
         return EXPLAIN(r->report, ERR_INVALID,
@@ -724,7 +723,6 @@ enum err wal_verify(const struct wal_config *config, void (*found)(void *ctx, co
     }
     if (err == OK) {
         report->last = r.expected - 1;
-        report->slots = (uint32_t)r.count;
         report->torn_tail = r.looks_torn && r.damages == 0;
     }
     recovery_deinit(&r);

@@ -666,7 +666,6 @@ enum err wal_open(
     }
     slots_maintain(wal);
     report->last = counter_get(&wal->durable);
-    report->slots = slot_count(wal);
     *wal_out = wal;
     return OK;
 out:

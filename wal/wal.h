@@ -80,7 +80,6 @@ struct wal_recovery {
     uint64_t bytes;
     lsn_t recovered; /* where the log ended */
     lsn_t last; /* now: the MARK that opens the new segment included */
-    uint32_t slots;
     bool torn_tail;
     char detail[256];
 };
