@@ -15,8 +15,7 @@ static void review_lane(struct lane *lane)
 
 static void review(struct transport *transport)
 {
-    for (size_t i = 0; i < transport->inbound_count; i++) {
-        struct link *link = transport->inbound[i];
+    LIST_EACH (&transport->inbound, struct link, in_inbound, link) {
         if (link->session != NULL && session_review(link->session, &transport->seal))
             link_end(link);
     }

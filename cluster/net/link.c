@@ -241,6 +241,7 @@ struct link *link_open(struct transport *transport, struct lane *lane, nng_strea
 
 void link_close(struct link *link)
 {
+    list_remove(&link->in_inbound);
     list_remove(&link->in_ended);
     if (!link->ended) (void)epoll_ctl(link->transport->ready, EPOLL_CTL_DEL, link->file, NULL);
     link->closed = true;

@@ -79,18 +79,10 @@ bool packet_make(struct transport *transport, const uint8_t *key, struct envelop
 
 /* ---- connections to us ---- */
 
-static void inbound_close(struct transport *transport, struct link *link)
-{
-    struct link *last = transport->inbound[--transport->inbound_count];
-    transport->inbound[link->place] = last;
-    last->place = link->place;
-    link_close(link);
-}
-
 static struct link *inbound_find(const struct transport *transport, uint32_t id)
 {
-    for (size_t i = 0; i < transport->inbound_count; i++) {
-        if (transport->inbound[i]->id == id) return transport->inbound[i];
+    LIST_EACH (&transport->inbound, struct link, in_inbound, link) {
+        if (link->id == id) return link;
     }
     return NULL;
 }
@@ -99,31 +91,25 @@ static struct link *inbound_find(const struct transport *transport, uint32_t id)
  * being there first. NULL: there is none that is not new. */
 static struct link *inbound_worst(struct transport *transport)
 {
-    struct link *worst = NULL;
-    uint64_t now = now_ms();
-    for (size_t i = 0; i < transport->inbound_count; i++) {
-        struct link *link = transport->inbound[i];
-        if (link->believed || now - link->since_ms < YOUNG_MS) continue;
-        if (worst == NULL || link->since_ms < worst->since_ms) worst = link;
+    LIST_EACH (&transport->inbound, struct link, in_inbound, link) {
+        if (!link->believed) return now_ms() - link->since_ms < YOUNG_MS ? NULL : link;
     }
-    return worst;
+    return NULL;
 }
 
 static void inbound_add(struct transport *transport, nng_stream *stream)
 {
-    if (transport->inbound_count == INBOUND_MAX) {
+    if (transport->inbound.count == INBOUND_MAX) {
         struct link *worst = inbound_worst(transport);
         COUNT(transport, dropped_connections, 1);
         if (worst == NULL) {
             stream_drop(stream);
             return;
         }
-        inbound_close(transport, worst);
+        link_close(worst);
     }
     struct link *link = link_open(transport, NULL, stream);
-    if (link == NULL) return;
-    link->place = transport->inbound_count;
-    transport->inbound[transport->inbound_count++] = link;
+    if (link != NULL) list_append(&transport->inbound, &link->in_inbound);
 }
 
 static void accept_next(struct transport *transport)
@@ -507,7 +493,7 @@ static void inbound_ended(struct transport *transport, struct link *link)
 {
     uint16_t node;
     bool control = trust_pipe_gone(&transport->trust, link->id, &node);
-    inbound_close(transport, link);
+    link_close(link);
     if (!control) return;
     struct peer *peer = transport->peers[node];
     if (peer == NULL || !peer->up) return;
@@ -577,10 +563,8 @@ static void lane_watch(struct lane *lane)
 static void close_replaced(struct transport *transport)
 {
     uint64_t now = now_ms();
-    for (size_t i = transport->inbound_count; i-- > 0;) {
-        struct link *link = transport->inbound[i];
-        if (link->replaced_ms != 0 && now - link->replaced_ms >= REDIAL_MS)
-            inbound_close(transport, link);
+    LIST_EACH (&transport->inbound, struct link, in_inbound, link) {
+        if (link->replaced_ms != 0 && now - link->replaced_ms >= REDIAL_MS) link_close(link);
     }
 }
 
@@ -730,8 +714,8 @@ static void transport_free(struct transport *transport)
         stream_drop(stream);
     LIST_EACH (&transport->all_peers, struct peer, link, peer)
         peer_forget(transport, peer);
-    while (transport->inbound_count > 0)
-        inbound_close(transport, transport->inbound[0]);
+    LIST_EACH (&transport->inbound, struct link, in_inbound, link)
+        link_close(link);
     while (inbox_pop(&transport->inbox, 0, &item)) {
         if (item.link->packets == 0) free(item.link);
         free(item.memory);

@@ -69,7 +69,7 @@ struct link {
     struct transport *transport;
     struct lane *lane; /* whose it is; NULL: a connection to us */
     uint32_t id; /* not 0; no other has had it */
-    size_t place; /* in transport->inbound */
+    struct list_link in_inbound; /* of the transport, if the link was accepted */
     uint64_t since_ms;
     uint64_t replaced_ms; /* since when its sender speaks on another; 0: it does not */
     nng_stream *stream;
@@ -232,8 +232,7 @@ struct transport {
     struct seal seal;
     struct peer **peers; /* by node */
     struct list all_peers;
-    struct link *inbound[INBOUND_MAX];
-    size_t inbound_count;
+    struct list inbound; /* accepted links, the oldest first */
     uint32_t links; /* the id of the newest */
     uint64_t seq[NET_LANES]; /* of the last packet of frames */
     /* when another version, another secret, a program without ephemeral keys was last told of; 0: never */
