@@ -167,8 +167,8 @@ static bool run_is_full(const struct run *run)
     return run->count == RUN_ENTRIES || run->bytes > RUN_BYTES;
 }
 
-static void feed_entry(struct replica_host *host, struct feed *feed, uint16_t id, lsn_t lsn,
-    const struct entry_record *record)
+static void feed_entry(
+    struct replica_host *host, struct feed *feed, uint16_t id, const struct entry_record *record)
 {
     if (id >= host->group_slots || !feed->ranges[id].needs || feed->ranges[id].missed) return;
     struct group *group = host->groups[id];
@@ -191,7 +191,6 @@ static void feed_entry(struct replica_host *host, struct feed *feed, uint16_t id
         feed->ranges[id].missed = true;
         return;
     }
-    entry->lsn = lsn;
     run->entries[run->count++] = entry;
     run->bytes += entry->size + sizeof *entry;
     if (run_is_full(run)) run_send(host, feed, id);
@@ -203,7 +202,7 @@ static void feed_record(struct replica_host *host, struct feed *feed, struct wal
     uint16_t id;
     feed->after = record.lsn;
     while (entry_record_next(&record, &id, &entry) == OK)
-        feed_entry(host, feed, id, feed->after, &entry);
+        feed_entry(host, feed, id, &entry);
 }
 
 /* Some range takes what comes next. */

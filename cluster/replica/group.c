@@ -30,6 +30,12 @@ static struct raft_settings group_settings(const struct replica_host *host)
     };
 }
 
+/* The present time for a Raft core, whose own clock stands still while its group is at rest. */
+static uint64_t core_now_ms(const struct replica_host *host)
+{
+    return host->config.leases ? host_lease_ms(host) : host->now_mono_ms;
+}
+
 struct group *group_create(
     struct replica_host *host, uint16_t id, const struct raft_restore *restore)
 {
@@ -46,8 +52,7 @@ struct group *group_create(
     }
     struct raft_settings settings = group_settings(host);
     uint64_t random = hash64(seed + host->config.number, bytes_of(&id, sizeof id));
-    uint64_t now_ms = settings.leases ? host_lease_ms(host) : host->now_mono_ms;
-    raft_init(&group->raft, host->config.number, &settings, restore, random, now_ms);
+    raft_init(&group->raft, host->config.number, &settings, restore, random, core_now_ms(host));
     entries_reset(&group->entries, restore->first);
     group->applied = restore->first - 1;
     group->applied_term = restore->first_term;
@@ -343,17 +348,6 @@ static void add_noop(struct group *group, uint64_t index)
     group_log(group, entry);
 }
 
-/* The core's time, which stood still if the group was at rest. */
-static void refresh_clock(struct group *group)
-{
-    const struct replica_host *host = group->host;
-    if (!host->config.leases) {
-        raft_clock(&group->raft, host->now_mono_ms);
-    } else {
-        raft_clock(&group->raft, host_lease_ms(host));
-    }
-}
-
 /* What is kept without a leader may be with a majority of the voters before only. */
 static bool may_leave(const struct group *group)
 {
@@ -368,7 +362,7 @@ bool group_propose_config(struct group *group, const struct raft_config *config)
     size_t size = raft_config_encode(bytes, config);
     struct entry *entry = entry_copy(0, group->raft.term, ENTRY_CONFIG, bytes_of(bytes, size));
     if (entry == NULL) return false;
-    refresh_clock(group);
+    raft_clock(&group->raft, core_now_ms(group->host));
     entry->index = raft_propose_config(&group->raft, config);
     if (entry->index == 0) {
         free(entry);
@@ -618,7 +612,7 @@ bool group_transfer(struct group *group, uint16_t to)
 
 struct group *group_make(struct replica_host *host, uint32_t id)
 {
-    if (id >= host->group_slots) return NULL;
+    if (id > host->group_slots) return NULL;
     if (host->groups[id] != NULL) return host->groups[id];
     struct raft_restore restore = {.first = 1};
     return group_create(host, (uint16_t)id, &restore);
@@ -628,7 +622,7 @@ struct group *group_make(struct replica_host *host, uint32_t id)
 static void step(struct group *group, const struct raft_message *message, const uint64_t *terms,
     const struct raft_config *const *configs, uint32_t count, struct raft_accept *accept_out)
 {
-    refresh_clock(group);
+    raft_clock(&group->raft, core_now_ms(group->host));
     if (!catchup_may_vote(group, message)) return;
     raft_step(&group->raft, message, terms, configs, count, accept_out);
     /* a leader speaks to those only who are in its group */

@@ -36,19 +36,12 @@ enum err recovery_on_range(void *ctx, uint16_t range, const struct range_meta *m
     return OK;
 }
 
-/* Returns the range's group, an empty one if there was none; NULL: no memory. */
-static struct group *restored(struct replica_host *host, uint16_t id)
-{
-    struct group *group = host->groups[id];
-    return group != NULL ? group : group_create(host, id, &(struct raft_restore){.first = 1});
-}
-
 static enum err replay_entry(
     struct replica_host *host, uint16_t id, lsn_t lsn, const struct entry_record *record)
 {
     ASSERT(host->opening); /* the core takes entries of the log before its first step only */
     if (id > host->group_slots) return ERR_CORRUPT;
-    struct group *group = restored(host, id);
+    struct group *group = group_make(host, id);
     if (group == NULL) return ERR_NOMEM;
     struct raft *raft = &group->raft;
     group->log_lsn = lsn;
@@ -88,7 +81,7 @@ static enum err replay_hard(struct replica_host *host, const struct wal_record *
     uint16_t vote;
     TRY(hard_record_decode(record->payload, &term, &vote));
     if (record->group > host->group_slots) return ERR_CORRUPT;
-    struct group *group = restored(host, (uint16_t)record->group);
+    struct group *group = group_make(host, (uint16_t)record->group);
     if (group == NULL) return ERR_NOMEM;
     group->log_lsn = record->lsn;
     /* the store may know a newer one: its metadata can be younger than this part of the log */
@@ -173,7 +166,7 @@ lsn_t recovery_low_water(void *ctx)
 /* The founding configuration is the first entry of every range's log: what a restart finds there is all it needs. */
 static enum err found_group(struct replica_host *host, uint16_t id)
 {
-    struct group *group = group_create(host, id, &(struct raft_restore){.first = 1});
+    struct group *group = group_make(host, id);
     if (group == NULL) return ERR_NOMEM;
     struct raft_config config = {.voter_count = 1};
     config.voters[0] = host->config.number;

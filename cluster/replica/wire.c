@@ -118,9 +118,8 @@ static void send_frame(struct replica_host *host, struct outbox *outbox, enum ne
     if (lane == NET_CONTROL) outbox->lazy_ns = 0;
 }
 
-/* Returns the frame that a message of this size goes into; NULL: there is no such peer. */
-static struct buffer *frame_for(
-    struct replica_host *host, uint16_t to, enum net_lane lane, size_t size)
+uint8_t *wire_reserve(struct replica_host *host, uint16_t to, enum net_lane lane,
+    enum wire_type type, uint32_t group, size_t size)
 {
     ASSERT(message_size(size) <= NET_FRAME_MAX);
     struct outbox *outbox = outbox_of(host, to);
@@ -129,15 +128,8 @@ static struct buffer *frame_for(
     size_t used = buffer_view(&buffer->frame).size;
     if (used > 0 && used + message_size(size) > FRAME_BYTES) send_frame(host, outbox, lane);
     buffer->urgent = true;
-    return &buffer->frame;
-}
-
-uint8_t *wire_reserve(struct replica_host *host, uint16_t to, enum net_lane lane,
-    enum wire_type type, uint32_t group, size_t size)
-{
-    struct buffer *frame = frame_for(host, to, lane, size);
-    uint8_t *at = frame == NULL ? NULL : message_reserve(frame, (uint16_t)type, group, size);
-    if (frame != NULL && at == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
+    uint8_t *at = message_reserve(&buffer->frame, (uint16_t)type, group, size);
+    if (at == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
     return at;
 }
 
@@ -192,10 +184,11 @@ bool wire_send_pieces(struct replica_host *host, uint16_t to, enum net_lane lane
 {
     if (head.size + body.size > PART_BYTES)
         return send_parts(host, to, lane, type, group, head, body);
-    struct buffer *frame = frame_for(host, to, lane, head.size + body.size);
-    bool put = frame != NULL && message_put(frame, (uint16_t)type, group, head, body);
-    if (frame != NULL && !put) wire_dropped(host, NODE_DROP_NO_MEMORY);
-    return put;
+    uint8_t *at = wire_reserve(host, to, lane, type, group, head.size + body.size);
+    if (at == NULL) return false;
+    if (head.size > 0) memcpy(at, head.at, head.size);
+    if (body.size > 0) memcpy(at + head.size, body.at, body.size);
+    return true;
 }
 
 void wire_send(struct replica_host *host, uint16_t to, enum net_lane lane, enum wire_type type,
