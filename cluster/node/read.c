@@ -17,8 +17,7 @@ static struct value pending_value(const struct pending_entry *entry)
     };
 }
 
-/* expired keys are found too */
-static enum err get_raw(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= EFFECT_KEY_MAX); /* it is copied */
@@ -64,7 +63,7 @@ enum err read_with_expired(struct node *node, enum node_view view, uint16_t rang
 {
     enum err err = OK;
     if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
-    if (err == OK) err = get_raw(node, view, range, bucket, key, value_out);
+    if (err == OK) err = read_as_stored(node, view, range, bucket, key, value_out);
     struct group *group = group_of(&node->host, range);
     if (err != OK && group != NULL) copy_note_damage(group, err);
     return err;
@@ -158,8 +157,8 @@ static void walk_pending(void *ctx, const struct pending_entry *entry)
     if (walk->stopped || entry->effect.kind != EFFECT_PUT) return;
     struct value value;
     /* what the committed state has was visited there, with its pending value */
-    if (get_raw(walk->node, NODE_COMMITTED, entry->effect.range, walk->bucket, entry->effect.key,
-            &value) == OK)
+    if (read_as_stored(walk->node, NODE_COMMITTED, entry->effect.range, walk->bucket,
+            entry->effect.key, &value) == OK)
         return;
     value = pending_value(entry);
     if (has_expired(walk->node, entry->effect.range, walk->bucket, &value)) return;

@@ -24,24 +24,6 @@ enum { STAGE_MASK = 0x0f, FLAG_CURRENT = 0x10, FLAG_UPGRADING = 0x20, LEGACY_COU
 /* How many u64 follow that byte. */
 enum { LEGACY_FIGURES = 3, FIGURES = 2 + USE_KINDS };
 
-static enum err get(struct node *node, const struct group *group, enum node_view view,
-    uint16_t bucket, struct bytes key, struct bytes *value_out)
-{
-    const struct pending_entry *entry;
-    uint8_t stored[KEY_SIZE_MAX_STORED];
-    struct value value = {0};
-    enum pending_found found = view == NODE_COMMITTED
-        ? PENDING_MISS
-        : pending_find(&group->pending, group->id, bucket, key, &entry);
-    if (found == PENDING_GONE) return ERR_NOT_FOUND;
-    if (found == PENDING_MISS) {
-        TRY(engine_get(
-            node->host.engine, group->id, effect_stored_key(stored, bucket, key), &value));
-    }
-    *value_out = found == PENDING_VALUE ? entry->effect.value : value.bytes;
-    return OK;
-}
-
 /* ---- records ---- */
 
 static size_t head_size(bool legacy)
@@ -54,9 +36,10 @@ enum err use_read(struct node *node, const struct group *group, enum node_view v
 {
     uint8_t key[USE_KEY_SIZE];
     int64_t figures[FIGURES] = {0};
-    struct bytes value;
+    struct value stored;
     store_u16_be(key, bucket);
-    TRY(get(node, group, view, USE_BUCKET, bytes_of(key, sizeof key), &value));
+    TRY(read_as_stored(node, view, group->id, USE_BUCKET, bytes_of(key, sizeof key), &stored));
+    struct bytes value = stored.bytes;
     if (value.size == 0) return ERR_CORRUPT;
     bool legacy = value.at[0] <= LEGACY_COUNTED;
     size_t head = head_size(legacy);
@@ -127,9 +110,10 @@ enum err use_weigh(enum use_kind kind, struct bytes key, struct bytes value, int
 enum err use_read_size(struct node *node, const struct group *group, enum node_view view,
     uint16_t bucket, const uint8_t id[VALUE_ID_SIZE], int64_t *bytes_out)
 {
-    struct bytes value;
-    TRY(get(node, group, view, NODE_SIZE_BUCKETS + bucket, bytes_of(id, VALUE_ID_SIZE), &value));
-    return decode_size(value, bytes_out);
+    struct value value;
+    struct bytes key = bytes_of(id, VALUE_ID_SIZE);
+    TRY(read_as_stored(node, view, group->id, NODE_SIZE_BUCKETS + bucket, key, &value));
+    return decode_size(value.bytes, bytes_out);
 }
 
 static bool note_record(void *ctx, struct bytes stored, const struct value *value)
@@ -182,10 +166,10 @@ static enum err growth_by(struct node *node, const struct group *group, enum nod
     enum use_kind kind = use_kind_of(effect->bucket);
     bool puts = effect->kind == EFFECT_PUT;
     int64_t before = 0, after = 0;
-    struct bytes old;
-    enum err found = get(node, group, view, effect->bucket, effect->key, &old);
+    struct value old;
+    enum err found = read_as_stored(node, view, group->id, effect->bucket, effect->key, &old);
     if (found != OK && found != ERR_NOT_FOUND) return found;
-    if (found == OK) TRY(use_weigh(kind, effect->key, old, &before));
+    if (found == OK) TRY(use_weigh(kind, effect->key, old.bytes, &before));
     if (puts) TRY(use_weigh(kind, effect->key, effect->value, &after));
     *growth_out = (struct quota_amount){{puts - (found == OK), after - before}};
     return OK;
@@ -197,11 +181,11 @@ static enum err resize(
     struct node *node, const struct group *group, uint16_t bucket, struct use_size *size)
 {
     uint8_t key[DELETED_KEY_SIZE];
-    struct bytes chore;
+    struct value chore;
     int64_t before = 0;
     enum err err = use_read_size(node, group, NODE_PENDING, bucket, size->id, &before);
     if (err == ERR_NOT_FOUND && size->bytes > 0) {
-        err = get(node, group, NODE_PENDING, NODE_CHORE_BUCKETS + bucket,
+        err = read_as_stored(node, NODE_PENDING, group->id, NODE_CHORE_BUCKETS + bucket,
             chore_deleted_key(size->id, key), &chore);
         if (err == OK) return ERR_NOT_FOUND;
         if (err == ERR_NOT_FOUND) err = OK;
