@@ -1,3 +1,4 @@
+#include "base/array.h"
 #include "base/check.h"
 #include "base/codec.h"
 #include "cluster/map/place.h"
@@ -41,9 +42,7 @@ static struct place_range get_range(struct codec_reader *in)
     codec_expect(in, range.count <= PLACE_REPLICAS_MAX && (leader < range.count || leader == 0));
     for (uint32_t i = 0; i < range.count && !in->failed; i++) {
         range.nodes[i] = codec_get_u16(in);
-        codec_expect(in, range.nodes[i] != 0);
-        for (uint32_t j = 0; j < i; j++)
-            codec_expect(in, range.nodes[j] != range.nodes[i]);
+        codec_expect(in, range.nodes[i] != 0 && !array_has_u16(range.nodes, i, range.nodes[i]));
     }
     if (!in->failed) range.leader = range.nodes[leader];
     return range;

@@ -36,14 +36,11 @@ enum err level_open(struct node *node, char *detail, size_t detail_size)
     char why[MEMBERS_DETAIL_MAX];
     node->membership.prepared = RELEASE_FIRST;
     program.lowest = RELEASE_FIRST; /* the level may have risen since */
-    if (!members_understand(table, &program, why)) {
-        snprintf(detail, detail_size, "%s", why);
-        return ERR_UNSUPPORTED;
-    }
+    if (!members_understand(table, &program, why))
+        return err_explain(ERR_UNSUPPORTED, detail, detail_size, "%s", why);
     if (prepare(node, table->goal > node->config.level ? table->goal : node->config.level))
         return OK;
-    snprintf(detail, detail_size, "the folder's identity file cannot be written");
-    return ERR_IO;
+    return err_explain(ERR_IO, detail, detail_size, "the folder's identity file cannot be written");
 }
 
 /* Whoever is alone need not wait for anybody, nor for itself to say so. */

@@ -206,8 +206,7 @@ static bool put_cluster(struct node *node, const struct members_decision *decisi
 /* logs what was decided; 0: nothing to log, or not now */
 ticket_t membership_propose(struct node *node, const struct members_decision *decision)
 {
-    if (!decision->accepted || !node_serves(node, META_RANGE)) return 0;
-    if (!membership_is_changed(decision)) return 0;
+    if (!membership_is_changed(decision) || !node_serves(node, META_RANGE)) return 0;
     /* decided by the table as applied: no change may be under way that the decision does not know of */
     const struct group *meta = node->host.groups[META_RANGE];
     ASSERT(meta->raft.role == RAFT_LEADER);

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "base/text.h"
 #include "cluster/node/membership_internal.h"
 
 /* Leaders tell everybody how their ranges are doing: who has a copy, how far it is, and a hash to compare. What a node
@@ -16,15 +17,15 @@ enum {
 
 /* By number, and first those who vote: there may be more copies than places. */
 static uint32_t sort_in(
-    struct node_replica *out, uint32_t count, uint32_t max, const struct node_replica *replica)
+    struct node_replica *out, uint32_t count, const struct node_replica *replica)
 {
     uint32_t at = count;
     while (at > 0 &&
         (replica->voter != out[at - 1].voter ? replica->voter
                                              : replica->number < out[at - 1].number))
         at--;
-    if (at == max) return count;
-    uint32_t kept = count < max ? count : max - 1;
+    if (at == REPLICAS_TOLD) return count;
+    uint32_t kept = count < REPLICAS_TOLD ? count : REPLICAS_TOLD - 1;
     memmove(out + at + 1, out + at, (kept - at) * sizeof *out);
     out[at] = *replica;
     return kept + 1;
@@ -32,7 +33,7 @@ static uint32_t sort_in(
 
 /* Whoever the configuration names, also one that the table here does not know yet: a replica that is not named gives up
  * its data. */
-static uint32_t replicas_of(struct group *group, struct node_replica *out, uint32_t max)
+static uint32_t replicas_of(struct group *group, struct node_replica out[REPLICAS_TOLD])
 {
     const struct raft *raft = &group->raft;
     uint16_t self = group->host->config.number;
@@ -54,7 +55,7 @@ static uint32_t replicas_of(struct group *group, struct node_replica *out, uint3
             .voter = raft_config_is_voter(&raft->config, progress->node),
             .whole = copy_of_peer_is_whole(group, progress),
             .match = progress->match};
-        count = sort_in(out, count, max, &replica);
+        count = sort_in(out, count, &replica);
     }
     return count;
 }
@@ -96,7 +97,7 @@ static struct range_report report_of(struct group *group)
     const struct lead *lead = lead_of(group);
     if (lead->keys_ns != 0 && group->host->now_ns - lead->keys_ns < (uint64_t)COUNTED_MS * 1000000)
         report.keys = lead->keys + 1;
-    report.count = replicas_of(group, report.replicas, REPLICAS_TOLD);
+    report.count = replicas_of(group, report.replicas);
     for (uint32_t i = 0; i < report.count; i++) {
         /* what this leader may say it has is what a restart would find */
         if (report.replicas[i].local) report.replicas[i].match = raft->persisted;
@@ -392,7 +393,7 @@ void node_range_status(const struct node *node, uint16_t range, struct node_rang
     bool told = group != NULL && report->count > 0 &&
         (report->term >= group->raft.term || report->config_index > group->raft.config_index);
     if (group != NULL && (group->raft.role == RAFT_LEADER || !told)) {
-        out->replica_count = replicas_of(group, out->replicas, 16);
+        out->replica_count = replicas_of(group, out->replicas);
         out->config_index = group->raft.config_index;
     } else {
         out->replica_count = report->count;
@@ -491,13 +492,12 @@ static bool has_lost_majority(const struct node *node, const struct node_range *
     const char *lost[16];
     uint32_t count = lost_voters(node, range, lost);
     if (count == 0) return false;
-    int size = snprintf(detail, detail_size,
+    snprintf(detail, detail_size,
         "range %u has lost its majority; before %s can be given up, start one of its members that "
         "look dead:",
         (unsigned)range->id, name);
-    for (uint32_t i = 0; i < count && (size_t)size < detail_size; i++)
-        size += snprintf(
-            detail + size, detail_size - (size_t)size, "%s %s", i == 0 ? "" : ",", lost[i]);
+    for (uint32_t i = 0; i < count; i++)
+        text_append(detail, detail_size, "%s %s", i == 0 ? "" : ",", lost[i]);
     return true;
 }
 

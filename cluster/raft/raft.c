@@ -378,8 +378,7 @@ static uint64_t take_entries(struct raft *raft, const struct raft_message *messa
         i++;
     }
     if (i == count) return message->index + count;
-    bool room = i == count || raft_log_has_room(raft, index + i, terms[i]);
-    if (!room) return index + i - 1;
+    if (!raft_log_has_room(raft, index + i, terms[i])) return index + i - 1;
     accept_out->first = index + i;
     accept_out->truncates = index + i <= raft->last;
     if (accept_out->truncates) raft_log_truncate(raft, index + i);
@@ -584,8 +583,7 @@ void raft_clock(struct raft *raft, uint64_t now_ms)
 
 void raft_tick(struct raft *raft, uint64_t now_ms)
 {
-    ASSERT(now_ms >= raft->now_ms);
-    raft->now_ms = now_ms;
+    raft_clock(raft, now_ms);
     if (raft->role == RAFT_LEADER) {
         tick_leader(raft);
     } else if (now_ms >= raft->election_at_ms) {

@@ -129,12 +129,25 @@ static void ring_insert(struct swim *swim, uint16_t node)
     swim->ring[other] = node;
 }
 
+/* The probe of `target` that runs; for 0 a free one. NULL: none. */
+static struct swim_probe *probe_of(struct swim *swim, uint16_t target)
+{
+    for (unsigned i = 0; i < SWIM_PROBES_MAX; i++) {
+        if (swim->probes[i].target == target) return &swim->probes[i];
+    }
+    return NULL;
+}
+
+static void probe_drop(struct swim *swim, uint16_t target)
+{
+    struct swim_probe *probe = probe_of(swim, target);
+    if (probe != NULL) probe->target = 0;
+}
+
 /* Probes of and for a node that is no longer what it was. */
 static void forget_work(struct swim *swim, uint16_t node)
 {
-    for (unsigned i = 0; i < SWIM_PROBES_MAX; i++) {
-        if (swim->probes[i].target == node) swim->probes[i].target = 0;
-    }
+    probe_drop(swim, node);
     for (unsigned i = 0; i < SWIM_RELAYS_MAX; i++) {
         if (swim->relays[i].target == node || swim->relays[i].asker == node)
             swim->relays[i].target = 0;
@@ -344,21 +357,6 @@ static unsigned pick(struct swim *swim, unsigned wanted, bool (*fits)(const stru
 }
 
 /* What is known of a member */
-
-/* The probe of `target` that runs; for 0 a free one. NULL: none. */
-static struct swim_probe *probe_of(struct swim *swim, uint16_t target)
-{
-    for (unsigned i = 0; i < SWIM_PROBES_MAX; i++) {
-        if (swim->probes[i].target == target) return &swim->probes[i];
-    }
-    return NULL;
-}
-
-static void probe_drop(struct swim *swim, uint16_t target)
-{
-    struct swim_probe *probe = probe_of(swim, target);
-    if (probe != NULL) probe->target = 0;
-}
 
 static void peer_change(struct swim *swim, struct swim_peer *peer, uint64_t incarnation,
     enum swim_state state, uint16_t accuser)
