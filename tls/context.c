@@ -35,6 +35,14 @@ struct loading {
 #define REFUSE(loading, ...)                                                                       \
     err_explain(ERR_INVALID, (loading)->detail, (loading)->detail_size, __VA_ARGS__)
 
+static enum err refuse_lacking(struct loading *loading, const char *path, const char *what)
+{
+    return REFUSE(loading,
+        "%s holds no %s in PEM form, or a damaged one; name the right file, or make one with "
+        "`duramen cert`",
+        path, what);
+}
+
 static enum err read_file(struct loading *loading, const char *what, const char *path, bool secret)
 {
     input_deinit(&loading->file);
@@ -76,10 +84,7 @@ static enum err load_chain(struct loading *loading)
     }
     sk_X509_INFO_pop_free(items, X509_INFO_free);
     if (count > 0) return err;
-    return REFUSE(loading,
-        "%s holds no certificate in PEM form, or a damaged one; name the right file, or make one "
-        "with `duramen cert`",
-        path);
+    return refuse_lacking(loading, path, "certificate");
 }
 
 static enum err load_key(struct loading *loading)
@@ -94,12 +99,7 @@ static enum err load_key(struct loading *loading)
             "the key %s is encrypted; write it without a passphrase: openssl pkey -in %s -out FILE",
             path, path);
     }
-    if (key == NULL) {
-        return REFUSE(loading,
-            "%s holds no private key in PEM form, or a damaged one; name the right file, or make "
-            "one with `duramen cert`",
-            path);
-    }
+    if (key == NULL) return refuse_lacking(loading, path, "private key");
     bool fits = X509_check_private_key(SSL_CTX_get0_certificate(ssl), key) == 1 &&
         SSL_CTX_use_PrivateKey(ssl, key) == 1;
     EVP_PKEY_free(key);
@@ -135,14 +135,9 @@ static enum err load_authorities(struct loading *loading)
     sk_X509_INFO_pop_free(items, X509_INFO_free);
     if (!added)
         return REFUSE(loading, "the CA file %s cannot be used: %s", path, tls_take_reason());
-    if (sk_X509_num(context->authorities) > 0) {
-        if (loading->config->rules.clients != TLS_CLIENTS_UNASKED) tls_trust_clients(context);
-        return OK;
-    }
-    return REFUSE(loading,
-        "%s holds no certificate in PEM form, or a damaged one; name the right file, or make one "
-        "with `duramen cert`",
-        path);
+    if (sk_X509_num(context->authorities) <= 0) return refuse_lacking(loading, path, "certificate");
+    if (loading->config->rules.clients != TLS_CLIENTS_UNASKED) tls_trust_clients(context);
+    return OK;
 }
 
 static bool set_rules(SSL_CTX *ssl, const struct tls_rules *rules)

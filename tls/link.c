@@ -86,7 +86,7 @@ static int transport_write(BIO *bio, const char *at, size_t size, size_t *size_o
     return 1;
 }
 
-static long transport_control(BIO *bio, int command, long number, void *argument)
+long tls_transport_control(BIO *bio, int command, long number, void *argument)
 {
     (void)bio, (void)number, (void)argument;
     return command == BIO_CTRL_FLUSH;
@@ -98,7 +98,7 @@ BIO_METHOD *tls_transport_open(void)
     if (method == NULL) return NULL;
     BIO_meth_set_read_ex(method, transport_read);
     BIO_meth_set_write_ex(method, transport_write);
-    BIO_meth_set_ctrl(method, transport_control);
+    BIO_meth_set_ctrl(method, tls_transport_control);
     return method;
 }
 

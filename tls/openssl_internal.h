@@ -38,6 +38,8 @@ struct tls_period tls_period_overlap(struct tls_period one, struct tls_period ot
 void tls_trust_clients(struct tls_context *context);
 /* How OpenSSL reads and writes for a link. NULL: no memory. */
 BIO_METHOD *tls_transport_open(void);
+/* The control function of a BIO that holds nothing back: only a flush succeeds. */
+long tls_transport_control(BIO *bio, int command, long number, void *argument);
 /* False: it has no name, or one that is ambiguous or has control characters. */
 bool tls_certificate_name(const X509 *certificate, char name_out[TLS_NAME_MAX]);
 /* The certificates and revocation lists in a file of pem_read(). NULL: one of them is damaged. */

@@ -74,14 +74,6 @@ static int write_socket(BIO *bio, const char *at, int size)
     return (int)sent;
 }
 
-static long control_socket(BIO *bio, int command, long number, void *pointer)
-{
-    (void)bio;
-    (void)number;
-    (void)pointer;
-    return command == BIO_CTRL_FLUSH;
-}
-
 /* Each takes what it needs from a file. False: the file does not have that. */
 typedef bool pem_user(SSL_CTX *tls, const struct input *pem);
 
@@ -178,7 +170,7 @@ static bool make_context(struct remote_context *context)
     context->socket = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "socket without signals");
     if (context->tls == NULL || context->socket == NULL) return false;
     BIO_meth_set_write(context->socket, write_socket);
-    BIO_meth_set_ctrl(context->socket, control_socket);
+    BIO_meth_set_ctrl(context->socket, tls_transport_control);
     verify_servers(context->tls);
     /* RESP and HTTP show by themselves whether an answer is whole */
     SSL_CTX_set_options(context->tls, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_RENEGOTIATION);
