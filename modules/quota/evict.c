@@ -81,11 +81,6 @@ static bool is_random(const struct evictor *evictor)
         policy_of(evictor) == QUOTA_VOLATILE_RANDOM;
 }
 
-static uint64_t now_ns(const struct evictor *evictor)
-{
-    return evictor->host->turn_ns(evictor->host->ctx);
-}
-
 static uint64_t hash_of(const struct evictor *evictor, struct bytes key)
 {
     return hash64(evictor->seed, key);
@@ -94,7 +89,7 @@ static uint64_t hash_of(const struct evictor *evictor, struct bytes key)
 static struct heat_use use_of(const struct evictor *evictor, uint16_t range, uint64_t hash)
 {
     uint64_t since_ns = ledger_range(evictor->ledger, range)->since_ns;
-    return heat_of(evictor->heat, hash, since_ns, now_ns(evictor));
+    return heat_of(evictor->heat, hash, since_ns, quota_now_ns(evictor->host));
 }
 
 /* ---- the pool ---- */
@@ -251,9 +246,10 @@ void evictor_touch(struct evictor *evictor, struct bytes key, bool written)
     uint64_t hash = hash_of(evictor, key);
     bool counts = policy_counts_uses(policy_of(evictor));
     /* a batch that was cut short is run twice */
-    bool repeats =
-        written && counts && heat_of(evictor->heat, hash, 0, now_ns(evictor)).idle_ns == 0;
-    uint8_t risen = repeats ? 0 : heat_touch(evictor->heat, hash, counts, now_ns(evictor));
+    bool repeats = written && counts &&
+        heat_of(evictor->heat, hash, 0, quota_now_ns(evictor->host)).idle_ns == 0;
+    uint8_t risen =
+        repeats ? 0 : heat_touch(evictor->heat, hash, counts, quota_now_ns(evictor->host));
     if (counts && risen != 0 && evictor->news.size < NEWS_MAX) {
         codec_put_u64(&evictor->news, hash);
         codec_put_u8(&evictor->news, risen);
@@ -280,7 +276,7 @@ void evictor_learn(struct evictor *evictor, struct codec_reader *news)
         uint64_t hash = codec_get_u64(news);
         uint8_t frequency = codec_get_u8(news);
         if (news->failed) return;
-        heat_learn(evictor->heat, hash, frequency, now_ns(evictor));
+        heat_learn(evictor->heat, hash, frequency, quota_now_ns(evictor->host));
     }
 }
 

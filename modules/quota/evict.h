@@ -10,6 +10,12 @@
 
 struct evictor;
 
+/* The clock of quotas and of the uses of keys: it stands still during a turn. */
+static inline uint64_t quota_now_ns(const struct op_host *host)
+{
+    return host->turn_ns(host->ctx);
+}
+
 /* It borrows all three. NULL: no memory. */
 struct evictor *evictor_new(
     struct op_host *host, struct heat *heat, const struct ledger *ledger, uint16_t bucket);
