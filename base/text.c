@@ -150,6 +150,14 @@ bool text_cut(struct bytes *rest, uint8_t separator, struct bytes *before_out)
     return found != NULL;
 }
 
+bool text_take_prefix(struct bytes *rest, const char *prefix)
+{
+    size_t size = strlen(prefix);
+    if (rest->size < size || !bytes_is_word(bytes_of(rest->at, size), prefix)) return false;
+    *rest = bytes_skip(*rest, size);
+    return true;
+}
+
 bool text_next_word(struct bytes *rest, const char *separators, struct bytes *word_out)
 {
     size_t size = 0;

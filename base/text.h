@@ -31,6 +31,8 @@ bool text_is_utf8(struct bytes text);
 /* Splits *rest at its first `separator`: *before_out is the front, and *rest what follows the separator. False: there
  * is no separator, so *before_out is the whole text and *rest is empty. */
 bool text_cut(struct bytes *rest, uint8_t separator, struct bytes *before_out);
+/* Takes `prefix` off the front of *rest, ignoring the case of ASCII letters. False: *rest does not begin with it. */
+bool text_take_prefix(struct bytes *rest, const char *prefix);
 /* Takes the next word off *rest. Runs of `separators` and zero bytes divide the words. False: no word is left. */
 bool text_next_word(struct bytes *rest, const char *separators, struct bytes *word_out);
 

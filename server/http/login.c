@@ -41,13 +41,12 @@ static bool read_claim(struct bytes text, uint8_t room[BASIC_MAX], struct login_
 {
     size_t size;
     *claim_out = (struct login_claim){.name = bytes_of_text(ACL_DEFAULT_NAME)};
-    if (text.size > 7 && bytes_is_word(bytes_of(text.at, 7), "bearer ")) {
-        claim_out->password = claim_out->of_default = bytes_skip(text, 7);
-        if (text.at[7] != ':') (void)split(claim_out->password, claim_out);
+    if (text_take_prefix(&text, "bearer ")) {
+        claim_out->password = claim_out->of_default = text;
+        if (!bytes_have_prefix(text, bytes_of_text(":"))) (void)split(text, claim_out);
         return true;
     }
-    if (text.size <= 6 || !bytes_is_word(bytes_of(text.at, 6), "basic ") ||
-        base64_decode(bytes_skip(text, 6), room, BASIC_MAX, &size) != OK ||
+    if (!text_take_prefix(&text, "basic ") || base64_decode(text, room, BASIC_MAX, &size) != OK ||
         !split(bytes_of(room, size), claim_out))
         return false;
     claim_out->of_default = claim_out->password;

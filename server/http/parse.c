@@ -347,12 +347,12 @@ enum err http_target_parse(struct bytes target, struct http_target *target_out)
 {
     struct http_target parts = {0};
     struct bytes rest = target;
-    if (rest.size > 7 && bytes_is_word(bytes_of(rest.at, 7), "http://")) {
-        size_t end = 7;
+    if (text_take_prefix(&rest, "http://")) {
+        size_t end = 0;
         while (end < rest.size && rest.at[end] != '/' && rest.at[end] != '?')
             end++;
         struct bytes name;
-        parts.authority = bytes_of(rest.at + 7, end - 7);
+        parts.authority = bytes_of(rest.at, end);
         TRY(http_host_parse(parts.authority, &name));
         rest = bytes_of(rest.at + end, rest.size - end);
         if (rest.size == 0) rest = bytes_of("/", 1);
@@ -429,17 +429,10 @@ enum err http_host_parse(struct bytes host, struct bytes *name_out)
 
 enum err http_origin_host(struct bytes origin, struct bytes *host_out)
 {
-    size_t scheme = 0;
-    if (origin.size > 7 && bytes_is_word(bytes_of(origin.at, 7), "http://")) {
-        scheme = 7;
-    } else if (origin.size > 8 && bytes_is_word(bytes_of(origin.at, 8), "https://")) {
-        scheme = 8;
-    } else {
-        return ERR_INVALID;
-    }
-    struct bytes host = bytes_of(origin.at + scheme, origin.size - scheme);
     struct bytes name;
-    TRY(http_host_parse(host, &name));
-    *host_out = host;
+    if (!text_take_prefix(&origin, "http://") && !text_take_prefix(&origin, "https://"))
+        return ERR_INVALID;
+    TRY(http_host_parse(origin, &name));
+    *host_out = origin;
     return OK;
 }

@@ -126,8 +126,8 @@ static enum acl_flaw apply(
         return apply_to_passwords(user, mark, bytes_skip(rule, 1));
     if (opens(rule) && closes(rule))
         return add_selector(user, reading, bytes_of(rule.at + 1, rule.size - 2));
-    if (acl_take_prefix(&rule, "maxrate:")) return set_limit(rule, &user->rate_max);
-    if (acl_take_prefix(&rule, "maxconnections:")) return set_limit(rule, &user->connections_max);
+    if (text_take_prefix(&rule, "maxrate:")) return set_limit(rule, &user->rate_max);
+    if (text_take_prefix(&rule, "maxconnections:")) return set_limit(rule, &user->connections_max);
     if (bytes_is_word(rule, "on") || bytes_is_word(rule, "off")) {
         user->enabled = bytes_is_word(rule, "on");
     } else if (bytes_is_word(rule, "nopass") || bytes_is_word(rule, "resetpass")) {

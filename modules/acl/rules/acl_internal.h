@@ -34,8 +34,6 @@ void acl_selector_deinit(struct acl_selector *selector);
 bool acl_selector_is_unrestricted(const struct acl_selector *selector);
 /* It has white space or a NUL, and so cannot be a word of a text. */
 bool acl_has_blank(struct bytes text);
-/* Takes `word` off the front, whatever its case. */
-bool acl_take_prefix(struct bytes *text, const char *word);
 
 /* match.c */
 struct acl_pattern acl_pattern_of(struct bytes text, enum acl_access access);

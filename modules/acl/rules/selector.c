@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "base/text.h"
+
 /* The rules that a selector takes. One about commands changes the bitmap, and is also kept as it was said. It takes the
  * place of the earlier ones that it overrules whatever the table holds, so the list does not grow with repetition. */
 
@@ -12,14 +14,6 @@ bool acl_has_blank(struct bytes text)
         if (byte == 0 || byte == ' ' || (byte >= '\t' && byte <= '\r')) return true;
     }
     return false;
-}
-
-bool acl_take_prefix(struct bytes *text, const char *word)
-{
-    size_t size = strlen(word);
-    if (text->size < size || !bytes_is_word(bytes_of(text->at, size), word)) return false;
-    *text = bytes_skip(*text, size);
-    return true;
 }
 
 static void clear_patterns(struct acl_patterns *patterns)
@@ -59,18 +53,18 @@ static enum acl_flaw add_keys(struct acl_selector *selector, struct bytes rule)
 {
     if (selector->keys.star == ACL_READ_WRITE) return ACL_FLAW_AFTER_ALL_KEYS;
     unsigned access = ACL_READ_WRITE;
-    if (acl_take_prefix(&rule, "%")) {
+    if (text_take_prefix(&rule, "%")) {
         for (access = 0;;) {
-            if (!(access & ACL_READ) && acl_take_prefix(&rule, "r")) {
+            if (!(access & ACL_READ) && text_take_prefix(&rule, "r")) {
                 access |= ACL_READ;
-            } else if (!(access & ACL_WRITE) && acl_take_prefix(&rule, "w")) {
+            } else if (!(access & ACL_WRITE) && text_take_prefix(&rule, "w")) {
                 access |= ACL_WRITE;
             } else {
                 break;
             }
         }
     }
-    if (access == 0 || (rule.size > 0 && !acl_take_prefix(&rule, "~"))) return ACL_FLAW_SYNTAX;
+    if (access == 0 || (rule.size > 0 && !text_take_prefix(&rule, "~"))) return ACL_FLAW_SYNTAX;
     return add_pattern(&selector->keys, rule, access);
 }
 
@@ -160,9 +154,8 @@ static enum acl_flaw set_named(struct acl_selector *selector, const struct acl_r
     enum acl_flaw flaw = allowed ? allow_first(selector, table, name) : ACL_FLAW_UNKNOWN;
     if (flaw != ACL_FLAW_UNKNOWN || !reading->stored) return flaw;
     /* A later version's. If it is a subcommand, this one may take it for a first argument of the command. */
-    const uint8_t *bar = memchr(name.at, '|', name.size);
-    if (allowed || bar == NULL) return ACL_FLAW_NONE;
-    struct bytes command = bytes_of(name.at, (size_t)(bar - name.at));
+    struct bytes command;
+    if (allowed || !text_cut(&name, '|', &command)) return ACL_FLAW_NONE;
     if (acl_table_find(table, command, &place) && !has_subcommands(table, command))
         set_command(selector, place, false);
     return ACL_FLAW_NONE;
@@ -203,7 +196,7 @@ static enum acl_flaw apply_to_commands(
     }
     if (name.size == 0 || (reading->stored && name.at[name.size - 1] == ')'))
         return ACL_FLAW_UNKNOWN;
-    enum acl_flaw flaw = acl_take_prefix(&name, "@")
+    enum acl_flaw flaw = text_take_prefix(&name, "@")
         ? set_category(selector, reading, name, allowed)
         : set_named(selector, reading, name, allowed);
     return flaw != ACL_FLAW_NONE ? flaw : keep_rule(selector, rule);
@@ -231,12 +224,12 @@ enum acl_flaw acl_selector_apply(
         selector->buckets_named = bytes_is_word(rule, "resetbuckets");
         return ACL_FLAW_NONE;
     }
-    if (acl_take_prefix(&rule, "bucket:")) {
+    if (text_take_prefix(&rule, "bucket:")) {
         selector->buckets_named = true;
         if (rule.size == 0) return ACL_FLAW_SYNTAX;
         return add_pattern(&selector->buckets, rule, ACL_READ_WRITE);
     }
-    if (acl_take_prefix(&rule, "&")) {
+    if (text_take_prefix(&rule, "&")) {
         if (acl_has_all_channels(selector)) return ACL_FLAW_AFTER_ALL_CHANNELS;
         return add_pattern(&selector->channels, rule, ACL_READ_WRITE);
     }
