@@ -1,7 +1,7 @@
 #include "base/check.h"
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "exec/call/collections.h"
+#include "exec/call/refuse.h"
 
 /* Strings as rows of bits. Bit 0 is the highest of the first byte, and behind its end a string has zeros. A change
  * stores the whole string anew, as in string.c; a command that changes no bit and no size stores nothing. */

@@ -1,6 +1,6 @@
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "exec/call/collections.h"
+#include "exec/call/refuse.h"
 #include "exec/call/score.h"
 #include "resp/glob.h"
 

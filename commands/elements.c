@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "commands/increment.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 #include "exec/call/score.h"
 #include "exec/call/wait.h"
 

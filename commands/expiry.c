@@ -1,6 +1,5 @@
 #include "commands/expiry.h"
-
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 
 /* An option may be repeated, as Redis lets it be; two different ones of a kind may not stand together. */
 bool parse_set_options(

@@ -1,7 +1,7 @@
 #include "commands/elements.h"
 #include "commands/expiry.h"
 #include "commands/families.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 
 /* The commands of hashes that name their fields as FIELDS numfields field...: those about expiry, and HGETDEL.
  *

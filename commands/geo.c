@@ -4,8 +4,8 @@
 
 #include "commands/families.h"
 #include "commands/increment.h"
-#include "commands/refuse.h"
 #include "commands/zset.h"
+#include "exec/call/refuse.h"
 #include "types/geohash.h"
 
 /* Places. They are the members of a sorted set, whose scores say where they are: types/geohash.h. */

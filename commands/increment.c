@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 
 bool float_of(struct bytes text, long double *number_out)
 {

@@ -1,7 +1,7 @@
 #include "exec/dispatch/keyspace.h"
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "exec/call/mode.h"
+#include "exec/call/refuse.h"
 #include "modules/acl/sight.h"
 #include "modules/pubsub/messages.h"
 #include "modules/restore/fill.h"

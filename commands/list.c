@@ -1,6 +1,6 @@
 #include "commands/elements.h"
 #include "commands/families.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 
 /* Lists. */
 

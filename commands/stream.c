@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "commands/elements.h"
 #include "commands/families.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 
 /* What the commands on streams share, and those that read entries by their ids. */
 

@@ -1,6 +1,6 @@
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "commands/stream.h"
+#include "exec/call/refuse.h"
 
 /* The pending entries of a group: acknowledged, listed, and claimed. The key is argument 1, the group's name 2. */
 

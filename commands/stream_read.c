@@ -1,7 +1,7 @@
 #include "commands/elements.h"
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "commands/stream.h"
+#include "exec/call/refuse.h"
 #include "exec/call/wait.h"
 
 /* XREAD and XREADGROUP: what several streams have behind an id each, or waiting for that. */

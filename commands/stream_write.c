@@ -1,6 +1,6 @@
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "commands/stream.h"
+#include "exec/call/refuse.h"
 
 /* Adding entries to a stream, and removing them. */
 

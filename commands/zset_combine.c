@@ -1,8 +1,8 @@
 #include <math.h>
 
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "commands/zset.h"
+#include "exec/call/refuse.h"
 
 /* Unions, intersections and differences of sorted sets, and of sets, whose members count as having the score 1. The
  * result is gathered in the work's memory and sorted there. Inputs are taken from the smallest to the largest: an

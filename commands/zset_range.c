@@ -1,6 +1,6 @@
 #include "commands/families.h"
-#include "commands/refuse.h"
 #include "commands/zset.h"
+#include "exec/call/refuse.h"
 
 /* Ranges of sorted sets. However a range is given, it first becomes a span of positions. So counting it, and skipping
  * the offset of a LIMIT, cost two searches whatever its size. */

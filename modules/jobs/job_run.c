@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "exec/call/refuse.h"
 #include "modules/jobs/job.h"
 #include "modules/jobs/language/schedule.h"
 
@@ -29,12 +30,6 @@ struct run {
 };
 
 /* ---- what to run ---- */
-
-static bool refuse(struct call *call, const char *text)
-{
-    answer_error(&call->answer, ANSWER_WRONG, "%s", text);
-    return false;
-}
 
 enum {
     KEYS_WORD = JOB_NAME + 1,

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "exec/call/refuse.h"
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/rights.h"
@@ -338,21 +339,15 @@ static bool find_script(struct call *call, struct source *source_out)
 static bool take_keys(struct call *call, struct script_run *what)
 {
     enum { FIRST_KEY = 3 };
-    const char *text = NULL;
     int64_t count;
     if (!bytes_integer(call->argv[2], &count)) {
-        text = call->command->kind == KIND_FUNCTION_CALL
-            ? "Bad number of keys provided"
-            : "value is not an integer or out of range";
-    } else if (count > (int64_t)call->argc - FIRST_KEY) {
-        text = "Number of keys can't be greater than number of args";
-    } else if (count < 0) {
-        text = "Number of keys can't be negative";
+        return refuse(call,
+            call->command->kind == KIND_FUNCTION_CALL ? "Bad number of keys provided"
+                                                      : "value is not an integer or out of range");
     }
-    if (text != NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "%s", text);
-        return false;
-    }
+    if (count > (int64_t)call->argc - FIRST_KEY)
+        return refuse(call, "Number of keys can't be greater than number of args");
+    if (count < 0) return refuse(call, "Number of keys can't be negative");
     what->keys = call->argv + FIRST_KEY;
     what->key_count = (uint32_t)count;
     what->arguments = what->keys + count;
@@ -383,16 +378,11 @@ static bool take_script(struct run *run, const struct source *source, struct scr
     if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
     if (what->script == NULL) return false;
     what->function = of_library ? script_function(what->script, call->argv[1]) : NULL;
-    if (of_library && what->function == NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "Function not found");
-        return false;
-    }
+    if (of_library && what->function == NULL) return refuse(call, "Function not found");
     unsigned flags = of_library ? what->function->flags | SCRIPT_DECLARED : what->script->flags;
     run->origin.read_only = reads || (flags & SCRIPT_NO_WRITES) != 0;
     if (!reads || (flags & (SCRIPT_DECLARED | SCRIPT_NO_WRITES)) != SCRIPT_DECLARED) return true;
-    answer_error(&call->answer, ANSWER_WRONG,
-        "Can not execute a script with write flag using *_ro command.");
-    return false;
+    return refuse(call, "Can not execute a script with write flag using *_ro command.");
 }
 
 /* ---- a run ---- */

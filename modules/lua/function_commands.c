@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "exec/call/collections.h"
+#include "exec/call/refuse.h"
 #include "modules/lua/eval.h"
 #include "resp/glob.h"
 #include "types/rdb/rdb.h"
@@ -203,18 +204,15 @@ static bool compile_payload(struct call *call, struct buffer *added)
 {
     struct bytes rest, text;
     uint64_t spent_ns = 0;
-    if (rdb_open_libraries(call->argv[2], &rest) != OK) {
-        answer_error(&call->answer, ANSWER_WRONG, "DUMP payload version or checksum are wrong");
-        return false;
-    }
+    if (rdb_open_libraries(call->argv[2], &rest) != OK)
+        return refuse(call, "DUMP payload version or checksum are wrong");
     struct work *work = call_work(call);
     for (uint32_t count = 0; work != NULL && rest.size > 0; count++) {
         enum err err = rdb_read_library(work, &rest, &text);
         if (err != OK) {
-            answer_error(&call->answer, ANSWER_WRONG,
+            return refuse(call,
                 err == ERR_UNSUPPORTED ? "given type is not a function"
                                        : "Failed loading library payload");
-            return false;
         }
         if (!compile(call, text, &spent_ns, added)) return false;
         if (count >= CATALOG_FUNCTIONS_MAX || added->size > CATALOG_LIBRARY_BYTES)
@@ -226,20 +224,19 @@ static bool compile_payload(struct call *call, struct buffer *added)
 static void run_restore(struct call *call)
 {
     static const char *const words[] = {
-        [POLICY_APPEND] = "append", [POLICY_REPLACE] = "replace", [POLICY_FLUSH] = "flush"};
+        [POLICY_APPEND] = "append", [POLICY_REPLACE] = "replace", [POLICY_FLUSH] = "flush", NULL};
     struct buffer added = {0};
-    enum policy policy = POLICY_APPEND;
+    int policy = call->argc == 4 ? argument_index(call->argv[3], words) : POLICY_APPEND;
     if (call->argc > 4) {
         reply_wrong_subcommand(call);
         return;
     }
-    while (call->argc == 4 && !argument_is(call->argv[3], words[policy])) {
-        if (policy++ < POLICY_FLUSH) continue;
+    if (policy < 0) {
         answer_error(&call->answer, ANSWER_WRONG,
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
         return;
     }
-    if (compile_payload(call, &added) && merge(call, buffer_view(&added), policy, ""))
+    if (compile_payload(call, &added) && merge(call, buffer_view(&added), (enum policy)policy, ""))
         reply_ok(call);
     buffer_deinit(&added);
 }

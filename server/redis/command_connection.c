@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/transaction.h"

@@ -1,5 +1,5 @@
-#include "commands/refuse.h"
 #include "exec/call/mode.h"
+#include "exec/call/refuse.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/page.h"
 #include "modules/acl/sight.h"

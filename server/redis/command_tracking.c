@@ -1,5 +1,5 @@
-#include "commands/refuse.h"
 #include "exec/call/mode.h"
+#include "exec/call/refuse.h"
 #include "exec/call/waiter.h"
 #include "modules/changefeed/tail.h"
 #include "server/redis/command.h"

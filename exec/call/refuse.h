@@ -1,5 +1,5 @@
-#ifndef COMMANDS_REFUSE_H
-#define COMMANDS_REFUSE_H
+#ifndef EXEC_CALL_REFUSE_H
+#define EXEC_CALL_REFUSE_H
 
 #include "exec/call/call.h"
 
