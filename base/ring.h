@@ -17,8 +17,9 @@
 /* Where an element is: number 0 is the oldest, count - 1 the newest. */
 #define RING_AT(ring, number) (&(ring)->at[((ring)->first + (number)) & ((ring)->capacity - 1)])
 
-/* The oldest element; NULL: there is none. */
+/* The oldest element, and the newest; NULL: there is none. */
 #define RING_FIRST(ring) ((ring)->count == 0 ? NULL : &(ring)->at[(ring)->first])
+#define RING_LAST(ring) ((ring)->count == 0 ? NULL : RING_AT(ring, (ring)->count - 1))
 
 /* Makes room for `more` elements, and may move all of them. False: no memory, and nothing has changed. */
 #define RING_ROOM(ring, more)                                                                      \

@@ -517,8 +517,7 @@ static struct entry *gather(struct node *node, struct group *group)
 /* The ticket waits for the range's next entry, which is proposed at once. False: no memory. */
 static bool await_next(struct group *group, ticket_t ticket)
 {
-    const struct waiting *last =
-        group->writes.count == 0 ? NULL : RING_AT(&group->writes, group->writes.count - 1);
+    const struct waiting *last = RING_LAST(&group->writes);
     ASSERT_IF(last != NULL, last->index <= group->raft.last); /* they are answered in this order */
     pending_keep(&group->pending);
     group->last_write = ticket;

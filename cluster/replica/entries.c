@@ -61,12 +61,6 @@ struct entry *entries_get(const struct entries *entries, uint64_t index)
     return *RING_AT(&entries->ring, index - entries->first);
 }
 
-static struct entry_sample *newest_sample(const struct entries *entries)
-{
-    size_t count = entries->samples.count;
-    return count == 0 ? NULL : RING_AT(&entries->samples, count - 1);
-}
-
 void entries_truncate(struct entries *entries, uint64_t index)
 {
     while (entries->ring.count > 0 && entries->first + entries->ring.count > index) {
@@ -78,7 +72,7 @@ void entries_truncate(struct entries *entries, uint64_t index)
     }
     if (entries->ring.count == 0 && entries->first > index) entries->first = index;
     const struct entry_sample *sample;
-    while ((sample = newest_sample(entries)) != NULL && sample->index > index)
+    while ((sample = RING_LAST(&entries->samples)) != NULL && sample->index > index)
         entries->samples.count--;
 }
 
@@ -95,7 +89,7 @@ void entries_evict(struct entries *entries)
 
 void entries_logged(struct entries *entries, uint64_t index, lsn_t lsn)
 {
-    struct entry_sample *last = newest_sample(entries);
+    struct entry_sample *last = RING_LAST(&entries->samples);
     if (last != NULL && index == last->index) last->lsn = lsn; /* it was only a lower bound */
     if (last != NULL && index < last->index + SAMPLE_EVERY) return;
     ASSERT_IF(
@@ -126,7 +120,7 @@ void entries_mark(struct entries *entries, uint64_t index, lsn_t lsn)
 void entries_moved(struct entries *entries, uint64_t index, lsn_t lsn)
 {
     const struct entry_sample *sample;
-    while ((sample = newest_sample(entries)) != NULL && sample->index >= index)
+    while ((sample = RING_LAST(&entries->samples)) != NULL && sample->index >= index)
         entries->samples.count--;
     ASSERT_IF(sample != NULL, sample->lsn < lsn);
     struct entry_sample *added = RING_ADD(&entries->samples);

@@ -98,8 +98,7 @@ static bool keep_logged(struct group *group, struct entry *entry)
     struct replica_host *host = group->host;
     ASSERT(entry->lsn >= group->log_lsn);
     ASSERT(entry->lsn > 0 && entry->index <= group->raft.last);
-    const struct durable_mark *last =
-        host->log.marks.count == 0 ? NULL : RING_AT(&host->log.marks, host->log.marks.count - 1);
+    const struct durable_mark *last = RING_LAST(&host->log.marks);
     ASSERT_IF(last != NULL,
         last->lsn <= entry->lsn); /* groups_on_durable() stops at the first that is not durable */
     group->log_lsn = entry->lsn;
@@ -585,8 +584,7 @@ void group_start_read(struct group *group)
     if (ticket == 0) return;
     group->turn_read = 0;
     uint64_t round = raft_read_round(&group->raft);
-    const struct waiting *last =
-        group->reads.count == 0 ? NULL : RING_AT(&group->reads, group->reads.count - 1);
+    const struct waiting *last = RING_LAST(&group->reads);
     ASSERT_IF(
         last != NULL && round != 0, last->round <= round); /* they are answered in this order */
     if (round == 0) {

@@ -46,11 +46,6 @@ struct past {
 
 /* ---- trails ---- */
 
-static const struct step *last_step(const struct trail *trail)
-{
-    return trail->steps.count == 0 ? NULL : RING_AT(&trail->steps, trail->steps.count - 1);
-}
-
 /* NULL: the trail does not have the entry. */
 static const struct step *step_of(const struct trail *trail, uint64_t index)
 {
@@ -78,7 +73,7 @@ static enum err trail_add(struct trail *trail, const struct entry_record *entry,
     uint64_t term_before = entry->kind == ENTRY_NOOP ? entry->term_before : entry->term;
     bool follows = trail_has(trail, entry->index - 1, term_before);
     const struct step *last;
-    while ((last = last_step(trail)) != NULL && (!follows || last->index >= entry->index))
+    while ((last = RING_LAST(&trail->steps)) != NULL && (!follows || last->index >= entry->index))
         trail->steps.count--;
     if (!follows || trail->committed >= entry->index) trail->committed = 0;
     trail->last = entry->index - 1;
