@@ -10,12 +10,10 @@
 /* Sets input->bucket to the only directory there is. False after complaining. */
 static bool find_directory(struct operator_input *input)
 {
-    size_t index, count = 0;
-    const json_t *each;
+    size_t count = 0;
     json_t *answer = operator_fetch(input, "/buckets");
     if (answer == NULL) return false;
-    json_array_foreach(json_object_get(answer, "buckets"), index, each)
-    {
+    JSON_EACH (json_object_get(answer, "buckets"), each) {
         if (!text_is(each, "mode", "directory")) continue;
         snprintf(input->directory, sizeof input->directory, "%s", text_of(each, "name"));
         count++;
@@ -72,14 +70,15 @@ static void print_bucket(const json_t *bucket, bool with_layout)
 /* Prints a list of buckets, or one. The last column is there only if some bucket is together. */
 static void print_buckets(const json_t *answer)
 {
-    size_t index;
-    const json_t *each, *buckets = json_object_get(answer, "buckets");
+    const json_t *buckets = json_object_get(answer, "buckets");
     bool with_layout = number_of(answer, "range") != 0;
-    json_array_foreach(buckets, index, each) with_layout |= number_of(each, "range") != 0;
+    JSON_EACH (buckets, each)
+        with_layout |= number_of(each, "range") != 0;
     printf("%-24s %-10s %-10s %-14s %s\n", "BUCKET", "MODE", "PROTOCOL", "POLICY",
         with_layout ? "TREE       LAYOUT" : "TREE");
     if (buckets == NULL) print_bucket(answer, with_layout);
-    json_array_foreach(buckets, index, each) print_bucket(each, with_layout);
+    JSON_EACH (buckets, each)
+        print_bucket(each, with_layout);
 }
 
 /* Gives the bucket these settings, or drops it if they are NULL. */

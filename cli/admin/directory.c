@@ -101,10 +101,7 @@ static int by_time(const void *a, const void *b)
 /* The machine that leads a range of the tree. */
 static const char *machine_of(const json_t *view, const json_t *event, const char *name)
 {
-    size_t index;
-    const json_t *vertex;
-    json_array_foreach(json_object_get(view, "vertices"), index, vertex)
-    {
+    JSON_EACH (json_object_get(view, "vertices"), vertex) {
         if (number_of(vertex, "group") == number_of(event, name)) return text_of(vertex, "machine");
     }
     return "-";
@@ -131,16 +128,16 @@ static void print_event(const json_t *view, const struct event *event)
 
 static void print_events(const json_t *view)
 {
-    const json_t *history = json_object_get(view, "history"), *each;
+    const json_t *history = json_object_get(view, "history");
     static const char *const names[] = {"requests", "owners", "moves"};
-    size_t index, count = 0, room = 0;
+    size_t count = 0, room = 0;
     for (int i = 0; i < 3; i++)
         room += json_array_size(json_object_get(history, names[i]));
     struct event *events = room == 0 ? NULL : calloc(room, sizeof *events);
     if (events == NULL) return;
     for (int i = 0; i < 3; i++) {
-        json_array_foreach(json_object_get(history, names[i]), index, each) events[count++] =
-            (struct event){each, names[i][0]};
+        JSON_EACH (json_object_get(history, names[i]), each)
+            events[count++] = (struct event){each, names[i][0]};
     }
     qsort(events, count, sizeof *events, by_time);
     puts("\nLATELY (UTC)");

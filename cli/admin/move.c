@@ -32,8 +32,6 @@ static bool describe_move(const void *moves, size_t index, struct layout_row *ro
 /* `all`: what is still to be moved, with what has not begun; NULL of an older node. */
 static void print_list(const json_t *moves, const json_t *settings, const json_t *all)
 {
-    size_t index;
-    const json_t *move;
     double rate = real_of(settings, "limit");
     printf("moves are %s; each node may send %s%s, %.0f snapshot%s at once\n",
         !is_true(settings, "paused")          ? "on"
@@ -52,8 +50,7 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
     layout_print(&(struct layout_table){columns, sizeof columns / sizeof *columns,
         json_array_size(moves), describe_move, .ctx = moves});
     double left = 0, sent = 0;
-    json_array_foreach(moves, index, move)
-    {
+    JSON_EACH (moves, move) {
         left += real_of(move, "bytes_left");
         sent += real_of(move, "rate");
     }

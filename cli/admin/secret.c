@@ -83,11 +83,8 @@ static int combine(const struct secret_input *input, const char *path, struct se
 
 static void print_members(const json_t *answer)
 {
-    size_t index;
-    const json_t *member;
     printf("%-20s %-17s %-17s %-17s %s\n", "MEMBER", "USES", "NEW", "OLD", "STATE");
-    json_array_foreach(json_object_get(answer, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(answer, "members"), member) {
         printf("%-20s %-17s %-17s %-17s ", cell_of(member, "name"), cell_of(member, "uses"),
             cell_of(member, "new"), cell_of(member, "old"));
         if (is_true(member, "away")) {

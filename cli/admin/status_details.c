@@ -12,9 +12,9 @@
 static bool describe_leader(const void *ranges, size_t first, struct layout_row *row)
 {
     const char *leader = text_of(json_array_get(ranges, first), "leader");
-    size_t index, place, led = 0;
+    size_t index, led = 0;
     json_int_t lag = 0, unapplied = 0;
-    const json_t *range, *replica;
+    const json_t *range;
     json_array_foreach(ranges, index, range)
     {
         if (!text_is(range, "leader", leader)) continue;
@@ -23,8 +23,7 @@ static bool describe_leader(const void *ranges, size_t first, struct layout_row 
         json_int_t committed = number_of(range, "committed");
         if (committed - number_of(range, "applied") > unapplied)
             unapplied = committed - number_of(range, "applied");
-        json_array_foreach(json_object_get(range, "replicas"), place, replica)
-        {
+        JSON_EACH (json_object_get(range, "replicas"), replica) {
             json_int_t behind = committed - number_of(replica, "match");
             if (behind > lag) lag = behind;
         }
@@ -88,19 +87,16 @@ static void print_details(const json_t *status)
 /* What is not as it should be: ranges without a leader or with too few voters, learners, replicas under repair. */
 static void print_trouble(const json_t *ranges)
 {
-    size_t index, place, leaderless = 0, learners = 0, faulty = 0, incoming = 0;
+    size_t leaderless = 0, learners = 0, faulty = 0, incoming = 0;
     double progress = 0;
-    const json_t *range, *replica;
-    json_array_foreach(ranges, index, range)
-    {
+    JSON_EACH (ranges, range) {
         if (json_is_null(json_object_get(range, "leader"))) leaderless++;
         double done = json_number_value(json_object_get(range, "catching_up"));
         if (done < 1) {
             incoming++;
             progress += done;
         }
-        json_array_foreach(json_object_get(range, "replicas"), place, replica)
-        {
+        JSON_EACH (json_object_get(range, "replicas"), replica) {
             if (text_is(replica, "role", "learner")) learners++;
             if (is_true(replica, "faulty")) faulty++;
         }
@@ -116,10 +112,7 @@ static void print_trouble(const json_t *ranges)
 
 static void print_full(const json_t *members)
 {
-    size_t index;
-    const json_t *member;
-    json_array_foreach(members, index, member)
-    {
+    JSON_EACH (members, member) {
         if (is_true(json_object_get(member, "load"), "disk_full"))
             printf("\n%s refuses writes: its disk is full\n", text_of(member, "name"));
     }

@@ -49,14 +49,12 @@ static bool votes(const json_t *replica)
 /* As many as the poorest range has voters; more if that is few, and ranges seem to be getting others. */
 static uint32_t copies_wanted(const json_t *ranges)
 {
-    size_t index, place;
-    const json_t *range, *replica;
     uint32_t fewest = UINT32_MAX, most = 0;
-    json_array_foreach(ranges, index, range)
-    {
+    JSON_EACH (ranges, range) {
         const json_t *replicas = json_object_get(range, "replicas");
         uint32_t voters = 0;
-        json_array_foreach(replicas, place, replica) voters += votes(replica);
+        JSON_EACH (replicas, replica)
+            voters += votes(replica);
         bool growing =
             voters == 0 || voters < json_array_size(replicas) || is_true(range, "changing");
         if (growing && voters < USUAL_COPIES) return USUAL_COPIES;
@@ -68,20 +66,17 @@ static uint32_t copies_wanted(const json_t *ranges)
 
 static void add_range(struct diagnosis *diagnosis, const json_t *members, const json_t *range)
 {
-    size_t index;
-    const json_t *replica, *replicas = json_object_get(range, "replicas");
+    const json_t *replicas = json_object_get(range, "replicas");
     struct diagnosis_memory memory = {.blocked_ms = BLOCKED_SINCE_MS};
     struct diagnosis_range facts = {.meta = number_of(range, "id") == 0,
         .leader = index_of(members, text_of(range, "leader")),
         .wanted = diagnosis_copies(diagnosis)};
     if (facts.meta && facts.wanted > USUAL_COPIES) facts.wanted = USUAL_COPIES;
     json_int_t foremost = 0;
-    json_array_foreach(replicas, index, replica)
-    {
+    JSON_EACH (replicas, replica) {
         if (number_of(replica, "match") > foremost) foremost = number_of(replica, "match");
     }
-    json_array_foreach(replicas, index, replica)
-    {
+    JSON_EACH (replicas, replica) {
         if (facts.copy_count == DIAGNOSIS_COPIES_MAX || (facts.meta && !votes(replica))) continue;
         json_int_t match = number_of(replica, "match");
         facts.copies[facts.copy_count++] =

@@ -18,11 +18,11 @@
 
 void status_make_printable(json_t *status)
 {
-    size_t index;
     const char *name;
     json_t *part;
     void *next;
-    json_array_foreach(status, index, part) status_make_printable(part);
+    JSON_EACH (status, element)
+        status_make_printable(element);
     json_object_foreach_safe(status, next, name, part)
     {
         const char *end = name;
@@ -184,12 +184,11 @@ static void print_members(const json_t *status, bool colour)
     static const struct layout_column columns[COLUMNS] = {{.title = "NODE"}, {.title = "STATE"},
         {"LEADS", .right = true}, {"COPIES", .right = true}, {"MISSING", .right = true},
         {.title = "DISK FREE"}, {.title = "MEMORY"}, {.title = "VERSION"}, {.title = "REPAIR"}};
-    const json_t *member, *members = json_object_get(status, "members");
+    const json_t *members = json_object_get(status, "members");
     struct member_table rows = {.status = status};
     struct layout_table table = {
         columns, REPAIR, json_array_size(members), describe_member, &rows, colour};
-    size_t index;
-    for (index = 0; index < table.row_count; index++) {
+    for (size_t index = 0; index < table.row_count; index++) {
         struct layout_row row = {0};
         if (describe_member(&rows, index, &row) && row.cells[REPAIR][0] != '\0')
             table.column_count = COLUMNS;
@@ -197,8 +196,7 @@ static void print_members(const json_t *status, bool colour)
     rows.compact = !layout_fits(&table);
     layout_print(&table);
     putchar('\n');
-    json_array_foreach(members, index, member)
-    {
+    JSON_EACH (members, member) {
         char absence[LAYOUT_CELL_SIZE];
         if (!rows.compact || is_true(member, "reachable")) continue;
         printf("down    %s is %s\n", text_of(member, "name"),
@@ -210,12 +208,9 @@ static void print_members(const json_t *status, bool colour)
 
 void status_print_between(const json_t *status, const char *before)
 {
-    size_t index;
-    const json_t *member;
     json_int_t lowest = INT32_MAX, highest = 0, level = number_of(status, "level");
     const char *oldest = "";
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(status, "members"), member) {
         json_int_t protocol = number_of(member, "protocol");
         if (protocol > highest) highest = protocol;
         if (protocol >= lowest) continue;
@@ -266,8 +261,6 @@ static void print_backup(const json_t *at_ms)
 
 void status_print(const json_t *status, const char *node, bool colour)
 {
-    size_t index;
-    const json_t *note;
     status_print_verdict(status, colour);
     putchar('\n');
     print_members(status, colour);
@@ -275,8 +268,7 @@ void status_print(const json_t *status, const char *node, bool colour)
     print_moves(json_object_get(status, "moves_total"));
     print_backup(json_object_get(status, "last_backup_ms"));
     printf("asked   %s at %s, %s\n", text_of(status, "node"), node, moment_of(0).text);
-    json_array_foreach(json_object_get(json_object_get(status, "verdict"), "notes"), index, note)
-    {
+    JSON_EACH (json_object_get(json_object_get(status, "verdict"), "notes"), note) {
         if (json_is_string(note)) printf("note    %s\n", json_string_value(note));
     }
     status_print_between(status, "note    ");

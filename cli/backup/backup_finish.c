@@ -113,13 +113,10 @@ static bool record_success(struct operator_input *input, const struct backup_inf
 
 static void print_text(const char *name, const struct backup_info *info, const json_t *removed)
 {
-    size_t index;
-    const json_t *path;
     printf("%s: %llu entries as of LSN %llu, %s, %schecked\n", name,
         (unsigned long long)info->entries, (unsigned long long)info->end_lsn,
         cli_bytes((double)info->bytes).text, info->encrypted ? "encrypted, " : "");
-    json_array_foreach(removed, index, path)
-    {
+    JSON_EACH (removed, path) {
         printf("%s: removed\n", json_string_value(path));
     }
 }

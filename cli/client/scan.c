@@ -159,10 +159,7 @@ static enum client_outcome over_resp(struct keys_job *job)
 
 static bool show_json(struct scan *scan, const json_t *entries)
 {
-    size_t index;
-    const json_t *entry;
-    json_array_foreach(entries, index, entry)
-    {
+    JSON_EACH (entries, entry) {
         const char *type = json_string_value(json_object_get(entry, "type"));
         if (!key_text_get_member(entry, "key", &scan->key) || scan->key.size > KEY_SIZE_MAX ||
             (type == NULL && !key_text_get_member(entry, "value", &scan->value)))

@@ -107,12 +107,10 @@ static enum client_outcome identify_by_http(
 {
     struct client_request request = {.path = "/status"};
     enum client_outcome outcome = operator_http(input, resp, &request);
-    json_t *status = operator_json(&request), *member;
+    json_t *status = operator_json(&request);
     snprintf(identity->cluster, sizeof identity->cluster, "%s", text_of(status, "cluster_id"));
     snprintf(identity->name, sizeof identity->name, "%s", text_of(status, "node"));
-    size_t index;
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(status, "members"), member) {
         if (!text_is(member, "name", identity->name)) continue;
         snprintf(identity->resp, sizeof identity->resp, "%s",
             operator_member_address(input, member, DOOR_RESP));
@@ -268,10 +266,7 @@ void operator_learn_from(struct operator_input *input, const json_t *status)
     struct operator_input more = *input;
     const char *port = port_of(operator_node(input));
     bool direct = false;
-    size_t index;
-    const json_t *member;
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(status, "members"), member) {
         if (text_is(member, "name", text_of(status, "node"))) {
             direct =
                 strcmp(port_of(operator_member_address(input, member, DOOR_HTTP)), port) == 0 ||

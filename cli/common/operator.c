@@ -110,9 +110,8 @@ void operator_add_member(struct operator_input *input, const json_t *member, enu
 
 void operator_add_members(struct operator_input *input, const json_t *status)
 {
-    const json_t *members = json_object_get(status, "members");
-    for (size_t i = 0; i < json_array_size(members); i++)
-        operator_add_member(input, json_array_get(members, i), DOOR_HTTP);
+    JSON_EACH (json_object_get(status, "members"), member)
+        operator_add_member(input, member, DOOR_HTTP);
 }
 
 const struct client_login *operator_login(struct operator_input *input)

@@ -129,6 +129,13 @@ int operator_change(struct operator_input *input, const char *path);
 int operator_directory_path(
     struct operator_input *input, const char *between, const char *key, char *path, size_t size);
 
+/* Declares `item` and iterates over a JSON array; any other value, or NULL, counts as empty. The outer loop runs once
+ * and only declares the index, so break and continue work as usual. */
+#define JSON_EACH(array, item)                                                                     \
+    for (size_t item##_index = 0, item##_done = 0; !item##_done; item##_done = 1)                  \
+        for (json_t *item = NULL; (item = json_array_get(array, item##_index)) != NULL;            \
+             item##_index++)
+
 /* Of an answer: a text, "-" if it has none; a number, 0 if it has none. */
 static inline const char *text_of(const json_t *object, const char *name)
 {

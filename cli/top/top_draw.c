@@ -448,10 +448,8 @@ static void draw_sums(struct drawing *drawing)
 /* Living members whose commands, keys and clients are not in the tables. */
 static void draw_missing(struct drawing *drawing)
 {
-    size_t index, count = 0;
-    const json_t *node;
-    json_array_foreach(list_in(drawing, "nodes"), index, node)
-    {
+    size_t count = 0;
+    JSON_EACH (list_in(drawing, "nodes"), node) {
         const char *why = json_string_value(json_object_get(node, "not_counted")),
                    *state = text_of(node, "state");
         if (why == NULL || (strcmp(state, "alive") != 0 && strcmp(state, "suspect") != 0)) continue;
@@ -473,12 +471,10 @@ static void draw_silence(struct drawing *drawing, const json_t *silence)
 
 void top_draw(const json_t *frame, struct top_look look, struct buffer *out)
 {
-    size_t index;
-    const json_t *node, *silence = json_object_get(frame, "no_answer");
+    const json_t *silence = json_object_get(frame, "no_answer");
     struct drawing drawing = {.frame = frame, .look = look, .out = out, .name_width = CELL_LEAST};
     int most = look.columns < 100 ? 13 : NAME_WIDTH_MAX;
-    json_array_foreach(json_object_get(frame, "nodes"), index, node)
-    {
+    JSON_EACH (json_object_get(frame, "nodes"), node) {
         int width = (int)strnlen(text_of(node, "name"), (size_t)most);
         if (width > drawing.name_width) drawing.name_width = width;
     }

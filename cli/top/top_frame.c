@@ -68,10 +68,7 @@ static char *identity_of(const struct kind *kind, const json_t *row)
 /* `known` has the rows of `all` by their identities. */
 static void merge(const struct kind *kind, const json_t *activity, json_t *all, json_t *known)
 {
-    size_t index;
-    json_t *row;
-    json_array_foreach(json_object_get(activity, kind->name), index, row)
-    {
+    JSON_EACH (json_object_get(activity, kind->name), row) {
         char *identity = identity_of(kind, row);
         json_t *sum = identity != NULL ? json_object_get(known, identity) : NULL;
         if (sum != NULL) {
@@ -106,12 +103,9 @@ static json_t *take_highest(json_t *all, const char *order)
 /* null if any member keeps it from this user: a part would look like the whole. */
 static json_t *list_of(const struct top_poll *poll, const json_t *status, const struct kind *kind)
 {
-    size_t index;
-    const json_t *member;
     json_t *all = json_array(), *known = json_object();
     bool withheld = false;
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(status, "members"), member) {
         const json_t *activity = top_poll_member(poll, text_of(member, "name")).activity;
         withheld |= json_is_null(json_object_get(activity, kind->name));
         merge(kind, activity, all, known);
@@ -124,10 +118,7 @@ static json_t *list_of(const struct top_poll *poll, const json_t *status, const 
 
 static void name_leaders(json_t *ranges, const json_t *status)
 {
-    size_t index;
-    json_t *row;
-    json_array_foreach(ranges, index, row)
-    {
+    JSON_EACH (ranges, row) {
         const json_t *range =
             json_array_get(json_object_get(status, "ranges"), (size_t)number_of(row, "range") - 1);
         json_object_set_new(row, "leader", copy_of(range, "leader"));
@@ -151,13 +142,10 @@ static json_t *node_of(const json_t *member, struct top_member heard)
 
 static void add_nodes(json_t *frame, const struct top_poll *poll, const json_t *status)
 {
-    size_t index;
-    const json_t *member;
     json_t *nodes = json_array();
     json_int_t commands = 0, p99_us = 0;
     double seconds = 0;
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(status, "members"), member) {
         struct top_member heard = top_poll_member(poll, text_of(member, "name"));
         json_t *node = node_of(member, heard);
         commands += number_of(node, "commands_per_second");

@@ -91,16 +91,13 @@ static void aim(
 
 static void take_status(struct top_poll *poll, json_t *status, const struct top_line *teller)
 {
-    size_t index;
-    const json_t *member;
     json_decref(poll->status);
     poll->status = status;
     poll->status_round = poll->round;
     poll->status_s = cli_now_s();
     LIST_EACH (&poll->probes, struct probe, link, probe)
         probe->living = false;
-    json_array_foreach(json_object_get(status, "members"), index, member)
-    {
+    JSON_EACH (json_object_get(status, "members"), member) {
         const char *name = text_of(member, "name"), *state = text_of(member, "state");
         if (strcmp(state, "alive") != 0 && strcmp(state, "suspect") != 0) continue;
         struct probe *probe = find_probe(poll, name);
