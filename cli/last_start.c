@@ -7,7 +7,6 @@
 
 #include "base/logger.h"
 #include "cli/common/cli.h"
-#include "server/address.h"
 #include "storage/folder.h"
 
 /* An address is remembered together with all that guarded it, or the start is refused: a password by the path of its
@@ -102,8 +101,7 @@ static bool is_overruled(const struct config *config, const struct memory *memor
         return config->password != NULL || config->password_file != NULL ||
             (server->rescue && memory->text == NULL);
     }
-    return is_among(of_tls_ports, memory->index) && address_is_off(server->tls_listen) &&
-        address_is_off(server->tls_http);
+    return is_among(of_tls_ports, memory->index) && !server_config_has_tls(server);
 }
 
 /* False after complaining. */

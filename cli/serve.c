@@ -12,7 +12,6 @@
 #include "cli/common/cli.h"
 #include "cli/common/result.h"
 #include "cli/last_start.h"
-#include "server/address.h"
 #include "server/config/config.h"
 #include "server/config/machine.h"
 #include "server/config/paths.h"
@@ -306,8 +305,8 @@ static int check_files(const struct config *config)
         }
         secrets_free(secrets);
     }
-    if ((address_is_off(server->tls_listen) && address_is_off(server->tls_http)) ||
-        !can_check(server->tls_cert) || !can_check(server->tls_key))
+    if (!server_config_has_tls(server) || !can_check(server->tls_cert) ||
+        !can_check(server->tls_key))
         return code;
     struct tls_config files = {server->tls_cert, server->tls_key,
         can_check(server->tls_ca) ? server->tls_ca : NULL, {TLS_CLIENTS_UNASKED}};

@@ -13,16 +13,6 @@
 #include "server/peer.h"
 #include "storage/folder.h"
 
-bool address_is_off(const char *text)
-{
-    return text == NULL || text[0] == '\0' || strcmp(text, "off") == 0;
-}
-
-static bool is_loopback(const struct addrinfo *address)
-{
-    return server_is_loopback(address->ai_addr);
-}
-
 /* "host:port" or "[v6]:port", with all addresses that a name has. Exit code: a name that is not known may be so later,
  * when the network is there. */
 static int resolve(const char *flag, const char *text, struct addrinfo **found_out)
@@ -40,7 +30,7 @@ static int bind_first(const struct addrinfo *address, bool open)
 {
     int fd = -1, one = 1;
     for (; address != NULL; address = address->ai_next) {
-        if (!open && !is_loopback(address)) continue;
+        if (!open && !server_is_loopback(address->ai_addr)) continue;
         fd = socket(address->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
         if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) == 0 &&
             bind(fd, address->ai_addr, address->ai_addrlen) == 0)
@@ -55,7 +45,7 @@ static int bind_first(const struct addrinfo *address, bool open)
 
 static bool are_loopback(const struct addrinfo *address)
 {
-    while (address != NULL && is_loopback(address))
+    while (address != NULL && server_is_loopback(address->ai_addr))
         address = address->ai_next;
     return address == NULL;
 }
@@ -134,18 +124,19 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
     if (code != 0) return code;
     const struct server_config *config = &server->config;
     bool guarded = config->password_hash != NULL || (!plain && config->tls_clients_required);
-    bool exposed = !guarded && !is_loopback(addresses);
+    bool loopback = server_is_loopback(addresses->ai_addr);
+    bool exposed = !guarded && !loopback;
     if (exposed && server->exposed == NULL) {
         server->exposed = flag;
         server->exposed_address = text;
     }
     bool forbidden = plain && config->require_tls;
-    if (!is_loopback(addresses) && forbidden) {
+    if (!loopback && forbidden) {
         code = SERVER_FAIL(EXIT_USAGE,
             "--%s %s can be reached from other machines without TLS, which --require-tls forbids: "
             "set it to off or to 127.0.0.1, and serve others with --tls-%s",
             flag, text, flag);
-    } else if (!is_loopback(addresses) && config->rescue) {
+    } else if (!loopback && config->rescue) {
         code = SERVER_FAIL(EXIT_USAGE,
             "--%s %s can be reached from other machines, which --rescue forbids: set it to off or "
             "to 127.0.0.1 for this start",

@@ -24,7 +24,5 @@ int address_check(const char *flag, const char *text, bool *loopback_out, bool *
 int address_refuse_same(const struct server *server);
 /* Its host is a name, not an IP address. */
 bool address_has_name(const char *text);
-/* The setting of an address is absent, empty or "off". */
-bool address_is_off(const char *text);
 
 #endif

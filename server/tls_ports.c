@@ -24,11 +24,6 @@ enum {
     DAY_S = 24 * HOUR_S,
 };
 
-static bool is_wanted(const struct server_config *config)
-{
-    return !address_is_off(config->tls_listen) || !address_is_off(config->tls_http);
-}
-
 /* Two addresses with port 0 are two ports. */
 static bool is_same_address(const char *address, const char *other)
 {
@@ -59,7 +54,7 @@ int tls_ports_open(struct server *server)
 {
     const struct server_config *config = &server->config;
     char detail[SERVER_TLS_DETAIL_MAX];
-    if (!is_wanted(config)) return 0;
+    if (!server_config_has_tls(config)) return 0;
     struct server_tls *tls = server->tls = calloc(1, sizeof *tls);
     if (tls == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
     tls->resp.fd = tls->http.fd = -1;
@@ -76,7 +71,7 @@ int tls_ports_open(struct server *server)
 
 uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descriptors)
 {
-    if (!is_wanted(config)) return 0;
+    if (!server_config_has_tls(config)) return 0;
     uint64_t most = config->client_memory / 2 / TLS_HANDSHAKE_MEMORY;
     if (most > descriptors / DESCRIPTORS_PART) most = descriptors / DESCRIPTORS_PART;
     if (most > VISITORS_MAX) most = VISITORS_MAX;

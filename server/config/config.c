@@ -368,15 +368,10 @@ enum err config_environment(struct config *config, const char *const *variables)
     return result;
 }
 
-static bool is_on(const char *address)
-{
-    return address != NULL && strcmp(address, "off") != 0;
-}
-
 /* Who gives TLS a port that is the plain one only by default means it for TLS alone. */
 static void yield_port(const struct config *config, const char *name, char **plain, const char *tls)
 {
-    if (is_on(tls) && is_on(*plain) && !config_given(config, name) &&
+    if (!address_is_off(tls) && !address_is_off(*plain) && !config_given(config, name) &&
         strcmp(strrchr(tls, ':'), strrchr(*plain, ':')) == 0)
         *plain = NULL;
 }
@@ -388,9 +383,9 @@ enum err config_check_tls(const struct config *config)
     if (server->tls_clients_required && server->tls_ca == NULL) {
         name = "tls-clients";
         lack = "tls-ca, the CA of the clients' certificates";
-    } else if (is_on(server->tls_listen) || is_on(server->tls_http)) {
+    } else if (server_config_has_tls(server)) {
         if (server->tls_cert != NULL && server->tls_key != NULL) return OK;
-        name = is_on(server->tls_listen) ? "tls-listen" : "tls-http";
+        name = address_is_off(server->tls_listen) ? "tls-http" : "tls-listen";
         lack = "tls-cert and tls-key; `duramen cert` makes them for a first try";
     } else {
         bool said = server->tls_listen != NULL || server->tls_http != NULL;

@@ -14,9 +14,7 @@
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
 
-struct session;
 struct folder;
-struct command;
 struct peers;
 struct json_writer;
 struct settings;
@@ -84,6 +82,18 @@ struct server_config {
     bool core_dumps;
     struct settings *settings; /* all of these by their names: server/observe/settings.h */
 };
+
+/* The setting of an address is absent, empty or "off". */
+static inline bool address_is_off(const char *text)
+{
+    return text == NULL || text[0] == '\0' || strcmp(text, "off") == 0;
+}
+
+/* The node is to listen with TLS, for RESP or for HTTP. */
+static inline bool server_config_has_tls(const struct server_config *config)
+{
+    return !address_is_off(config->tls_listen) || !address_is_off(config->tls_http);
+}
 
 /* Of the output of a client that is given pushes, in bytes; 0: none. It may be over `soft` for so many seconds. */
 struct push_limits {
@@ -313,6 +323,10 @@ struct memory_report report_memory(struct server *server);
 int64_t report_saved_s(struct server *server);
 /* Once a second: takes the rates that INFO shows. */
 void report_tick(struct server *server);
+/* server/observe/report_timeline.c: adds the present state of the cluster to the timeline, once a second. */
+void report_note_timeline(struct server *server);
+/* Appends the JSON of /history: the samples and events after `since_ms` of the wall clock. */
+enum err report_timeline(struct server *server, int64_t since_ms, struct buffer *out) MUST_CHECK;
 /* server/observe/buckets.c. A command ran in the bucket; a client of this node was answered with an error. */
 void buckets_ran(struct server *server, uint16_t bucket, bool writes);
 void buckets_failed(struct server *server, uint16_t bucket);

@@ -3,7 +3,6 @@
 #include "exec/wire/versioned.h"
 #include "server/http/internal.h"
 #include "server/observe/activity.h"
-#include "server/observe/report_timeline.h"
 
 void request_show_asset(struct request *request)
 {

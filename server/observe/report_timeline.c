@@ -1,9 +1,10 @@
-#include "server/observe/report_timeline.h"
+/* /history: gives this node's view of the cluster to server/observe/timeline.h. */
 
 #include <stdlib.h>
 
 #include "cluster/node/backup.h"
 #include "server/observe/report_internal.h"
+#include "server/observe/timeline.h"
 #include "server/observe/verdict.h"
 
 static struct timeline_time time_now(const struct server *server)
