@@ -22,8 +22,6 @@ struct histogram {
 void histogram_reset(struct histogram *histogram);
 /* Counts one value. */
 void histogram_record(struct histogram *histogram, uint64_t value);
-/* Records `value` `times` times. */
-void histogram_record_many(struct histogram *histogram, uint64_t value, uint64_t times);
 /* Adds every count of `from`. */
 void histogram_merge(struct histogram *into, const struct histogram *from);
 /* The value at or below which `quantile` (0..1) of all counts lie; 0 if empty. */

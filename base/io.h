@@ -133,7 +133,6 @@ struct net_identity {
 /* All calls belong to one thread and never block; on_frame and on_event run from poll(). */
 struct net {
     void *ctx;
-    const char *name; /* "nng" or "sim" */
     int ready; /* a descriptor that can be read when poll() has something to do */
     /* Once, before anything else. `at` of a frame borrows until on_frame returns, and has no alignment. on_event's
      * node is the one given to set_peer. */

@@ -102,7 +102,7 @@ void reply_entry(struct call *call, struct stream_entry *entry)
         answer_bytes(&call->answer, stream_entry_string(entry));
 }
 
-uint64_t reply_entries(struct call *call, struct collection *stream, struct stream_span span,
+void reply_entries(struct call *call, struct collection *stream, struct stream_span span,
     uint32_t flags, uint64_t most)
 {
     size_t mark = answer_size(&call->answer), array = answer_array_begin(&call->answer);
@@ -112,7 +112,6 @@ uint64_t reply_entries(struct call *call, struct collection *stream, struct stre
          count++)
         reply_entry(call, &entry);
     answer_array_end(&call->answer, array, count);
-    return count;
 }
 
 void reply_to_front(struct call *call, size_t mark, size_t end)
@@ -197,7 +196,7 @@ static void run_xrange(struct call *call)
     if (most <= 0 && collection_exists(stream)) {
         answer_null_array(&call->answer);
     } else {
-        (void)reply_entries(call, stream, span, flags, (uint64_t)most);
+        reply_entries(call, stream, span, flags, (uint64_t)most);
     }
 }
 

@@ -28,8 +28,8 @@ bool span_last_argument(struct call *call, struct bytes argument, struct stream_
 void reply_id(struct call *call, struct stream_id id);
 /* Its id, and an array of its fields and values. */
 void reply_entry(struct call *call, struct stream_entry *entry);
-/* An array of up to `most` entries, as stream_take() gives them; returns how many. It stops when it is too long. */
-uint64_t reply_entries(struct call *call, struct collection *stream, struct stream_span span,
+/* An array of up to `most` entries, as stream_take() gives them. It stops when it is too long. */
+void reply_entries(struct call *call, struct collection *stream, struct stream_span span,
     uint32_t flags, uint64_t most);
 /* Moves the few bytes that were answered since `end` to `mark`: what begins an answer may be known only at its end. */
 void reply_to_front(struct call *call, size_t mark, size_t end);

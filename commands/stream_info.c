@@ -220,7 +220,7 @@ static void run_stream(struct call *call)
     show_state(&report);
     if (full) {
         answer_text(&call->answer, "entries");
-        (void)reply_entries(call, report.stream, STREAM_ALL, 0, report.most);
+        reply_entries(call, report.stream, STREAM_ALL, 0, report.most);
         answer_text(&call->answer, "groups");
         show_groups(&report, show_whole_group);
     } else {

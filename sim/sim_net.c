@@ -613,7 +613,6 @@ struct net sim_net_table(struct sim_net *net, unsigned machine)
     ASSERT(machine < SIM_NET_MACHINES_MAX);
     return (struct net){
         .ctx = &net->machines[machine],
-        .name = "sim",
         .start = table_start,
         .set_identity = table_set_identity,
         .set_peer = table_set_peer,

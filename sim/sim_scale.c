@@ -198,7 +198,6 @@ static void place_init(struct scale *scale, unsigned index)
         .clock = sim_clock_io(&place->clock),
         .disk = sim_disk_table(place->disk),
         .net = {.ctx = place,
-            .name = "scale",
             .start = net_start,
             .set_identity = net_set_identity,
             .set_peer = net_set_peer,

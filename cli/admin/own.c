@@ -211,7 +211,7 @@ static int run_own(const struct command_line *line)
     if (!output_divert() || !find_nodes(input)) return CLI_FAILED;
     int code = operator_directory_path(input, "/own/", right.key, right.path, sizeof right.path);
     if (code != CLI_DONE) return code;
-    right.guard = guard_new(0, input->ttl_ms * MILLISECOND / 6);
+    right.guard = guard_new(input->ttl_ms * MILLISECOND / 6);
     if (right.guard == NULL) return CLI_FAILED;
     code = acquire(&right) ? run(&right, line->words + 1) : CLI_FAILED;
     guard_free(right.guard);

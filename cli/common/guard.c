@@ -57,7 +57,7 @@ uint64_t guard_now_ns(void)
     return (uint64_t)now.tv_sec * SECOND + (uint64_t)now.tv_nsec;
 }
 
-struct guard *guard_new(uint64_t ends_ns, uint64_t spare_ns)
+struct guard *guard_new(uint64_t spare_ns)
 {
     struct guard *guard =
         mmap(NULL, sizeof *guard, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -66,7 +66,6 @@ struct guard *guard_new(uint64_t ends_ns, uint64_t spare_ns)
         .spare_ns = spare_ns < STOP_MS * MILLISECOND ? spare_ns : STOP_MS * MILLISECOND,
         .signals = -1};
     guard->news = eventfd(0, EFD_CLOEXEC);
-    atomic_store(&guard->ends_ns, ends_ns);
     return guard;
 }
 

@@ -10,7 +10,7 @@
  * A process of its own, the guard, starts the command and stands between the two: it stops the command, and all that
  * this has started, when the time is over, however this process is doing then: busy, stopped, or killed.
  *
- *     struct guard *guard = guard_new(ends_ns);
+ *     struct guard *guard = guard_new(spare_ns);   then guard_extend() sets the first deadline
  *     guard_start(guard, command)       then threads may be made, which call guard_extend() and guard_end()
  *     guard_wait(guard, &status)        passes on what signals this process gets */
 
@@ -18,8 +18,8 @@ struct guard;
 
 /* Nanoseconds of the clock that the time is counted by, which goes on while the machine sleeps. */
 uint64_t guard_now_ns(void);
-/* `ends_ns`: the command must have ended by then; `spare_ns` before that it is asked to. NULL: no memory. */
-struct guard *guard_new(uint64_t ends_ns, uint64_t spare_ns);
+/* The command gets SIGTERM `spare_ns` before its deadline, which guard_extend() sets. NULL: no memory. */
+struct guard *guard_new(uint64_t spare_ns);
 /* Before this process has threads, and with the environment that the command shall have. False: errno says why. */
 bool guard_start(struct guard *guard, char **command);
 /* From any thread: it may run until then; it must stop now. */

@@ -785,7 +785,6 @@ enum err net_nng_open(
     }
     *net_out = (struct net){
         .ctx = transport,
-        .name = "nng",
         .ready = transport->ready,
         .start = transport_start,
         .set_identity = transport_set_identity,

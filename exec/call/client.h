@@ -113,8 +113,7 @@ struct op_client {
     uint64_t
         author; /* what it writes is signed with this, to be known again among changes; 0: not */
     struct buffer *derived; /* call_note_derived()'s, while a command with an `author` runs */
-    uint64_t commands; /* run for it */
-    uint64_t ran_ns; /* spent in them since it was last given the loop */
+    uint64_t ran_ns; /* spent in its commands since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */
     struct list waiters; /* what it waits for: exec/call/waiter.h */
     struct client_epoch *epochs; /* of the rights that it has */

@@ -183,7 +183,6 @@ void call_run(struct call *call)
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     bool answered = !call->retry && !call_waits(call);
     if (answered) {
-        call->client->commands++;
         call->client->ran_ns += spent_ns;
         host->ran(host->ctx, call, before, spent_ns);
     }

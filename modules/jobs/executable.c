@@ -76,10 +76,8 @@ static void end(struct run *run, enum run_end how, struct bytes text)
     (void)!buffer_append(&run->text, text.at, text.size); /* the result stays empty */
 }
 
-static void fail(struct run *run, enum answer_error error, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-static void fail(struct run *run, enum answer_error error, const char *format, ...)
+__attribute__((format(printf, 3, 4))) static void fail(
+    struct run *run, enum answer_error error, const char *format, ...)
 {
     char text[CHILD_REASON_SIZE + 80];
     va_list arguments;

@@ -92,8 +92,8 @@ Test(histogram, merged_is_as_recorded_together)
     histogram_reset(&parts[1]);
     histogram_merge(&parts[0], &parts[1]);
     cr_assert_arr_eq((uint8_t *)&parts[0], (uint8_t *)&parts[2], sizeof *parts);
-    histogram_record_many(&parts[1], 5, 3);
-    histogram_record_many(&parts[1], 9, 0);
+    for (int i = 0; i < 3; i++)
+        histogram_record(&parts[1], 5);
     cr_assert_eq(parts[1].count, 3);
     cr_assert_eq(parts[1].sum, 15);
     cr_assert_eq(parts[1].max, 5);

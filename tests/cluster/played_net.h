@@ -52,7 +52,6 @@ static inline struct net played_net(
     struct played_net *played, enum err (*send)(void *, uint16_t, enum net_lane, struct bytes))
 {
     return (struct net){.ctx = played,
-        .name = "played",
         .start = played_start,
         .set_identity = played_set_identity,
         .set_peer = played_set_peer,

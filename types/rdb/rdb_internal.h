@@ -71,7 +71,6 @@ struct rdb_string {
     char digits[24];
 };
 
-void reader_fail(struct reader *reader, enum err err);
 /* ERR_CORRUPT if it is not so. */
 void reader_expect(struct reader *reader, bool so);
 struct bytes reader_bytes(struct reader *reader, uint64_t size);

@@ -9,7 +9,7 @@ enum {
     BYTES_PER_STEP = 32,
 };
 
-void reader_fail(struct reader *reader, enum err err)
+static void reader_fail(struct reader *reader, enum err err)
 {
     if (reader->err == OK) reader->err = err;
     reader->rest.size = 0;

@@ -980,7 +980,7 @@ Test(session, a_pipeline_has_one_slice_in_a_turn_however_it_is_delivered)
     fixture->step_ns = 5000000; /* each command takes so long */
     for (int i = 0; i < 3; i++)
         session->conn.stream.ops->on_data(&session->conn.stream, bytes_of_text("PING\r\n"));
-    cr_assert_eq(session->client.commands, 1);
+    cr_assert_eq(fixture->server.counters.commands, 1);
     expect(fd, "+PONG\r\n+PONG\r\n+PONG\r\n");
     close(fd);
 }
