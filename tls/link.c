@@ -86,12 +86,6 @@ static int transport_write(BIO *bio, const char *at, size_t size, size_t *size_o
     return 1;
 }
 
-long tls_transport_control(BIO *bio, int command, long number, void *argument)
-{
-    (void)bio, (void)number, (void)argument;
-    return command == BIO_CTRL_FLUSH;
-}
-
 BIO_METHOD *tls_transport_open(void)
 {
     BIO_METHOD *method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "link");

@@ -39,7 +39,11 @@ void tls_trust_clients(struct tls_context *context);
 /* How OpenSSL reads and writes for a link. NULL: no memory. */
 BIO_METHOD *tls_transport_open(void);
 /* The control function of a BIO that holds nothing back: only a flush succeeds. */
-long tls_transport_control(BIO *bio, int command, long number, void *argument);
+static inline long tls_transport_control(BIO *bio, int command, long number, void *argument)
+{
+    (void)bio, (void)number, (void)argument;
+    return command == BIO_CTRL_FLUSH;
+}
 /* False: it has no name, or one that is ambiguous or has control characters. */
 bool tls_certificate_name(const X509 *certificate, char name_out[TLS_NAME_MAX]);
 /* The certificates and revocation lists in a file of pem_read(). NULL: one of them is damaged. */

@@ -1,5 +1,3 @@
-#include <stdio.h>
-
 #include "cluster/node/membership_internal.h"
 
 /* The protocol that the cluster speaks. What an older program would misread (fields of messages, kinds of requests and
