@@ -16,10 +16,8 @@ bool bytes_equal_nocase(struct bytes a, struct bytes b)
 
 struct bytes bytes_trim(struct bytes text)
 {
-    while (text.size > 0 && (text.at[0] == ' ' || text.at[0] == '\t')) {
-        text.at++;
-        text.size--;
-    }
+    while (text.size > 0 && (text.at[0] == ' ' || text.at[0] == '\t'))
+        text = bytes_skip(text, 1);
     while (text.size > 0 && (text.at[text.size - 1] == ' ' || text.at[text.size - 1] == '\t'))
         text.size--;
     return text;

@@ -29,6 +29,14 @@ static inline struct bytes bytes_skip(struct bytes bytes, size_t count)
     return bytes_of(bytes.at + count, bytes.size - count);
 }
 
+/* Takes the first `count` bytes off *rest, which must have as many, and returns them. */
+static inline struct bytes bytes_take(struct bytes *rest, size_t count)
+{
+    struct bytes taken = bytes_of(rest->at, count);
+    *rest = bytes_skip(*rest, count);
+    return taken;
+}
+
 /* Below 0, 0 or above 0, as memcmp(); a prefix sorts first. This is the order of keys everywhere in the program. */
 static inline int bytes_compare(struct bytes a, struct bytes b)
 {

@@ -32,3 +32,9 @@ void list_remove(struct list_link *link)
     *link = (struct list_link){0};
     list->count--;
 }
+
+void list_move_last(struct list *list, struct list_link *link)
+{
+    list_remove(link);
+    list_append(list, link);
+}

@@ -40,6 +40,8 @@ void list_append(struct list *list, struct list_link *link);
 void list_prepend(struct list *list, struct list_link *link);
 /* Takes the link out of its list, if it is in one. */
 void list_remove(struct list_link *link);
+/* Appends the link to `list`, after taking it out of the list that it is in, if any. */
+void list_move_last(struct list *list, struct list_link *link);
 
 static inline bool list_is_linked(const struct list_link *link)
 {

@@ -79,8 +79,7 @@ bool text_line(struct bytes *rest, struct bytes *line_out)
     size_t size = 0;
     while (size < rest->size && rest->at[size] != '\n' && rest->at[size] != '\r')
         size++;
-    *line_out = bytes_of(rest->at, size);
-    *rest = bytes_skip(*rest, size);
+    *line_out = bytes_take(rest, size);
     size_t end = bytes_have_prefix(*rest, bytes_of_text("\r\n")) ? 2 : rest->size > 0;
     *rest = bytes_skip(*rest, end);
     return true;
@@ -166,8 +165,7 @@ bool text_next_word(struct bytes *rest, const char *separators, struct bytes *wo
     while (size < rest->size && strchr(separators, rest->at[size]) == NULL)
         size++;
     if (size == 0) return false;
-    *word_out = bytes_of(rest->at, size);
-    *rest = bytes_skip(*rest, size);
+    *word_out = bytes_take(rest, size);
     return true;
 }
 

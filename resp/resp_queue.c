@@ -88,8 +88,7 @@ bool resp_queue_fill(struct resp_queue *queue, const struct resp_limits *limits)
         queue->end++;
         if (command->result != RESP_COMMAND || rest.at[0] != '*') break;
         parser->retained += command->argc;
-        rest.at += command->wire_size;
-        rest.size -= command->wire_size;
+        rest = bytes_skip(rest, command->wire_size);
     } while (rest.size > 0 && queue->end < RESP_QUEUE_MAX && parser->retained < BATCH_ARGUMENTS &&
         !limits->unauthenticated);
     return queue->end > 0;

@@ -187,8 +187,7 @@ static struct install *next_turn(struct sinks *sinks)
 {
     LIST_EACH (&sinks->open, struct install, link, install) {
         if (!ready(install)) continue;
-        list_remove(&install->link);
-        list_append(&sinks->open, &install->link);
+        list_move_last(&sinks->open, &install->link);
         return install;
     }
     return NULL;

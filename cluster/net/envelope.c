@@ -160,7 +160,6 @@ enum err envelope_next_frame(struct bytes *rest, struct bytes *frame_out)
         if (rest->at[i] != 0) return ERR_CORRUPT;
     }
     *frame_out = bytes_of(rest->at + ENVELOPE_FRAME_HEADER_SIZE, size);
-    rest->at += span;
-    rest->size -= span;
+    *rest = bytes_skip(*rest, span);
     return OK;
 }

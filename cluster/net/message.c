@@ -58,7 +58,6 @@ enum err message_next(struct bytes *rest, struct message *out)
         .group = load_u32(at + GROUP),
         .body = bytes_of(at + MESSAGE_HEADER_SIZE, size),
     };
-    rest->at += whole;
-    rest->size -= whole;
+    *rest = bytes_skip(*rest, whole);
     return OK;
 }

@@ -42,8 +42,7 @@ static struct cursor *cursor_use(struct op_host *host, uint64_t id)
 {
     struct cursor *cursor = CONTAINER_OR_NULL(table_find(&host->cursors, id), struct cursor, by_id);
     if (cursor == NULL) return NULL;
-    list_remove(&cursor->by_use);
-    list_append(&host->cursors_by_use, &cursor->by_use);
+    list_move_last(&host->cursors_by_use, &cursor->by_use);
     return cursor;
 }
 

@@ -65,9 +65,8 @@ void waiter_sleep(struct waiter *waiter, uint64_t deadline_ns, uint64_t awaits)
     uint64_t slot = deadline_ns >> SLOT_SHIFT;
     waiter->deadline_ns = deadline_ns;
     waiter->awaits = awaits;
-    list_remove(&waiter->asleep);
     if (slot < timers->slot) slot = timers->slot;
-    list_append(&timers->wheel[slot % TIMER_SLOTS], &waiter->asleep);
+    list_move_last(&timers->wheel[slot % TIMER_SLOTS], &waiter->asleep);
     if (deadline_ns < timers->due_ns) timers->due_ns = deadline_ns;
 }
 
@@ -77,8 +76,7 @@ static void collect_due(
 {
     LIST_EACH (&timers->wheel[slot % TIMER_SLOTS], struct waiter, asleep, waiter) {
         if (waiter->deadline_ns <= now_ns || (table_changed && waiter->awaits == AWAITS_TABLE)) {
-            list_remove(&waiter->asleep);
-            list_append(due, &waiter->asleep);
+            list_move_last(due, &waiter->asleep);
         } else if (waiter->deadline_ns < timers->due_ns) {
             timers->due_ns = waiter->deadline_ns;
         }

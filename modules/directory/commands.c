@@ -211,29 +211,22 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
         waiter_fail(&own->waiter, failure);
         return;
     }
-    struct answer answer = waiter_call(&own->waiter).answer;
+    struct call call = waiter_call(&own->waiter);
     const struct bucket_settings *settings = node_bucket_settings(node, view->object.bucket);
     uint16_t owner = view->owner == NULL ? 0 : view->owner->range;
     const char *machine = owner == 0 ? NULL : own_view_machine(node, owner);
-    answer_map(&answer, 9);
-    answer_text(&answer, "state");
-    answer_text(&answer, own_view_state(view));
-    answer_text(&answer, "epoch");
-    answer_integer(&answer, (int64_t)view->epoch);
-    answer_text(&answer, "ttl_ms");
-    answer_integer(&answer, view->epoch == 0 ? 0 : view->owner->left_ms);
-    answer_text(&answer, "owner");
-    answer_text(&answer, machine == NULL ? "" : machine);
-    answer_text(&answer, "range");
-    answer_integer(&answer, owner);
-    answer_text(&answer, "waiting");
-    answer_integer(&answer, (int64_t)view->queue.count);
-    answer_text(&answer, "protocol");
-    answer_text(&answer, directory_policy_name(settings->policy));
-    answer_text(&answer, "missing_ranges");
-    answer_missing_ranges(&answer, view);
-    answer_text(&answer, "missing_nodes");
-    answer_missing_nodes(&answer, node, view);
+    answer_map(&call.answer, 9);
+    reply_text_field(&call, "state", own_view_state(view));
+    reply_integer_field(&call, "epoch", (int64_t)view->epoch);
+    reply_integer_field(&call, "ttl_ms", view->epoch == 0 ? 0 : view->owner->left_ms);
+    reply_text_field(&call, "owner", machine == NULL ? "" : machine);
+    reply_integer_field(&call, "range", owner);
+    reply_integer_field(&call, "waiting", (int64_t)view->queue.count);
+    reply_text_field(&call, "protocol", directory_policy_name(settings->policy));
+    answer_text(&call.answer, "missing_ranges");
+    answer_missing_ranges(&call.answer, view);
+    answer_text(&call.answer, "missing_nodes");
+    answer_missing_nodes(&call.answer, node, view);
     waiter_finish(&own->waiter);
 }
 

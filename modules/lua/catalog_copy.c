@@ -76,8 +76,7 @@ static struct entry *entry_find(struct catalog_copy *copy, const struct sha *sha
 {
     TABLE_EACH (&copy->entries, hash_of(copy, sha), struct entry, link, entry) {
         if (!bytes_equal(sha_bytes(&entry->sha), sha_bytes(sha))) continue;
-        list_remove(&entry->by_use);
-        list_append(&copy->by_use, &entry->by_use);
+        list_move_last(&copy->by_use, &entry->by_use);
         return entry;
     }
     return NULL;
@@ -101,8 +100,7 @@ static void make_room(struct catalog_copy *copy, uint64_t now_ns)
         if (copy->by_use.count < ENTRIES_MAX && copy->figures.script_bytes <= TEXT_BYTES_MAX) break;
         struct entry *entry = LIST_HEAD_OF(&copy->by_use, struct entry, by_use);
         if (entry->inquiry.open || now_ns < entry->wanted_until_ns) {
-            list_remove(&entry->by_use);
-            list_append(&copy->by_use, &entry->by_use);
+            list_move_last(&copy->by_use, &entry->by_use);
         } else {
             entry_free(copy, entry);
         }

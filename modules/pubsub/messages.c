@@ -298,8 +298,7 @@ static void withhold(struct listener *listener)
     }
     if (!client->withheld) listener->turn = client->host->turn;
     client->withheld = true;
-    list_remove(&listener->withheld);
-    list_append(&messages->withheld, &listener->withheld);
+    list_move_last(&messages->withheld, &listener->withheld);
 }
 
 size_t client_subscriptions(const struct op_client *client, enum topic_kind kind)

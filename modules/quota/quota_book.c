@@ -26,12 +26,6 @@ enum {
     WOKEN_AT_ONCE = 2,
 };
 
-static void put_in(struct list *list, struct book *book)
-{
-    list_remove(&book->link);
-    list_append(list, &book->link);
-}
-
 /* ---- this node's ranges ---- */
 
 static uint64_t term_of(const struct node *node, uint32_t range)
@@ -79,7 +73,7 @@ static void follow(struct book *book)
 void book_open(struct book *book)
 {
     follow(book);
-    put_in(&book->host->quotas->due, book);
+    list_move_last(&book->host->quotas->due, &book->link);
 }
 
 void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore)
@@ -146,7 +140,7 @@ static bool has_time(struct book *book)
     if (book->steps_turn != book->host->turn) book->steps = 0;
     book->steps_turn = book->host->turn;
     if (book->steps++ < STEPS_LEAST || op_in_time(book->host)) return true;
-    put_in(&book->host->quotas->later, book);
+    list_move_last(&book->host->quotas->later, &book->link);
     return false;
 }
 
@@ -196,7 +190,7 @@ static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
     }
     if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, quarters)) return false;
     if (!evictor_evict(book->evictor, &eviction)) {
-        put_in(&book->host->quotas->later, book);
+        list_move_last(&book->host->quotas->later, &book->link);
         return false;
     }
     book->evictions++;
@@ -343,7 +337,7 @@ static void ask(struct book *book, uint16_t evictor)
     }
     ledger_settle(ledger, quota_now_ns(book->host));
     /* if nobody had to be asked, what has waited for the round goes on */
-    if (!ledger->asking) put_in(&book->host->quotas->later, book);
+    if (!ledger->asking) list_move_last(&book->host->quotas->later, &book->link);
 }
 
 static uint64_t awaits_of(const struct book *book, uint32_t place)
@@ -366,7 +360,7 @@ static void wake(struct book *book, uint32_t most)
         uint64_t awaits = awaits_of(book, book->line_first);
         bool taken = node_awaited(host->node, awaits);
         if (!taken && book->line_first + 1 == book->line_end && book->line_turn == host->turn) {
-            put_in(&host->quotas->later, book);
+            list_move_last(&host->quotas->later, &book->link);
             break;
         }
         book->line_first++;
@@ -383,7 +377,7 @@ static void tend(struct book *book)
     struct ledger *ledger = &book->ledger;
     follow(book);
     if (book->counts) count(book);
-    if (book->counts) put_in(&host->quotas->later, book);
+    if (book->counts) list_move_last(&host->quotas->later, &book->link);
     if (book->garbage_count > 0) collect_garbage(book);
     ledger_settle(ledger, quota_now_ns(host));
     uint16_t evictor = book->evictor == NULL ? 0 : evict(book);
@@ -462,7 +456,7 @@ static bool set_quota(struct book *book, const struct bucket_quota *quota)
         if (book->evictor == NULL) return false;
     }
     ledger_set_quota(&book->ledger, quota);
-    put_in(&host->quotas->due, book);
+    list_move_last(&host->quotas->due, &book->link);
     return true;
 }
 
@@ -529,7 +523,7 @@ static void quota_sweep(struct op_host *host)
         begun += due;
         book->stale = book->stale || due;
         if (due || book->ledger.asking || book->awaited || has_drifted(book))
-            put_in(&quotas->due, book);
+            list_move_last(&quotas->due, &book->link);
     }
 }
 
@@ -569,7 +563,7 @@ static void quota_told(struct op_host *host, uint16_t from, struct bytes message
         rank(book);
         if (book->ledger.own_count > 0) tell(book, from, (struct ledger_note){.round = note.round});
     }
-    put_in(&host->quotas->due, book);
+    list_move_last(&host->quotas->due, &book->link);
 }
 
 const char *quota_check(struct op_host *host, uint16_t bucket)

@@ -234,8 +234,7 @@ static void hold(struct auth_attempt *attempt, enum auth_result result, uint64_t
     uint64_t hold_ms = held ? (uint64_t)attempt->source->attempts * HOLD_MS : 0;
     attempt->result = result;
     attempt->due_ns = now + (hold_ms < HOLD_MAX_MS ? hold_ms : HOLD_MAX_MS) * MILLISECOND;
-    list_remove(&attempt->link);
-    list_append(&attempt->auth->held, &attempt->link);
+    list_move_last(&attempt->auth->held, &attempt->link);
 }
 
 static enum auth_result note(
@@ -295,8 +294,7 @@ static void take_job(struct auth *auth, uint64_t now)
     enum auth_result result = right ? AUTH_OK : charge(source, now);
     if (auth->checking != NULL) hold(auth->checking, result, now);
     source->newest_next = !source->newest_next;
-    list_remove(&source->link);
-    list_append(&auth->waiting, &source->link);
+    list_move_last(&auth->waiting, &source->link);
     auth->checked = NULL;
     auth->checking = NULL;
     auth->poll_ns = 0;
@@ -332,8 +330,7 @@ void auth_poll(struct server *server)
     struct list due = {0};
     LIST_EACH (&auth->held, struct auth_attempt, link, attempt) {
         if (attempt->due_ns > now && !server->stopping) continue;
-        list_remove(&attempt->link);
-        list_append(&due, &attempt->link);
+        list_move_last(&due, &attempt->link);
     }
     while (due.count > 0) {
         struct auth_attempt *attempt = LIST_HEAD_OF(&due, struct auth_attempt, link);

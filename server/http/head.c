@@ -91,8 +91,7 @@ static void take_key(struct request *request, struct bytes text)
 static void take_bucket(struct request *request, struct bytes *rest)
 {
     const uint8_t *slash = memchr(rest->at, '/', rest->size);
-    struct bytes name = bytes_of(rest->at, slash == NULL ? rest->size : (size_t)(slash - rest->at));
-    *rest = bytes_of(rest->at + name.size, rest->size - name.size);
+    struct bytes name = bytes_take(rest, slash == NULL ? rest->size : (size_t)(slash - rest->at));
     size_t size = 0;
     uint64_t number;
     if (http_percent_decode(

@@ -305,8 +305,7 @@ static enum http_event step(struct http_parser *parser, struct bytes *input, str
     case HTTP_TRAILER:
         return next_field(parser, input);
     case HTTP_BODY:
-        *data_out = bytes_of(input->at, input->size < parser->left ? input->size : parser->left);
-        *input = bytes_skip(*input, data_out->size);
+        *data_out = bytes_take(input, input->size < parser->left ? input->size : parser->left);
         parser->left -= data_out->size;
         if (parser->left == 0) parser->state = parser->chunked ? HTTP_CHUNK_END : HTTP_DONE;
         return HTTP_DATA;
@@ -352,9 +351,8 @@ enum err http_target_parse(struct bytes target, struct http_target *target_out)
         while (end < rest.size && rest.at[end] != '/' && rest.at[end] != '?')
             end++;
         struct bytes name;
-        parts.authority = bytes_of(rest.at, end);
+        parts.authority = bytes_take(&rest, end);
         TRY(http_host_parse(parts.authority, &name));
-        rest = bytes_of(rest.at + end, rest.size - end);
         if (rest.size == 0) rest = bytes_of("/", 1);
     }
     if (rest.size == 0 || rest.at[0] != '/') return ERR_INVALID;

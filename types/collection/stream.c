@@ -23,8 +23,7 @@ static bool take_string(struct bytes *rest, struct bytes *string_out)
 {
     uint64_t size;
     if (!varint_take(rest, &size) || size > rest->size) return false;
-    *string_out = bytes_of(rest->at, size);
-    *rest = bytes_skip(*rest, size);
+    *string_out = bytes_take(rest, size);
     return true;
 }
 

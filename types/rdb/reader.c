@@ -23,9 +23,7 @@ void reader_expect(struct reader *reader, bool so)
 struct bytes reader_bytes(struct reader *reader, uint64_t size)
 {
     reader_expect(reader, size <= reader->rest.size);
-    struct bytes bytes = bytes_of(reader->rest.at, reader->err == OK ? size : 0);
-    reader->rest = bytes_skip(reader->rest, bytes.size);
-    return bytes;
+    return bytes_take(&reader->rest, reader->err == OK ? size : 0);
 }
 
 uint64_t reader_unsigned(struct reader *reader, size_t size)

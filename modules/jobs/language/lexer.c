@@ -10,13 +10,6 @@ static bool is_word_byte(uint8_t byte)
     return isalnum(byte) || byte == '_';
 }
 
-static struct bytes take(struct lexer *lexer, size_t size)
-{
-    struct bytes taken = bytes_of(lexer->rest.at, size);
-    lexer->rest = bytes_of(lexer->rest.at + size, lexer->rest.size - size);
-    return taken;
-}
-
 static void skip_blanks(struct lexer *lexer)
 {
     bool comment = false;
@@ -30,7 +23,7 @@ static void skip_blanks(struct lexer *lexer)
         } else if (!comment && byte != ' ' && byte != '\t' && byte != '\r') {
             return;
         }
-        take(lexer, 1);
+        bytes_take(&lexer->rest, 1);
     }
 }
 
@@ -39,11 +32,11 @@ static bool take_escape(struct lexer *lexer, uint8_t *byte_out)
 {
     static const char names[] = "nrt\\\"'", meanings[] = "\n\r\t\\\"'";
     if (lexer->rest.size == 0) return false;
-    uint8_t name = take(lexer, 1).at[0];
+    uint8_t name = bytes_take(&lexer->rest, 1).at[0];
     if (name == 'x') {
         if (lexer->rest.size < 2) return false;
         char digits[3] = {0};
-        memcpy(digits, take(lexer, 2).at, 2);
+        memcpy(digits, bytes_take(&lexer->rest, 2).at, 2);
         *byte_out = (uint8_t)strtol(digits, NULL, 16);
         return isxdigit((uint8_t)digits[0]) && isxdigit((uint8_t)digits[1]);
     }
@@ -55,10 +48,10 @@ static bool take_escape(struct lexer *lexer, uint8_t *byte_out)
 
 static const char *take_text(struct lexer *lexer, struct token *token)
 {
-    uint8_t quote = take(lexer, 1).at[0], *at = lexer->texts;
+    uint8_t quote = bytes_take(&lexer->rest, 1).at[0], *at = lexer->texts;
     token->kind = TOKEN_TEXT;
     while (lexer->rest.size > 0) {
-        uint8_t byte = take(lexer, 1).at[0];
+        uint8_t byte = bytes_take(&lexer->rest, 1).at[0];
         if (byte == quote) {
             token->bytes = bytes_of(lexer->texts, (size_t)(at - lexer->texts));
             lexer->texts = at;
@@ -80,11 +73,11 @@ static const char *take_sign(struct lexer *lexer, struct token *token)
     token->kind = TOKEN_SIGN;
     for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++) {
         if (!bytes_have_prefix(lexer->rest, bytes_of_text(pairs[i]))) continue;
-        token->bytes = take(lexer, 2);
+        token->bytes = bytes_take(&lexer->rest, 2);
         return NULL;
     }
     size_t size = text_character(lexer->rest);
-    token->bytes = take(lexer, size > 0 ? size : 1);
+    token->bytes = bytes_take(&lexer->rest, size > 0 ? size : 1);
     if (memchr("{}()[],;=<>+-*/%", token->bytes.at[0], 16) != NULL) return NULL;
     return "this character means nothing outside of texts (and, or, not are words)";
 }
@@ -102,7 +95,7 @@ const char *lexer_next(struct lexer *lexer, struct token *token_out)
     size_t size = 1;
     while (size < lexer->rest.size && is_word_byte(lexer->rest.at[size]))
         size++;
-    token_out->bytes = take(lexer, size);
+    token_out->bytes = bytes_take(&lexer->rest, size);
     token_out->kind = isdigit(byte) ? TOKEN_INTEGER : TOKEN_NAME;
     if (token_out->kind == TOKEN_INTEGER && !bytes_integer(token_out->bytes, &token_out->integer))
         return "this is neither a number of at most 64 bits nor a name";

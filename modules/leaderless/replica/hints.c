@@ -64,12 +64,6 @@ static struct hint *oldest_of(const struct list *list)
     return LIST_HEAD_OF(list, struct hint, link);
 }
 
-static void move_to(struct list *list, struct hint *hint)
-{
-    list_remove(&hint->link);
-    list_append(list, &hint->link);
-}
-
 static void drop(struct neighbour *neighbour, struct hint *hint)
 {
     ASSERT(hint->link.list == &neighbour->waiting || hint->link.list == &neighbour->flying);
@@ -127,7 +121,7 @@ static void send(struct neighbour *neighbour, struct hint *hint)
         hint->index = config.index;
         hint_all(leaderless, hint->range, key, &config, false);
     }
-    move_to(&neighbour->flying, hint);
+    list_move_last(&neighbour->flying, &hint->link);
     hint->sent_ns = leaderless->now_ns;
     hint->again = false;
     uint64_t count = (hint->id + 1) & ((1u << SENT_BITS) - 1);
@@ -325,11 +319,11 @@ static void pass_on(struct neighbour *neighbour)
     ASSERT(!neighbour->reached); /* its hints are taken out of flight */
     struct leaderless *leaderless = neighbour->leaderless;
     LIST_EACH (&neighbour->flying, struct hint, link, flying)
-        move_to(&neighbour->waiting, flying);
+        list_move_last(&neighbour->waiting, &flying->link);
     for (size_t left = neighbour->waiting.count < MOST ? neighbour->waiting.count : MOST; left > 0;
          left--) {
         struct hint *hint = oldest_of(&neighbour->waiting);
-        move_to(&neighbour->waiting, hint);
+        list_move_last(&neighbour->waiting, &hint->link);
         bool there = generation_has(leaderless, load_u16_be(hint->key));
         struct replica_set set = replica_set_of(leaderless, hint->range);
         if (there && (!set.known || is_told(&set.config, neighbour->number))) continue;

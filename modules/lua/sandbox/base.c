@@ -105,7 +105,6 @@ static const char *read_piece(lua_State *lua, void *ctx, size_t *size_out)
 {
     enum { PIECE_SIZE = 256 };
     struct reading *reading = ctx;
-    const char *piece = (const char *)reading->rest.at;
     if (!reading->begun) {
         reading->begun = true;
         *size_out = 1;
@@ -113,9 +112,8 @@ static const char *read_piece(lua_State *lua, void *ctx, size_t *size_out)
     }
     *size_out = reading->rest.size < PIECE_SIZE ? reading->rest.size : PIECE_SIZE;
     if (*size_out == 0) return NULL;
-    reading->rest = bytes_skip(reading->rest, *size_out);
     meter_spend(meter_of(lua), *size_out * (METER_LOOK_STEPS / PIECE_SIZE));
-    return piece;
+    return (const char *)bytes_take(&reading->rest, *size_out).at;
 }
 
 int base_load_text(lua_State *lua, struct bytes text, const char *name)

@@ -9,6 +9,7 @@
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "modules/lua/sandbox/script_internal.h"
 #include "types/score_text.h"
@@ -293,7 +294,7 @@ static struct token take_string(struct json *json)
         if (*json->at == 0) return bad_token(json, "unexpected end of string");
         const char *known = memchr(escapes, json->at[1], sizeof escapes - 1);
         if (known != NULL) {
-            scratch_add_byte(json->interpreter, (uint8_t)escaped[known - escapes]);
+            scratch_add(json->interpreter, bytes_of(&escaped[known - escapes], 1));
             json->at += 2;
         } else if (json->at[1] != 'u') {
             return bad_token(json, "invalid escape code");
@@ -306,22 +307,13 @@ static struct token take_string(struct json *json)
     return token;
 }
 
-static bool begins_with_word(const char *at, const char *word)
-{
-    while (*word != 0 && (*at | 0x20) == *word) {
-        at++;
-        word++;
-    }
-    return *word == 0;
-}
-
 /* One that strtod() takes, though JSON does not have it. */
 static bool is_invalid_number(const char *at)
 {
     if (*at == '+') return true;
     at += *at == '-';
     if (*at == '0') return (at[1] | 0x20) == 'x' || isdigit((uint8_t)at[1]);
-    return begins_with_word(at, "inf") || begins_with_word(at, "nan");
+    return strncasecmp(at, "inf", 3) == 0 || strncasecmp(at, "nan", 3) == 0;
 }
 
 static struct token take_number(struct json *json)

@@ -151,10 +151,8 @@ struct unpacker {
 static struct bytes take(struct unpacker *unpacker, uint64_t size)
 {
     if (size > unpacker->rest.size) luaL_error(unpacker->lua, "Missing bytes in input.");
-    struct bytes taken = bytes_of(unpacker->rest.at, size);
-    unpacker->rest = bytes_skip(unpacker->rest, size);
     meter_spend(unpacker->meter, 2 + size / METER_STEP_BYTES);
-    return taken;
+    return bytes_take(&unpacker->rest, size);
 }
 
 static uint64_t take_number(struct unpacker *unpacker, int size)

@@ -25,11 +25,6 @@ void scratch_add(struct interpreter *interpreter, struct bytes bytes)
     if (bytes.size > 0) memcpy(scratch_extend(interpreter, bytes.size), bytes.at, bytes.size);
 }
 
-void scratch_add_byte(struct interpreter *interpreter, uint8_t byte)
-{
-    *scratch_extend(interpreter, 1) = byte;
-}
-
 void scratch_push(struct interpreter *interpreter, lua_State *lua)
 {
     push_bytes(lua, bytes_of(interpreter->scratch.at, interpreter->scratch.size));

@@ -58,8 +58,7 @@ const struct script *script_find(
     TABLE_EACH (&interpreter->by_sha, hash_of(lower), struct compiled, by_sha, compiled) {
         if (compiled->kind != kind || memcmp(compiled->script.sha, lower, sizeof lower) != 0)
             continue;
-        list_remove(&compiled->by_use);
-        list_append(&interpreter->by_use, &compiled->by_use);
+        list_move_last(&interpreter->by_use, &compiled->by_use);
         return &compiled->script;
     }
     return NULL;

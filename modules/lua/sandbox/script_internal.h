@@ -95,7 +95,6 @@ void scratch_begin(struct interpreter *interpreter);
 /* Adds so many bytes, and returns them to be filled in. */
 uint8_t *scratch_extend(struct interpreter *interpreter, size_t size);
 void scratch_add(struct interpreter *interpreter, struct bytes bytes);
-void scratch_add_byte(struct interpreter *interpreter, uint8_t byte);
 void scratch_push(struct interpreter *interpreter, lua_State *lua);
 
 /* ---- sandbox.c ---- */
