@@ -53,10 +53,11 @@ struct collection *zset_create(struct call *call, struct bytes key, uint64_t cou
 
 uint32_t zadd_options(const struct call *call, uint32_t allowed, uint32_t *next)
 {
-    static const char *const bits[] = {"nx", "xx", "gt", "lt", "ch", "incr", NULL};
+    /* in the order of the flags' bits */
+    static const char *const words[] = {"nx", "xx", "gt", "lt", "ch", "incr", NULL};
     uint32_t options = 0;
     for (; *next < call->argc; ++*next) {
-        int bit = argument_index(call->argv[*next], bits);
+        int bit = argument_index(call->argv[*next], words);
         if (bit < 0 || (allowed & 1u << bit) == 0) break;
         options |= 1u << bit;
     }

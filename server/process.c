@@ -113,7 +113,9 @@ static int drop_capabilities(bool all)
 static bool is_empty(DIR *folder)
 {
     for (const struct dirent *entry; (entry = readdir(folder)) != NULL;) {
-        if (option_word(".|..|lost+found", entry->d_name) < 0) return false;
+        const char *name = entry->d_name;
+        if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && strcmp(name, "lost+found") != 0)
+            return false;
     }
     return true;
 }

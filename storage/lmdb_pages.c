@@ -424,6 +424,6 @@ enum err lmdb_pages_begin(struct lmdb_pages *pages, uint64_t txn)
     if (pages->free_root == LMDB_EMPTY) return OK;
     struct spot root = {.page = pages->free_root, .leaf = pages->free_depth == 1, .numbers = true};
     uint64_t left = FREE_CHECKED;
-    return walk(pages, root, pages->free_depth, free_leaf, &left) || left == 0 ? OK
-                                                                               : ERR_UNREADABLE;
+    bool sound = walk(pages, root, pages->free_depth, free_leaf, &left) || left == 0;
+    return sound ? OK : ERR_UNREADABLE;
 }

@@ -68,6 +68,7 @@ enum raft_message_type {
     RAFT_HEARTBEAT_REPLY, /* index, log_term: the last entry, durable or not */
     RAFT_SNAPSHOT_REPLY, /* from the host: a snapshot at `index` is installed; or reject: it failed */
     RAFT_TIMEOUT_NOW, /* transfer: campaign at once, without pre-vote */
+    /* 11 and 12 must not be used: 0.7.0 takes them for a follower's ReadIndex and its reply */
 };
 
 struct raft_message {

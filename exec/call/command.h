@@ -187,7 +187,7 @@ enum answer_error command_refusal(enum err err, const char **text_out);
 size_t arguments_size(uint32_t argc, const struct bytes *argv);
 /* Copies arguments to `copy`, which has room for arguments_size() bytes behind its `argc` elements. */
 void arguments_copy(struct bytes *copy, uint32_t argc, const struct bytes *argv);
-/* Compares an argument with a lower-case word, ignoring case. */
+/* Compares an argument with a word, ignoring case. */
 static inline bool argument_is(struct bytes argument, const char *word)
 {
     return bytes_is_word(argument, word);

@@ -190,6 +190,7 @@ static void answer_plain(struct request *request)
         json_error_document(body, outcome->code, bytes_of_text(outcome->message));
     struct buffer *out = begin_head(request, outcome->status, outcome->version);
     out->failed |= body->failed;
+    ASSERT_IF(outcome->status == 405, request->route != NULL);
     if (outcome->status == 405) put_field(out, "Allow: ", request->route->allow);
     put_field(out, "WWW-Authenticate: ", outcome->challenge);
     if (outcome->status == 415) put_field(out, "Accept-Encoding: ", "identity");
