@@ -64,7 +64,7 @@ struct entry *entries_get(const struct entries *entries, uint64_t index)
 void entries_truncate(struct entries *entries, uint64_t index)
 {
     while (entries->ring.count > 0 && entries->first + entries->ring.count > index) {
-        struct entry *entry = *RING_AT(&entries->ring, entries->ring.count - 1);
+        struct entry *entry = *RING_LAST(&entries->ring);
         ASSERT(entries->bytes >= sizeof *entry + entry->size);
         entries->bytes -= sizeof *entry + entry->size;
         entries->ring.count--;

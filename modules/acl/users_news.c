@@ -224,8 +224,7 @@ static void spread(struct op_host *host, struct users_news *news, uint64_t now_n
     LIST_EACH (&news->spreadings, struct users_spreading, link, spreading) {
         bool late = now_ns >= spreading->began_ns + USERS_SILENCE_NS + host->deadline_ns;
         if (late || find_lagging(host, spreading, now_ns) == 0) {
-            list_remove(&spreading->link);
-            list_append(&over, &spreading->link);
+            list_move_last(&over, &spreading->link);
         } else if (!has_version(host, spreading->version)) {
             node_users_want(host->node, 0, spreading->version);
         } else if (spreading->version > newest) {

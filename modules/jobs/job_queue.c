@@ -160,8 +160,7 @@ struct bytes job_new_id(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZ
     if (number <= known->newest) number = known->newest + 1;
     while (is_used(host, id_of(host, range, number, at)))
         number++;
-    ASSERT_IF(known->submitted.count > 0,
-        number > *RING_AT(&known->submitted, known->submitted.count - 1));
+    ASSERT_IF(known->submitted.count > 0, number > *RING_LAST(&known->submitted));
     make_ready(host, range, known);
     uint64_t *place = RING_ADD(&known->submitted);
     if (place == NULL) return (struct bytes){0};

@@ -150,7 +150,7 @@ static void mark_dirty(struct session *session)
 
 static struct held *held_last(const struct session *session)
 {
-    return session->held.count == 0 ? NULL : RING_AT(&session->held, session->held.count - 1);
+    return RING_LAST(&session->held);
 }
 
 static uint64_t held_end(const struct session *session)
@@ -840,8 +840,7 @@ void sessions_tick(struct server *server)
     size_t visits = server->visited.count / VISITS + 1;
     for (size_t i = 0; i < visits && server->visited.count > 0; i++) {
         struct session *session = LIST_HEAD_OF(&server->visited, struct session, in_visited);
-        list_remove(&session->in_visited);
-        list_append(&server->visited, &session->in_visited);
+        list_move_last(&server->visited, &session->in_visited);
         visit(session);
     }
 }
