@@ -38,7 +38,7 @@ struct tls_period tls_period_overlap(struct tls_period one, struct tls_period ot
 void tls_trust_clients(struct tls_context *context);
 /* How OpenSSL reads and writes for a link. NULL: no memory. */
 BIO_METHOD *tls_transport_open(void);
-/* The control function of a BIO that holds nothing back: only a flush succeeds. */
+/* The control function of an unbuffered BIO: only BIO_CTRL_FLUSH succeeds. */
 static inline long tls_transport_control(BIO *bio, int command, long number, void *argument)
 {
     (void)bio, (void)number, (void)argument;

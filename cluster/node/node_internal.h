@@ -355,7 +355,7 @@ void txn_deinit(struct node *node);
 void txn_seal(struct node *node, uint16_t range);
 /* Something about the key is proposed and not yet applied. */
 bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
-/* The key as it is stored, even if it has expired. Only looks: damage is not noted. */
+/* Reads the key even if it has expired. Unlike read_with_expired(), it does not report a read error to the replica. */
 enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;
 /* As node_get_in(), and finds expired keys too. */

@@ -30,7 +30,7 @@ static struct raft_settings group_settings(const struct replica_host *host)
     };
 }
 
-/* The present time for a Raft core, whose own clock stands still while its group is at rest. */
+/* The current time for a Raft core. The core of an idle group gets no ticks, so its own clock may be behind. */
 static uint64_t core_now_ms(const struct replica_host *host)
 {
     return host->config.leases ? host_lease_ms(host) : host->now_mono_ms;

@@ -287,7 +287,8 @@ void host_want_checkpoint(struct replica_host *host);
 /* group.c: one range's Raft group on this node */
 struct group *group_create(
     struct replica_host *host, uint16_t id, const struct raft_restore *restore);
-/* The range's group here; an empty one if there was none: it is to have a replica. NULL: no such range, no memory. */
+/* The range's group here; an empty one if there was none: it is to have a replica. NULL: no such range, no memory.
+ * The local range is accepted, so the caller must check an id that comes from a peer (wire_check()). */
 struct group *group_make(struct replica_host *host, uint32_t id);
 void group_free(struct group *group);
 /* Asserts what must hold between two steps of the core: group_check.c. */

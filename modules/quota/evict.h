@@ -10,7 +10,7 @@
 
 struct evictor;
 
-/* The clock of quotas and of the uses of keys: it stands still during a turn. */
+/* Quotas and the access times of keys use this clock. It is constant during one turn of the event loop. */
 static inline uint64_t quota_now_ns(const struct op_host *host)
 {
     return host->turn_ns(host->ctx);
