@@ -35,13 +35,17 @@ enum {
     ONE(FLUSH_ALL_BUCKET, 1036) /* always empty: clearing it marks a log entry as part of a FLUSHALL */ \
     ONE(NUMBERS_BUCKET, 1088) /* generations of bucket ids */ \
     ONE(USE_BUCKET, 1089) /* usage counters of buckets with a quota */ \
+    ONE(REGROUP_BUCKET, 1090) /* the regroupings that a range takes part in */ \
     BLOCK(NODE_PART_BUCKETS, 2048, NODE_BUCKETS_MAX) /* pages of large values */ \
     BLOCK(NODE_CHARGE_BUCKETS, 3072, NODE_BUCKETS_MAX) /* quotas: sizes of stored replies and jobs */ \
     BLOCK(NODE_VERTEX_BUCKETS, 4096, NODE_BUCKETS_MAX) /* directory mode: vertex records */ \
     BLOCK(NODE_HOME_BUCKETS, 5120, NODE_BUCKETS_MAX) /* directory mode: home records */ \
     ONE(JOB_WAITING_BUCKET, 6144) /* submitted jobs that have not run yet */ \
     BLOCK(NODE_CHORE_BUCKETS, 7168, NODE_BUCKETS_MAX) /* deferred work on collections: GC, field expiry */ \
-    BLOCK(NODE_SIZE_BUCKETS, 8192, NODE_BUCKETS_MAX) /* quotas: sizes of large collections */
+    BLOCK(NODE_SIZE_BUCKETS, 8192, NODE_BUCKETS_MAX) /* quotas: sizes of large collections */ \
+    BLOCK(NODE_STAGED, 16384, NODE_BUCKETS_MAX) /* the staging area of a regrouping: its keys, */ \
+    BLOCK(NODE_STAGED_PARTS, NODE_STAGED + NODE_PART_BUCKETS, NODE_BUCKETS_MAX) /* pages */ \
+    BLOCK(NODE_STAGED_CHORES, NODE_STAGED + NODE_CHORE_BUCKETS, NODE_BUCKETS_MAX) /* and chores */
 
 enum { REGISTRY_HIDDEN_BUCKETS(REGISTRY_ONE, REGISTRY_BLOCK) };
 
@@ -59,7 +63,8 @@ enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
     PREFIX(META_QUOTA_PREFIX, quota) /* a bucket's quota, by id */ \
     PREFIX(META_USER_PREFIX, user) /* an ACL user, by name */ \
     KEY(META_USERS_KEY, users) /* the version of the set of users */ \
-    KEY(META_CLOSINGS_KEY, closings) /* counts the attempts to make a bucket TOGETHER */ \
+    KEY(META_CLOSINGS_KEY, closings) /* the layout clock: counts changes of where buckets have their keys */ \
+    KEY(META_MARKED_KEY, marked) /* the buckets that a single node gathers before it grows */ \
     /* in MEMBER_BUCKET */ \
     PREFIX(META_NODE_PREFIX, node) /* a member, by number */ \
     PREFIX(META_PROGRAM_PREFIX, program) /* a member's version and protocols, by number */ \
@@ -150,12 +155,16 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_SIGNED, 21) /* envelope: u64 author of the writes, then another body */ \
     ONE(FORWARD_USERS, 22) \
     ONE(FORWARD_QUOTA, 23) \
-    ONE(FORWARD_AS_USER, 24) /* envelope: the user's owner text, rules and address, then another body */
+    ONE(FORWARD_AS_USER, 24) /* envelope: the user's owner text, rules and address, then another body */ \
+    ONE(FORWARD_LAYOUT, 25) /* measures buckets, and changes their layouts */ \
+    ONE(FORWARD_REGROUP, 26) /* asks a range how far its part of a regrouping is */ \
+    ONE(FORWARD_STAGE, 27) /* a batch of records for a staging area */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_AS_USER };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_STAGE };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \
+    ONE(NOTE_MOVED, '`') /* with a u32 layout clock, in the place of any reply: NODE_MOVED */ \
     ONE(NOTE_SCRIPT_ERROR, '?') /* answer.script_error */ \
     ONE(NOTE_READ_NOTHING, '&') /* a tracked client's script has read no key */ \
     ONE(NOTE_DERIVED, '^') /* followed by a text: further keys that the command has read */ \

@@ -4,7 +4,46 @@
 #include "base/registry.h"
 #include "cluster/map/map.h"
 
-enum { ID_SIZE = 2, MODE_SIZE = 5 };
+enum { ID_SIZE = 2, MODE_SIZE = 5, TOGETHER_SIZE = 12 };
+
+/* The layout of a record that does not state one. */
+static struct bucket_layout implied_layout(bool together)
+{
+    return (struct bucket_layout){.wish = together ? LAYOUT_TOGETHER : LAYOUT_AUTO};
+}
+
+static void encode_layout(const struct bucket_layout *layout, uint8_t *at)
+{
+    struct buffer out = buffer_fixed(at, BUCKET_RECORD_MAX - TOGETHER_SIZE);
+    codec_put_u8(&out, layout->wish);
+    codec_put_u8(&out, layout->failure);
+    codec_put_u8(&out, layout->flipped);
+    codec_put_u32(&out, layout->switched);
+    codec_put_u64(&out, layout->version_base);
+    codec_put_u32(&out, layout->attempt);
+    codec_put_u16(&out, layout->to_slot);
+    codec_put_u64(&out, layout->bytes);
+    codec_put_u64(&out, layout->copied);
+    codec_put_u64(&out, layout->limit);
+}
+
+static bool decode_layout(struct bytes bytes, struct bucket_layout *layout)
+{
+    struct codec_reader in = {.rest = bytes};
+    layout->wish = codec_get_u8(&in);
+    layout->failure = codec_get_u8(&in);
+    layout->flipped = codec_get_u8(&in) != 0;
+    layout->switched = codec_get_u32(&in);
+    layout->version_base = codec_get_u64(&in);
+    layout->attempt = codec_get_u32(&in);
+    layout->to_slot = codec_get_u16(&in);
+    layout->bytes = codec_get_u64(&in);
+    layout->copied = codec_get_u64(&in);
+    layout->limit = codec_get_u64(&in);
+    return codec_at_end(&in) && layout->wish < LAYOUT_WISHES &&
+        layout->failure < REGROUP_FAILURES &&
+        (layout->to_slot < MAP_SLOTS || layout->to_slot == SLOT_SPREAD);
+}
 
 size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKET_RECORD_MAX])
 {
@@ -16,23 +55,33 @@ size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKE
     at[5] = settings->together;
     store_u16(at + 6, settings->slot);
     store_u32(at + 8, record->closing);
-    if (settings->together || record->closing != 0) return BUCKET_RECORD_MAX;
+    const struct bucket_layout *layout = &settings->layout;
+    encode_layout(layout, at + TOGETHER_SIZE);
+    if (layout->wish != implied_layout(settings->together).wish || layout->failure != 0 ||
+        layout->switched != 0 || layout->attempt != 0)
+        return BUCKET_RECORD_MAX;
+    if (settings->together || record->closing != 0) return TOGETHER_SIZE;
     return settings->mode == BUCKET_LEADER ? ID_SIZE : MODE_SIZE;
 }
 
 bool bucket_record_decode(struct bytes value, struct bucket_record *record_out)
 {
     uint8_t at[BUCKET_RECORD_MAX] = {0};
-    if (value.size != ID_SIZE && value.size != MODE_SIZE && value.size != BUCKET_RECORD_MAX)
+    if (value.size != ID_SIZE && value.size != MODE_SIZE && value.size != TOGETHER_SIZE &&
+        value.size != BUCKET_RECORD_MAX)
         return false;
     memcpy(at, value.at, value.size);
-    if (load_u16(at + 6) >= MAP_SLOTS) return false;
+    struct bucket_layout layout = implied_layout(at[5] != 0);
+    if (load_u16(at + 6) >= MAP_SLOTS ||
+        (value.size > TOGETHER_SIZE && !decode_layout(bytes_skip(value, TOGETHER_SIZE), &layout)))
+        return false;
     *record_out = (struct bucket_record){.id = load_u16(at),
         .settings = {.mode = at[2],
             .policy = at[3],
             .tree = at[4],
             .together = at[5] != 0,
-            .slot = load_u16(at + 6)},
+            .slot = load_u16(at + 6),
+            .layout = layout},
         .closing = load_u32(at + 8)};
     return true;
 }

@@ -2,6 +2,7 @@
 #define CLUSTER_MAP_BUCKET_RECORD_H
 
 #include "base/bytes.h"
+#include "base/registry.h"
 
 /* The settings of a bucket, and the two records of range 0 that store them. Pure; base only. */
 
@@ -80,18 +81,52 @@ bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, u
 
 enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
 
-enum { BUCKET_RECORD_MAX = 12 };
+enum { BUCKET_RECORD_MAX = 57 };
+
+enum layout_wish { LAYOUT_AUTO, LAYOUT_SPREAD, LAYOUT_TOGETHER, LAYOUT_WISHES };
+enum regroup_failure { REGROUP_NO_FAILURE, REGROUP_TOO_LARGE, REGROUP_NO_ROOM, REGROUP_FAILURES };
+enum { SLOT_SPREAD = 0xffff }; /* in the place of a slot: each key has its own */
+
+/* What regrouping (cluster/node/regroup.h) has done to a bucket, and is doing. */
+struct bucket_layout {
+    uint8_t wish; /* enum layout_wish */
+    uint8_t failure; /* enum regroup_failure: why the last attempt was given up */
+    bool flipped; /* the live records are stored under the staged numbers, and vice versa */
+    uint32_t switched; /* the layout clock at the last switch; 0: there was none */
+    uint64_t version_base; /* added to stored versions, so that none repeats after a switch */
+    /* The running attempt: */
+    uint32_t attempt; /* the layout clock when it began; 0: there is none */
+    uint16_t to_slot;
+    uint64_t bytes, copied; /* estimated; and done, as of about a second ago */
+    uint64_t limit; /* of `copied`, for a gather that commands wait for; else 0 */
+};
+
+/* Client buckets, a bit for each. */
+struct bucket_set {
+    uint8_t bits[NODE_BUCKETS_MAX / 8];
+};
+
+static inline void bucket_set_add(struct bucket_set *set, uint16_t bucket)
+{
+    set->bits[bucket / 8] |= (uint8_t)(1u << bucket % 8);
+}
+
+static inline bool bucket_set_has(const struct bucket_set *set, uint16_t bucket)
+{
+    return (set->bits[bucket / 8] >> bucket % 8 & 1) != 0;
+}
 
 struct bucket_settings {
     uint8_t mode; /* enum bucket_mode */
     uint8_t policy, tree; /* of a directory; modules/directory/own/own.h has the values */
-    bool together; /* all its keys have one hash slot, for good: */
+    bool together; /* all its keys have one hash slot: */
     uint16_t slot; /* as range 0 has chosen it */
+    struct bucket_layout layout;
     struct bucket_quota quota; /* it has a record of its own */
 };
 
 /* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is together or closed: u8 together, u16 slot,
- * u32 closing. */
+ * u32 closing; if it was given a layout or regrouped: the fields of struct bucket_layout, in their order. */
 struct bucket_record {
     uint16_t id;
     struct bucket_settings settings;

@@ -309,9 +309,10 @@ bool announce_on_message(struct node *node, struct peer *peer, const struct mess
 /* ---- joining ---- */
 
 static void answer_join(struct node *node, const struct members_identity *identity,
-    const struct members_decision *decision)
+    const struct members_decision *decision, bool later)
 {
     struct join_result result = {
+        .later = later,
         .number = decision->number,
         .ranges = node->config.ranges,
         .replicas = node->membership.table.replicas,
@@ -321,7 +322,7 @@ static void answer_join(struct node *node, const struct members_identity *identi
     memcpy(result.cluster_id, node->config.cluster_id, 16);
     const struct member *member = members_by_number(&node->membership.table, decision->number);
     if (decision->accepted && member == NULL) return; /* it will ask again */
-    if (!decision->accepted)
+    if (!decision->accepted && !later)
         log_warn("a node may not join", "name=%s why=\"%s\"", identity->name, decision->detail);
     if (member != NULL) snprintf(result.name, sizeof result.name, "%s", member->name);
     snprintf(result.detail, sizeof result.detail, "%.190s", decision->detail);
@@ -398,12 +399,18 @@ bool announce_on_join(struct node *node, const struct message *message)
     bool ending = holder != NULL && holder->replaceable && question.rejoin_number == 0;
     if (!decision.accepted && ending && membership_looks_alive(node, holder->number)) return true;
     reports_spare_copies(node, &decision);
+    enum err gathered =
+        membership_is_changed(&decision) ? regroup_before_join(node, decision.detail) : OK;
+    if (gathered != OK) {
+        decision.accepted = false;
+        decision.number = 0;
+    }
     if (membership_is_changed(&decision)) {
         /* the answer comes to the next question, when this is committed */
         if (membership_propose(node, &decision) != 0)
             log_info("a node joins", "name=%s number=%u", identity->name, decision.number);
         return true;
     }
-    answer_join(node, identity, &decision);
+    answer_join(node, identity, &decision, gathered == ERR_AGAIN);
     return true;
 }

@@ -9,7 +9,8 @@
  *   bucket/ID     u32 generation of numbers in which it got its name, or was dropped; absent: 0
  *   bucket/       u32 present generation; absent: 0
  *   quota/ID      cluster/map/bucket_record.h; it stays, without limits, when the bucket is dropped
- *   closings      u32 how often buckets were closed (together.c); absent: 0
+ *   closings      u32 the layout clock (regroup.h, together.c); absent: 0
+ *   marked        struct bucket_set: node_mark_bucket()'s
  *
  * What was in a dropped bucket is removed by the leaders of the ranges. numbers.c has what becomes of its id. */
 
@@ -69,6 +70,12 @@ static void load_generation(struct node *node, struct bytes id, uint32_t generat
     if (bucket != NULL) bucket->generation = generation;
 }
 
+static void note_layout_news(struct node *node)
+{
+    node->buckets.has_news = true;
+    node_wake(node, NODE_AWAITS_OPENING);
+}
+
 static void load_name(struct node *node, struct bytes name, struct bytes value)
 {
     struct bucket_record record;
@@ -84,11 +91,13 @@ static void load_name(struct node *node, struct bytes name, struct bytes value)
     if (record.settings.together) node->membership.tended_epoch = 0; /* leads may be uneven now */
     record.settings.quota = bucket->settings.quota;
     bool same = bucket->closing == record.closing;
-    if (!same) node_wake(node, NODE_AWAITS_OPENING);
+    bool same_failure = bucket->settings.layout.failure == record.settings.layout.failure;
+    if (!same) note_layout_news(node);
     *bucket = (struct named_bucket){.settings = record.settings,
         .generation = bucket->generation,
         .closing = record.closing,
-        .closed_ns = same ? bucket->closed_ns : node->host.now_ns};
+        .closed_ns = same ? bucket->closed_ns : node->host.now_ns,
+        .failed_ns = same_failure ? bucket->failed_ns : node->host.now_ns};
     memcpy(bucket->name, name.at, name.size);
 }
 
@@ -110,8 +119,11 @@ void bucket_load(struct node *node, struct bytes key, struct bytes value)
         load_dropped(node, bytes_of(key.at + dropped, key.size - dropped), value);
     if (bytes_have_prefix(key, bytes_of(META_BUCKET_PREFIX, named)))
         load_name(node, bytes_of(key.at + named, key.size - named), value);
-    if (bytes_equal(key, bytes_of_text(META_CLOSINGS_KEY)) && value.size == sizeof(uint32_t))
+    if (bytes_equal(key, bytes_of_text(META_MARKED_KEY))) marks_load(node, value);
+    if (bytes_equal(key, bytes_of_text(META_CLOSINGS_KEY)) && value.size == sizeof(uint32_t)) {
         node->buckets.closings = load_u32(value.at);
+        note_layout_news(node);
+    }
 }
 
 /* ---- buckets ---- */
@@ -290,6 +302,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
         return ERR_NOMEM;
     struct bucket_record record = {.id = id, .settings = *settings};
     if (settings->together) record.settings.slot = together_choose(node, id);
+    if (settings->together) record.settings.layout.wish = LAYOUT_TOGETHER;
     TRY(put_name(node, name, &record));
     struct quota_wish wish = {settings->quota, QUOTA_GIVES_ALL};
     if (quota_is_set(&wish.quota))

@@ -113,6 +113,7 @@ size_t join_answer_encode(uint8_t *at, bool refused, const struct join_result *r
     }
     codec_put_bytes(&out, bytes_of(result->store_id, 16));
     codec_put_u16(&out, result->level);
+    if (result->later) codec_put_u8(&out, true);
     return out.size;
 }
 
@@ -135,6 +136,7 @@ enum err join_answer_decode(struct bytes bytes, bool *refused_out, struct join_r
     codec_get_copy(&in, 16, result.store_id);
     if (in.failed || (!refused && result.number == 0)) return ERR_CORRUPT;
     result.level = codec_get_u16(&in); /* older nodes omit it: 0 */
+    result.later = refused && codec_get_u8(&in) != 0;
     *refused_out = refused;
     *result_out = result;
     return OK;
@@ -207,7 +209,8 @@ static void on_frame(
         if (!ours) continue;
         join->result = result;
         join->refused = refused;
-        join->done = true;
+        join->done = !result.later;
+        if (result.later) join->put_off_ns = join->io->clock.monotonic_ns(join->io->clock.ctx);
     }
 }
 

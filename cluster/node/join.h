@@ -68,6 +68,7 @@ struct join_result {
     uint16_t level; /* of what others send; 0: they do not say, and it is the first */
     char name[64];
     char detail[200]; /* why not, one sentence */
+    bool later; /* the refusal is for now: the node is to keep asking */
 };
 
 struct join {
@@ -77,6 +78,7 @@ struct join {
     bool done, refused;
     uint64_t ask_at_ns;
     uint32_t attempts;
+    uint64_t put_off_ns; /* when the last answer `later` came; 0: none did */
     uint64_t founders; /* as in the question */
     uint64_t blank_until_ns[JOIN_SEEDS_MAX]; /* how long a seed's word holds that it is blank */
 };

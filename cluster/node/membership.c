@@ -123,6 +123,20 @@ void membership_first_peers(struct node *node)
     }
 }
 
+/* The last other member leaves the table before or after it leaves the groups, so the tick asks too. */
+void membership_note_alone(struct node *node)
+{
+    bool alone = members_present(&node->membership.table) <= 1;
+    for (uint32_t range = 0; range <= node->config.ranges && alone; range++) {
+        const struct group *group = node->host.groups[range];
+        alone = group != NULL && raft_is_sole_voter(&group->raft) &&
+            group->raft.config.learner_count == 0;
+    }
+    if (node->membership.alone && !alone)
+        node->membership.report_ns = 0; /* nothing was reported while nobody listened */
+    node->membership.alone = alone;
+}
+
 void membership_table_changed(struct node *node)
 {
     ASSERT(!node->host.opening && node->membership.table.count <= MEMBERS_MAX);
@@ -145,13 +159,7 @@ void membership_table_changed(struct node *node)
                 "member=%u", member->number);
         }
     }
-    const struct group *meta = node->host.groups[META_RANGE];
-    bool sole =
-        meta != NULL && raft_is_sole_voter(&meta->raft) && meta->raft.config.learner_count == 0;
-    bool alone = members_present(&node->membership.table) <= 1 && sole;
-    if (node->membership.alone && !alone)
-        node->membership.report_ns = 0; /* nothing was reported while nobody listened */
-    node->membership.alone = alone;
+    membership_note_alone(node);
     table_copy_inform(node);
 }
 

@@ -110,7 +110,7 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
     if (body.size < 8 + 2 || body.size > 8 + KEY_SIZE_MAX_STORED) return false;
     if (!node_serves(node, group->id) || raft_progress_of(&group->raft, from) == NULL) return true;
     if (group->id == META_RANGE) return true; /* who writes there compares with what it knows */
-    uint16_t bucket = load_u16_be(body.at + 8);
+    uint16_t bucket = node_stored_bucket(node, group->id, load_u16_be(body.at + 8));
     struct bytes key = bytes_of(body.at + 10, body.size - 10);
     /* a leader whose data differs from the others', or with pages that it cannot read, spreads nothing of it */
     if (group->damage == DAMAGE_RANGE) {
@@ -123,7 +123,9 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
     enum err err = node_get_in(node, NODE_COMMITTED, group->id, bucket, key, &value);
     if (err == ERR_CORRUPT) hand_over(group, from);
     /* A key that is gone goes there as well. One that was written since is on its way there. */
-    if (err != OK || value.version > load_u64(body.at)) return true;
+    const struct bucket_layout *layout = layout_of(node, group->id, bucket);
+    uint64_t version = load_u64(body.at) + (layout != NULL ? layout->version_base : 0);
+    if (err != OK || value.version > version) return true;
     write_again(group, bucket, key, value);
     return true;
 }

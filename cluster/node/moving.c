@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/regroup.h"
 
 /* Moves as the whole cluster sees them: their settings, which are committed in range 0; what leaders tell of those they
  * make; and how fast they may be for the clients of both ends. */
@@ -217,6 +218,8 @@ static void adapt(struct node *node, const struct node_move *moves, uint32_t cou
         if (is_fresh(node, peer)) touch(touched, peer->moves, peer->move_count);
     }
     uint16_t self = node->config.number;
+    if (node->host.now_ns - node->buckets.sent_ns < UINT64_C(1000000000))
+        touched[self] = sends_to[self] = true;
     uint64_t p99_ns = (uint64_t)node->load.p99_us * 1000;
     bool suffer = pace_watch(&node->host.catchup.moves.watch, p99_ns, touched[self] && fast);
     bool clients = p99_ns != 0;
@@ -233,6 +236,18 @@ static void adapt(struct node *node, const struct node_move *moves, uint32_t cou
         pace_adapt(pace, suffer);
     else
         pace_rest(pace, clients);
+}
+
+bool node_move_may_send(const struct node *node)
+{
+    const struct moves *moves = &node->host.catchup.moves;
+    return !moves->settings.paused && pace_may_send(&moves->pace, node->host.now_ns);
+}
+
+void node_move_sent(struct node *node, uint64_t bytes)
+{
+    pace_sent(&node->host.catchup.moves.pace, bytes, node->host.now_ns);
+    node->buckets.sent_ns = node->host.now_ns;
 }
 
 void moving_tick(struct node *node)

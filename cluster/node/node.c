@@ -41,11 +41,12 @@ static uint32_t voters_wanted(const struct group *group)
 
 static uint64_t count_keys(const struct group *group)
 {
+    static const uint16_t firsts[] = {0, NODE_PART_BUCKETS, NODE_STAGED, NODE_STAGED_PARTS};
     uint64_t keys = 0;
     for (uint32_t bucket = 0; bucket < node_bucket_count(node_of(group->host)); bucket++) {
-        keys += engine_count_range(group->host->engine, group->id, (uint16_t)bucket);
-        keys += engine_count_range(
-            group->host->engine, group->id, (uint16_t)(NODE_PART_BUCKETS + bucket));
+        for (size_t i = 0; i < sizeof firsts / sizeof *firsts; i++)
+            keys +=
+                engine_count_range(group->host->engine, group->id, (uint16_t)(firsts[i] + bucket));
     }
     return keys;
 }
@@ -259,6 +260,7 @@ void node_turn_end(struct node *node, bool alone)
     if (!node->host.failed && node->expiry.urgent) txn_remove_expired(node);
     if (!node->host.failed && node->config.ending != NULL) node->config.ending(node->config.ctx);
     if (!node->host.failed) {
+        if (node->buckets.has_news) regroup_announce(node);
         backup_turn(node);
         requests_turn(node);
         host_start_reads(&node->host);
@@ -318,6 +320,7 @@ void node_tick(struct node *node)
     if (node->host.now_ns - node->slow_tick_ns >= UINT64_C(100000000)) {
         node->slow_tick_ns = node->host.now_ns;
         together_tend(node);
+        staging_tend(node);
         groups_trimmed(&node->host);
         carry_tick(&node->host);
         node->expiry.more = true;

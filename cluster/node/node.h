@@ -54,6 +54,13 @@ static inline bool node_is_of_collections(uint16_t bucket)
     return first == NODE_PART_BUCKETS || first == NODE_CHORE_BUCKETS;
 }
 
+/* A client bucket's keys, parts or chores, live or staged. */
+static inline bool node_is_regrouped(uint16_t bucket)
+{
+    uint16_t live = bucket >= NODE_STAGED ? bucket - NODE_STAGED : bucket;
+    return live < NODE_BUCKETS_MAX || node_is_of_collections(live);
+}
+
 struct node_config {
     const struct io *io;
     const struct kv_ops *kv;
@@ -142,6 +149,10 @@ struct node_execution {
     struct bytes body; /* what node_request_start() got */
     uint32_t
         generation; /* as of which the numbers of buckets in `body` were looked up: node_bucket_state() */
+    uint32_t layouts; /* node_layout_clock() by which its origin chose the range */
+    /* May be set by an evaluation that returns false: the request ends as NODE_MOVED. So does one that is late and
+     * awaits NODE_AWAITS_OPENING. */
+    bool moved;
     struct node_receipt receipt;
     bool resent; /* an earlier attempt may have been evaluated, without leaving a receipt */
     bool remembered; /* the node's: its receipt is written */
@@ -188,13 +199,22 @@ bool node_alone(const struct node *node);
 enum { NODE_ALL_RANGES = 0xffff }; /* in the place of a range, for such a command */
 /* Identifies which keys of the bucket one command may use together. Work that spans turns starts over if it changes. */
 uint32_t node_bucket_layout(const struct node *node, uint16_t bucket);
+/* Advances with each step of a regrouping, of any bucket (cluster/node/regroup.h). */
+uint32_t node_layout_clock(const struct node *node);
+/* That clock when the bucket's keys last changed their ranges; 0: never. NODE_ALL_BUCKETS: those of any bucket. */
+enum { NODE_ALL_BUCKETS = 0xffff };
+uint32_t node_bucket_switched(const struct node *node, uint16_t bucket);
+/* Converts the number of a bucket, visible or hidden, to the one that effects and the store have in this range; or the
+ * other way round. All other functions of the node take and give the former. */
+uint16_t node_stored_bucket(const struct node *node, uint16_t range, uint16_t bucket);
 /* This node leads the range and may evaluate requests for it now. */
 bool node_serves(const struct node *node, uint16_t range);
 /* Of the range's replica here; 0: there is none. */
 uint64_t node_term(const struct node *node, uint16_t range);
 /* This node has the range's data, maybe behind: for reads that may be stale. */
 bool node_has(const struct node *node, uint16_t range);
-/* And it can tell what of that is in the bucket: not while the range has keys of newer ones than it has heard of. */
+/* And it can tell what of that is in the bucket: not while the range has keys of newer ones than it has heard of,
+ * nor while replica and table disagree about the bucket's layout. */
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket);
 /* The hash slot of a key: its own, that of its bucket if that is together, or what a part or chore begins with. And the
  * range which has that. */
@@ -217,6 +237,7 @@ enum node_outcome {
     NODE_REPLIED,
     NODE_UNKNOWN, /* it may or may not have been applied */
     NODE_UNAVAILABLE, /* certainly not applied: no leader could be reached within the deadline */
+    NODE_MOVED, /* not applied: a bucket's layout has changed, or is about to; the owner may route it anew */
 };
 
 /* Embedded by its owner, who leaves it alone until done() ran or it is cancelled. */
@@ -235,6 +256,9 @@ struct node_request {
     bool admin; /* the node's own kind */
     /* Set by the owner: so many generations of numbers have begun since those of buckets in the body were looked up. */
     uint32_t generations_old;
+    uint32_t
+        layouts_old; /* likewise: how far node_layout_clock() has advanced since the range was chosen */
+    struct bytes sent; /* the body, during done() */
     bool copy; /* it is evaluated here, if this node has a copy and a vote, whoever leads */
     /* the node's */
     struct list_link link;
@@ -243,6 +267,9 @@ struct node_request {
     uint64_t deadline_ns;
     uint64_t passed_ns; /* another leader than the one asked is known, since */
     uint32_t generation; /* of the numbers in the body */
+    uint32_t layouts; /* node_layout_clock() when the range was chosen */
+    bool
+        moved; /* the leader has said so; `layouts` is its clock, which this node is to reach first */
     uint16_t range, sent_to;
     uint16_t receipt; /* its number; 0: it has none */
     uint16_t attempt; /* 0: it has certainly not run, unless where it is now */
@@ -394,6 +421,7 @@ enum {
     LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
     LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
+    LEVEL_REGROUP = 6, /* buckets with keys are gathered and spread */
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
 };
 /* This node's own number. */
@@ -546,13 +574,14 @@ enum node_bucket_state node_bucket_state(
 /* The range that has all its keys; 0: they are spread. */
 uint16_t node_bucket_range(const struct node *node, uint16_t bucket);
 /* While a bucket is closed nobody knows where its keys belong: none is read, and none can be put. When it opens,
- * executions that await NODE_AWAITS_OPENING are woken. */
+ * executions that await NODE_AWAITS_OPENING are woken, as they are whenever node_layout_clock() advances. */
 enum node_access {
     NODE_ACCESS_OPEN,
     NODE_ACCESS_CLOSED,
     NODE_ACCESS_OVERDUE, /* closed for longer than a request waits */
 };
 enum { NODE_AWAITS_OPENING = 1 };
+/* NODE_ALL_BUCKETS: the worst of all. */
 enum node_access node_bucket_access(const struct node *node, uint16_t bucket);
 /* Within a txn, of range 0: closes it, unless it is closed. *closing_out: under which number; 0: it is together.
  * ERR_NOT_FOUND; ERR_MISMATCH: it is not of mode leader. */

@@ -82,6 +82,9 @@ struct lead {
     uint64_t numbers_term; /* in which that was last looked at for leading */
     bool level_used; /* level.c: the range says so, in an entry that is committed */
     uint64_t closings_term; /* slots.c: in which this node has heard of all that the range has */
+    uint64_t
+        closings_index; /* slots.c, on any replica: as of this entry, the range's layout clock was: */
+    uint32_t closings;
     /* survey.c */
     uint64_t keys, keys_ns; /* that it has, and when they were counted; 0: never */
     /* txn.c */
@@ -98,6 +101,7 @@ struct named_bucket {
     int64_t dropped_ms; /* and when */
     uint32_t closing; /* under which it is closed; 0: it is open */
     uint64_t closed_ns; /* when this node heard of that */
+    uint64_t failed_ns; /* and of settings.layout.failure */
 };
 
 /* Memory of the open transaction: effects side by side, never moved. */
@@ -171,7 +175,12 @@ struct node_buckets {
     uint64_t dropped_until; /* up to this index buckets are dropped */
     uint32_t proposed_count;
     struct named_bucket numbered[NODE_BUCKETS_NUMBERED];
-    uint32_t closings; /* there have been: together.c */
+    uint32_t closings; /* the layout clock */
+    /* regroup.c */
+    bool has_news; /* a closing or an attempt has begun or ended in this turn */
+    struct bucket_set marked; /* node_mark_bucket()'s */
+    enum { MARKS_ABSENT, MARKS_CHANGED, MARKS_STORED } marks;
+    uint64_t sent_ns; /* moving.c: of the last node_move_sent() */
 };
 
 /* users.c */
@@ -322,6 +331,23 @@ static inline const struct named_bucket *bucket_known(const struct node *node, u
     return index < node->buckets.count ? &node->buckets.named[index] : NULL;
 }
 
+/* Returns the layout that applies to the records of a visible or hidden bucket in a range; NULL: none does. */
+static inline const struct bucket_layout *layout_of(
+    const struct node *node, uint16_t range, uint16_t bucket)
+{
+    if (node->buckets.closings == 0 || !node_is_regrouped(bucket) || range == META_RANGE ||
+        range > node->config.ranges)
+        return NULL;
+    const struct named_bucket *known = bucket_known(node, bucket % NODE_BUCKETS_MAX);
+    return known != NULL ? &known->settings.layout : NULL;
+}
+
+/* node_stored_bucket(), with the bucket's layout_of(). */
+static inline uint16_t stored_in(const struct bucket_layout *layout, uint16_t bucket)
+{
+    return layout != NULL && layout->flipped ? bucket ^ NODE_STAGED : bucket;
+}
+
 /* peer.c */
 /* Makes it if nothing was known of it. NULL: there is no such number, or no memory. */
 struct peer *peer_of(struct node *node, uint16_t number);
@@ -382,8 +408,10 @@ void users_applied(struct node *node, struct bytes effects);
 bool users_exist(struct node *node);
 
 /* slots.c: where keys are */
-/* A key of the bucket may be put into the range. */
-bool together_admits(const struct node *node, uint16_t range, uint16_t bucket);
+/* The effect may be added to its range, as far as the layout of its bucket is concerned. */
+bool together_admits(struct node *node, const struct effect *effect);
+/* The replica here has the bucket (or NODE_ALL_BUCKETS) in the layout that this node knows. */
+bool together_has_layout(struct node *node, uint16_t range, uint16_t bucket);
 /* The range, which this node leads, knows of a closing that it has not heard of. */
 bool together_ahead(const struct node *node, struct group *group);
 /* In the open transaction: the range has vouched for this closing. */
@@ -394,8 +422,22 @@ uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKE
 /* together.c: buckets whose keys have one hash slot */
 /* A slot for one more: in the range with the fewest of them, among those whose leaders have the fewest. */
 uint16_t together_choose(const struct node *node, uint16_t id);
+/* In the open transaction, of range 0: advances the layout clock, and returns its new value. */
+enum err together_advance_clock(struct node *node, uint32_t *clock_out) MUST_CHECK;
 /* Asks how closings have ended, and gives up those that take too long; some times a second. */
 void together_tend(struct node *node);
+
+/* regroup.c, staging.c */
+/* At the end of a turn with buckets.has_news. */
+void regroup_announce(struct node *node);
+/* Gathers the marked buckets of a single node. ERR_AGAIN: a second node has to wait; ERR_FULL: it is refused. The
+ * detail is for that node's operator. */
+enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_MAX]) MUST_CHECK;
+void marks_load(struct node *node, struct bytes value);
+/* In each tick of a single node. */
+void marks_store(struct node *node);
+/* Cleans up after attempts that have ended; some times a second. */
+void staging_tend(struct node *node);
 
 /* numbers.c: numbers of buckets are given out again */
 /* OK: what the range has under this number is that bucket's. ERR_NOT_FOUND: it is an older one's, or this node has not
@@ -437,6 +479,8 @@ bool level_note_use(struct node *node, uint16_t range);
 bool level_is_used(struct node *node, uint16_t range);
 void membership_event(struct node *node, uint16_t number, enum net_event event);
 void membership_table_changed(struct node *node);
+/* Updates membership.alone. */
+void membership_note_alone(struct node *node);
 /* This node leads the table of members, and a member speaks that is not in it: the folder is an old copy. */
 void membership_outdated(struct node *node, uint16_t number);
 /* An operator's change that came as a request to range 0: fills reply and gives its ticket. False: another change is

@@ -17,9 +17,10 @@
  * that have names. */
 static uint16_t owner_of(uint16_t bucket)
 {
+    if (node_is_regrouped(bucket)) bucket %= NODE_BUCKETS_MAX;
     bool of_quota =
         bucket >= NODE_SIZE_BUCKETS || (bucket >= NODE_CHARGE_BUCKETS && bucket < NODE_BUCKETS_DUE);
-    if (node_is_of_collections(bucket) || of_quota) {
+    if (of_quota) {
         bucket %= NODE_BUCKETS_MAX;
     } else if (bucket >= NODE_HOME_BUCKETS) {
         bucket -= NODE_HOME_BUCKETS;
@@ -31,7 +32,8 @@ static uint16_t owner_of(uint16_t bucket)
 
 /* The numbers under which bucket 0 has keys; those of others follow. */
 static const uint16_t firsts[] = {0, NODE_VERTEX_BUCKETS, NODE_HOME_BUCKETS, NODE_PART_BUCKETS,
-    NODE_CHORE_BUCKETS, NODE_CHARGE_BUCKETS, NODE_SIZE_BUCKETS};
+    NODE_CHORE_BUCKETS, NODE_CHARGE_BUCKETS, NODE_SIZE_BUCKETS, NODE_STAGED, NODE_STAGED_PARTS,
+    NODE_STAGED_CHORES};
 enum { FIRSTS = sizeof firsts / sizeof *firsts };
 
 static bool is_there(const struct named_bucket *bucket)
@@ -75,7 +77,7 @@ enum err numbers_look(struct node *node, enum node_view view, uint16_t range, ui
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket)
 {
     uint32_t found;
-    if (!node_has(node, range)) return false;
+    if (!node_has(node, range) || !together_has_layout(node, range, bucket)) return false;
     if (owner_of(bucket) == 0 || !has_numbers(node, range)) return true;
     return generation_of(node, NODE_COMMITTED, range, &found) == OK &&
         found <= node->buckets.generation;

@@ -17,10 +17,17 @@ static struct value pending_value(const struct pending_entry *entry)
     };
 }
 
+/* Clients see versions that only grow, although a regrouping takes keys to a range with other indexes. */
+static uint64_t version_base(const struct bucket_layout *layout)
+{
+    return layout != NULL ? layout->version_base : 0;
+}
+
 enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= EFFECT_KEY_MAX); /* it is copied */
+    bucket = stored_in(layout_of(node, range, bucket), bucket);
     const struct group *group = group_of(&node->host, range);
     if (view == NODE_PENDING && group != NULL) {
         const struct pending_entry *entry;
@@ -64,6 +71,7 @@ enum err read_with_expired(struct node *node, enum node_view view, uint16_t rang
     enum err err = OK;
     if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
     if (err == OK) err = read_as_stored(node, view, range, bucket, key, value_out);
+    if (err == OK) value_out->version += version_base(layout_of(node, range, bucket));
     struct group *group = group_of(&node->host, range);
     if (err != OK && group != NULL) copy_note_damage(group, err);
     return err;
@@ -111,7 +119,8 @@ struct walk {
     struct node *node;
     enum node_view view;
     uint16_t range;
-    uint16_t bucket;
+    uint16_t bucket, stored;
+    uint64_t version_base;
     struct node_position *position;
     uint64_t left;
     bool stopped; /* by limit or by each() */
@@ -122,7 +131,7 @@ struct walk {
 static bool walk_committed(void *ctx, struct bytes stored, const struct value *value)
 {
     struct walk *walk = ctx;
-    if (load_u16_be(stored.at) != walk->bucket) return false;
+    if (load_u16_be(stored.at) != walk->stored) return false;
     if (walk->left == 0) {
         walk->stopped = true;
         return false;
@@ -136,7 +145,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
     if (walk->view == NODE_PENDING) {
         const struct pending_entry *entry;
         const struct group *group = group_of(&walk->node->host, walk->range);
-        switch (pending_find(&group->pending, walk->range, walk->bucket, key, &entry)) {
+        switch (pending_find(&group->pending, walk->range, walk->stored, key, &entry)) {
         case PENDING_GONE:
             return true;
         case PENDING_VALUE:
@@ -147,6 +156,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
         }
     }
     if (has_expired(walk->node, walk->range, walk->bucket, &shown)) return true;
+    shown.version += walk->version_base;
     if (!walk->each(walk->ctx, key, &shown)) walk->stopped = true;
     return !walk->stopped;
 }
@@ -162,6 +172,7 @@ static void walk_pending(void *ctx, const struct pending_entry *entry)
         return;
     value = pending_value(entry);
     if (has_expired(walk->node, entry->effect.range, walk->bucket, &value)) return;
+    value.version += walk->version_base;
     if (!walk->each(walk->ctx, entry->effect.key, &value)) walk->stopped = true;
 }
 
@@ -183,6 +194,9 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
     uint32_t only = position->only_range;
     uint32_t first = after ? position->range : only != 0 ? only : 1;
     uint32_t last = only != 0 ? only : node->config.ranges;
+    const struct bucket_layout *layout = layout_of(node, (uint16_t)last, bucket);
+    walk.stored = stored_in(layout, bucket);
+    walk.version_base = version_base(layout);
     for (uint32_t range = first; range <= last; range++) {
         if (group_of(&node->host, (uint16_t)range) == NULL) continue;
         enum err shown = numbers_look(node, view, (uint16_t)range, bucket);
@@ -190,7 +204,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         if (shown != OK) return shown;
         bool here = after && range == first;
         struct bytes from = effect_stored_key(
-            buffer, bucket, bytes_of(position->key, here ? position->key_size : 0));
+            buffer, walk.stored, bytes_of(position->key, here ? position->key_size : 0));
         walk.range = (uint16_t)range;
         enum err err =
             engine_scan(node->host.engine, walk.range, from, here, walk_committed, &walk);
@@ -203,7 +217,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         if (group == NULL || (only != 0 && range != only) ||
             numbers_look(node, view, (uint16_t)range, bucket) != OK)
             continue;
-        pending_each(&group->pending, bucket, walk_pending, &walk);
+        pending_each(&group->pending, walk.stored, walk_pending, &walk);
     }
     *done_out = true;
     return damage;
@@ -213,7 +227,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
 
 struct page_source {
     struct engine_cursor *cursor;
-    uint16_t range;
+    uint16_t range, bucket;
     struct bytes key; /* stored form */
     struct value value;
     enum err err; /* OK or ERR_CORRUPT for this key */
@@ -255,7 +269,8 @@ static void page_merge(struct node *node, struct page_source **heap, size_t coun
         struct page_source *source = heap[0];
         if (source->err == ERR_CORRUPT) {
             *err = ERR_CORRUPT;
-        } else if (!has_expired(node, source->range, load_u16_be(source->key.at), &source->value)) {
+        } else if (!has_expired(node, source->range, source->bucket, &source->value)) {
+            source->value.version += version_base(layout_of(node, source->range, source->bucket));
             struct bytes key = bytes_of(source->key.at + 2, source->key.size - 2);
             if (limit == 0 || !each(ctx, key, &source->value)) {
                 *more_out = true;
@@ -274,9 +289,10 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
 {
     if (prefix.size > KEY_SIZE_MAX || after.size > KEY_SIZE_MAX) return ERR_TOO_LARGE;
     uint8_t prefix_buffer[KEY_SIZE_MAX_STORED], from_buffer[KEY_SIZE_MAX_STORED];
-    struct bytes stored_prefix = effect_stored_key(prefix_buffer, bucket, prefix);
+    uint16_t stored = node_stored_bucket(node, only_range != 0 ? only_range : 1, bucket);
+    struct bytes stored_prefix = effect_stored_key(prefix_buffer, stored, prefix);
     bool resume = after.at != NULL && bytes_compare(after, prefix) >= 0;
-    struct bytes from = effect_stored_key(from_buffer, bucket, resume ? after : prefix);
+    struct bytes from = effect_stored_key(from_buffer, stored, resume ? after : prefix);
     *more_out = false;
 
     uint32_t ranges = node->config.ranges;
@@ -293,6 +309,7 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
         }
         struct page_source *source = &sources[opened];
         source->range = (uint16_t)range;
+        source->bucket = bucket;
         err = engine_cursor_open(node->host.engine, (uint16_t)range, from, resume, &source->cursor);
         if (err != OK) break;
         opened++;
@@ -347,19 +364,20 @@ bool node_counted(struct node *node)
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket)
 {
     struct engine *engine = node->host.engine;
-    int64_t keys = (int64_t)(only_range == 0 ? engine_count(engine, bucket)
-                                             : engine_count_range(engine, only_range, bucket));
+    uint16_t first = only_range == 0 ? 1 : only_range;
+    uint16_t stored = node_stored_bucket(node, first, bucket);
+    int64_t keys = (int64_t)(only_range == 0 ? engine_count(engine, stored)
+                                             : engine_count_range(engine, only_range, stored));
     /* a range may still have the keys of an older bucket with the same id */
     bool may_have_older = keys > 0 && bucket >= NODE_BUCKETS_NUMBERED;
     if (!may_have_older && view == NODE_COMMITTED) return (uint64_t)keys;
-    uint16_t first = only_range == 0 ? 1 : only_range;
     uint32_t last = node->config.ranges;
     if (only_range != 0 && only_range < last) last = only_range;
     for (uint16_t range = first; range <= last; range++) {
         enum err shown = numbers_look(node, view, range, bucket);
         if (shown == ERR_NOT_FOUND && may_have_older)
-            keys -= (int64_t)engine_count_range(engine, range, bucket);
-        if (shown == OK && view == NODE_PENDING) keys += pending_count(node, range, bucket);
+            keys -= (int64_t)engine_count_range(engine, range, stored);
+        if (shown == OK && view == NODE_PENDING) keys += pending_count(node, range, stored);
     }
     return keys < 0 ? 0 : (uint64_t)keys;
 }
@@ -369,5 +387,6 @@ bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct
     const struct pending_entry *entry;
     const struct group *group = group_of(&node->host, range);
     ASSERT(group != NULL);
-    return pending_find(&group->pending, range, bucket, key, &entry) != PENDING_MISS;
+    uint16_t stored = node_stored_bucket(node, range, bucket);
+    return pending_find(&group->pending, range, stored, key, &entry) != PENDING_MISS;
 }

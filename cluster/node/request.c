@@ -1,5 +1,7 @@
 #include <stdlib.h>
 
+#include "base/codec.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/request_internal.h"
 
 /* Requests for any range from any node. Where it started, a request looks for the leader: it waits while there is
@@ -13,13 +15,16 @@
  *
  *   REQUEST  u64 id | u8 flags | u24 generation of the numbers of buckets in the body |
  *            u32 lower half of the sender's term, if it vouches for the leader |
- *            with REQUEST_RECEIPT: u32 the sender's start, u16 number of the receipt, u16 attempt | body
+ *            with REQUEST_RECEIPT: u32 the sender's start, u16 number of the receipt, u16 attempt |
+ *            with REQUEST_LAYOUTS: u32 layout clock by which the range was chosen, u32 0 | body
  *   REPLY    u64 id | u32 how | u16 leader, if known | u16 attempt | reply
  */
 
 enum {
     HEAD = 16,
     RECEIPT_HEAD = HEAD + 8,
+    LAYOUTS_SIZE = 8,
+    MOVED_SIZE = 5, /* of the reply NOTE_MOVED */
     PASSED_MS = 200,
     OVER_AGAIN_MS = 500, /* a request that is over, and has not been answered, is sent again */
     GENERATION_SHIFT = 8, /* above the flags */
@@ -32,8 +37,12 @@ static void finish(
 {
     ASSERT(request->state != 0 && list_is_linked(&request->link));
     if (request->stays != NULL && outcome != NODE_REPLIED) request_withdraw(node, request);
+    struct buffer body = request->body;
+    request->body = (struct buffer){0};
     request_release(node, request);
+    request->sent = buffer_view(&body);
     request->done(request, outcome, reply);
+    buffer_deinit(&body);
 }
 
 void item_enqueue(struct node *node, struct execution_item *item)
@@ -103,6 +112,7 @@ static bool answers_as_copy(const struct node *node, const struct node_request *
 static void route(struct node *node, struct node_request *request)
 {
     ASSERT(request->state == REQUEST_WAITING);
+    if (request->moved) return;
     struct group *group = group_of(&node->host, request->range);
     struct bytes body = buffer_view(&request->body);
     bool copy = answers_as_copy(node, request);
@@ -113,6 +123,7 @@ static void route(struct node *node, struct node_request *request)
         if (item == NULL) return;
         item->deadline_ns = request->deadline_ns;
         item->generation = request->generation;
+        item->layouts = request->layouts;
         item->copy = copy;
         item->receipt = (struct node_receipt){.id = request->id,
             .start = (uint32_t)node_starts(node),
@@ -124,15 +135,19 @@ static void route(struct node *node, struct node_request *request)
     }
     uint16_t leader = routing_leader(node, request->range);
     if (leader == 0 || leader == node->config.number) return;
-    uint8_t head[RECEIPT_HEAD];
+    uint8_t head[RECEIPT_HEAD + LAYOUTS_SIZE];
+    bool has_layouts = request->layouts != 0 && node_level(node) >= LEVEL_REGROUP;
+    uint32_t flags = flags_of(request) | (has_layouts ? REQUEST_LAYOUTS : 0);
+    size_t size = request->receipt != 0 ? RECEIPT_HEAD : HEAD;
     store_u64(head, request->id);
-    store_u32(head + 8, flags_of(request) | request->generation << GENERATION_SHIFT);
+    store_u32(head + 8, flags | request->generation << GENERATION_SHIFT);
     store_u32(head + 12, vouch(group, request, leader));
     store_u32(head + HEAD, (uint32_t)node_starts(node));
     store_u16(head + HEAD + 4, request->receipt);
     store_u16(head + HEAD + 6, request->attempt);
+    store_u64(head + size, request->layouts);
     if (!wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range,
-            bytes_of(head, request->receipt != 0 ? RECEIPT_HEAD : HEAD), body))
+            bytes_of(head, size + (has_layouts ? LAYOUTS_SIZE : 0)), body))
         return;
     request->state = REQUEST_SENT;
     request->sent_to = leader;
@@ -168,6 +183,8 @@ enum err node_request_adopt(
     *body = (struct buffer){0};
     request->range = range;
     request->generation = node->buckets.generation - request->generations_old;
+    request->layouts = node->buckets.closings - request->layouts_old;
+    request->moved = false;
     request->sent_to = 0;
     request->passed_ns = 0;
     request->attempt = 0;
@@ -202,11 +219,27 @@ struct node_request *request_find(struct node *node, uint64_t id)
     return CONTAINER_OR_NULL(link, struct node_request, by_id);
 }
 
+/* The owner is told once this node knows as much of layouts as the leader, so that it does not choose the same range
+ * again. */
+static void settle_moved(struct node *node, struct node_request *request, uint32_t layouts)
+{
+    request_rouse(node, request);
+    request->state = REQUEST_WAITING;
+    request->sent_to = 0;
+    request->moved = true;
+    request->layouts = layouts;
+    if (node->buckets.closings >= layouts) finish(node, request, NODE_MOVED, bytes_of(NULL, 0));
+}
+
 /* Takes the outcome of a request that was sent or evaluated. */
 static void settle(
     struct node *node, struct node_request *request, enum reply_how how, struct bytes reply)
 {
     ASSERT(request->state == REQUEST_SENT || request->state == REQUEST_HERE);
+    if (how == REPLY_DONE && reply.size == MOVED_SIZE && reply.at[0] == NOTE_MOVED) {
+        settle_moved(node, request, load_u32(reply.at + 1));
+        return;
+    }
     if (how == REPLY_DONE) {
         finish(node, request, NODE_REPLIED, reply);
         return;
@@ -386,13 +419,26 @@ void requests_peer_down(struct node *node, uint16_t number)
 
 /* ---- */
 
+/* NOTE_MOVED is a reply like any other, so that a resent write leaves a receipt for it. */
+static bool evaluate(struct node *node, struct node_execution *execution)
+{
+    if (node->config.execute(node->config.ctx, execution)) return true;
+    bool has_waited = execution->late && execution->awaits == NODE_AWAITS_OPENING;
+    if (!(execution->moved || has_waited) || node_level(node) < LEVEL_REGROUP) return false;
+    buffer_reset(execution->reply, 0);
+    codec_put_u8(execution->reply, NOTE_MOVED);
+    codec_put_u32(execution->reply, node->buckets.closings);
+    execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
+    return true;
+}
+
 static bool execute(
     struct node *node, struct execution_item *item, struct node_execution *execution)
 {
     const struct peer *peer = peer_find(node, item->origin);
     node->requests.vouched = item->vouched != 0 && peer != NULL && peer->confirms &&
         raft_read_vouched(&group_of(&node->host, item->range)->raft, item->origin, item->vouched);
-    bool done = node->config.execute(node->config.ctx, execution);
+    bool done = evaluate(node, execution);
     node->requests.vouched = false;
     return done;
 }
@@ -407,8 +453,8 @@ static bool execute_once(
     if (verdict != RECEIPT_NEW) return true;
     node->txn.spare = RECEIPT_ROOM;
     /* its receipt is needed even to say that the disk is full */
-    bool done = (!execution->resent || node_admit_removal(node, 0) == OK) &&
-        node->config.execute(node->config.ctx, execution);
+    bool done =
+        (!execution->resent || node_admit_removal(node, 0) == OK) && evaluate(node, execution);
     if (done && execution->resent && !execution->remembered && !execution->stays) {
         node_txn_begin(node);
         receipt_write(node, execution);
@@ -436,6 +482,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         .late = node->host.now_ns >= late_ns(node, item),
         .body = body,
         .generation = item->generation,
+        .layouts = item->layouts,
         .receipt = item->receipt,
         .resent = item->attempt != 0,
         .may_stay = item->findable,
@@ -570,11 +617,13 @@ static bool passed_over(struct node *node, struct node_request *request)
 /* It has certainly changed nothing. */
 static bool is_unapplied(const struct node_request *request)
 {
-    return (request->state == REQUEST_WAITING && request->attempt == 0) || request->read_only;
+    return (request->state == REQUEST_WAITING && request->attempt == 0) || request->read_only ||
+        request->moved;
 }
 
 static bool is_late(const struct node *node, const struct node_request *request)
 {
+    if (request->moved && node->buckets.closings >= request->layouts) return true;
     /* that there was nothing is known since it stayed */
     if (request->over && request->state == REQUEST_WAITING && is_unapplied(request)) return true;
     return node->host.now_ns >= request->deadline_ns;
@@ -591,6 +640,10 @@ static void end_late(struct node *node)
         struct node_request *request = LIST_HEAD_OF(&late, struct node_request, link);
         if (!is_late(node, request)) { /* it was ended meanwhile */
             move_request(&node->requests.all, request);
+            continue;
+        }
+        if (request->moved && node->buckets.closings >= request->layouts) {
+            finish(node, request, NODE_MOVED, bytes_of(NULL, 0));
             continue;
         }
         if (request->has_stayed && !request->over) {
@@ -613,7 +666,9 @@ void requests_tick(struct node *node)
     end_late(node);
     struct list lost = {0}, astray = {0};
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        if (request->state == REQUEST_WAITING && request->has_stayed) {
+        if (request->moved) {
+            node_want_layouts(node);
+        } else if (request->state == REQUEST_WAITING && request->has_stayed) {
             move_request(&astray, request);
         } else if (request->state == REQUEST_WAITING) {
             route(node, request);
@@ -633,10 +688,10 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
     uint64_t id = load_u64(at);
     if (message->type == WIRE_REQUEST) {
         uint32_t flags = load_u32(at + 8);
-        if ((flags & REQUEST_RECEIPT) != 0) {
-            if (!wire_check(&node->host, message, RECEIPT_HEAD)) return true;
-            body = bytes_skip(message->body, RECEIPT_HEAD);
-        }
+        size_t layouts_at = (flags & REQUEST_RECEIPT) != 0 ? RECEIPT_HEAD : HEAD;
+        size_t head = layouts_at + ((flags & REQUEST_LAYOUTS) != 0 ? LAYOUTS_SIZE : 0);
+        if (!wire_check(&node->host, message, head)) return true;
+        body = bytes_skip(message->body, head);
         struct execution_item *item =
             execution_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
         if (item == NULL) {
@@ -645,6 +700,7 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
         }
         item->generation = generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
         item->vouched = load_u32(at + 12);
+        if (head > layouts_at) item->layouts = load_u32(at + layouts_at);
         if ((flags & REQUEST_RECEIPT) != 0) {
             item->receipt = (struct node_receipt){.id = id,
                 .start = load_u32(at + HEAD),

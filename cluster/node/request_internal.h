@@ -11,6 +11,7 @@ enum request_flags {
     REQUEST_RECEIPT = 4,
     REQUEST_MAY_STAY = 8,
     REQUEST_OVER = 16, /* it has stayed for long enough */
+    REQUEST_LAYOUTS = 32,
 };
 
 enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
@@ -35,7 +36,7 @@ struct execution_item {
     uint16_t origin; /* 0: here */
     uint16_t range;
     uint32_t flags;
-    uint32_t generation;
+    uint32_t generation, layouts;
     uint32_t vouched; /* the origin's term; 0: it does not vouch */
     struct node_receipt receipt;
     uint16_t attempt;

@@ -18,7 +18,8 @@ bool node_alone(const struct node *node)
 
 uint32_t node_bucket_layout(const struct node *node, uint16_t bucket)
 {
-    return (uint32_t)node_alone(node) << 16 | node_bucket_range(node, bucket);
+    return node_bucket_switched(node, bucket) << 17 | (uint32_t)node_alone(node) << 16 |
+        node_bucket_range(node, bucket);
 }
 
 bool node_serves(const struct node *node, uint16_t range)

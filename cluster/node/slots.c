@@ -1,5 +1,6 @@
 #include "cluster/map/map.h"
 #include "cluster/node/node_internal.h"
+#include "cluster/node/regroup.h"
 
 /* Where keys are: by their hash, or by the slot of a bucket that is together; and whether a range may go by what this
  * node knows of that. together.c has how a bucket becomes so. */
@@ -30,12 +31,39 @@ uint16_t node_bucket_range(const struct node *node, uint16_t bucket)
     return settings != NULL ? map_slot_range(settings->slot, node->config.ranges) : 0;
 }
 
-bool together_admits(const struct node *node, uint16_t range, uint16_t bucket)
+uint16_t node_stored_bucket(const struct node *node, uint16_t range, uint16_t bucket)
+{
+    return stored_in(layout_of(node, range, bucket), bucket);
+}
+
+uint32_t node_layout_clock(const struct node *node)
+{
+    return node->buckets.closings;
+}
+
+uint32_t node_bucket_switched(const struct node *node, uint16_t bucket)
 {
     const struct named_bucket *known = bucket_known(node, bucket);
-    if (known == NULL || range == META_RANGE || range > node->config.ranges) return true;
-    return known->closing == 0 &&
-        (!known->settings.together || range == node_bucket_range(node, bucket));
+    uint32_t switched = known != NULL ? known->settings.layout.switched : 0;
+    for (uint16_t id = 0; bucket == NODE_ALL_BUCKETS && (known = bucket_known(node, id)); id++) {
+        if (known->settings.layout.switched > switched) switched = known->settings.layout.switched;
+    }
+    return switched;
+}
+
+bool together_admits(struct node *node, const struct effect *effect)
+{
+    uint16_t range = effect->range, bucket = effect->bucket % NODE_BUCKETS_MAX;
+    const struct named_bucket *known = bucket_known(node, bucket);
+    if (known == NULL || (known->closing == 0 && !known->settings.together)) return true;
+    if (range == META_RANGE || range > node->config.ranges) return true;
+    bool puts_key = effect->kind == EFFECT_PUT && effect->bucket == bucket;
+    if (puts_key && known->settings.together && range != node_bucket_range(node, bucket))
+        return false;
+    if (known->closing == 0) return true;
+    if (known->settings.layout.attempt == 0) return !puts_key;
+    bool is_live = effect->bucket == bucket || node_is_of_collections(effect->bucket);
+    return !is_live || !node_bucket_is_frozen(node, range, bucket);
 }
 
 uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX])
@@ -65,6 +93,30 @@ enum err together_note_closing(struct node *node, uint16_t range, uint32_t closi
     if (noted >= closing) return OK;
     bool put = txn_put_u32(node, range, NUMBERS_BUCKET, bytes_of_text(range_key), closing);
     return put ? OK : ERR_NOMEM;
+}
+
+/* Until its fence a range goes on with expiry, chores and submitted jobs. Only commands wait from the closing on. */
+bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    uint32_t noted;
+    if (known == NULL || known->closing == 0) return false;
+    return known->settings.layout.attempt == 0 ||
+        closings_of(node, NODE_PENDING, range, &noted) != OK || noted >= known->closing;
+}
+
+/* A range stores a clock of a switch or later only behind all the copies that it has got. */
+bool together_has_layout(struct node *node, uint16_t range, uint16_t bucket)
+{
+    const struct group *group = group_of(&node->host, range);
+    struct lead *lead = lead_of(group);
+    if (range == META_RANGE || range > node->config.ranges || node_serves(node, range)) return true;
+    if (lead->closings_index != group->applied) {
+        if (closings_of(node, NODE_COMMITTED, range, &lead->closings) != OK) return false;
+        lead->closings_index = group->applied;
+    }
+    return lead->closings <= node->buckets.closings &&
+        lead->closings >= node_bucket_switched(node, bucket);
 }
 
 bool together_ahead(const struct node *node, struct group *group)

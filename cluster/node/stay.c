@@ -238,8 +238,10 @@ bool node_txn_wakes(const struct node *node, size_t first)
 {
     for (size_t i = first; node->stays.count > 0 && i < node->txn.effects.count; i++) {
         const struct pending_entry *entry = node->txn.effects.at[i].entry;
-        if (entry != NULL && !node_is_of_collections(entry->effect.bucket) &&
-            queues_have_key(&node->stays.queues, entry->effect.bucket, entry->effect.key))
+        if (entry == NULL) continue;
+        uint16_t bucket = node_stored_bucket(node, entry->effect.range, entry->effect.bucket);
+        if (!node_is_of_collections(bucket) &&
+            queues_have_key(&node->stays.queues, bucket, entry->effect.key))
             return true;
     }
     return false;

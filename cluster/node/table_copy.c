@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
 
 /* Range 0 has the members, the names of buckets and the users. Its voters and a few observers have a replica of it;
@@ -76,6 +77,13 @@ void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)
 void table_copy_want(struct node *node)
 {
     if (!is_replicating(node)) ask(node, node_range_leader(node, META_RANGE));
+}
+
+void node_want_layouts(struct node *node)
+{
+    enum { HURRIED_MS = 20 };
+    if (may_ask(node, HURRIED_MS)) node->membership.asked_ns = 0;
+    table_copy_want(node);
 }
 
 void node_users_want(struct node *node, uint16_t from, uint64_t version)

@@ -1,5 +1,6 @@
 #include "cluster/map/map.h"
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/regroup.h"
 
 /* Buckets whose keys have one hash slot. One that is made so is unknown to whoever has not heard of it. One that
  * becomes so is not: a leader that has not heard would go on taking writes where nobody looks for them any more. So:
@@ -9,19 +10,31 @@
  *    among the range's keys: who has not heard of as many does not serve the range. So no leader of it takes a key
  *    again before it has heard how the closing ended.
  * 3. Range 0 ends the closing: the bucket is together if all have vouched, else as it was. Its leader also ends one
- *    that takes too long, as whoever began it may be gone. */
+ *    that takes too long, as whoever began it may be gone.
+ *
+ * From LEVEL_REGROUP on, cluster/node/regroup.h replaces these steps, and closes buckets in the same way. */
 
 static bool is_closed_since(const struct node *node, const struct named_bucket *known, uint64_t ms)
 {
     return known->closing != 0 && node->host.now_ns - known->closed_ns >= ms * 1000000;
 }
 
+static enum node_access access_to(const struct node *node, const struct named_bucket *known)
+{
+    if (known->closing == 0) return NODE_ACCESS_OPEN;
+    return is_closed_since(node, known, node->config.deadline_ms) ? NODE_ACCESS_OVERDUE
+                                                                  : NODE_ACCESS_CLOSED;
+}
+
 enum node_access node_bucket_access(const struct node *node, uint16_t bucket)
 {
     const struct named_bucket *known = bucket_known(node, bucket);
-    if (known == NULL || known->closing == 0) return NODE_ACCESS_OPEN;
-    return is_closed_since(node, known, node->config.deadline_ms) ? NODE_ACCESS_OVERDUE
-                                                                  : NODE_ACCESS_CLOSED;
+    if (known != NULL) return access_to(node, known);
+    enum node_access worst = NODE_ACCESS_OPEN;
+    for (uint16_t id = 0; bucket == NODE_ALL_BUCKETS && (known = bucket_known(node, id)); id++) {
+        if (access_to(node, known) > worst) worst = access_to(node, known);
+    }
+    return worst;
 }
 
 /* ---- choosing a slot ---- */
@@ -55,15 +68,21 @@ uint16_t together_choose(const struct node *node, uint16_t id)
 
 /* ---- in range 0 ---- */
 
+enum err together_advance_clock(struct node *node, uint32_t *clock_out)
+{
+    struct bytes key = bytes_of_text(META_CLOSINGS_KEY);
+    TRY(read_u32(node, NODE_PENDING, META_RANGE, META_BUCKET, key, clock_out));
+    return txn_put_u32(node, META_RANGE, META_BUCKET, key, ++*clock_out) ? OK : ERR_NOMEM;
+}
+
 enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing_out)
 {
     struct bucket_record record;
     TRY(bucket_read(node, bucket, &record));
     if (record.settings.mode != BUCKET_LEADER) return ERR_MISMATCH;
+    if (record.settings.layout.attempt != 0) return ERR_AGAIN;
     if (!record.settings.together && record.closing == 0) {
-        struct bytes key = bytes_of_text(META_CLOSINGS_KEY);
-        TRY(read_u32(node, NODE_PENDING, META_RANGE, META_BUCKET, key, &record.closing));
-        if (!txn_put_u32(node, META_RANGE, META_BUCKET, key, ++record.closing)) return ERR_NOMEM;
+        TRY(together_advance_clock(node, &record.closing));
         TRY(bucket_write(node, &record));
     }
     *closing_out = record.closing;
@@ -79,6 +98,7 @@ enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, 
     record.closing = 0;
     record.settings.together = together;
     if (together) record.settings.slot = together_choose(node, bucket);
+    if (together) record.settings.layout.wish = LAYOUT_TOGETHER;
     return bucket_write(node, &record);
 }
 
@@ -89,8 +109,10 @@ void together_tend(struct node *node)
         2 * (uint64_t)node->config.deadline_ms + RANGE_MS * (uint64_t)node->config.ranges;
     for (uint32_t id = 0; id < node_bucket_count(node) && node->buckets.closings > 0; id++) {
         const struct named_bucket *known = bucket_known(node, (uint16_t)id);
-        if (known->closing != 0) table_copy_want(node);
-        if (!is_closed_since(node, known, patience_ms) || !node_serves(node, META_RANGE)) continue;
+        if (known->closing != 0 || known->settings.layout.attempt != 0) node_want_layouts(node);
+        if (known->settings.layout.attempt != 0 || !is_closed_since(node, known, patience_ms) ||
+            !node_serves(node, META_RANGE))
+            continue;
         if (node_admit_removal(node, RECORD_SIZE) != OK) return;
         node_txn_begin(node);
         (void)txn_end(node, node_bucket_open(node, (uint16_t)id, known->closing, false) == OK);

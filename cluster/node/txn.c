@@ -164,26 +164,29 @@ static void supersede(struct node *node, struct txn_effect *newest)
 static uint8_t *append(
     struct node *node, struct group *group, struct effect *effect, size_t value_size)
 {
+    uint16_t bucket = effect->bucket;
     size_t size = effect_size(effect->key.size, value_size);
     if (!reserve_effect(node, group, size)) return NULL;
     uint8_t *at = effect_take(node, size);
     if (at == NULL) return NULL;
+    effect->bucket = stored_in(layout_of(node, effect->range, bucket), bucket);
     uint8_t *value = effect_encode(at, effect, value_size);
     effect->key = bytes_of(at + EFFECT_HEADER, effect->key.size);
     effect->value = bytes_of(value, value_size);
     touch(node, effect->range);
     uint64_t index = group->raft.last + 1;
-    if (node_is_of_collections(effect->bucket)) lead_of(group)->parts_index = index;
+    if (node_is_of_collections(bucket)) lead_of(group)->parts_index = index;
     struct txn_effect *entry = &node->txn.effects.at[node->txn.effects.count++];
     *entry = (struct txn_effect){.at = at, .size = size, .range = effect->range};
     if (effect->kind == EFFECT_CLEAR_BUCKET) {
         pending_clear(&group->pending, effect->bucket, index);
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
-        if (node_is_of_collections(effect->bucket) || effect->bucket == USE_BUCKET ||
-            effect->bucket >= NODE_SIZE_BUCKETS || type_is_collection(value_type(effect->flags)))
+        if (node_is_of_collections(bucket) || bucket == USE_BUCKET || bucket >= NODE_SIZE_BUCKETS ||
+            type_is_collection(value_type(effect->flags)))
             supersede(node, entry);
     }
+    effect->bucket = bucket;
     node->txn.bytes += size;
     return value;
 }
@@ -250,8 +253,7 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
     if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
         !numbers_enter(node, effect->range, effect->bucket))
         return NULL;
-    if (effect->kind == EFFECT_PUT && !together_admits(node, effect->range, effect->bucket))
-        return NULL;
+    if (!together_admits(node, effect)) return NULL;
     return use_concerns(node, group, effect->bucket)
         ? append_counted(node, group, effect, value_size)
         : append(node, group, effect, value_size);
@@ -265,8 +267,9 @@ static bool has_hidden(const struct node *node, uint16_t range, uint16_t bucket,
     if (bucket >= NODE_BUCKETS_MAX || range == META_RANGE || range > node->config.ranges)
         return false;
     const struct group *group = group_of(&node->host, range);
+    uint16_t stored = stored_in(layout_of(node, range, bucket), (uint16_t)(first + bucket));
     return lead_of(group)->parts_index > group->applied ||
-        engine_count_range(node->host.engine, range, (uint16_t)(first + bucket)) > 0;
+        engine_count_range(node->host.engine, range, stored) > 0;
 }
 
 /* Removes the chore for the expiring fields of a hash that has lost its key. False: no room. */
@@ -554,9 +557,11 @@ static void note_awaited_keys(struct node *node)
         const struct pending_entry *entry = node->txn.effects.at[i].entry;
         if (entry == NULL) {
             queues_note_clear(&node->stays.queues);
-        } else if (entry->effect.bucket < NODE_BUCKETS_MAX || entry->effect.bucket == ONCE_BUCKET) {
-            queues_note_key(&node->stays.queues, entry->effect.bucket, entry->effect.key);
+            continue;
         }
+        uint16_t bucket = node_stored_bucket(node, entry->effect.range, entry->effect.bucket);
+        if (bucket < NODE_BUCKETS_MAX || bucket == ONCE_BUCKET)
+            queues_note_key(&node->stays.queues, bucket, entry->effect.key);
     }
 }
 
@@ -726,7 +731,7 @@ static void note_expired(void *ctx, uint16_t range, struct bytes stored)
     size_t i = expiring->count++;
     ASSERT(i < EXPIRED_PER_RECORD);
     expiring->at[i].range = range;
-    expiring->at[i].bucket = load_u16_be(stored.at);
+    expiring->at[i].bucket = node_stored_bucket(expiring->node, range, load_u16_be(stored.at));
     expiring->at[i].size = (uint16_t)key.size;
     ASSERT(key.size <= sizeof expiring->keys - expiring->keys_size);
     expiring->at[i].key = memcpy(expiring->keys + expiring->keys_size, key.at, key.size);

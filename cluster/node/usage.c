@@ -96,7 +96,9 @@ static bool count(struct node *node, const struct group *group, uint16_t bucket,
 
 bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t limit)
 {
-    if (node_admit_removal(node, RECORD_ROOM) != OK) return false;
+    if (node_bucket_access(node, bucket) != NODE_ACCESS_OPEN ||
+        node_admit_removal(node, RECORD_ROOM) != OK)
+        return false;
     node_txn_begin(node);
     return txn_end(node, count(node, group_of(&node->host, range), bucket, limit)) != 0;
 }

@@ -41,7 +41,8 @@ static struct quota_amount add_up(struct audit *audit, uint16_t bucket, struct b
     void (*each)(struct audit *audit, struct bytes key, const struct value *value))
 {
     uint8_t at[KEY_SIZE_MAX_STORED];
-    struct scan scan = {.audit = audit, .prefix = effect_stored_key(at, bucket, id), .each = each};
+    uint16_t stored = node_stored_bucket(audit->node, audit->group->id, bucket);
+    struct scan scan = {.audit = audit, .prefix = effect_stored_key(at, stored, id), .each = each};
     if (engine_scan(audit->node->host.engine, audit->group->id, scan.prefix, false, visit, &scan) !=
         OK)
         audit->unreadable = true;

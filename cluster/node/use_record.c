@@ -351,8 +351,10 @@ static enum err add_committed(struct slice *slice, uint32_t limit, uint8_t *room
 static void add_pending(void *ctx, const struct pending_entry *entry)
 {
     struct slice *slice = ctx;
-    const struct effect *effect = &entry->effect;
+    struct effect live = entry->effect;
+    const struct effect *effect = &live;
     struct quota_amount growth;
+    live.bucket = node_stored_bucket(slice->node, live.range, live.bucket);
     if (bytes_compare(effect->key, slice->from) < 0 ||
         (!slice->ends && bytes_compare(effect->key, slice->until) >= 0) || slice->err != OK)
         return;
@@ -384,7 +386,7 @@ enum err use_count(struct node *node, const struct group *group, uint16_t bucket
         bool of_parts = record->stage == USE_PARTS;
         struct slice slice = {.node = node,
             .group = group,
-            .bucket = use_bucket_of(record->stage, bucket),
+            .bucket = node_stored_bucket(node, group->id, use_bucket_of(record->stage, bucket)),
             .from = record->next,
             .ends = true,
             .record = record,

@@ -598,6 +598,12 @@ void group_start_read(struct group *group)
     group_ready(group);
 }
 
+void group_send_heartbeats(struct group *group)
+{
+    (void)raft_read_round(&group->raft);
+    group_ready(group);
+}
+
 bool group_transfer(struct group *group, uint16_t to)
 {
     group_start_read(group);

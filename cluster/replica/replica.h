@@ -345,6 +345,8 @@ void group_start_read(struct group *group);
 /* Hands the leadership over, to the most advanced voter if `to` is 0. What is under way is finished first, and
  * what comes meanwhile waits: no client sees an error. False: it cannot start. */
 bool group_transfer(struct group *group, uint16_t to);
+/* Tells the followers of a leader now what is committed. */
+void group_send_heartbeats(struct group *group);
 void groups_on_durable(struct replica_host *host, lsn_t lsn);
 void groups_trimmed(struct replica_host *host);
 bool group_serves(const struct group *group);

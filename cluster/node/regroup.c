@@ -1,0 +1,282 @@
+#include "cluster/node/regroup.h"
+
+#include <stdio.h>
+
+#include "cluster/map/map.h"
+#include "cluster/node/membership_internal.h"
+
+/* The state of a regrouping, which is a part of the bucket's record in range 0, and the marks of a single node. */
+
+enum { RECORD_ROOM = 512 };
+
+/* ---- what this node knows ---- */
+
+static uint16_t slot_of(const struct bucket_settings *settings)
+{
+    return settings->together ? settings->slot : SLOT_SPREAD;
+}
+
+static bool may_gather(
+    const struct node *node, const struct bucket_settings *settings, uint16_t slot)
+{
+    uint32_t ranges = node->config.ranges;
+    return settings->mode == BUCKET_LEADER && settings->layout.wish == LAYOUT_AUTO &&
+        settings->layout.attempt == 0 &&
+        (!settings->together ||
+            map_slot_range(settings->slot, ranges) != map_slot_range(slot, ranges));
+}
+
+bool node_may_gather(const struct node *node, uint16_t bucket, uint16_t slot)
+{
+    return node_bucket_name(node, bucket) != NULL &&
+        may_gather(node, node_bucket_settings(node, bucket), slot);
+}
+
+uint16_t node_gather_slot(const struct node *node, uint16_t bucket)
+{
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    if (settings->together) return settings->slot;
+    return bucket < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : together_choose(node, bucket);
+}
+
+uint32_t node_bucket_closing(const struct node *node, uint16_t bucket)
+{
+    return bucket_known(node, bucket)->closing;
+}
+
+enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16_t bucket)
+{
+    const uint64_t recent_ns = UINT64_C(10000000000);
+    const struct named_bucket *known = bucket_known(node, bucket);
+    bool recent = node->host.now_ns - known->failed_ns < recent_ns;
+    return recent ? known->settings.layout.failure : REGROUP_NO_FAILURE;
+}
+
+/* LMDB needs up to twice the bytes of its records. */
+static bool has_room(const struct node_load *load, uint64_t bytes)
+{
+    return load->disk_total == 0 || load->disk_free / 2 >= bytes;
+}
+
+bool node_has_room_to_regroup(const struct node *node, uint64_t bytes)
+{
+    const struct members *table = &node->membership.table;
+    for (uint32_t i = 0; i < table->count; i++) {
+        struct node_load load;
+        (void)node_member_state(node, table->at[i].number, &load);
+        if (table->at[i].state != MEMBER_REMOVED && !has_room(&load, bytes)) return false;
+    }
+    return has_room(&node->load, bytes);
+}
+
+/* ---- changes of the record ---- */
+
+static enum err read_record(struct node *node, uint16_t bucket, struct bucket_record *record_out)
+{
+    TRY(bucket_read(node, bucket, record_out));
+    if (record_out->settings.mode != BUCKET_LEADER) return ERR_MISMATCH;
+    return record_out->closing != 0 && record_out->settings.layout.attempt == 0 ? ERR_AGAIN : OK;
+}
+
+static enum err end_attempt(struct node *node, struct bucket_record *record)
+{
+    struct bucket_layout *layout = &record->settings.layout;
+    uint32_t now;
+    TRY(together_advance_clock(node, &now));
+    record->closing = layout->attempt = 0;
+    layout->to_slot = 0;
+    layout->bytes = layout->copied = layout->limit = 0;
+    return OK;
+}
+
+static enum err begin_attempt(
+    struct node *node, struct bucket_record *record, uint16_t slot, uint64_t bytes, uint64_t limit)
+{
+    struct bucket_layout *layout = &record->settings.layout;
+    ASSERT(node_level(node) >= LEVEL_REGROUP && slot != slot_of(&record->settings));
+    record->closing = 0;
+    layout->to_slot = slot;
+    layout->failure = REGROUP_NO_FAILURE;
+    layout->bytes = bytes;
+    layout->copied = 0;
+    layout->limit = limit;
+    return together_advance_clock(node, &layout->attempt);
+}
+
+enum err node_regroup_wish(
+    struct node *node, uint16_t bucket, enum layout_wish wish, uint64_t bytes)
+{
+    struct bucket_record record;
+    TRY(read_record(node, bucket, &record));
+    struct bucket_layout *layout = &record.settings.layout;
+    bool together = record.settings.together;
+    bool moves = wish == (together ? LAYOUT_SPREAD : LAYOUT_TOGETHER);
+    bool is_moving = layout->attempt != 0 && together == (layout->to_slot == SLOT_SPREAD);
+    layout->wish = wish;
+    layout->limit = 0;
+    layout->failure = REGROUP_NO_FAILURE;
+    if (moves && !is_moving) {
+        uint16_t slot = together ? SLOT_SPREAD : together_choose(node, bucket);
+        TRY(begin_attempt(node, &record, slot, bytes, 0));
+    } else if (!moves && layout->attempt != 0) {
+        TRY(end_attempt(node, &record));
+    }
+    return bucket_write(node, &record);
+}
+
+enum err node_regroup_gather(
+    struct node *node, uint16_t bucket, uint16_t slot, uint64_t bytes, uint64_t limit)
+{
+    struct bucket_record record;
+    TRY(read_record(node, bucket, &record));
+    if (!may_gather(node, &record.settings, slot)) return OK;
+    TRY(begin_attempt(node, &record, slot, bytes, limit));
+    return bucket_write(node, &record);
+}
+
+static enum err switch_layout(struct node *node, struct bucket_record *record, uint64_t last_index)
+{
+    struct bucket_settings *settings = &record->settings;
+    struct bucket_layout *layout = &settings->layout;
+    ASSERT(record->closing != 0);
+    settings->together = layout->to_slot != SLOT_SPREAD;
+    settings->slot = settings->together ? layout->to_slot : 0;
+    layout->flipped = !layout->flipped;
+    layout->version_base += last_index;
+    TRY(together_advance_clock(node, &layout->switched));
+    return end_attempt(node, record);
+}
+
+static enum err take_step(
+    struct node *node, struct bucket_record *record, enum regroup_step step, uint64_t number)
+{
+    struct bucket_layout *layout = &record->settings.layout;
+    switch (step) {
+    case REGROUP_PROGRESS:
+        layout->copied = number;
+        return OK;
+    case REGROUP_RESTART:
+        return begin_attempt(node, record, layout->to_slot, layout->bytes, layout->limit);
+    case REGROUP_CLOSE:
+        return together_advance_clock(node, &record->closing);
+    case REGROUP_REOPEN:
+        record->closing = 0;
+        return OK;
+    case REGROUP_SWITCH:
+        return switch_layout(node, record, number);
+    case REGROUP_GIVE_UP:
+        layout->failure = (uint8_t)number;
+        if (layout->wish != LAYOUT_AUTO)
+            layout->wish = record->settings.together ? LAYOUT_TOGETHER : LAYOUT_SPREAD;
+        return end_attempt(node, record);
+    }
+    UNREACHABLE();
+}
+
+bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step step, uint64_t number)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    struct bucket_record record;
+    ASSERT(known->settings.layout.attempt != 0);
+    if (!node_serves(node, META_RANGE) || node_admit_removal(node, RECORD_ROOM) != OK) return false;
+    node_txn_begin(node);
+    bool done = bucket_read(node, bucket, &record) == OK && record.closing == known->closing &&
+        record.settings.layout.attempt == known->settings.layout.attempt &&
+        take_step(node, &record, step, number) == OK && bucket_write(node, &record) == OK;
+    return txn_end(node, done) != 0;
+}
+
+/* Clients wait while a bucket is closed, so the followers of range 0 should not wait for the next heartbeat. */
+void regroup_announce(struct node *node)
+{
+    node->buckets.has_news = false;
+    if (!node_serves(node, META_RANGE) || node->membership.alone) return;
+    group_send_heartbeats(group_of(&node->host, META_RANGE));
+}
+
+/* ---- a single node ---- */
+
+bool node_bucket_is_marked(const struct node *node, uint16_t bucket)
+{
+    return bucket_set_has(&node->buckets.marked, bucket);
+}
+
+void node_mark_bucket(struct node *node, uint16_t bucket)
+{
+    bucket_set_add(&node->buckets.marked, bucket);
+    node->buckets.marks = node->buckets.marks == MARKS_ABSENT ? MARKS_ABSENT : MARKS_CHANGED;
+}
+
+void marks_load(struct node *node, struct bytes value)
+{
+    struct bucket_set *marked = &node->buckets.marked;
+    if (value.size != sizeof marked->bits) return;
+    for (size_t i = 0; i < value.size; i++)
+        marked->bits[i] |= value.at[i];
+    bool same = memcmp(marked->bits, value.at, value.size) == 0;
+    node->buckets.marks = same ? MARKS_STORED : MARKS_CHANGED;
+}
+
+/* A folder of an older release has no marks, so any bucket with keys may have had such commands. */
+void marks_store(struct node *node)
+{
+    struct node_buckets *buckets = &node->buckets;
+    if (buckets->marks == MARKS_STORED || node->config.release->highest < LEVEL_REGROUP ||
+        !node_serves(node, META_RANGE) || node_admit_removal(node, RECORD_ROOM) != OK)
+        return;
+    for (uint16_t id = 0; buckets->marks == MARKS_ABSENT && id < node_bucket_count(node); id++) {
+        if (node_count(node, NODE_COMMITTED, 0, id) > 0) node_mark_bucket(node, id);
+    }
+    struct value value = {.bytes = bytes_of(buckets->marked.bits, sizeof buckets->marked.bits)};
+    node_txn_begin(node);
+    bool put =
+        node_put_value(node, META_RANGE, META_BUCKET, bytes_of_text(META_MARKED_KEY), &value);
+    if (txn_end(node, put) != 0) buckets->marks = MARKS_STORED;
+}
+
+/* False: there is no room. */
+static bool gather_for_join(struct node *node, uint16_t bucket)
+{
+    uint64_t bytes = 0;
+    for (uint16_t range = 1; range <= node->config.ranges; range++)
+        bytes += node_bucket_bytes(node, range, bucket);
+    if (node_regroup_recent_failure(node, bucket) == REGROUP_NO_ROOM ||
+        !node_has_room_to_regroup(node, bytes))
+        return false;
+    if (node_admit_removal(node, RECORD_ROOM) != OK) return true;
+    node_txn_begin(node);
+    enum err err = node_regroup_gather(node, bucket, node_gather_slot(node, bucket), bytes, 0);
+    if (txn_end(node, err == OK) != 0) {
+        log_info("a bucket is gathered into one range before a second node joins, because it has "
+                 "had commands across ranges or has keys from an older release; BUCKET SET name "
+                 "SPREAD spreads it again",
+            "bucket=%s bytes=%llu", node_bucket_name(node, bucket), (unsigned long long)bytes);
+    }
+    return true;
+}
+
+enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_MAX])
+{
+    enum err result = OK;
+    if (!node->membership.alone || node_level(node) < LEVEL_REGROUP) return OK;
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        const struct bucket_settings *settings = node_bucket_settings(node, id);
+        const char *name = node_bucket_name(node, id);
+        if (!node_bucket_is_marked(node, id) || name == NULL || settings->together ||
+            settings->mode != BUCKET_LEADER || settings->layout.wish == LAYOUT_SPREAD)
+            continue;
+        if (settings->layout.attempt == 0 && !gather_for_join(node, id)) {
+            snprintf(detail_out, MEMBERS_DETAIL_MAX,
+                "the first node lacks the disk space to gather bucket %.32s into one range; free "
+                "some, or run BUCKET SET %.32s SPREAD there",
+                name, name);
+            return ERR_FULL;
+        }
+        snprintf(detail_out, MEMBERS_DETAIL_MAX,
+            "bucket %.32s is gathered into one range first, so that its transactions keep working; "
+            "BUCKET SET %.32s SPREAD spreads it",
+            name, name);
+        result = ERR_AGAIN;
+    }
+    return result;
+}

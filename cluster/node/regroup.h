@@ -1,0 +1,104 @@
+#ifndef CLUSTER_NODE_REGROUP_H
+#define CLUSTER_NODE_REGROUP_H
+
+#include "cluster/node/node.h"
+
+/* Regrouping moves the keys of a bucket into one range (gathering) or back to the ranges of their hash slots
+ * (spreading), while the bucket serves. docs/decisions/0079-a-bucket-gathers-itself.md has the reasons.
+ *
+ * 1. Range 0 begins an *attempt*. Each range notes it, and clears the bucket's staging area (NODE_STAGED).
+ * 2. The leaders of the source ranges copy their keys into the staging areas of the targets, and follow their logs.
+ * 3. Range 0 closes the bucket. Each range logs a fence, and each source sends what was written before its fence.
+ * 4. Range 0 switches: in one entry the staging areas become the bucket, and the old keys become the staging areas.
+ *
+ * Until step 4 the old place is whole, and range 0 may reopen the bucket or begin another attempt. Each of these
+ * changes advances the *layout clock*. A range stores the newest value that it has acted on, and a leader that has not
+ * heard of that value does not serve the range.
+ *
+ * This header has the node's part. modules/buckets drives the steps and copies the keys. */
+
+/* ---- range 0 ---- */
+
+/* Within a txn: records what an operator wants, and begins, keeps or cancels an attempt accordingly. `bytes` is the
+ * bucket's estimated size. ERR_NOT_FOUND; ERR_MISMATCH: the mode is not leader; ERR_AGAIN: it is closed by an older
+ * protocol. */
+enum err node_regroup_wish(
+    struct node *node, uint16_t bucket, enum layout_wish wish, uint64_t bytes) MUST_CHECK;
+/* Within a txn: begins to gather the bucket into `slot`, if node_may_gather() still holds. The attempt is given up when
+ * it has copied more than `limit` bytes; 0: never. Errors as above. */
+enum err node_regroup_gather(
+    struct node *node, uint16_t bucket, uint16_t slot, uint64_t bytes, uint64_t limit) MUST_CHECK;
+
+enum regroup_step {
+    REGROUP_PROGRESS, /* `number` bytes are copied */
+    REGROUP_RESTART, /* a source has lost its state */
+    REGROUP_CLOSE,
+    REGROUP_REOPEN,
+    REGROUP_SWITCH, /* `number` is the highest index of all fences */
+    REGROUP_GIVE_UP, /* `number` is an enum regroup_failure */
+};
+/* Proposes the next step of the attempt that this node knows, in a transaction of its own. False: not now, or another
+ * step is proposed already. */
+bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step step, uint64_t number);
+
+/* ---- what this node knows ---- */
+
+/* The slot of the numbered buckets that gather by themselves. Its range also has the catalog of scripts. */
+enum { SHARED_SLOT = 0 };
+/* The slot into which a bucket gathers for its own commands. */
+uint16_t node_gather_slot(const struct node *node, uint16_t bucket);
+/* The bucket may gather by itself, is not in the range of `slot`, and is not being regrouped. */
+bool node_may_gather(const struct node *node, uint16_t bucket, uint16_t slot);
+/* The closing under which the bucket is closed; 0: it is open. */
+uint32_t node_bucket_closing(const struct node *node, uint16_t bucket);
+/* Why the last attempt was given up, if that was in the last seconds. */
+enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16_t bucket);
+/* All members that report their free disk space have room for a second copy of so many bytes. */
+bool node_has_room_to_regroup(const struct node *node, uint64_t bytes);
+/* Estimates the bytes of a bucket in a range from a sample of its keys and parts. */
+uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket);
+/* What a record weighs in that estimate, and in the progress of an attempt. */
+static inline uint64_t regroup_weight(struct bytes key, const struct value *value)
+{
+    return EFFECT_HEADER + key.size + value->bytes.size;
+}
+/* On a single node: a command of this bucket has used keys of several ranges. The bucket is gathered before a second
+ * node joins. */
+void node_mark_bucket(struct node *node, uint16_t bucket);
+bool node_bucket_is_marked(const struct node *node, uint16_t bucket);
+/* This node has not heard of a layout change that another node has: asks for the table, if it has only a copy. */
+void node_want_layouts(struct node *node);
+
+/* ---- the leader of a data range ---- */
+
+/* Within a txn: makes the range a part of the bucket's attempt. *is_new_out: it was not, and its staging area is
+ * cleared now. */
+enum err node_regroup_enter(
+    struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out) MUST_CHECK;
+/* Within a txn, while the bucket is closed: nothing of it changes in this range until that closing ends. */
+enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket) MUST_CHECK;
+/* The bucket is closed, and its keys in this range may not change. */
+bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket);
+/* The index of the range's last proposed entry. */
+uint64_t node_proposed(const struct node *node, uint16_t range);
+
+/* The batches of each source are numbered from 1. Returns in *last_out the last one that the range has whole. */
+enum err node_regroup_last_batch(struct node *node, uint16_t range, uint16_t bucket,
+    uint16_t source, uint64_t *last_out) MUST_CHECK;
+/* Within a txn: stores that number. False: no room. A transaction that writes to a staging area must begin with this,
+ * so that a changefeed can skip its entry: see effects_are_staged(). */
+bool node_regroup_note_batch(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t last);
+
+/* The entry with these effects belongs to a regrouping, and changes nothing that clients see. */
+static inline bool effects_are_staged(struct bytes effects)
+{
+    struct effect first;
+    return effect_next(&effects, &first) == OK && first.bucket == REGROUP_BUCKET;
+}
+
+/* Copies share the rate limit of replica moves, and their pause. */
+bool node_move_may_send(const struct node *node);
+void node_move_sent(struct node *node, uint64_t bytes);
+
+#endif

@@ -1,0 +1,180 @@
+#include "cluster/node/node_internal.h"
+#include "cluster/node/regroup.h"
+#include "cluster/node/use_record.h"
+
+/* A data range's part in a regrouping: its staging area, its fence, and its records in REGROUP_BUCKET.
+ *
+ *   u16 bucket               -> u32 attempt, u16 stored number of the staged keys
+ *   u16 bucket | u16 source  -> u32 attempt, u64 last whole batch */
+
+enum { ENTERED_SIZE = 6, BATCH_SIZE = 12, CLEANUP_ROOM = 4096 };
+
+/* `source` 0: the key of the attempt. */
+static struct bytes key_of(uint16_t bucket, uint16_t source, uint8_t at[4])
+{
+    store_u16_be(at, bucket);
+    store_u16_be(at + 2, source);
+    return bytes_of(at, source == 0 ? 2 : 4);
+}
+
+static uint32_t attempt_of(const struct node *node, uint16_t bucket)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    return known != NULL ? known->settings.layout.attempt : 0;
+}
+
+/* ERR_NOT_FOUND: there is no record, or one of another attempt. */
+static enum err get_current(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, struct bytes *record_out)
+{
+    uint8_t key[4];
+    struct value value;
+    TRY(node_get_in(
+        node, NODE_PENDING, range, REGROUP_BUCKET, key_of(bucket, source, key), &value));
+    if (value.bytes.size != (source == 0 ? ENTERED_SIZE : BATCH_SIZE)) return ERR_CORRUPT;
+    *record_out = value.bytes;
+    return load_u32(value.bytes.at) == attempt_of(node, bucket) ? OK : ERR_NOT_FOUND;
+}
+
+/* Also stores the layout clock: a later leader that knew less could mistake the live keys for the staging area. */
+static enum err clear_staging(struct node *node, uint16_t range, uint16_t bucket)
+{
+    static const uint16_t firsts[] = {NODE_STAGED, NODE_STAGED_PARTS, NODE_STAGED_CHORES};
+    for (size_t i = 0; i < sizeof firsts / sizeof *firsts; i++) {
+        uint16_t staged = (uint16_t)(firsts[i] + bucket);
+        if (node_count(node, NODE_PENDING, range, staged) > 0 && !node_clear(node, staged, range))
+            return ERR_NOMEM;
+    }
+    return together_note_closing(node, range, node->buckets.closings);
+}
+
+enum err node_regroup_enter(struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out)
+{
+    uint8_t key[4];
+    struct bytes record;
+    ASSERT(attempt_of(node, bucket) != 0);
+    enum err err = get_current(node, range, bucket, 0, &record);
+    *is_new_out = err == ERR_NOT_FOUND;
+    if (!*is_new_out) return err;
+    uint8_t *at = node_put_in(node, range, REGROUP_BUCKET, key_of(bucket, 0, key), ENTERED_SIZE, 0);
+    if (at == NULL) return ERR_NOMEM;
+    store_u32(at, attempt_of(node, bucket));
+    store_u16(at + 4, node_stored_bucket(node, range, NODE_STAGED + bucket));
+    /* the keys of an older bucket with this number must go before any are staged */
+    if (!numbers_enter(node, range, bucket)) return ERR_NOMEM;
+    return clear_staging(node, range, bucket);
+}
+
+/* The bucket's usage is counted anew after the closing, in whichever place it is then. */
+enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
+{
+    uint8_t at[USE_KEY_SIZE];
+    struct bytes key = bytes_of(at, sizeof at);
+    struct value value;
+    ASSERT(node_bucket_closing(node, bucket) != 0);
+    store_u16_be(at, bucket);
+    if (node_get_in(node, NODE_PENDING, range, USE_BUCKET, key, &value) != ERR_NOT_FOUND &&
+        !node_delete_in(node, range, USE_BUCKET, key))
+        return ERR_NOMEM;
+    return together_note_closing(node, range, node_bucket_closing(node, bucket));
+}
+
+uint64_t node_proposed(const struct node *node, uint16_t range)
+{
+    return group_of(&node->host, range)->raft.last;
+}
+
+enum err node_regroup_last_batch(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t *last_out)
+{
+    struct bytes record;
+    enum err err = get_current(node, range, bucket, source, &record);
+    *last_out = err == OK ? load_u64(record.at + 4) : 0;
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+bool node_regroup_note_batch(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t last)
+{
+    uint8_t key[4];
+    uint8_t *at =
+        node_put_in(node, range, REGROUP_BUCKET, key_of(bucket, source, key), BATCH_SIZE, 0);
+    if (at == NULL) return false;
+    store_u32(at, attempt_of(node, bucket));
+    store_u64(at + 4, last);
+    return true;
+}
+
+/* ---- after an attempt ---- */
+
+/* Removes the old keys after a switch, or the copies after a cancelled attempt. False: try again. */
+static bool clean_up(struct node *node, uint16_t range, uint16_t bucket)
+{
+    if (node_admit_removal(node, CLEANUP_ROOM) != OK) return false;
+    bool room = true;
+    node_txn_begin(node);
+    for (uint32_t source = 0; source <= node->config.ranges && room; source++) {
+        uint8_t at[4];
+        struct value value;
+        struct bytes key = key_of(bucket, (uint16_t)source, at);
+        if (node_get_in(node, NODE_PENDING, range, REGROUP_BUCKET, key, &value) != ERR_NOT_FOUND)
+            room = node_delete_in(node, range, REGROUP_BUCKET, key);
+    }
+    return txn_end(node, room && clear_staging(node, range, bucket) == OK) != 0;
+}
+
+static bool clean_range(struct node *node, uint16_t range)
+{
+    for (uint16_t bucket = 0; bucket < node_bucket_count(node); bucket++) {
+        uint8_t key[4];
+        struct value value;
+        if (attempt_of(node, bucket) == 0 &&
+            node_get_in(node, NODE_PENDING, range, REGROUP_BUCKET, key_of(bucket, 0, key),
+                &value) != ERR_NOT_FOUND &&
+            !clean_up(node, range, bucket))
+            return false;
+    }
+    return true;
+}
+
+void staging_tend(struct node *node)
+{
+    for (uint16_t range = 1; range <= node->config.ranges && node->buckets.closings > 0; range++) {
+        if (engine_count_range(node->host.engine, range, REGROUP_BUCKET) > 0 &&
+            node_serves(node, range) && !clean_range(node, range))
+            return;
+    }
+}
+
+/* ---- the size of a bucket ---- */
+
+struct sample {
+    uint16_t stored;
+    uint64_t records, bytes;
+};
+
+static bool add_to_sample(void *ctx, struct bytes stored, const struct value *value)
+{
+    enum { RECORDS_MAX = 2048, BYTES_MAX = 1 << 20 };
+    struct sample *sample = ctx;
+    if (load_u16_be(stored.at) != sample->stored) return false;
+    sample->bytes += regroup_weight(bytes_skip(stored, 2), value);
+    return ++sample->records < RECORDS_MAX && sample->bytes < BYTES_MAX;
+}
+
+static uint64_t estimate(struct node *node, uint16_t range, uint16_t bucket)
+{
+    uint8_t first[2];
+    uint64_t count = node_count(node, NODE_COMMITTED, range, bucket);
+    struct sample sample = {.stored = node_stored_bucket(node, range, bucket)};
+    if (count == 0) return 0;
+    store_u16_be(first, sample.stored);
+    /* damaged values only make the sample smaller */
+    (void)!engine_scan(node->host.engine, range, bytes_of(first, 2), false, add_to_sample, &sample);
+    return sample.records == 0 ? 0 : sample.bytes / sample.records * count;
+}
+
+uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket)
+{
+    return estimate(node, range, bucket) + estimate(node, range, NODE_PART_BUCKETS + bucket);
+}
