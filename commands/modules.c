@@ -6,7 +6,11 @@
 #include "exec/dispatch/key_counts.h"
 #include "modules/acl/rights.h"
 #include "modules/acl/users_news.h"
+#include "modules/buckets/auto_gather.h"
+#include "modules/buckets/coordinator.h"
+#include "modules/buckets/layout.h"
 #include "modules/buckets/quota_requests.h"
+#include "modules/buckets/regroup_range.h"
 #include "modules/buckets/together.h"
 #include "modules/changefeed/tail.h"
 #include "modules/directory/own.h"
@@ -24,12 +28,14 @@
 static struct module *const in_turn_order[] = {&users_module, &quota_module, &timer_module,
     &watch_module, &pubsub_module, &directory_module, &leaderless_module, &clear_module,
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
-    &restore_module, &together_module, &quota_request_module};
+    &restore_module, &together_module, &quota_request_module, &layout_module, &auto_gather_module,
+    &coordinator_module, &mover_module, &regroup_range_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
     &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
-    &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module, NULL};
+    &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module,
+    &auto_gather_module, &coordinator_module, &mover_module, NULL};
 
 void modules_register(void)
 {
@@ -56,6 +62,7 @@ void modules_register(void)
         .notify_delete = outbox_note_delete,
         .notify_emptied = outbox_note_emptied,
         .notify_hash = outbox_note_hash,
+        .gather = auto_gather,
         .confirm_spread = together_check};
     modules_set_closing_order(in_closing_order);
     for (size_t i = 0; i < sizeof in_turn_order / sizeof *in_turn_order; i++) {

@@ -26,6 +26,22 @@ bool call_spans_ranges(const struct call *call)
     return call->range == 0 && node_alone(call->node);
 }
 
+/* A command that is bound to one range cannot go on, even if its node has just become a single one. */
+static struct plan gather_for_run(struct call *call, uint16_t other)
+{
+    struct plan plan = plan_gather(call, other, SEVERAL_RANGES_TEXT);
+    if (plan.action != PLAN_PASS || call->range == 0) return plan;
+    return plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+}
+
+/* For a check that a running command makes. False: it has replied with an error, or is to run again. */
+static bool passes(struct call *call, struct plan plan)
+{
+    if (plan.action == PLAN_WAIT) call_refuse_no_room(call, ERR_AGAIN);
+    if (plan.action == PLAN_REFUSE) answer_error(&call->answer, plan.error, "%s", plan.text);
+    return plan.action == PLAN_PASS;
+}
+
 bool call_reaches(struct call *call, struct bytes key)
 {
     if (!call_has(call, MODE_UNNAMED_KEYS)) {
@@ -33,26 +49,17 @@ bool call_reaches(struct call *call, struct bytes key)
             "a command can read keys that it does not name only in a bucket of mode leader");
         return false;
     }
-    if (node_bucket_range(call->node, call->bucket) != 0 || call_spans_ranges(call)) return true;
     /* inside EXEC the call's range is not looked up */
-    if (node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]))
-        return true;
-    answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
-    return false;
+    return node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]) ||
+        passes(call, gather_for_run(call, call->bucket));
 }
 
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
 {
     struct node *node = call->node;
-    if (node_bucket_access(node, bucket) != NODE_ACCESS_OPEN) {
-        answer_error(&call->answer, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
-        return false;
-    }
-    if (node_alone(node) ||
-        node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key))
-        return true;
-    answer_error(&call->answer, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
-    return false;
+    return passes(call, plan_for_access(call, node_bucket_access(node, bucket))) &&
+        (node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key) ||
+            passes(call, gather_for_run(call, bucket)));
 }
 
 void count_lookup(struct call *call, struct bytes key, enum err found)

@@ -202,7 +202,7 @@ bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, cons
 #define KEY_NOT_SHORT_TEXT "key is longer than 400 bytes"
 #define KEY_NOT_OWNED_TEXT KEY_NOT_SHORT_TEXT ", the limit in a directory bucket"
 #define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
-#define BUCKET_CLOSED_TEXT "the bucket is being put together in one range; nothing was changed"
+#define BUCKET_CLOSED_TEXT "the bucket's keys are moving to other ranges; nothing was changed"
 #define JUST_STARTED_TEXT                                                                          \
     "this node has just started, and has yet to hear of the others; nothing was changed"
 #define SCRIPTS_NEED_LEADER_TEXT "scripts need a leader: use a bucket of mode leader or directory"

@@ -13,7 +13,7 @@
  *   u8 CURSOR_WORD | u8 CURSOR_ASK   | u64 cursor
  *   u8 CURSOR_WORD | u8 CURSOR_PLACE | u64 cursor | the place, or nothing if the cursor is unknown */
 
-enum { CURSORS_MAX = 16384, PLACE_HEAD = 4 };
+enum { CURSORS_MAX = 16384, PLACE_HEAD = 8 };
 enum { CURSOR_ASK, CURSOR_PLACE, MESSAGE_HEAD = 10 };
 enum { ASK_AGAIN_NS = 50000000, ASK_FOR_NS = 1000000000 };
 
@@ -26,7 +26,7 @@ struct cursor {
     struct list_link by_use;
     uint64_t ask_ns, ask_until_ns; /* while the place is asked for: when again, and for how long */
     size_t size; /* 0: the place is not known */
-    uint8_t place[]; /* u16 bucket, u16 range, key */
+    uint8_t place[]; /* u16 bucket, u16 range, u32 node_bucket_switched(), key */
 };
 
 static void cursor_free(struct op_host *host, struct cursor *cursor)
@@ -69,6 +69,7 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
     cursor->size = size;
     store_u16(cursor->place, bucket);
     store_u16(cursor->place + 2, position->range);
+    store_u32(cursor->place + 4, node_bucket_switched(host->node, bucket));
     memcpy(cursor->place + PLACE_HEAD, position->key, position->key_size);
     uint64_t hash = hash64(op_hash_seed(host), bytes_of(cursor->place, size)), id;
     uint64_t first = node_number(host->node) % NODE_MEMBERS_MAX * CURSORS_PER_NODE + 1;
@@ -92,6 +93,8 @@ bool cursor_find(
         return false;
     }
     if (cursor == NULL || load_u16(cursor->place) != bucket) return false;
+    position_out->range = position_out->key_size = 0;
+    if (load_u32(cursor->place + 4) != node_bucket_switched(host->node, bucket)) return true;
     position_out->range = load_u16(cursor->place + 2);
     position_out->key_size = (uint16_t)(cursor->size - PLACE_HEAD);
     memcpy(position_out->key, cursor->place + PLACE_HEAD, position_out->key_size);

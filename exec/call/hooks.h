@@ -75,6 +75,9 @@ struct exec_hooks {
     /* The call is about to write the parts of a hash. True: "hexpired" was reported for the old value. */
     bool (*notify_hash)(struct call *call, struct bytes key);
 
+    /* The call needs keys of several ranges, in these buckets. Returns PLAN_WAIT while they are gathered into one, or
+     * else `refusal`, perhaps with the cure. A single node only notes the need, and returns PLAN_PASS. */
+    struct plan (*gather)(struct call *call, const struct bucket_set *buckets, struct plan refusal);
     /* Called before a CROSSSLOT. False: the client is blocked while this node asks whether the bucket's keys have been
      * put into one range. */
     bool (*confirm_spread)(struct call *call);

@@ -40,6 +40,7 @@ struct op_host {
     uint64_t (*processor_ns)(void); /* that its thread has used; NULL: as much as has passed */
     int64_t script_timeout_ms; /* limits of one script */
     size_t script_memory;
+    uint64_t gather_limit; /* bytes of the buckets that may gather themselves into one range */
     uint64_t deadline_ns; /* of what other nodes are asked for */
     uint64_t level_due_ns; /* until when long keys wait for node_knows_level(); 0: none has yet */
     void (*wake)(void *ctx); /* there is to be another turn soon */
@@ -141,7 +142,8 @@ bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket);
 
 /* Remembers the place and returns its cursor, never 0; 0: no memory. */
 uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_position *position);
-/* False: no such cursor (any more), or of another bucket. */
+/* False: no such cursor (any more), or of another bucket. If the bucket was regrouped since, the position is its start:
+ * a SCAN may repeat keys, but must not miss any. */
 bool cursor_find(
     struct op_host *host, uint16_t bucket, uint64_t id, struct node_position *position_out);
 extern struct module cursor_module;

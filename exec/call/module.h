@@ -15,7 +15,7 @@
 typedef bool module_request(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 
-enum { ALL_BUCKETS = 0xffff };
+enum { ALL_BUCKETS = NODE_ALL_BUCKETS };
 
 struct module {
     void (*turn)(struct op_host *host); /* in every turn of the event loop, after node_poll() */
@@ -41,6 +41,9 @@ struct module {
     bool (*flushing)(struct op_host *host, uint16_t range, uint16_t bucket);
     void (*flushed)(struct op_host *host);
 
+    /* False: the module has unfinished work on the bucket in this range, so its keys must stay there for now. */
+    bool (*may_regroup)(struct op_host *host, uint16_t range, uint16_t bucket);
+
     /* For a module that keeps data outside the Raft log. False delays a shutdown, a change of a range's voters, or a
      * backup: see op_has_spread(), node_config.settled and node_config.gathered. */
     bool (*has_spread)(const struct op_host *host);
@@ -62,6 +65,8 @@ module_request *module_find_request(enum forward_kind kind);
 /* Call flushing() and flushed() of all modules. False: no room. */
 bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket);
 void modules_flushed(struct op_host *host);
+/* Returns whether may_regroup() of all modules holds. */
+bool modules_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket);
 
 /* The module's state in one host: an lvalue of `type`, which is a pointer or a small struct. The state is zero when the
  * host is made, and the module frees what it points to in close(). */

@@ -3,6 +3,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "exec/call/hooks.h"
+
 struct plan plan_refusef(const struct call *call, enum answer_error error, const char *format, ...)
 {
     char text[sizeof call->host->plan_text];
@@ -27,4 +29,25 @@ struct plan plan_await_level(const struct call *call)
     if (host->level_due_ns == 0) host->level_due_ns = now_ns + host->deadline_ns;
     if (now_ns < host->level_due_ns) return plan_of(PLAN_WAIT);
     return plan_refuse(ANSWER_AGAIN, JUST_STARTED_TEXT);
+}
+
+struct plan plan_await_layout(const struct call *call)
+{
+    call->client->awaits_layout = true;
+    if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_OPENING;
+    return plan_of(PLAN_WAIT);
+}
+
+struct plan plan_for_access(const struct call *call, enum node_access access)
+{
+    if (access == NODE_ACCESS_OVERDUE) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    return access == NODE_ACCESS_CLOSED ? plan_await_layout(call) : plan_of(PLAN_PASS);
+}
+
+struct plan plan_gather(struct call *call, uint16_t other, const char *refusal)
+{
+    struct bucket_set buckets = {0};
+    bucket_set_add(&buckets, call->bucket);
+    bucket_set_add(&buckets, other);
+    return exec_hooks.gather(call, &buckets, plan_refuse(ANSWER_SEVERAL_RANGES, refusal));
 }

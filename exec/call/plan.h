@@ -70,5 +70,12 @@ struct plan plan_abort_exec(const struct call *call, struct plan refusal);
 /* For a command that depends on the cluster version, which a node that has just started does not know. Returns
  * PLAN_WAIT for as long as an RPC may take, and a refusal after that. */
 struct plan plan_await_level(const struct call *call);
+/* Returns PLAN_WAIT for a command whose bucket is closed or being gathered. An RPC is evaluated again when a layout
+ * changes, and goes back to its origin before its deadline. */
+struct plan plan_await_layout(const struct call *call);
+/* Returns PLAN_PASS for an open bucket. For a closed one the command waits, as long as an RPC may take. */
+struct plan plan_for_access(const struct call *call, enum node_access access);
+/* For a command that needs keys of several ranges, in its own bucket and `other`: as exec_hooks.gather(). */
+struct plan plan_gather(struct call *call, uint16_t other, const char *refusal);
 
 #endif

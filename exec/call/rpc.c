@@ -24,6 +24,7 @@ enum err rpc_start(
         .once = options.retry == RPC_DEDUPLICATED,
         .stays = options.stays,
         .generations_old = options.generations_old,
+        .layouts_old = options.layouts_old,
         .copy = options.copy};
     rpc->node = host->node;
     rpc->done = options.done;
@@ -46,6 +47,10 @@ void rpc_cancel(struct rpc *rpc)
 enum answer_error rpc_outcome_error(enum node_outcome outcome, bool writes, const char **text_out)
 {
     ASSERT(outcome != NODE_REPLIED);
+    if (outcome == NODE_MOVED) {
+        *text_out = BUCKET_CLOSED_TEXT;
+        return ANSWER_AGAIN;
+    }
     if (outcome == NODE_UNKNOWN && writes) {
         *text_out = "the outcome is not known: the write may or may not have been applied";
         return ANSWER_UNKNOWN;

@@ -34,7 +34,7 @@ struct rpc_options {
     void *ctx;
     /* As in struct node_request. */
     bool copy;
-    uint32_t generations_old;
+    uint32_t generations_old, layouts_old;
     void (*stays)(struct node_request *request);
 };
 

@@ -86,12 +86,13 @@ uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key)
 
 /* ---- absent keys ---- */
 
-/* Returns the key's range with the term in which this node leads it: in another one the key may have been written
- * elsewhere. */
+/* Returns the key's range with the term in which this node leads it: in another one, or in another layout, the key
+ * may have been written elsewhere. */
 static uint64_t term_of(struct node *node, uint16_t bucket, struct bytes key)
 {
     uint16_t range = node_range_of(node, bucket, key);
-    return node_term(node, range) << 16 | range;
+    return (node_term(node, range) << 16 | range) ^
+        (uint64_t)node_bucket_switched(node, bucket) << 44;
 }
 
 static bool watch_enter(struct op_host *host, struct watch *watch)

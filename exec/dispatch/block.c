@@ -179,6 +179,31 @@ static bool is_null(const struct op_client *client, struct bytes reply)
     return bytes_equal(reply, buffer_view(&null));
 }
 
+static void on_done(void *ctx, struct rpc_reply *result);
+
+static enum err send_body(struct block *block, uint16_t range, bool writes, struct buffer *body)
+{
+    struct rpc_options options = {.range = range,
+        .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
+        .done = on_done,
+        .stays = on_stays};
+    return waiter_rpc(&block->waiter, &block->rpc, options, body);
+}
+
+/* The bucket's layout has changed. The body keeps the client's time of arrival, and on_stays() sets the timer again. */
+static bool send_to_new_range(struct block *block)
+{
+    const struct node_request *request = &block->rpc.request;
+    struct codec_reader reader = {.rest = bytes_skip(request->sent, block->envelope_size)};
+    struct buffer body = {0};
+    (void)forward_get_head(&reader);
+    uint16_t bucket = block_get_head(&reader).bucket;
+    uint16_t range = forward_new_range(block->waiter.host->node, bucket, &reader, request->range);
+    stop_waiting(block);
+    codec_put_bytes(&body, request->sent);
+    return send_body(block, range, !request->read_only, &body) == OK;
+}
+
 static void on_done(void *ctx, struct rpc_reply *result)
 {
     struct block *block = ctx;
@@ -186,8 +211,9 @@ static void on_done(void *ctx, struct rpc_reply *result)
     const struct node_request *request = &block->rpc.request;
     enum node_outcome outcome = result->outcome;
     struct bytes reply = result->reader.rest;
+    if (outcome == NODE_MOVED && !block->ended && send_to_new_range(block)) return;
     bool nothing = block->ended &&
-        (outcome == NODE_REPLIED ? is_null(client, reply) : outcome == NODE_UNAVAILABLE);
+        (outcome == NODE_REPLIED ? is_null(client, reply) : outcome != NODE_UNKNOWN);
     if (nothing && block->how == BLOCK_ABANDONED) {
         waiter_end(&block->waiter);
         client_unblock(client);
@@ -233,14 +259,9 @@ static enum err send(const struct call *call, struct block *block)
     if (command_needs_user(call->command)) exec_hooks.put_user(&body, call->client);
     block->envelope_size = body.size;
     put_body(&body, &head, call->argc, call->argv, pins);
-    bool writes = command_has(call_fenced(call), COMMAND_WRITE);
-    struct rpc_options options = {.range = range,
-        .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
-        .done = on_done,
-        .stays = on_stays};
     block->began_ns = call->host->turn_ns(call->host->ctx);
     block->argc = call->argc;
-    return waiter_rpc(&block->waiter, &block->rpc, options, &body);
+    return send_body(block, range, command_has(call_fenced(call), COMMAND_WRITE), &body);
 }
 
 void block_start(struct call *call)

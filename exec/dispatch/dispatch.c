@@ -20,6 +20,12 @@ struct needs {
     enum node_access access; /* to that bucket */
 };
 
+/* Returns the bucket whose keys a command uses, or NODE_ALL_BUCKETS. */
+static uint16_t scope_of(const struct command *command, uint16_t bucket)
+{
+    return command_has(command, COMMAND_ALL_BUCKETS) ? NODE_ALL_BUCKETS : bucket;
+}
+
 static struct needs needs_of_exec(const struct call *call)
 {
     struct needs needs = {.mode = mode_table[BUCKET_LEADER]};
@@ -31,7 +37,8 @@ static struct needs needs_of_exec(const struct call *call)
             needs.writer = queued->command;
         if (call->client->spoiled || !command_is_of_keys(queued->command)) continue;
         const struct mode *mode = mode_of(call->node, queued->bucket);
-        enum node_access access = node_bucket_access(call->node, queued->bucket);
+        enum node_access access =
+            node_bucket_access(call->node, scope_of(queued->command, queued->bucket));
         if (mode->id != BUCKET_LEADER && needs.mode->leases == NULL) needs.mode = mode;
         if (access > needs.access) needs.access = access;
     }
@@ -50,10 +57,10 @@ static inline __attribute__((always_inline)) struct needs needs_of(
         /* in a cluster every range is asked anyway */
         const struct mode *any = node_alone(call->node) ? mode_any_leaderless(call->node) : NULL;
         if (any != NULL) needs.mode = any;
+        needs.access = node_bucket_access(call->node, NODE_ALL_BUCKETS);
     } else if (command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE)) {
         needs.mode = mode_of(call->node, call->bucket);
-        if (!command_has(command, COMMAND_KEYSPACE) || origin->kind == FROM_SCRIPT)
-            needs.access = node_bucket_access(call->node, call->bucket);
+        needs.access = node_bucket_access(call->node, scope_of(command, call->bucket));
     }
     return needs;
 }
@@ -211,20 +218,32 @@ static bool is_held(const struct call *call, const struct needs *needs)
 
 /* ---- is the bucket usable? ---- */
 
+struct plan dispatch_check_layout(
+    const struct node *node, struct node_execution *execution, uint16_t bucket)
+{
+    enum node_access access = node_bucket_access(node, bucket);
+    /* an older origin does not know NODE_MOVED */
+    bool may_wait = !execution->late || node_level(node) >= LEVEL_REGROUP;
+    if (access == NODE_ACCESS_CLOSED && may_wait) {
+        execution->awaits = NODE_AWAITS_OPENING;
+        return plan_of(PLAN_WAIT);
+    }
+    if (access != NODE_ACCESS_OPEN) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    execution->moved = execution->layouts < node_bucket_switched(node, bucket);
+    return plan_wait_if(execution->moved);
+}
+
 struct plan dispatch_check_bucket(
     const struct node *node, struct node_execution *execution, uint16_t bucket, bool of_names)
 {
     enum node_bucket_state state = node_bucket_state(node, bucket, execution->generation);
     if (state == NODE_BUCKET_UNHEARD) return plan_of(PLAN_WAIT);
     if (state == NODE_BUCKET_GONE) return plan_refuse(ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
-    bool closed = node_bucket_access(node, bucket) != NODE_ACCESS_OPEN;
-    if (closed && !execution->late) {
-        execution->awaits = NODE_AWAITS_OPENING;
-        return plan_of(PLAN_WAIT);
-    }
-    /* the sender may not have heard that the bucket's keys are together in another range */
-    uint16_t range = of_names ? 0 : node_bucket_range(node, bucket);
-    if (closed || (range != 0 && range != execution->range))
+    if (of_names) return plan_of(PLAN_PASS);
+    PLAN_TRY(dispatch_check_layout(node, execution, bucket));
+    /* the sender may not have heard that the older protocol has put the keys together in another range */
+    uint16_t range = node_bucket_range(node, bucket);
+    if (range != 0 && range != execution->range)
         return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     return plan_of(PLAN_PASS);
 }
@@ -238,8 +257,7 @@ static struct plan check_bucket(
     }
     if (origin_is_client(origin) && lacks_bucket(call)) return refuse_bucket(call);
     if (needs->access == NODE_ACCESS_OPEN) return plan_of(PLAN_PASS);
-    if (needs->access == NODE_ACCESS_CLOSED && origin_is_client(origin)) return plan_of(PLAN_WAIT);
-    return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    return plan_for_access(call, needs->access);
 }
 
 /* ---- can it run now? ---- */

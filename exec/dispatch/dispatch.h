@@ -30,6 +30,8 @@ struct origin {
     struct call *script; /* dispatch() sets its range at the first key, if it has none */
     bool read_only; /* by the script's command or flags */
     bool on_replica; /* the script may write, but has to start again at the leader then */
+    uint16_t
+        first_range; /* on a single node: the range that the script would be bound to in a cluster */
     bool probes; /* the run only looks for the script's first key */
 };
 
@@ -47,6 +49,10 @@ struct plan dispatch_restart(struct call *call, bool allows_stale);
  * are not stored in the bucket's range. */
 struct plan dispatch_check_bucket(
     const struct node *node, struct node_execution *execution, uint16_t bucket, bool of_names);
+/* The part of that which checks that the bucket (or NODE_ALL_BUCKETS) is open, and has the layout by which the RPC's
+ * origin has chosen the range. */
+struct plan dispatch_check_layout(
+    const struct node *node, struct node_execution *execution, uint16_t bucket);
 
 /* The part of dispatch() that calls command_hooks.prepare() for the command, or for those of an EXEC. */
 struct plan dispatch_prepare(struct call *call);

@@ -5,6 +5,7 @@
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/bucket_request.h"
+#include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/key_counts.h"
 #include "resp/glob.h"
@@ -325,6 +326,11 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
         state = NODE_BUCKET_UNHEARD;
     if (state == NODE_BUCKET_UNHEARD) return false;
     if (state == NODE_BUCKET_GONE) return execution_fail(execution, ANSWER_WRONG, BUCKET_GONE_TEXT);
+    if (bucket != ALL_BUCKETS || kind == FORWARD_CLEAR) {
+        struct plan plan = dispatch_check_layout(node, execution, bucket);
+        if (plan.action == PLAN_WAIT) return false;
+        if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
+    }
     if ((kind == FORWARD_COUNT || kind == FORWARD_RANDOM) && !node_counted(node)) return false;
     if (kind == FORWARD_CLEAR) return clear_range(host, bucket, reader, execution);
     const struct mode *mode = mode_of(node, bucket);

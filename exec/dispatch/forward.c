@@ -237,9 +237,57 @@ static bool watch_goes_on(struct forwarded *forwarded, struct bytes reply)
     return true;
 }
 
+uint16_t forward_new_range(
+    struct node *node, uint16_t bucket, struct codec_reader *reader, uint16_t before)
+{
+    struct forward_arguments arguments = {0};
+    const struct command *command = NULL;
+    uint16_t range = 0;
+    if (forward_get_arguments(reader, &arguments))
+        command = command_resolve(arguments.argc, arguments.argv, NULL);
+    bool found = command != NULL &&
+        command_range(node, bucket, command, arguments.argc, arguments.argv, &range);
+    forward_arguments_deinit(&arguments);
+    return found && range != 0 ? range : before;
+}
+
+/* Nothing has run, because a bucket's layout has changed: sends the body to the range that has the keys now. A WATCH
+ * keeps no versions, so its EXEC fails as after a change of the keys. */
+static void on_moved(struct forwarded *forwarded)
+{
+    struct op_client *client = forwarded->waiter.client;
+    struct bytes sent = forwarded->rpc.request.sent;
+    uint16_t range = 0, before = forwarded->rpc.request.range;
+    struct plan plan = plan_of(PLAN_PASS);
+    if (forwarded->kind == FORWARD_WATCH) {
+        struct call call = waiter_call(&forwarded->waiter);
+        if (client->watched != NULL) watch_spoil(client);
+        reply_ok(&call);
+        waiter_finish(&forwarded->waiter);
+        return;
+    }
+    if (forwarded->kind == FORWARD_EXEC) {
+        plan = transaction_range(client, &range);
+    } else {
+        struct codec_reader reader = {.rest = bytes_skip(sent, forwarded->kind_at + 2)};
+        uint16_t bucket = codec_get_u16(&reader);
+        range = forward_new_range(client->host->node, bucket, &reader, before);
+    }
+    codec_put_bytes(&forwarded->body, sent);
+    if (plan.action == PLAN_PASS && send(forwarded, range != 0 ? range : before) == OK) return;
+    if (plan.action == PLAN_PASS) plan = plan_refuse(ANSWER_FAILED, "out of memory");
+    struct answer_failure failure = answer_failure_of(plan.error, plan.text);
+    forget(forwarded, plan.error);
+    waiter_fail(&forwarded->waiter, &failure);
+}
+
 static void on_done(void *ctx, struct rpc_reply *result)
 {
     struct forwarded *forwarded = ctx;
+    if (result->outcome == NODE_MOVED) {
+        on_moved(forwarded);
+        return;
+    }
     bool replied = result->outcome == NODE_REPLIED;
     struct bytes reply = result->reader.rest;
     ASSERT(forwarded->waiter.client->blocked);

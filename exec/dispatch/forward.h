@@ -21,4 +21,9 @@ void forward_end_frame(struct buffer *reply, size_t frame);
 /* Gives an answer as another node has written it, or an error if it cannot be one. */
 void forward_take_answer(struct answer *answer, struct bytes written);
 
+/* After NODE_MOVED: returns the present range of a forwarded command, whose arguments `reader` is at; `before` if its
+ * keys have no single one. */
+uint16_t forward_new_range(
+    struct node *node, uint16_t bucket, struct codec_reader *reader, uint16_t before);
+
 #endif

@@ -44,6 +44,13 @@ static void sort_keys(struct gather *gather, const struct call *call, uint16_t *
     }
 }
 
+bool gather_is_complete(const struct call *call)
+{
+    struct key_list keys;
+    return !command_keys(call->command, call->argc, call->argv, &keys) ||
+        (call->argc - keys.runs[0].first) % keys.runs[0].step == 0;
+}
+
 struct gather *gather_new(const struct call *call)
 {
     ASSERT(command_has(call->command, COMMAND_SPREADS));

@@ -9,6 +9,8 @@
 
 struct gather;
 
+/* Every key has the arguments that belong to it, as the value in MSET. Only such a command can be cut. */
+bool gather_is_complete(const struct call *call);
 /* The parts of the call's command, one for each range that has some of its keys; for free(). NULL: no memory. */
 struct gather *gather_new(const struct call *call);
 uint32_t gather_parts(const struct gather *gather);

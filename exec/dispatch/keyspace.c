@@ -29,6 +29,7 @@ struct keyspace_command {
     enum work work;
     uint16_t bucket;
     struct range_run ranges; /* that may have its keys */
+    uint32_t switched; /* node_bucket_switched() by which they were chosen */
     uint64_t id; /* WORK_CLEAR */
     uint64_t made; /* WORK_CLEAR: buckets_made() when it began */
     bool cleared; /* WORK_CLEAR: all ranges have confirmed it */
@@ -98,6 +99,7 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
     command->work = work;
     command->bucket = command_has(call->command, COMMAND_ALL_BUCKETS) ? ALL_BUCKETS : call->bucket;
     command->ranges = scatter_ranges(call->node, command->bucket);
+    command->switched = node_bucket_switched(call->node, command->bucket);
     command->shows = true;
     struct sight sight = sight_of(call->client, call->command, call->bucket);
     if (!exec_hooks.sees_all_keys(&sight)) command->sifts = call->command;
@@ -359,10 +361,36 @@ static void answer_done(struct keyspace_command *command, struct call *call)
     }
 }
 
+/* Begins again in the bucket's new layout. False: that is not possible. */
+static bool restart(struct keyspace_command *command)
+{
+    const struct node *node = command->waiter.host->node;
+    if (command->filter.wanted != NULL) return false;
+    command->ranges = scatter_ranges(node, command->bucket);
+    command->switched = node_bucket_switched(node, command->bucket);
+    buffer_reset(&command->found, 0);
+    command->found_count = command->keys = command->visited_ranges = 0;
+    command->drawing = command->resume = command->ended = false;
+    if (command->wanted <= 0) command->wanted = 1;
+    if (command->counts != NULL)
+        memset(command->counts, 0, (node_ranges(node) + 1) * sizeof(uint64_t));
+    uint16_t last = command->work == WORK_SCAN ? command->ranges.first : command->ranges.last;
+    return start(command, command->ranges.first, last);
+}
+
 static void done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct keyspace_command *command = command_of(scatter);
+    struct answer_failure kept =
+        failure != NULL ? *failure : answer_failure_of(ANSWER_FAILED, "out of memory");
+    /* a cursor, and the range that RANDOMKEY draws next, must be of the present layout */
+    bool is_outdated = (command->work == WORK_SCAN || command->work == WORK_RANDOM) &&
+        command->switched != node_bucket_switched(scatter->host->node, command->bucket);
     if (scatter->writes) op_client_writes(command->waiter.client);
+    if (scatter->moved || is_outdated) {
+        if (!restart(command)) waiter_fail(&command->waiter, &kept);
+        return;
+    }
     if (failure != NULL) {
         waiter_fail(&command->waiter, failure);
         return;
@@ -445,7 +473,7 @@ void keyspace_scan(struct call *call, const struct scan_arguments *scan)
     struct node_position position = {.range = 1};
     ASSERT(scan->count > 0);
     if (scan->cursor != 0 &&
-        (!cursor_find(call->host, call->bucket, scan->cursor, &position) || position.range == 0 ||
+        (!cursor_find(call->host, call->bucket, scan->cursor, &position) ||
             position.range > node_ranges(call->node))) {
         answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
         return;

@@ -2,14 +2,16 @@
 #include "exec/call/hooks.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
+#include "exec/dispatch/gather.h"
 #include "exec/dispatch/redirect.h"
 #include "exec/dispatch/transaction.h"
 
 /* Where a command runs.
  *
  * Each key has a range, and each range a leader. A command whose keys are in one range runs at that leader. A few
- * commands, such as MGET, may have keys in several ranges and are split; the others get CROSSSLOT. A command about all
- * keys asks all ranges. A node that is alone leads all ranges and has one WAL, so it runs any command as a whole.
+ * commands, such as MGET, may have keys in several ranges and are split. The others wait until their buckets are
+ * gathered into one range, or get CROSSSLOT. A command about all keys asks all ranges. A node that is alone leads all
+ * ranges and has one WAL, so it runs any command as a whole.
  *
  * Only a client's command can be sent elsewhere. For a forwarded command and for one of a script the range is given,
  * and this file only checks that the keys are there. */
@@ -37,9 +39,41 @@ uint16_t locate_range(const struct call *call)
 /* ---- a client's command ---- */
 
 /* This node may not have heard yet that the bucket's keys are together in one range. */
-static struct plan confirm_spread(struct call *call, struct plan refusal)
+static struct plan confirm_spread(struct call *call, struct plan plan)
 {
-    return exec_hooks.confirm_spread(call) ? refusal : plan_of(PLAN_WAIT);
+    bool stands = plan.action != PLAN_REFUSE || exec_hooks.confirm_spread(call);
+    return stands ? plan : plan_of(PLAN_WAIT);
+}
+
+static struct plan gather_bucket(struct call *call)
+{
+    return plan_gather(call, call->bucket, SEVERAL_RANGES_TEXT);
+}
+
+/* Finds the range of an EXEC, or has its buckets gathered. */
+static struct plan find_exec_range(struct call *call, uint16_t *range_out)
+{
+    const struct op_client *client = call->client;
+    struct bucket_set buckets = {0};
+    struct plan spread = transaction_range(client, range_out);
+    if (spread.action == PLAN_PASS || transaction_has(client, COMMAND_ALL_BUCKETS)) return spread;
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next)
+        bucket_set_add(&buckets, key->bucket);
+    QUEUE_EACH (client, queued) {
+        if (command_is_of_keys(queued->command)) bucket_set_add(&buckets, queued->bucket);
+    }
+    return exec_hooks.gather(call, &buckets, spread);
+}
+
+/* A single node runs any command, and notes the buckets that would have to be gathered in a cluster. */
+static void note_spanning(struct call *call)
+{
+    uint16_t range;
+    if (command_has(call->command, COMMAND_EXEC)) {
+        if (call->client->in_multi && !call->client->spoiled) (void)find_exec_range(call, &range);
+    } else if (!command_has(call->command, COMMAND_SPREADS) && !find_range(call, &range)) {
+        (void)gather_bucket(call);
+    }
 }
 
 static struct plan run_or_forward(const struct call *call)
@@ -75,21 +109,13 @@ struct plan locate_in_range(struct call *call, bool allows_stale)
     return plan_of(watch || client_is_versioned(client) ? PLAN_FORWARD : PLAN_PIPELINE);
 }
 
-/* Every key has the arguments that belong to it, as the value in MSET. */
-static bool is_complete(const struct call *call)
-{
-    struct key_list keys;
-    return !command_keys(call->command, call->argc, call->argv, &keys) ||
-        (call->argc - keys.runs[0].first) % keys.runs[0].step == 0;
-}
-
 static struct plan locate_keys(struct call *call, bool pipelined)
 {
     if (!find_range(call, &call->range)) {
         call->range = 0;
         if (command_has(call->command, COMMAND_SPREADS))
-            return plan_of(is_complete(call) ? PLAN_PIPELINE : PLAN_RUN);
-        return pipelined ? refuse_spread() : confirm_spread(call, refuse_spread());
+            return plan_of(gather_is_complete(call) ? PLAN_PIPELINE : PLAN_RUN);
+        return pipelined ? refuse_spread() : confirm_spread(call, gather_bucket(call));
     }
     if (call->range == 0) return plan_of(PLAN_RUN);
     if (!pipelined) return locate_in_range(call, true);
@@ -102,8 +128,7 @@ static struct plan locate_exec(struct call *call)
 {
     struct op_client *client = call->client;
     if (!client->in_multi || client->spoiled) return plan_of(PLAN_RUN);
-    struct plan spread = transaction_range(client, &call->range);
-    if (spread.action != PLAN_PASS) return confirm_spread(call, spread);
+    PLAN_TRY(confirm_spread(call, find_exec_range(call, &call->range)));
     if (call->range == 0 && transaction_has(client, COMMAND_SCRIPT)) {
         PLAN_TRY(dispatch_prepare(call));
         call->range = transaction_probe(client);
@@ -121,7 +146,7 @@ static struct plan locate_blocking(struct call *call, bool alone)
             release_with(LEVEL_PROGRAMS));
     }
     if (alone) return plan_of(PLAN_RUN_OR_BLOCK);
-    if (!find_range(call, &call->range)) return confirm_spread(call, refuse_spread());
+    if (!find_range(call, &call->range)) return confirm_spread(call, gather_bucket(call));
     if (call->range == 0)
         return plan_of(PLAN_RUN); /* the command says what is wrong with its keys */
     PLAN_TRY(redirect_command(call));
@@ -166,6 +191,7 @@ static struct plan locate_for_client(
     if (pipelined && (blocks || mode->leases != NULL)) return plan_of(PLAN_WAIT);
     if (mode->leases != NULL) return locate_leased(call, mode->leases);
     if (mode->coordinator != NULL) return locate_leaderless(call, mode->coordinator, pipelined);
+    if (alone && command->only_key == 0) note_spanning(call);
     if (blocks) return locate_blocking(call, alone);
     if (alone && !pipelined) return plan_of(PLAN_RUN);
     if (command_has(command, COMMAND_EXEC)) return locate_exec(call);
@@ -232,32 +258,55 @@ static struct plan check_script_lease(const struct call *call, const struct call
         "keys that are used together in a directory bucket must share a hash tag");
 }
 
+/* Finds the one range of the keys of a script's command; 0: the command says what is wrong with its keys. */
+static bool find_script_range(const struct call *call, uint16_t *range_out)
+{
+    if (!command_has(call->command, COMMAND_KEYSPACE)) return find_range(call, range_out);
+    *range_out = transaction_keyspace_range(call->node, call->bucket, call->command);
+    return *range_out != 0;
+}
+
+static struct plan gather_for_script(struct call *call, const struct call *script)
+{
+    const char *text = !command_has(call->command, COMMAND_KEYSPACE)
+        ? SEVERAL_RANGES_TEXT
+        : "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
+          "nodes, and a script runs in one range";
+    if (!command_has(call->command, COMMAND_ALL_BUCKETS))
+        PLAN_TRY(plan_gather(call, script->bucket, text));
+    return plan_refuse(ANSWER_SEVERAL_RANGES, text);
+}
+
+static void note_spanning_script(struct call *call, struct origin *origin)
+{
+    uint16_t range = 0;
+    bool found = find_script_range(call, &range);
+    if (origin->first_range == 0) (void)find_range(origin->script, &origin->first_range);
+    if (origin->first_range == 0) origin->first_range = range;
+    if (!found || (range != 0 && range != origin->first_range))
+        (void)gather_for_script(call, origin->script);
+}
+
 static struct plan locate_for_script(
-    struct call *call, const struct origin *origin, const struct mode *mode, bool alone)
+    struct call *call, struct origin *origin, const struct mode *mode, bool alone)
 {
     struct call *script = origin->script;
     uint16_t range;
     if (!command_has(call->command, COMMAND_KEYS | COMMAND_KEYSPACE)) return plan_of(PLAN_RUN);
     if (mode->coordinator != NULL) return plan_refuse(ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
     if (script->place != 0 || mode->leases != NULL) return check_script_lease(call, script);
-    if (script->range == 0 && alone) return plan_of(PLAN_RUN);
-    if (command_has(call->command, COMMAND_KEYSPACE)) {
-        range = transaction_keyspace_range(call->node, call->bucket, call->command);
-        if (range == 0) {
-            return plan_refuse(ANSWER_SEVERAL_RANGES,
-                "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern the ranges of several "
-                "nodes, and a script runs in one range");
-        }
-    } else if (!find_range(call, &range)) {
-        return refuse_spread();
+    if (script->range == 0 && alone) {
+        note_spanning_script(call, origin);
+        return plan_of(PLAN_RUN);
     }
-    if (range == 0) return plan_of(PLAN_RUN); /* the command says what is wrong with its keys */
+    if (!find_script_range(call, &range)) return gather_for_script(call, script);
+    if (range == 0) return plan_of(PLAN_RUN);
     /* the first key decides the range of a script that names none, unless its transaction has begun */
     if (script->range == 0 && (!script->in_exec || origin->probes)) {
         script->range = range;
         PLAN_TRY(plan_wait_if(origin->probes || !node_serves(call->node, range)));
     }
-    if (range != script->range) return refuse_spread();
+    if (range != script->range) return gather_for_script(call, script);
     call->range = range;
     if (call->bucket == script->bucket || node_has_bucket(call->node, range, call->bucket))
         return plan_of(PLAN_RUN);

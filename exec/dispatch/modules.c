@@ -143,6 +143,15 @@ void modules_flushed(struct op_host *host)
     }
 }
 
+bool modules_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->may_regroup != NULL && !module->may_regroup(host, range, bucket)) return false;
+    }
+    return true;
+}
+
 bool op_has_spread(const struct op_host *host)
 {
     for (uint8_t i = 0; i < table.count; i++) {

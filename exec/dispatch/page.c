@@ -100,10 +100,41 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct code
     return true;
 }
 
+static void done(struct scatter *scatter, const struct answer_failure *failure);
+
+/* Asks the ranges that have the bucket's keys now. False: no memory. */
+static bool ask_ranges(struct page *page)
+{
+    enum { LIMIT_LEAST = 16 };
+    const struct page_request *request = &page->request;
+    struct range_run run = scatter_ranges(request->host->node, request->bucket);
+    for (uint32_t i = 0; i < page->source_count; i++) {
+        buffer_deinit(&page->sources[i].entries);
+        page->sources[i] = (struct source){0};
+    }
+    page->source_count = run.last - run.first + 1u;
+    /* keys are spread by hash: twice the fair share is nearly always enough for a full page */
+    page->range_limit = 2 * request->limit / page->source_count + LIMIT_LEAST;
+    if (page->range_limit > request->limit) page->range_limit = request->limit;
+    page->scatter = (struct scatter){.host = request->host,
+        .first = run.first,
+        .last = run.last,
+        .mode = mode_of(request->host->node, request->bucket),
+        .ask = ask,
+        .take = take,
+        .done = done};
+    return scatter_start(&page->scatter) == OK;
+}
+
 static void done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct page *page = page_of(scatter);
-    page->request.done(page->request.ctx, failure);
+    struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
+    if (!scatter->moved) {
+        page->request.done(page->request.ctx, failure);
+    } else if (!ask_ranges(page)) {
+        page->request.done(page->request.ctx, &no_memory);
+    }
 }
 
 /* ---- sifting ---- */
@@ -229,14 +260,12 @@ struct bytes page_passed(const struct page *page)
 
 struct page *page_new(const struct page_request *request, bool *asked_out)
 {
-    enum { LIMIT_LEAST = 16 };
     static const struct waiter_kind waits = {.wake = on_turn};
     bool sifted = is_sifted(request);
     struct node *node = request->host->node;
     const struct mode *mode = mode_of(node, request->bucket);
     bool walks = node_alone(node) && mode_has(mode, MODE_LEADERS);
-    struct range_run run = scatter_ranges(node, request->bucket);
-    uint32_t ranges = sifted ? 1 : (walks ? 0 : run.last - run.first + 1u);
+    uint32_t ranges = sifted ? 1 : (walks ? 0 : node_ranges(node));
     ASSERT(request->prefix.size <= KEY_SIZE_MAX && request->after.size <= KEY_SIZE_MAX);
     struct page *page = calloc(1, sizeof *page + ranges * sizeof page->sources[0]);
     if (page == NULL) return NULL;
@@ -254,17 +283,7 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
         await_round(page);
         return page;
     }
-    /* keys are spread by hash: twice the fair share is nearly always enough for a full page */
-    page->range_limit = 2 * request->limit / ranges + LIMIT_LEAST;
-    if (page->range_limit > request->limit) page->range_limit = request->limit;
-    page->scatter = (struct scatter){.host = request->host,
-        .first = run.first,
-        .last = run.last,
-        .mode = mode,
-        .ask = ask,
-        .take = take,
-        .done = done};
-    if (scatter_start(&page->scatter) == OK) return page;
+    if (ask_ranges(page)) return page;
     page_free(page);
     return NULL;
 }

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/ring.h"
+#include "cluster/node/regroup.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
@@ -16,7 +17,10 @@
  * answered.
  *
  * The node sends a request again until its outcome is known. If it gives up, only reads with no write behind them go
- * once more. */
+ * once more.
+ *
+ * All pieces in flight were routed by one layout. When a leader answers NODE_MOVED, nothing more is sent until all lanes
+ * are idle, and then the unanswered pieces are routed again, in their order. */
 
 enum {
     PIECES_MAX = 1024,
@@ -61,6 +65,7 @@ struct lane {
     uint64_t oldest; /* the first of these is not before this number */
     struct buffer
         items; /* u16 bucket, arguments: of each piece that is not answered, oldest first */
+    struct buffer old_items; /* during reroute() */
 };
 
 struct pipeline {
@@ -71,6 +76,10 @@ struct pipeline {
     size_t argument_bytes, reply_bytes;
     size_t lane_bytes; /* memory of the lanes */
     uint32_t defining; /* pieces that define, and are not answered */
+    uint32_t layouts; /* node_layout_clock() by which the pieces were routed */
+    /* A script in this range may turn out to need a key of any other, so commands for the others wait; 0: none. */
+    uint16_t script_range;
+    bool moved; /* the pieces are to be routed again */
     bool awaited; /* the client is blocked until all is answered */
     bool refused; /* something was answered without being sent */
     uint64_t dropped; /* pieces so far: the number of the first that is here */
@@ -207,8 +216,26 @@ static bool has_room(const struct pipeline *pipeline, size_t size)
 {
     const struct op_client *client = pipeline->waiter.client;
     uint64_t bytes = pipeline->argument_bytes + size;
-    return pipeline->pieces.count < PIECES_MAX && bytes <= ARGUMENTS_MAX &&
+    return pipeline->pieces.count < PIECES_MAX && bytes <= ARGUMENTS_MAX && !pipeline->moved &&
+        pipeline->layouts == node_layout_clock(client->host->node) &&
         !client_is_greedy(client, bytes);
+}
+
+/* The command may use keys that it does not name, and so gather its bucket at the leader. */
+static bool may_gather(const struct call *call)
+{
+    uint32_t skipped;
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
+    return command != NULL && command_has(command, COMMAND_SCRIPT) &&
+        call->host->gather_limit != 0 && node_bucket_range(call->node, call->bucket) == 0 &&
+        node_may_gather(call->node, call->bucket, SHARED_SLOT);
+}
+
+static void note_first(struct pipeline *pipeline)
+{
+    if (pipeline->pieces.count > 0) return;
+    pipeline->layouts = node_layout_clock(pipeline->waiter.host->node);
+    pipeline->script_range = 0;
 }
 
 bool pipeline_add(struct call *call)
@@ -216,8 +243,12 @@ bool pipeline_add(struct call *call)
     struct op_client *client = call->client;
     ASSERT(!client->in_multi && !client->blocked);
     struct pipeline *pipeline = pipeline_of(client);
-    if (pipeline != NULL && pipeline->pieces.count > 0 && !has_room(pipeline, call->size))
-        return false;
+    if (pipeline != NULL) {
+        note_first(pipeline);
+        if (pipeline->pieces.count > 0 && !has_room(pipeline, call->size)) return false;
+        if (pipeline->script_range != 0 && pipeline->script_range != call->range) return false;
+        if (may_gather(call)) pipeline->script_range = call->range;
+    }
     client->in_flight = true;
     if (pipeline == NULL ||
         !(call->range != 0 ? add_piece(pipeline, call, NULL, 0) : add_parts(pipeline, call)))
@@ -478,6 +509,8 @@ static void on_done(void *ctx, struct rpc_reply *reply)
     list_append(&pipeline->idle, &lane->idle);
     if (reply->outcome == NODE_REPLIED) {
         take_reply(lane, reply->reader.rest);
+    } else if (reply->outcome == NODE_MOVED) {
+        pipeline->moved = true;
     } else {
         take_failure(lane, reply->outcome);
     }
@@ -499,6 +532,7 @@ bool pipeline_takes(const struct op_client *client, size_t size)
 bool pipeline_reserve(struct op_client *client, size_t size, uint64_t *place_out)
 {
     struct pipeline *pipeline = pipeline_of(client);
+    if (pipeline != NULL) note_first(pipeline);
     struct piece *piece = pipeline == NULL ? NULL : RING_ADD(&pipeline->pieces);
     if (piece == NULL) return false;
     *piece = (struct piece){.here = true, .size = size};
@@ -522,6 +556,81 @@ void pipeline_reply(struct op_client *client, uint64_t place, struct bytes reply
     }
     piece->reply = bytes_of(piece->answers->at, piece->answers->size);
     go_on(pipeline);
+}
+
+/* ---- after a change of layouts ---- */
+
+/* Adds an unanswered piece of the old queue again. `is_part`: of a command that was cut. False: no memory. */
+static bool add_again(struct pipeline *pipeline, struct piece *old, bool is_part)
+{
+    struct codec_reader reader = {.rest = buffer_view(&old->lane->old_items)};
+    struct forward_arguments arguments = {0};
+    uint16_t bucket = codec_get_u16(&reader), range;
+    if (!forward_get_arguments(&reader, &arguments)) return false;
+    const struct command *command = command_resolve(arguments.argc, arguments.argv, NULL);
+    struct call call =
+        client_call(pipeline->waiter.client, command, arguments.argc, arguments.argv);
+    call.bucket = bucket;
+    bool found = command_range(call.node, bucket, command, call.argc, call.argv, &range);
+    /* a command that cannot be cut gets CROSSSLOT from its old leader */
+    call.range = found && range != 0 ? range : old->lane->range;
+    bool cuts =
+        !found && !is_part && command_has(command, COMMAND_SPREADS) && gather_is_complete(&call);
+    bool added = cuts ? add_parts(pipeline, &call) : add_piece(pipeline, &call, NULL, 0);
+    if (added && !cuts) {
+        RING_AT(&pipeline->pieces, pipeline->pieces.count - 1)->gather = old->gather;
+        old->gather = NULL;
+    }
+    forward_arguments_deinit(&arguments);
+    old->lane->old_items.head += old->size;
+    return added;
+}
+
+/* False: no memory. */
+static bool reroute(struct pipeline *pipeline)
+{
+    __typeof__(pipeline->pieces) old = pipeline->pieces;
+    uint32_t parts_left = 0;
+    bool added = true;
+    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
+        pipeline->lane_bytes -= lane->items.capacity;
+        lane->old_items = lane->items;
+        lane->items = (struct buffer){0};
+        lane->waiting = 0;
+        lane->alone = false;
+    }
+    memset(&pipeline->pieces, 0, sizeof pipeline->pieces);
+    pipeline->argument_bytes = pipeline->defining = 0;
+    pipeline->layouts = node_layout_clock(pipeline->waiter.host->node);
+    pipeline->moved = false;
+    for (size_t i = 0; i < old.count; i++) {
+        struct piece *piece = RING_AT(&old, i);
+        if (piece->gather != NULL) parts_left = gather_parts(piece->gather);
+        if (piece->answers == NULL) {
+            added = added && add_again(pipeline, piece, parts_left > 0);
+            free(piece->gather);
+        } else if (added && (added = RING_ROOM(&pipeline->pieces, 1))) {
+            piece->lane = NULL;
+            *RING_ADD(&pipeline->pieces) = *piece;
+        } else {
+            free(piece->gather);
+            answers_leave(pipeline, piece->answers);
+        }
+        parts_left -= parts_left > 0;
+    }
+    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next)
+        buffer_deinit(&lane->old_items);
+    free(old.at);
+    return added;
+}
+
+static bool is_idle(const struct pipeline *pipeline)
+{
+    for (size_t i = 0; i < pipeline->pieces.count; i++) {
+        const struct piece *piece = RING_AT(&pipeline->pieces, i);
+        if (piece->answers == NULL && (piece->here || piece->lane->rpc.active)) return false;
+    }
+    return true;
 }
 
 /* ---- sending ---- */
@@ -618,7 +727,8 @@ static void send_lane(struct lane *lane)
             .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
             .done = on_done,
             .ctx = lane,
-            .generations_old = node_bucket_generation(host->node) - client->generation};
+            .generations_old = node_bucket_generation(host->node) - client->generation,
+            .layouts_old = node_layout_clock(host->node) - pipeline->layouts};
         enum err err = rpc_start(&lane->rpc, host, options, &body);
         lane->sent_ns = host->turn_ns(host->ctx);
         if (err != OK) {
@@ -634,6 +744,11 @@ static void send_waiting(struct pipeline *pipeline)
 {
     /* who does not take its replies gets no more of them */
     if (pipeline->pieces.count == 0 || client_is_crowded(pipeline->waiter.client)) return;
+    if (pipeline->moved && !is_idle(pipeline)) return;
+    if (pipeline->moved && !reroute(pipeline)) {
+        give_up(pipeline->waiter.client);
+        return;
+    }
     LIST_EACH (&pipeline->idle, struct lane, idle, lane) {
         if (lane->waiting > 0) send_lane(lane);
         if (lane->rpc.active || lane->waiting == 0) list_remove(&lane->idle);

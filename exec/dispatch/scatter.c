@@ -29,7 +29,8 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
         .done = on_reply,
         .ctx = slot,
         .copy = reads_own_copy(scatter, slot->range),
-        .generations_old = node_bucket_generation(host->node) - scatter->generation};
+        .generations_old = node_bucket_generation(host->node) - scatter->generation,
+        .layouts_old = node_layout_clock(host->node) - scatter->layouts};
     TRY(rpc_start(&slot->rpc, host, options, &body));
     scatter->running++;
     return OK;
@@ -98,7 +99,10 @@ static void on_reply(void *ctx, struct rpc_reply *reply)
     ASSERT(scatter->running > 0);
     scatter->running--;
     if (reply->outcome == NODE_UNKNOWN) scatter->may_have_run = true;
-    if (reply->outcome != NODE_REPLIED) {
+    if (reply->outcome == NODE_MOVED) {
+        scatter->moved = true;
+        note_failure(scatter, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    } else if (reply->outcome != NODE_REPLIED) {
         scatter->failed = true;
     } else if (!scatter->failed || scatter->writes) {
         take_reply(scatter, slot, reply->reader.rest);
@@ -122,6 +126,7 @@ enum err scatter_start(struct scatter *scatter)
     ASSERT(scatter->first <= scatter->last);
     scatter->next = scatter->first;
     scatter->generation = node_bucket_generation(scatter->host->node);
+    scatter->layouts = node_layout_clock(scatter->host->node);
     for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
         scatter->slots[i].scatter = scatter;
         if (!ask_next(scatter, &scatter->slots[i])) break;

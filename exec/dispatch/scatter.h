@@ -41,8 +41,10 @@ struct scatter {
     void (*done)(struct scatter *scatter, const struct answer_failure *failure);
     /* its own */
     uint32_t generation; /* of the numbers of buckets that it asks about */
+    uint32_t layouts; /* node_layout_clock() by which the ranges were chosen */
     uint32_t next, running;
     bool failed;
+    bool moved; /* the failure is NODE_MOVED: the owner may choose the ranges anew */
     struct answer_failure failure; /* of a range; no text: none has said why */
     struct scatter_slot slots[SCATTER_SLOTS];
 };

@@ -202,7 +202,7 @@ static void run_watch(struct call *call)
 
 static void run_unwatch(struct call *call)
 {
-    watch_forget_all(call->client);
+    if (!call->in_exec) watch_forget_all(call->client); /* EXEC does that, unless it runs again */
     reply_ok(call);
 }
 
@@ -314,6 +314,7 @@ uint16_t transaction_probe(struct op_client *client)
 static struct plan check_goes_on(const struct call *call, size_t mark)
 {
     const char *text = NULL;
+    if (call->retry && call->client->awaits_layout) return plan_of(PLAN_WAIT);
     if (call->abort && call->retry) {
         return plan_refuse(
             ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
@@ -341,6 +342,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
 {
     bool forwarded = exec->execution != NULL;
     uint64_t steps = 0, scripts_ns = 0;
+    exec->client->awaits_layout = false;
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         /* SELECT and HELLO may be among the commands, but they are not forwarded */
         struct call one = queued_call(exec->client, queued, &scripts_ns);
@@ -393,16 +395,21 @@ static void run_exec(struct call *call)
     uint16_t bucket = client->bucket;
     uint32_t generation = client->generation;
     answer_array(&call->answer, client->queue_count);
-    struct queued_command *queue = transaction_take_queue(client);
+    struct queued_command *queue = client->queue;
+    client->queue = NULL;
+    client->in_multi = false;
     struct plan result = transaction_run(call, queue, mark);
-    transaction_free_queue(queue);
+    client->queue = queue;
+    client->in_multi = true;
+    call->retry = result.action == PLAN_WAIT;
+    if (!call->retry) transaction_discard(client);
     if (result.action == PLAN_RUN) return;
     /* half a transaction is none: what the others did is dropped */
     call->abort = true;
     client->bucket = bucket; /* a bucket made by SELECT goes with the rest */
     client->generation = generation;
     answer_back(&call->answer, mark);
-    answer_error(&call->answer, result.error, "%s", result.text);
+    if (!call->retry) answer_error(&call->answer, result.error, "%s", result.text);
 }
 
 const struct command commands_transaction[] = {

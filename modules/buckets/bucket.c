@@ -17,7 +17,8 @@ bool bucket_is_listed(const struct node *node, uint16_t bucket)
 {
     if (bucket >= NODE_BUCKETS_NUMBERED) return node_bucket_name(node, bucket) != NULL;
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    return settings->together || quota_is_set(&settings->quota);
+    return settings->together || settings->layout.wish != LAYOUT_AUTO ||
+        quota_is_set(&settings->quota);
 }
 
 const char *bucket_mode_name(uint32_t mode)
@@ -176,18 +177,29 @@ static void on_request(
     op->next(op, failure);
 }
 
-struct bucket_op *bucket_op_new(
-    struct op_client *client, size_t size, struct bytes name, bucket_callback *done)
+static struct bucket_op *op_new(struct op_host *host, struct op_client *client, size_t size,
+    struct bytes name, bucket_callback *done)
 {
     static const struct waiter_kind operations = {.end = on_end};
     ASSERT(size >= sizeof(struct bucket_op));
-    struct bucket_op *op = waiter_new(&operations, size, client->host, client);
+    struct bucket_op *op = waiter_new(&operations, size, host, client);
     if (op == NULL) return NULL;
     op->done = done;
-    op->request = (struct bucket_request){.host = client->host, .done = on_request};
+    op->request = (struct bucket_request){.host = host, .done = on_request};
     if (name.size > NODE_BUCKET_NAME_MAX) name.size = NODE_BUCKET_NAME_MAX;
     if (name.size > 0) memcpy(op->request.name, name.at, name.size);
     return op;
+}
+
+struct bucket_op *bucket_op_new(
+    struct op_client *client, size_t size, struct bytes name, bucket_callback *done)
+{
+    return op_new(client->host, client, size, name, done);
+}
+
+struct bucket_op *bucket_op_for_host(struct op_host *host, size_t size, bucket_callback *done)
+{
+    return op_new(host, NULL, size, bytes_of_text(BUCKET_ANY), done);
 }
 
 bool bucket_op_ask(struct bucket_op *op, enum bucket_ask what, bucket_callback *next)

@@ -71,6 +71,8 @@ enum bucket_refusal bucket_refusal_of(const struct answer_failure *failure);
 /* Returns an idle operation at the start of a zeroed struct of `size` bytes. NULL: no memory. */
 struct bucket_op *bucket_op_new(
     struct op_client *client, size_t size, struct bytes name, bucket_callback *done);
+/* The same for the node itself, and for no one bucket. */
+struct bucket_op *bucket_op_for_host(struct op_host *host, size_t size, bucket_callback *done);
 /* Each starts a step, whose result goes to `next`. False: no memory. */
 bool bucket_op_ask(struct bucket_op *op, enum bucket_ask what, bucket_callback *next);
 bool bucket_op_scatter(struct bucket_op *op, struct range_run ranges,

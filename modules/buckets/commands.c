@@ -2,6 +2,7 @@
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/bucket.h"
+#include "modules/buckets/layout.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/together.h"
 #include "modules/directory/own_view.h"
@@ -16,7 +17,7 @@ static void await(struct call *call, struct bucket_op *op)
     waiter_block(call, op, op != NULL);
 }
 
-enum { FIGURES = 5, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
+enum { FIGURES = 5, FIGURES_LAYOUT = 2, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
 
 /* How it is used. */
 static void answer_figures(struct call *call, uint16_t bucket, uint64_t keys)
@@ -73,13 +74,20 @@ static void answer_info(struct call *call, uint16_t bucket, uint64_t keys, const
     struct quota_figures figures = quota_figures(call->host, bucket);
     bool limited = quota_limits(&figures.quota);
     bool gossip = bucket_has(call->node, bucket, MODE_MERGES);
-    answer_bucket(
-        call, bucket, FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u));
+    bool regroups = bucket_has(call->node, bucket, MODE_TOGETHER);
+    const struct bucket_layout *layout = &node_bucket_settings(call->node, bucket)->layout;
+    answer_bucket(call, bucket,
+        FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u) +
+            (regroups ? FIGURES_LAYOUT : 0u));
     answer_figures(call, bucket, keys);
-    if (!limited) return;
-    reply_integer_field(call, "bytes", bytes != NULL ? *bytes : figures.use.of[QUOTA_BYTES]);
-    reply_integer_field(call, "quota_refusals", (int64_t)figures.refusals);
-    reply_integer_field(call, "evicted_keys", (int64_t)figures.evictions);
+    if (limited) {
+        reply_integer_field(call, "bytes", bytes != NULL ? *bytes : figures.use.of[QUOTA_BYTES]);
+        reply_integer_field(call, "quota_refusals", (int64_t)figures.refusals);
+        reply_integer_field(call, "evicted_keys", (int64_t)figures.evictions);
+    }
+    if (!regroups) return;
+    reply_text_field(call, "layout", layout_wish_name(layout->wish));
+    reply_integer_field(call, "regrouping", layout->attempt != 0);
 }
 
 static void answer_all(struct call *call)
@@ -201,8 +209,8 @@ static void set_quota(struct call *call)
     for (uint32_t i = 3; i < call->argc && refusal == NULL; i += 2) {
         refusal = quota_is_property(call->argv[i]) && i + 1 < call->argc
             ? quota_wish_take(&wish, call->argv[i], call->argv[i + 1])
-            : "BUCKET SET takes either TOGETHER, or any of MAXKEYS n, MAXBYTES n and EVICTION "
-              "policy";
+            : "BUCKET SET takes either TOGETHER, SPREAD or AUTO, or any of MAXKEYS n, MAXBYTES n "
+              "and EVICTION policy";
     }
     if (refusal == NULL)
         quota_change_for(call, call->argv[2], &wish);
@@ -212,10 +220,11 @@ static void set_quota(struct call *call)
 
 static void run_set(struct call *call)
 {
-    if (call->argc != 4 || !argument_is(call->argv[3], "together"))
+    enum layout_wish wish;
+    if (call->argc != 4 || !layout_wish_named(call->argv[3], &wish))
         set_quota(call);
     else if (has_valid_name(call))
-        await(call, bucket_put_together(call->client, call->argv[2], bucket_op_reply));
+        await(call, bucket_set_layout(call->client, call->argv[2], wish, bucket_op_reply));
 }
 
 static void run_drop(struct call *call)
@@ -263,8 +272,8 @@ static const char *const bucket_help[] = {
     "    Drop a bucket and all its keys.", "INFO <name>",
     "    What kind of bucket it is, and how it is used.", "LIST",
     "    All named buckets, and numbered ones that are together or have a quota.",
-    "SET <name>|<number> TOGETHER",
-    "    Keep all keys of a bucket, which is empty now, in one range.",
+    "SET <name>|<number> TOGETHER|SPREAD|AUTO",
+    "    Gather its keys into one range, spread them, or let it gather itself when needed.",
     "SET <name>|<number> [MAXKEYS <n>] [MAXBYTES <n>] [EVICTION <policy>]",
     "    Change its quota; 0 is none. The policies are those of maxmemory-policy.", NULL};
 
@@ -383,8 +392,8 @@ const struct command commands_bucket[] = {
     {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) with the buckets",
         "All named buckets"},
     {"bucket|set", -4, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_set,
-        "bucket (TOGETHER|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "1.0.0",
-        "O(N) with the ranges", "Set the quota of a bucket, or keep its keys in one range",
+        "bucket (TOGETHER|SPREAD|AUTO|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "1.0.0",
+        "O(N) with the ranges", "Set the quota or the layout of a bucket",
         .categories = "@admin @slow @dangerous"},
     {"select", 2, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_SELECTS,
         SPECS(BUCKET_AT(1)), run_select, "bucket", "1.0.0", "O(1)",

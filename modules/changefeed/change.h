@@ -101,6 +101,7 @@ struct position {
     uint32_t cluster; /* a checksum of its id */
     uint16_t bucket;
     uint32_t generation; /* as of which that is its number */
+    uint32_t switched; /* node_bucket_switched(): the layout that the places are of */
     uint16_t first, count; /* of the ranges */
     struct place *places; /* borrowed */
 };

@@ -107,7 +107,8 @@ static const char *misfit(const struct changefeed *feed)
     if (position->bucket != feed->request.bucket ||
         node_bucket_state(node, position->bucket, position->generation) != NODE_BUCKET_THERE)
         return "the position is of another bucket";
-    if (position->first != ranges.first || position->count != ranges.last - ranges.first + 1)
+    if (position->first != ranges.first || position->count != ranges.last - ranges.first + 1 ||
+        position->switched != node_bucket_switched(node, position->bucket))
         return "the bucket's keys are in other ranges now";
     return NULL;
 }
@@ -188,6 +189,7 @@ static void begin(struct changefeed *feed)
         feed->position = (struct position){.cluster = cluster_of(host->node),
             .bucket = feed->request.bucket,
             .generation = feed->generation,
+            .switched = node_bucket_switched(host->node, feed->request.bucket),
             .first = ranges.first,
             .count = (uint16_t)(ranges.last - ranges.first + 1),
             .places = feed->position.places};
@@ -405,9 +407,9 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
     if (is_dropped(feed) || feed->revoked) return true;
     *kind_out = feed->reset != NULL ? EVENT_RESET : EVENT_START;
     if (feed->stage == STAGE_BEGINS) return true;
-    if (feed->stage == STAGE_RUNS && feed->position.count > 1 &&
-        node_bucket_range(node, bucket) != 0)
-        begin_anew(feed, misfit(feed));
+    bool has_moved = feed->position.switched != node_bucket_switched(node, bucket) ||
+        (feed->position.count > 1 && node_bucket_range(node, bucket) != 0);
+    if (feed->stage == STAGE_RUNS && has_moved) begin_anew(feed, misfit(feed));
     if (feed->stage == STAGE_RUNS) {
         *kind_out = EVENT_CHANGE;
         if (find(feed, found)) return true;
@@ -456,6 +458,9 @@ bool changefeed_next(struct changefeed *feed, struct changefeed_event *event_out
         break;
     case EVENT_CHANGE:
         event.change = found.change;
+        event.version = found.change.place.index +
+            node_bucket_settings(feed->request.host->node, feed->request.bucket)
+                ->layout.version_base;
         take_change(feed, &found);
         break;
     case EVENT_PROGRESS:

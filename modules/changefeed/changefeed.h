@@ -25,6 +25,7 @@ struct changefeed_event {
     enum event_kind kind;
     struct bytes position;
     struct change change;
+    uint64_t version; /* that the change has given its key */
     const char *reason; /* of the last three kinds: a sentence */
 };
 

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/past.h"
+#include "cluster/node/regroup.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
@@ -30,12 +31,14 @@ static bool change_of(
     const struct changes_request *request, const struct effect *effect, struct change *change)
 {
     bool all = effect->bucket == FLUSH_ALL_BUCKET;
-    if (effect->bucket >= NODE_BUCKETS_MAX && !all) return false;
+    /* an entry that is not staged has only live records, under whichever numbers these had then */
+    uint16_t bucket = effect->bucket % NODE_STAGED;
+    if (bucket >= NODE_BUCKETS_MAX && !all) return false;
     change->kind = effect->kind == EFFECT_PUT ? CHANGE_PUT
         : effect->kind == EFFECT_DELETE       ? CHANGE_DELETE
                                               : CHANGE_CLEAR;
     change->type = effect->kind == EFFECT_PUT ? value_type(effect->flags) : 0;
-    change->bucket = all ? CHANGE_ALL_BUCKETS : effect->bucket;
+    change->bucket = all ? CHANGE_ALL_BUCKETS : bucket;
     change->key = effect->key;
     change->value = bytes_of(
         effect->value.at, request->values && effect->flags == TYPE_STRING ? effect->value.size : 0);
@@ -49,7 +52,7 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
     struct collecting *collecting = ctx;
     struct place *to = &collecting->reply.to;
     struct change change = {.place.index = entry->index, .author = entry->author}, before = {0};
-    struct bytes rest = entry->effects;
+    struct bytes rest = effects_are_staged(entry->effects) ? bytes_of("", 0) : entry->effects;
     struct effect effect;
     bool flushes_all = false;
     ASSERT(entry->index == to->index);

@@ -30,7 +30,7 @@ static void push_event(struct op_client *client, const struct changefeed_event *
     if (event->reason != NULL) answer_text(&answer, event->reason);
     if (of_key) {
         answer_bytes(&answer, change->key);
-        answer_integer(&answer, (int64_t)change->place.index);
+        answer_integer(&answer, (int64_t)event->version);
     }
     if (puts) answer_text(&answer, type_name(change->type));
     if (puts && change->type == TYPE_STRING) answer_bytes(&answer, change->value);

@@ -3,13 +3,14 @@
 /* A position is a row of bits, six to a character. Keys are hashed to ranges, so their logs are about equally long:
  * an index is written as its distance from the one before, in the Exp-Golomb code of an order that suits them all.
  *
- *   6 format | 32 cluster | bucket | generation | first | count - 1 | 6 order | first index | further indexes |
- *   how many places are inside an entry | for each: places skipped, effect | zeros to a character | 18 check
+ *   6 format | 32 cluster | bucket | generation | in format 2: switched | first | count - 1 | 6 order | first index |
+ *   further indexes | how many places are inside an entry | for each: places skipped, effect | zeros to a character | 18 check
  *
  * Numbers without a size are in the code of order 0. The check is over the characters before it: a text that was cut
  * short or mistyped must not pass for another position. */
 
-enum { FORMAT = 1, CHARACTER_BITS = 6, CHECK_CHARACTERS = 3, NUMBER_BITS = 60 };
+enum { FORMAT = 1, FORMAT_SWITCHED = 2 };
+enum { CHARACTER_BITS = 6, CHECK_CHARACTERS = 3, NUMBER_BITS = 60 };
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -62,7 +63,7 @@ static void put_number(struct bit_writer *writer, uint64_t number, uint32_t orde
 
 size_t position_size_max(uint32_t count)
 {
-    enum { HEAD_MAX = 64, PLACE_MAX = 40 };
+    enum { HEAD_MAX = 80, PLACE_MAX = 40 };
     return HEAD_MAX + (size_t)count * PLACE_MAX;
 }
 
@@ -78,10 +79,11 @@ void position_write(struct buffer *out, const struct position *position)
     }
     uint32_t order = widths / position->count;
     struct bit_writer writer = {.at = at};
-    put_bits(&writer, FORMAT, CHARACTER_BITS);
+    put_bits(&writer, position->switched != 0 ? FORMAT_SWITCHED : FORMAT, CHARACTER_BITS);
     put_bits(&writer, position->cluster, 32);
     put_number(&writer, position->bucket, 0);
     put_number(&writer, position->generation, 0);
+    if (position->switched != 0) put_number(&writer, position->switched, 0);
     put_number(&writer, position->first, 0);
     put_number(&writer, position->count - 1u, 0);
     put_bits(&writer, order, CHARACTER_BITS);
@@ -147,13 +149,15 @@ bool position_read(struct bytes text, uint32_t most, struct position *position_o
     if (text.size <= CHECK_CHARACTERS) return false;
     struct bytes body = bytes_of(text.at, text.size - CHECK_CHARACTERS);
     struct bit_reader check = {.rest = bytes_skip(text, body.size)}, reader = {.rest = body};
+    uint64_t format = get_bits(&reader, CHARACTER_BITS);
     if (get_bits(&check, CHECK_CHARACTERS * CHARACTER_BITS) != check_of(body) || check.failed ||
-        get_bits(&reader, CHARACTER_BITS) != FORMAT)
+        (format != FORMAT && format != FORMAT_SWITCHED))
         return false;
     struct position *position = position_out;
     position->cluster = (uint32_t)get_bits(&reader, 32);
     position->bucket = (uint16_t)get_number(&reader, 0, UINT16_MAX);
     position->generation = (uint32_t)get_number(&reader, 0, UINT32_MAX);
+    position->switched = format == FORMAT ? 0 : (uint32_t)get_number(&reader, 0, UINT32_MAX);
     position->first = (uint16_t)get_number(&reader, 0, POSITION_RANGES_MAX);
     position->count = (uint16_t)(get_number(&reader, 0, POSITION_RANGES_MAX - 1) + 1);
     if (position->count > most) return !reader.failed;

@@ -94,6 +94,8 @@ void job_answer_end(struct call *call, struct bytes record);
 
 /* Runs a job of a range that this node leads, if it still waits. False: not now. */
 bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id);
+/* As module.may_regroup(): a job runs in the range that its id names, so those of the bucket must have run. */
+bool job_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket);
 /* Where the record of a job that waits has the u16 of its bucket. */
 enum { JOB_BUCKET_AT = 1 };
 /* Takes the generation of that number off the record; false: it is no record of a job that waits. */

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/text.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/usage.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/once.h"
@@ -214,8 +215,7 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
     if (sound) call.command = command_resolve(call.argc, call.argv, NULL);
     enum node_bucket_state state = node_bucket_state(node, waiting.bucket, waiting.generation);
     bool known = !sound ||
-        (state != NODE_BUCKET_UNHEARD &&
-            node_bucket_access(node, waiting.bucket) == NODE_ACCESS_OPEN);
+        (state != NODE_BUCKET_UNHEARD && !node_bucket_is_frozen(node, range, waiting.bucket));
     if (known) node_txn_begin(node);
     bool done = known && perform(&call, id, state);
     if (done) {
@@ -226,6 +226,30 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
     buffer_deinit(&answer);
     forward_arguments_deinit(&waiting.arguments);
     return done;
+}
+
+struct search {
+    uint16_t bucket;
+    bool found;
+};
+
+static bool is_of_other_bucket(void *ctx, struct bytes id, const struct value *record)
+{
+    struct search *search = ctx;
+    (void)id;
+    search->found = record->bytes.size >= JOB_BUCKET_AT + sizeof(uint16_t) &&
+        load_u16(record->bytes.at + JOB_BUCKET_AT) == search->bucket;
+    return !search->found;
+}
+
+bool job_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    struct search search = {.bucket = bucket};
+    struct node_position position = {.only_range = range};
+    bool done;
+    (void)!node_walk(host->node, NODE_PENDING, JOB_WAITING_BUCKET, &position, UINT64_MAX, &done,
+        is_of_other_bucket, &search); /* damaged ones are no jobs any more */
+    return !search.found;
 }
 
 /* ---- commands in the range of the job ---- */

@@ -251,6 +251,7 @@ static void on_job_due(struct op_host *host, uint16_t range, uint16_t bucket, st
 struct module job_module = {.turn = job_turn,
     .close = job_close,
     .requests = {[FORWARD_JOB] = job_execute},
+    .may_regroup = job_may_regroup,
     .due = on_job_due,
     .due_first = JOB_WAITING_BUCKET,
     .due_last = JOB_WAITING_BUCKET};

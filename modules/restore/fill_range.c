@@ -478,5 +478,17 @@ static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
         fill_forget(host, range);
 }
 
-struct module restore_module = {
-    .requests = {[FORWARD_FILL] = fill_execute}, .flushing = on_flushing};
+/* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. */
+static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    uint8_t at[KEY_SIZE_MAX];
+    struct bytes key = record_key(host, range, at);
+    struct value value;
+    (void)bucket;
+    enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, key, &value);
+    return err == ERR_NOT_FOUND || (err == OK && !fill_is_unfinished(key, value.bytes));
+}
+
+struct module restore_module = {.requests = {[FORWARD_FILL] = fill_execute},
+    .flushing = on_flushing,
+    .may_regroup = may_regroup};

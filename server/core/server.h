@@ -63,6 +63,7 @@ struct server_config {
     char *notify_events; /* letters of classes, until a client sets others; NULL: none */
     uint32_t idle_timeout_s; /* 0: none */
     uint32_t script_timeout_ms;
+    uint64_t gather_limit;
     uint64_t script_memory;
     uint64_t slowlog_us; /* slower commands are kept; UINT64_MAX: none */
     uint32_t slowlog_max;

@@ -3,7 +3,7 @@
 
 #include "base/text.h"
 #include "modules/acl/sight.h"
-#include "modules/buckets/together.h"
+#include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"
 #include "server/http/internal.h"
 
@@ -152,7 +152,7 @@ static void make_bucket(struct request *request)
         request_await_bucket(
             request, bucket_resolve(client, BUCKET_CREATE, name, &wish.settings, on_created));
     else if (wish.quota.given == 0)
-        request_await_bucket(request, bucket_put_together(client, name, on_changed));
+        request_await_bucket(request, bucket_set_layout(client, name, LAYOUT_TOGETHER, on_changed));
     else if (!wish.settings.together)
         request_await_bucket(request, bucket_set_quota(client, name, &wish.quota, on_quota_set));
     else

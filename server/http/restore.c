@@ -2,7 +2,7 @@
 
 #include "cluster/map/map.h"
 #include "cluster/node/users.h"
-#include "modules/buckets/together.h"
+#include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"
 #include "server/http/internal.h"
 #include "storage/archive/backup_format.h"
@@ -158,8 +158,8 @@ static void put_together(struct request *request, struct bytes name)
     if (node_bucket_find(request->http->server->node, name, &id) == ERR_INVALID)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
     else
-        request_await_bucket(
-            request, bucket_put_together(request_client(request), name, on_together));
+        request_await_bucket(request,
+            bucket_set_layout(request_client(request), name, LAYOUT_TOGETHER, on_together));
 }
 
 static void set_quota(struct request *request, const struct parameter *parameters)

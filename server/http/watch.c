@@ -5,12 +5,13 @@
 
 enum { AHEAD_BYTES = 64 << 10 };
 
-static void put_change(struct buffer *out, const struct change *change)
+static void put_change(struct buffer *out, const struct changefeed_event *event)
 {
+    const struct change *change = &event->change;
     struct json_writer json = json_begin_document(out);
     json_put_bytes(&json, "key", change->key);
     json_put_text(&json, "event", change_name(change));
-    json_put_uint(&json, "version", change->place.index);
+    json_put_uint(&json, "version", event->version);
     if (change->kind == CHANGE_PUT && change->type != TYPE_STRING) {
         json_put_text(&json, "type", type_name(change->type));
     } else if (change->kind == CHANGE_PUT) {
@@ -26,7 +27,7 @@ static void put_event(struct request *request, const struct changefeed_event *ev
     const char *name = event->kind == EVENT_STALLED ? "stalled" : "reset";
     size_t size = event->change.value.size;
     bool room = size <= CLIENT_LITTLE || size <= clients_room(request->http->server) / 2;
-    if (event->kind == EVENT_CHANGE && room) put_change(data, &event->change);
+    if (event->kind == EVENT_CHANGE && room) put_change(data, event);
     if (event->reason != NULL) {
         struct json_writer json = json_begin_document(data);
         json_put_text(&json, "event", name);

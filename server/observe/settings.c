@@ -18,6 +18,7 @@ static void update_copies(struct server *server)
     server->op.deadline_ns = config->deadline_ms * UINT64_C(1000000);
     node_set_deadline(server->node, config->deadline_ms);
     node_set_replace_after(server->node, config->replace_after_s);
+    server->op.gather_limit = config->gather_limit;
     server->op.script_timeout_ms = config->script_timeout_ms;
     server->op.script_memory = config->script_memory;
     slowlog_trim(server, config->slowlog_max);
@@ -39,10 +40,11 @@ static void update_scrub(struct server *server)
  * guards the process and its addresses. */
 static bool is_live(const struct setting *setting)
 {
-    static const char names[] = "allowed-hosts|client-memory|connections|deadline-ms|idle-timeout|"
-                                "jobs-timeout|log-format|log-level|output-limit|redis-cluster|"
-                                "replace-after|script-memory|script-timeout|scrub|sentinel-names|"
-                                "slowlog-len|slowlog-us";
+    static const char names[] =
+        "allowed-hosts|client-memory|connections|deadline-ms|gather-limit|"
+        "idle-timeout|jobs-timeout|log-format|log-level|output-limit|redis-cluster|"
+        "replace-after|script-memory|script-timeout|scrub|sentinel-names|"
+        "slowlog-len|slowlog-us";
     return option_word(names, setting->spec->name) >= 0;
 }
 

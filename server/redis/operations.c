@@ -162,6 +162,7 @@ void operations_open(struct server *server)
         .clock = &server->io.clock,
         .turn_ns = on_turn,
         .processor_ns = thread_processor_ns,
+        .gather_limit = server->config.gather_limit,
         .script_timeout_ms = server->config.script_timeout_ms,
         .script_memory = server->config.script_memory,
         .deadline_ns = server->config.deadline_ms * UINT64_C(1000000),

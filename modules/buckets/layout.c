@@ -1,0 +1,280 @@
+#include "modules/buckets/layout.h"
+
+#include "cluster/map/map.h"
+#include "cluster/node/regroup.h"
+#include "exec/dispatch/execute.h"
+#include "modules/buckets/together.h"
+
+/*   FORWARD_LAYOUT  u8 step | buckets | sharing | u8 wish | u16 slot | u64 bytes | u64 limit
+ *     reply to STEP_MEASURE  u64 bytes of `buckets` | u64 bytes of `sharing` */
+
+enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER };
+
+struct change {
+    enum step step;
+    struct bucket_set buckets; /* that are to move */
+    struct bucket_set
+        sharing; /* STEP_GATHER: those that are in the target range, or on their way there */
+    enum layout_wish wish;
+    uint16_t slot;
+    uint64_t bytes, limit;
+};
+
+static const char *const wish_names[LAYOUT_WISHES] = {"auto", "spread", "together"};
+
+const char *layout_wish_name(enum layout_wish wish)
+{
+    return wish_names[wish];
+}
+
+bool layout_wish_named(struct bytes name, enum layout_wish *wish_out)
+{
+    for (*wish_out = 0; *wish_out < LAYOUT_WISHES; ++*wish_out) {
+        if (argument_is(name, wish_names[*wish_out])) return true;
+    }
+    return false;
+}
+
+uint16_t bucket_final_range(const struct node *node, uint16_t bucket)
+{
+    const struct bucket_layout *layout = &node_bucket_settings(node, bucket)->layout;
+    if (layout->attempt == 0) return node_bucket_range(node, bucket);
+    return layout->to_slot == SLOT_SPREAD ? 0 : map_slot_range(layout->to_slot, node_ranges(node));
+}
+
+static void put_change(struct buffer *body, enum step step, const struct change *change)
+{
+    forward_put_head(body, FORWARD_LAYOUT);
+    codec_put_u8(body, (uint8_t)step);
+    codec_put_bytes(body, bytes_of(&change->buckets, sizeof change->buckets));
+    codec_put_bytes(body, bytes_of(&change->sharing, sizeof change->sharing));
+    codec_put_u8(body, (uint8_t)change->wish);
+    codec_put_u16(body, change->slot);
+    codec_put_u64(body, change->bytes);
+    codec_put_u64(body, change->limit);
+}
+
+static bool get_change(struct codec_reader *reader, struct change *change)
+{
+    change->step = (enum step)codec_get_u8(reader);
+    codec_get_copy(reader, sizeof change->buckets, &change->buckets);
+    codec_get_copy(reader, sizeof change->sharing, &change->sharing);
+    change->wish = (enum layout_wish)codec_get_u8(reader);
+    change->slot = codec_get_u16(reader);
+    change->bytes = codec_get_u64(reader);
+    change->limit = codec_get_u64(reader);
+    return !reader->failed && change->step >= STEP_MEASURE && change->step <= STEP_GATHER &&
+        change->wish < LAYOUT_WISHES && change->slot < MAP_SLOTS;
+}
+
+/* ---- the node that asks ---- */
+
+struct layout_op {
+    struct bucket_op op;
+    struct change change;
+    struct rpc rpc;
+    uint32_t generation; /* of the numbers in the change */
+    uint64_t shared_bytes;
+    uint64_t until_ns; /* so long it waits for the end of an empty bucket's regrouping */
+};
+
+static void on_heard(struct bucket_op *op, const struct answer_failure *failure);
+
+/* Waits until this node knows what range 0 knows now. */
+static void await_table(struct bucket_op *op)
+{
+    op->request.all = true;
+    if (!bucket_op_ask(op, BUCKET_FIND, on_heard)) op->done(op, NULL);
+}
+
+static void on_heard(struct bucket_op *op, const struct answer_failure *failure)
+{
+    const struct layout_op *changing = (struct layout_op *)op;
+    const struct op_host *host = op->waiter.host;
+    bool waits = failure == NULL && changing->change.step == STEP_WISH &&
+        changing->change.bytes == 0 && op->bucket != BUCKET_ABSENT &&
+        node_bucket_settings(host->node, op->bucket)->layout.attempt != 0 &&
+        host->turn_ns(host->ctx) < changing->until_ns;
+    if (waits) await_table(op);
+    if (!waits) op->done(op, NULL);
+}
+
+static void on_changed(void *ctx, struct rpc_reply *reply)
+{
+    struct layout_op *changing = ctx;
+    const struct op_host *host = changing->op.waiter.host;
+    const struct answer_failure *failure = rpc_failure_saying(
+        reply, "the layout may or may not have been set; repeat the command", BUCKETS_UNAVAILABLE);
+    changing->until_ns = host->turn_ns(host->ctx) + host->deadline_ns;
+    if (failure != NULL) bucket_op_fail(&changing->op, failure->error, failure->text);
+    if (failure == NULL) await_table(&changing->op);
+}
+
+static void ask_range_0(struct layout_op *changing)
+{
+    const struct node *node = changing->op.waiter.host->node;
+    struct buffer body = {0};
+    struct rpc_options options = {.range = META_RANGE,
+        .retry = RPC_DEDUPLICATED,
+        .done = on_changed,
+        .generations_old = node_bucket_generation(node) - changing->generation};
+    put_change(&body, changing->change.step, &changing->change);
+    if (waiter_rpc(&changing->op.waiter, &changing->rpc, options, &body) != OK)
+        bucket_op_fail(&changing->op, ANSWER_FAILED, "out of memory");
+}
+
+static void ask_measure(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+{
+    (void)slot;
+    put_change(body, STEP_MEASURE, &((struct layout_op *)bucket_op_of(scatter))->change);
+}
+
+static bool take_measure(
+    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+{
+    struct layout_op *changing = bucket_op_of(scatter);
+    (void)slot;
+    changing->change.bytes += codec_get_u64(reader);
+    changing->shared_bytes += codec_get_u64(reader);
+    scatter->host->wake(scatter->host->ctx); /* the next range may be led here */
+    return true;
+}
+
+static void on_measured(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct layout_op *changing = (struct layout_op *)op;
+    struct change *change = &changing->change;
+    const struct op_host *host = op->waiter.host;
+    if (failure != NULL) {
+        op->done(op, failure);
+    } else if (change->step == STEP_GATHER &&
+        change->bytes + changing->shared_bytes >= host->gather_limit) {
+        bucket_op_fail(op, ANSWER_TOO_LARGE, "the bucket is larger than --gather-limit");
+    } else if (!node_has_room_to_regroup(host->node, change->bytes)) {
+        bucket_op_fail(op, ANSWER_NO_ROOM,
+            "a node lacks the disk space for a second copy of the bucket; nothing was changed");
+    } else {
+        change->limit = host->gather_limit - changing->shared_bytes;
+        ask_range_0(changing);
+    }
+}
+
+static bool measure(struct layout_op *changing)
+{
+    const struct node *node = changing->op.waiter.host->node;
+    return bucket_op_scatter(&changing->op, (struct range_run){1, (uint16_t)node_ranges(node)},
+        ask_measure, take_measure, on_measured);
+}
+
+static void on_found(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct layout_op *changing = (struct layout_op *)op;
+    const struct node *node = op->waiter.host->node;
+    if (!bucket_op_found(op, failure)) return;
+    changing->generation = node_bucket_generation(node);
+    bucket_set_add(&changing->change.buckets, op->bucket);
+    bool ends_together = bucket_final_range(node, op->bucket) != 0;
+    if (!bucket_has(node, op->bucket, MODE_TOGETHER)) {
+        bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
+    } else if (node_level(node) < LEVEL_REGROUP) {
+        bucket_op_fail(
+            op, ANSWER_WRONG, "no layout can be set until all nodes run the new version");
+    } else if (changing->change.wish != (ends_together ? LAYOUT_SPREAD : LAYOUT_TOGETHER)) {
+        changing->change.bytes = node_bucket_settings(node, op->bucket)->layout.bytes;
+        ask_range_0(changing); /* no further keys will move */
+    } else if (!measure(changing)) {
+        bucket_op_fail(op, ANSWER_FAILED, "out of memory");
+    }
+}
+
+struct bucket_op *bucket_set_layout(
+    struct op_client *client, struct bytes name, enum layout_wish wish, bucket_callback *done)
+{
+    if (wish == LAYOUT_TOGETHER && node_level(client->host->node) < LEVEL_REGROUP)
+        return bucket_put_together(client, name, done);
+    struct bucket_op *op = bucket_op_new(client, sizeof(struct layout_op), name, done);
+    if (op == NULL) return NULL;
+    ((struct layout_op *)op)->change = (struct change){.step = STEP_WISH, .wish = wish};
+    op->request.all = true;
+    return bucket_op_begin(op, BUCKET_FIND, on_found);
+}
+
+struct bucket_op *buckets_gather(
+    struct op_host *host, const struct bucket_set *buckets, uint16_t slot, bucket_callback *done)
+{
+    const struct node *node = host->node;
+    struct bucket_op *op = bucket_op_for_host(host, sizeof(struct layout_op), done);
+    struct layout_op *changing = (struct layout_op *)op;
+    if (op == NULL) return NULL;
+    changing->generation = node_bucket_generation(node);
+    changing->change = (struct change){.step = STEP_GATHER, .buckets = *buckets, .slot = slot};
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        if (bucket_final_range(node, id) == map_slot_range(slot, node_ranges(node)))
+            bucket_set_add(&changing->change.sharing, id);
+    }
+    if (measure(changing)) return op;
+    waiter_end(&op->waiter);
+    return NULL;
+}
+
+/* ---- the leaders ---- */
+
+static uint64_t bytes_of_set(struct node *node, uint16_t range, const struct bucket_set *buckets)
+{
+    uint64_t bytes = 0;
+    for (uint16_t id = 0; id < node_bucket_count(node); id++)
+        bytes += bucket_set_has(buckets, id) ? node_bucket_bytes(node, range, id) : 0;
+    return bytes;
+}
+
+/* In the open transaction. */
+static enum err change_records(struct node *node, const struct change *change, uint32_t generation)
+{
+    for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        if (!bucket_set_has(&change->buckets, id)) continue;
+        enum node_bucket_state state = node_bucket_state(node, id, generation);
+        if (state != NODE_BUCKET_THERE)
+            return state == NODE_BUCKET_GONE ? ERR_NOT_FOUND : ERR_AGAIN;
+        TRY(change->step == STEP_WISH
+                ? node_regroup_wish(node, id, change->wish, change->bytes)
+                : node_regroup_gather(node, id, change->slot, change->bytes, change->limit));
+    }
+    return OK;
+}
+
+static bool execute_change(
+    struct node *node, const struct change *change, struct node_execution *execution)
+{
+    enum { RECORDS_ROOM = 4096 };
+    enum err err = node_level(node) < LEVEL_REGROUP ? ERR_AGAIN : OK;
+    if (err == OK) err = node_admit_removal(node, RECORDS_ROOM);
+    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
+    node_txn_begin(node);
+    err = change_records(node, change, execution->generation);
+    if (err != OK) node_txn_abort(node);
+    if (err == ERR_NOT_FOUND)
+        return execution_fail(execution, ANSWER_WRONG, "the bucket was dropped just now");
+    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    node_remember(node, execution);
+    (void)node_txn_commit(node);
+    execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
+    return true;
+}
+
+static bool layout_execute(
+    struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
+{
+    struct change change;
+    if (!get_change(reader, &change) ||
+        (change.step == STEP_MEASURE) == (execution->range == META_RANGE))
+        return execution_malformed(execution);
+    if (change.step != STEP_MEASURE) return execute_change(host->node, &change, execution);
+    if (!node_counted(host->node) || !op_in_time(host)) return false;
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u64(execution->reply, bytes_of_set(host->node, execution->range, &change.buckets));
+    codec_put_u64(execution->reply, bytes_of_set(host->node, execution->range, &change.sharing));
+    return true;
+}
+
+struct module layout_module = {.requests = {[FORWARD_LAYOUT] = layout_execute}};

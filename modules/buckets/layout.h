@@ -1,0 +1,29 @@
+#ifndef MODULES_BUCKETS_LAYOUT_H
+#define MODULES_BUCKETS_LAYOUT_H
+
+#include "exec/call/module.h"
+#include "modules/buckets/bucket.h"
+
+/* Operations that begin a regrouping (cluster/node/regroup.h). Any node runs them: it has the ranges measure the
+ * buckets, checks limit and disk space, and asks range 0. They are done when this node has heard of the beginning. */
+
+/* "auto", "spread" or "together". */
+const char *layout_wish_name(enum layout_wish wish);
+/* In any case. False: there is no such layout. */
+bool layout_wish_named(struct bytes name, enum layout_wish *wish_out);
+
+/* BUCKET SET with a layout. For an empty bucket it waits for the end, too. NULL: no memory. */
+struct bucket_op *bucket_set_layout(
+    struct op_client *client, struct bytes name, enum layout_wish wish, bucket_callback *done);
+
+/* Gathers buckets into `slot` for commands that wait. It fails with ANSWER_TOO_LARGE if they and those in that range
+ * exceed op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. NULL: no memory. */
+struct bucket_op *buckets_gather(
+    struct op_host *host, const struct bucket_set *buckets, uint16_t slot, bucket_callback *done);
+
+/* Returns the range in which the bucket is together, or into which it is being gathered; 0: none. */
+uint16_t bucket_final_range(const struct node *node, uint16_t bucket);
+
+extern struct module layout_module;
+
+#endif
