@@ -1,17 +1,19 @@
 #include "commands/expiry.h"
 #include "exec/call/refuse.h"
 
-/* An option may be repeated, as Redis lets it be; two different ones of a kind may not stand together. */
+/* An option may be repeated, as Redis lets it be; two different ones of a kind may not stand together. A comparison
+ * may not be repeated, as in Valkey. */
 bool parse_set_options(
     struct call *call, uint32_t from, uint32_t end, uint32_t allowed, struct set_request *request)
 {
     enum { LIFETIME = SET_KEEPTTL | SET_PERSIST | SET_EXPIRES };
+    enum { CONDITION = SET_NX | SET_XX | SET_COMPARES };
     static const struct known {
         const char *word;
         uint32_t option, kind;
     } all[] = {
-        {"nx", SET_NX, SET_NX | SET_XX},
-        {"xx", SET_XX, SET_NX | SET_XX},
+        {"nx", SET_NX, CONDITION},
+        {"xx", SET_XX, CONDITION},
         {"ex", SET_EX, LIFETIME},
         {"px", SET_PX, LIFETIME},
         {"exat", SET_EXAT, LIFETIME},
@@ -21,6 +23,10 @@ bool parse_set_options(
         {"get", SET_GET, SET_GET},
         {"fnx", SET_FNX, SET_FNX | SET_FXX},
         {"fxx", SET_FXX, SET_FNX | SET_FXX},
+        {"ifeq", SET_IFEQ, CONDITION},
+        {"ifne", SET_IFNE, CONDITION},
+        {"ifdeq", SET_IFDEQ, CONDITION},
+        {"ifdne", SET_IFDNE, CONDITION},
         {NULL, 0, 0},
     };
     for (uint32_t i = from; i < end; i++) {
@@ -32,7 +38,12 @@ bool parse_set_options(
             (request->options & known->kind & ~known->option) != 0) {
             return refuse_syntax(call);
         }
-        if (amount) request->expiry = call->argv[++i];
+        if (amount) {
+            request->expiry = call->argv[++i];
+        } else if ((known->option & SET_COMPARES) != 0) {
+            if (i + 1 == end || request->operand_at != 0) return refuse_syntax(call);
+            request->operand_at = ++i;
+        }
         request->options |= known->option;
     }
     return true;

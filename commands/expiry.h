@@ -6,7 +6,7 @@
 /* The options that keys and the fields of hashes have alike. Each function reads the arguments from `from` to before
  * `end`, and adds to what it is given. False: an error is answered. */
 
-/* ---- of SET, GETEX, HSETEX, HGETEX ---- */
+/* ---- of SET, MSETEX, GETEX, HSETEX, HGETEX ---- */
 
 enum set_options {
     SET_NX = 1 << 0,
@@ -20,11 +20,17 @@ enum set_options {
     SET_PX = 1 << 8,
     SET_EXAT = 1 << 9,
     SET_PXAT = 1 << 10,
+    SET_IFEQ = 1 << 11,
+    SET_IFNE = 1 << 12,
+    SET_IFDEQ = 1 << 13,
+    SET_IFDNE = 1 << 14,
     SET_EXPIRES = SET_EX | SET_PX | SET_EXAT | SET_PXAT,
+    SET_COMPARES = SET_IFEQ | SET_IFNE | SET_IFDEQ | SET_IFDNE,
 };
 
 struct set_request {
     uint32_t options;
+    uint32_t operand_at; /* the argument to compare with, if any of SET_COMPARES is set */
     struct bytes expiry; /* if any of SET_EXPIRES is set */
 };
 

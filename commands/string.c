@@ -1,6 +1,8 @@
+#include "base/hash.h"
 #include "commands/expiry.h"
 #include "commands/families.h"
 #include "commands/increment.h"
+#include "commands/refuse.h"
 #include "modules/leaderless/commands.h"
 
 /* Strings. Every command that changes a value looks it up in the pending view, computes the whole new
@@ -33,9 +35,47 @@ static void run_get(struct call *call)
     reply_value(call, found, &value);
 }
 
+enum { DIGEST_SIZE = 16 };
+
+/* Writes XXH3-64 of the string in hexadecimal, as Redis does. */
+static void digest_of(struct bytes string, char text_out[DIGEST_SIZE + 1])
+{
+    uint8_t hash[DIGEST_SIZE / 2];
+    store_u64_be(hash, hash64(0, string));
+    bytes_hex(bytes_of(hash, sizeof hash), text_out);
+}
+
+/* Whether the comparison among `options` holds for a string; NULL is a missing key, which equals nothing. A malformed
+ * digest gives false, after an error reply. */
+static bool comparison_holds(
+    struct call *call, uint32_t options, struct bytes operand, const struct value *string)
+{
+    bool wants_equal = (options & (SET_IFEQ | SET_IFDEQ)) != 0;
+    char digest[DIGEST_SIZE + 1];
+    if (string == NULL) return !wants_equal;
+    if ((options & (SET_IFEQ | SET_IFNE)) != 0)
+        return bytes_equal(string->bytes, operand) == wants_equal;
+    if (operand.size != DIGEST_SIZE)
+        return refuse(call, "must be exactly 16 hexadecimal characters");
+    digest_of(string->bytes, digest);
+    return argument_is(operand, digest) == wants_equal;
+}
+
+static void run_digest(struct call *call)
+{
+    struct value value;
+    char digest[DIGEST_SIZE + 1];
+    enum err found = call_get(call, call->argv[1], &value);
+    if (found == ERR_NOT_FOUND) answer_null(&call->answer);
+    if (found != OK) return;
+    digest_of(value.bytes, digest);
+    answer_text(&call->answer, digest);
+}
+
 static void run_set(struct call *call)
 {
-    enum { ALLOWED = SET_NX | SET_XX | SET_GET | SET_KEEPTTL | SET_EXPIRES };
+    enum { NEEDS_STRING = SET_GET | SET_COMPARES };
+    enum { READS = SET_NX | SET_XX | SET_KEEPTTL | NEEDS_STRING, ALLOWED = READS | SET_EXPIRES };
     struct set_request request = {0};
     struct value old;
     int64_t expires_ms = 0;
@@ -45,14 +85,19 @@ static void run_set(struct call *call)
         !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms)) {
         return;
     }
-    if ((request.options & (SET_NX | SET_XX | SET_GET | SET_KEEPTTL)) != 0) {
-        found =
-            ((request.options & SET_GET) != 0 ? call_get : call_get_any)(call, call->argv[1], &old);
+    bool refused = false;
+    if ((request.options & READS) != 0) {
+        bool of_string = (request.options & NEEDS_STRING) != 0;
+        found = (of_string ? call_get : call_get_any)(call, call->argv[1], &old);
         if (found == ERR_REPLIED) return;
+        if ((request.options & SET_GET) != 0) count_lookup(call, call->argv[1], found);
+        refused = (request.options & (found == OK ? SET_NX : SET_XX)) != 0;
+        if ((request.options & SET_COMPARES) != 0) {
+            refused = !comparison_holds(
+                call, request.options, call->argv[request.operand_at], found == OK ? &old : NULL);
+            if (call->answer.error != ANSWER_SOUND) return;
+        }
     }
-    if ((request.options & SET_GET) != 0) count_lookup(call, call->argv[1], found);
-    bool refused = ((request.options & SET_NX) != 0 && found == OK) ||
-        ((request.options & SET_XX) != 0 && found != OK);
     if (refused) {
         if ((request.options & SET_GET) != 0) {
             reply_value(call, found, &old);
@@ -109,6 +154,46 @@ static void run_getdel(struct call *call)
     if (found == OK && !call_delete(call, call->argv[1])) return;
     if (found == OK) call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
     reply_value(call, found, &old);
+}
+
+/* Deletes the key of argument 1 if `wanted`, and replies whether it has. */
+static void delete_if(struct call *call, bool wanted)
+{
+    if (call->answer.error != ANSWER_SOUND || (wanted && !call_delete(call, call->argv[1]))) return;
+    if (wanted) call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
+    answer_integer(&call->answer, wanted);
+}
+
+static void run_delifeq(struct call *call)
+{
+    struct value old;
+    enum err found = call_get(call, call->argv[1], &old);
+    delete_if(call, found == OK && bytes_equal(old.bytes, call->argv[2]));
+}
+
+/* As Redis, it looks at the condition only if the key exists. */
+static void run_delex(struct call *call)
+{
+    static const char *const conditions[] = {
+        "ifeq", "ifne", "ifdeq", "ifdne", NULL}; /* as the bits */
+    struct value old;
+    if (call->argc != 2 && call->argc != 4) {
+        reply_wrong_arity(call);
+        return;
+    }
+    enum err found = call_get_any(call, call->argv[1], &old);
+    if (found != OK || call->argc == 2) {
+        delete_if(call, found == OK);
+        return;
+    }
+    int index = argument_index(call->argv[2], conditions);
+    if (old.flags != TYPE_STRING) {
+        (void)refuse(call, "Key should be of string type if conditions are specified");
+    } else if (index < 0) {
+        (void)refuse(call, "Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+    } else {
+        delete_if(call, comparison_holds(call, (uint32_t)SET_IFEQ << index, call->argv[3], &old));
+    }
 }
 
 static void run_getex(struct call *call)
@@ -182,6 +267,46 @@ static void run_mset(struct call *call)
     } else {
         reply_ok(call);
     }
+}
+
+static void run_msetex(struct call *call)
+{
+    enum { READS = SET_NX | SET_XX | SET_KEEPTTL, ALLOWED = READS | SET_EXPIRES };
+    struct set_request request = {0};
+    struct value old;
+    int64_t count, expires_ms = 0;
+    if (!bounded_argument(
+            call, call->argv[1], 1, INT32_MAX, "invalid numkeys value or out of range", &count))
+        return;
+    if (count > (call->argc - 2) / 2) {
+        reply_syntax_error(call);
+        return;
+    }
+    uint32_t end = 2 + 2 * (uint32_t)count;
+    if (!parse_set_options(call, end, call->argc, ALLOWED, &request)) return;
+    bool expires = (request.options & SET_EXPIRES) != 0;
+    if (expires &&
+        !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms))
+        return;
+    /* also for KEEPTTL: a damaged value must be found before the first write */
+    for (uint32_t i = 2; (request.options & READS) != 0 && i < end; i += 2) {
+        enum err found = call_get_any(call, call->argv[i], &old);
+        if (found == ERR_REPLIED) return;
+        if ((request.options & (found == OK ? SET_NX : SET_XX)) != 0) {
+            answer_integer(&call->answer, 0);
+            return;
+        }
+    }
+    for (uint32_t i = 2; i < end; i += 2) {
+        if ((request.options & SET_KEEPTTL) != 0) {
+            enum err found = call_get_any(call, call->argv[i], &old);
+            if (found == ERR_REPLIED) return;
+            expires_ms = found == OK ? old.expires_ms : 0;
+        }
+        if (!put(call, "set", call->argv[i], call->argv[i + 1], expires_ms)) return;
+        if (expires) call_notify(call, NOTIFY_GENERIC, "expire", call->argv[i]);
+    }
+    answer_integer(&call->answer, 1);
 }
 
 static void run_append(struct call *call)
@@ -302,6 +427,13 @@ const struct command commands_string[] = {
     {"decrby", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key amount",
         "1.0.0", "O(1)", "Decrement the integer value of a key by the given number",
         .variant = DECREMENT},
+    {"delex", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(WRITE), run_delex,
+        "key [IFEQ value|IFNE value|IFDEQ digest|IFDNE digest]", "8.4.0", "O(size of the value)",
+        "Delete a key, depending on its value or the digest of its value"},
+    {"delifeq", 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(WRITE), run_delifeq,
+        "key value", "9.0.0", "O(size of the value)", "Delete a key if it has the given value"},
+    {"digest", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_digest, "key", "8.4.0",
+        "O(size of the value)", "Get the XXH3 hash of the value of a key"},
     {"get", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_get, "key", "1.0.0", "O(1)",
         "Get the value of a key"},
     {"getdel", 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_getdel,
@@ -325,6 +457,11 @@ const struct command commands_string[] = {
     {"mset", -3, COMMAND_WRITE | COMMAND_SPREADS, SPECS(KEY_PAIRS(1, OVERWRITE)), run_mset,
         "key value [key value]...", "1.0.1", "O(N) where N is the number of keys",
         "Set multiple keys to multiple values"},
+    {"msetex", -4, COMMAND_WRITE,
+        SPECS(SPEC(KEY, OVERWRITE, .search = SEARCH_COUNTED, .first = 1, .step = 2)), run_msetex,
+        "count key value [key value]... [NX|XX] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL]",
+        "8.4.0", "O(N) where N is the number of keys",
+        "Set multiple keys to multiple values, with one expiration"},
     {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, OVERWRITE)), run_mset,
         "key value [key value]...", "1.0.1", "O(N) where N is the number of keys",
         "Set multiple keys to multiple values, only if none of the keys exist",
@@ -332,8 +469,9 @@ const struct command commands_string[] = {
     {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key ms value", "2.6.0", "O(1)",
         "Set the value and expiration in milliseconds of a key"},
     {"set", -3, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_set,
-        "key value [NX|XX] [GET] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL]", "1.0.0",
-        "O(1)", "Set the string value of a key", .find_keys = find_set_key},
+        "key value [NX|XX|IFEQ value|IFNE value|IFDEQ digest|IFDNE digest] [GET] "
+        "[EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL]",
+        "1.0.0", "O(1)", "Set the string value of a key", .find_keys = find_set_key},
     {"setex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key seconds value", "2.0.0", "O(1)",
         "Set the value and expiration of a key", .variant = EXPIRY_SECONDS},
     {"setnx", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(OVERWRITE), run_setnx, "key value", "1.0.0",
