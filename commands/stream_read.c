@@ -30,12 +30,6 @@ static bool parse_block(struct reading *reading, struct bytes argument)
 {
     struct call *call = reading->call;
     reading->blocks = true;
-    if (call->in_script) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "%.*s command is not allowed with BLOCK option from scripts",
-            NAME_SHOWN(call->argv[0]));
-        return false;
-    }
     if (!bytes_integer(argument, &reading->timeout_ms))
         return refuse(call, "timeout is not an integer or out of range");
     if (reading->timeout_ms < 0) return refuse(call, "timeout is negative");
@@ -144,11 +138,7 @@ static bool is_lost(struct call *call, struct bytes key)
 static bool open_source(const struct reading *reading, struct bytes key, struct source *source)
 {
     struct call *call = reading->call;
-    if (is_lost(call, key)) {
-        if (reading->grouped)
-            answer_error(&call->answer, ANSWER_UNBLOCKED, "the stream key no longer exists");
-        return !reading->grouped;
-    }
+    if (!reading->grouped && is_lost(call, key)) return true;
     source->stream = call_open(call, key, TYPE_STREAM);
     source->group = &source->own_group;
     if (source->stream == NULL) return false;

@@ -14,9 +14,7 @@ bool call_wait(struct call *call, const struct wait_terms *terms)
 {
     ASSERT(command_has(call->command, COMMAND_BLOCKS) && terms->timeout_ms >= 0);
     ASSERT(terms->count > 0 && terms->first + terms->count <= call->argc);
-    if (call->in_script) {
-        answer_error(&call->answer, ANSWER_WRONG, "This Redis command is not allowed from script");
-    } else if (!call_has(call, MODE_BLOCKING) && !call->in_exec) {
+    if (!call_has(call, MODE_BLOCKING) && !call->in_exec) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a command can block on keys only in a bucket of mode leader");
     } else if (call->wait == NULL) {

@@ -34,8 +34,8 @@ struct call_wait {
     size_t reply_key_size;
 };
 
-/* True: the command returns; it waits, or an error is answered. False: it cannot wait, as in EXEC or over HTTP, and
- * answers that there is nothing. */
+/* True: the command returns; it waits, or an error is answered. False: it cannot wait, as in EXEC, in a script or
+ * over HTTP, and answers that there is nothing. */
 bool call_wait(struct call *call, const struct wait_terms *terms);
 /* Before call_wait(): when the command is run again, this is its argument `index`. Indexes ascend. */
 void call_pin(struct call *call, uint32_t index, struct bytes argument);

@@ -172,13 +172,6 @@ static bool run_command(
         one.abort || reply->error == ANSWER_TOO_LARGE || call->steps > TRANSACTION_STEPS_MAX;
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->origin.bytes += writes ? one.size : 0;
-    if (reply->error == ANSWER_WRONG_TYPE && command_has(one.command, COMMAND_BLOCKS) &&
-        one.command->kind != KIND_STREAM_READ) {
-        /* Redis 7.0 refuses these in any case, and later ones name the type: both are recognised */
-        answer_back(reply, 0);
-        answer_error(
-            reply, ANSWER_WRONG_TYPE, WRONG_TYPE_TEXT "; waiting is not allowed from script");
-    }
     if (reply->out->failed) return stop(run, ANSWER_FAILED, "out of memory");
     if (reply->error == ANSWER_SEVERAL_RANGES)
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);

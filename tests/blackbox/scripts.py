@@ -126,12 +126,16 @@ def test_on_one_node():
         for text, words in (
                 (LOOP, "nothing was changed"),
                 ("redis.call('set', KEYS[1], 1) local t = {} while true do t[#t + 1] = ('x'):rep(1e7) .. #t end", "nothing was changed"),
-                ("redis.call('set', KEYS[1], 1) redis.call('blpop', 'none', 0)", "not allowed from script"),
                 ("redis.call('set', KEYS[1], 1) redis.call('client', 'id')", "not allowed from script"),
                 ("redis.call('set', KEYS[1], 1) redis.call('eval', 'return 1', 0)", "not allowed from script")):
             reply = client.cmd("EVAL", text, 1, "gone")
             check(refused(reply, words) and client.must("EXISTS", "gone") == 0, text, reply)
         check(refused(client.cmd("SCRIPT", "KILL"), "NOTBUSY"))
+        client.must("XGROUP", "CREATE", "empty", "g", 0, "MKSTREAM")
+        for command in ("BLPOP none 0", "BLMOVE none to LEFT LEFT 0", "BLMPOP 0 1 none LEFT", "BZPOPMIN none 0",
+                        "XREAD BLOCK 0 STREAMS empty $", "XREADGROUP GROUP g c BLOCK 0 STREAMS empty >"):
+            check(client.must("EVAL", "return redis.call(unpack(ARGV)) == false", 0, *command.split()) == 1, command)
+        client.must("DEL", "empty")
         client.must("CONFIG", "SET", "lua-time-limit", 5000)
         check(client.must("CONFIG", "GET", "busy-reply-threshold")[1] == b"400")
         # a transaction sees its own functions, and takes them with it

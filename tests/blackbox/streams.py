@@ -204,6 +204,12 @@ def test_waiting_through_each_node():
                 wait_blocked(observer, 1)
                 first.must("XGROUP", "DESTROY", "{s}1", "g")
                 refused(worker.read(), "NOGROUP")
+                for change, error in ((("DEL", "lost"), "NOGROUP No such key 'lost'"), (("SET", "lost", 1), "WRONGTYPE")):
+                    first.pipeline([("DEL", "lost"), ("XGROUP", "CREATE", "lost", "g", 0, "MKSTREAM")])
+                    worker.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "lost", ">")
+                    wait_blocked(observer, 1)
+                    first.must(*change)
+                    refused(worker.read(), error)
 
 
 def test_each_entry_is_delivered_once_while_leaders_die():
