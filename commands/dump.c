@@ -140,6 +140,7 @@ static void run_restore(struct call *call)
         __builtin_add_overflow(expires_ms, node_now_ms(call->node), &expires_ms))
         expires_ms = INT64_MAX;
     if (!was_read(call, rdb_open(call->argv[3], &payload))) return;
+    payload.plain_streams = node_level(call->node) < LEVEL_STREAM_CLAIMS;
     if (!restore(call, &payload, expires_ms)) return;
     if (expires_ms == 0 || expires_ms > node_now_ms(call->node))
         call_notify(call, NOTIFY_GENERIC, "restore", call->argv[1]);

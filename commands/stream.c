@@ -3,9 +3,20 @@
 #include "base/check.h"
 #include "commands/elements.h"
 #include "commands/families.h"
+#include "exec/call/mode.h"
 #include "exec/call/refuse.h"
 
 /* What the commands on streams share, and those that read entries by their ids. */
+
+bool stream_level_allows(struct call *call, const char *what)
+{
+    if (!call_has(call, MODE_COLLECTIONS)) return true; /* opening the stream refuses the command */
+    if (!call_allows_collections(call)) return false;
+    if (node_level(call->node) >= LEVEL_STREAM_CLAIMS) return true;
+    answer_error(&call->answer, ANSWER_WRONG, "%s cannot be used until all members run %s or newer",
+        what, release_with(LEVEL_STREAM_CLAIMS));
+    return false;
+}
 
 /* ---- ids ---- */
 
@@ -96,6 +107,11 @@ void reply_id(struct call *call, struct stream_id id)
 void reply_entry(struct call *call, struct stream_entry *entry)
 {
     answer_array(&call->answer, 2);
+    reply_entry_items(call, entry);
+}
+
+void reply_entry_items(struct call *call, struct stream_entry *entry)
+{
     reply_id(call, entry->id);
     answer_array(&call->answer, entry->count);
     while (entry->count > 0)

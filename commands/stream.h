@@ -9,6 +9,9 @@
 /* A name for "%.*s" in an error. */
 #define NAME_SHOWN(name) (int)((name).size < 400 ? (name).size : 400), (const char *)(name).at
 
+/* Checks that all members can read the records that `what`, a command or an option, stores. */
+bool stream_level_allows(struct call *call, const char *what);
+
 /* ---- ids ---- */
 
 enum { ID_TEXT_MAX = 2 * 20 + 1 };
@@ -28,6 +31,8 @@ bool span_last_argument(struct call *call, struct bytes argument, struct stream_
 void reply_id(struct call *call, struct stream_id id);
 /* Its id, and an array of its fields and values. */
 void reply_entry(struct call *call, struct stream_entry *entry);
+/* The same two, as items of an array that the caller has begun. */
+void reply_entry_items(struct call *call, struct stream_entry *entry);
 /* An array of up to `most` entries, as stream_take() gives them. It stops when it is too long. */
 void reply_entries(struct call *call, struct collection *stream, struct stream_span span,
     uint32_t flags, uint64_t most);
@@ -43,6 +48,18 @@ bool group_argument(struct call *call, struct collection *stream, struct stream_
 
 /* Not negative: the time may be of another node's clock. */
 int64_t ms_since(const struct call *call, int64_t then_ms);
+
+/* Counts one more delivery. The count stops at the highest integer of a reply, which XNACK FATAL sets. */
+static inline void count_delivery(struct stream_pending *pending)
+{
+    pending->deliveries += pending->deliveries < INT64_MAX;
+}
+
+/* Returns an entry of the group that is not pending yet. */
+static inline struct stream_pending pending_new(const struct stream_group *group)
+{
+    return (struct stream_pending){.queued = !stream_id_is_zero(group->queued_end)};
+}
 
 /* A consumer that asks for entries. It is added to its group if it is new. */
 struct stream_consumer consumer_arrives(struct call *call, struct bytes key,

@@ -125,8 +125,9 @@ static void run_consumers(struct call *call)
 
 /* ---- STREAM ---- */
 
-/* Two fields. Those of a whole group name their consumer. */
-static void show_pending(const struct report *report, uint64_t group, uint64_t consumer)
+/* Two fields, and a third if some entries are `released`. Those of a whole group name their consumer. */
+static void show_pending(
+    const struct report *report, uint64_t group, uint64_t consumer, uint64_t released)
 {
     struct answer *answer = &report->call->answer;
     struct stream_span span = STREAM_ALL;
@@ -135,6 +136,7 @@ static void show_pending(const struct report *report, uint64_t group, uint64_t c
     bool any = consumer == STREAM_ANY_CONSUMER;
     uint64_t count = 0;
     show_pending_count(report, "pel-count", group, consumer);
+    if (released > 0) reply_integer_field(report->call, "nacked-count", (int64_t)released);
     answer_text(answer, "pending");
     size_t array = answer_array_begin(answer);
     for (; count < report->most && has_room(report) &&
@@ -142,8 +144,11 @@ static void show_pending(const struct report *report, uint64_t group, uint64_t c
          count++) {
         answer_array(answer, any ? 4 : 3);
         reply_id(report->call, pending.id);
-        if (any && stream_consumer_of(report->stream, group, pending.consumer, &owner))
+        if (pending.consumer == STREAM_NO_CONSUMER) {
+            answer_text(answer, "");
+        } else if (any && stream_consumer_of(report->stream, group, pending.consumer, &owner)) {
             answer_bytes(answer, owner.name);
+        }
         answer_integer(answer, pending.delivered_ms);
         answer_integer(answer, (int64_t)pending.deliveries);
     }
@@ -156,14 +161,15 @@ static void show_whole_consumer(
     show_name(report, 5, consumer->name);
     reply_integer_field(report->call, "seen-time", consumer->seen_ms);
     reply_integer_field(report->call, "active-time", consumer->active_ms);
-    show_pending(report, group, consumer->number);
+    show_pending(report, group, consumer->number, 0);
 }
 
 static void show_whole_group(const struct report *report, const struct stream_group *group)
 {
-    show_name(report, 7, group->name);
+    uint64_t released = stream_released_count(report->stream, group->number);
+    show_name(report, released > 0 ? 8 : 7, group->name);
     show_progress(report, group);
-    show_pending(report, group->number, STREAM_ANY_CONSUMER);
+    show_pending(report, group->number, STREAM_ANY_CONSUMER, released);
     answer_text(&report->call->answer, "consumers");
     show_consumers(report, group->number, show_whole_consumer);
 }
@@ -182,6 +188,21 @@ static void show_state(const struct report *report)
     show_id(report, "max-deleted-entry-id", state->deleted);
     reply_integer_field(report->call, "entries-added", (int64_t)state->added);
     show_id(report, "recorded-first-entry-id", state->first);
+}
+
+/* Six fields. Valkey lacks them and some clients refuse unknown ones, so they are only for a stream that uses them. */
+static void show_dedup(const struct report *report, const struct stream_dedup *dedup)
+{
+    uint64_t iids = stream_iid_count(report->stream, dedup);
+    uint64_t producers = stream_producer_count(report->stream, dedup);
+    reply_integer_field(report->call, "idmp-duration", (int64_t)dedup->duration_s);
+    reply_integer_field(report->call, "idmp-maxsize", (int64_t)dedup->iids_max);
+    /* a producer whose iids have all expired may still be stored */
+    reply_integer_field(
+        report->call, "pids-tracked", (int64_t)(producers < iids ? producers : iids));
+    reply_integer_field(report->call, "iids-tracked", (int64_t)iids);
+    reply_integer_field(report->call, "iids-added", (int64_t)dedup->added);
+    reply_integer_field(report->call, "iids-duplicates", (int64_t)dedup->duplicates);
 }
 
 static void show_end(const struct report *report, const char *field, uint32_t flags)
@@ -216,8 +237,10 @@ static void run_stream(struct call *call)
     struct report report;
     bool full = call->argc > 3;
     if (!open_report(call, &report) || (full && !parse_full(call, &report.most))) return;
-    answer_map(&call->answer, full ? 9 : 10);
+    struct stream_dedup dedup = stream_dedup_get(report.stream);
+    answer_map(&call->answer, (full ? 9u : 10u) + (dedup.number != 0 ? 6u : 0u));
     show_state(&report);
+    if (dedup.number != 0) show_dedup(&report, &dedup);
     if (full) {
         answer_text(&call->answer, "entries");
         reply_entries(call, report.stream, STREAM_ALL, 0, report.most);

@@ -2,7 +2,8 @@
 #include "commands/stream.h"
 #include "exec/call/refuse.h"
 
-/* The pending entries of a group: acknowledged, listed, and claimed. The key is argument 1, the group's name 2. */
+/* The pending entries of a group: acknowledged, released, listed, and claimed. The key is argument 1, the group's
+ * name 2. */
 
 static struct collection *open_group(struct call *call, struct stream_group *group_out)
 {
@@ -26,6 +27,72 @@ static void run_xack(struct call *call)
             acknowledged += stream_pending_remove(stream, group, ids[i]);
     }
     answer_integer(&call->answer, acknowledged);
+}
+
+/* ---- XNACK ---- */
+
+struct nack {
+    uint32_t first, count; /* the ids among the arguments */
+    int64_t deliveries; /* that the entries get; negative: they keep theirs, */
+    bool silent; /* or one less */
+    bool force;
+};
+
+static bool parse_nack(struct call *call, struct nack *nack)
+{
+    enum { SILENT, FAIL, FATAL };
+    int mode =
+        argument_index(call->argv[3], (const char *const[]){"silent", "fail", "fatal", NULL});
+    if (mode < 0) return refuse(call, "mode must be SILENT, FAIL, or FATAL");
+    *nack = (struct nack){.deliveries = mode == FATAL ? INT64_MAX : -1, .silent = mode == SILENT};
+    for (uint32_t i = 4; i < call->argc; i++) {
+        struct bytes option = call->argv[i];
+        bool more = i + 1 < call->argc;
+        int64_t count;
+        if (more && argument_is(option, "ids")) {
+            if (!bounded_argument(call, call->argv[++i], 1, INT32_MAX,
+                    "numids must be a positive integer", &count))
+                return false;
+            if (count >= call->argc - i) return refuse(call, "number of IDs doesn't match numids");
+            nack->first = i + 1;
+            nack->count = (uint32_t)count;
+            i += nack->count;
+        } else if (more && argument_is(option, "retrycount")) {
+            if (!integer_argument(call, call->argv[++i], &nack->deliveries)) return false;
+            if (nack->deliveries < 0) return refuse(call, "Invalid RETRYCOUNT value, must be >= 0");
+        } else if (argument_is(option, "force")) {
+            nack->force = true;
+        } else {
+            answer_error(&call->answer, ANSWER_WRONG, "Unrecognized XNACK option '%.*s'",
+                NAME_SHOWN(option));
+            return false;
+        }
+    }
+    return nack->count > 0 || refuse(call, "syntax error, expected IDS keyword");
+}
+
+static void run_xnack(struct call *call)
+{
+    struct stream_group group;
+    struct nack nack;
+    int64_t released = 0;
+    if (!stream_level_allows(call, "XNACK")) return;
+    struct collection *stream = open_group(call, &group);
+    if (stream == NULL || !parse_nack(call, &nack)) return;
+    const struct stream_id *ids = id_arguments(call, nack.first, nack.count);
+    if (ids == NULL) return;
+    for (uint32_t i = 0; i < nack.count; i++) {
+        struct stream_pending pending = pending_new(&group);
+        pending.id = ids[i];
+        if (!stream_pending_find(stream, group.number, ids[i], &pending) &&
+            !(nack.force && stream_find(stream, ids[i], NULL)))
+            continue;
+        if (nack.silent && pending.deliveries > 0) pending.deliveries--;
+        if (nack.deliveries >= 0) pending.deliveries = (uint64_t)nack.deliveries;
+        stream_pending_release(stream, group.number, &pending);
+        released++;
+    }
+    answer_integer(&call->answer, released);
 }
 
 /* ---- XPENDING ---- */
@@ -99,14 +166,15 @@ static void reply_listing(
     int64_t count = 0;
     while (count < listing->most && !call_too_long(call, mark) &&
         stream_pending_take(stream, group, whose, &listing->span, 0, &pending)) {
-        int64_t idle_ms = ms_since(call, pending.delivered_ms);
-        if (idle_ms < listing->idle_min_ms) continue;
-        if (pending.consumer != owner.number &&
+        bool released = pending.consumer == STREAM_NO_CONSUMER;
+        int64_t idle_ms = released ? -1 : ms_since(call, pending.delivered_ms);
+        if (!released && idle_ms < listing->idle_min_ms) continue;
+        if (!released && pending.consumer != owner.number &&
             !stream_consumer_of(stream, group, pending.consumer, &owner))
             break;
         answer_array(answer, 4);
         reply_id(call, pending.id);
-        answer_bytes(answer, owner.name);
+        answer_bytes(answer, released ? bytes_of("", 0) : owner.name);
         answer_integer(answer, idle_ms);
         answer_integer(answer, (int64_t)pending.deliveries);
         count++;
@@ -166,8 +234,8 @@ static enum claim_outcome claim_entry(
     if (early) return CLAIM_LEFT;
     pending->consumer = claim->consumer.number;
     pending->delivered_ms = claim->delivered_ms;
-    pending->deliveries = claim->deliveries >= 0 ? (uint64_t)claim->deliveries
-                                                 : pending->deliveries + !claim->just_ids;
+    if (!claim->just_ids) count_delivery(pending);
+    if (claim->deliveries >= 0) pending->deliveries = (uint64_t)claim->deliveries;
     stream_pending_put(claim->stream, claim->group.number, pending);
     if (claim->just_ids) {
         reply_id(call, pending->id);
@@ -239,7 +307,8 @@ static void run_xclaim(struct call *call)
     begin_claim(call, &claim);
     size_t mark = answer_size(&call->answer), array = answer_array_begin(&call->answer);
     for (uint32_t i = 5; i < end && !call_too_long(call, mark); i++) {
-        struct stream_pending pending = {.consumer = STREAM_ANY_CONSUMER, .deliveries = 1};
+        struct stream_pending pending = pending_new(&claim.group);
+        pending.deliveries = 1;
         (void)id_of(call->argv[i], 0, &pending.id);
         if (stream_pending_find(claim.stream, claim.group.number, pending.id, &pending) ||
             claim.force)
@@ -315,6 +384,9 @@ const struct command commands_stream_pending[] = {
         "key group consumer idle-ms id... [IDLE ms] [TIME time-ms] [RETRYCOUNT count] [FORCE] "
         "[JUSTID]",
         "5.0.0", "O(log N) for each id", "Give pending entries to another consumer"},
+    {"xnack", -7, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xnack,
+        "key group (SILENT|FAIL|FATAL) IDS count id... [RETRYCOUNT count] [FORCE]", "8.8.0",
+        "O(log N) for each id", "Release pending entries, so that any consumer can claim them"},
     {"xpending", -3, COMMAND_READ, ONE_KEY(READ), run_xpending,
         "key group [[IDLE ms] first last count [consumer]]", "5.0.0",
         "O(log N) for each entry or consumer", "Get the pending entries of a group"},

@@ -6,19 +6,25 @@
 
 /* XREAD and XREADGROUP: what several streams have behind an id each, or waiting for that. */
 
+enum { CLAIMED_MAX = 10000, UPKEEP_MAX = 10000 }; /* for each stream; for each command */
+
 struct source {
     struct collection *stream; /* NULL: the key has taken another type while the command waited */
     struct stream_id behind;
     bool history; /* of a group: the consumer's pending entries, not new ones */
+    bool claimed; /* the consumer has got some of the group's pending entries */
     struct stream_group own_group, *group; /* a key that is named twice has one stream and group */
 };
 
 struct reading {
     struct call *call;
-    bool grouped, no_ack, blocks, has_names;
+    bool grouped, no_ack, blocks, has_names, claims;
     struct bytes group_name, consumer_name;
     uint64_t most; /* entries of each stream */
     int64_t timeout_ms;
+    int64_t idle_min_ms; /* of the pending entries that it claims */
+    int64_t early_ms; /* until the next of these is idle enough; 0: there is none */
+    uint32_t upkeep; /* entries that it has put into claim queues, or taken out */
     uint32_t first, count; /* the keys among the arguments; as many ids follow */
     struct source *sources;
     size_t mark; /* where the answer begins */
@@ -45,6 +51,17 @@ static bool allows_option(const struct reading *reading, const char *option)
     return false;
 }
 
+static bool parse_claim(struct reading *reading, struct bytes argument)
+{
+    struct call *call = reading->call;
+    reading->claims = true;
+    if (!allows_option(reading, "CLAIM")) return false;
+    if (!bytes_integer(argument, &reading->idle_min_ms))
+        return refuse(call, "min-idle-time is not an integer or out of range");
+    if (reading->idle_min_ms < 0) return refuse(call, "min-idle-time must be a positive integer");
+    return stream_level_allows(call, "XREADGROUP with CLAIM");
+}
+
 static bool parse_streams(struct reading *reading, uint32_t first)
 {
     struct call *call = reading->call;
@@ -69,6 +86,8 @@ static bool parse(struct reading *reading)
         if (argument_is(option, "streams")) return parse_streams(reading, i + 1);
         if (argument_is(option, "block")) {
             if (!parse_block(reading, call->argv[++i])) return false;
+        } else if (argument_is(option, "claim")) {
+            if (!parse_claim(reading, call->argv[++i])) return false;
         } else if (argument_is(option, "count")) {
             if (!integer_argument(call, call->argv[++i], &most)) return false;
             reading->most = most > 0 ? (uint64_t)most : UINT64_MAX;
@@ -200,22 +219,115 @@ static uint64_t show_new(const struct reading *reading, const struct source *sou
     return count;
 }
 
-static uint64_t deliver_new(const struct reading *reading, struct source *source, uint64_t consumer)
+/* With CLAIM, an entry is followed by how long it was idle, and how often it was delivered before. */
+static void reply_claimed(
+    struct call *call, struct stream_entry *entry, int64_t idle_ms, uint64_t deliveries)
+{
+    answer_array(&call->answer, 4);
+    reply_entry_items(call, entry);
+    answer_integer(&call->answer, idle_ms);
+    answer_integer(&call->answer, (int64_t)deliveries);
+}
+
+/* Gives the group a claim queue. A group may have any number of pending entries, so this can take several commands. */
+static void fill_queue(struct reading *reading, const struct source *source)
+{
+    struct stream_group *group = source->group;
+    struct stream_span span = {group->queued_end, STREAM_ID_MAX};
+    struct stream_pending pending;
+    bool more = true;
+    if (stream_id_compare(group->queued_end, STREAM_ID_MAX) == 0) return;
+    while (reading->upkeep < UPKEEP_MAX &&
+        (more = stream_pending_take(
+             source->stream, group->number, STREAM_ANY_CONSUMER, &span, 0, &pending))) {
+        pending.queued = true;
+        stream_pending_put(source->stream, group->number, &pending);
+        reading->upkeep++;
+    }
+    group->queued_end = more ? span.first : STREAM_ID_MAX;
+    stream_group_put(source->stream, group);
+}
+
+struct candidate {
+    struct stream_pending pending;
+    struct candidate *next;
+};
+
+/* Lists the entries to claim. They are listed first, because claiming one moves it to the end of the queue, where a
+ * walk would meet it again. A deleted entry stays pending, as in Redis, but leaves the queue. */
+static struct candidate *find_idle(struct reading *reading, const struct source *source)
+{
+    struct stream_pending pending = {.queued = true};
+    struct candidate *first = NULL, **end = &first;
+    uint64_t count = 0, group = source->group->number;
+    while (count < reading->most && count < CLAIMED_MAX &&
+        stream_queue_next(source->stream, group, &pending)) {
+        int64_t early_ms = reading->idle_min_ms - ms_since(reading->call, pending.delivered_ms);
+        if (early_ms > 0) {
+            if (reading->early_ms == 0 || early_ms < reading->early_ms)
+                reading->early_ms = early_ms;
+            break;
+        }
+        if (stream_find(source->stream, pending.id, NULL)) {
+            *end = work_take(call_work(reading->call), sizeof **end);
+            if (*end == NULL) break;
+            **end = (struct candidate){.pending = pending};
+            end = &(*end)->next;
+            count++;
+        } else if (reading->upkeep++ < UPKEEP_MAX) {
+            struct stream_pending deleted = pending;
+            deleted.queued = false;
+            stream_pending_put(source->stream, group, &deleted);
+        } else {
+            break;
+        }
+    }
+    return first;
+}
+
+/* Answers items of an array. */
+static uint64_t claim_idle(struct reading *reading, const struct source *source, uint64_t consumer)
 {
     struct call *call = reading->call;
-    struct stream_span span = stream_span_behind(source->group->last);
-    struct stream_pending pending = {
-        .consumer = consumer, .delivered_ms = node_now_ms(call->node), .deliveries = 1};
     struct stream_entry entry;
     uint64_t count = 0;
+    fill_queue(reading, source);
+    for (struct candidate *at = find_idle(reading, source); at != NULL &&
+         wants_more(reading, count) && stream_find(source->stream, at->pending.id, &entry);
+         at = at->next, count++) {
+        struct stream_pending *pending = &at->pending;
+        reply_claimed(call, &entry, ms_since(call, pending->delivered_ms), pending->deliveries);
+        pending->consumer = consumer;
+        pending->delivered_ms = node_now_ms(call->node);
+        count_delivery(pending);
+        stream_pending_put(source->stream, source->group->number, pending);
+    }
+    return count;
+}
+
+static uint64_t deliver_new(struct reading *reading, struct source *source, uint64_t consumer)
+{
+    struct call *call = reading->call;
     size_t array = answer_array_begin(&call->answer);
+    uint64_t claimed = reading->claims ? claim_idle(reading, source, consumer) : 0, count = claimed;
+    struct stream_span span = stream_span_behind(source->group->last);
+    struct stream_pending pending = pending_new(source->group);
+    struct stream_entry entry;
+    pending.consumer = consumer;
+    pending.delivered_ms = node_now_ms(call->node);
+    pending.deliveries = 1;
     for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++) {
         pending.id = entry.id;
         if (!reading->no_ack) stream_pending_put(source->stream, source->group->number, &pending);
-        reply_entry(call, &entry);
+        if (reading->claims) {
+            reply_claimed(call, &entry, 0, 0);
+        } else {
+            reply_entry(call, &entry);
+        }
     }
     answer_array_end(&call->answer, array, count);
-    if (count == 0) return 0;
+    source->claimed = claimed > 0;
+    if (count == claimed) return count;
     stream_group_advance(source->stream, source->group, pending.id);
     stream_group_put(source->stream, source->group);
     return count;
@@ -235,7 +347,7 @@ static uint64_t deliver_again(
          count++) {
         if (stream_find(source->stream, pending.id, &entry)) {
             pending.delivered_ms = node_now_ms(call->node);
-            pending.deliveries++;
+            count_delivery(&pending);
             stream_pending_put(source->stream, group, &pending);
             reply_entry(call, &entry);
         } else {
@@ -251,7 +363,7 @@ static uint64_t deliver_again(
 /* ---- answering ---- */
 
 /* Answers the array of its entries. False: the stream is to be left out. */
-static bool serve(const struct reading *reading, struct bytes key, struct source *source)
+static bool serve(struct reading *reading, struct bytes key, struct source *source)
 {
     struct call *call = reading->call;
     struct collection *stream = source->stream;
@@ -262,13 +374,13 @@ static bool serve(const struct reading *reading, struct bytes key, struct source
         consumer_arrives(call, key, stream, group, reading->consumer_name);
     uint64_t count = source->history ? deliver_again(reading, source, consumer.number)
                                      : deliver_new(reading, source, consumer.number);
-    consumer_leaves(
-        call, stream, group, &consumer, count > 0 && !source->history && !reading->no_ack);
+    bool given = source->claimed || (count > 0 && !source->history && !reading->no_ack);
+    consumer_leaves(call, stream, group, &consumer, given);
     return count > 0 || source->history;
 }
 
 /* A map from keys to entries; where pairs do not nest, an array of arrays of two. False: nothing is answered. */
-static bool serve_all(const struct reading *reading)
+static bool serve_all(struct reading *reading)
 {
     struct answer *answer = &reading->call->answer;
     bool map = answer->format->version >= 3;
@@ -307,6 +419,8 @@ static bool wait_for_entries(const struct reading *reading)
             .type = TYPE_STREAM,
             .notices_loss = reading->grouped,
             .group = reading->group_name,
+            .variant = reading->claims ? (uint64_t)reading->idle_min_ms + 1 : 0,
+            .retry_ms = reading->early_ms,
             .timeout_ms = reading->timeout_ms});
 }
 
@@ -318,7 +432,9 @@ static void run_xread(struct call *call)
     if (!parse(&reading) || !open_sources(&reading) || serve_all(&reading)) return;
     /* what cannot be read is no reason to wait */
     if (work_error(call_work(call)) != OK) return;
-    if (!reading.blocks || !wait_for_entries(&reading)) answer_null_array(&call->answer);
+    /* nor are claim queues that are not up to date: the client's next command goes on with them */
+    if (!reading.blocks || reading.upkeep >= UPKEEP_MAX || !wait_for_entries(&reading))
+        answer_null_array(&call->answer);
 }
 
 /* The keys are the first half of what follows STREAMS. */
@@ -338,7 +454,7 @@ static bool find_stream_keys(const struct command *command, struct key_list *key
 
 static bool has_block_option(uint32_t argc, const struct bytes *argv)
 {
-    enum { OPTIONS_END = 9 }; /* BLOCK comes before this position */
+    enum { OPTIONS_END = 11 }; /* BLOCK comes before this position */
     return arguments_have(argc < OPTIONS_END ? argc : OPTIONS_END, argv, 1, "block");
 }
 
@@ -351,8 +467,9 @@ const struct command commands_stream_read[] = {
         .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
     {"xreadgroup", -7, COMMAND_WRITE | COMMAND_BLOCKS,
         SPECS(KEY_OPTION("STREAMS", 4, READ_WRITE, .last = -1, .limit = 2)), run_xread,
-        "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key... id...", "5.0.0",
-        "O(log N) for each entry",
+        "GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM idle-ms] [NOACK] STREAMS key... "
+        "id...",
+        "5.0.0", "O(log N) for each entry",
         "Get new or pending entries of streams for a consumer of a group, or wait for some",
         .kind = KIND_STREAM_READ, .find_keys = find_stream_keys, .may_block = has_block_option},
     {.name = NULL},

@@ -70,9 +70,30 @@ static bool parse_threshold(struct call *call, uint32_t *index, struct trim *tri
         (trim->length_max >= 0 || refuse(call, "The MAXLEN argument must be >= 0."));
 }
 
-/* Takes options from argument 2 on; *index_out: the first that is none. `no_create_out` is NULL for XTRIM. */
+/* The options that only XADD has. */
+struct addition {
+    bool no_create;
+    struct bytes producer; /* empty: the entry is not deduplicated */
+    struct bytes iid; /* empty: it is a digest of the entry */
+};
+
+/* IDMP, or with `automatic` IDMPAUTO, at *index, which is moved to the last of its arguments. */
+static bool parse_producer(
+    struct call *call, uint32_t *index, bool automatic, struct addition *addition)
+{
+    if (addition->producer.size > 0)
+        return refuse(call, "syntax error, IDMP/IDMPAUTO specified multiple times");
+    addition->producer = call->argv[++*index];
+    if (!automatic) addition->iid = call->argv[++*index];
+    if (addition->producer.size > 0 && (automatic || addition->iid.size > 0)) return true;
+    answer_error(&call->answer, ANSWER_WRONG, "syntax error, %s requires a non-empty %s ID",
+        automatic ? "IDMPAUTO" : "IDMP", addition->producer.size == 0 ? "producer" : "idempotent");
+    return false;
+}
+
+/* Takes options from argument 2 on; *index_out: the first that is none. `addition` is NULL for XTRIM. */
 static bool parse_options(
-    struct call *call, struct trim *trim, bool *no_create_out, uint32_t *index_out)
+    struct call *call, struct trim *trim, struct addition *addition, uint32_t *index_out)
 {
     uint32_t i = 2;
     for (; i < call->argc; i++) {
@@ -84,8 +105,12 @@ static bool parse_options(
             if (!integer_argument(call, call->argv[++i], &trim->limit)) return false;
             if (trim->limit < 0) return refuse(call, "The LIMIT argument must be >= 0.");
             trim->limited = true;
-        } else if (no_create_out != NULL && argument_is(option, "nomkstream")) {
-            *no_create_out = true;
+        } else if (addition != NULL && argument_is(option, "nomkstream")) {
+            addition->no_create = true;
+        } else if (addition != NULL && more && argument_is(option, "idmpauto")) {
+            if (!parse_producer(call, &i, true, addition)) return false;
+        } else if (addition != NULL && i + 2 < call->argc && argument_is(option, "idmp")) {
+            if (!parse_producer(call, &i, false, addition)) return false;
         } else if (!references_option(option, &trim->references)) {
             break;
         }
@@ -269,14 +294,47 @@ static bool choose_id(struct call *call, struct stream_id last, struct new_id *n
         call, "The ID specified in XADD is equal or smaller than the target stream top item");
 }
 
+static bool allows_dedup(struct call *call, const struct new_id *new)
+{
+    if (new->kind == ID_ANY) return stream_level_allows(call, "XADD with IDMP or IDMPAUTO");
+    return refuse(call, "syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
+}
+
+/* Looks up the iid of the entry whose fields begin at argument `at`. True: *id is replaced with the id of the entry
+ * that was added for it. False: the iid is remembered with *id. */
+static bool is_duplicate(struct call *call, struct collection *stream,
+    const struct addition *addition, uint32_t at, struct stream_id *id)
+{
+    uint8_t digest[DEDUP_DIGEST_SIZE];
+    struct stream_dedup dedup = stream_dedup_get(stream);
+    struct bytes iid = addition->iid;
+    struct stream_id earlier;
+    if (iid.size == 0) {
+        stream_dedup_digest(call->argc - at, call->argv + at, digest);
+        iid = bytes_of(digest, sizeof digest);
+    }
+    bool found = stream_dedup_find(stream, &dedup, addition->producer, iid, &earlier);
+    dedup.duplicates += found;
+    dedup.added += !found;
+    stream_dedup_put(stream, &dedup);
+    if (found) {
+        *id = earlier;
+    } else {
+        stream_dedup_add(stream, &dedup, addition->producer, iid, *id);
+    }
+    return found;
+}
+
 static void run_xadd(struct call *call)
 {
     struct trim trim = {0};
     struct new_id new = {0};
-    bool no_create = false;
+    struct addition addition = {0};
     uint32_t at;
-    if (!parse_options(call, &trim, &no_create, &at)) return;
+    if (!parse_options(call, &trim, &addition, &at)) return;
     if (at < call->argc && !new_id_argument(call, call->argv[at++], &new)) return;
+    bool deduplicates = addition.producer.size > 0;
+    if (deduplicates && !allows_dedup(call, &new)) return;
     if (!is_sound(call, &trim, false)) return;
     uint32_t count = call->argc - at;
     if (count == 0 || count % 2 != 0) {
@@ -290,14 +348,64 @@ static void run_xadd(struct call *call)
     }
     struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
     if (stream == NULL) return;
-    if (no_create && !collection_exists(stream)) {
+    if (addition.no_create && !collection_exists(stream)) {
         answer_null(&call->answer);
     } else if (choose_id(call, stream_state(stream)->last, &new)) {
-        stream_append(stream, new.id, count, call->argv + at);
-        call_notify(call, NOTIFY_STREAM, "xadd", call->argv[1]);
-        (void)trim_stream(call, stream, &trim);
+        if (!deduplicates || !is_duplicate(call, stream, &addition, at, &new.id)) {
+            stream_append(stream, new.id, count, call->argv + at);
+            call_notify(call, NOTIFY_STREAM, "xadd", call->argv[1]);
+            (void)trim_stream(call, stream, &trim);
+        }
         reply_id(call, new.id);
     }
+}
+
+/* ---- XCFGSET ---- */
+
+static bool parse_settings(struct call *call, struct stream_dedup *dedup)
+{
+    struct setting {
+        const char *word, *name, *unit;
+        int64_t max;
+        uint64_t *value;
+        bool given;
+    } all[] = {
+        {"idmp-duration", "IDMP-DURATION", "seconds", DEDUP_DURATION_MAX_S, &dedup->duration_s,
+            false},
+        {"idmp-maxsize", "IDMP-MAXSIZE", "entries", DEDUP_IIDS_MAX, &dedup->iids_max, false},
+    };
+    for (uint32_t i = 2; i < call->argc; i += 2) {
+        struct setting *setting = &all[argument_is(call->argv[i], all[1].word)];
+        int64_t value;
+        if (i + 1 == call->argc || !argument_is(call->argv[i], setting->word))
+            return refuse_syntax(call);
+        if (setting->given) {
+            answer_error(&call->answer, ANSWER_WRONG, "%s specified multiple times", setting->name);
+            return false;
+        }
+        if (!integer_argument(call, call->argv[i + 1], &value)) return false;
+        if (value < 1 || value > setting->max) {
+            answer_error(&call->answer, ANSWER_WRONG, "%s must be between 1 and %d %s",
+                setting->name, (int)setting->max, setting->unit);
+            return false;
+        }
+        *setting->value = (uint64_t)value;
+        setting->given = true;
+    }
+    return call->argc > 2 || refuse(call, "At least one parameter must be specified");
+}
+
+static void run_xcfgset(struct call *call)
+{
+    if (!stream_level_allows(call, "XCFGSET")) return;
+    struct collection *stream = open_stream(call, call->argv[1]);
+    if (stream == NULL) return;
+    struct stream_dedup old = stream_dedup_get(stream), dedup = old;
+    if (!parse_settings(call, &dedup)) return;
+    if (dedup.duration_s != old.duration_s || dedup.iids_max != old.iids_max)
+        stream_dedup_clear(stream, &dedup);
+    stream_dedup_put(stream, &dedup);
+    reply_ok(call);
 }
 
 /* ---- XSETID ---- */
@@ -433,9 +541,12 @@ const struct command commands_stream_write[] = {
         "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream",
         .variant = ACKNOWLEDGES},
     {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
-        "key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field "
-        "value]...",
+        "key [NOMKSTREAM] [IDMPAUTO producer|IDMP producer iid] "
+        "[(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field value]...",
         "5.0.0", "O(log N)", "Append an entry to a stream"},
+    {"xcfgset", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xcfgset,
+        "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "8.6.0", "O(log N)",
+        "Set how long, and how many, idempotent ids of producers a stream remembers"},
     {"xdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
         run_xdel, "key id...", "5.0.0", "O(log N) for each id", "Delete entries from a stream"},
     {"xdelex", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),

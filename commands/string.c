@@ -2,7 +2,7 @@
 #include "commands/expiry.h"
 #include "commands/families.h"
 #include "commands/increment.h"
-#include "commands/refuse.h"
+#include "exec/call/refuse.h"
 #include "modules/leaderless/commands.h"
 
 /* Strings. Every command that changes a value looks it up in the pending view, computes the whole new

@@ -305,12 +305,14 @@ struct node_stay_terms {
     bool notices_loss; /* or any change is, also one that leaves no such key */
     struct bytes
         group; /* if there is nothing for one of it, there is nothing for the others; empty: none */
+    uint64_t variant; /* what `group` says holds only among requests where this is equal */
+    int64_t retry_ms; /* it is evaluated again after this time, whatever is written; 0: never */
     uint64_t arrival; /* those of one key are evaluated in the order of this */
     struct bytes reply_key; /* in ONCE_BUCKET: a write of this key wakes it too; empty: none */
 };
 /* Last in an evaluation that returns true, and has found nothing: the request is not answered, but evaluated again
  * behind each transaction that writes one of the keys. The first time `reply` is its body from now on, and its origin
- * is told when `ticket` is done; later both are ignored, as are the terms. ERR_NOMEM. */
+ * is told when `ticket` is done; later both are ignored, as are all terms but `retry_ms`. ERR_NOMEM. */
 enum err node_stay(struct node *node, struct node_execution *execution,
     const struct node_stay_terms *terms) MUST_CHECK;
 /* Evaluates those whose keys were written, as far as there is room and the turn has time. The node does so around
@@ -423,6 +425,7 @@ enum {
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
     LEVEL_REGROUP = 6, /* buckets with keys are gathered and spread */
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
+    LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
 };
 /* This node's own number. */
 uint16_t node_number(const struct node *node);

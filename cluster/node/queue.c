@@ -18,13 +18,16 @@ enum {
 
 struct key_queue {
     struct table_link by_key;
-    struct list_link ready, of_loss;
+    struct list_link ready, of_loss, timed;
     struct list places;
     struct list_link *next; /* of the places, during a pass; NULL: it has come to the end */
     bool passing;
     bool written; /* since the pass began */
     bool unsorted;
+    bool mixed; /* it has had places of another `variant`, so all have their turn */
     bool notices_loss;
+    uint64_t variant;
+    uint64_t due_ms; /* if it is `timed` */
     uint8_t type;
     uint16_t bucket;
     size_t key_size, group_size;
@@ -65,6 +68,7 @@ static struct key_queue *queue_of(
     struct key_queue *queue = malloc(sizeof *queue + key.size + group.size);
     if (queue == NULL) return NULL;
     *queue = (struct key_queue){.notices_loss = terms->notices_loss,
+        .variant = terms->variant,
         .type = terms->type,
         .bucket = terms->bucket,
         .key_size = key.size,
@@ -88,6 +92,7 @@ bool queue_enter(struct key_queues *queues, const struct node_stay_terms *terms,
     const struct queue_place *last = place_of(queue->places.last);
     if (last != NULL && last->stay == place->stay) return true;
     if (last != NULL && last->arrival > place->arrival) queue->unsorted = true;
+    if (terms->variant != queue->variant) queue->mixed = true;
     place->queue = queue;
     list_append(&queue->places, &place->link);
     return true;
@@ -104,6 +109,7 @@ void queue_leave(struct key_queues *queues, struct queue_place *place)
     table_remove(&queues->by_key, &queue->by_key);
     list_remove(&queue->ready);
     list_remove(&queue->of_loss);
+    list_remove(&queue->timed);
     free(queue);
 }
 
@@ -136,6 +142,23 @@ void queues_note_clear(struct key_queues *queues)
 {
     LIST_EACH (&queues->of_loss, struct key_queue, of_loss, queue)
         make_ready(queues, queue);
+}
+
+void queue_wake_at(struct key_queues *queues, const struct queue_place *place, uint64_t due_ms)
+{
+    struct key_queue *queue = place->queue;
+    if (queue == NULL || (list_is_linked(&queue->timed) && queue->due_ms <= due_ms)) return;
+    queue->due_ms = due_ms;
+    if (!list_is_linked(&queue->timed)) list_append(&queues->timed, &queue->timed);
+}
+
+void queues_note_time(struct key_queues *queues, uint64_t now_ms)
+{
+    LIST_EACH (&queues->timed, struct key_queue, timed, queue) {
+        if (queue->due_ms > now_ms) continue;
+        list_remove(&queue->timed);
+        make_ready(queues, queue);
+    }
 }
 
 static int by_arrival(const void *a, const void *b)
@@ -193,5 +216,6 @@ struct queue_place *queues_next(struct key_queues *queues, struct node *node)
 void queue_pass(struct queue_place *place)
 {
     ASSERT(place->queue->next == &place->link);
-    place->queue->next = place->queue->group_size > 0 ? NULL : place->link.next;
+    bool alike = place->queue->group_size > 0 && !place->queue->mixed;
+    place->queue->next = alike ? NULL : place->link.next;
 }

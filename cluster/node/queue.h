@@ -24,6 +24,7 @@ struct key_queues {
     struct table by_key;
     struct list ready;
     struct list of_loss; /* those that notice that a key is lost */
+    struct list timed; /* those that become ready at a time */
     uint64_t seed;
 };
 
@@ -37,6 +38,9 @@ bool queues_have_key(const struct key_queues *queues, uint16_t bucket, struct by
 /* The key was put or deleted; some bucket was cleared. */
 void queues_note_key(struct key_queues *queues, uint16_t bucket, struct bytes key);
 void queues_note_clear(struct key_queues *queues);
+/* The place's queue becomes ready at this time, unless it has an earlier one. */
+void queue_wake_at(struct key_queues *queues, const struct queue_place *place, uint64_t due_ms);
+void queues_note_time(struct key_queues *queues, uint64_t now_ms);
 
 /* Returns whose turn it is, as the pending view has the keys: the same one until it leaves, or passes. NULL: nobody's.
  */

@@ -153,6 +153,9 @@ enum err node_stay(
     if (execution->stay == NULL && stay_range_of(node, execution->range) != NULL)
         execution->stay = stay_new(node, terms);
     execution->stays = execution->stay != NULL;
+    uint64_t due_ms = (uint64_t)node->now_ms + (uint64_t)terms->retry_ms;
+    for (uint32_t i = 0; execution->stays && terms->retry_ms != 0 && i < terms->key_count; i++)
+        queue_wake_at(&node->stays.queues, &execution->stay->places[i], due_ms);
     return execution->stays ? OK : ERR_NOMEM;
 }
 
@@ -278,6 +281,7 @@ void stays_tick(struct node *node)
 {
     struct node_stays *stays = &node->stays;
     if (stays->count == 0) return;
+    queues_note_time(&stays->queues, (uint64_t)node->now_ms);
     bool all = node->host.now_ns >= stays->look_ns || node_table_version(node) != stays->table_seen;
     if (all) stays->look_ns = node->host.now_ns + (uint64_t)LOOK_MS * 1000000;
     stays->table_seen = node_table_version(node);

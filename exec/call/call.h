@@ -39,7 +39,7 @@ struct call {
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     enum node_view view;
     bool in_exec;
-    bool in_script; /* then in_exec as well; a command that would have to wait is refused */
+    bool in_script; /* then in_exec as well */
     bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
     bool read_pending; /* a pending record may have been read: the answer waits for its ticket */
     bool abort; /* there is no room, which was answered: the transaction is to be aborted */

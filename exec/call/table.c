@@ -290,7 +290,7 @@ bool key_spec_apply(
     if (spec->search == SEARCH_COUNTED) {
         int64_t count;
         if (spec->first >= argc || !bytes_integer(argv[spec->first], &count)) return false;
-        if (count < 1 || count >= (int64_t)argc - spec->first) return false;
+        if (count < 1 || count > (argc - spec->first - 1) / spec->step) return false;
         run_out->first++;
         run_out->count = (uint32_t)count;
         return true;

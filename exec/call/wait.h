@@ -18,6 +18,8 @@ struct wait_terms {
     bool notices_loss; /* and when one is deleted, has expired, or has another type */
     /* Of arguments; may be empty. When one of a group waits on, others of it that wait for the same key are not run. */
     struct bytes group;
+    uint64_t variant; /* what `group` says holds only among commands where this is equal */
+    int64_t retry_ms; /* it is run again after this time, even if no key is written; 0: never */
     int64_t timeout_ms; /* 0: for ever */
 };
 

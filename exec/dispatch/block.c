@@ -87,6 +87,8 @@ void block_stay(struct op_host *host, struct node_execution *execution, struct b
         .type = wait->terms.type,
         .notices_loss = wait->terms.notices_loss,
         .group = wait->terms.group,
+        .variant = wait->terms.variant,
+        .retry_ms = wait->terms.retry_ms,
         .arrival = head.arrival,
         .reply_key = bytes_of(wait->reply_key, wait->reply_key_size)};
     if (!reply->failed && node_stay(host->node, execution, &terms) == OK) return;

@@ -89,6 +89,7 @@ script_test(keyspace_events.py LABELS long)
 script_test(payloads.py LABELS quick)
 script_test(streams.py ARGS test_on_one_node LABELS quick)
 script_test(streams.py NAME streams_all ARGS test_limits test_other_modes test_waiting_through_each_node
+  test_claims_among_many_pending_entries test_idempotent_ids_expire test_iids_and_releases_outlive_leaders
   test_each_entry_is_delivered_once_while_leaders_die LABELS "cluster;long")
 script_test(recorded.py ARGS test_the_first_two_on_one_node LABELS quick)
 script_test(recorded.py NAME recorded_all ARGS test_the_others_on_one_node test_all_through_each_of_three_nodes LABELS "cluster;long")

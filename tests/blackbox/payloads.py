@@ -46,6 +46,7 @@ ENTRIES = [["XADD", "k", "%d-%d" % (i * i * 10**12 + 1, 2**64 - 1 - i if i % 3 e
 GROUPS = [["XGROUP", "CREATE", "k", 7, 0], ["XGROUP", "CREATE", "k", "unread", "$"],
           ["XREADGROUP", "GROUP", 7, "a", "COUNT", 9, "STREAMS", "k", ">"], ["XCLAIM", "k", 7, "", 0, "1-0", "RETRYCOUNT", 70000],
           ["XDEL", "k", "1-0", "9000000000001-3"], ["XGROUP", "CREATECONSUMER", "k", 7, 8]]
+OF_REDIS_8 = ("released stream", "idempotent stream")
 SAMPLES = {
     **{"string%d" % i: [["SET", "k", value]] for i, value in enumerate(["", -128, 128, -32769, 2**31, "text", "abc" * 9000])},
     "noise": [["SET", "k", random.Random(1).randbytes(1100) * 2 + b"\0" * 300]],
@@ -61,6 +62,9 @@ SAMPLES = {
     "stream": ENTRIES,
     "empty stream": [["XADD", "k", "MAXLEN", 0, 5, "f", "v"], ["XGROUP", "CREATE", "k", "g", 0]],
     "active stream": ENTRIES[:20] + GROUPS,
+    "released stream": ENTRIES[:20] + GROUPS + [["XNACK", "k", 7, "FATAL", "IDS", 3, *[ENTRIES[i][2] for i in (5, 2, 4)]]],
+    "idempotent stream": [["XADD", "k", LATER, "f", "v"], ["XCFGSET", "k", "IDMP-MAXSIZE", 2]] +
+                         [["XADD", "k", "IDMP", producer, iid, "*", "f", "v"] for producer in (7, "p") for iid in (1, 2, "i" * 300, 2)],
     "expiring": [["HSET", "k", *pairs(SHORT, [1])], *EXPIRIES],
     "long expiring": [["HSET", "k", *pairs(LONG, [1])], *EXPIRIES],
 }
@@ -139,7 +143,20 @@ def stream(entries=(0, 1), state=b"\2\2\0", pending=(1,), owned=((1,),), groups=
     return b"\x0f\1" + string(raw_id(1)) + listpack(*node) + state + length(groups) + group * groups
 
 
+def stream_of_redis_8(released=(1,), dedup=b"\1\1\1\1p\1\1i\1\0\1\0"):
+    """Entry 1 is pending for no consumer."""
+    entries = stream(state=b"\2\2\0\1\0\0\0\2", groups=0)[1:-1]
+    group = b"\1g\1\0\1\1" + raw_id(1) + bytes(8) + b"\1\0" + length(len(released)) + b"".join(map(raw_id, released))
+    return b"\x1b" + entries + b"\1" + group + dedup
+
+
 NOT_VALUES = {
+    "neither owned nor released": stream_of_redis_8(released=()),
+    "released twice": stream_of_redis_8(released=(1, 1)),
+    "released, but not pending": stream_of_redis_8(released=(1, 2)),
+    "iids that last no time": stream_of_redis_8(dedup=b"\0\1\0\0\0"),
+    "no room for iids": stream_of_redis_8(dedup=b"\1\0\0\0\0"),
+    "2^63 producers": stream_of_redis_8(dedup=b"\1\1\x81\x80" + bytes(7)),
     "an entry twice": stream(entries=(1, 1)),
     "fewer entries than a node says": stream(entries=(0,), state=b"\1\2\0"),
     "more entries than a node says": stream(entries=(0, 1, 2), state=b"\2\3\0"),
@@ -191,7 +208,7 @@ def content(client, expiries=False):
     if kind == "stream":
         groups = [group[:10] for group in client.must("XINFO", "GROUPS", "k")]
         pending = [[each[:2] + each[3:] for each in client.must("XPENDING", "k", group[1], "-", "+", 99)] for group in groups]
-        return kind, client.must("XRANGE", "k", "-", "+"), client.must("XINFO", "STREAM", "k")[6:14], groups, pending
+        return kind, client.must("XRANGE", "k", "-", "+"), client.must("XINFO", "STREAM", "k")[6:-6], groups, pending
     if kind == "set":
         return kind, sorted(client.must("SMEMBERS", "k"))
     return kind, client.must("LRANGE", "k", 0, -1) if kind == "list" else client.must("GET", "k")
@@ -232,7 +249,7 @@ def test_what_redis_and_valkey_have_written_is_read():
             check(restored(client, ours, True) == expected[name], "our own", name)
             disputed = b"\xf0" + struct.pack("<I", 16378) in ours  # a listpack entry that Redis 7 would misread
             version = 80 if "expiring" in name or disputed else 11 if "active" in name else 10 if "stream" in name else 9
-            check(ours[-10] == version, "the version", name)
+            check(ours[-10] == (14 if name in OF_REDIS_8 else version), "the version", name)
         for server, name, payload in recorded():
             check(restored(client, payload, True) == expected[name], server, name)
             forms.add(payload[0])
@@ -253,7 +270,7 @@ def test_old_forms_are_read_and_the_installed_redis_reads_ours():
             dumps.append((sealed(body, 6), content(client)))
             check(restored(client, dumps[-1][0]) == dumps[-1][1], body[:20])
         for name, commands in SAMPLES.items():
-            if "expiring" not in name and "active" not in name and make(client, commands):
+            if "expiring" not in name and "active" not in name and name not in OF_REDIS_8 and make(client, commands):
                 if name == "stream":  # an entry of a listpack with 16,383 bytes: Redis 7.0 and newer ones do not read each other's
                     client.must("XDEL", "k", *[entry[2] for entry in ENTRIES if len(str(entry[-1])) == 16378])
                 dumps.append((client.must("DUMP", "k"), content(client)))
@@ -290,6 +307,9 @@ def test_what_is_no_payload_changes_nothing():
         client.must("RESTORE", "whole", 0, sealed(stream()))
         check(client.must("XPENDING", "whole", "g") == [1, b"1-0", b"1-0", [[b"0", b"1"]]] and client.must("DEL", "whole"))
         check(all(restore(sealed(stream()[:size])) == BAD for size in range(len(stream()))), "a stream that is cut off")
+        client.must("RESTORE", "whole", 0, sealed(stream_of_redis_8()))
+        check(client.must("XPENDING", "whole", "g") == [1, b"1-0", b"1-0", []] and client.must("DEL", "whole"))
+        check(all(restore(sealed(stream_of_redis_8()[:-cut])) == BAD for cut in range(1, 40)), "the same of Redis 8")
         check("(16777216 bytes)" in str(restore(sealed(b"\0" + repeated(2**24 + 1)))))
         check("(8388608 bytes)" in str(restore(sealed(b"\1\2\1a" + repeated(2**23 + 1)))))
         check(client.must("GET", "k") == b"before" and client.must("DBSIZE") == 1)

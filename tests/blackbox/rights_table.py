@@ -36,7 +36,7 @@ geosearchstore W R frommember v byradius 1 m
 xlen E|xrange R - +|xrevrange R + -|xgroup create W g 0|xgroup createconsumer W g c|xgroup delconsumer W g c|xgroup destroy W g
 xgroup setid W g 0|xinfo consumers R g|xinfo groups R|xinfo stream R|xack W g 1-1|xautoclaim RW g c 0 0|xclaim RW g c 0 1-1
 xpending R g|xread count 1 streams R R 0 0|xreadgroup group streams c streams RW RW > >|xackdel W g ids 1 1-1|xadd W * f v
-xdel W 1-1|xdelex W ids 1 1-1|xsetid W 1-1|xtrim W maxlen 1
+xdel W 1-1|xdelex W ids 1 1-1|xsetid W 1-1|xtrim W maxlen 1|xnack W g fail ids 1 1-1|xcfgset W idmp-maxsize 1
 eval return(1) 2 RW RW|eval_ro return(1) 2 R R|evalsha x 1 RW|evalsha_ro x 1 R|fcall x 1 RW|fcall_ro x 1 R
 job run x keys 2 RW RW|job submit x keys 2 RW RW|job read x keys 2 R R
 own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence 1 get R|duramen.once x 1 getdel RW

@@ -4,6 +4,7 @@
 import os
 import sys
 import threading
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, answered  # noqa: E402
@@ -136,6 +137,52 @@ def check_references_to_deleted_entries(client):
         same([id_of(pending[0])[0] for pending in client.must("XPENDING", "r", "g", "-", "+", 10)], left)
 
 
+def claim(key, idle_ms, *options, consumer="c"):
+    return ("XREADGROUP", "GROUP", "g", consumer, "CLAIM", idle_ms, *options, "STREAMS", key, ">")
+
+
+def claimed(reply):
+    """The ids, and how often each was delivered before."""
+    return [(id_of(entry[0])[0], entry[3]) for entry in reply[0][1]]
+
+
+def check_blocked_claims(node, client):
+    """No write wakes the second client. It does not wait behind the first, who asks for a longer idle time."""
+    client.pipeline([("DEL", "jobs"), ("XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM")])
+    with node.client() as plain, node.client() as patient, node.client() as eager, node.client() as observer:
+        plain.send("XREADGROUP", "GROUP", "g", "plain", "BLOCK", 0, "STREAMS", "jobs", ">")
+        wait_blocked(observer, 1)
+        patient.send(*claim("jobs", 3600000, "COUNT", 5, "NOACK", "BLOCK", 0, consumer="patient"))
+        wait_blocked(observer, 2)
+        eager.send(*claim("jobs", 200, "BLOCK", 0))
+        wait_blocked(observer, 3)
+        client.must("XADD", "jobs", 1, "f", "v")
+        same(plain.read(), [[b"jobs", [[b"1-0", [b"f", b"v"]]]]])
+        reply = eager.read()
+        check(claimed(reply) == [(1, 1)] and reply[0][1][0][2] >= 200, reply)
+        same(client.must("XNACK", "jobs", "g", "SILENT", "IDS", 1, 1), 1)
+        same(claimed(patient.read()), [(1, 1)])
+
+
+def check_order_of_releases_is_dumped(client):
+    client.pipeline([("XADD", "order", i, "f", "v") for i in (1, 2, 3)] + [("XGROUP", "CREATE", "order", "g", "$")])
+    client.must("XNACK", "order", "g", "FAIL", "IDS", 3, 2, 3, 1, "FORCE")
+    client.must("RESTORE", "order", 0, client.must("DUMP", "order"), "REPLACE")
+    same(claimed(client.must(*claim("order", 3600000))), [(2, 0), (3, 0), (1, 0)])
+
+
+def check_ids_that_are_given_out_again(client):
+    def add(iid):
+        return client.must("XADD", "again", "IDMP", "p", iid, "MAXLEN", 0, "*", "f", "v")
+
+    client.must("XADD", "again", "MAXLEN", 0, 9000000000000, "f", "v")
+    client.must("XCFGSET", "again", "IDMP-MAXSIZE", 2)
+    first = add(1)
+    client.must("XSETID", "again", 9000000000000)
+    same(add(2), first)
+    check(len({add(3), add(4), add(1), add(2), first}) == 5, "both iids of the id have made room")
+
+
 def test_on_one_node():
     with Node() as node, node.client() as client:
         check_times(client)
@@ -147,6 +194,9 @@ def test_on_one_node():
         check_references_to_deleted_entries(client)
         check_events(node, client)
         check_each_group_is_served(node, client)
+        check_blocked_claims(node, client)
+        check_order_of_releases_is_dumped(client)
+        check_ids_that_are_given_out_again(client)
 
 
 def test_limits():
@@ -169,20 +219,100 @@ def test_limits():
         eventually(lambda: b"\nduramen_collection_parts 3\n" in node.http("GET", "/metrics")[2], what="all else is swept")
 
 
+def test_claims_among_many_pending_entries():
+    with Node() as node, node.client() as client:
+        client.pipeline([("MULTI",)] + [("XADD", "s", i + 1, "f", "v") for i in range(35000)] + [("EXEC",)])
+        client.must("XGROUP", "CREATE", "s", "g", 0)
+        same(len(client.must("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")[0][1]), 35000)
+        client.must("XCLAIM", "s", "g", "c", 0, 34000, "IDLE", 7200000)
+        # each of these sorts 10,000 entries into the claim queue, and does not block before that is complete
+        same(client.pipeline([claim("s", 3600000, "BLOCK", 0)] * 3), [None] * 3)
+        same(claimed(client.must(*claim("s", 3600000, "BLOCK", 0))), [(34000, 2)])
+        client.must("XTRIM", "s", "MINID", 25001)
+        # deleted entries are passed over once
+        same(client.pipeline([claim("s", 0, "COUNT", 1, "BLOCK", 0)] * 2), [None] * 2)
+        same(claimed(client.must(*claim("s", 0, "COUNT", 1))), [(25001, 1)])
+        same(sorted(id for id, _ in claimed(client.must(*claim("s", 0, consumer="d")))), list(range(25001, 35001)))
+        same([client.must("XGROUP", "DELCONSUMER", "s", "g", name) for name in "cd"], [25000, 10000])
+        client.must("XTRIM", "s", "MAXLEN", 0)
+        check(client.must("MEMORY", "USAGE", "s") < 1000, "the claim queue is empty too")
+
+
+def test_idempotent_ids_expire():
+    with Node() as node, node.client() as client:
+        def add(producer):
+            return ("XADD", "s", "IDMPAUTO", producer, "MAXLEN", 0, "*", "f", "v")
+
+        def tracked():
+            info = fields(client.must("XINFO", "STREAM", "s"))
+            return info[b"pids-tracked"], info[b"iids-tracked"]
+
+        client.must("XADD", "s", "*", "f", "v")
+        client.must("XCFGSET", "s", "IDMP-DURATION", 1)
+        began = time.monotonic()
+        ids = client.pipeline([("MULTI",)] + [add(i) for i in range(1000)] + [add(0), ("EXEC",)])[-1]
+        check(len(set(ids)) == 1000 and ids[0] == ids[-1] and client.must("MEMORY", "USAGE", "s") > 30000)
+        eventually(lambda: tracked() == (0, 0))
+        check(time.monotonic() - began > 0.99)
+        again = client.pipeline([add(i) for i in range(999, 869, -1)])
+        check(len(set(ids + again)) == 1130, "expired ones are added again")
+        check(client.must("MEMORY", "USAGE", "s") < 15000, "and the others are removed")
+
+
+def test_iids_and_releases_outlive_leaders():
+    with Cluster(3, ranges=4) as cluster:
+        keys = ["stream %d" % i for i in range(8)]
+
+        def add_all(client):
+            options = ("IDMP", "p", 1), ("IDMPAUTO", "q")
+            return [answered(client, "XADD", key, *option, "*", "f", "v") for key in keys for option in options]
+
+        client = cluster.client()
+        ids = add_all(client)
+        waiting = [cluster.client() for _ in keys]
+        for key, waiter in zip(keys, waiting):
+            client.must("XGROUP", "CREATE", key, "g", 0)
+            client.must(*claim(key, 0, "COUNT", 1))
+            client.must("XREADGROUP", "GROUP", "g", "c", "STREAMS", key, ">")
+            waiter.send(*claim(key, 1500, "COUNT", 1, "BLOCK", 0))
+        wait_blocked(client, len(keys))
+        cluster[1].kill9()
+        same(add_all(client), ids)
+        same([waiter.read()[0][1][0][0] for waiter in waiting], ids[::2])
+        for key, id in zip(keys, ids[1::2]):
+            same(answered(client, "XNACK", key, "g", "FATAL", "IDS", 1, id), 1)
+        cluster[0].kill9()
+        cluster[2].kill9()
+        for node in cluster:
+            node.start()
+        cluster.settle()
+        client = cluster.client(1)
+        same(add_all(client), ids)
+        for key, id in zip(keys, ids[1::2]):
+            (entry,) = answered(client, *claim(key, 3600000))[0][1]
+            same([entry[0], entry[3], client.must("XLEN", key)], [id, 2**63 - 1, 2])
+
+
 def test_other_modes():
     with Cluster(3, ranges=4) as cluster:
         for mode in ("directory", "quorum", "gossip"):
             cluster.client().must("BUCKET", "CREATE", mode, "MODE", mode)
         for mode in ("quorum", "gossip"):
             client = cluster[1].enter(mode)
-            for command in ("XADD s * f v", "XLEN s", "XREAD STREAMS s 0", "XREAD BLOCK 0 STREAMS s $", "XGROUP CREATE s g 0 MKSTREAM"):
+            for command in ("XADD s * f v", "XLEN s", "XREAD STREAMS s 0", "XREAD BLOCK 0 STREAMS s $", "XGROUP CREATE s g 0 MKSTREAM",
+                            "XADD s IDMPAUTO p * f v", "XCFGSET s IDMP-MAXSIZE 1", "XNACK s g FAIL IDS 1 1",
+                            "XREADGROUP GROUP g c CLAIM 0 STREAMS s >", "SET s v IFNE w", "DELIFEQ s v", "DELEX s", "MSETEX 1 s v NX"):
                 refused(client.cmd(*command.split()), "NOTINMODE")
+            same(client.pipeline([("MSETEX", 2, "a", "", "b", "", "EX", 100), ("DIGEST", "b")]), [1, b"2d06800538d394c2"])
         clients = [node.enter("directory") for node in cluster]
         clients[0].must("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
         for turn in range(1, 7):
             clients[turn % 3].must("XADD", "s", turn, "f", "x" * 1000)
             got = clients[turn % 2].must("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
             same(got, [[b"s", [[b"%d-0" % turn, [b"f", b"x" * 1000]]]]])
+        same(clients[1].must("XNACK", "s", "g", "FAIL", "IDS", 1, 3), 1)
+        same(claimed(clients[2].must(*claim("s", 3600000))), [(3, 1)])
+        same(len({client.must("XADD", "s", "IDMP", "p", 1, "*", "f", "v") for client in clients}), 1)
         refused(clients[0].cmd("XADD", "s", "*", "f", "x" * 65536), "directory bucket")
         refused(clients[0].cmd("XREAD", "BLOCK", 0, "STREAMS", "s", "$"), "NOTINMODE")
 
@@ -210,6 +340,7 @@ def test_waiting_through_each_node():
                     wait_blocked(observer, 1)
                     first.must(*change)
                     refused(worker.read(), error)
+            check_blocked_claims(node, first)
 
 
 def test_each_entry_is_delivered_once_while_leaders_die():

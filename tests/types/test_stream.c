@@ -193,7 +193,10 @@ static void change_consumer(struct model *model, struct collection *stream,
     }
     for (uint32_t place = first; kind > 0 && place < first + 3 * batch && place < ENTRIES;
          place++) {
-        struct stream_pending pending = {id_at(place), consumer.number, place, owner};
+        struct stream_pending pending = {.id = id_at(place),
+            .consumer = consumer.number,
+            .delivered_ms = place,
+            .deliveries = owner};
         if (kind > 10) stream_pending_put(stream, group, &pending);
         ASSERT(kind > 10 ||
             stream_pending_remove(stream, group, pending.id) == (wanted->owners[place] != NOBODY));
@@ -351,7 +354,10 @@ static void deliver(struct collection *stream, uint64_t place, struct bytes name
     consumer.seen_ms = consumer.active_ms = (int64_t)group.last.ms;
     stream_consumer_put(stream, group.number, &consumer);
     stream_pending_put(stream, group.number,
-        &(struct stream_pending){group.last, consumer.number, consumer.seen_ms, 1});
+        &(struct stream_pending){.id = group.last,
+            .consumer = consumer.number,
+            .delivered_ms = consumer.seen_ms,
+            .deliveries = 1});
 }
 
 Test(stream_cost, a_queue_at_a_steady_rate_writes_little_and_does_not_grow)

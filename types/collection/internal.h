@@ -176,7 +176,7 @@ enum { BY_MEMBER, BY_RANK, TREES };
 
 struct stream_head {
     struct stream_state state;
-    uint64_t numbers; /* the highest of a group or a consumer so far */
+    uint64_t numbers; /* the highest of a group, consumer, producer or release so far */
     bool exists;
 };
 

@@ -106,6 +106,8 @@ struct stream_group {
     uint64_t number;
     struct stream_id last; /* that was delivered */
     int64_t read; /* how many of all entries ever added come up to `last`; or STREAM_READ_UNKNOWN */
+    /* The pending entries below this id were put into the claim queue. Zero: the group has no such queue. */
+    struct stream_id queued_end;
 };
 
 uint64_t stream_group_count(struct collection *stream);
@@ -148,15 +150,21 @@ void stream_consumer_put(
 void stream_consumer_remove(
     struct collection *stream, uint64_t group, const struct stream_consumer *consumer);
 
-/* ---- pending entries ---- */
+/* ---- pending entries ----
+ *
+ * A *released* entry is pending for no consumer. A group's *claim queue* has the pending entries that are `queued`:
+ * first the released ones in the order of their release, then the others by the time of their delivery. It costs a
+ * record for each, so a group has it only once a client has asked for that order. */
 
-enum { STREAM_ANY_CONSUMER = 0 };
+enum { STREAM_ANY_CONSUMER = 0, STREAM_NO_CONSUMER = 0 };
 
 struct stream_pending {
     struct stream_id id;
-    uint64_t consumer;
-    int64_t delivered_ms; /* the last time */
+    uint64_t consumer; /* STREAM_NO_CONSUMER: it is released */
+    int64_t delivered_ms; /* the last time; 0 if it is released */
     uint64_t deliveries;
+    uint64_t release_number; /* rises with each stream_pending_release() */
+    bool queued; /* a new one must be, if its group has a claim queue */
 };
 
 /* These two are about those of one consumer, or of STREAM_ANY_CONSUMER. The second is like stream_take(). */
@@ -170,5 +178,63 @@ void stream_pending_put(
     struct collection *stream, uint64_t group, const struct stream_pending *pending);
 /* False: it is not there. */
 bool stream_pending_remove(struct collection *stream, uint64_t group, struct stream_id id);
+/* Puts it as the group's last released entry. */
+void stream_pending_release(
+    struct collection *stream, uint64_t group, struct stream_pending *pending);
+uint64_t stream_released_count(struct collection *stream, uint64_t group);
+/* Replaces *pending with the next one of the claim queue; `{.queued = true}` is before the first. From `{0}` on, the
+ * released entries that are not queued come before those. False: there is none. */
+bool stream_queue_next(struct collection *stream, uint64_t group, struct stream_pending *pending);
+
+/* ---- deduplication ----
+ *
+ * A *producer* gives each entry an idempotent id (*iid*), and the stream remembers which entry it has added for it.
+ * An iid expires `duration_s` after the time in that entry's id. Expired ones are removed a few at a time by
+ * stream_dedup_add(). */
+
+enum {
+    DEDUP_DURATION_USUAL_S = 100,
+    DEDUP_DURATION_MAX_S = 86400,
+    DEDUP_IIDS_USUAL = 100,
+    DEDUP_IIDS_MAX = 10000,
+    DEDUP_DIGEST_SIZE = 16,
+};
+
+struct stream_dedup {
+    uint64_t number; /* as a group's; 0: the stream has never used deduplication */
+    uint64_t duration_s;
+    uint64_t iids_max; /* of each producer; the oldest makes room */
+    uint64_t added, duplicates; /* statistics */
+};
+
+struct stream_producer {
+    struct bytes name;
+    uint64_t number;
+    uint64_t iid_count; /* with expired ones */
+};
+
+/* Returns the stored settings, or the usual ones. */
+struct stream_dedup stream_dedup_get(struct collection *stream);
+void stream_dedup_put(struct collection *stream, struct stream_dedup *dedup);
+/* Forgets all iids; the cost does not grow with their number. */
+void stream_dedup_clear(struct collection *stream, const struct stream_dedup *dedup);
+/* False: the iid is unknown, or has expired. */
+bool stream_dedup_find(struct collection *stream, const struct stream_dedup *dedup,
+    struct bytes producer, struct bytes iid, struct stream_id *id_out);
+/* `dedup` has been put. */
+void stream_dedup_add(struct collection *stream, const struct stream_dedup *dedup,
+    struct bytes producer, struct bytes iid, struct stream_id id);
+/* Writes an iid for these fields and values that does not depend on the order of the pairs. */
+void stream_dedup_digest(
+    uint64_t count, const struct bytes *strings, uint8_t digest_out[DEDUP_DIGEST_SIZE]);
+/* Counts the iids that have not expired. */
+uint64_t stream_iid_count(struct collection *stream, const struct stream_dedup *dedup);
+/* As stream_take(), among the iids of one producer, with expired ones. */
+bool stream_iid_take(struct collection *stream, const struct stream_dedup *dedup, uint64_t producer,
+    struct stream_span *span, struct bytes *iid_out, struct stream_id *id_out);
+/* These two are as those for consumers. A producer exists until its last iid is removed. */
+uint64_t stream_producer_count(struct collection *stream, const struct stream_dedup *dedup);
+bool stream_producer_next(
+    struct collection *stream, const struct stream_dedup *dedup, struct stream_producer *producer);
 
 #endif

@@ -43,7 +43,7 @@ void stream_key_add_id(struct stream_key *key, struct stream_id id)
     stream_key_add(key, id.sequence);
 }
 
-static bool key_take(struct bytes *rest, uint64_t *number_out)
+bool stream_key_take(struct bytes *rest, uint64_t *number_out)
 {
     if (rest->size == 0) return false;
     size_t size = rest->at[0] <= KEY_LONG ? 0 : (size_t)rest->at[0] - KEY_LONG;
@@ -256,8 +256,8 @@ struct item *stream_record_take(struct collection *stream, int tree,
         !bytes_have_prefix(item->member, stream_key_bytes(prefix)))
         return NULL;
     struct bytes rest = bytes_skip(item->member, prefix->size);
-    bool sound =
-        item->whole && key_take(&rest, &id.ms) && key_take(&rest, &id.sequence) && rest.size == 0;
+    bool sound = item->whole && stream_key_take(&rest, &id.ms) &&
+        stream_key_take(&rest, &id.sequence) && rest.size == 0;
     if (!stream_expect(stream, sound) || !is_within(id, span)) return NULL;
     *id_out = id;
     *(back ? &span->last : &span->first) = id;

@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "base/hash.h"
 #include "types/collection/stream_internal.h"
 
 /* The groups of a stream are records of one tree. G and C are the numbers of a group and of a consumer:
@@ -6,16 +7,27 @@
  *   key                     value (varints)
  *   0 NAMES name            G
  *   G NAMES name            C
- *   G PENDING id            C, when it was delivered, how often
- *   G PROGRESS              last id, entries read + 1
+ *   G PENDING id            C, when it was delivered, how often; if released or queued: R, whether it is queued
+ *   G PROGRESS              last id, entries read + 1; with a claim queue: queued_end
  *   G CONSUMERS C           seen, active + 1; then the name
  *   G CONSUMERS C id        nothing: it is pending for this consumer
+ *   G RELEASED R id         nothing: it was released with the number R, and is not queued
+ *   G QUEUED_RELEASED R id  nothing: the same, and it is queued
+ *   G QUEUED time id        nothing: it was delivered then, and is queued
  *
  * All that a group has is one run of keys. What a read changes is in two places: the newest pending entries are next to
- * the group's progress, and a consumer is next to its own. */
+ * the group's progress, and a consumer is next to its own.
+ *
+ * Deduplication is stored like a group D without a name, whose consumers are the producers P:
+ *
+ *   0 PROGRESS              D, duration, iids of each producer, iids added, duplicates
+ *   D NAMES name            P
+ *   D PENDING id            P; then its name
+ *   D CONSUMERS P id        the iid
+ *   D IIDS P iid            id */
 
 enum { NO_GROUP = 0 };
-enum section { NAMES, PENDING, PROGRESS, CONSUMERS };
+enum section { NAMES, PENDING, PROGRESS, CONSUMERS, RELEASED, QUEUED_RELEASED, QUEUED, IIDS };
 
 static struct stream_key key_of(uint64_t group, enum section section)
 {
@@ -67,6 +79,16 @@ static bool read_numbers(struct collection *stream, struct item *item, size_t co
     return true;
 }
 
+/* Reads `count` numbers, and two more that may follow; `numbers_out` has zeros for these. */
+static bool read_extended(
+    struct collection *stream, struct item *item, size_t count, uint64_t *numbers_out)
+{
+    struct bytes tail = {0};
+    return read_numbers(stream, item, count, numbers_out, &tail) &&
+        (tail.size == 0 ||
+            stream_expect(stream, stream_numbers_take(&tail, 2, numbers_out + count)));
+}
+
 static void put(struct collection *stream, struct bytes key, struct bytes value)
 {
     if (stream_record_find(stream, GROUPS, key) != NULL) {
@@ -90,10 +112,10 @@ static struct bytes pack(struct collection *stream, size_t count, const uint64_t
 
 /* ---- names: of groups under NO_GROUP, of consumers under their group ---- */
 
-static struct bytes name_key(struct collection *stream, uint64_t group, struct bytes name)
+static struct bytes with_name(
+    struct collection *stream, struct stream_key prefix, struct bytes name)
 {
     struct work *work = stream->parts.work;
-    struct stream_key prefix = key_of(group, NAMES);
     uint8_t *at = work_spend(work, name.size / BYTES_PER_COPY_STEP)
         ? work_take(work, prefix.size + name.size)
         : NULL;
@@ -101,6 +123,11 @@ static struct bytes name_key(struct collection *stream, uint64_t group, struct b
     memcpy(at, prefix.at, prefix.size);
     if (name.size > 0) memcpy(at + prefix.size, name.at, name.size);
     return bytes_of(at, prefix.size + name.size);
+}
+
+static struct bytes name_key(struct collection *stream, uint64_t group, struct bytes name)
+{
+    return with_name(stream, key_of(group, NAMES), name);
 }
 
 /* These return the name's number; 0: there is none. */
@@ -159,12 +186,13 @@ static int64_t capped_read(const struct collection *stream, int64_t read)
 
 static bool read_progress(struct collection *stream, struct stream_group *group)
 {
-    uint64_t numbers[3] = {0};
+    uint64_t numbers[5] = {0};
     if (group->number == 0 ||
-        !read_numbers(stream, find(stream, key_of(group->number, PROGRESS)), 3, numbers, NULL))
+        !read_extended(stream, find(stream, key_of(group->number, PROGRESS)), 3, numbers))
         return false;
     group->last = (struct stream_id){numbers[0], numbers[1]};
     group->read = capped_read(stream, (int64_t)(numbers[2] - 1));
+    group->queued_end = (struct stream_id){numbers[3], numbers[4]};
     return true;
 }
 
@@ -188,17 +216,76 @@ bool stream_group_next(struct collection *stream, struct stream_group *group)
 void stream_group_put(struct collection *stream, struct stream_group *group)
 {
     group->read = capped_read(stream, group->read);
-    const uint64_t numbers[] = {group->last.ms, group->last.sequence, (uint64_t)group->read + 1};
+    const uint64_t numbers[] = {group->last.ms, group->last.sequence, (uint64_t)group->read + 1,
+        group->queued_end.ms, group->queued_end.sequence};
+    size_t count = stream_id_is_zero(group->queued_end) ? 3 : 5;
     if (group->number == 0) group->number = add_name(stream, NO_GROUP, group->name);
     struct stream_key key = key_of(group->number, PROGRESS);
-    put(stream, stream_key_bytes(&key), pack(stream, 3, numbers));
+    put(stream, stream_key_bytes(&key), pack(stream, count, numbers));
+}
+
+static void cut_group(struct collection *stream, uint64_t group)
+{
+    uint64_t first = rank_of(stream, key_of(group, NAMES));
+    stream_record_cut(stream, GROUPS, first, rank_of(stream, key_of(group + 1, NAMES)));
 }
 
 void stream_group_remove(struct collection *stream, const struct stream_group *group)
 {
     drop(stream, name_key(stream, NO_GROUP, group->name));
-    uint64_t first = rank_of(stream, key_of(group->number, NAMES));
-    stream_record_cut(stream, GROUPS, first, rank_of(stream, key_of(group->number + 1, NAMES)));
+    cut_group(stream, group->number);
+}
+
+/* ---- the order of released and queued entries ---- */
+
+static bool has_place(const struct stream_pending *pending)
+{
+    return pending->queued || pending->consumer == STREAM_NO_CONSUMER;
+}
+
+static struct stream_key place_key(uint64_t group, const struct stream_pending *pending)
+{
+    bool released = pending->consumer == STREAM_NO_CONSUMER;
+    uint64_t time_ms = pending->delivered_ms < 0 ? 0 : (uint64_t)pending->delivered_ms;
+    struct stream_key key = key_of(group,
+        !released             ? QUEUED
+            : pending->queued ? QUEUED_RELEASED
+                              : RELEASED);
+    stream_key_add(&key, released ? pending->release_number : time_ms);
+    return with_id(key, pending->id);
+}
+
+static void enqueue(struct collection *stream, uint64_t group, const struct stream_pending *pending)
+{
+    if (!has_place(pending)) return;
+    struct stream_key key = place_key(group, pending);
+    put(stream, stream_key_bytes(&key), bytes_of("", 0));
+}
+
+static void dequeue(struct collection *stream, uint64_t group, const struct stream_pending *pending)
+{
+    if (!has_place(pending)) return;
+    struct stream_key key = place_key(group, pending);
+    drop(stream, stream_key_bytes(&key));
+}
+
+uint64_t stream_released_count(struct collection *stream, uint64_t group)
+{
+    return count_between(stream, key_of(group, RELEASED), key_of(group, QUEUED));
+}
+
+bool stream_queue_next(struct collection *stream, uint64_t group, struct stream_pending *pending)
+{
+    struct stream_key key = place_key(group, pending);
+    uint64_t numbers[5] = {0};
+    const struct item *item = stream_record_from(stream, GROUPS, stream_key_bytes(&key), true);
+    if (item == NULL) return false;
+    struct bytes rest = item->member;
+    for (size_t i = 0; i < 5 && stream_key_take(&rest, &numbers[i]); i++)
+        continue;
+    if (numbers[0] != group) return false;
+    struct stream_id id = {numbers[3], numbers[4]};
+    return stream_expect(stream, stream_pending_find(stream, group, id, pending));
 }
 
 /* ---- consumers ---- */
@@ -251,10 +338,10 @@ void stream_consumer_remove(
 {
     struct stream_key own = consumer_key(group, consumer->number);
     struct stream_span span = STREAM_ALL;
-    struct stream_id id;
-    while (stream_record_take(stream, GROUPS, &own, &span, 0, &id) != NULL) {
-        struct stream_key key = with_id(key_of(group, PENDING), id);
-        drop(stream, stream_key_bytes(&key));
+    struct stream_pending pending;
+    while (stream_pending_take(stream, group, consumer->number, &span, 0, &pending)) {
+        stream_record_remove(stream, GROUPS);
+        dequeue(stream, group, &pending);
     }
     drop(stream, name_key(stream, group, consumer->name));
     uint64_t first = rank_of(stream, own);
@@ -275,12 +362,14 @@ uint64_t stream_pending_count(struct collection *stream, uint64_t group, uint64_
 static bool read_pending(struct collection *stream, struct item *item, struct stream_id id,
     struct stream_pending *pending_out)
 {
-    uint64_t numbers[3] = {0};
-    if (!read_numbers(stream, item, 3, numbers, NULL)) return false;
+    uint64_t numbers[5] = {0};
+    if (!read_extended(stream, item, 3, numbers)) return false;
     *pending_out = (struct stream_pending){.id = id,
         .consumer = numbers[0],
         .delivered_ms = (int64_t)numbers[1],
-        .deliveries = numbers[2]};
+        .deliveries = numbers[2],
+        .release_number = numbers[3],
+        .queued = numbers[4] != 0};
     return true;
 }
 
@@ -291,6 +380,7 @@ bool stream_pending_find(struct collection *stream, uint64_t group, struct strea
     return item != NULL && read_pending(stream, item, id, pending_out);
 }
 
+/* Leaves the cursor at the entry's PENDING record. */
 bool stream_pending_take(struct collection *stream, uint64_t group, uint64_t consumer,
     struct stream_span *span, uint32_t flags, struct stream_pending *pending_out)
 {
@@ -305,6 +395,7 @@ bool stream_pending_take(struct collection *stream, uint64_t group, uint64_t con
 
 static void disown(struct collection *stream, uint64_t group, const struct stream_pending *pending)
 {
+    if (pending->consumer == STREAM_NO_CONSUMER) return;
     struct stream_key key = with_id(consumer_key(group, pending->consumer), pending->id);
     drop(stream, stream_key_bytes(&key));
 }
@@ -312,17 +403,21 @@ static void disown(struct collection *stream, uint64_t group, const struct strea
 void stream_pending_put(
     struct collection *stream, uint64_t group, const struct stream_pending *pending)
 {
-    const uint64_t numbers[] = {
-        pending->consumer, (uint64_t)pending->delivered_ms, pending->deliveries};
+    const uint64_t numbers[] = {pending->consumer, (uint64_t)pending->delivered_ms,
+        pending->deliveries, pending->release_number, pending->queued};
+    struct bytes value = pack(stream, has_place(pending) ? 5 : 3, numbers);
     struct stream_key key = with_id(key_of(group, PENDING), pending->id);
-    struct stream_pending old;
+    struct stream_pending old = {.consumer = STREAM_NO_CONSUMER};
     if (stream_pending_find(stream, group, pending->id, &old)) {
-        stream_record_update(stream, GROUPS, pack(stream, 3, numbers));
-        if (old.consumer == pending->consumer) return;
-        disown(stream, group, &old);
+        stream_record_update(stream, GROUPS, value);
+        dequeue(stream, group, &old);
     } else {
-        stream_record_insert(stream, GROUPS, stream_key_bytes(&key), pack(stream, 3, numbers));
+        stream_record_insert(stream, GROUPS, stream_key_bytes(&key), value);
     }
+    enqueue(stream, group, pending);
+    if (old.consumer == pending->consumer) return;
+    disown(stream, group, &old);
+    if (pending->consumer == STREAM_NO_CONSUMER) return;
     key = with_id(consumer_key(group, pending->consumer), pending->id);
     put(stream, stream_key_bytes(&key), bytes_of("", 0));
 }
@@ -333,5 +428,167 @@ bool stream_pending_remove(struct collection *stream, uint64_t group, struct str
     if (!stream_pending_find(stream, group, id, &pending)) return false;
     stream_record_remove(stream, GROUPS);
     disown(stream, group, &pending);
+    dequeue(stream, group, &pending);
+    return true;
+}
+
+void stream_pending_release(
+    struct collection *stream, uint64_t group, struct stream_pending *pending)
+{
+    pending->consumer = STREAM_NO_CONSUMER;
+    pending->delivered_ms = 0;
+    pending->release_number = ++stream->stream.numbers;
+    stream_pending_put(stream, group, pending);
+}
+
+/* ---- deduplication ---- */
+
+struct stream_dedup stream_dedup_get(struct collection *stream)
+{
+    uint64_t numbers[5] = {0, DEDUP_DURATION_USUAL_S, DEDUP_IIDS_USUAL};
+    struct item *item = find(stream, key_of(NO_GROUP, PROGRESS));
+    if (item != NULL) (void)read_numbers(stream, item, 5, numbers, NULL);
+    return (struct stream_dedup){numbers[0], numbers[1], numbers[2], numbers[3], numbers[4]};
+}
+
+void stream_dedup_put(struct collection *stream, struct stream_dedup *dedup)
+{
+    struct stream_key key = key_of(NO_GROUP, PROGRESS);
+    if (dedup->number == 0) dedup->number = ++stream->stream.numbers;
+    const uint64_t numbers[] = {
+        dedup->number, dedup->duration_s, dedup->iids_max, dedup->added, dedup->duplicates};
+    put(stream, stream_key_bytes(&key), pack(stream, 5, numbers));
+}
+
+void stream_dedup_clear(struct collection *stream, const struct stream_dedup *dedup)
+{
+    if (dedup->number != 0) cut_group(stream, dedup->number);
+}
+
+/* The iids of entries up to this id have expired. */
+static struct stream_id last_expired(struct collection *stream, const struct stream_dedup *dedup)
+{
+    uint64_t now_ms = (uint64_t)stream->parts.work->now_ms, duration_ms = dedup->duration_s * 1000;
+    return (struct stream_id){now_ms > duration_ms ? now_ms - duration_ms : 0, UINT64_MAX};
+}
+
+static struct bytes iid_key(struct collection *stream, const struct stream_dedup *dedup,
+    uint64_t producer, struct bytes iid)
+{
+    struct stream_key prefix = key_of(dedup->number, IIDS);
+    stream_key_add(&prefix, producer);
+    return with_name(stream, prefix, iid);
+}
+
+/* Finds an expired one too. */
+static bool find_iid(struct collection *stream, const struct stream_dedup *dedup,
+    struct bytes producer, struct bytes iid, struct stream_id *id_out)
+{
+    uint64_t numbers[2] = {0};
+    uint64_t number = dedup->number == 0 ? 0 : find_name(stream, dedup->number, producer);
+    if (number == 0) return false;
+    struct item *item = stream_record_find(stream, GROUPS, iid_key(stream, dedup, number, iid));
+    if (item == NULL || !read_numbers(stream, item, 2, numbers, NULL)) return false;
+    *id_out = (struct stream_id){numbers[0], numbers[1]};
+    return true;
+}
+
+bool stream_dedup_find(struct collection *stream, const struct stream_dedup *dedup,
+    struct bytes producer, struct bytes iid, struct stream_id *id_out)
+{
+    return find_iid(stream, dedup, producer, iid, id_out) &&
+        stream_id_compare(*id_out, last_expired(stream, dedup)) > 0;
+}
+
+/* Removes the iid of this entry, if it has one, and its producer with the last. */
+static void forget(struct collection *stream, const struct stream_dedup *dedup, struct stream_id id)
+{
+    struct bytes name = {0}, iid = {0};
+    uint64_t producer = 0;
+    struct item *item = find(stream, with_id(key_of(dedup->number, PENDING), id));
+    if (item == NULL || !read_numbers(stream, item, 1, &producer, &name)) return;
+    stream_record_remove(stream, GROUPS);
+    item = find(stream, with_id(consumer_key(dedup->number, producer), id));
+    if (!read_numbers(stream, item, 0, NULL, &iid)) return;
+    stream_record_remove(stream, GROUPS);
+    drop(stream, iid_key(stream, dedup, producer, iid));
+    if (stream_pending_count(stream, dedup->number, producer) == 0)
+        drop(stream, name_key(stream, dedup->number, name));
+}
+
+/* Forgets the oldest iid under the prefix, unless its entry's id is above `last`. */
+static bool forget_oldest(struct collection *stream, const struct stream_dedup *dedup,
+    struct stream_key prefix, struct stream_id last)
+{
+    struct stream_span span = {STREAM_ID_MIN, last};
+    struct stream_id id;
+    if (stream_record_take(stream, GROUPS, &prefix, &span, 0, &id) == NULL) return false;
+    forget(stream, dedup, id);
+    return true;
+}
+
+void stream_dedup_add(struct collection *stream, const struct stream_dedup *dedup,
+    struct bytes producer, struct bytes iid, struct stream_id id)
+{
+    enum { EXPIRED_MAX = 8 }; /* more than are added, so a backlog shrinks */
+    struct stream_key by_age = key_of(dedup->number, PENDING);
+    struct stream_id old, expired = last_expired(stream, dedup);
+    for (int i = 0; i < EXPIRED_MAX && forget_oldest(stream, dedup, by_age, expired); i++)
+        continue;
+    if (find_iid(stream, dedup, producer, iid, &old)) forget(stream, dedup, old);
+    forget(stream, dedup, id); /* after XSETID, an id can be given out again */
+    uint64_t number = find_name(stream, dedup->number, producer);
+    if (number != 0 && stream_pending_count(stream, dedup->number, number) >= dedup->iids_max) {
+        (void)forget_oldest(stream, dedup, consumer_key(dedup->number, number), STREAM_ID_MAX);
+        number = find_name(stream, dedup->number, producer);
+    }
+    if (number == 0) number = add_name(stream, dedup->number, producer);
+    struct work *work = stream->parts.work;
+    struct stream_key key = with_id(by_age, id);
+    put(stream, stream_key_bytes(&key), stream_numbers_pack(work, 1, &number, producer));
+    key = with_id(consumer_key(dedup->number, number), id);
+    put(stream, stream_key_bytes(&key), work_copy(work, iid));
+    put(stream, iid_key(stream, dedup, number, iid),
+        pack(stream, 2, (const uint64_t[]){id.ms, id.sequence}));
+}
+
+void stream_dedup_digest(
+    uint64_t count, const struct bytes *strings, uint8_t digest_out[DEDUP_DIGEST_SIZE])
+{
+    for (uint64_t seed = 0; seed < DEDUP_DIGEST_SIZE / sizeof seed; seed++) {
+        uint64_t sum = 0; /* with XOR, two equal pairs would cancel each other */
+        for (uint64_t i = 0; i < count; i += 2)
+            sum += hash64(hash64(seed, strings[i]), strings[i + 1]);
+        store_u64(digest_out + seed * sizeof seed, sum);
+    }
+}
+
+uint64_t stream_iid_count(struct collection *stream, const struct stream_dedup *dedup)
+{
+    struct stream_id first = stream_span_behind(last_expired(stream, dedup)).first;
+    return count_between(
+        stream, with_id(key_of(dedup->number, PENDING), first), key_of(dedup->number, PROGRESS));
+}
+
+bool stream_iid_take(struct collection *stream, const struct stream_dedup *dedup, uint64_t producer,
+    struct stream_span *span, struct bytes *iid_out, struct stream_id *id_out)
+{
+    struct stream_key prefix = consumer_key(dedup->number, producer);
+    struct item *item = stream_record_take(stream, GROUPS, &prefix, span, 0, id_out);
+    return item != NULL && read_numbers(stream, item, 0, NULL, iid_out);
+}
+
+uint64_t stream_producer_count(struct collection *stream, const struct stream_dedup *dedup)
+{
+    return dedup->number == 0 ? 0 : count_names(stream, dedup->number);
+}
+
+bool stream_producer_next(
+    struct collection *stream, const struct stream_dedup *dedup, struct stream_producer *producer)
+{
+    if (dedup->number == 0) return false;
+    producer->number = next_name(stream, dedup->number, producer->number, &producer->name);
+    if (producer->number == 0) return false;
+    producer->iid_count = stream_pending_count(stream, dedup->number, producer->number);
     return true;
 }

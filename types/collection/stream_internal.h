@@ -16,6 +16,8 @@ struct stream_key {
 
 void stream_key_add(struct stream_key *key, uint64_t number);
 void stream_key_add_id(struct stream_key *key, struct stream_id id);
+/* Takes a number off the front of a key's bytes. */
+bool stream_key_take(struct bytes *rest, uint64_t *number_out);
 
 static inline struct bytes stream_key_bytes(const struct stream_key *key)
 {

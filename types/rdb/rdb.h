@@ -17,6 +17,8 @@ struct rdb_payload {
     uint8_t type; /* TYPE_STRING, or that of a collection */
     const struct rdb_form *form;
     struct bytes body;
+    /* Set by the caller: a stream with released entries is refused, and the iids of a stream are left out. */
+    bool plain_streams;
 };
 
 /* ERR_INVALID: version or checksum are wrong. ERR_UNSUPPORTED: it has a type that Redis has, and we have not.
@@ -34,7 +36,7 @@ enum err rdb_read_collection(
 /* Both write a payload to an empty buffer, which remembers if there was no memory. Every Redis since 5.0 and every
  * Valkey reads it, but for a hash with fields that expire: the two have no such form in common, and it is Valkey 9's.
  * A stream needs Redis 7.0, or 7.2 if a consumer was seen since it was last active, or Valkey 9.1 if it has a string
- * of 16,378 or 2,097,146 bytes.
+ * of 16,378 or 2,097,146 bytes; with released entries or deduplication it needs Redis 8.8.
  * False: it would have more than `size_max` bytes. */
 void rdb_write_string(struct buffer *out, struct bytes string);
 bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max);

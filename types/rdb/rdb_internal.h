@@ -110,8 +110,8 @@ bool packed_next(struct packed *packed, struct rdb_string *entry_out);
 enum { RAW_ID_SIZE = 16 };
 enum { ENTRY_DELETED = 1, ENTRY_SAME_FIELDS = 2 }; /* its fields are those of its node */
 
-enum err rdb_read_stream(
-    struct work *work, uint8_t form, struct bytes body, struct collection *stream) MUST_CHECK;
+enum err rdb_read_stream(struct work *work, uint8_t form, struct bytes body, bool plain,
+    struct collection *stream) MUST_CHECK;
 bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t size_max);
 
 #endif

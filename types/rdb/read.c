@@ -237,7 +237,7 @@ enum err rdb_read_collection(
 {
     const struct rdb_form *form = payload->form;
     if (form->type == TYPE_STREAM)
-        return rdb_read_stream(work, form->code, payload->body, collection);
+        return rdb_read_stream(work, form->code, payload->body, payload->plain_streams, collection);
     struct reading reading = {
         .reader.rest = payload->body, .work = work, .form = form, .collection = collection};
     struct reader *reader = &reading.reader;

@@ -6,12 +6,13 @@
 /* A stream. Each form has all that those before it have, and what is marked with its number:
  *
  *   stream    count | nodes | length | last id | 19: first id, highest deleted id, entries added | count | groups |
- *             26: what Redis 8.6 keeps to find entries that are added twice
+ *             26: duration | iids of each producer | count | producers | iids added | duplicates
  *   node      string of a raw id | listpack: entries, deleted ones, count, fields, 0, and for each entry:
  *             flags, two differences from the node's id, (count, fields and values) or values, how many these were
  *   group     name | last id | 19: entries read | count | (raw id, i64 delivered, deliveries)* | count | consumers |
  *             27: count | raw ids of those that a consumer has given back
  *   consumer  name | i64 seen | 21: i64 active | count | raw ids
+ *   producer  name | count | (iid, id)*
  *
  * Ids are two lengths, raw ones two big-endian numbers. */
 
@@ -19,6 +20,7 @@ struct reading {
     struct reader reader;
     struct work *work;
     uint8_t form;
+    bool plain; /* rdb_payload.plain_streams */
     struct collection *stream;
     /* Room for the strings of an entry and for the fields of a node; it grows, and the work frees it. */
     struct strings {
@@ -175,6 +177,22 @@ static int compare_pending(const void *id, const void *pending)
         *(const struct stream_id *)id, ((const struct stream_pending *)pending)->id);
 }
 
+static bool is_named(const struct stream_pending *pending)
+{
+    return pending->consumer != STREAM_NO_CONSUMER || pending->release_number != 0;
+}
+
+/* Reads a raw id, and returns that entry of the list, which nobody has named before. NULL: the reader has failed. */
+static struct stream_pending *read_named(struct reader *reader, const struct pending_list *list)
+{
+    struct stream_id id = read_raw_id(reader);
+    struct stream_pending *pending = list->count == 0
+        ? NULL
+        : bsearch(&id, list->at, list->count, sizeof *list->at, compare_pending);
+    reader_expect(reader, pending != NULL && !is_named(pending));
+    return reader->err == OK ? pending : NULL;
+}
+
 static void read_consumer(struct reading *reading, uint64_t group, const struct pending_list *list)
 {
     struct reader *reader = &reading->reader;
@@ -187,11 +205,7 @@ static void read_consumer(struct reading *reading, uint64_t group, const struct 
     reader_expect(reader, !stream_consumer_find(reading->stream, group, name.bytes, &other));
     if (goes_on(reading)) stream_consumer_put(reading->stream, group, &consumer);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
-        struct stream_id id = read_raw_id(reader);
-        struct stream_pending *pending = list->count == 0
-            ? NULL
-            : bsearch(&id, list->at, list->count, sizeof *list->at, compare_pending);
-        reader_expect(reader, pending != NULL && pending->consumer == STREAM_ANY_CONSUMER);
+        struct stream_pending *pending = read_named(reader, list);
         if (pending != NULL) pending->consumer = consumer.number;
     }
 }
@@ -211,24 +225,54 @@ static void read_group(struct reading *reading)
     struct pending_list list = read_pending(reading);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--)
         read_consumer(reading, group.number, &list);
-    /* here every pending entry has a consumer */
-    if (reading->form >= FORM_STREAM_GIVEN_BACK) reader_expect(reader, reader_length(reader) == 0);
+    uint64_t released = reading->form >= FORM_STREAM_GIVEN_BACK ? reader_length(reader) : 0;
+    reader_expect(reader, released == 0 || !reading->plain);
+    for (; released > 0 && goes_on(reading); released--) {
+        struct stream_pending *pending = read_named(reader, &list);
+        if (pending != NULL) stream_pending_release(reading->stream, group.number, pending);
+    }
     for (uint64_t i = 0; i < list.count && goes_on(reading); i++) {
-        reader_expect(reader, list.at[i].consumer != STREAM_ANY_CONSUMER);
+        reader_expect(reader, is_named(&list.at[i]));
         stream_pending_put(reading->stream, group.number, &list.at[i]);
     }
 }
 
-/* What follows the groups is of no use here. */
-enum err rdb_read_stream(
-    struct work *work, uint8_t form, struct bytes body, struct collection *stream)
+/* Redis writes this for every stream; it is stored only for one that has used it. */
+static void read_dedup(struct reading *reading)
 {
-    struct reading reading = {.reader.rest = body, .work = work, .form = form, .stream = stream};
+    struct reader *reader = &reading->reader;
+    struct stream_dedup dedup = {.duration_s = reader_length(reader)};
+    dedup.iids_max = reader_length(reader);
+    reader_expect(reader, dedup.duration_s >= 1 && dedup.duration_s <= DEDUP_DURATION_MAX_S);
+    reader_expect(reader, dedup.iids_max >= 1 && dedup.iids_max <= DEDUP_IIDS_MAX);
+    uint64_t producers = reader_length(reader);
+    if (producers > 0) stream_dedup_put(reading->stream, &dedup);
+    for (; producers > 0 && goes_on(reading); producers--) {
+        struct rdb_string name, iid;
+        reader_string(reader, reading->work, &name);
+        for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
+            reader_string(reader, reading->work, &iid);
+            stream_dedup_add(reading->stream, &dedup, name.bytes, iid.bytes, read_id(reader));
+        }
+    }
+    dedup.added = reader_length(reader);
+    dedup.duplicates = reader_length(reader);
+    if (dedup.added > 0 || dedup.duration_s != DEDUP_DURATION_USUAL_S ||
+        dedup.iids_max != DEDUP_IIDS_USUAL)
+        stream_dedup_put(reading->stream, &dedup);
+}
+
+enum err rdb_read_stream(
+    struct work *work, uint8_t form, struct bytes body, bool plain, struct collection *stream)
+{
+    struct reading reading = {
+        .reader.rest = body, .work = work, .form = form, .plain = plain, .stream = stream};
     struct reader *reader = &reading.reader;
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(&reading); count--)
         read_node(&reading);
     if (goes_on(&reading)) read_state(&reading);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(&reading); count--)
         read_group(&reading);
+    if (form >= FORM_STREAM_IDEMPOTENT && !plain && goes_on(&reading)) read_dedup(&reading);
     return reader->err;
 }

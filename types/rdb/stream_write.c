@@ -169,8 +169,8 @@ static void put_pending(
     }
 }
 
-static void put_group(struct buffer *out, struct collection *stream,
-    const struct stream_group *group, bool with_activity)
+static void put_group(
+    struct buffer *out, struct collection *stream, const struct stream_group *group, uint8_t form)
 {
     struct stream_consumer consumer = {0};
     writer_string(out, group->name);
@@ -181,31 +181,65 @@ static void put_group(struct buffer *out, struct collection *stream,
     while (stream_consumer_next(stream, group->number, &consumer)) {
         writer_string(out, consumer.name);
         writer_number(out, (uint64_t)consumer.seen_ms, 8);
-        if (with_activity) writer_number(out, (uint64_t)consumer.active_ms, 8);
+        if (form >= FORM_STREAM_ACTIVE) writer_number(out, (uint64_t)consumer.active_ms, 8);
         put_pending(out, stream, group->number, consumer.number);
     }
+    if (form < FORM_STREAM_GIVEN_BACK) return;
+    struct stream_pending pending = {0};
+    uint64_t released = stream_released_count(stream, group->number);
+    writer_length(out, released);
+    for (; released > 0 && stream_queue_next(stream, group->number, &pending); released--)
+        put_raw_id(out, pending.id);
 }
 
-/* The older form takes each consumer for active when it was last seen. */
-static bool needs_activity(struct collection *stream)
+static void put_dedup(struct buffer *out, struct collection *stream, uint64_t size_max)
 {
-    struct stream_group group = {0};
-    while (stream_group_next(stream, &group)) {
-        struct stream_consumer consumer = {0};
-        while (stream_consumer_next(stream, group.number, &consumer)) {
-            if (consumer.active_ms != consumer.seen_ms) return true;
+    struct stream_dedup dedup = stream_dedup_get(stream);
+    struct stream_producer producer = {0};
+    writer_length(out, dedup.duration_s);
+    writer_length(out, dedup.iids_max);
+    writer_length(out, stream_producer_count(stream, &dedup));
+    while (out->size <= size_max && stream_producer_next(stream, &dedup, &producer)) {
+        struct stream_span span = STREAM_ALL;
+        struct stream_id id;
+        struct bytes iid;
+        writer_string(out, producer.name);
+        writer_length(out, producer.iid_count);
+        while (out->size <= size_max &&
+            stream_iid_take(stream, &dedup, producer.number, &span, &iid, &id)) {
+            writer_string(out, iid);
+            put_id(out, id);
         }
     }
-    return false;
+    writer_length(out, dedup.added);
+    writer_length(out, dedup.duplicates);
+}
+
+/* Returns the oldest form that loses nothing. That of Redis 7.0 takes each consumer for active when it was last
+ * seen. */
+static uint8_t choose_form(struct collection *stream)
+{
+    struct stream_group group = {0};
+    uint8_t form = FORM_STREAM_COUNTING;
+    if (stream_dedup_get(stream).number != 0) return FORM_STREAM_GIVEN_BACK;
+    while (stream_group_next(stream, &group)) {
+        struct stream_consumer consumer = {0};
+        if (stream_released_count(stream, group.number) > 0) return FORM_STREAM_GIVEN_BACK;
+        while (
+            form != FORM_STREAM_ACTIVE && stream_consumer_next(stream, group.number, &consumer)) {
+            if (consumer.active_ms != consumer.seen_ms) form = FORM_STREAM_ACTIVE;
+        }
+    }
+    return form;
 }
 
 bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t size_max)
 {
     const struct stream_state *state = stream_state(stream);
     struct stream_group group = {0};
-    bool with_activity = needs_activity(stream);
-    writer_number(out, with_activity ? FORM_STREAM_ACTIVE : FORM_STREAM_COUNTING, 1);
-    uint16_t version = with_activity ? VERSION_STREAM_ACTIVE : VERSION_STREAM_COUNTING;
+    uint8_t form = choose_form(stream);
+    writer_number(out, form, 1);
+    uint16_t version = form == FORM_STREAM_ACTIVE ? VERSION_STREAM_ACTIVE : VERSION_STREAM_COUNTING;
     if (put_entries(out, stream, size_max)) version = VERSION_VALKEY;
     writer_length(out, collection_count(stream));
     put_id(out, state->last);
@@ -214,7 +248,11 @@ bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t si
     writer_length(out, state->added);
     writer_length(out, stream_group_count(stream));
     while (!out->failed && out->size <= size_max && stream_group_next(stream, &group))
-        put_group(out, stream, &group, with_activity);
+        put_group(out, stream, &group, form);
+    if (form == FORM_STREAM_GIVEN_BACK) {
+        put_dedup(out, stream, size_max);
+        version = VERSION_REDIS;
+    }
     writer_footer(out, version);
     return out->size <= size_max;
 }
