@@ -4,7 +4,8 @@
  * an index is written as its distance from the one before, in the Exp-Golomb code of an order that suits them all.
  *
  *   6 format | 32 cluster | bucket | generation | in format 2: switched | first | count - 1 | 6 order | first index |
- *   further indexes | how many places are inside an entry | for each: places skipped, effect | zeros to a character | 18 check
+ *   further indexes | how many places are inside an entry | for each: places skipped, effect |
+ *   zeros to a character | 18 check
  *
  * Numbers without a size are in the code of order 0. The check is over the characters before it: a text that was cut
  * short or mistyped must not pass for another position. */

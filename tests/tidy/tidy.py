@@ -24,7 +24,7 @@ CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h "
 CALL = STORE + TYPES + "resp exec/wire cluster/node/node.h cluster/node/past.h cluster/node/chore.h " \
-    "cluster/node/usage.h cluster/node/users.h "
+    "cluster/node/regroup.h cluster/node/usage.h cluster/node/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
 ACL = "modules/acl modules/acl/rules/acl.h "
 MODULES = EXEC + ACL + "modules/pubsub modules/pubsub/core/pubsub.h modules/quota modules/quota/ledger " \
@@ -69,7 +69,7 @@ FOLDERS = {
     "modules/directory": EXEC + "modules/directory/own/own.h modules/directory/own/record.h",
     "modules/leaderless/replica": STORE + "exec/wire cluster/node/node.h modules/leaderless/gossip modules/leaderless/quorum",
     "modules/leaderless": EXEC + "modules/leaderless/gossip modules/leaderless/replica/leaderless.h",
-    "modules/buckets": EXEC + ACL + "modules/directory modules/quota",
+    "modules/buckets": EXEC + ACL + "cluster/map/map.h modules/directory modules/quota",
     "modules/changefeed": EXEC + ACL,
     "modules/jobs": EXEC + ACL + "modules/jobs/language modules/directory modules/quota",
     "modules/lua": EXEC + ACL + "types/rdb/rdb.h modules/lua/sandbox/script.h",
