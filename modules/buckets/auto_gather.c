@@ -30,6 +30,7 @@ struct gatherer {
     struct bucket_set asked;
     char cause[CLIENT_PLACE_MAX + 64]; /* the command and its client, for the log */
     uint64_t refused_ns;
+    uint32_t refused_clock; /* node_layout_clock() at that time */
     uint16_t refused_bucket;
     struct bucket_wait buckets[NODE_BUCKETS_MAX];
 };
@@ -108,6 +109,7 @@ static struct plan refuse(
     struct gatherer *gatherer = *gatherer_of(call->host);
     const char *name = node_bucket_name(call->node, bucket);
     gatherer->refused_ns = call->host->turn_ns(call->host->ctx);
+    gatherer->refused_clock = node_layout_clock(call->node);
     gatherer->refused_bucket = bucket;
     const char *cure = bucket_final_range(call->node, bucket) == 0 ? "TOGETHER" : "AUTO";
     return plan_refusef(call, refusal.error, "%s: bucket %s %s; run BUCKET SET %s %s", refusal.text,
@@ -212,8 +214,9 @@ struct plan auto_gather(struct call *call, const struct bucket_set *buckets, str
 uint64_t auto_gather_last_refusal(const struct op_host *host, uint16_t *bucket_out)
 {
     const struct gatherer *gatherer = *gatherer_of(host);
-    *bucket_out = gatherer != NULL ? gatherer->refused_bucket : 0;
-    return gatherer != NULL ? gatherer->refused_ns : 0;
+    if (gatherer == NULL || gatherer->refused_clock != node_layout_clock(host->node)) return 0;
+    *bucket_out = gatherer->refused_bucket;
+    return gatherer->refused_ns;
 }
 
 static void gatherer_close(struct op_host *host)

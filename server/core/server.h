@@ -151,6 +151,8 @@ struct report_cache {
     struct server_counters rated;
     struct bucket_counters buckets_rated[NODE_BUCKETS_MAX];
     double commands_per_s, asked_per_s, in_per_s, out_per_s; /* in the second before */
+    uint64_t loop_cpu_us; /* of the event loop's thread, at rated_ns */
+    double loop_share; /* of a core, averaged over the last seconds */
     struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
 };
 
