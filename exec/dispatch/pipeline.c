@@ -19,8 +19,8 @@
  * The node sends a request again until its outcome is known. If it gives up, only reads with no write behind them go
  * once more.
  *
- * All pieces in flight were routed by one layout. When a leader answers NODE_MOVED, nothing more is sent until all lanes
- * are idle, and then the unanswered pieces are routed again, in their order. */
+ * All pieces in flight were routed by one layout. When a leader answers NODE_MOVED, nothing more is sent until all
+ * lanes are idle, and then the unanswered pieces are routed again, in their order. */
 
 enum {
     PIECES_MAX = 1024,
