@@ -102,6 +102,10 @@ struct op_host {
     uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
     struct list large_copies; /* exec/call/large_copy.c's */
     struct range_counts *key_counts; /* by range; exec/dispatch/key_counts.c's */
+    struct split_writes {
+        uint64_t count;
+        uint32_t generation; /* of the bucket's number */
+    } split_writes[NODE_BUCKETS_MAX]; /* pipeline_split_writes() */
     /* exec/call/module.h */
     _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
     struct timers timers;
