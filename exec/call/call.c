@@ -34,8 +34,7 @@ static struct plan gather_for_run(struct call *call, uint16_t other)
     return plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
 }
 
-/* For a check that a running command makes. False: it has replied with an error, or is to run again. */
-static bool passes(struct call *call, struct plan plan)
+bool call_passes(struct call *call, struct plan plan)
 {
     if (plan.action == PLAN_WAIT) call_refuse_no_room(call, ERR_AGAIN);
     if (plan.action == PLAN_REFUSE) answer_error(&call->answer, plan.error, "%s", plan.text);
@@ -51,15 +50,15 @@ bool call_reaches(struct call *call, struct bytes key)
     }
     /* inside EXEC the call's range is not looked up */
     return node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]) ||
-        passes(call, gather_for_run(call, call->bucket));
+        call_passes(call, gather_for_run(call, call->bucket));
 }
 
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
 {
     struct node *node = call->node;
-    return passes(call, plan_for_access(call, node_bucket_access(node, bucket))) &&
+    return call_passes(call, plan_for_access(call, node_bucket_access(node, bucket))) &&
         (node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key) ||
-            passes(call, gather_for_run(call, bucket)));
+            call_passes(call, gather_for_run(call, bucket)));
 }
 
 void count_lookup(struct call *call, struct bytes key, enum err found)

@@ -77,5 +77,7 @@ struct plan plan_await_layout(const struct call *call);
 struct plan plan_for_access(const struct call *call, enum node_access access);
 /* For a command that needs keys of several ranges, in its own bucket and `other`: as exec_hooks.gather(). */
 struct plan plan_gather(struct call *call, uint16_t other, const char *refusal);
+/* For a check that a running command makes. False: it has replied with an error, or is to run again. */
+bool call_passes(struct call *call, struct plan plan);
 
 #endif
