@@ -27,7 +27,7 @@ void denials_trim(struct denials *denials, uint64_t most)
 const char *denial_reason_name(enum denial_reason reason)
 {
     static const char *const names[DENIAL_REASONS] = {
-        "auth", "command", "key", "channel", "bucket"};
+        "auth", "command", "key", "channel", "bucket", "database"};
     return names[reason];
 }
 
@@ -124,6 +124,7 @@ void denials_note(struct op_host *host, const struct denial *denial)
 void denials_note_refusal(const struct op_client *client, const struct refusal *refusal)
 {
     static const enum denial_reason reasons[] = {[LACKS_COMMAND] = DENIED_COMMAND,
+        [LACKS_DATABASE] = DENIED_DATABASE,
         [LACKS_BUCKET] = DENIED_BUCKET,
         [LACKS_KEY] = DENIED_KEY,
         [LACKS_ALL_KEYS] = DENIED_KEY,

@@ -8,8 +8,15 @@
 
 enum { DENIALS_KEPT = 128, DENIALS_KEPT_MAX = 16384, DENIAL_TEXT_MAX = 256 };
 
-enum denial_reason { DENIED_AUTH, DENIED_COMMAND, DENIED_KEY, DENIED_CHANNEL, DENIED_BUCKET };
-enum { DENIAL_REASONS = DENIED_BUCKET + 1 };
+enum denial_reason {
+    DENIED_AUTH,
+    DENIED_COMMAND,
+    DENIED_KEY,
+    DENIED_CHANNEL,
+    DENIED_BUCKET,
+    DENIED_DATABASE
+};
+enum { DENIAL_REASONS = DENIED_DATABASE + 1 };
 struct denials {
     struct list entries; /* the one that happened last first */
     int64_t most;

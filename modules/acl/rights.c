@@ -39,8 +39,12 @@ static struct bytes bucket_named(struct node *node, struct bytes argument)
 
 static bool has_bucket(const struct permission_check *check, struct bytes bucket)
 {
-    return selector_has_bucket(check->selector, bucket) ||
-        lacks(check->refusal, LACKS_BUCKET, bucket.at != NULL ? bucket : ALL, 0);
+    if (selector_has_bucket(check->selector, bucket)) return true;
+    if (!check->selector->by_database)
+        return lacks(check->refusal, LACKS_BUCKET, bucket.at != NULL ? bucket : ALL, 0);
+    /* Valkey names the command that needs all databases */
+    if (bucket.at == NULL) bucket = bytes_of_text(check->attempt.command->name);
+    return lacks(check->refusal, LACKS_DATABASE, bucket, 0);
 }
 
 static bool has_all_keys(const struct permission_check *check, enum key_access access)
@@ -290,6 +294,7 @@ bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t ou
 void rights_explain(const struct refusal *refusal, struct buffer *out)
 {
     static const char *const words[][2] = {
+        [LACKS_DATABASE] = {"access database ", ""},
         [LACKS_COMMAND] = {"run the '", "' command"},
         [LACKS_BUCKET] = {"access the '", "' bucket"},
         [LACKS_KEY] = {"access the '", "' key"},
@@ -324,6 +329,9 @@ struct answer_failure rights_refuse(const struct op_client *client, const struct
         snprintf(failure.text, room,
             "%.*s option of SORT denied due to insufficient ACL permissions.",
             (int)refusal->object.size, (const char *)refusal->object.at);
+    } else if (refusal->lack == LACKS_DATABASE) { /* in the words of Valkey */
+        snprintf(failure.text, room, "%sNo permissions to access database",
+            refusal->context == REFUSED_IN_SCRIPT ? "ACL failure in script: " : "");
     } else if (refusal->context == REFUSED_IN_SCRIPT) {
         snprintf(
             failure.text, room, "The user executing the script can't %s", texts[refusal->lack][1]);

@@ -14,6 +14,7 @@
 /* If several selectors refuse, the one that got furthest in this order is told. */
 enum lack {
     LACKS_NOTHING,
+    LACKS_DATABASE, /* a bucket, in a selector that is `by_database` */
     LACKS_COMMAND,
     LACKS_BUCKET,
     LACKS_KEY,

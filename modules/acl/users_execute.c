@@ -65,6 +65,16 @@ static bool keeps_node_password(bool takes, const struct acl_change *change)
     return takes && is_default(change->name);
 }
 
+/* Every member must be able to read a stored user. */
+static enum err check_level(struct work *work, const struct acl_user *user)
+{
+    if (!user->has_newer_rules || node_level(work->node) >= LEVEL_DATABASE_RULES) return OK;
+    return err_explain(ERR_INVALID, work->error, sizeof work->error,
+        "db=, resetdbs and categories that Duramen lacks cannot be used until all members run %s "
+        "or newer; nothing was changed",
+        release_with(LEVEL_DATABASE_RULES));
+}
+
 static enum err change_user(struct work *work, const struct acl_change *change)
 {
     const struct acl_table *table = users_acl_table();
@@ -82,7 +92,8 @@ static enum err change_user(struct work *work, const struct acl_change *change)
     TRY(err);
     record.rules = user->text;
     work->made += user->text.size;
-    err = work->made > USERS_BYTES_MAX ? ERR_FULL : write_user(work->node, change->name, &record);
+    err = work->made > USERS_BYTES_MAX ? ERR_FULL : check_level(work, user);
+    if (err == OK) err = write_user(work->node, change->name, &record);
     acl_user_release(user);
     return err;
 }
@@ -114,7 +125,9 @@ static enum err restore_users(struct work *work, struct bytes records)
         if (reader.failed || !user_name_is_legal(name) || !user_record_decode(bytes, &record))
             return ERR_INVALID;
         TRY(acl_user_load(users_acl_table(), name, record.rules, &user));
+        enum err err = check_level(work, user);
         acl_user_release(user);
+        TRY(err);
         TRY(read_user(work->node, name, &here));
         record.born = here.born;
         if (node_level(work->node) < LEVEL_USER_IDS) record.id = 0;

@@ -83,13 +83,27 @@ def test_refusals_are_logged():
         check({entry[b"username"] for entry in log} == {b"u"} and b" name=worker " in log[0][b"client-info"], log)
         check(b"addr=127.0.0.1:" in log[-1][b"client-info"] and "wrong" not in repr(log), log[-1])
         counted = dict(re.findall(rb"acl_access_denied_(\w+):(\d+)", admin.must("INFO", "stats")))
-        check(counted == {b"auth": b"1", b"cmd": b"3", b"key": b"3", b"channel": b"1", b"bucket": b"1"}, counted)
+        check(counted == {b"auth": b"1", b"cmd": b"3", b"key": b"3", b"channel": b"1", b"bucket": b"1", b"db": b"0"}, counted)
 
         client.pipeline(("GET", i) for i in range(300))
         check([len(admin.must("ACL", "LOG", *count)) for count in ([], [1000], [-1])] == [10, 128, 0])
         admin.must("CONFIG", "SET", "acllog-max-len", 2)
         check([fields(entry)[b"object"] for entry in admin.must("ACL", "LOG")] == [b"299", b"298"])
         check(admin.must("ACL", "LOG", "RESET") == "OK" and admin.must("ACL", "LOG") == [])
+
+
+def test_rules_about_databases():
+    with Node() as node, node.client() as admin, node.client() as client:
+        admin.must("ACL", "SETUSER", "u", "on", "nopass", "~*", "+@all", "db=10,0")
+        check(admin.must("ACL", "LIST")[1] == b"user u on nopass ~* resetchannels db=0,10 +@all")
+        check(fields(admin.must("ACL", "GETUSER", "u"))[b"databases"] == b"db=0,10")
+        client.must("AUTH", "u", "any")
+        check(client.pipeline([("SET", "k", 1), ("COPY", "k", "k", "DB", 10), ("SELECT", 10)]) == ["OK", 1, "OK"])
+        for command in (("SELECT", "named"), ("FLUSHALL",), ("COPY", "k", "k", "DB", 1)):
+            check(client.cmd(*command) == RespError("NOPERM No permissions to access database"), command)
+        entry = fields(admin.must("ACL", "LOG")[0])
+        check((entry[b"reason"], entry[b"object"]) == (b"database", b"1") and b"denied_db:3" in admin.must("INFO", "stats"), entry)
+        check(node.http("GET", "/buckets/1/kv/k", headers={"Authorization": "Bearer u:any"})[0] == 403)
 
 
 def categories_of(client):
@@ -117,6 +131,17 @@ def test_categories():
     both = ours.keys() & theirs.keys()
     differ = {name: (ours[name], theirs[name]) for name in both if ours[name] != theirs[name]}
     check(len(both) > 300 and not differ, len(both), differ)
+
+
+def test_key_flags():
+    if not has_redis():
+        return
+    # These need other permissions than in Redis, or Redis 7.0 reports no flags for them.
+    forms = [form for form in FORMS if "K" in form and form[0] not in ("pfcount", "watch", "spublish", "ssubscribe")]
+    batch = [("COMMAND", "GETKEYSANDFLAGS", *form) for form in forms + [["get", "a", "b"], ["ping", "x"], ["nosuch", "x"]]]
+    with Node() as node, Redis() as redis, node.client() as ours, Client(redis.port) as theirs:
+        differ = [row for row in zip(batch, ours.pipeline(batch), theirs.pipeline(batch)) if row[1] != row[2]]
+        check(not differ, differ)
 
 
 KEYS = ["a", "ab", "b", "b1", "long-prefix:1", "long-prefix:2", "long-prefiy:1", "*"]

@@ -104,6 +104,20 @@ def test_the_page_is_true():
             check(not unnamed and all(fnmatch.filter(settings, pattern) for pattern in first_column("Settings")), unnamed)
 
 
+def test_users_are_made_from_the_lines_of_acl_list():
+    with Node(args=SMALL) as node:
+        client = node.client()
+        for theirs in peers():
+            names = [b"@" + name for name in theirs.must("ACL", "CAT")] + theirs.must("COMMAND", "LIST")
+            for name in names:
+                theirs.must("ACL", "SETUSER", name, "reset", "~*", "+@all", b"-" + name, "(%R~a*", b"+" + name + b")")
+            theirs.cmd("ACL", "SETUSER", "valkey", "db=1,0", "(resetdbs +get)")
+            lines = [line.split()[1:] for line in theirs.must("ACL", "LIST") if not line.startswith(b"user default ")]
+            replies = client.pipeline(("ACL", "SETUSER", name, "reset", *rules) for name, *rules in lines)
+            check(all(reply == "OK" for reply in replies), [reply for reply in replies if reply != "OK"])
+            check(client.must("ACL", "DRYRUN", "shutdown", "GET", "k") == "OK")
+
+
 def fill(client):
     """Every type, in a small and in a large encoding, without and with a time to live."""
     for size in (3, 600):

@@ -294,6 +294,23 @@ def test_a_change_holds_on_every_node_at_once():
             eventually(lambda node=node: once(node, "AUTH root root", "PING") == ["OK", "PONG"])
 
 
+def test_newer_rules_wait_for_an_older_member():
+    if not os.environ.get("OLDER"):
+        return print("skipped: OLDER does not name release 0.7.0")
+    with Cluster(0, settle=False) as cluster:
+        for older in (True, False):
+            node = cluster.add(start=False)
+            if older:
+                node.program = os.environ["OLDER"]
+            node.start()
+        old, new = cluster[0].client(), cluster[1].client()
+        eventually(lambda: cluster[1].run("leader", "transfer", cluster[1].name).code == 0, what="the newer one leads")
+        eventually(lambda: new.cmd("ACL", "SETUSER", "u", "~*", "alldbs", "+@all", "-shutdown", "-json.set") == "OK")
+        for rule in ("db=0", "resetdbs", "-@json"):
+            check("until all members run" in str(new.cmd("ACL", "SETUSER", "u", rule)), rule)
+        check(old.must("ACL", "DRYRUN", "u", "GET", "k") == "OK")
+
+
 def test_members_without_a_replica_of_range_0():
     with Cluster(7, ranges=2, settle=False) as cluster:
         eventually(lambda: once(cluster[0], "ACL SETUSER root on >root ~* &* +@all") == ["OK"], what="the level rises")

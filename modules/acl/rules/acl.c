@@ -26,6 +26,7 @@ static const char *const flaw_texts[] = {
         "The password hash must be exactly 64 characters and contain only lowercase "
         "hexadecimal characters",
     [ACL_FLAW_NUMBER] = "The limit must be a number from 0, which is none, to 4294967295",
+    [ACL_FLAW_DATABASE] = "The provided database ID is out of range",
     [ACL_FLAW_LIST_FULL] =
         "A selector has up to 1024 patterns of a kind, and as many rules about commands",
     [ACL_FLAW_PASSWORDS_FULL] = "A user has up to 64 passwords",
@@ -190,8 +191,10 @@ enum err acl_user_load(
         acl_user_release(user);
         return err;
     }
-    for (size_t i = 0; i < user->selectors.count; i++)
+    for (size_t i = 0; i < user->selectors.count; i++) {
         user->unrestricted |= acl_selector_is_unrestricted(&user->selectors.at[i]);
+        user->has_newer_rules |= acl_selector_has_newer_rules(&user->selectors.at[i]);
+    }
     *user_out = user;
     return OK;
 }

@@ -62,6 +62,7 @@ struct acl_selector {
     uint64_t commands[ACL_COMMANDS_MAX / 64];
     struct acl_patterns keys, channels, buckets;
     bool buckets_named; /* else it has all */
+    bool by_database; /* they were named by Valkey's db= or resetdbs, and are shown so */
     bool from_all; /* `rules` follow +@all; else -@all */
     ARRAY(struct bytes) rules;
     ARRAY(struct acl_first {
@@ -77,6 +78,7 @@ struct acl_digest {
 
 struct acl_user {
     bool unrestricted; /* one selector allows everything; this says nothing of the limits below */
+    bool has_newer_rules; /* release 0.7.0 would refuse its text, or misread it */
     bool enabled; /* may log in */
     bool nopass; /* with any password */
     enum { ACL_SANITIZE_UNSAID, ACL_SANITIZE, ACL_SANITIZE_SKIP } sanitize; /* only shown */

@@ -14,6 +14,7 @@ enum acl_flaw {
     ACL_FLAW_NO_SUCH_PASSWORD,
     ACL_FLAW_DIGEST,
     ACL_FLAW_NUMBER,
+    ACL_FLAW_DATABASE,
     ACL_FLAW_LIST_FULL,
     ACL_FLAW_PASSWORDS_FULL,
     ACL_FLAW_SELECTORS_FULL,
@@ -32,6 +33,7 @@ enum acl_flaw acl_selector_apply(
     struct acl_selector *selector, const struct acl_reading *reading, struct bytes rule);
 void acl_selector_deinit(struct acl_selector *selector);
 bool acl_selector_is_unrestricted(const struct acl_selector *selector);
+bool acl_selector_has_newer_rules(const struct acl_selector *selector);
 /* It has white space or a NUL, and so cannot be a word of a text. */
 bool acl_has_blank(struct bytes text);
 
@@ -40,6 +42,9 @@ struct acl_pattern acl_pattern_of(struct bytes text, enum acl_access access);
 
 /* table.c. Whatever the case. */
 bool acl_table_find(const struct acl_table *table, struct bytes name, uint32_t *place_out);
+/* Redis, Valkey or one of their modules has this command or category, and the table lacks it. Rules may name it. */
+bool acl_is_foreign_command(const struct acl_table *table, struct bytes name);
+bool acl_is_foreign_category(struct bytes name);
 /* `name` is `whole`, or that and a bar and more. */
 bool acl_name_is_within(struct bytes name, struct bytes whole);
 

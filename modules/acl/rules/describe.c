@@ -21,6 +21,15 @@ static void put_patterns(struct buffer *out, const struct acl_patterns *patterns
     }
 }
 
+static void put_databases(struct buffer *out, const struct acl_patterns *buckets)
+{
+    if (buckets->list.count == 0) put_text(out, "resetdbs");
+    for (size_t i = 0; i < buckets->list.count; i++) {
+        put_text(out, i == 0 ? "db=" : ",");
+        codec_put_bytes(out, buckets->list.at[i].text);
+    }
+}
+
 static void put_commands(struct buffer *out, const struct acl_selector *selector)
 {
     put_text(out, selector->from_all ? "+@all" : "-@all");
@@ -44,6 +53,10 @@ void acl_describe_part(const struct acl_selector *selector, enum acl_part part, 
         put_patterns(out, &selector->channels, "&");
         break;
     case ACL_PART_BUCKETS:
+        if (selector->by_database) {
+            put_databases(out, &selector->buckets);
+            break;
+        }
         if (selector->buckets_named && selector->buckets.list.count == 0)
             put_text(out, "resetbuckets");
         put_patterns(out, &selector->buckets, "bucket:");

@@ -68,6 +68,41 @@ static enum acl_flaw add_keys(struct acl_selector *selector, struct bytes rule)
     return add_pattern(&selector->keys, rule, access);
 }
 
+static void reset_buckets(struct acl_selector *selector, bool named, bool by_database)
+{
+    clear_patterns(&selector->buckets);
+    selector->buckets_named = named;
+    selector->by_database = by_database;
+}
+
+static int compare_numbers(const void *a, const void *b)
+{
+    const struct acl_pattern *first = a, *second = b;
+    if (first->text.size != second->text.size) return first->text.size < second->text.size ? -1 : 1;
+    return bytes_compare(first->text, second->text);
+}
+
+/* db=0,1 replaces the selector's buckets. A numbered bucket's name is its number without leading zeros. */
+static enum acl_flaw set_databases(struct acl_selector *selector, struct bytes list)
+{
+    struct acl_patterns *buckets = &selector->buckets;
+    reset_buckets(selector, true, true);
+    for (bool more = true; more;) {
+        struct bytes digits;
+        uint64_t number;
+        more = text_cut(&list, ',', &digits);
+        bool negative = text_take_prefix(&digits, "-");
+        if (!bytes_decimal(digits, UINT64_MAX, &number)) return ACL_FLAW_SYNTAX;
+        if (negative || number > INT32_MAX) return ACL_FLAW_DATABASE;
+        while (digits.size > 1 && digits.at[0] == '0')
+            digits = bytes_skip(digits, 1);
+        enum acl_flaw flaw = add_pattern(buckets, digits, ACL_READ_WRITE);
+        if (flaw != ACL_FLAW_NONE) return flaw;
+    }
+    qsort(buckets->list.at, buckets->list.count, sizeof *buckets->list.at, compare_numbers);
+    return ACL_FLAW_NONE;
+}
+
 static void set_all_commands(struct acl_selector *selector, bool allowed)
 {
     memset(selector->commands, allowed ? 0xff : 0, sizeof selector->commands);
@@ -91,6 +126,7 @@ static enum acl_flaw set_category(struct acl_selector *selector, const struct ac
 {
     uint32_t category;
     if (!acl_category_find(name, &category)) {
+        if (acl_is_foreign_category(name)) return ACL_FLAW_NONE;
         if (!reading->stored) return ACL_FLAW_UNKNOWN;
         /* a later version's: any command may be in it */
         if (!allowed) set_all_commands(selector, false);
@@ -112,6 +148,12 @@ static bool has_subcommands(const struct acl_table *table, struct bytes command)
     return false;
 }
 
+/* In a text, a parenthesis behind a rule about commands ends the selector. */
+static bool can_be_stored(struct bytes name)
+{
+    return !acl_has_blank(name) && name.at[name.size - 1] != ')';
+}
+
 /* COMMAND|ARGUMENT, of a command without subcommands */
 static enum acl_flaw allow_first(
     struct acl_selector *selector, const struct acl_table *table, struct bytes name)
@@ -126,8 +168,7 @@ static enum acl_flaw allow_first(
     if (memchr(command.at, '|', command.size) != NULL) return ACL_FLAW_FIRST_OF_SUBCOMMAND;
     if (argument.size == 0) return ACL_FLAW_SYNTAX;
     if (has_subcommands(table, command)) return ACL_FLAW_UNKNOWN;
-    /* in a text, a parenthesis behind a rule about commands ends the selector */
-    if (acl_has_blank(argument) || argument.at[argument.size - 1] == ')') return ACL_FLAW_SYNTAX;
+    if (!can_be_stored(argument)) return ACL_FLAW_SYNTAX;
     for (size_t i = 0; i < selector->firsts.count; i++) {
         const struct acl_first *first = &selector->firsts.at[i];
         if (first->place == place && bytes_equal_nocase(first->argument, argument))
@@ -151,6 +192,7 @@ static enum acl_flaw set_named(struct acl_selector *selector, const struct acl_r
         }
         return ACL_FLAW_NONE;
     }
+    if (can_be_stored(name) && acl_is_foreign_command(table, name)) return ACL_FLAW_NONE;
     enum acl_flaw flaw = allowed ? allow_first(selector, table, name) : ACL_FLAW_UNKNOWN;
     if (flaw != ACL_FLAW_UNKNOWN || !reading->stored) return flaw;
     /* A later version's. If it is a subcommand, this one may take it for a first argument of the command. */
@@ -219,13 +261,18 @@ enum acl_flaw acl_selector_apply(
         clear_patterns(&selector->channels);
         return ACL_FLAW_NONE;
     }
-    if (bytes_is_word(rule, "resetbuckets") || bytes_is_word(rule, "allbuckets")) {
-        clear_patterns(&selector->buckets);
-        selector->buckets_named = bytes_is_word(rule, "resetbuckets");
+    if (bytes_is_word(rule, "allbuckets") || bytes_is_word(rule, "alldbs")) {
+        reset_buckets(selector, false, false);
         return ACL_FLAW_NONE;
     }
+    if (bytes_is_word(rule, "resetbuckets") || bytes_is_word(rule, "resetdbs")) {
+        reset_buckets(selector, true, bytes_is_word(rule, "resetdbs"));
+        return ACL_FLAW_NONE;
+    }
+    if (text_take_prefix(&rule, "db=")) return set_databases(selector, rule);
     if (text_take_prefix(&rule, "bucket:")) {
         selector->buckets_named = true;
+        selector->by_database = false;
         if (rule.size == 0) return ACL_FLAW_SYNTAX;
         return add_pattern(&selector->buckets, rule, ACL_READ_WRITE);
     }
@@ -246,6 +293,16 @@ bool acl_selector_is_unrestricted(const struct acl_selector *selector)
     }
     return acl_has_all_keys(selector, ACL_READ_WRITE) && acl_has_all_channels(selector) &&
         acl_has_all_buckets(selector);
+}
+
+/* Release 0.7.0 keeps unknown commands, but takes an unknown -@category for -@all. */
+bool acl_selector_has_newer_rules(const struct acl_selector *selector)
+{
+    for (size_t i = 0; i < selector->rules.count; i++) {
+        struct bytes rule = selector->rules.at[i];
+        if (text_take_prefix(&rule, "-@") && acl_is_foreign_category(rule)) return true;
+    }
+    return selector->by_database;
 }
 
 void acl_selector_deinit(struct acl_selector *selector)

@@ -109,6 +109,12 @@ Test(acl, rules_become_their_text)
         {"bucket:a*,bucket:0,maxrate:5,maxconnections:2",
             "off maxrate:5 maxconnections:2 resetchannels bucket:a* bucket:0 -@all"},
         {"resetbuckets", "off resetchannels resetbuckets -@all"},
+        {"resetdbs", "off resetchannels resetdbs -@all"},
+        {"bucket:a,db=1,DB=02", "off resetchannels db=2 -@all"},
+        {"db=1,bucket:a", "off resetchannels bucket:1 bucket:a -@all"},
+        {"db=1,alldbs", "off resetchannels -@all"},
+        {"+@all,-Shutdown,-commandlog|get,-JSON.set,-@json",
+            "off resetchannels +@all -shutdown -commandlog|get -json.set -@json"},
         {"bucket:a,allbuckets,maxrate:5,maxrate:0", "off resetchannels -@all"},
         {"on,>p,~*,&*,+@all,(+get),bucket:a,maxrate:1,reset",
             "off sanitize-payload resetchannels -@all"},
@@ -133,6 +139,15 @@ Test(acl, a_wrong_rule_changes_nothing)
         {"%RR~a", "Syntax error"},
         {"~a b", "Syntax error"},
         {"bucket:", "Syntax error"},
+        {"db=", "Syntax error"},
+        {"db=x", "Syntax error"},
+        {"db=-1", "out of range"},
+        {"db=2147483648", "out of range"},
+        {"-shutdow", "Unknown command"},
+        {"-config.x", "Unknown command"},
+        {"+json.get)", "Unknown command"},
+        {"+json.get +set", "Unknown command"},
+        {"-@json|x", "Unknown command"},
         {"(on)", "modifier '(on)': Syntax error"},
         {"(+get,x)", "modifier '(+get x)': Syntax error"},
         {"(+get,~a", "Unmatched parenthesis in acl selector starting at '(+get'."},
@@ -182,6 +197,27 @@ Test(acl, a_text_means_the_same_to_other_versions)
     cr_assert_not(runs(SELECT, "newer"));
     cr_assert_eq(load(&table, "on +@all newrule"), ERR_INVALID);
     cr_assert_eq(load(&table, "on (~a +get"), ERR_INVALID);
+}
+
+Test(acl, databases_are_numbered_buckets)
+{
+    cr_assert_eq(load(&table, "on ~* &* db=10,2,02,0 +@all"), OK);
+    cr_assert(user->has_newer_rules && !user->unrestricted);
+    cr_assert(acl_may_use_bucket(user->selectors.at, bytes_of_text("2")));
+    cr_assert_not(acl_may_use_bucket(user->selectors.at, bytes_of_text("1")));
+    cr_assert_eq(change("off"), OK);
+    cr_assert_str_eq(TEXT, "off ~* &* db=0,2,10 +@all");
+    cr_assert_eq(load(&table, "on db=1,"), ERR_INVALID);
+}
+
+Test(acl, rules_about_what_only_redis_has_change_no_permission)
+{
+    make("+@all,-migrate,-ft.search");
+    cr_assert(runs(GET, NULL) && !user->has_newer_rules);
+    make("+@all,-@search");
+    cr_assert(runs(GET, NULL) && user->has_newer_rules);
+    make("+@json,+sync");
+    cr_assert_not(runs(GET, NULL) || user->has_newer_rules);
 }
 
 Test(acl, one_pattern_gives_all_of_an_access)
