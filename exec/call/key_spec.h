@@ -14,6 +14,12 @@ enum key_access {
     ACCESS_WRITE = 2, /* changes the value without returning it */
     ACCESS_READ_WRITE = ACCESS_READ | ACCESS_WRITE,
     ACCESS_OVERWRITE = ACCESS_WRITE | 4, /* replaces the value, whatever it was */
+    /* The rest need the same permissions as those above, and only tell clients more. */
+    ACCESS_INSERT = ACCESS_WRITE | 8, /* only adds to the value */
+    ACCESS_DELETE = ACCESS_WRITE | 16, /* only removes from it */
+    ACCESS_READ_INSERT = ACCESS_READ | ACCESS_INSERT,
+    ACCESS_READ_DELETE = ACCESS_READ | ACCESS_DELETE,
+    ACCESS_CREATE = ACCESS_OVERWRITE | ACCESS_INSERT, /* writes only a key that does not exist */
 };
 
 enum spec_target {

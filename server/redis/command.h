@@ -7,6 +7,7 @@
 /* Commands at the RESP door: those of exec/dispatch, and those about connections and this server, which are here. */
 
 extern const struct command commands_connection[];
+extern const struct command commands_pause[];
 extern const struct command commands_server[];
 extern const struct command commands_sentinel[];
 extern const struct command commands_monitor[];
@@ -37,6 +38,16 @@ static inline void reply_verbatim_and_free(struct call *call, struct buffer *tex
     buffer_deinit(text);
 }
 
+/* Parses a timeout in milliseconds. False: an error is answered. */
+static inline bool timeout_ms_argument(struct call *call, struct bytes argument, int64_t *ms_out)
+{
+    if (!bounded_argument(call, argument, INT64_MIN, INT64_MAX,
+            "timeout is not an integer or out of range", ms_out))
+        return false;
+    if (*ms_out < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
+    return *ms_out >= 0;
+}
+
 /* server/redis/operations.c. Adds all commands of a server to the table; a second call does nothing. */
 void operations_register(void);
 /* Does that, and fills in server->op: operations run in this server. */
@@ -44,6 +55,10 @@ void operations_open(struct server *server);
 
 /* server/redis/command_connection.c. For closing sessions and RESET: back to how a new connection is. */
 void connection_reset(struct session *session);
+
+/* server/redis/command_pause.c. Ends the client's wait for the end of a pause; the caller runs no further command of
+ * it. False: the client is not paused. */
+bool pause_abandon(struct op_client *client);
 
 /* server/redis/command_cluster.c: as op_door.place(). */
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,

@@ -10,6 +10,7 @@
 #include "modules/changefeed/changefeed.h"
 #include "modules/directory/own.h"
 #include "modules/pubsub/messages.h"
+#include "server/redis/client_filter.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 #include "server/security/login.h"
@@ -80,6 +81,7 @@ void connection_reset(struct session *session)
     tracking_stop(session);
     changefeed_unwatch(&session->client);
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
+    session->flags &= ~(uint32_t)(SESSION_NO_EVICT | SESSION_NO_TOUCH);
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
     session->client.bucket = 0;
@@ -345,42 +347,27 @@ static void run_hello(struct call *call)
 static void describe_client(
     const struct session *session, const struct session *asking, struct buffer *out)
 {
-    const struct server *server = session->server;
-    uint64_t now = server_clock_ns(server);
     const struct tracker *tracker = session->tracker;
-    char flags[16];
-    size_t count = 0;
-    if (list_is_linked(&session->in_monitors)) flags[count++] = 'O';
-    if (session->client.subscriptions > 0) flags[count++] = 'P';
-    if (session->client.in_multi) flags[count++] = 'x';
-    if (session->client.blocked) flags[count++] = 'b';
-    if ((session->flags & SESSION_CLOSE_AFTER) != 0) flags[count++] = 'c';
-    if (session->client.takes_stale) flags[count++] = 'r';
-    if (tracker != NULL) flags[count++] = 't';
-    if (tracker != NULL && (tracker->flags & TRACKER_BROKEN) != 0) flags[count++] = 'R';
-    if (tracker != NULL && (tracker->flags & TRACKER_BCAST) != 0) flags[count++] = 'B';
-    if (count == 0) flags[count++] = 'N';
-    flags[count] = 0;
-    const char *bucket = node_bucket_name(server->node, session->client.bucket);
+    struct client_traits traits = client_traits_of(session, asking);
+    size_t watched = 0;
+    for (const struct watched_key *key = session->client.watched; key != NULL; key = key->next)
+        watched++;
     const struct resp_queue *queue = &session->conn.queue;
     size_t in = queue->saved.size - queue->saved.head,
            out_size = session->out.size - session->out.head;
     buffer_printf(out,
-        "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%s sub=%zu psub=%zu "
-        "ssub=%zu multi=%lld qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=%zu rbp=%zu "
-        "obl=%zu "
+        "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s capa=%s db=%s sub=%zu "
+        "psub=%zu ssub=%zu multi=%lld watch=%zu qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu "
+        "rbs=%zu rbp=%zu obl=%zu "
         "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s "
-        "lib-ver=%s\n",
+        "lib-ver=%s tot-net-in=%llu tot-net-out=%llu tot-cmds=%llu\n",
         (unsigned long long)session->client.id, session->address, session->local_address,
-        session->conn.stream.fd, session->name,
-        (unsigned long long)((now - session->created_ns) / 1000000000u),
-        (unsigned long long)(session == asking || now < session->last_ns
-                ? 0
-                : (now - session->last_ns) / 1000000000u),
-        flags, bucket == NULL ? "0" : bucket, client_subscriptions(&session->client, TOPIC_CHANNEL),
+        session->conn.stream.fd, session->name, (unsigned long long)traits.age_s,
+        (unsigned long long)traits.idle_s, traits.flags, traits.capabilities, traits.bucket,
+        client_subscriptions(&session->client, TOPIC_CHANNEL),
         client_subscriptions(&session->client, TOPIC_PATTERN),
         client_subscriptions(&session->client, TOPIC_SHARD),
-        session->client.in_multi ? (long long)session->client.queue_count : -1, in,
+        session->client.in_multi ? (long long)session->client.queue_count : -1, watched, in,
         queue->saved.capacity - queue->saved.size, (unsigned long long)session->client.queue_bytes,
         session->out.capacity, session->out.capacity, out_size, session->held.count,
         session->conn.sending.size - session->conn.sending.head,
@@ -389,71 +376,29 @@ static void describe_client(
         session->conn.sending.size > session->conn.sending.head ? "rw" : "r",
         session->client.last_command == NULL ? "NULL" : session->client.last_command->name,
         client_user_name(&session->client), tracker != NULL ? (long long)tracker->redirect : -1,
-        session->client.dialect, session->lib_name, session->lib_version);
+        session->client.dialect, session->lib_name, session->lib_version,
+        (unsigned long long)session->in_total, (unsigned long long)session->out_given,
+        (unsigned long long)session->client.commands);
 }
 
-/* CLIENT LIST ID: one walk for all ids, in whose order they are shown. */
-static void list_clients(struct call *call, uint32_t count, const struct bytes *ids)
-{
-    int64_t wanted[COMMAND_OPTIONS_MAX];
-    const struct session *found[COMMAND_OPTIONS_MAX] = {NULL};
-    struct buffer text = {0};
-    ASSERT(count <= COMMAND_OPTIONS_MAX);
-    for (uint32_t i = 0; i < count; i++) {
-        if (!bounded_argument(call, ids[i], INT64_MIN, INT64_MAX, "Invalid client ID", &wanted[i]))
-            return;
-    }
-    LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
-        for (uint32_t i = 0; i < count; i++) {
-            if (wanted[i] == (int64_t)session->client.id) found[i] = session;
-        }
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        if (found[i] != NULL) describe_client(found[i], call_session(call), &text);
-    }
-    reply_verbatim_and_free(call, &text);
-}
-
-/* Client types are Redis's; no client here is of its others. */
-enum client_type { CLIENT_ANY, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_OTHER };
-
-static bool is_of_type(const struct session *session, enum client_type type)
-{
-    return type == CLIENT_ANY ||
-        type == (session->client.subscriptions > 0 ? CLIENT_PUBSUB : CLIENT_NORMAL);
-}
-
-static bool type_argument(struct call *call, struct bytes type, enum client_type *type_out)
-{
-    *type_out = argument_is(type, "normal") ? CLIENT_NORMAL
-        : argument_is(type, "pubsub")       ? CLIENT_PUBSUB
-                                            : CLIENT_OTHER;
-    if (*type_out != CLIENT_OTHER || argument_is(type, "master") || argument_is(type, "replica") ||
-        argument_is(type, "slave")) {
-        return true;
-    }
-    answer_error(&call->answer, ANSWER_WRONG, "Unknown client type '%.*s'", QUOTED(type));
-    return false;
-}
-
+/* Shows the oldest client first; with ID, shows the clients in the order of those ids. */
 static void run_client_list(struct call *call)
 {
+    const struct session *asking = call_session(call), *found[COMMAND_OPTIONS_MAX] = {NULL};
+    struct client_filter filter = {0};
     struct buffer text = {0};
-    enum client_type type = CLIENT_ANY;
-    if (call->argc == 4 && argument_is(call->argv[2], "type")) {
-        if (!type_argument(call, call->argv[3], &type)) return;
-    } else if (call->argc > 3 && argument_is(call->argv[2], "id")) {
-        list_clients(call, call->argc - 3, call->argv + 3);
-        return;
-    } else if (call->argc != 2) {
-        reply_syntax_error(call);
-        return;
-    }
+    if (!client_filter_parse(call, &filter)) return;
     const struct list_link *link = call_server(call)->sessions.last;
     for (; link != NULL; link = link->previous) {
         const struct session *session = CONTAINER_OF(link, struct session, link);
-        if ((session->flags & SESSION_CLOSING) == 0 && is_of_type(session, type))
-            describe_client(session, call_session(call), &text);
+        if (!client_filter_matches(&filter, session, asking)) continue;
+        if (filter.wanted.id_count == 0) describe_client(session, asking, &text);
+        for (uint32_t i = 0; i < filter.wanted.id_count; i++) {
+            if (filter.wanted.ids[i] == session->client.id) found[i] = session;
+        }
+    }
+    for (uint32_t i = 0; i < filter.wanted.id_count; i++) {
+        if (found[i] != NULL) describe_client(found[i], asking, &text);
     }
     reply_verbatim_and_free(call, &text);
 }
@@ -507,72 +452,20 @@ static void run_client_setinfo(struct call *call)
     reply_ok(call);
 }
 
-struct kill_filter {
-    const struct bytes *address, *local_address, *user; /* NULL: any */
-    int64_t id; /* 0: any */
-    enum client_type type;
-    bool skip_me;
-};
-
-static bool parse_kill(struct call *call, struct kill_filter *filter)
-{
-    *filter = (struct kill_filter){.skip_me = true};
-    if (call->argc == 3) {
-        filter->address = &call->argv[2];
-        filter->skip_me = false;
-        return true;
-    }
-    for (uint32_t i = 2; i < call->argc; i += 2) {
-        struct bytes option = call->argv[i];
-        if (i + 1 >= call->argc) return refuse_syntax(call);
-        struct bytes argument = call->argv[i + 1];
-        if (argument_is(option, "id")) {
-            if (!bounded_argument(call, argument, 1, INT64_MAX,
-                    "client-id should be greater than 0", &filter->id))
-                return false;
-        } else if (argument_is(option, "type")) {
-            if (!type_argument(call, argument, &filter->type)) return false;
-        } else if (argument_is(option, "addr")) {
-            filter->address = &call->argv[i + 1];
-        } else if (argument_is(option, "laddr")) {
-            filter->local_address = &call->argv[i + 1];
-        } else if (argument_is(option, "user")) {
-            filter->user = &call->argv[i + 1];
-            if (users_find(call->host, argument) == NULL) {
-                answer_error(&call->answer, ANSWER_WRONG, "No such user '%.*s'", QUOTED(argument));
-                return false;
-            }
-        } else if (argument_is(option, "skipme") && argument_is(argument, "yes")) {
-            filter->skip_me = true;
-        } else if (argument_is(option, "skipme") && argument_is(argument, "no")) {
-            filter->skip_me = false;
-        } else {
-            return refuse_syntax(call);
-        }
-    }
-    return true;
-}
-
-static bool kill_matches(const struct kill_filter *filter, const struct session *session)
-{
-    return is_of_type(session, filter->type) && (session->flags & SESSION_CLOSING) == 0 &&
-        (filter->id == 0 || filter->id == (int64_t)session->client.id) &&
-        (filter->user == NULL ||
-            bytes_equal(*filter->user, bytes_of_text(client_user_name(&session->client)))) &&
-        (filter->address == NULL ||
-            bytes_equal(*filter->address, bytes_of_text(session->address))) &&
-        (filter->local_address == NULL ||
-            bytes_equal(*filter->local_address, bytes_of_text(session->local_address)));
-}
-
 static void run_client_kill(struct call *call)
 {
-    struct kill_filter filter;
+    struct client_filter filter = {0};
     int64_t killed = 0;
-    if (!parse_kill(call, &filter)) return;
+    if (call->argc == 3) {
+        filter.wanted.of[FIELD_ADDR] =
+            (struct client_condition){.given = true, .text = call->argv[2]};
+    } else {
+        filter.wanted.of[FIELD_SKIPME] = (struct client_condition){.given = true, .number = 1};
+        if (!client_filter_parse(call, &filter)) return;
+    }
     LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
         bool self = session == call_session(call);
-        if (!kill_matches(&filter, session) || (self && filter.skip_me)) continue;
+        if (!client_filter_matches(&filter, session, call_session(call))) continue;
         killed++;
         if (self) {
             session->flags |= SESSION_CLOSE_AFTER;
@@ -623,16 +516,30 @@ static void run_client_reply(struct call *call)
 /* No client is evicted anyway. Reads leave a trace only in buckets that evict, and there whatever a client says. */
 static void run_client_switch(struct call *call)
 {
-    if (argument_is(call->argv[2], "on") || argument_is(call->argv[2], "off")) {
+    struct session *session = call_session(call);
+    bool on = argument_is(call->argv[2], "on");
+    if (on || argument_is(call->argv[2], "off")) {
+        session->flags &= ~call->command->variant;
+        if (on) session->flags |= call->command->variant;
         reply_ok(call);
     } else {
         reply_syntax_error(call);
     }
 }
 
+/* No client is redirected because of this: the node forwards its commands. */
+static void run_client_capa(struct call *call)
+{
+    if (arguments_have(call->argc, call->argv, 2, "redirect"))
+        call_session(call)->flags |= SESSION_TAKES_REDIRECT;
+    reply_ok(call);
+}
+
 static const char *const client_help[] = {
     "CACHING (YES|NO)",
     "    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT modes.",
+    "CAPA <capability> [<capability> ...]",
+    "    Declare what the client can handle. It is only shown.",
     "GETREDIR",
     "    Return the client ID we are redirecting to when tracking is enabled.",
     "GETNAME",
@@ -643,26 +550,20 @@ static const char *const client_help[] = {
     "    Return information about the current client connection.",
     "KILL <ip:port>",
     "    Kill connection made from <ip:port>.",
-    "KILL <option> <value> [<option> <value> [...]]",
-    "    Kill connections. Options are:",
-    "    * ADDR (<ip:port>|<unixsocket>:0)",
-    "      Kill connections made from the specified address",
-    "    * LADDR (<ip:port>|<unixsocket>:0)",
-    "      Kill connections made to specified local address",
-    "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
-    "      Kill connections by type.",
-    "    * USER <username>",
-    "      Kill connections authenticated by <username>.",
-    "    * SKIPME (YES|NO)",
-    "      Skip killing current connection (default: yes).",
-    "    * ID <client-id>",
-    "      Kill connections by client id.",
-    "LIST [options ...]",
-    "    Return information about client connections. Options:",
-    "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
-    "      Return clients of specified type.",
-    "    * ID <client-id> [<client-id> ...]",
-    "      Return clients of specified IDs only.",
+    "KILL <filter> [<filter> ...]",
+    "    Kill the connections that match all filters. SKIPME is YES by default.",
+    "LIST [<filter> ...]",
+    "    Return information about the connections that match all filters:",
+    "    * ID <client-id> [<client-id> ...], TYPE (NORMAL|PUBSUB), USER <username>",
+    "    * ADDR <ip:port>, LADDR <ip:port>, IP <ip>, DB <bucket>",
+    "    * NAME <name>, LIB-NAME <name>, LIB-VER <version>, FLAGS <flags>, CAPA <capa>",
+    "    * any of these with the prefix NOT-",
+    "    * MAXAGE <seconds>, IDLE <seconds>: at least so old, or idle for so long",
+    "    * SKIPME (YES|NO): leave out the current connection",
+    "PAUSE <milliseconds> [WRITE|ALL]",
+    "    Suspend the writes, or all commands (default), of this node's clients.",
+    "UNPAUSE",
+    "    End the pause.",
     "UNBLOCK <clientid> [TIMEOUT|ERROR]",
     "    Unblock the specified blocked client.",
     "NO-EVICT (ON|OFF)",
@@ -685,11 +586,18 @@ static const char *const client_help[] = {
     NULL,
 };
 
+#define FILTERS                                                                                    \
+    "[ID id...] [TYPE type] [USER user] [ADDR address] [LADDR address] [IP ip] [DB bucket] "       \
+    "[NAME name] [LIB-NAME name] [LIB-VER version] [FLAGS flags] [CAPA capa] [MAXAGE seconds] "    \
+    "[IDLE seconds] [SKIPME (YES|NO)] [not-filter value]..."
+
 const struct command commands_connection[] = {
     {"auth", -2, COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS,
         run_auth, "[user] password", "1.0.0", "O(1)", "Authenticate to the server"},
     {"client", -2, 0, NO_KEYS, NULL, "", "2.4.0", "Depends on subcommand.",
         "A container for client connection commands", .kind = KIND_CLIENT},
+    {"client|capa", -3, COMMAND_LOADING, NO_KEYS, run_client_capa, "capability...", "8.0.0", "O(1)",
+        "Declare the capabilities of the client"},
     {"client|getname", 2, COMMAND_LOADING, NO_KEYS, run_client_getname, "", "2.6.9", "O(1)",
         "Get the current connection name"},
     {"client|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
@@ -699,16 +607,15 @@ const struct command commands_connection[] = {
     {"client|info", 2, COMMAND_LOADING, NO_KEYS, run_client_info, "", "6.2.0", "O(1)",
         "Returns information about the current client connection."},
     {"client|kill", -3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_kill,
-        "address|[ID id] [TYPE type] [USER user] [ADDR address] [LADDR address] [SKIPME (YES|NO)]",
-        "2.4.0", "O(N) where N is the number of client connections",
+        "address|" FILTERS, "2.4.0", "O(N) where N is the number of client connections",
         "Kill the connection of a client"},
-    {"client|list", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_list,
-        "[TYPE type] [ID id...]", "2.4.0", "O(N) where N is the number of client connections",
-        "Get the list of client connections"},
+    {"client|list", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_list, FILTERS, "2.4.0",
+        "O(N) where N is the number of client connections", "Get the list of client connections"},
     {"client|no-evict", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF",
-        "7.0.0", "O(1)", "Set client eviction mode for the current connection"},
+        "7.0.0", "O(1)", "Set client eviction mode for the current connection",
+        .variant = SESSION_NO_EVICT},
     {"client|no-touch", 3, COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF", "7.2.0", "O(1)",
-        "Controls whether commands alter the access times of keys"},
+        "Controls whether commands alter the access times of keys", .variant = SESSION_NO_TOUCH},
     /* what it does to EXEC's one reply nobody could say */
     {"client|reply", 3, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_SETS_STATE, NO_KEYS,
         run_client_reply, "ON|OFF|SKIP", "3.2.0", "O(1)",

@@ -30,7 +30,8 @@ static uint32_t count_specs(const struct command *command)
 
 static bool has_movable_keys(const struct command *command)
 {
-    return command->specs[0].search != SEARCH_RANGE || command->specs[1].search != SEARCH_RANGE;
+    return command->specs[0].search != SEARCH_RANGE || command->specs[1].search != SEARCH_RANGE ||
+        command->kind == KIND_SORT;
 }
 
 static void reply_flags(struct call *call, const struct command *command)
@@ -78,21 +79,27 @@ static void reply_categories(struct call *call, const struct command *command)
 
 /* A key specification says what is done with some keys, where the search for them begins, and how it goes on. */
 
-static void reply_access(
-    struct call *call, const struct command *command, const struct key_spec *spec)
+static bool access_has(enum key_access access, enum key_access part)
 {
-    const char *words[4] = {"not_key"};
+    return (access & part) == part;
+}
+
+/* `varies`: the options of the command may lower the access. */
+static void reply_access(
+    struct call *call, const struct command *command, enum key_access access, bool varies)
+{
+    bool writes = access_has(access, ACCESS_WRITE), deletes = command_has(command, COMMAND_DELETES);
+    const char *words[4] = {writes ? "RW" : "RO"};
     uint32_t count = 1;
-    if (spec->target == SPEC_KEY) {
-        bool writes = (spec->access & ACCESS_WRITE) != 0,
-             deletes = command_has(command, COMMAND_DELETES);
-        words[0] = writes ? "RW" : "RO";
-        if (spec->access == ACCESS_OVERWRITE) words[0] = "OW";
-        if (deletes) words[0] = "RM";
-        if ((spec->access & ACCESS_READ) != 0) words[count++] = "access";
-        if (writes) words[count++] = deletes ? "delete" : "update";
-        if (command->only_key != 0 && command->find_keys != NULL) words[count++] = "variable_flags";
+    if (access_has(access, ACCESS_OVERWRITE)) words[0] = "OW";
+    if (deletes) words[0] = "RM";
+    if (access_has(access, ACCESS_READ)) words[count++] = "access";
+    if (deletes || access_has(access, ACCESS_DELETE)) {
+        words[count++] = "delete";
+    } else if (writes) {
+        words[count++] = access_has(access, ACCESS_INSERT) ? "insert" : "update";
     }
+    if (varies) words[count++] = "variable_flags";
     reply_words(call, words, count);
 }
 
@@ -109,7 +116,12 @@ static void reply_key_spec(
 {
     answer_map(&call->answer, 3);
     answer_text(&call->answer, "flags");
-    reply_access(call, command, spec);
+    if (spec->target == SPEC_KEY) {
+        reply_access(
+            call, command, spec->access, command->only_key != 0 && command->find_keys != NULL);
+    } else {
+        reply_words(call, (const char *[]){"not_key"}, 1);
+    }
     if (spec->search != SEARCH_OPTION) {
         begin_search(call, "begin_search", "index", 1);
         reply_integer_field(call, "index", spec->first);
@@ -193,12 +205,8 @@ static void reply_info(struct call *call, const struct command *command)
     answer_set(&call->answer, count_specs(command));
     for (uint32_t i = 0; i < count_specs(command); i++)
         reply_key_spec(call, command, &command->specs[i]);
-    if (command->subcommands == 0) {
-        answer_set(&call->answer, 0);
-    } else {
-        answer_array(&call->answer, command->subcommands);
-        each_below(call, command, reply_info);
-    }
+    answer_array(&call->answer, command->subcommands);
+    if (command->subcommands > 0) each_below(call, command, reply_info);
 }
 
 /* ---- the arguments of COMMAND DOCS, from the syntax of a row ---- */
@@ -378,6 +386,7 @@ static void run_command_list(struct call *call)
     answer_array_end(&call->answer, mark, found);
 }
 
+/* GETKEYSANDFLAGS has the variant true. */
 static void run_command_getkeys(struct call *call)
 {
     uint32_t argc = call->argc - 2;
@@ -411,8 +420,13 @@ static void run_command_getkeys(struct call *call)
         return;
     }
     answer_array(&call->answer, keys.count);
-    for (uint32_t i = 0; i < keys.count; i++)
+    uint32_t skipped;
+    command = command_inner(command, argc, argv, &skipped);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        if (call->command->variant) answer_array(&call->answer, 2);
         answer_bytes(&call->answer, key_list_at(&keys, i));
+        if (call->command->variant) reply_access(call, command, key_list_access(&keys, i), false);
+    }
 }
 
 static const char *const command_help[] = {
@@ -430,6 +444,8 @@ static const char *const command_help[] = {
     "    If no command names are given, details for all commands are returned.",
     "GETKEYS <full-command>",
     "    Return the keys from a full command.",
+    "GETKEYSANDFLAGS <full-command>",
+    "    Return the keys and the access flags from a full command.",
     NULL,
 };
 
@@ -445,6 +461,10 @@ const struct command commands_describe[] = {
     {"command|getkeys", -4, COMMAND_LOADING | COMMAND_MANY, NO_KEYS, run_command_getkeys,
         "command [argument]...", "2.8.13", "O(N) where N is the number of arguments to the command",
         "Extract keys given a full command", .categories = "@slow @connection"},
+    {"command|getkeysandflags", -4, COMMAND_LOADING | COMMAND_MANY, NO_KEYS, run_command_getkeys,
+        "command [argument]...", "7.0.0", "O(N) where N is the number of arguments to the command",
+        "Extract keys and access flags given a full command", .categories = "@slow @connection",
+        .variant = true},
     {"command|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
         "Show helpful text about the different subcommands", .categories = "@slow @connection",
         .help = command_help},

@@ -344,6 +344,11 @@ static const char *parameter_text(
     return room;
 }
 
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(((const struct parameter *)a)->name, ((const struct parameter *)b)->name);
+}
+
 static void run_config_get(struct call *call)
 {
     struct bytes names[PARAMETERS] = {{0}}; /* a name given whole is shown as it was spelled */
@@ -351,6 +356,7 @@ static void run_config_get(struct call *call)
     char room[SETTING_ROOM];
     struct parameter parameters[PARAMETERS];
     size_t known = parameters_take(call, parameters);
+    qsort(parameters, known, sizeof *parameters, compare_names);
     for (size_t i = 0; i < known; i++) {
         struct bytes name = bytes_of_text(parameters[i].name);
         for (uint32_t k = 2; k < call->argc && names[i].size == 0; k++) {
@@ -538,11 +544,7 @@ static void run_role(struct call *call)
 static bool timeout_is_valid(struct call *call)
 {
     int64_t timeout;
-    if (!bounded_argument(call, call->argv[call->argc - 1], INT64_MIN, INT64_MAX,
-            "timeout is not an integer or out of range", &timeout))
-        return false;
-    if (timeout < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
-    return timeout >= 0;
+    return timeout_ms_argument(call, call->argv[call->argc - 1], &timeout);
 }
 
 /* Whatever was answered is durable on a majority already; without replies to wait for, so is what was sent before. Of
@@ -578,6 +580,38 @@ static void run_waitaof(struct call *call)
 static void run_lastsave(struct call *call)
 {
     answer_integer(&call->answer, report_saved_s(call_server(call)));
+}
+
+/* Every acknowledged write is on disk, so a save has nothing to write. Clients poll until LASTSAVE changes: a save in
+ * the second that it shows already counts for the next second. */
+static void note_save(struct server *server)
+{
+    struct engine_stats stats;
+    engine_stats(node_engine(server->node), &stats);
+    int64_t now_s = report_wall_s(server, server_clock_ns(server));
+    server->saves = (struct saves){.count = server->saves.count + 1,
+        .last_s = now_s + (report_saved_s(server) == now_s),
+        .applied = stats.applied};
+}
+
+static void run_save(struct call *call)
+{
+    note_save(call_server(call));
+    reply_ok(call);
+}
+
+static void run_bgsave(struct call *call)
+{
+    if (call->argc == 2 && argument_is(call->argv[1], "cancel")) {
+        answer_error(&call->answer, ANSWER_WRONG,
+            "Background saving is currently not in progress or scheduled");
+    } else if (call->argc > 2 || (call->argc == 2 && !argument_is(call->argv[1], "schedule"))) {
+        reply_syntax_error(call);
+    } else {
+        note_save(call_server(call));
+        answer_status(&call->answer,
+            call->in_exec ? "Background saving scheduled" : "Background saving started");
+    }
 }
 
 static void run_lolwut(struct call *call)
@@ -688,6 +722,8 @@ static const char *const slowlog_help[] = {
 };
 
 const struct command commands_server[] = {
+    {"bgsave", -1, COMMAND_ADMIN | COMMAND_FOLLOWS, NO_KEYS, run_bgsave, "[SCHEDULE|CANCEL]",
+        "1.0.0", "O(1)", "Succeeds at once: every write is on disk already"},
     {"config", -2, 0, NO_KEYS, NULL, "", "2.0.0", "Depends on subcommand.",
         "A container for server configuration commands"},
     {"config|get", -3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_get, "pattern...",
@@ -710,7 +746,7 @@ const struct command commands_server[] = {
         NO_KEYS, run_info, "[section]...", "1.0.0", "O(1)",
         "Get information and statistics about the server", .categories = "@slow @dangerous"},
     {"lastsave", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_lastsave, "",
-        "1.0.0", "O(1)", "Get the time of the last checkpoint",
+        "1.0.0", "O(1)", "Get the time of the last checkpoint or save",
         .categories = "@admin @fast @dangerous"},
     {"lolwut", -1, COMMAND_FAST | COMMAND_IN_SCRIPT, NO_KEYS, run_lolwut, "[VERSION number]",
         "5.0.0", "O(1)", "Display some computer art and the version", .categories = "@read @fast"},
@@ -723,6 +759,8 @@ const struct command commands_server[] = {
     {"role", 1, COMMAND_FAST | COMMAND_LOADING, NO_KEYS, run_role, "", "2.8.12", "O(1)",
         "Return the role of the instance in the context of replication",
         .categories = "@admin @fast @dangerous"},
+    {"save", 1, COMMAND_ADMIN | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_save, "", "1.0.0",
+        "O(1)", "Succeeds at once: every write is on disk already"},
     {"slowlog", -2, 0, NO_KEYS, NULL, "", "2.2.12", "Depends on subcommand.",
         "A container for slow log commands"},
     {"slowlog|get", -2, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_ALL_BUCKETS,
@@ -739,7 +777,7 @@ const struct command commands_server[] = {
         "Wait for the synchronous replication of all write commands sent in the context of the "
         "current connection",
         .categories = "@slow @connection", .group = "generic"},
-    {"waitaof", 4, 0, NO_KEYS, run_waitaof, "local replicas ms", "7.2.0", "O(1)",
+    {"waitaof", 4, COMMAND_IN_SCRIPT, NO_KEYS, run_waitaof, "local replicas ms", "7.2.0", "O(1)",
         "Say on how many disks all writes of the current connection are",
         .categories = "@slow @connection", .group = "generic"},
     {.name = NULL},

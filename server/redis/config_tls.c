@@ -54,6 +54,7 @@ const char *config_tls_take_clients(struct call *call, struct bytes value, bool 
     }
     if (rules.clients != TLS_CLIENTS_UNASKED && server->config.tls_ca == NULL)
         return "this node was started without tls-ca";
+    if (tls == NULL && rules.clients == TLS_CLIENTS_UNASKED) return NULL; /* as it is */
     /* certificates may be all that guards them */
     bool open = tls != NULL && (tls->resp.open || tls->http.open);
     if (open && server->config.tls_clients_required && rules.clients != TLS_CLIENTS_REQUIRED)

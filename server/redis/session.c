@@ -533,6 +533,7 @@ static void on_input(struct conn *conn, size_t size, bool probed)
     struct session *session = session_of(conn);
     struct server *server = session->server;
     server->counters.net_in += size;
+    session->in_total += size;
     note_activity(session);
     if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_CLOSING)) != 0) {
         resp_queue_deinit(&conn->queue);
@@ -552,10 +553,12 @@ static void on_input(struct conn *conn, size_t size, bool probed)
     if (has_answered(session)) session->asked_ns = 0; /* a part of a command: the rest is awaited */
 }
 
-/* If it waits for keys, nothing more is popped for it, and what it has sent behind that command is not run. */
+/* If it waits for keys, nothing more is popped for it, and what it has sent behind that command is not run. Neither is
+ * a command that CLIENT PAUSE holds. */
 static void abandon_wait(struct session *session)
 {
-    if (!session->client.blocked || !block_end(&session->client, BLOCK_ABANDONED)) return;
+    struct op_client *client = &session->client;
+    if (!client->blocked || !(block_end(client, BLOCK_ABANDONED) || pause_abandon(client))) return;
     session->flags |= SESSION_CLOSE_AFTER;
     mark_dirty(session);
 }

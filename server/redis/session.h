@@ -20,6 +20,9 @@ enum session_flags {
     SESSION_CLOSING = 512,
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
     SESSION_RUNNING = 4096, /* run_input() is on the stack */
+    SESSION_NO_EVICT = 1 << 17, /* these three are only shown by CLIENT LIST */
+    SESSION_NO_TOUCH = 1 << 18,
+    SESSION_TAKES_REDIRECT = 1 << 19,
 };
 
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when
@@ -45,6 +48,7 @@ struct session {
     uint64_t turn_ns;
     struct buffer out; /* replies not yet given to the connection */
     struct buffer pushes; /* not yet in `out` */
+    uint64_t in_total; /* all bytes ever received */
     uint64_t out_total; /* all bytes ever appended to out: the scale of held.end */
     uint64_t out_released; /* of these, what may leave */
     uint64_t out_given; /* of these, given to the connection */

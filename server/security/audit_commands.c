@@ -33,6 +33,8 @@ static const struct audited {
     {"job|define", 3, 3},
     {"job|drop", 3, 3},
     {"client|kill", ALL_WORDS, ALL_WORDS},
+    {"client|pause", ALL_WORDS, ALL_WORDS},
+    {"client|unpause", 2, 2},
     {"monitor", 1, 1},
 };
 
@@ -194,7 +196,7 @@ static struct change *take_changes(struct server *server, const struct op_client
     return NULL;
 }
 
-void audit_admitted(void *ctx, const struct call *call)
+struct plan audit_admitted(void *ctx, const struct call *call)
 {
     struct server *server = ctx;
     const struct op_client *client = call->client;
@@ -212,9 +214,10 @@ void audit_admitted(void *ctx, const struct call *call)
         (*end)->commands = client->queue_count;
         end = &(*end)->next;
     }
-    if (first == NULL) return;
+    if (first == NULL) return plan_of(PLAN_PASS);
     forget(take_changes(server, client)); /* it has had to come again */
     list_append(&server->audit_changes, &first->link);
+    return plan_of(PLAN_PASS);
 }
 
 static struct bytes answer_from(const struct buffer *out, size_t before)
@@ -247,6 +250,7 @@ void audit_refusal(
     struct server *server, const struct op_client *client, const struct refusal *refusal)
 {
     static const char *const lacks[] = {[LACKS_COMMAND] = "the command",
+        [LACKS_DATABASE] = "the bucket",
         [LACKS_BUCKET] = "the bucket",
         [LACKS_KEY] = "the key",
         [LACKS_ALL_KEYS] = "the keys",

@@ -7,7 +7,7 @@
 /* Which commands get a line in the audit, and what of them. Only while the audit is on. */
 
 /* As op_host.admitted: keeps the words of a change, or of those that an EXEC runs, until the client is answered. */
-void audit_admitted(void *ctx, const struct call *call);
+struct plan audit_admitted(void *ctx, const struct call *call);
 /* As op_host.needs_admission: the command, or the one that it wraps, gets a line. */
 bool audit_concerns(const struct call *call);
 /* From a door: the client's answer begins at `before`. */

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""What clients and tools ask of a server before and beside their work: SENTINEL, MONITOR, LATENCY, MEMORY, ACL."""
+"""What clients and tools ask of a server before and beside their work: SENTINEL, MONITOR, LATENCY, MEMORY, ACL,
+CLIENT LIST, KILL and PAUSE, SAVE."""
 
 import re
 import time
 
 from cluster import Cluster, key_of_range, private
-from lib import Client, Node, RespError, check, eventually, main
+from lib import Client, Node, RespError, check, encode, eventually, main
 
 
 def fields(reply):
@@ -95,6 +96,78 @@ def test_one_node():
         stats = client.cmd("MEMORY", "STATS")
         check(stats[b"keys.count"] == 2 and 20000 < stats[b"dataset.bytes"] < stats[b"total.allocated"] <= stats[b"peak.allocated"], stats)
         check(client.cmd("MEMORY", "PURGE") == "OK" and b"No memory issue" in client.cmd("MEMORY", "DOCTOR"))
+
+
+def test_client_filters():
+    with Node() as node, node.client() as admin, node.client() as worker, node.client() as listener:
+        worker.pipeline([("CLIENT", "SETNAME", "w"), ("CLIENT", "SETINFO", "LIB-NAME", "lib"), ("CLIENT", "SETINFO", "LIB-VER", "1"),
+                         ("CLIENT", "NO-EVICT", "ON"), ("CLIENT", "CAPA", "redirect"), ("SELECT", "shop"), ("MULTI",)])
+        ids = dict(zip("wal", (int(re.search(rb"id=(\d+) \S+ \S+ \S+ name=w ", admin.must("CLIENT", "LIST"))[1]),
+                               admin.must("CLIENT", "ID"), listener.must("CLIENT", "ID"))))
+        listener.must("SUBSCRIBE", "news")
+
+        def listed(words):
+            found = re.findall(rb"^id=(\d+)", admin.must("CLIENT", "LIST", *words.format(**ids).split()), re.M)
+            return "".join(name for one in found for name in ids if ids[name] == int(one))
+
+        for words, wanted in {"ID {l} {a} ID {w} NOT-ID {a}": "lw", "NAME w": "w", "NOT-NAME w": "al", "NAME x NAME w": "w",
+                              "LIB-NAME lib LIB-VER 1": "w", "NOT-LIB-VER 1 SKIPME YES": "l", "DB shop": "w", "NOT-DB 0": "w",
+                              "FLAGS ex": "w", "FLAGS eP": "", "NOT-FLAGS eP": "awl", "FLAGS N": "a", "CAPA r": "w",
+                              "NOT-TYPE normal": "l", "TYPE replica": "", "IP 127.0.0.1 USER default": "awl", "IP 127.0.0": "",
+                              "MAXAGE 9999": "", "IDLE 9999": ""}.items():
+            check(listed(words) == wanted, words, listed(words))
+        for words in ("ID", "ID x", "ID 0", "NAME w NAME", "NOT-IDLE 1", "NOT- x", "DB 16", "DB nosuch", "FLAGS Q", "MAXAGE 0"):
+            check(isinstance(admin.cmd("CLIENT", "LIST", *words.split()), RespError), words)
+        eventually(lambda: listed("MAXAGE 1 IDLE 1") == "wl")
+        check(admin.must("CLIENT", "KILL", "NOT-FLAGS", "P") == 1 and worker.closed_by_server() and listed("") == "al")
+
+
+def is_in_info(client, line):
+    return line.encode() + b"\r\n" in client.must("INFO", "clients", "persistence")
+
+
+def test_client_pause():
+    with Cluster(2, ranges=4, settle=False) as cluster:
+        cluster.settle(replicas=2)
+        admin, writer, gone, other = (cluster[index].client() for index in (0, 0, 0, 1))
+        eventually(lambda: cluster.leaders()[cluster[1].name], what="the second node leads a range")
+        leaders = {part["id"]: part["leader"] for part in cluster.status()["ranges"]}
+        keys = [key_of_range(part, 4) for part in sorted(range(1, 5), key=lambda part: leaders[part] == cluster[0].name)]
+        admin.must("CLIENT", "PAUSE", 2**62, "WRITE")
+        admin.must("CLIENT", "PAUSE", 1, "WRITE")
+        # the first write comes while the read is on its way to the other node
+        writer.send_raw(b"".join(map(encode, [("GET", keys[0])] + [("INCR", key) for key in keys])))
+        check(writer.read() is None)
+        eventually(lambda: is_in_info(admin, "blocked_clients:1") or other.must("GET", keys[0]))
+        check(other.must("GET", keys[0]) is None, "a write has passed")
+        gone.send("SET", "gone", 1)
+        eventually(lambda: is_in_info(admin, "blocked_clients:2") and is_in_info(admin, "paused_actions:write"))
+        gone.close()
+        eventually(lambda: is_in_info(admin, "blocked_clients:1"))
+        check([other.must("INCR", key) for key in keys] == [1] * 4, "clients of other nodes go on, in ranges led here too")
+        check(admin.must("EVAL", "#!lua flags=no-writes\nreturn 7", 0) == 7)
+        check([cluster[0].http(method, "/kv/" + keys[0], body)[0] for method, body in (("GET", None), ("PUT", b"9"))] == [200, 503])
+        check(cluster[0].http("POST", "/txn", b'{"then": [["SET", "k", "9"], ["SET", "k", "8"]]}')[0] == 503)
+        admin.must("CLIENT", "UNPAUSE")
+        check([writer.read() for _ in keys] == [2] * 4 and admin.must("EXISTS", "gone", "k") == 0)
+
+        began = time.monotonic()
+        check(admin.pipeline([("CLIENT", "PAUSE", 200), ("PING",)]) == ["OK", "PONG"] and time.monotonic() - began >= 0.2)
+        admin.must("CLIENT", "PAUSE", 600000, "WRITE")
+        writer.send("SET", "k", 1)
+        eventually(lambda: is_in_info(admin, "blocked_clients:1"))
+        check(cluster[0].term() == 0 and writer.closed_by_server())
+
+
+def test_saves_succeed():
+    with Node() as node, node.client() as client:
+        for command, reply in (("BGSAVE", "Background saving started"), ("SAVE", "OK")):
+            before = client.must("LASTSAVE")
+            check(client.pipeline([("SET", "k", command), (command,)])[1] == reply)
+            check(is_in_info(client, "rdb_changes_since_last_save:0") and is_in_info(client, "rdb_last_bgsave_status:ok"))
+            eventually(lambda: client.must("LASTSAVE") > before, 10)
+            check(client.must("LASTSAVE") <= time.time() + 0.1)
+        check(is_in_info(client, "rdb_saves:2") and client.cmd("BGSAVE", "NOW") == RespError("ERR syntax error"))
 
 
 def test_every_node_is_sentinel_and_master():

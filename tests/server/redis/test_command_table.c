@@ -41,7 +41,8 @@ Test(command_table, every_family_is_in_the_table)
         commands_geo, commands_pubsub, commands_sort, commands_job, commands_script,
         commands_function, commands_versioned, commands_connection, commands_server,
         commands_describe, commands_cluster, commands_sentinel, commands_monitor, commands_latency,
-        commands_memory, commands_acl, commands_tracking, commands_watch, commands_page};
+        commands_memory, commands_acl, commands_tracking, commands_watch, commands_page,
+        commands_pause};
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         for (const struct command *command = families[i]; command->name != NULL; command++)
             of_families++;
@@ -99,7 +100,7 @@ static const char *keys_of(struct buffer *out, const char *line)
     for (uint32_t i = 0; found && i < keys.count; i++) {
         struct bytes key = key_list_at(&keys, i);
         buffer_printf(out, "%s%.*s:%s", i > 0 ? " " : "", (int)key.size, (const char *)key.at,
-            names[key_list_access(&keys, i)]);
+            names[key_list_access(&keys, i) & (ACCESS_READ | ACCESS_OVERWRITE)]);
     }
     cr_assert_eq(buffer_append(out, "", 1), OK);
     return (const char *)out->at;
