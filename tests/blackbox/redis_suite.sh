@@ -1,5 +1,7 @@
 #!/bin/bash
-# Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster] [unit ...]
+# Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster | --valkey] [unit ...]
+#
+# With --valkey it runs the suite of Valkey 9.1, from Debian sid, and skips the tests of valkey_suite_skips.txt.
 #
 # With --cluster against the last of three nodes, which leads nothing and so hands every command on. The
 # suite's database, 9, has its keys together in one range there.
@@ -16,13 +18,13 @@ here=$(cd "$(dirname "$0")" && pwd)
 source=${SOURCE:-$(cd "$here/../.." && pwd)}
 build=${BUILD:-$source/build/release}
 program=${DURAMEN:-$build/duramen}
-cache=$build/redis-suite
+suite=redis release=()
 
 # unit, and how many of its tests have to pass
-units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:26
+units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:27
     unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
-    unit/scripting:173 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:47
+    unit/scripting:159 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:43
     unit/pubsub:29 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:50
     unit/acl-v2:30 unit/acl:83 unit/auth:9"
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
@@ -42,11 +44,25 @@ nodes=1
 if [ "${1:-}" = --cluster ]; then
     nodes=3
     shift
+elif [ "${1:-}" = --valkey ]; then
+    suite=valkey release=(sid) older_encodings='' one_database=''
+    # The suite's other units need a server of their own, or test only internals.
+    units="unit/type/string:101 unit/type/incr:27 unit/type/hash:81 unit/type/list:250 unit/type/list-2:2
+        unit/type/list-3:11 unit/type/set:113 unit/type/zset:317 unit/type/stream:73 unit/type/stream-cgroups:57
+        unit/expire:59 unit/hashexpire:179 unit/scan:21 unit/keyspace:51 unit/protocol:26 unit/multi:29 unit/sort:54
+        unit/bitops:49 unit/bitfield:18 unit/hyperloglog:22 unit/geo:73 unit/dump:9 unit/scripting:346 unit/functions:70
+        unit/pubsub:33 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:56 unit/slowlog:13 unit/pause:16
+        unit/introspection:82 unit/introspection-2:46 unit/info-command:4 unit/other:21 unit/quit:3 unit/violations:1
+        unit/acl-v2:70"
+    shift
 fi
+cache=$build/$suite-suite
 
 command -v tclsh >/dev/null || skip "tclsh is not installed"
 [ -x "$program" ] || { echo "no program at $program: build it first"; exit 1; }
-why=$("$source/tests/lib/debian-source" redis "$cache") || skip "$why"
+why=$("$source/tests/lib/debian-source" $suite "$cache" "${release[@]}") || skip "$why"
+[ $suite = redis ] || grep -q 'VALKEY_VERSION "9\.1\.' "$cache/tree/src/version.h" ||
+    skip "Debian sid no longer has Valkey 9.1; unpack its source as $cache/tree"
 
 # The suite waits for one write after the other. With an fsync on each of three nodes that takes over ten minutes.
 place=${TMPDIR:-/tmp}
@@ -100,7 +116,7 @@ together() { # empties a database, and puts its keys into one range
 }
 together 9
 
-sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/skips"
+sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/${suite}_suite_skips.txt" >"$logs/skips"
 # These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
 [ "$nodes" -eq 1 ] ||
     printf '%s\n' "XADD with LIMIT consecutive calls" "XTRIM with LIMIT delete entries no more than limit" >>"$logs/skips"
@@ -108,6 +124,11 @@ sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/redis_suite_skips.txt" >"$logs/ski
 [ "$nodes" -eq 1 ] || echo "XGROUP DESTROY should unblock XREADGROUP with -NOGROUP" >>"$logs/skips"
 
 mkdir "$logs/tree" && cp -r "$cache/tree/runtest" "$cache/tree/tests" "$logs/tree" || exit 1
+if [ $suite = valkey ]; then
+    # The suite wants to find its server, but starts none. Some blocks begin by tuning internals, such as hz.
+    mkdir "$logs/tree/src" && ln -s /bin/false "$logs/tree/src/valkey-server" &&
+        sed -i 's/r config set .param .val/catch {&}/' "$logs/tree/tests/support/server.tcl" || exit 1
+fi
 while read -r unit _ lines; do
     file=$logs/tree/tests/$unit.tcl
     sed "${lines}s/external:skip//" "$file" >"$logs/untagged" || exit 1

@@ -10,7 +10,7 @@ proc forget_users {} {
 }
 
 proc begin_block {overrides} {
-    set ::keeper [redis $::host $::port]
+    set ::keeper [[expr {[info procs valkey] ne {} ? "valkey" : "redis"}] $::host $::port]
     $::keeper acl setuser keeper on nopass ~* &* +@all
     $::keeper auth keeper any
     forget_users
