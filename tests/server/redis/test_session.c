@@ -852,6 +852,7 @@ Test(session, one_connection_too_many_is_told_so)
 
 Test(session, idle_connections_are_closed_after_their_time)
 {
+    turn(); /* the start may have taken more than a second since the last turn */
     int fd = dial();
     fixture->server.config.idle_timeout_s = 60;
     fixture->skipped_ns += 59000000000;
