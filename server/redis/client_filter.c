@@ -1,5 +1,6 @@
 #include "server/redis/client_filter.h"
 
+#include "exec/call/refuse.h"
 #include "modules/acl/users.h"
 #include "server/redis/tracking.h"
 
@@ -93,7 +94,7 @@ static bool parse_value(
         return parse_seconds(call, field == FIELD_IDLE ? "idle" : "maxage", condition);
     case FIELD_SKIPME:
         condition->number = argument_is(text, "yes");
-        return condition->number || argument_is(text, "no") || REFUSE("syntax error");
+        return condition->number || argument_is(text, "no") || refuse_syntax(call);
     default:
         return true;
     }
@@ -112,7 +113,7 @@ bool client_filter_parse(struct call *call, struct client_filter *filter)
         int field = argument_index(bytes_skip(option, negated ? prefix : 0), names);
         if (field < 0 || (negated && field >= FIELD_MAXAGE) || call->argc == 3 ||
             (i == call->argc && field != FIELD_ID))
-            return REFUSE("syntax error");
+            return refuse_syntax(call);
         struct client_conditions *conditions = negated ? &filter->unwanted : &filter->wanted;
         conditions->of[field].given = true;
         if (field != FIELD_ID) {

@@ -378,7 +378,7 @@ static void describe_client(
         client_user_name(&session->client), tracker != NULL ? (long long)tracker->redirect : -1,
         session->client.dialect, session->lib_name, session->lib_version,
         (unsigned long long)session->in_total, (unsigned long long)session->out_given,
-        (unsigned long long)session->client.commands);
+        (unsigned long long)session->commands);
 }
 
 /* Shows the oldest client first; with ID, shows the clients in the order of those ids. */

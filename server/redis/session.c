@@ -449,6 +449,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
                 return;
             }
             server->counters.asked++;
+            session->commands++;
             if (!session->client.known) resp_queue_rewind(queue); /* it may have logged out */
             break;
         case RESP_REFUSED:

@@ -48,7 +48,7 @@ struct session {
     uint64_t turn_ns;
     struct buffer out; /* replies not yet given to the connection */
     struct buffer pushes; /* not yet in `out` */
-    uint64_t in_total; /* all bytes ever received */
+    uint64_t in_total, commands; /* all bytes ever received, and commands taken */
     uint64_t out_total; /* all bytes ever appended to out: the scale of held.end */
     uint64_t out_released; /* of these, what may leave */
     uint64_t out_given; /* of these, given to the connection */
