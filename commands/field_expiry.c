@@ -264,7 +264,7 @@ const struct command commands_field_expiry[] = {
         "Get the expiration of fields as a UNIX timestamp",
         .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
     {"hgetdel", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES,
-        ONE_KEY(READ_WRITE), run_hgetdel, "key FIELDS count field...", "8.0.0", EACH,
+        ONE_KEY(READ_DELETE), run_hgetdel, "key FIELDS count field...", "8.0.0", EACH,
         "Get the values of fields and delete them"},
     {"hgetex", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ_WRITE), run_hgetex,
         "key [EX seconds|PX ms|EXAT time|PXAT time-ms|PERSIST] FIELDS count field...", "8.0.0",
@@ -285,7 +285,7 @@ const struct command commands_field_expiry[] = {
     {"hpttl", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_httl,
         "key FIELDS count field...", "7.4.0", EACH,
         "Get the time to live of fields in milliseconds"},
-    {"hsetex", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hsetex,
+    {"hsetex", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(INSERT), run_hsetex,
         "key [FNX|FXX] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL] FIELDS count field value "
         "[field value]...",
         "8.0.0", EACH, "Set the values of fields and optionally their expiration"},

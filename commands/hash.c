@@ -139,7 +139,7 @@ static void run_hincrbyfloat(struct call *call)
 #define ALL "O(N) with N fields"
 
 const struct command commands_hash[] = {
-    {"hdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+    {"hdel", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(DELETE),
         run_remove_members, "key field...", "2.0.0", EACH, "Delete fields of a hash",
         .variant = TYPE_HASH},
     {"hexists", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hexists, "key field",
@@ -167,7 +167,7 @@ const struct command commands_hash[] = {
         "6.2.0", EACH, "Get fields of a hash at random", .variant = TYPE_HASH},
     {"hset", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_hset,
         "key field value [field value]...", "2.0.0", EACH, "Set the values of fields"},
-    {"hsetnx", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_hsetnx, "key field value",
+    {"hsetnx", 4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(INSERT), run_hsetnx, "key field value",
         "2.0.0", ONE, "Set the value of a field, only if the field does not exist"},
     {"hstrlen", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_hstrlen, "key field",
         "3.2.0", ONE, "Get the length of the value of a field"},

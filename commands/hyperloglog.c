@@ -152,13 +152,13 @@ static void run_pfselftest(struct call *call)
 #define PER_KEY "O(N) where N is the number of keys"
 
 const struct command commands_hyperloglog[] = {
-    {"pfadd", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_pfadd,
+    {"pfadd", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(INSERT), run_pfadd,
         "key [element]...", "2.8.9", "O(1) for each element", "Add elements to a HyperLogLog"},
     {"pfcount", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_pfcount, "key...", "2.8.9",
         PER_KEY, "Estimate how many different elements HyperLogLogs have seen"},
     {"pfdebug", 3, COMMAND_WRITE | COMMAND_ADMIN, SPECS(KEY_AT(2, READ_WRITE)), run_pfdebug,
         "subcommand key", "2.8.9", "O(1)", "Look into a HyperLogLog"},
-    {"pfmerge", -2, COMMAND_WRITE, SPECS(KEY_AT(1, READ_WRITE), KEY_RANGE(2, -1, READ)),
+    {"pfmerge", -2, COMMAND_WRITE, SPECS(KEY_AT(1, READ_INSERT), KEY_RANGE(2, -1, READ)),
         run_pfmerge, "target [key]...", "2.8.9", PER_KEY, "Merge HyperLogLogs into one"},
     {"pfselftest", 1, COMMAND_ADMIN, NO_KEYS, run_pfselftest, "", "2.8.9", "O(1)",
         "Check the encodings and the estimator of HyperLogLogs"},

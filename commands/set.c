@@ -298,7 +298,7 @@ static void run_spop(struct call *call)
 #define SMALLEST "O(N * M) with N members in the smallest of M sets"
 
 const struct command commands_set[] = {
-    {"sadd", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_sadd,
+    {"sadd", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(INSERT), run_sadd,
         "key member...", "1.0.0", EACH, "Add members to a set"},
     {"scard", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_scard, "key", "1.0.0", "O(1)",
         "Get the number of members of a set", .variant = TYPE_SET},
@@ -321,13 +321,13 @@ const struct command commands_set[] = {
         "O(N) with N members", "Get all members of a set"},
     {"smismember", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_smismember,
         "key member...", "6.2.0", EACH, "Determine which of the given members a set has"},
-    {"smove", 4, COMMAND_WRITE | COMMAND_FAST, SPECS(KEY_AT(1, READ_WRITE), KEY_AT(2, WRITE)),
+    {"smove", 4, COMMAND_WRITE | COMMAND_FAST, SPECS(KEY_AT(1, READ_DELETE), KEY_AT(2, INSERT)),
         run_smove, "source target member", "1.0.0", ONE, "Move a member from one set to another"},
-    {"spop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_spop,
+    {"spop", -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_DELETE), run_spop,
         "key [count]", "1.0.0", EACH, "Remove and get members of a set at random"},
     {"srandmember", -2, COMMAND_READ, ONE_KEY(READ), run_random_members, "key [count]", "1.0.0",
         EACH, "Get members of a set at random", .variant = TYPE_SET},
-    {"srem", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
+    {"srem", -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(DELETE),
         run_srem, "key member...", "1.0.0", EACH, "Remove members from a set", .variant = TYPE_SET},
     {"sunion", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_combine, "key...", "1.0.0", ALL,
         "Unite sets", .variant = UNION},

@@ -420,7 +420,7 @@ static bool find_set_key(const struct command *command, struct key_list *keys)
 }
 
 const struct command commands_string[] = {
-    {"append", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_append, "key value", "2.0.0",
+    {"append", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(INSERT), run_append, "key value", "2.0.0",
         "O(size of the new value)", "Append a value to a key"},
     {"decr", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_incr, "key", "1.0.0", "O(1)",
         "Decrement the integer value of a key by one", .variant = DECREMENT},
@@ -436,7 +436,7 @@ const struct command commands_string[] = {
         "O(size of the value)", "Get the XXH3 hash of the value of a key"},
     {"get", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_get, "key", "1.0.0", "O(1)",
         "Get the value of a key"},
-    {"getdel", 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_WRITE), run_getdel,
+    {"getdel", 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_REMOVES, ONE_KEY(READ_DELETE), run_getdel,
         "key", "6.2.0", "O(1)", "Get the value of a key and delete the key"},
     {"getex", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_getex,
         "key [EX seconds|PX ms|EXAT time|PXAT time-ms|PERSIST]", "6.2.0", "O(size of the value)",
@@ -462,8 +462,8 @@ const struct command commands_string[] = {
         "count key value [key value]... [NX|XX] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL]",
         "8.4.0", "O(N) where N is the number of keys",
         "Set multiple keys to multiple values, with one expiration"},
-    {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, OVERWRITE)), run_mset,
-        "key value [key value]...", "1.0.1", "O(N) where N is the number of keys",
+    {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, CREATE)), run_mset, "key value [key value]...",
+        "1.0.1", "O(N) where N is the number of keys",
         "Set multiple keys to multiple values, only if none of the keys exist",
         .variant = ONLY_NEW},
     {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key ms value", "2.6.0", "O(1)",
@@ -474,7 +474,7 @@ const struct command commands_string[] = {
         "1.0.0", "O(1)", "Set the string value of a key", .find_keys = find_set_key},
     {"setex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key seconds value", "2.0.0", "O(1)",
         "Set the value and expiration of a key", .variant = EXPIRY_SECONDS},
-    {"setnx", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(OVERWRITE), run_setnx, "key value", "1.0.0",
+    {"setnx", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(CREATE), run_setnx, "key value", "1.0.0",
         "O(1)", "Set the value of a key, only if the key does not exist"},
     {"setrange", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_setrange, "key offset value", "2.2.0",
         "O(size of the new value)",

@@ -424,6 +424,7 @@ enum {
         6, /* a forwarded reply names derived keys, and marks a script's own error */
     LEVEL_USAGE = 6, /* quotas count stored replies, and not deleted collections */
     LEVEL_USER_IDS = 6, /* a new user has an id that no earlier user of that name had */
+    LEVEL_DATABASE_RULES = 6, /* ACL rules may have db=, resetdbs and the categories of modules */
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
     LEVEL_REGROUP = 6, /* buckets with keys are gathered and spread */
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */

@@ -80,6 +80,7 @@ struct op_client {
     bool select_refused; /* commands with keys are refused until a SELECT succeeds */
     struct user *user; /* held: client_set_user(). NULL: a stranger, or no client of a door */
     bool known; /* it has said who it is; before, it may run few commands */
+    bool is_internal; /* it submits the commands of a job that runs here */
     bool closing; /* nobody waits for answers any more */
     bool blocked; /* its next command has to wait for client_unblock() */
     bool in_flight; /* other nodes evaluate commands for it (exec/dispatch/pipeline.h) */

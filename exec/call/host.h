@@ -12,6 +12,7 @@
 struct acl_user;
 struct call;
 struct module; /* exec/call/module.h */
+struct plan; /* exec/call/plan.h */
 struct refusal; /* modules/acl/rights.h */
 
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
@@ -62,9 +63,9 @@ struct op_host {
     /* A client gives a command, which is not looked up yet; told once, however often it has to come again. NULL:
      * nobody wants to know. */
     void (*given)(void *ctx, const struct call *call);
-    /* A client may give this command, and the next answer that it gets is to that; told each time that it comes. NULL:
-     * likewise. */
-    void (*admitted)(void *ctx, const struct call *call);
+    /* A client may give this command, and the next answer that it gets is to that; told each time that it comes. Any
+     * plan but PLAN_PASS holds the command back. NULL: likewise. */
+    struct plan (*admitted)(void *ctx, const struct call *call);
     /* Set together with `admitted`: the command must be reported there, so it is not sent behind others in flight. */
     bool (*needs_admission)(const struct call *call);
     /* The rules of a user that somebody holds have changed from `before`, or it is deleted. May be NULL. */

@@ -168,7 +168,8 @@ static struct plan receive(struct call *call, const struct origin *origin)
     const struct command *command = call->command;
     uint32_t skipped;
     call->client->last_command = command;
-    if (host->admitted != NULL && origin->kind == FROM_CLIENT) host->admitted(host->ctx, call);
+    if (host->admitted != NULL && origin->kind == FROM_CLIENT)
+        PLAN_TRY(host->admitted(host->ctx, call));
     if (command_has(command, COMMAND_EXEC)) transaction_resolve_buckets(call->client);
     if (command_has(command, COMMAND_WRAPS))
         command = command_inner(command, call->argc, call->argv, &skipped);

@@ -160,6 +160,7 @@ struct run *run_new(
         .id = ++*config->last_client_id,
         .address = "job",
         .name = "",
+        .is_internal = true,
         .known = true};
     if (buffer_append(&run->order, order.at, order.size) == OK) {
         struct codec_reader reader = {.rest = buffer_view(&run->order)};

@@ -173,6 +173,7 @@ static bool take_libraries(struct catalog_copy *copy, struct bytes libraries, ui
         script_sha(library.text, one.sha.digits);
         while (catalog_next_function(&library.functions, &function)) {
             one.name = function.name;
+            one.flags = function.flags;
             if (!ARRAY_ROOM(&copy->functions, 1)) {
                 figures->libraries = copy->functions.count = 0;
                 return false;

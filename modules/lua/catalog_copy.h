@@ -42,6 +42,7 @@ bool copy_script(struct catalog_copy *copy, const struct sha *sha, struct bytes 
 struct copy_function {
     struct bytes name, text; /* the latter of its library, as is */
     struct sha sha;
+    unsigned flags;
 };
 /* Likewise; NULL: there is no such function. */
 const struct copy_function *copy_function(const struct catalog_copy *copy, struct bytes name);

@@ -39,6 +39,10 @@ void eval_run(struct call *call);
 const struct script *eval_compile(
     struct call *call, enum script_kind kind, struct bytes text, uint64_t *spent_ns);
 
+/* Whether the script or function that a COMMAND_SCRIPT calls has the flag no-writes, as far as this node knows. */
+bool eval_has_no_writes_flag(
+    const struct op_host *host, const struct command *command, struct bytes called);
+
 struct eval_figures {
     struct copy_figures copy;
     uint64_t memory; /* of Lua */

@@ -285,6 +285,23 @@ static struct plan eval_receive(struct call *call)
     return plan;
 }
 
+bool eval_has_no_writes_flag(
+    const struct op_host *host, const struct command *command, struct bytes called)
+{
+    struct scripts *scripts = scripts_of(host);
+    struct bytes text = called;
+    struct sha sha;
+    if (command->kind == KIND_FUNCTION_CALL) {
+        const struct copy_function *function =
+            scripts != NULL ? copy_function(scripts->copy, called) : NULL;
+        return function != NULL && (function->flags & SCRIPT_NO_WRITES) != 0;
+    }
+    bool known = command->kind == KIND_SCRIPT_TEXT ||
+        (scripts != NULL && sha_of_argument(called, &sha) &&
+            copy_script(scripts->copy, &sha, &text));
+    return known && (script_flags(text) & SCRIPT_NO_WRITES) != 0;
+}
+
 /* ---- before it runs ---- */
 
 static struct plan eval_prepare(

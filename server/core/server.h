@@ -191,6 +191,20 @@ struct http_stats {
     struct histogram latency_ns; /* head to answer */
 };
 
+/* CLIENT PAUSE: server/redis/command_pause.c. */
+struct client_pause {
+    uint64_t until_ns; /* in the past: there is no pause */
+    bool all; /* else only writes are paused */
+    struct list clients; /* that wait for its end */
+};
+
+/* SAVE and BGSAVE. */
+struct saves {
+    uint64_t count;
+    int64_t last_s; /* may be the coming second */
+    lsn_t applied; /* at the last one */
+};
+
 struct server {
     struct server_config config;
     struct io io;
@@ -209,6 +223,8 @@ struct server {
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
     struct resp_limits limits[2]; /* before and after authentication */
     struct push_limits push_limits;
+    struct client_pause pause;
+    struct saves saves;
     struct tracking *tracking; /* server/redis/tracking.c's; NULL: no client is tracked */
     struct tracking_stats tracking_stats;
     int64_t tracking_keys_max; /* 0: only memory limits them */
@@ -322,7 +338,9 @@ struct memory_report {
     uint64_t keys;
 };
 struct memory_report report_memory(struct server *server);
-/* When the last checkpoint ended, in seconds since 1970; as in Redis the start, if there was none. */
+/* Converts a monotonic time to seconds since 1970; one before the start counts as the start. */
+int64_t report_wall_s(const struct server *server, uint64_t at_ns);
+/* When the last checkpoint or save ended, in seconds since 1970; as in Redis the start, if there was none. */
 int64_t report_saved_s(struct server *server);
 /* Once a second: takes the rates that INFO shows. */
 void report_tick(struct server *server);

@@ -53,6 +53,7 @@ static void info_server(struct buffer *out, struct server *server, const struct 
         U(server->run_id[1]), U(server->run_id[2]));
     run_id[40] = 0;
     FIELD("redis_version", "%s", REDIS_COMPATIBLE_VERSION);
+    FIELD("redis_git_sha1", "%s", "00000000"); /* as a Redis that was built from a release */
     FIELD("duramen_version", "%s", release_own.version);
     bool cluster = server->config.redis_cluster == REDIS_CLUSTER_YES;
     FIELD("redis_mode", "%s", cluster ? "cluster" : "standalone");
@@ -81,10 +82,17 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("cluster_connections", "%d", 0);
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));
-    FIELD("blocked_clients", "%llu", U(block_count(&server->op)));
+    FIELD("blocked_clients", "%llu", U(block_count(&server->op) + server->pause.clients.count));
     FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
     FIELD("tracking_clients", "%llu", U(server->tracking_stats.clients));
     FIELD("http_connections", "%u", server->http_stats.connections);
+    const struct client_pause *pause = &server->pause;
+    uint64_t now_ns = server_clock_ns(server);
+    bool paused = now_ns < pause->until_ns;
+    FIELD("paused_reason", "%s", paused ? "client_pause" : "none");
+    FIELD("paused_actions", "%s", !paused ? "none" : pause->all ? "all" : "write");
+    FIELD("paused_timeout_milliseconds", "%llu",
+        U(paused ? (pause->until_ns - now_ns) / 1000000 : 0));
 }
 
 static void info_memory(struct buffer *out, struct server *server, const struct sample *sample)
@@ -123,7 +131,10 @@ static void info_persistence(struct buffer *out, struct server *server, const st
     const struct engine_stats *engine = &sample->engine;
     FIELD("loading", "%d", 0);
     FIELD("async_loading", "%d", 0);
-    FIELD("rdb_changes_since_last_save", "%llu", U(engine->applied - engine->checkpointed));
+    lsn_t saved =
+        server->saves.applied > engine->checkpointed ? server->saves.applied : engine->checkpointed;
+    FIELD("rdb_changes_since_last_save", "%llu", U(engine->applied - saved));
+    FIELD("rdb_saves", "%llu", U(server->saves.count));
     FIELD("rdb_bgsave_in_progress", "%d", engine->checkpoint_running);
     FIELD("rdb_last_save_time", "%lld", (long long)report_saved_s(server));
     FIELD("rdb_last_bgsave_time_sec", "%.0f", (double)engine->checkpoint_ns / 1e9);
@@ -171,6 +182,7 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("acl_access_denied_key", "%llu", U(server->op.users->denials.counts[DENIED_KEY]));
     FIELD("acl_access_denied_channel", "%llu", U(server->op.users->denials.counts[DENIED_CHANNEL]));
     FIELD("acl_access_denied_bucket", "%llu", U(server->op.users->denials.counts[DENIED_BUCKET]));
+    FIELD("acl_access_denied_db", "%llu", U(server->op.users->denials.counts[DENIED_DATABASE]));
     FIELD("slow_readers_dropped", "%llu", U(counters->slow_readers));
     FIELD("throttled", "%llu", U(server->op.throttled));
     FIELD("http_requests", "%llu", U(counters->http_requests));

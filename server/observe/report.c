@@ -165,13 +165,20 @@ struct memory_report report_memory(struct server *server)
         .keys = report_all_keys(server)};
 }
 
+int64_t report_wall_s(const struct server *server, uint64_t at_ns)
+{
+    uint64_t after_ns = at_ns > server->started_ns ? at_ns - server->started_ns : 0;
+    return (server->started_wall_ms + (int64_t)(after_ns / 1000000)) / 1000;
+}
+
 int64_t report_saved_s(struct server *server)
 {
     struct engine_stats stats;
     engine_stats(node_engine(server->node), &stats);
-    uint64_t ended_ns = stats.checkpoint_ended_ns;
-    uint64_t after_ns = ended_ns > server->started_ns ? ended_ns - server->started_ns : 0;
-    return (server->started_wall_ms + (int64_t)(after_ns / 1000000)) / 1000;
+    int64_t checkpoint_s = report_wall_s(server, stats.checkpoint_ended_ns);
+    int64_t now_s = report_wall_s(server, server_clock_ns(server));
+    int64_t save_s = server->saves.last_s < now_s ? server->saves.last_s : now_s;
+    return save_s > checkpoint_s ? save_s : checkpoint_s;
 }
 
 const char *report_unready(struct server *server, bool for_writes)

@@ -102,6 +102,7 @@ script_test(collection_commands.py NAME collection_commands_large
 script_test(collection_commands.py NAME collection_commands_cluster
   ARGS test_the_work_of_a_transaction_is_limited LABELS "cluster;long")
 script_test(redis_suite.sh LABELS "once;long")
+script_test(redis_suite.sh NAME valkey_suite ARGS --valkey LABELS "once;long")
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;once;long")
 script_test(clients.sh LABELS long)
 script_test(backup.py LABELS quick)

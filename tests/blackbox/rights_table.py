@@ -51,9 +51,10 @@ publish CHANNEL v|spublish CHANNEL v|subscribe CHANNEL CHANNEL|ssubscribe CHANNE
 # They tell nothing of keys or channels, and change none: the right to run them is all.
 PLAIN = """
 asking discard duramen.unwatch echo exec info lastsave lolwut multi pfselftest ping readonly readwrite role time unwatch wait
-waitaof debug unsubscribe punsubscribe sunsubscribe command
+bgsave save waitaof debug unsubscribe punsubscribe sunsubscribe command
 acl: cat deluser dryrun genpass getuser help list load log save setuser users whoami
 bucket: help list
+client: capa pause unpause
 client: caching getname getredir help id info kill list no-evict no-touch reply setinfo setname tracking trackinginfo unblock
 cluster: addslots addslotsrange bumpepoch delslots delslotsrange failover flushslots forget help info keyslot meet myid
 cluster: myshardid nodes replicas replicate reset saveconfig set-config-epoch setslot shards slaves slots

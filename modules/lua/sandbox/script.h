@@ -36,6 +36,8 @@ enum script_flag {
 };
 /* As texts spell it; up to SCRIPT_FLAG_LAST. */
 const char *script_flag_name(enum script_flag flag);
+/* Returns the flags in the first line of a plain script; 0 if that line is wrong. */
+unsigned script_flags(struct bytes text);
 
 /* Lower case, with a NUL. */
 void script_sha(struct bytes text, char sha_out[SCRIPT_SHA_SIZE + 1]);

@@ -130,3 +130,13 @@ bool shebang_read(
     resp_parser_deinit(&parser);
     return sound;
 }
+
+unsigned script_flags(struct bytes text)
+{
+    struct buffer error = {0};
+    struct answer answer = {.format = resp_format(2), .out = &error};
+    struct shebang shebang;
+    bool sound = shebang_read(SCRIPT_PLAIN, text, &answer, &shebang);
+    buffer_deinit(&error);
+    return sound ? shebang.flags : 0;
+}
