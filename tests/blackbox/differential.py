@@ -211,6 +211,8 @@ def draw(rng):
         "PERSIST": lambda: ["PERSIST", key],
         "RENAME": lambda: [rng.choice(["RENAME", "RENAMENX"]), key, other],
         "COPY": lambda: ["COPY", key, other] + options(rng, lambda: ["REPLACE"], lambda: ["DB", rng.choice(["0", "1", "2", "15", "16", "x"])], lambda: ["foo"]),
+        "MOVE": lambda: ["MOVE", key, rng.choice(["0", "1", "2", "15", "16", "x"])],
+        "SWAPDB": lambda: ["SWAPDB", *(rng.choice(["0", "1", "2"] * 3 + ["-1", "16", "x", "4294967296"]) for _ in range(2))],
         "KEYS": lambda: ["KEYS", rng.choice(["*", "k*", "k[0-3]", "k[^0-3]", "?1", "k\\1", "[a-z]?", "k[", "*[5-2]", "nokey", "k**", "[k-]1", "k[\\]1]"])],
         "SCAN": lambda: ["SCAN", rng.choice(["0"] * 8 + ["x", "-"]), "COUNT", rng.choice(["1000"] * 8 + ["0", "x"])] + options(rng, lambda: ["MATCH", rng.choice(["k*", "*3", "*"])], lambda: ["TYPE", rng.choice(["string", "list"])], lambda: ["foo"]),
         **{"HASH%d" % i: lambda: of_hash(rng, key) for i in range(4)},

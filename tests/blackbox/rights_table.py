@@ -12,6 +12,7 @@ delex W|delex W ifeq v|delifeq W v|digest R|msetex 2 W v W v nx|set W v ifeq v
 setrange W 0 v|strlen E|substr R 0 1|lcs R R
 bitcount R|bitfield R get u1 0|bitfield RW get u1 0 set u1 0 1|bitfield RW overflow sat incrby u1 0 1|bitfield_ro R get u1 0
 bitop and W R R|bitpos R 1|getbit R 0|setbit RW 0 1|pfadd W v|pfcount R R|pfdebug encoding RW|pfmerge RW R R
+move RW 1;bucket 1|swapdb 0 1;bucket 0;bucket 1;all R;all W
 copy R W|copy R W db 1;bucket 1|del W W|unlink W W|exists E E|touch E E|type E|rename RW W|renamenx RW W|dump R|restore W 0 v
 object encoding E|object freq E|object idletime E|object refcount E|memory usage E|watch E E
 expire W 99|expireat W 9999999999|pexpire W 99999|pexpireat W 9999999999999|persist W|ttl R|pttl R|expiretime R|pexpiretime R
