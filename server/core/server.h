@@ -151,8 +151,9 @@ struct report_cache {
     struct server_counters rated;
     struct bucket_counters buckets_rated[NODE_BUCKETS_MAX];
     double commands_per_s, asked_per_s, in_per_s, out_per_s; /* in the second before */
-    uint64_t loop_cpu_us; /* of the event loop's thread, at rated_ns */
+    uint64_t loop_cpu_us; /* that the event loop has run or waited for a core, at rated_ns */
     double loop_share; /* of a core, averaged over the last seconds */
+    uint32_t unseen_switch; /* regroupings from this layout clock on are new events; 0: none are */
     struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
 };
 

@@ -147,6 +147,7 @@ script_test(together.py ARGS test_one_redis_through_any_node test_what_is_said_o
 script_test(together.py NAME together_all LABELS "cluster;once;long")
 script_test(regroup.py LABELS "cluster;once")
 script_test(databases.py LABELS "cluster;once")
+script_test(regroup_shown.py LABELS "cluster;once;long")
 script_test(bucket_figures.py LABELS "cluster;long")
 script_test(modes.py LABELS "cluster;long")
 script_test(examples.py LABELS "cluster;once;long")
