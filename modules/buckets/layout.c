@@ -8,7 +8,7 @@
 /*   FORWARD_LAYOUT  u8 step | buckets | sharing | u8 wish | u16 slot | u64 bytes | u64 limit
  *     reply to STEP_MEASURE  u64 bytes of `buckets` | u64 bytes of `sharing` */
 
-enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER };
+enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER, STEP_PLACE /* both */ };
 
 struct change {
     enum step step;
@@ -63,7 +63,7 @@ static bool get_change(struct codec_reader *reader, struct change *change)
     change->slot = codec_get_u16(reader);
     change->bytes = codec_get_u64(reader);
     change->limit = codec_get_u64(reader);
-    return !reader->failed && change->step >= STEP_MEASURE && change->step <= STEP_GATHER &&
+    return !reader->failed && change->step >= STEP_MEASURE && change->step <= STEP_PLACE &&
         change->wish < LAYOUT_WISHES && change->slot < MAP_SLOTS;
 }
 
@@ -91,7 +91,7 @@ static void on_heard(struct bucket_op *op, const struct answer_failure *failure)
 {
     const struct layout_op *changing = (struct layout_op *)op;
     const struct op_host *host = op->waiter.host;
-    bool waits = failure == NULL && changing->change.step == STEP_WISH &&
+    bool waits = failure == NULL && changing->change.step != STEP_GATHER &&
         changing->change.bytes == 0 && op->bucket != BUCKET_ABSENT &&
         node_bucket_settings(host->node, op->bucket)->layout.attempt != 0 &&
         host->turn_ns(host->ctx) < changing->until_ns;
@@ -187,14 +187,16 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
     }
 }
 
-struct bucket_op *bucket_set_layout(
-    struct op_client *client, struct bytes name, enum layout_wish wish, bucket_callback *done)
+struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum layout_wish wish,
+    uint16_t slot, bucket_callback *done)
 {
     if (wish == LAYOUT_TOGETHER && node_level(client->host->node) < LEVEL_REGROUP)
         return bucket_put_together(client, name, done);
     struct bucket_op *op = bucket_op_new(client, sizeof(struct layout_op), name, done);
     if (op == NULL) return NULL;
-    ((struct layout_op *)op)->change = (struct change){.step = STEP_WISH, .wish = wish};
+    ((struct layout_op *)op)->change = slot == SLOT_SPREAD
+        ? (struct change){.step = STEP_WISH, .wish = wish}
+        : (struct change){.step = STEP_PLACE, .slot = slot, .limit = UINT64_MAX};
     op->request.all = true;
     return bucket_op_begin(op, BUCKET_FIND, on_found);
 }
@@ -235,9 +237,10 @@ static enum err change_records(struct node *node, const struct change *change, u
         enum node_bucket_state state = node_bucket_state(node, id, generation);
         if (state != NODE_BUCKET_THERE)
             return state == NODE_BUCKET_GONE ? ERR_NOT_FOUND : ERR_AGAIN;
-        TRY(change->step == STEP_WISH
-                ? node_regroup_wish(node, id, change->wish, change->bytes)
-                : node_regroup_gather(node, id, change->slot, change->bytes, change->limit));
+        if (change->step != STEP_GATHER)
+            TRY(node_regroup_wish(node, id, change->wish, change->bytes));
+        if (change->step != STEP_WISH)
+            TRY(node_regroup_gather(node, id, change->slot, change->bytes, change->limit));
     }
     return OK;
 }

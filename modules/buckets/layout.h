@@ -13,8 +13,11 @@ const char *layout_wish_name(enum layout_wish wish);
 bool layout_wish_named(struct bytes name, enum layout_wish *wish_out);
 
 /* BUCKET SET with a layout. For an empty bucket it waits for the end, too. NULL: no memory. */
-struct bucket_op *bucket_set_layout(
-    struct op_client *client, struct bytes name, enum layout_wish wish, bucket_callback *done);
+#define bucket_set_layout(client, name, wish, done)                                                \
+    bucket_place(client, name, wish, SLOT_SPREAD, done)
+/* The same. With a `slot`, for a restore, the layout becomes AUTO and the empty bucket is gathered there. */
+struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum layout_wish wish,
+    uint16_t slot, bucket_callback *done);
 
 /* Gathers buckets into `slot` for commands that wait. It fails with ANSWER_TOO_LARGE if they and those in that range
  * exceed op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. NULL: no memory. */
