@@ -10,10 +10,10 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Node, check, eventually, in_time, main  # noqa: E402
+from lib import Node, check, in_time, main  # noqa: E402
 
 AT_A_TIME = 4
-TOGETHER = 1
+BUCKETS = 16
 ONLY_LONG = ["bottleneck", "celery", "django-redis", "graphql-redis-subscriptions", "redigo", "redis-semaphore",
              "socket.io-redis-streams-adapter"]
 
@@ -43,26 +43,28 @@ def check_all(nodes, db, meanwhile=None):
     print("%d programs passed" % len(chosen()))
 
 
-def three_nodes():
-    cluster = Cluster(3, ranges=4)
-    client = cluster.client()
-    eventually(lambda: client.cmd("BUCKET", "SET", TOGETHER, "TOGETHER") == "OK", what="the bucket is together")
-    return cluster
-
-
 def test_on_one_node():
     with Node() as node:
         check_all([node], 0)
 
 
 def test_through_each_of_three_nodes():
-    with three_nodes() as cluster:
-        for node in cluster:
-            check_all([node], TOGETHER)
+    with Cluster(3, ranges=4) as cluster:
+        for db, node in enumerate(cluster):
+            check_all([node], db)
+
+
+def test_each_is_the_first_to_use_its_bucket():
+    """In the other tests one program has the bucket gathered for all."""
+    names = chosen()
+    for first in range(0, len(names), BUCKETS):
+        with Cluster(3, ranges=4) as cluster, concurrent.futures.ThreadPoolExecutor(AT_A_TIME) as pool:
+            failures = pool.map(lambda db, name: run_all([name], [cluster[db % 3]], db), range(BUCKETS), names[first:])
+            in_time(not any(list(failures)), "programs have failed")
 
 
 def test_while_the_leader_is_killed_and_comes_back():
-    with three_nodes() as cluster:
+    with Cluster(3, ranges=4) as cluster:
         victim, kills = cluster[2], []
 
         def kill(runs):
@@ -74,7 +76,7 @@ def test_while_the_leader_is_killed_and_comes_back():
             victim.start()
             cluster.settle()
 
-        check_all(cluster[:2], TOGETHER, kill)
+        check_all(cluster[:2], 0, kill)
         print("%d kills" % len(kills))
         in_time(cluster.ranges in kills, "the node never led all ranges when it was killed", kills)
 

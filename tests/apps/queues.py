@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Job queues on three nodes of which one is killed every 10 seconds: what is lost, and what is done twice.
+And on a cluster that grows from one node to five and shrinks again, where nothing may go wrong.
 
     [JOBS=100000] [KILL_EVERY=10] tests/apps/queues.py [test_bullmq test_rq test_sidekiq ...]
 
@@ -26,7 +27,7 @@ JOBS = {library: int(os.environ.get("JOBS", jobs)) for library, jobs in (("bullm
 KILL_EVERY = float(os.environ.get("KILL_EVERY", 10))
 WORKERS = 3
 BATCH = 50  # jobs that a producer adds at once
-BUCKET = 1
+BUCKET = 0
 QUIET_S = 30  # without a job done, after the last was added: the others are lost. BullMQ takes 15 to find a stalled one
 STUCK_S = 120
 
@@ -102,8 +103,6 @@ def soak(library, spared=0):
         return
     jobs = JOBS[library] // (2 if spared else 1)
     with Cluster(3) as cluster:
-        client = cluster.client()
-        eventually(lambda: client.cmd("BUCKET", "SET", BUCKET, "TOGETHER") == "OK", what="the bucket is together")
         queue, began = Queue(library, cluster[:spared or 3], jobs), time.monotonic()
         kills = workers_cut = producers_cut = 0
         try:
@@ -150,6 +149,40 @@ def test_sidekiq():
 def test_nothing_is_lost_or_doubled_when_the_leader_is_another_node():
     for library in RUNNABLE:
         soak(library, spared=2)
+
+
+def test_no_error_while_the_cluster_grows_and_shrinks():
+    with Cluster(1) as cluster:
+        queues = [Queue(library, cluster[:1], 10**8) for library in RUNNABLE if library != "rq"]
+
+        def all_go_on():
+            for queue in queues:
+                queue.tend(0.1)
+                wanted = len(queue.journal.events["done"]) + 4 * BATCH
+                eventually(lambda: queue.tend(0.1) or len(queue.journal.events["done"]) > wanted, STUCK_S, "more jobs are done")
+
+        try:
+            all_go_on()
+            for _ in range(4):
+                cluster.add()
+                cluster.settle(120)
+                all_go_on()
+            for node in reversed(cluster[1:]):
+                eventually(lambda: cluster[0].run("member", "remove", node.name).code == 0, what="the removal")
+                node.wait()
+                cluster.settle(120)
+                all_go_on()
+            statuses = [queue.producer.poll() for queue in queues]
+            for queue in queues:
+                programs.end(queue.producer)
+                queue.tend(STUCK_S)
+        finally:
+            logs = [queue.close() for queue in queues]
+    for queue, status, log in zip(queues, statuses, logs):
+        events = queue.journal.events
+        print("%s: %d jobs done" % (queue.library, len(events["done"])), flush=True)
+        check(status is None and not log and not events["refused"] and queue.restarts == 0, queue.library, "has had errors", log[-3000:])
+        check(not queue.journal.undone() and set(events["done"].values()) == {1}, queue.library, "has lost jobs, or done them twice")
 
 
 RUNNABLE = programs.runnable(["bullmq", "rq", "sidekiq"])  # first: a cluster has a network of its own, without registries

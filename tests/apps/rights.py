@@ -16,12 +16,11 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, eventually, in_time, main  # noqa: E402
+from lib import Client, Node, check, in_time, main  # noqa: E402
 from pki import Pki, tls_port  # noqa: E402
 from tunnel import Tunnel  # noqa: E402
 
 AT_A_TIME = 3
-TOGETHER = 1
 PKI = Pki()
 with open(os.path.join(programs.HERE, "rights.txt")) as file:
     RIGHTS = {name: rules.split() for name, rules in re.findall(r"^([\w.-]+):(.*(?:\n .*)*)", file.read(), re.M)}
@@ -91,9 +90,7 @@ def test_on_one_node():
 
 def test_on_three_nodes():
     with Cluster(3, ranges=4, args=PKI.serve()) as cluster:
-        client = cluster.client()
-        eventually(lambda: client.cmd("BUCKET", "SET", TOGETHER, "TOGETHER") == "OK", what="the bucket is together")
-        check_all([door_of(node, TOGETHER) for node in cluster])
+        check_all([door_of(node, 1) for node in cluster])
 
 
 def test_on_redis():

@@ -21,7 +21,6 @@ PHPREDIS_DIFFERS = {
     "testAcl": "there is one user",
     "testBitsets": "sets a bit at 256 MiB",
     "testObject": "wants the encodings of Redis 7.0",
-    "testSwapDB": "there is no SWAPDB",
 }
 
 

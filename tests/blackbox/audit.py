@@ -182,8 +182,8 @@ def test_the_file_is_rotated_and_members_are_told():
         with Audited("--name", "second", "--join", "127.0.0.1:%d" % node.peer_port) as second:
             eventually(lambda: 'request="member joins" result=second' in node.text(), what="the join")
             with second.client() as there:  # the founder still leads
-                eventually(lambda: there.cmd("BUCKET", "SET", 1, "TOGETHER") == "OK", what="a bucket that a script can clear")
-                there.pipeline([("SELECT", 1), ("EVAL", "return redis.call('flushdb')", 1, "k")])
+                there.must("SELECT", 1)
+                eventually(lambda: there.cmd("EVAL", "return redis.call('flushdb')", 1, "k") == "OK", what="the script's flush")
                 wanted = 'user=default address=127.0.0.1:%d request="flushdb in bucket 1"' % there.socket.getsockname()[1]
             eventually(lambda: wanted in node.text() + second.text(), what="whose script it was")
             eventually(lambda: node.http("POST", "/admin/member/remove?name=second")[0] == 200, what="the removal")

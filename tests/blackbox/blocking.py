@@ -10,7 +10,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, Failures, RespError, check, eventually, key_of_range, main, number  # noqa: E402
+from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, key_of_range, main, number  # noqa: E402
 from lib import Node, encode  # noqa: E402
 
 
@@ -180,7 +180,7 @@ def test_on_one_node():
 
 
 def test_through_three_nodes():
-    with Cluster(3, ranges=4) as cluster:
+    with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         for each in EVERYWHERE:
             each(cluster.nodes)
         is_error(cluster.client(1).cmd("BLPOP", key_of_range(1, 4), key_of_range(2, 4), 0), "CROSSSLOT")
@@ -208,8 +208,7 @@ def test_a_single_node_is_joined():
         cluster.add()
         cluster.add()
         cluster.settle(60)
-        is_error(spread.read(), "CROSSSLOT")
-        for key, one in zip(keys, line):
+        for key, one in zip(keys + keys[1:2], line + [spread]):
             cluster.client(2).must("RPUSH", key, "x")
             expect(one.read()[1], b"x")
 

@@ -47,6 +47,8 @@ KNOWN_ERRORS = ("UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
+STAY_SPREAD = ("--gather-limit", "0")  # no bucket gathers itself, so keys of several ranges get CROSSSLOT
+
 
 def number(name, fallback):
     """A setting of the test's size, from the environment."""

@@ -116,6 +116,7 @@ def test_any_node_answers():
         # keys of two ranges in one command that is all or nothing
         left, right = slots_apart(16)
         one.must("SET", left, "0")
+        one.must("BUCKET", "SET", 0, "SPREAD")
         for command in (("MSETNX", left, 1, right, 2), ("RENAME", left, right), ("COPY", left, right), ("WATCH", left, right)):
             reply = one.cmd(*command)
             check(isinstance(reply, RespError) and reply.word == "CROSSSLOT", command, reply)

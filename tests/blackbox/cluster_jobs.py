@@ -108,6 +108,7 @@ def test_mistakes_are_one_error_and_change_nothing():
     with start(3) as cluster:
         for node in cluster:
             mistakes_change_nothing(node.client())
+        cluster.client().must("BUCKET", "SET", 0, "SPREAD")
         check(run(cluster.client(), "loop", ["a", "b", "c", "d"]).word == "CROSSSLOT")
     with start(1) as cluster:
         mistakes_change_nothing(cluster.client())

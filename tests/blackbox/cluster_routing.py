@@ -7,10 +7,11 @@ import socket
 import threading
 import time
 
-from cluster import Cluster, Failures, RespError, check, eventually, in_time, main, range_of
+from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, in_time, main, range_of
 from lib import encode, run
 
-CROSSSLOT = "CROSSSLOT Keys in request don't hash to the same slot"
+CROSSSLOT = ("CROSSSLOT Keys in request don't hash to the same slot: bucket 0 is too large to gather itself (--gather-limit); "
+             "run BUCKET SET 0 TOGETHER")
 
 
 def each_client(cluster):
@@ -27,7 +28,7 @@ def spread(cluster):
 
 
 def test_every_command_works_through_every_node():
-    with Cluster(3) as cluster:
+    with Cluster(3, args=STAY_SPREAD) as cluster:
         for node, client in each_client(cluster):
             name = node.name
             for i in range(40):
@@ -135,7 +136,7 @@ def test_many_keys_at_once_while_leaders_die():
 
 
 def test_transactions_within_a_hash_tag_go_through_every_node():
-    with Cluster(3) as cluster:
+    with Cluster(3, args=STAY_SPREAD) as cluster:
         for count, (node, client) in enumerate(each_client(cluster), 1):
             check(client.pipeline([("MULTI",), ("INCR", "{t}n"), ("PING",), ("SELECT", 3), ("SET", "{t}x", count),
                                    ("GET", "{t}x"), ("SELECT", 0), ("EXEC",)])[-1] ==
@@ -305,7 +306,7 @@ def test_commands_as_json_go_through_every_node():
         status, _, answer = node.http("POST", "/txn", json.dumps(body).encode())
         return status, json.loads(answer)
 
-    with Cluster(3) as cluster:
+    with Cluster(3, args=STAY_SPREAD) as cluster:
         spread(cluster)
         for i in range(30):
             node, other, key = cluster.nodes[i % 3], cluster.nodes[(i + 1) % 3], "{t%d}" % i

@@ -22,7 +22,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import lib  # noqa: E402
 import sequences  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, eventually, main  # noqa: E402
+from lib import Client, Node, check, main  # noqa: E402
 
 FOLDER = os.path.join(lib.SOURCE, "tests", "golden", "sequences")
 SEQUENCES = 8
@@ -119,7 +119,6 @@ def test_the_others_on_one_node():
 
 def test_all_through_each_of_three_nodes():
     with Cluster(3, ranges=4) as cluster:
-        eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 9, "TOGETHER") == "OK")
         for first, node in enumerate(cluster):
             replay(node.resp_port, range(first, SEQUENCES, len(cluster)))
 

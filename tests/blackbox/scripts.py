@@ -12,7 +12,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, answered, key_of_range  # noqa: E402
+from cluster import STAY_SPREAD, Cluster, answered, key_of_range  # noqa: E402
 from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
 
 RANGES = 4
@@ -169,7 +169,7 @@ def keeps_to_one_range(client, key, other):
 
 
 def test_through_every_node():
-    with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
+    with Cluster(3, ranges=RANGES, args=[*SMALL, *STAY_SPREAD]) as cluster:
         clients, keys = [node.client() for node in cluster], every_range()
         for turn, client in enumerate(clients):
             for key, other in zip(keys, keys[1:] + keys[:1]):
@@ -315,7 +315,7 @@ def test_modes_of_buckets():
     with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
         for mode in "directory", "quorum", "gossip":
             cluster.client().must("BUCKET", "CREATE", mode, "MODE", mode)
-        cluster.client().must("BUCKET", "SET", 1, "TOGETHER")
+        cluster.client().must("BUCKET", "SET", 0, "SPREAD")
         for turn, node in enumerate(cluster, 1):
             client = node.client()
             for mode in "quorum", "gossip":

@@ -6,7 +6,7 @@ import os
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster  # noqa: E402
+from cluster import STAY_SPREAD, Cluster  # noqa: E402
 from lib import Node, RespError, check, main  # noqa: E402
 
 
@@ -99,7 +99,7 @@ def check_ranges(client):
 
 
 def test_keys_through_three_nodes():
-    with Cluster(3, ranges=4) as cluster:
+    with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         for mode in ("directory", "quorum", "gossip"):
             cluster.client().must("BUCKET", "CREATE", mode, "MODE", mode)
             with cluster[1].enter(mode) as client:

@@ -7,7 +7,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, answered  # noqa: E402
+from cluster import STAY_SPREAD, Cluster, answered  # noqa: E402
 from collection_doors import job, refused, same  # noqa: E402
 from lib import Node, RespError, check, eventually, main  # noqa: E402
 
@@ -318,7 +318,7 @@ def test_other_modes():
 
 
 def test_waiting_through_each_node():
-    with Cluster(3, ranges=4) as cluster:
+    with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         first = cluster.client()
         refused(first.cmd("XREAD", "STREAMS", *"abcdefgh", *[0] * 8), "CROSSSLOT")
         for turn, node in enumerate(cluster, 1):

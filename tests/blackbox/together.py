@@ -58,9 +58,6 @@ def test_one_redis_through_any_node():
         admin = cluster.client(0)
         eventually(lambda: admin.cmd("BUCKET", "CREATE", "queue", "MODE", "leader", "TOGETHER") == "OK")
         admin.must("JOB", "DEFINE", "kept", "return 'a program'")
-        admin.must("SET", "in the way", 1)
-        refused(admin.cmd("BUCKET", "SET", 0, "TOGETHER"), "the bucket has keys")
-        admin.must("DEL", "in the way")
         admin.must("BUCKET", "CREATE", "later", "MODE", "leader")
         for index, bucket in enumerate((0, 1, "later", 1, "queue")):
             check(cluster.client(index % 3).cmd("BUCKET", "SET", bucket, "TOGETHER") == "OK", bucket)
@@ -123,7 +120,7 @@ def test_what_is_said_of_it():
         refused(client.cmd("BUCKET", "SET", 1, "APART"), "TOGETHER")
         client.must("SET", "k", "v")
         for name, body, status in (
-                ("0", '{"together":true}', 409), ("1", '{"together":true}', 204), ("1", '{"together":true}', 204),
+                ("0", '{"together":true}', 204), ("1", '{"together":true}', 204), ("1", '{"together":true}', 204),
                 ("none", '{"together":true}', 404), ("2", '{"together":"yes"}', 400),
                 ("q", '{"mode":"leader","together":true}', 201), ("q", '{"mode":"leader","together":true}', 409)):
             answer = node.http("PUT", "/buckets/" + name, body=body)
@@ -131,9 +128,9 @@ def test_what_is_said_of_it():
         check(run("bucket", "set", "2", "--together", "--node", node.http_address).code == 0)
         check(run("bucket", "create", "r", "--mode", "leader", "--together", "--node", node.http_address).code == 0)
         check(run("bucket", "set", "3", "--node", node.http_address).code == 2)
-        check(run("bucket", "list", "--node", node.http_address).out.count("together in range") == 4)
+        eventually(lambda: run("bucket", "list", "--node", node.http_address).out.count("together in range") == 5)
         shown = json.loads(node.http("GET", "/status")[2])["buckets"]
-        check(sorted(each["name"] for each in shown if each.get("together")) == ["1", "2", "q", "r"], shown)
+        check(sorted(each["name"] for each in shown if each.get("together")) == ["0", "1", "2", "q", "r"], shown)
         check(client.cmd("COPY", "k", "copy", "DB", 1) == 1 and node.http("GET", "/buckets/1/kv/copy")[2] == b"v")
         # its number does not hand the setting on
         client.must("BUCKET", "DROP", "q")

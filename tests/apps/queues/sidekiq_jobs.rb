@@ -1,6 +1,7 @@
 # The job of the sidekiq producer, loaded by it and by the workers.
 require 'sidekiq'
 Redis.sadd_returns_boolean = false # else redis-rb 4.8 warns at every job
+Redis.silence_deprecations = true # and at every pop
 
 sentinels = ENV['PORTS'].split.map { |port| { host: '127.0.0.1', port: port } }
 connection = { url: "redis://mymaster/#{ENV['DB']}", sentinels: sentinels, id: ENV['NAME'] }
