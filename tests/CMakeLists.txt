@@ -107,6 +107,6 @@ function(fuzz_target name)
   endif()
 endfunction()
 
-foreach(folder next base wal storage cluster types resp exec modules server contract crash stress fuzz sim lib bench tidy blackbox apps)
+foreach(folder next base wal storage cluster types resp exec modules server contract crash stress fuzz sim lib bench tidy blackbox apps nemesis)
   add_subdirectory(${folder})
 endforeach()

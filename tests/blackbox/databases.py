@@ -6,8 +6,8 @@ import os
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, RespError, check, eventually, main
-from lib import Client, Node
+from cluster import Cluster, RespError, check, eventually, main  # noqa: E402
+from lib import Client, Node  # noqa: E402
 
 KEYS_MAX = 100000
 

@@ -4,7 +4,7 @@
 # With --valkey it runs the suite of Valkey 9.1, from Debian sid, and skips the tests of valkey_suite_skips.txt.
 #
 # With --cluster against the last of three nodes, which leads nothing and so hands every command on. The
-# suite's database, 9, has its keys together in one range there.
+# suite's databases gather themselves there.
 #
 # The suite is not part of this repository. It is taken from Debian's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
@@ -30,7 +30,7 @@ units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/ke
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
-# These run in database 0, whose keys are spread over the ranges (but for multi), and without their tests of MOVE and SWAPDB.
+# These run in database 0, which stays spread until a test needs more, and without their tests of MOVE and SWAPDB.
 one_database="unit/type/string unit/type/incr unit/expire unit/scan unit/keyspace unit/protocol unit/multi unit/auth"
 # These begin with redis_suite_users.tcl.
 with_users="unit/acl unit/acl-v2 unit/auth"
@@ -102,20 +102,6 @@ port=$(address resp)
 port=${port##*:}
 [ -n "$port" ] || { echo "no RESP address in: $line"; exit 1; }
 
-together() { # empties a database, and puts its keys into one range
-    [ "$nodes" -gt 1 ] || return 0
-    exec 3<>"/dev/tcp/127.0.0.1/$port"
-    for ((i = 0; i < 300; i++)); do
-        printf 'FLUSHALL\r\nBUCKET SET %d TOGETHER\r\n' "$1" >&3
-        read -r _ <&3 && read -r reply <&3
-        [[ $reply == +OK* ]] && break
-        sleep 0.1
-    done
-    exec 3>&-
-    [[ $reply == +OK* ]] || { echo "the keys do not come together: $reply"; exit 1; }
-}
-together 9
-
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/${suite}_suite_skips.txt" >"$logs/skips"
 # These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
 [ "$nodes" -eq 1 ] ||
@@ -157,7 +143,6 @@ for entry in $units; do
     # its histograms are of the commands that a node has run itself
     [ "$nodes" -eq 1 ] || [ "$unit" != unit/latency-monitor ] || continue
     log=$logs/${unit//\//_}
-    [ "$unit" != unit/multi ] || together 0
     options=()
     [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
     [[ " $one_database " != *" $unit "* ]] || options+=(--singledb)

@@ -86,8 +86,7 @@ bool acl_is_foreign_command(const struct acl_table *table, struct bytes name)
         "armset arnext arop arring arscan arseek arset bgrewriteaof client|import-source "
         "clusterscan cluster|cancelslotmigrations cluster|count-failure-reports cluster|flushslot "
         "cluster|getslotmigrations cluster|links cluster|migrateslots cluster|migration "
-        "cluster|slot-stats cluster|syncslots commandlog failover hotkeys increx migrate move "
-        "swapdb "
+        "cluster|slot-stats cluster|syncslots commandlog failover hotkeys increx migrate "
         "module|load module|loadex module|unload psync replconf replicaof restore-asking "
         "script|debug sflush shutdown slaveof sync trimslots vadd vcard vdim vemb vgetattr vinfo "
         "vismember vlinks vrandmember vrange vrem vsetattr vsim xidmprecord";
