@@ -181,7 +181,8 @@ def test_no_error_while_the_cluster_grows_and_shrinks():
     for queue, status, log in zip(queues, statuses, logs):
         events = queue.journal.events
         print("%s: %d jobs done" % (queue.library, len(events["done"])), flush=True)
-        check(status is None and not log and not events["refused"] and queue.restarts == 0, queue.library, "has had errors", log[-3000:])
+        errors = [line for line in log.splitlines() if "INFO: Booting Sidekiq" not in line]
+        check(status is None and not errors and not events["refused"] and queue.restarts == 0, queue.library, status, errors[:20])
         check(not queue.journal.undone() and set(events["done"].values()) == {1}, queue.library, "has lost jobs, or done them twice")
 
 
