@@ -33,6 +33,7 @@ struct txn {
     size_t next; /* of these */
     enum txn_step step;
     bool failed_comparison;
+    uint32_t switched; /* node_bucket_switched() before WATCH */
     struct bytes *argv;
     size_t argv_bytes;
     struct buffer texts; /* of arguments that are not in `body` as they are meant */
@@ -231,6 +232,7 @@ static bool submit_next(struct txn *txn)
     struct request *request = txn->request;
     const char *name = names[txn->step]; /* NULL: the client's next command */
     bool watches = txn->step == TXN_WATCH;
+    if (watches) txn->switched = node_bucket_switched(request->http->server->node, request->bucket);
     const json_t *list = watches ? json_object_get(txn->body, "compare") : NULL;
     if (name == NULL) list = json_array_get(txn->commands, txn->next);
     if (!make_room(txn, (name != NULL) + json_array_size(list))) {
@@ -345,7 +347,12 @@ static void take_answer(struct txn *txn)
     } else if (txn->step == TXN_QUEUE) {
         if (++txn->next == json_array_size(txn->commands)) txn->step = TXN_EXEC;
     } else if (txn->step == TXN_EXEC && piece.type == ANSWER_NOTHING) {
-        go_otherwise(txn);
+        /* A regrouping ends every watch, but a key that was absent may still be: compare again. */
+        uint32_t switched = node_bucket_switched(request->http->server->node, request->bucket);
+        txn->step = TXN_WATCH;
+        txn->next = 0;
+        txn->writes = false;
+        if (switched == txn->switched) go_otherwise(txn);
     } else {
         finish(txn);
     }
