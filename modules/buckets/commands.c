@@ -1,4 +1,5 @@
 #include "exec/call/mode.h"
+#include "exec/dispatch/pipeline.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/bucket.h"
@@ -17,7 +18,7 @@ static void await(struct call *call, struct bucket_op *op)
     waiter_block(call, op, op != NULL);
 }
 
-enum { FIGURES = 5, FIGURES_LAYOUT = 2, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
+enum { FIGURES = 5, FIGURES_LAYOUT = 3, FIGURES_GOSSIP = 2, FIGURES_QUOTA = 3, QUOTA_PARTS = 3 };
 
 /* How it is used. */
 static void answer_figures(struct call *call, uint16_t bucket, uint64_t keys)
@@ -88,6 +89,7 @@ static void answer_info(struct call *call, uint16_t bucket, uint64_t keys, const
     if (!regroups) return;
     reply_text_field(call, "layout", layout_wish_name(layout->wish));
     reply_integer_field(call, "regrouping", layout->attempt != 0);
+    reply_integer_field(call, "split_writes", (int64_t)pipeline_split_writes(call->host, bucket));
 }
 
 static void answer_all(struct call *call)
