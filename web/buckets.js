@@ -10,12 +10,18 @@ function replicasOf(bucket, away) {
   return [count(bucket.replicas) + ', ', make('span', { class: bucket.hints > 0 && away ? 'state suspect' : null }, state)];
 }
 
+// Nothing is said of the usual case, a bucket that is spread until a command needs more.
+function modeOf({ mode, together, range, layout }) {
+  if (together) return `${mode}, together in range ${range}`;
+  return layout === 'spread' ? `${mode}, spread` : mode;
+}
+
 // A narrow page has the mode below the name, and reads and writes in one.
 export function bucketRows(cluster) {
   const away = cluster.members.some((member) => !member.up);
   return (cluster.status.buckets || []).map((bucket) => make('tr', {},
-    make('th', { scope: 'row' }, bucket.name, make('span', { class: 'soft narrow' }, bucket.mode)),
-    make('td', { class: 'broad' }, bucket.mode),
+    make('th', { scope: 'row' }, bucket.name, make('span', { class: 'soft narrow' }, modeOf(bucket))),
+    make('td', { class: 'broad' }, modeOf(bucket)),
     make('td', { class: 'number' }, short(bucket.keys)),
     make('td', { class: 'number narrow' }, short(bucket.reads_per_second + bucket.writes_per_second)),
     make('td', { class: 'number broad' }, short(bucket.reads_per_second)),

@@ -10,7 +10,7 @@ import './jobs.js';
 import { showKeyBuckets } from './keys.js';
 import { nodeRows } from './nodes.js';
 import { showOwnership } from './ownership.js';
-import { moveRows, movesTotal, nodeDetail, ownFacts, rangeDetail, rangeRows } from './panels.js';
+import { moveRows, movesTotal, nodeDetail, ownFacts, rangeDetail, rangeRows, regroupingRows } from './panels.js';
 import { Ring } from './ring.js';
 import { showOtherSlowLogs } from './slow.js';
 import { showNoContact, showVerdict, withCode } from './verdict.js';
@@ -50,6 +50,9 @@ function showMoves() {
   element('moves').hidden = cluster.status.moves_total.copies === 0 && cluster.moves.length === 0;
   show(element('move-total'), make('p', {}, withCode(movesTotal(cluster.status))).childNodes);
   show(element('move-rows'), moveRows(cluster.moves));
+  const regroupings = regroupingRows(cluster.status.regroupings ?? []);
+  element('regroupings').hidden = regroupings.length === 0;
+  show(element('regrouping-rows'), regroupings);
 }
 
 function showBuckets() {

@@ -4,6 +4,7 @@
 import { bar, facts, listed, make } from './dom.js';
 import { addressOf, age, bytes, count, micros, short, siteOf, some } from './format.js';
 import { chip, diskOf, nodeLink, stateOf } from './nodes.js';
+import { withCode } from './verdict.js';
 
 const MOVES_LISTED = 6;
 
@@ -41,6 +42,15 @@ export function moveRows(moves) {
     make('span', {}, 'Range ', move.range > 0 ? rangeLink(move.range) : '0', move.from ? [' from ', nodeLink(move.from)] : '', ' to ', nodeLink(move.to),
       move.repair ? ' (repair)' : null),
     make('span', { class: 'soft' }, bar(move.bytes_done, move.bytes_done + move.bytes_left, moveText(move)))));
+}
+
+export function regroupingRows(regroupings) {
+  return regroupings.slice(0, MOVES_LISTED).map((one) => {
+    if (one.state === 'failed') return make('li', {}, make('span', { class: 'trouble' }, `Bucket ${one.bucket} was not regrouped`), make('span', {}, withCode(one.reason)));
+    const all = one.bytes_done + one.bytes_left;
+    return make('li', {}, make('span', {}, one.state === 'gathering' ? `Gathering bucket ${one.bucket} into one range` : `Spreading bucket ${one.bucket}`),
+      make('span', { class: 'soft' }, bar(one.bytes_done, all, `${bytes(one.bytes_done)} of about ${bytes(all)}${one.paused ? ', paused' : ''}`)));
+  });
 }
 
 const rough = (seconds) => (seconds < 120 ? seconds : Math.round(seconds / 60) * 60);

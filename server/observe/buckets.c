@@ -1,5 +1,6 @@
 #include "base/json_writer.h"
 #include "exec/call/mode.h"
+#include "modules/buckets/layout.h"
 #include "modules/buckets/together.h"
 #include "modules/quota/quota.h"
 #include "modules/quota/syntax.h"
@@ -89,6 +90,11 @@ void report_bucket(struct server *server, uint16_t bucket, struct json_writer *j
         json_put_bool(json, "together", true);
         json_put_uint(json, "range", range);
         json_put_text(json, "cost", TOGETHER_COST);
+    }
+    if (bucket_has(server->node, bucket, MODE_TOGETHER)) {
+        const struct bucket_layout *layout = &node_bucket_settings(server->node, bucket)->layout;
+        json_put_text(json, "layout", layout_wish_name(layout->wish));
+        json_put_bool(json, "regrouping", layout->attempt != 0);
     }
     if (!bucket_has(server->node, bucket, MODE_MERGES)) return;
     uint64_t hints = node_hints(server->node);

@@ -314,10 +314,8 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
 #define SAY(text, ...)                                                                             \
     (text_append(text, VERDICT_TEXT_MAX, "%s", (text)[0] == '\0' ? "" : "; "),                     \
         text_append(text, VERDICT_TEXT_MAX, __VA_ARGS__))
-#define NOTE(verdict, ...)                                                                         \
-    text_append((verdict)->notes[next_note(verdict)], VERDICT_NOTE_MAX, __VA_ARGS__)
 
-static uint32_t next_note(struct verdict *verdict)
+uint32_t verdict_next_note(struct verdict *verdict)
 {
     ASSERT(verdict->note_count < VERDICT_NOTES_MAX);
     return verdict->note_count++;

@@ -12,7 +12,7 @@
  * several times a second. */
 
 enum verdict_state { VERDICT_OK, VERDICT_DEGRADED, VERDICT_NO_WRITES };
-enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 9 };
+enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 12 };
 
 /* Its sentences have no capital of their own and no full stop. `why` has no times in it, and is the same on all nodes
  * that know the same. */
@@ -24,6 +24,11 @@ struct verdict {
     uint32_t note_count;
     uint32_t ranges_refusing, copies_missing; /* of data ranges */
 };
+
+/* Adds a note. */
+#define NOTE(verdict, ...)                                                                         \
+    text_append((verdict)->notes[verdict_next_note(verdict)], VERDICT_NOTE_MAX, __VA_ARGS__)
+uint32_t verdict_next_note(struct verdict *verdict);
 
 /* "OK", "DEGRADED", "NO WRITES"; and as a label: "ok", "degraded", "no_writes". */
 const char *verdict_name(enum verdict_state state);

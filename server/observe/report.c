@@ -15,19 +15,26 @@
 
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
+#include "modules/buckets/auto_gather.h"
 #include "modules/jobs/job.h"
 #include "modules/leaderless/leaderless.h"
 #include "server/core/tls.h"
 #include "server/observe/report_internal.h"
 
+/* Returns the second number of a file in /proc, or its sum with the first; 0 on failure. */
+static uint64_t proc_number(const char *path, bool with_first)
+{
+    unsigned long long first, second;
+    FILE *file = fopen(path, "re");
+    if (file == NULL) return 0;
+    if (fscanf(file, "%llu %llu", &first, &second) != 2) first = second = 0;
+    fclose(file);
+    return with_first ? first + second : second;
+}
+
 static uint64_t resident_bytes(void)
 {
-    unsigned long long pages;
-    FILE *file = fopen("/proc/self/statm", "re");
-    if (file == NULL) return 0;
-    if (fscanf(file, "%*u %llu", &pages) != 1) pages = 0;
-    fclose(file);
-    return pages * (uint64_t)sysconf(_SC_PAGESIZE);
+    return proc_number("/proc/self/statm", false) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
 static uint64_t micros(struct timeval time)
@@ -73,6 +80,11 @@ static uint32_t troubles_of(struct server *server, const struct engine_stats *en
         troubles |= NODE_DAMAGED;
     if (engine->broken > 0) troubles |= NODE_BROKEN;
     if (survey_stalled_ms(server->node) > NODE_DEADLINE_MS) troubles |= NODE_STALLED;
+    if (server->report.loop_share > 0.8) troubles |= NODE_SATURATED;
+    uint16_t bucket;
+    uint64_t refused_ns = auto_gather_last_refusal(&server->op, &bucket);
+    if (refused_ns != 0 && server->now_ns - refused_ns < 60 * SECOND)
+        troubles |= NODE_CROSSSLOT * (bucket + 1u);
     return troubles;
 }
 
@@ -114,7 +126,11 @@ void report_tick(struct server *server)
     const struct server_counters *now = &server->counters, *then = &cache->rated;
     uint64_t at = server_clock_ns(server);
     double seconds = (double)(at - cache->rated_ns) / 1e9;
+    /* the event loop is the main thread; the time in which it waits for a core counts, too */
+    uint64_t cpu_us = proc_number("/proc/self/schedstat", true) / 1000;
     if (cache->rated_ns != 0 && seconds > 0) {
+        cache->loop_share +=
+            (rate_of(cpu_us, cache->loop_cpu_us, seconds) / 1e6 - cache->loop_share) / 3;
         cache->commands_per_s = rate_of(now->commands, then->commands, seconds);
         cache->asked_per_s = rate_of(now->asked, then->asked, seconds);
         cache->in_per_s = rate_of(now->net_in, then->net_in, seconds);
@@ -123,6 +139,7 @@ void report_tick(struct server *server)
     }
     cache->rated_ns = at;
     cache->rated = *now;
+    cache->loop_cpu_us = cpu_us;
     tell_load(server);
 }
 

@@ -14,6 +14,24 @@ static struct timeline_time time_now(const struct server *server)
         .wall_ms = clock->wall_ms(clock->ctx)};
 }
 
+/* A bucket's record keeps the clock of its last switch, so a regrouping that ran between two looks is noticed. */
+static void note_regroupings(struct server *server)
+{
+    uint32_t unseen = server->report.unseen_switch;
+    if (node_table_version(server->node) == 0) return; /* a new node must not tell old ones */
+    server->report.unseen_switch = node_bucket_switched(server->node, NODE_ALL_BUCKETS) + 1;
+    for (uint16_t id = 0; unseen != 0 && id < node_bucket_count(server->node); id++) {
+        const struct bucket_settings *settings = node_bucket_settings(server->node, id);
+        const char *name = node_bucket_name(server->node, id);
+        const char *how =
+            settings->layout.wish == LAYOUT_AUTO ? "has gathered itself" : "was gathered";
+        if (name == NULL || settings->layout.switched < unseen) continue;
+        timeline_tell(server->timeline, TIMELINE_INFO, "bucket %s %s %s", name,
+            settings->together ? how : "was spread",
+            settings->together ? "into one range" : "over all ranges");
+    }
+}
+
 void report_note_timeline(struct server *server)
 {
     static const enum timeline_level levels[] = {[VERDICT_OK] = TIMELINE_INFO,
@@ -42,6 +60,7 @@ void report_note_timeline(struct server *server)
             .move_rate = verdict_moves(server).rate,
             .last_backup_ms = node_last_backup_ms(server->node)});
     free(members);
+    note_regroupings(server);
 }
 
 enum err report_timeline(struct server *server, int64_t since_ms, struct buffer *out)

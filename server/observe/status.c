@@ -155,6 +155,32 @@ static void status_move(
     json_end(json);
 }
 
+/* The buckets that are being regrouped, and those whose last attempt has failed. */
+static void status_regroupings(struct json_writer *json, const struct node *node, bool paused)
+{
+    static const char *const reasons[REGROUP_FAILURES] = {NULL,
+        "it is larger than --gather-limit; the layout `together` gathers it anyway",
+        "a node lacked the disk space for a second copy; free some, and set the layout again"};
+    json_begin_array(json, "regroupings");
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        const struct bucket_layout *layout = &node_bucket_settings(node, id)->layout;
+        const char *name = node_bucket_name(node, id);
+        const char *doing = layout->to_slot == SLOT_SPREAD ? "spreading" : "gathering";
+        if (name == NULL || (layout->attempt == 0 && layout->failure == REGROUP_NO_FAILURE))
+            continue;
+        json_begin_object(json, NULL);
+        json_put_text(json, "bucket", name);
+        json_put_text(json, "state", layout->attempt != 0 ? doing : "failed");
+        json_put_uint(json, "bytes_done", layout->copied);
+        json_put_uint(json, "bytes_left",
+            layout->bytes > layout->copied ? layout->bytes - layout->copied : 0);
+        json_put_bool(json, "paused", paused && layout->attempt != 0 && layout->limit == 0);
+        json_put_text(json, "reason", reasons[layout->failure]);
+        json_end(json);
+    }
+    json_end(json);
+}
+
 /* The moves of the whole cluster. */
 static void status_moves(struct json_writer *json, struct server *server)
 {
@@ -166,6 +192,7 @@ static void status_moves(struct json_writer *json, struct server *server)
     for (uint32_t i = 0; i < count && i < MOVES_SHOWN; i++)
         status_move(json, server, &moves[i]);
     json_end(json);
+    status_regroupings(json, server->node, moving.settings.paused);
     json_begin_object(json, "move_settings");
     json_put_bool(json, "paused", moving.settings.paused);
     json_put_bool(json, "paused_all", moving.settings.paused_all);

@@ -70,8 +70,7 @@ void timeline_close(struct timeline *timeline)
 
 /* ---- events ---- */
 
-__attribute__((format(printf, 3, 4))) static void tell(
-    struct timeline *timeline, enum timeline_level level, const char *format, ...)
+void timeline_tell(struct timeline *timeline, enum timeline_level level, const char *format, ...)
 {
     struct event *event = &timeline->events[timeline->event_count++ % TIMELINE_EVENTS];
     va_list arguments;
@@ -101,7 +100,8 @@ static void tell_state(struct timeline *timeline, const struct node_member *memb
         [NODE_STATE_SUSPECT] = {TIMELINE_WARNING, "does not answer"},
         [NODE_STATE_DEAD] = {TIMELINE_ERROR, "is dead"},
         [NODE_STATE_LEFT] = {TIMELINE_INFO, "has left the cluster"}};
-    tell(timeline, events[member->state].level, "%s %s", member->name, events[member->state].text);
+    timeline_tell(
+        timeline, events[member->state].level, "%s %s", member->name, events[member->state].text);
 }
 
 static void tell_changes(
@@ -110,14 +110,14 @@ static void tell_changes(
     const char *version = now->program.version;
     if (now->state != before->state) tell_state(timeline, now);
     if (before->starts != 0 && now->starts > before->starts)
-        tell(timeline, TIMELINE_INFO, "%s was restarted", now->name);
+        timeline_tell(timeline, TIMELINE_INFO, "%s was restarted", now->name);
     if (version[0] != '\0' && before->program.version[0] != '\0' &&
         strcmp(version, before->program.version) != 0)
-        tell(timeline, TIMELINE_INFO, "%s now runs version %s", now->name, version);
+        timeline_tell(timeline, TIMELINE_INFO, "%s now runs version %s", now->name, version);
     if (is_full(now) && !is_full(before))
-        tell(timeline, TIMELINE_ERROR, "the disk of %s is full", now->name);
+        timeline_tell(timeline, TIMELINE_ERROR, "the disk of %s is full", now->name);
     if (is_full(before) && is_heard(now) && !is_full(now))
-        tell(timeline, TIMELINE_INFO, "the disk of %s has room again", now->name);
+        timeline_tell(timeline, TIMELINE_INFO, "the disk of %s has room again", now->name);
 }
 
 /* `likely`: where it is unless members have come or gone. */
@@ -137,7 +137,7 @@ static void tell_members(struct timeline *timeline, const struct timeline_look *
         const struct node_member *before = &timeline->members[i];
         if (before->state != NODE_STATE_LEFT &&
             find_member(look->members, look->member_count, before->number, i) == NULL)
-            tell(timeline, TIMELINE_INFO, "%s has left the cluster", before->name);
+            timeline_tell(timeline, TIMELINE_INFO, "%s has left the cluster", before->name);
     }
     for (uint32_t i = 0; i < look->member_count; i++) {
         const struct node_member *now = &look->members[i];
@@ -146,7 +146,7 @@ static void tell_members(struct timeline *timeline, const struct timeline_look *
         if (before != NULL) {
             tell_changes(timeline, before, now);
         } else if (now->number > look->self) { /* the others were there before this one knew */
-            tell(timeline, TIMELINE_INFO, "%s has joined the cluster", now->name);
+            timeline_tell(timeline, TIMELINE_INFO, "%s has joined the cluster", now->name);
         }
     }
 }
@@ -156,12 +156,13 @@ static void tell_moves(struct timeline *timeline, const struct timeline_look *lo
     if (look->moves > 0 && !timeline->moving) {
         timeline->moving = true;
         timeline->moving_since_ms = timeline->now_ms;
-        tell(timeline, TIMELINE_INFO, "ranges are being copied between nodes");
+        timeline_tell(timeline, TIMELINE_INFO, "ranges are being copied between nodes");
     }
     if (look->moves > 0) timeline->moved_ms = timeline->now_ms;
     if (timeline->moving && timeline->now_ms - timeline->moved_ms >= MOVES_REST_MS) {
         timeline->moving = false;
-        tell(timeline, TIMELINE_INFO, "the copying of ranges has ended after %" PRId64 " s",
+        timeline_tell(timeline, TIMELINE_INFO,
+            "the copying of ranges has ended after %" PRId64 " s",
             (timeline->moved_ms - timeline->moving_since_ms) / 1000 + 1);
     }
 }
@@ -172,7 +173,7 @@ static void tell_events(struct timeline *timeline, const struct timeline_look *l
     if (first) {
         const struct node_member *self =
             find_member(look->members, look->member_count, look->self, 0);
-        tell(timeline, TIMELINE_INFO, "%s has started; this history begins here",
+        timeline_tell(timeline, TIMELINE_INFO, "%s has started; this history begins here",
             self != NULL ? self->name : "this node");
     } else {
         tell_members(timeline, look);
@@ -181,10 +182,10 @@ static void tell_events(struct timeline *timeline, const struct timeline_look *l
     /* a node that starts hears of older backups, too */
     if (look->last_backup_ms > timeline->last_backup_ms &&
         look->last_backup_ms > look->time.wall_ms - 60 * INT64_C(1000) && !first)
-        tell(timeline, TIMELINE_INFO, "a backup was made and verified");
+        timeline_tell(timeline, TIMELINE_INFO, "a backup was made and verified");
     timeline->last_backup_ms = look->last_backup_ms;
     if (first ? look->level != TIMELINE_INFO : strcmp(timeline->state, look->state) != 0)
-        tell(timeline, look->level, "%s: %s", look->state, look->why);
+        timeline_tell(timeline, look->level, "%s: %s", look->state, look->why);
     timeline->state = look->state;
 }
 

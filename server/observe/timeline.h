@@ -40,6 +40,9 @@ enum err timeline_open(struct timeline **timeline_out) MUST_CHECK;
 void timeline_close(struct timeline *timeline);
 /* To be called about once a second. A look for which there is no memory is left out. */
 void timeline_note(struct timeline *timeline, const struct timeline_look *look);
+/* Adds an event at the time of the last look. */
+void timeline_tell(struct timeline *timeline, enum timeline_level level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 /* Appends, as JSON, what is later than `since_ms` of the wall clock. */
 enum err timeline_write(const struct timeline *timeline, struct timeline_time now, int64_t since_ms,
     struct buffer *out) MUST_CHECK;

@@ -7,7 +7,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from browser import Browser, find_browser  # noqa: E402
-from cluster import Cluster, check, main  # noqa: E402
+from cluster import Cluster, check, eventually, main  # noqa: E402
 from dashboard import CONTRAST, page_of  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
 
@@ -50,6 +50,20 @@ def test_buckets_are_followed():
         check(browser.complaints() == [], browser.complaints())
 
 
+def test_a_regrouping_is_followed():
+    with Cluster(3) as cluster, Browser() as browser:
+        client = cluster[1].client()
+        client.must("MSET", *[word for i in range(100) for word in (i, "x" * 1000)])
+        check(cluster[0].run("move", "pause").code == 0)
+        eventually(lambda: client.cmd("BUCKET", "SET", 0, "TOGETHER") == "OK")
+        browser.open(page_of(cluster[0]))
+        browser.wait(r"/Gathering bucket 0 .*of about .* KiB, paused/s.test(document.getElementById('regroupings').innerText)")
+        check(cluster[0].run("move", "resume").code == 0)
+        browser.wait("document.getElementById('regroupings').hidden && %s[1].includes('together in range')" % row("0"))
+        browser.wait("document.getElementById('event-rows').innerText.includes('bucket 0 was gathered')")
+        check(browser.complaints() == [], browser.complaints())
+
+
 def test_jobs_of_a_cluster():
     with Cluster(3) as cluster, Browser() as browser:
         client = cluster[1].client()
@@ -84,11 +98,16 @@ def test_it_can_be_read_anywhere():
     status = made_up(3, 16)
     status["members"][2]["state"] = "dead"
     status["buckets"][3].update(name="of-" + "many-words-" * 5, hints=12345, replicas_differ=True, errors_per_second=7)
+    status["buckets"][0].update(together=True, range=12, layout="auto")
+    status["regroupings"] = [
+        {"bucket": status["buckets"][3]["name"], "state": "spreading", "bytes_done": 3 << 20, "bytes_left": 9 << 20, "paused": False},
+        {"bucket": "1", "state": "failed", "reason": "it is larger than --gather-limit; the layout `together` gathers it anyway"}]
     jobs = [["{1}j%d" % i, "a-job-with-a-long-name", "failed"] for i in range(7)]
     with StandIn(status) as node, Browser() as browser:
         node.answers["/txn"] = (200, {"succeeded": True, "answers": [jobs]})
         browser.open(node.address)
         wait_for_jobs(browser, "!document.getElementById('job-failed').hidden")
+        check("Bucket 1 was not regrouped" in browser.run("document.getElementById('regroupings').innerText"))
         for theme, width in (("light", 1280), ("light", 390), ("dark", 390), ("dark", 1280)):
             browser.prefer(color_scheme=theme)
             browser.size(width, 844)
