@@ -54,31 +54,28 @@ static void print_quota(const json_t *bucket)
     printf(" %s\n", text_of(bucket, "eviction"));
 }
 
-static void print_bucket(const json_t *bucket, bool with_layout)
+static void print_bucket(const json_t *bucket)
 {
     json_int_t range = number_of(bucket, "range");
-    printf("%-24s %-10s %-10s %-14s %-*s", cell_of(bucket, "name"), cell_of(bucket, "mode"),
-        cell_of(bucket, "protocol"), cell_of(bucket, "policy"), with_layout ? 10 : 0,
-        cell_of(bucket, "tree"));
+    printf("%-24s %-10s %-10s %-14s %-10s", cell_of(bucket, "name"), cell_of(bucket, "mode"),
+        cell_of(bucket, "protocol"), cell_of(bucket, "policy"), cell_of(bucket, "tree"));
     if (range != 0)
-        printf(" together in range %lld\n", (long long)range);
+        printf(" together in range %lld%s", (long long)range,
+            text_is(bucket, "layout", "auto") ? " (auto)" : "");
     else
-        puts(with_layout ? " -" : "");
+        printf(" %s", cell_of(bucket, "layout"));
+    puts(is_true(bucket, "regrouping") ? ", regrouping" : "");
     print_quota(bucket);
 }
 
-/* Prints a list of buckets, or one. The last column is there only if some bucket is together. */
+/* Prints a list of buckets, or one. */
 static void print_buckets(const json_t *answer)
 {
     const json_t *buckets = json_object_get(answer, "buckets");
-    bool with_layout = number_of(answer, "range") != 0;
+    printf("%-24s %-10s %-10s %-14s TREE       LAYOUT\n", "BUCKET", "MODE", "PROTOCOL", "POLICY");
+    if (buckets == NULL) print_bucket(answer);
     JSON_EACH (buckets, each)
-        with_layout |= number_of(each, "range") != 0;
-    printf("%-24s %-10s %-10s %-14s %s\n", "BUCKET", "MODE", "PROTOCOL", "POLICY",
-        with_layout ? "TREE       LAYOUT" : "TREE");
-    if (buckets == NULL) print_bucket(answer, with_layout);
-    JSON_EACH (buckets, each)
-        print_bucket(each, with_layout);
+        print_bucket(each);
 }
 
 /* Gives the bucket these settings, or drops it if they are NULL. */
@@ -120,7 +117,9 @@ static int run_bucket(const struct command_line *line)
     json_t *settings = json_pack("{s:s*,s:s*,s:s*,s:s*,s:s*}", "mode", input->mode, "protocol",
         input->protocol, "policy", input->policy, "tree", input->tree, "replicas", input->replicas);
     bool plain = json_object_size(settings) == 0, limits = add_quota(line, settings) > 0;
-    bool sets = plain && (input->together || limits);
+    int kinds = input->together + (input->layout != NULL) + limits;
+    bool sets = plain && kinds > 0;
+    if (input->layout != NULL) json_object_set_new(settings, "layout", json_string(input->layout));
     if (input->together) json_object_set_new(settings, "together", json_true());
     bool given = json_object_size(settings) > 0;
     char body[1024] = "";
@@ -129,10 +128,10 @@ static int run_bucket(const struct command_line *line)
     if (size == 0 || size >= sizeof body)
         subcommand_refuse(
             line, "a flag has a value that is too long or not UTF-8; see `duramen bucket --help`");
-    if (line->action == SET && (!sets || (input->together && limits)))
+    if (line->action == SET && (!sets || kinds > 1))
         subcommand_refuse(line,
-            "set needs either --together, or any of --max-keys, --max-bytes and --eviction; give "
-            "one of the two");
+            "set needs either --layout, --together, or any of --max-keys, --max-bytes and "
+            "--eviction; give one of the three");
     if (line->action == CREATE && sets)
         subcommand_refuse(line, "create needs a mode; add --mode leader");
     if (given && line->action != CREATE && line->action != SET)
@@ -153,7 +152,7 @@ static int run_bucket(const struct command_line *line)
     return change(line, path, body,
         line->action != SET ? "there"
             : limits        ? "changed"
-                            : "together");
+                     : "given its layout; `duramen move list` shows whether keys still move");
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
@@ -168,8 +167,11 @@ static const struct option_spec options[] = {NODE_OPTIONS,
         "create, for a directory: zonestar, star, attach3 or mst at first"},
     {"replicas", "N", OPTION_TEXT, INPUT(replicas), "",
         "create: refused if the cluster keeps fewer copies"},
-    {"together", NULL, OPTION_SWITCH, INPUT(together), "",
-        "create, set: all its keys are in one range, so that any of them go into one transaction"},
+    {"layout", "LAYOUT", OPTION_WORD, INPUT(layout), "",
+        "create, set: together keeps all keys in one range, for transactions over any of them; "
+        "spread uses all ranges; auto gathers them when a command needs it",
+        .words = "auto|spread|together"},
+    {"together", NULL, OPTION_SWITCH, INPUT(together), "", "create, set: as --layout together"},
     {"max-keys", "N", OPTION_TEXT, INPUT(max_keys), "",
         "create, set: the most keys that it may have; 0: no limit"},
     {"max-bytes", "SIZE", OPTION_TEXT, INPUT(max_bytes), "",
@@ -182,11 +184,11 @@ static const struct option_spec options[] = {NODE_OPTIONS,
 
 const struct subcommand cli_bucket = {"bucket", "create, show, change and drop buckets", run_bucket,
     OPERATOR(options),
-    "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME\nset NAME --together\n"
+    "create NAME --mode MODE\nlist\ninfo NAME\ndrop NAME\nset NAME --layout LAYOUT\n"
     "set NAME [--max-keys N] [--max-bytes SIZE] [--eviction POLICY]",
     1, 2, .actions = "create|list|info|drop|set",
     .missing = "write bucket create NAME --mode MODE, bucket list, bucket info NAME, bucket set "
                "NAME or bucket drop NAME",
-    .doc = "Creates buckets, shows them, sets their quotas, and drops them.\v"
+    .doc = "Creates buckets, shows them, sets their layouts and quotas, and drops them.\v"
            "In a directory the exclusive right to a key, and its value, move to whoever uses "
            "the key (`duramen own`). Dropping a bucket deletes all its keys."};

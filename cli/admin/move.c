@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include <stdio.h>
 
+#include "cli/admin/status.h"
 #include "cli/common/layout.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
@@ -29,9 +30,10 @@ static bool describe_move(const void *moves, size_t index, struct layout_row *ro
     return true;
 }
 
-/* `all`: what is still to be moved, with what has not begun; NULL of an older node. */
-static void print_list(const json_t *moves, const json_t *settings, const json_t *all)
+static void print_list(const json_t *moves, const json_t *settings, const json_t *status)
 {
+    /* what is still to be moved, with what has not begun; NULL of an older node */
+    const json_t *all = json_object_get(status, "moves_total");
     double rate = real_of(settings, "limit");
     printf("moves are %s; each node may send %s%s, %.0f snapshot%s at once\n",
         !is_true(settings, "paused")          ? "on"
@@ -39,8 +41,10 @@ static void print_list(const json_t *moves, const json_t *settings, const json_t
                                               : "paused",
         rate > 0 ? cli_bytes(rate).text : "as much as it can", rate > 0 ? " a second" : "",
         real_of(settings, "at_once"), real_of(settings, "at_once") == 1 ? "" : "s");
+    status_print_regroupings(status, "");
     if (json_array_size(moves) == 0) {
-        puts("nothing is being moved");
+        if (json_array_size(json_object_get(status, "regroupings")) == 0)
+            puts("nothing is being moved");
         return;
     }
     static const struct layout_column columns[] = {{"RANGE", .least = 5}, {"FROM", .least = 15},
@@ -73,10 +77,11 @@ static int list_moves(struct operator_input *input)
         cli_complain("%s does not report moves; upgrade it, or ask another node with --node",
             operator_node(input));
     } else if (output_json()) {
-        known = result_print(json_pack("{sOsO}", "moves", moves, "move_settings", settings)) ==
-            CLI_DONE;
+        known = result_print(json_pack("{sOsOsO*}", "moves", moves, "move_settings", settings,
+                    "regroupings", json_object_get(status, "regroupings"))) == CLI_DONE;
     } else {
-        print_list(moves, settings, json_object_get(status, "moves_total"));
+        status_make_printable(status);
+        print_list(moves, settings, status);
     }
     json_decref(status);
     return known ? CLI_DONE : CLI_FAILED;
@@ -140,7 +145,7 @@ const struct subcommand cli_move = {"move",
     .actions = "list|pause|resume|limit",
     .missing = "write move list, move pause, move resume or move limit RATE",
     .doc =
-        "Shows what ranges are being copied from node to node, stops that, or limits it.\v"
+        "Shows what ranges are being copied and what buckets regrouped, stops that, or limits it.\v"
         "RATE is what each node may send in a second, like 50MiB; off: no limit; default: "
         "100MiB, less while clients would be slowed down. A pause lasts until `resume`, also over "
         "restarts. It does not apply to ranges that have fewer live copies than they should, "

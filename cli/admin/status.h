@@ -18,6 +18,8 @@ void status_make_printable(json_t *status);
 void status_print_verdict(const json_t *status, bool colour);
 /* That, a row for each member, and what is to be said of the cluster. `node`: the address that has answered. */
 void status_print(const json_t *status, const char *node, bool colour);
+/* A line for each running or failed regrouping, behind `before`. */
+void status_print_regroupings(const json_t *status, const char *before);
 /* Says so, behind `before`, if some members could do more than the cluster's level allows. */
 void status_print_between(const json_t *status, const char *before);
 

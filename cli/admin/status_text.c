@@ -249,6 +249,21 @@ static void print_moves(const json_t *all)
     putchar('\n');
 }
 
+void status_print_regroupings(const json_t *status, const char *before)
+{
+    JSON_EACH (json_object_get(status, "regroupings"), each) {
+        double done = real_of(each, "bytes_done"), all = done + real_of(each, "bytes_left");
+        if (text_is(each, "state", "failed")) {
+            printf("%sbucket %s was not regrouped: %s\n", before, text_of(each, "bucket"),
+                text_of(each, "reason"));
+        } else {
+            printf("%s%s bucket %s: %s of about %s copied%s\n", before, text_of(each, "state"),
+                text_of(each, "bucket"), cli_bytes(done).text, cli_bytes(all).text,
+                is_true(each, "paused") ? ", paused until `duramen move resume`" : "");
+        }
+    }
+}
+
 static void print_backup(const json_t *at_ms)
 {
     json_int_t ago_s = cli_wall_ms() / 1000 - json_integer_value(at_ms) / 1000;
@@ -266,6 +281,7 @@ void status_print(const json_t *status, const char *node, bool colour)
     print_members(status, colour);
     print_keys(status);
     print_moves(json_object_get(status, "moves_total"));
+    status_print_regroupings(status, "layout  ");
     print_backup(json_object_get(status, "last_backup_ms"));
     printf("asked   %s at %s, %s\n", text_of(status, "node"), node, moment_of(0).text);
     JSON_EACH (json_object_get(json_object_get(status, "verdict"), "notes"), note) {

@@ -20,7 +20,7 @@ struct operator_input {
     struct client_login login; /* to be had by operator_login() */
     /* each command's table names the ones that it has: */
     bool json, local, all, dry_run, together;
-    const char *in, *out, *data, *bucket, *key_file;
+    const char *in, *out, *data, *bucket, *key_file, *layout;
     const char *mode, *protocol, *policy, *tree, *replicas, *max_keys, *max_bytes, *eviction;
     char directory[65]; /* the bucket that was found for lack of --bucket */
     uint32_t range, at_once;

@@ -78,7 +78,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	the node that it was taken from starts anew.
 
 *move* list, *move* pause [--all], *move* resume, *move* limit RATE [--at-once N]
-	Shows the ranges that are being copied from node to node; stops that until *resume*; or limits what each node sends in a
+	Shows the ranges that are being copied from node to node, and the buckets being regrouped; stops that until *resume*; or limits what each node sends in a
 	second (50MiB; off; default). Ranges with fewer live copies than they should have are copied in a pause, too, unless *--all*
 	is given.
 
@@ -91,8 +91,10 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *bucket* set NAME [--max-keys N] [--max-bytes _SIZE_] [--eviction _POLICY_]
 	Changes the quota of a bucket; 0 is none. At its quota it refuses writes that add to it, or evicts by one of Redis' policies. *create* takes these, too.
 
-*bucket* set NAME --together
-	Keeps all keys of an empty bucket in one range, so that any of them go into one transaction. *create* takes this, too.
+*bucket* set NAME --layout auto|spread|together
+	With _together_, gathers the bucket's keys into one range, so that any of them go into one transaction; with _spread_, returns
+	them to all ranges. With _auto_, the default, the bucket gathers itself when a command needs that, up to *--gather-limit*.
+	The bucket keeps serving, and *move list* shows the progress. *--together* is short for *--layout together*. *create* takes these, too.
 
 *bucket* list, *bucket* info NAME, *bucket* drop NAME
 	Shows buckets; drops one with all it has, unless a client has the right to one of its keys.
@@ -317,6 +319,9 @@ value may stand in quotes.
 
 *--script-memory* SIZE, DURAMEN_SCRIPT_MEMORY, default 64MiB
 	memory that a Lua script may take
+
+*--gather-limit* SIZE, DURAMEN_GATHER_LIMIT, default 128MiB
+	buckets gather themselves into one range up to this size; 0 for never
 
 *--slowlog-us* MICROSECONDS, DURAMEN_SLOWLOG_US, default 10000
 	commands that take longer go to SLOWLOG; off for none

@@ -7,7 +7,7 @@ _duramen()
         words='serve get set put del scan watch cli status top member leader move route bucket own directory backup compact restore verify bench sim passwd secret cert config completion version help --help --version'
     else
         case $command in
-        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
+        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
         get) words=' --node --password-file --user --tls --ca --cert --key --bucket --raw --hex --hex-key --json --help' ;;
         set) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --file --raw --hex --hex-key --json --help' ;;
         put) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --file --raw --hex --hex-key --json --help' ;;
@@ -21,7 +21,7 @@ _duramen()
         leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --json --help' ;;
         move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --all --at-once --json --help' ;;
         route) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --mode --protocol --policy --tree --replicas --together --max-keys --max-bytes --eviction --json --help' ;;
+        bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --mode --protocol --policy --tree --replicas --layout --together --max-keys --max-bytes --eviction --json --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --bucket --json --help' ;;
         backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --keep --every --after --after-timeout --key-file --make-key --local --json --help' ;;
@@ -33,7 +33,7 @@ _duramen()
         passwd) words=' --json --help' ;;
         secret) words='new show combine status rotate --node --password-file --user --tls --ca --cert --key --until --use --new --old --json --help' ;;
         cert) words=' --dir --host --name --client --days --force --json --help' ;;
-        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
+        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
         completion) words='bash zsh fish --json --help' ;;
         version) words=' --json --help' ;;
         esac

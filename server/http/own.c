@@ -58,8 +58,9 @@ void request_list_buckets(struct request *request)
     request_end_json(request, &json);
 }
 
-/* {"mode":"directory",...}; {"together":true} alone, or a quota alone. False: the outcome is decided. */
-static bool read_wish(struct request *request, struct bucket_wish *wish)
+/* {"mode":"directory",...}; a layout alone, or a quota alone. *layout stays as it is if none is given. False: the
+ * outcome is decided. */
+static bool read_wish(struct request *request, struct bucket_wish *wish, enum layout_wish *layout)
 {
     enum { BODY_MAX = 4096 };
     struct bytes body = buffer_view(&request->body);
@@ -81,18 +82,26 @@ static bool read_wish(struct request *request, struct bucket_wish *wish)
             char number[24];
             snprintf(number, sizeof number, "%lld", (long long)json_integer_value(value));
             fits = fits && bucket_wish_take(wish, bytes_of_text(name), bytes_of_text(number), text);
+        } else if (strcmp(name, "layout") == 0) {
+            if (json_is_string(value) && json_object_get(settings, "together") == NULL &&
+                layout_wish_named(bytes_of_text(json_string_value(value)), layout))
+                continue;
+            snprintf(text, sizeof text,
+                "layout must be auto, spread or together, and replaces the setting together");
+            fits = false;
         } else if (strcmp(name, "together") != 0) {
             fits = fits && json_is_string(value) &&
                 bucket_wish_take(
                     wish, bytes_of_text(name), bytes_of_text(json_string_value(value)), text);
         } else if (json_is_true(value)) {
-            wish->settings.together = true;
+            *layout = LAYOUT_TOGETHER;
         } else if (!json_is_false(value)) {
             snprintf(text, sizeof text, "together is true or false");
             fits = false;
         }
     }
-    bool sets = wish->settings.together && json_object_size(settings) == 1;
+    wish->settings.together = *layout == LAYOUT_TOGETHER;
+    bool sets = *layout != LAYOUT_WISHES && json_object_size(settings) == 1;
     json_decref(settings);
     fits = fits && (sets || bucket_wish_end(wish, request->http->server->node, text));
     if (fits) return true;
@@ -123,6 +132,17 @@ static void on_created(struct bucket_op *op, const struct answer_failure *failur
     answer_change(op, failure, 201, 507, "too_many_buckets");
 }
 
+/* A new bucket has the layout auto, so spread is a second operation. */
+static void on_created_to_spread(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct bytes name = bytes_of_text(op->request.name);
+    struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
+    if (failure == NULL && bucket_set_layout(op->waiter.client, name, LAYOUT_SPREAD, on_created))
+        waiter_end(&op->waiter);
+    else
+        on_created(op, failure != NULL ? failure : &no_memory);
+}
+
 static void on_quota_set(struct bucket_op *op, const struct answer_failure *failure)
 {
     answer_change(op, failure, 204, 400, "bad_settings");
@@ -136,27 +156,35 @@ static void on_changed(struct bucket_op *op, const struct answer_failure *failur
 static void make_bucket(struct request *request)
 {
     struct bytes name = bytes_of_text(request->bucket_name);
+    struct node *node = request->http->server->node;
     struct bucket_wish wish = {0};
+    enum layout_wish layout = LAYOUT_WISHES;
     uint16_t bucket;
-    enum err err = node_bucket_find(request->http->server->node, name, &bucket);
+    enum err err = node_bucket_find(node, name, &bucket);
     if (err == ERR_INVALID) request->outcome = outcome_bad_bucket();
-    if (err == ERR_INVALID || !read_wish(request, &wish)) return;
+    if (err == ERR_INVALID || !read_wish(request, &wish, &layout)) return;
     /* a numbered one is always there, so it cannot be meant to be made */
-    bool sets = (wish.settings.together || wish.quota.given != 0) &&
+    bool sets = (layout != LAYOUT_WISHES || wish.quota.given != 0) &&
         (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
     if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     struct op_client *client = request_client(request);
-    if (!sets && err == OK)
+    bucket_callback *created = layout == LAYOUT_SPREAD ? on_created_to_spread : on_created;
+    if (layout != LAYOUT_WISHES && wish.settings.mode != BUCKET_LEADER)
+        request_fail(request, 400, "bad_settings", "only a bucket of mode leader has a layout");
+    else if (layout == LAYOUT_SPREAD && node_level(node) < LEVEL_REGROUP)
+        request_fail(request, 400, "bad_settings",
+            "no layout can be set until all nodes run the new version");
+    else if (!sets && err == OK)
         request_fail(request, 409, "bucket_exists", BUCKET_EXISTS);
     else if (!sets)
         request_await_bucket(
-            request, bucket_resolve(client, BUCKET_CREATE, name, &wish.settings, on_created));
+            request, bucket_resolve(client, BUCKET_CREATE, name, &wish.settings, created));
     else if (wish.quota.given == 0)
-        request_await_bucket(request, bucket_set_layout(client, name, LAYOUT_TOGETHER, on_changed));
-    else if (!wish.settings.together)
+        request_await_bucket(request, bucket_set_layout(client, name, layout, on_changed));
+    else if (layout == LAYOUT_WISHES)
         request_await_bucket(request, bucket_set_quota(client, name, &wish.quota, on_quota_set));
     else
-        request_fail(request, 400, "bad_settings", "set together and a quota in separate requests");
+        request_fail(request, 400, "bad_settings", "set a layout and a quota in separate requests");
 }
 
 static void drop_bucket(struct request *request)

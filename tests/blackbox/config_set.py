@@ -13,6 +13,7 @@ from lib import SOURCE, Node, RespError, check, eventually, main, run, temp_fold
 CHANGES = {
     "allowed-hosts": ("a.example, b.example", "a.example,b.example"), "client-memory": ("1GiB", "1073741824"),
     "connections": ("20", "20"), "deadline-ms": ("500", "500"), "idle-timeout": ("5min", "300"), "jobs-timeout": ("3s", "3"),
+    "gather-limit": ("1MiB", "1048576"),
     "log-format": ("json", "json"), "log-level": ("debug", "debug"), "notify-keyspace-events": ("g", "g"),
     "output-limit": ("64KiB", "65536"), "redis-cluster": ("no", "no"), "replace-after": ("off", "off"),
     "script-memory": ("1MiB", "1048576"), "script-timeout": ("100ms", "100ms"), "sentinel-names": ("ours", "ours"),
