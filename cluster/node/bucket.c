@@ -76,6 +76,16 @@ static void note_layout_news(struct node *node)
     node_wake(node, NODE_AWAITS_OPENING);
 }
 
+static void load_marks(struct node *node, struct bytes value)
+{
+    struct bucket_set *marked = &node->buckets.marked;
+    if (value.size != sizeof marked->bits) return;
+    for (size_t i = 0; i < value.size; i++)
+        marked->bits[i] |= value.at[i];
+    bool same = memcmp(marked->bits, value.at, value.size) == 0;
+    node->buckets.marks = same ? MARKS_STORED : MARKS_CHANGED;
+}
+
 static void load_name(struct node *node, struct bytes name, struct bytes value)
 {
     struct bucket_record record;
@@ -119,7 +129,7 @@ void bucket_load(struct node *node, struct bytes key, struct bytes value)
         load_dropped(node, bytes_of(key.at + dropped, key.size - dropped), value);
     if (bytes_have_prefix(key, bytes_of(META_BUCKET_PREFIX, named)))
         load_name(node, bytes_of(key.at + named, key.size - named), value);
-    if (bytes_equal(key, bytes_of_text(META_MARKED_KEY))) marks_load(node, value);
+    if (bytes_equal(key, bytes_of_text(META_MARKED_KEY))) load_marks(node, value);
     if (bytes_equal(key, bytes_of_text(META_CLOSINGS_KEY)) && value.size == sizeof(uint32_t)) {
         node->buckets.closings = load_u32(value.at);
         note_layout_news(node);

@@ -433,7 +433,6 @@ void regroup_announce(struct node *node);
 /* Gathers the marked buckets of a single node. ERR_AGAIN: a second node has to wait; ERR_FULL: it is refused. The
  * detail is for that node's operator. */
 enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_MAX]) MUST_CHECK;
-void marks_load(struct node *node, struct bytes value);
 /* In each tick of a single node. */
 void marks_store(struct node *node);
 /* Cleans up after attempts that have ended; some times a second. */

@@ -207,16 +207,6 @@ void node_mark_bucket(struct node *node, uint16_t bucket)
     node->buckets.marks = node->buckets.marks == MARKS_ABSENT ? MARKS_ABSENT : MARKS_CHANGED;
 }
 
-void marks_load(struct node *node, struct bytes value)
-{
-    struct bucket_set *marked = &node->buckets.marked;
-    if (value.size != sizeof marked->bits) return;
-    for (size_t i = 0; i < value.size; i++)
-        marked->bits[i] |= value.at[i];
-    bool same = memcmp(marked->bits, value.at, value.size) == 0;
-    node->buckets.marks = same ? MARKS_STORED : MARKS_CHANGED;
-}
-
 /* A folder of an older release has no marks, so any bucket with keys may have had such commands. */
 void marks_store(struct node *node)
 {
