@@ -82,13 +82,13 @@ bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket);
 /* The index of the range's last proposed entry. */
 uint64_t node_proposed(const struct node *node, uint16_t range);
 
-/* The batches of each source are numbered from 1. Returns in *last_out the last one that the range has whole. */
-enum err node_regroup_last_batch(struct node *node, uint16_t range, uint16_t bucket,
-    uint16_t source, uint64_t *last_out) MUST_CHECK;
-/* Within a txn: stores that number. False: no room. A transaction that writes to a staging area must begin with this,
- * so that a changefeed can skip its entry: see effects_are_staged(). */
-bool node_regroup_note_batch(
-    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t last);
+/* Returns in *bytes_out how many bytes of a source's effects the range has staged in this attempt. */
+enum err node_regroup_staged(struct node *node, uint16_t range, uint16_t bucket, uint16_t source,
+    uint64_t *bytes_out) MUST_CHECK;
+/* Within a txn: stores that number. A transaction that writes to a staging area must begin with this, so that a
+ * changefeed can skip its entry: see effects_are_staged(). */
+enum err node_regroup_set_staged(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes) MUST_CHECK;
 
 /* The entry with these effects belongs to a regrouping, and changes nothing that clients see. */
 static inline bool effects_are_staged(struct bytes effects)

@@ -5,7 +5,7 @@
 /* A data range's part in a regrouping: its staging area, its fence, and its records in REGROUP_BUCKET.
  *
  *   u16 bucket               -> u32 attempt, u16 stored number of the staged keys
- *   u16 bucket | u16 source  -> u32 attempt, u64 last whole batch */
+ *   u16 bucket | u16 source  -> u32 attempt, u64 bytes of its effects that are staged */
 
 enum { ENTERED_SIZE = 6, BATCH_SIZE = 12, CLEANUP_ROOM = 4096 };
 
@@ -84,25 +84,25 @@ uint64_t node_proposed(const struct node *node, uint16_t range)
     return group_of(&node->host, range)->raft.last;
 }
 
-enum err node_regroup_last_batch(
-    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t *last_out)
+enum err node_regroup_staged(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t *bytes_out)
 {
     struct bytes record;
     enum err err = get_current(node, range, bucket, source, &record);
-    *last_out = err == OK ? load_u64(record.at + 4) : 0;
+    *bytes_out = err == OK ? load_u64(record.at + 4) : 0;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-bool node_regroup_note_batch(
-    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t last)
+enum err node_regroup_set_staged(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes)
 {
     uint8_t key[4];
     uint8_t *at =
         node_put_in(node, range, REGROUP_BUCKET, key_of(bucket, source, key), BATCH_SIZE, 0);
-    if (at == NULL) return false;
+    if (at == NULL) return ERR_NOMEM;
     store_u32(at, attempt_of(node, bucket));
-    store_u64(at + 4, last);
-    return true;
+    store_u64(at + 4, bytes);
+    return OK;
 }
 
 /* ---- after an attempt ---- */

@@ -38,6 +38,7 @@ struct adopted {
 struct target {
     struct rpc rpc;
     struct buffer body; /* of the round that is being built */
+    uint64_t offset; /* bytes of all effects for it so far */
 };
 
 enum pass { PASS_KEYS, PASS_REPLIES, PASS_DONE };
@@ -66,7 +67,6 @@ struct mover {
     bool reads_chores; /* of the next one; else its parts */
     struct node_position id_position; /* range 0: at the start */
 
-    uint64_t round;
     size_t round_bytes;
     bool round_completes; /* nothing is left to read behind it */
     uint32_t waiting; /* targets that have not answered */
@@ -97,14 +97,15 @@ static uint16_t slot_for(const struct mover *mover, struct bytes key)
 /* Appends an effect for a target. Returns the copy of its key, which the value follows; NULL: no memory. */
 static uint8_t *add(struct mover *mover, uint16_t range, const struct effect *effect)
 {
-    struct buffer *body = &mover->targets[range - mover->first_target].body;
+    struct target *target = &mover->targets[range - mover->first_target];
+    struct buffer *body = &target->body;
     size_t size = effect_size(effect->key.size, effect->value.size);
     if (body->size == 0) {
         forward_put_head(body, FORWARD_STAGE);
         codec_put_u16(body, mover->bucket);
         codec_put_u16(body, mover->range);
         codec_put_u32(body, mover->attempt);
-        codec_put_u64(body, mover->round);
+        codec_put_u64(body, target->offset);
     }
     uint8_t *at = buffer_reserve(body, size);
     if (at == NULL) {
@@ -114,6 +115,7 @@ static uint8_t *add(struct mover *mover, uint16_t range, const struct effect *ef
     uint8_t *value = effect_encode(at, effect, effect->value.size);
     if (effect->value.size > 0) memcpy(value, effect->value.at, effect->value.size);
     buffer_wrote(body, size);
+    target->offset += size;
     mover->round_bytes += size;
     return at + EFFECT_HEADER;
 }
@@ -350,7 +352,8 @@ static void read_slice(struct mover *mover)
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
         return;
     size_t before = mover->round_bytes;
-    struct reading reading = {.mover = mover, .stop_at = before + SLICE_BYTES};
+    size_t slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
+    struct reading reading = {.mover = mover, .stop_at = before + slice};
     bool goes_on = true;
     while (goes_on && has_more_to_read(mover) && mover->round_bytes < reading.stop_at)
         goes_on = mover->read < mover->adopted.count ? read_adopted(&reading) : read_pass(&reading);
@@ -367,7 +370,6 @@ static void end_round(struct mover *mover)
 {
     mover->flushed = mover->round_completes ? mover->next - 1 : 0;
     mover->round_bytes = 0;
-    mover->round++;
 }
 
 static void on_staged(void *ctx, struct rpc_reply *reply);
@@ -426,7 +428,6 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->attempt = layout->attempt;
     mover->term = node_term(node, range);
     mover->next = node_proposed(node, range) + 1;
-    mover->round = 1;
     mover->first_target = spreads ? 1 : map_slot_range(layout->to_slot, node_ranges(node));
     mover->target_count = count;
     list_append(movers_of(host), &mover->link);

@@ -104,8 +104,8 @@ static bool regroup_execute(
 struct batch {
     struct op_host *host;
     uint16_t range, bucket, source;
-    uint64_t number, last; /* its own; and that of the last one that the range has whole */
-    struct bytes effects; /* that are left */
+    uint64_t staged; /* bytes of the source's effects that the range has */
+    struct bytes effects; /* that follow those */
 };
 
 /* A client's record may be here already, from this range or an earlier regrouping. The newer one counts. */
@@ -151,7 +151,6 @@ static struct bytes next_piece(const struct batch *batch)
     return bytes_of(batch->effects.at, size);
 }
 
-/* A batch that is cut off between two pieces comes again, from its start. */
 static enum err stage_piece(struct batch *batch)
 {
     struct node *node = batch->host->node;
@@ -160,10 +159,10 @@ static enum err stage_piece(struct batch *batch)
     if (piece.size == 0) return ERR_INVALID;
     TRY(node_admit(node, piece.size));
     batch->effects = bytes_skip(batch->effects, piece.size);
-    uint64_t whole = batch->effects.size == 0 ? batch->number : batch->last;
+    batch->staged += piece.size;
     node_txn_begin(node);
-    bool room = node_regroup_note_batch(node, batch->range, batch->bucket, batch->source, whole);
-    enum err err = room ? OK : ERR_NOMEM;
+    enum err err =
+        node_regroup_set_staged(node, batch->range, batch->bucket, batch->source, batch->staged);
     while (err == OK && effect_next(&piece, &effect) == OK)
         err = stage(batch, &effect);
     if (err == OK) (void)node_txn_commit(node);
@@ -171,6 +170,7 @@ static enum err stage_piece(struct batch *batch)
     return err;
 }
 
+/* A batch may come twice, and may have to wait for room between two pieces: what the range has of it is skipped. */
 static bool stage_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
@@ -178,15 +178,17 @@ static bool stage_execute(
     batch.bucket = codec_get_u16(reader);
     batch.source = codec_get_u16(reader);
     uint32_t attempt = codec_get_u32(reader);
-    batch.number = codec_get_u64(reader);
-    batch.effects = reader->rest;
+    uint64_t offset = codec_get_u64(reader);
     if (is_malformed(execution, reader, batch.bucket, attempt) || batch.source == META_RANGE)
         return execution_malformed(execution);
     enum err err = enter(host, execution, batch.bucket, attempt, attempt);
     if (err == OK)
-        err = node_regroup_last_batch(
-            host->node, batch.range, batch.bucket, batch.source, &batch.last);
-    while (err == OK && batch.number > batch.last && batch.effects.size > 0)
+        err =
+            node_regroup_staged(host->node, batch.range, batch.bucket, batch.source, &batch.staged);
+    if (err == OK && batch.staged < offset) err = ERR_GAP;
+    if (err == OK && batch.staged - offset < reader->rest.size)
+        batch.effects = bytes_skip(reader->rest, batch.staged - offset);
+    while (err == OK && batch.effects.size > 0)
         err = stage_piece(&batch);
     if (err == ERR_AGAIN) return false;
     if (err != OK)
