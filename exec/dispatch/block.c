@@ -192,18 +192,19 @@ static enum err send_body(struct block *block, uint16_t range, bool writes, stru
     return waiter_rpc(&block->waiter, &block->rpc, options, body);
 }
 
-/* The bucket's layout has changed. The body keeps the client's time of arrival, and on_stays() sets the timer again. */
+/* The bucket's layout has changed. A client that waits keeps its time of arrival and timer, and gets no deadline. */
 static bool send_to_new_range(struct block *block)
 {
-    const struct node_request *request = &block->rpc.request;
+    struct node_request *request = &block->rpc.request;
     struct codec_reader reader = {.rest = bytes_skip(request->sent, block->envelope_size)};
     struct buffer body = {0};
     (void)forward_get_head(&reader);
     uint16_t bucket = block_get_head(&reader).bucket;
     uint16_t range = forward_new_range(block->waiter.host->node, bucket, &reader, request->range);
-    stop_waiting(block);
     codec_put_bytes(&body, request->sent);
-    return send_body(block, range, !request->read_only, &body) == OK;
+    enum err err = send_body(block, range, !request->read_only, &body);
+    request->has_stayed = block->waits;
+    return err == OK;
 }
 
 static void on_done(void *ctx, struct rpc_reply *result)

@@ -111,6 +111,12 @@ static bool execute_wait(struct context *context)
     struct block_head head = block_get_head(&context->reader);
     if (!forward_get_arguments(&context->reader, &context->arguments) || !execution->may_stay)
         context->reader.failed = true;
+    /* a client that waits already gets no error, however long its bucket is closed */
+    if (head.arrival != 0 &&
+        node_bucket_access(context->host->node, head.bucket) != NODE_ACCESS_OPEN) {
+        execution->awaits = NODE_AWAITS_OPENING;
+        return false;
+    }
     struct call_wait wait = {.argv = context->arguments.argv,
         .has_waited = head.arrival != 0,
         .is_over = execution->over};

@@ -258,6 +258,7 @@ static void on_moved(struct forwarded *forwarded)
     struct op_client *client = forwarded->waiter.client;
     struct bytes sent = forwarded->rpc.request.sent;
     uint16_t range = 0, before = forwarded->rpc.request.range;
+    struct codec_reader reader = {.rest = bytes_skip(sent, forwarded->kind_at + 1)};
     struct plan plan = plan_of(PLAN_PASS);
     if (forwarded->kind == FORWARD_WATCH) {
         struct call call = waiter_call(&forwarded->waiter);
@@ -268,8 +269,12 @@ static void on_moved(struct forwarded *forwarded)
     }
     if (forwarded->kind == FORWARD_EXEC) {
         plan = transaction_range(client, &range);
+    } else if (forwarded->kind == FORWARD_KEY) {
+        struct versioned_request request;
+        uint16_t bucket = versioned_v1_get_request(&reader, &request);
+        range = node_range_of(client->host->node, bucket, request.key);
     } else {
-        struct codec_reader reader = {.rest = bytes_skip(sent, forwarded->kind_at + 2)};
+        (void)codec_get_u8(&reader); /* the dialect */
         uint16_t bucket = codec_get_u16(&reader);
         range = forward_new_range(client->host->node, bucket, &reader, before);
     }

@@ -410,14 +410,15 @@ static bool adds_up(const struct keyspace_command *command)
 
 static bool start(struct keyspace_command *command, uint16_t first, uint16_t last)
 {
+    struct node *node = command->waiter.host->node;
     ASSERT(command->scatter.running == 0 && first >= 1);
     command->scatter = (struct scatter){.host = command->waiter.host,
         .first = first,
         .last = last,
         .writes = command->work == WORK_CLEAR,
-        .may_have_run =
-            command->work == WORK_CLEAR && mode_any_leaderless(command->waiter.host->node) != NULL,
-        .mode = mode_of(command->waiter.host->node, command->bucket),
+        .may_have_run = command->work == WORK_CLEAR &&
+            (command->scatter.may_have_run || mode_any_leaderless(node) != NULL),
+        .mode = mode_of(node, command->bucket),
         .repeated = command->pattern.size,
         .wanted = adds_up(command) ? is_own : NULL,
         .ask = ask,

@@ -234,7 +234,9 @@ static struct plan locate_for_peer(
         call->range = 0; /* a blocked client of this node, whose keys may be in any ranges */
     } else if (origin->leased != NULL || !find_range(call, &range) ||
         (range != 0 && range != call->range)) {
-        return refuse_spread();
+        /* this node may have been replaced as the leader, and have missed a whole regrouping */
+        bool is_behind = call->execution->layouts > node_layout_clock(call->node);
+        return is_behind ? plan_await_layout(call) : refuse_spread();
     }
     return plan_of(call->client->in_multi ? PLAN_QUEUE : PLAN_RUN);
 }

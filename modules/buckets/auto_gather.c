@@ -205,6 +205,7 @@ struct plan auto_gather(struct call *call, const struct bucket_set *buckets, str
         if (!call->client->direct) mark(call, buckets);
         return plan_of(PLAN_PASS);
     }
+    if (!node_knows_level(call->node)) return plan_await_level(call);
     if (call->client->direct || node_level(call->node) < LEVEL_REGROUP) return refusal;
     if (*gatherer == NULL) *gatherer = calloc(1, sizeof **gatherer);
     if (*gatherer == NULL) return plan_refuse(ANSWER_FAILED, "out of memory");
