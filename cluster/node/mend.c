@@ -117,8 +117,8 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
         hand_over(group, from);
         return true;
     }
-    /* what is on its way mends it */
-    if (read_is_changing(node, group->id, bucket, key)) return true;
+    /* what is on its way mends it; a staged copy has to wait for its switch, or a changefeed would report it */
+    if (bucket >= NODE_STAGED || read_is_changing(node, group->id, bucket, key)) return true;
     struct value value;
     enum err err = node_get_in(node, NODE_COMMITTED, group->id, bucket, key, &value);
     if (err == ERR_CORRUPT) hand_over(group, from);

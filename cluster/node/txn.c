@@ -725,8 +725,7 @@ struct expiring {
 static void note_expired(void *ctx, uint16_t range, struct bytes stored)
 {
     struct expiring *expiring = ctx;
-    const struct group *group = group_of(&expiring->node->host, range);
-    if (group == NULL || !group_serves(group)) return; /* its leader does it */
+    if (!node_serves(expiring->node, range)) return; /* its leader does it */
     struct bytes key = bytes_of(stored.at + 2, stored.size - 2);
     size_t i = expiring->count++;
     ASSERT(i < EXPIRED_PER_RECORD);

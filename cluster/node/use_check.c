@@ -26,7 +26,7 @@ static bool visit(void *ctx, struct bytes stored, const struct value *value)
 {
     struct scan *scan = ctx;
     if (!bytes_have_prefix(stored, scan->prefix)) return false;
-    enum use_kind kind = use_kind_of(load_u16_be(stored.at));
+    enum use_kind kind = use_kind_of(load_u16_be(stored.at) % NODE_STAGED);
     struct bytes key = bytes_skip(stored, 2);
     struct quota_amount amount = {{1, 0}};
     if (use_weigh(kind, key, value->bytes, &amount.of[QUOTA_BYTES]) != OK)
@@ -114,6 +114,8 @@ const char *node_use_check(struct node *node, uint16_t range, uint16_t bucket)
     struct audit audit = {.node = node, .group = group_of(&node->host, range), .bucket = bucket};
     struct use_record record;
     if (audit.group == NULL || !group_readable(audit.group) ||
+        !together_has_layout(node, range, bucket) ||
+        node_bucket_access(node, bucket) != NODE_ACCESS_OPEN ||
         use_read(node, audit.group, NODE_COMMITTED, bucket, &record) != OK ||
         record.stage != USE_KINDS)
         return NULL;
