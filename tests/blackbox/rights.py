@@ -357,6 +357,7 @@ def nothing_shows(nodes, buckets):
             admin.must("BUCKET", "CREATE", bucket, "MODE", *kind.split())
         for bucket in ["0", *buckets]:
             admin.pipeline([("SELECT", bucket)] + [("SET", key, "v") for key in OWN_KEYS])
+            all_it_is_told(nodes[0], bucket)  # its transaction gathers the bucket, which changes the order of SCAN
             before = [all_it_is_told(node, bucket) for node in nodes]
             check(set(admin.pipeline(("SET", key, "secret") for key in OTHER_KEYS)) == {"OK"})
             for node, told in zip(nodes, before):
