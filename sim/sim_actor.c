@@ -5,9 +5,10 @@
 
 #include "sim/sim_command.h"
 
-enum { BUCKET = 2, EXCERPT_SIZE = 100 };
+enum { EXCERPT_SIZE = 100 };
 
 struct actors {
+    struct actors *next;
     const struct actor_kind *kind;
     void *state;
     struct prng prng;
@@ -16,26 +17,31 @@ struct actors {
     struct actor at[];
 };
 
-struct actors *actors_new(struct sim_cluster *cluster, const struct actor_kind *kind)
+void actors_add(struct sim_cluster *cluster, const struct actor_kind *kind)
 {
     struct actors *all = calloc(1, sizeof *all + kind->count * sizeof *all->at);
     ASSERT(all != NULL);
     all->kind = kind;
     all->state = kind->open(cluster);
-    prng_init(&all->prng, cluster->options->seed + 11);
+    all->next = cluster->actors;
+    cluster->actors = all;
+    /* kinds differ in their random numbers, and in the ids of their connections */
+    all->connections = all->next != NULL ? all->next->connections + (UINT64_C(1) << 32) : 0;
+    prng_init(&all->prng, cluster->options->seed + 11 + all->connections);
     for (unsigned i = 0; i < kind->count; i++) {
         all->at[i] = (struct actor){.cluster = cluster,
+            .all = all,
             .state = all->state,
             .prng = &all->prng,
             .which = i,
             .machine = i % cluster->member_count};
     }
-    return all;
 }
 
 void actors_free(struct actors *all)
 {
     if (all == NULL) return;
+    actors_free(all->next);
     all->kind->close(all->state);
     free(all);
 }
@@ -68,8 +74,8 @@ void actor_send(struct actor *actor, const char *const *words)
     struct buffer command = {0};
     if (actor->connection == NULL) { /* even numbers speak RESP2 */
         actor->connection = connection_new(&cluster->machines[actor->machine],
-            (UINT64_C(1) << 46) + 2 * ++cluster->actors->connections);
-        actor->connection->client.bucket = BUCKET;
+            (UINT64_C(1) << 46) + 2 * ++actor->all->connections);
+        actor->connection->client.bucket = ACTOR_BUCKET;
     }
     command_write_words(&command, words);
     note(actor, "sends", buffer_view(&command));
@@ -80,7 +86,7 @@ void actor_send(struct actor *actor, const char *const *words)
 
 void actor_move(struct actor *actor)
 {
-    if (actor->connection != NULL) actor->cluster->actors->kind->on_close(actor);
+    if (actor->connection != NULL) actor->all->kind->on_close(actor);
     connection_leave(actor->connection);
     actor->connection = NULL;
     actor->awaited = 0;
@@ -102,21 +108,26 @@ void actor_violation(const struct actor *actor, struct bytes reply, const char *
 
 /* ---- turns of a machine ---- */
 
-void actors_turn(struct machine *machine)
+static void take_turns(struct actors *all, const struct machine *machine)
 {
-    struct sim_cluster *cluster = machine->cluster;
-    struct actors *all = cluster->actors;
-    for (unsigned i = 0; all != NULL && all->allowed && machine->open && i < all->kind->count;
-         i++) {
+    uint64_t now_ns = machine->cluster->now_ns;
+    for (unsigned i = 0; i < all->kind->count; i++) {
         struct actor *actor = &all->at[i];
         if (actor->machine != machine->index) continue;
         if (actor->awaited > 0) {
             connection_retry(actor->connection);
-        } else if (cluster->now_ns >= actor->next_ns) {
-            actor->next_ns = cluster->now_ns +
-                prng_below(&all->prng, (uint64_t)all->kind->think_ms * MILLISECOND);
+        } else if (now_ns >= actor->next_ns) {
+            actor->next_ns =
+                now_ns + prng_below(&all->prng, (uint64_t)all->kind->think_ms * MILLISECOND);
             all->kind->act(actor);
         }
+    }
+}
+
+void actors_turn(struct machine *machine)
+{
+    for (struct actors *all = machine->cluster->actors; all != NULL; all = all->next) {
+        if (all->allowed && machine->open) take_turns(all, machine);
     }
 }
 
@@ -138,37 +149,53 @@ static void receive(const struct actor_kind *kind, struct actor *actor)
 
 void actors_turn_end(struct machine *machine)
 {
-    struct actors *all = machine->cluster->actors;
-    if (all == NULL) return;
-    if (all->kind->check != NULL) all->kind->check(machine);
-    for (unsigned i = 0; i < all->kind->count; i++) {
-        struct actor *actor = &all->at[i];
-        if (actor->machine == machine->index && actor->connection != NULL)
-            receive(all->kind, actor);
+    for (struct actors *all = machine->cluster->actors; all != NULL; all = all->next) {
+        if (all->kind->check != NULL) all->kind->check(machine);
+        for (unsigned i = 0; i < all->kind->count; i++) {
+            struct actor *actor = &all->at[i];
+            if (actor->machine == machine->index && actor->connection != NULL)
+                receive(all->kind, actor);
+        }
     }
 }
 
 void actors_tend(struct sim_cluster *cluster)
 {
-    struct actors *all = cluster->actors;
-    if (all == NULL) return;
-    all->allowed = all->allowed || machines_have_level(cluster, LEVEL_PROGRAMS);
-    for (unsigned i = 0; i < all->kind->count; i++) {
-        struct actor *actor = &all->at[i];
-        if (actor->connection == NULL && !machine_serves(&cluster->machines[actor->machine]))
-            actor_move(actor);
+    bool allowed = cluster->nemesis.scenario.grows ? cluster->machines[0].level >= LEVEL_REGROUP
+                                                   : machines_have_level(cluster, LEVEL_PROGRAMS);
+    for (struct actors *all = cluster->actors; all != NULL; all = all->next) {
+        all->allowed = all->allowed || allowed;
+        for (unsigned i = 0; i < all->kind->count; i++) {
+            struct actor *actor = &all->at[i];
+            if (actor->connection == NULL && !machine_serves(&cluster->machines[actor->machine]))
+                actor_move(actor);
+        }
     }
 }
 
 void actors_process_ends(struct machine *machine)
 {
-    struct actors *all = machine->cluster->actors;
-    for (unsigned i = 0; all != NULL && i < all->kind->count; i++) {
-        if (all->at[i].machine == machine->index) actor_move(&all->at[i]);
+    for (struct actors *all = machine->cluster->actors; all != NULL; all = all->next) {
+        for (unsigned i = 0; i < all->kind->count; i++) {
+            if (all->at[i].machine == machine->index) actor_move(&all->at[i]);
+        }
     }
 }
 
 bool actors_finish(struct sim_cluster *cluster)
 {
-    return cluster->actors->kind->finish(cluster, cluster->actors->state);
+    bool done = true;
+    for (struct actors *all = cluster->actors; all != NULL; all = all->next)
+        done = all->kind->finish(cluster, all->state) && done;
+    return done;
+}
+
+bool actors_wait(const struct sim_cluster *cluster, const struct actor_kind *kind)
+{
+    for (const struct actors *all = cluster->actors; all != NULL; all = all->next) {
+        for (unsigned i = 0; all->kind == kind && i < kind->count; i++) {
+            if (all->at[i].awaited > 0) return true;
+        }
+    }
+    return false;
 }

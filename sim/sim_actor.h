@@ -7,8 +7,11 @@
 /* Actors: the extra clients of a scenario. This module keeps their connections, and moves them to another machine when
  * theirs is gone. A `struct actor_kind` says what they send, and checks what they receive. They speak RESP2. */
 
+enum { ACTOR_BUCKET = 2 };
+
 struct actor {
     struct sim_cluster *cluster;
+    struct actors *all; /* of its kind */
     void *state; /* of its kind, shared by all actors */
     struct prng *prng;
     unsigned which, machine;
@@ -39,6 +42,7 @@ struct actor_kind {
 extern const struct actor_kind appenders_kind; /* sim_appender.c */
 extern const struct actor_kind pubsub_kind; /* sim_pubsub.c */
 extern const struct actor_kind quota_kind; /* sim_quota.c */
+extern const struct actor_kind regrouper_kind; /* sim_regrouper.c */
 
 /* Sends one command: its words, with NULL at the end. */
 void actor_send(struct actor *actor, const char *const *words);

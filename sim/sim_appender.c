@@ -8,7 +8,9 @@
 /* Appenders: clients whose transactions append to and read several lists. sim/serial.h checks their history.
  *
  * The keys of one transaction share a hash tag, and several tags are in use, so only real time orders transactions of
- * different ranges. A key is replaced by a fresh one when its list is long. At the end every key is read once more. */
+ * different ranges. Where the scenario `spans`, half of the transactions mix the tags, and get CROSSSLOT only if an
+ * operator may have spread the bucket. A key is replaced by a fresh one when its list is long. At the end every key is
+ * read once more. */
 
 enum { APPENDERS = 6, TAGS = 3, KEYS_EACH = 3, APPENDS_MAX = 24, OPERATIONS_MAX = 4 };
 
@@ -17,12 +19,14 @@ enum form {
     FORM_MULTI,
     FORM_WATCH, /* WATCH and read some keys; then MULTI */
     FORM_SCRIPT,
+    FORM_UNDECLARED, /* a script that declares one key at most; drawn where the scenario `spans` */
     FORMS
 };
 
 #define SCRIPT                                                                                     \
     "local replies = {}\n"                                                                         \
-    "for i, key in ipairs(KEYS) do\n"                                                              \
+    "for i = 1, #ARGV / 2 do\n"                                                                    \
+    "  local key = ARGV[#ARGV / 2 + i]\n"                                                          \
     "  replies[i] = ARGV[i] == '' and redis.call('lrange', key, 0, -1)\n"                          \
     "    or redis.call('rpush', key, ARGV[i])\n"                                                   \
     "end\n"                                                                                        \
@@ -38,6 +42,7 @@ struct appender {
     bool busy;
     bool final; /* it reads `final_key` */
     bool sent; /* the command that commits is under way */
+    bool spans; /* its keys may have different tags */
     enum form form;
     uint32_t transaction;
     uint32_t count, watched; /* operations; the first of them, which read before MULTI */
@@ -93,14 +98,17 @@ static void add_operation(struct appenders *all, struct appender *own, uint32_t 
     if (!reads) snprintf(operation->value, sizeof operation->value, "%u", operation->number);
 }
 
-static void draw_transaction(struct appenders *all, struct appender *own, struct prng *prng)
+static void draw_transaction(
+    struct appenders *all, struct appender *own, struct prng *prng, bool may_span)
 {
     uint32_t tag = (uint32_t)prng_below(prng, TAGS);
-    own->form = (enum form)prng_below(prng, FORMS);
+    own->form = (enum form)prng_below(prng, may_span ? FORMS : FORM_UNDECLARED);
+    own->spans = may_span && own->form != FORM_COMMAND && prng_chance(prng, 1, 2);
     uint32_t count = own->form == FORM_COMMAND ? 1 : 2 + (uint32_t)prng_below(prng, 3);
     if (own->form == FORM_WATCH) own->watched = 1 + (uint32_t)prng_below(prng, count - 1);
     for (uint32_t i = 0; i < count; i++) {
         uint64_t slot = prng_below(prng, KEYS_EACH);
+        if (own->spans) tag = (uint32_t)prng_below(prng, TAGS);
         bool reads = i < own->watched || prng_chance(prng, 1, 2);
         add_operation(all, own, all->slots[tag][slot].key, reads);
         if (reads || ++all->slots[tag][slot].appends < APPENDS_MAX) continue;
@@ -121,11 +129,14 @@ static void send_operation(struct actor *actor, const struct list_operation *ope
 static void send_script(struct actor *actor, const struct appender *own)
 {
     char count[12];
-    const char *words[3 + 2 * OPERATIONS_MAX + 1] = {"EVAL", SCRIPT, count};
-    snprintf(count, sizeof count, "%u", own->count);
+    const char *words[3 + 3 * OPERATIONS_MAX + 1] = {"EVAL", SCRIPT, count};
+    uint32_t declared = own->form == FORM_SCRIPT ? own->count : 1;
+    if (own->form == FORM_UNDECLARED && own->spans) declared = own->transaction % 2;
+    snprintf(count, sizeof count, "%u", declared);
     for (uint32_t i = 0; i < own->count; i++) {
-        words[3 + i] = own->operations[i].key;
-        words[3 + own->count + i] = own->operations[i].value;
+        if (i < declared) words[3 + i] = own->operations[i].key;
+        words[3 + declared + i] = own->operations[i].value;
+        words[3 + declared + own->count + i] = own->operations[i].key;
     }
     actor_send(actor, words);
 }
@@ -152,7 +163,7 @@ static void act(struct actor *actor)
         if (all->finishing) {
             add_operation(all, own, all->final_key, true);
         } else {
-            draw_transaction(all, own, actor->prng);
+            draw_transaction(all, own, actor->prng, actor->cluster->nemesis.scenario.spans);
         }
         if (own->form == FORM_MULTI || own->form == FORM_WATCH) {
             send_opening(actor, own);
@@ -160,7 +171,7 @@ static void act(struct actor *actor)
         }
     }
     own->sent = true;
-    if (own->form == FORM_SCRIPT) {
+    if (own->form >= FORM_SCRIPT) {
         send_script(actor, own);
         return;
     }
@@ -209,6 +220,7 @@ static void end(struct actor *actor, enum serial_outcome outcome)
     sim_cluster_note(
         actor->cluster, "actor %u ends transaction %u", actor->which, own->transaction);
     actor->cluster->result->seen[SIM_SEEN_SERIALIZED] += outcome == SERIAL_COMMITTED;
+    actor->cluster->result->seen[SIM_SEEN_SPANNING] += outcome == SERIAL_COMMITTED && own->spans;
 }
 
 static void on_last_reply(struct actor *actor, struct bytes reply)
@@ -233,7 +245,10 @@ static void on_reply(struct actor *actor, struct bytes reply)
     enum answer_error error = command_take_error(&rest, &text);
     bool last = own->sent && actor->awaited == 0;
     if (error != ANSWER_SOUND) {
-        if (!actor_may_get(error)) actor_violation(actor, reply, "no fault explains this error");
+        bool is_spread =
+            error == ANSWER_SEVERAL_RANGES && own->spans && !actor->cluster->nemesis.scenario.grows;
+        if (!actor_may_get(error) && !is_spread)
+            actor_violation(actor, reply, "no fault explains this error");
         if (own->sent && !last) return; /* EXEC tells the outcome */
         end(actor, last && error == ANSWER_UNKNOWN ? SERIAL_UNKNOWN : SERIAL_ABORTED);
         actor_move(actor);

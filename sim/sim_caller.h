@@ -1,6 +1,7 @@
 #ifndef SIM_SIM_CALLER_H
 #define SIM_SIM_CALLER_H
 
+#include "base/array.h"
 #include "exec/dispatch/page.h"
 #include "exec/wire/versioned.h"
 #include "sim/sim_cluster_internal.h"
@@ -182,7 +183,12 @@ struct caller {
     struct asked_series series;
 };
 
+struct seen_version {
+    uint64_t version, ns;
+};
+
 struct workload {
+    ARRAY(struct seen_version) versions; /* by key of the history: the highest that a client was told */
     struct sim_cluster *cluster;
     struct prng prng;
     struct history history;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "sim/sim_cluster_internal.h"
+#include "sim/sim_actor.h"
 
 /* The world of the cluster simulation: one virtual time, moved from event to event. */
 
@@ -400,13 +400,33 @@ static void demand_elements(struct sim_cluster *cluster)
 
 static void demand_actors(struct sim_cluster *cluster)
 {
-    if (cluster->actors == NULL) return;
+    if (cluster->nemesis.scenario.actors == NULL) return;
     uint64_t ticks = 0;
     workload_pause(cluster->workload, true);
     while (going(cluster) && !actors_finish(cluster)) {
         tick(cluster, &ticks);
         if (ticks * 10 > FINISH_MS) stuck(cluster, "the scenario's clients", "they do not finish");
     }
+}
+
+/* Commands that wait may begin further regroupings, so this comes before and after the clients' last work. */
+static void demand_layouts(struct sim_cluster *cluster)
+{
+    if (cluster->regrouper == NULL) return;
+    uint64_t ticks = 0;
+    char why[200];
+    while (going(cluster) && !regrouper_rest(cluster, why, sizeof why)) {
+        for (int i = 0; i < TEND_STEPS; i++)
+            tick(cluster, &ticks);
+        if (ticks * 10 > QUIET_MS) stuck(cluster, "a regrouping does not end", why);
+    }
+}
+
+/* Two of five seeds do, if the scenario has buckets for it. */
+static bool regroups(const struct sim_cluster *cluster)
+{
+    const struct scenario *scenario = &cluster->nemesis.scenario;
+    return scenario->spans || (scenario->regrouped != 0 && cluster->options->seed % 5 < 2);
 }
 
 static void world_open(struct sim_cluster *cluster, const struct sim_cluster_options *options,
@@ -459,7 +479,8 @@ static void world_open(struct sim_cluster *cluster, const struct sim_cluster_opt
     if (cluster->nemesis.scenario.collectors) cluster->collectors = collectors_new(cluster);
     if (cluster->nemesis.scenario.workers) cluster->workers = workers_new(cluster);
     if (cluster->nemesis.scenario.actors != NULL)
-        cluster->actors = actors_new(cluster, cluster->nemesis.scenario.actors);
+        actors_add(cluster, cluster->nemesis.scenario.actors);
+    if (regroups(cluster)) actors_add(cluster, &regrouper_kind);
     set_now(cluster, cluster->now_ns);
 }
 
@@ -547,7 +568,11 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     /* now and then faults do not wait for the set-up */
     bool impatient = prng_chance(&cluster->prng, 1, 4);
     cluster->chaos = impatient;
-    if (impatient) {
+    if (cluster->nemesis.scenario.grows) {
+        uint64_t alone_ns = prng_below(&cluster->prng, options->ticks * TICK_NS / 2 + 1);
+        for (unsigned i = 0; i < cluster->member_count; i++)
+            cluster->machines[i].restart_ns = cluster->now_ns + (i > 0 ? alone_ns : 0);
+    } else if (impatient) {
         for (unsigned i = 0; i < cluster->member_count; i++)
             cluster->machines[i].restart_ns = cluster->now_ns + i * 50 * MILLISECOND;
     } else {
@@ -565,8 +590,10 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     if (cluster->workers != NULL) workers_enter(cluster->workers, WORKERS_SERVE);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
+    demand_layouts(cluster);
     demand_elements(cluster);
     demand_actors(cluster);
+    demand_layouts(cluster);
     demand_backup(cluster);
     demand_changes(cluster);
     demand_users(cluster);

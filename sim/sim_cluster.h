@@ -127,6 +127,12 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(WOKEN, "elements given to workers that had waited")                                          \
     X(SERIALIZED, "list-append transactions that committed")                                       \
     X(EVICTED, "keys that were evicted")                                                           \
+    X(REGROUPINGS, "attempts to regroup a bucket")                                                 \
+    X(SELF_GATHERS, "of them begun by a command or a join")                                        \
+    X(CLOSINGS, "closings of a bucket")                                                            \
+    X(GATHERS, "buckets gathered")                                                                 \
+    X(SPREADS, "buckets spread")                                                                   \
+    X(SPANNING, "transactions with keys of several hash slots")                                    \
     X(MESSAGES, "messages that subscribers received")                                              \
     X(CHANGES, "changes that watchers were told")                                                  \
     X(RESUMED, "watches that were resumed")                                                        \

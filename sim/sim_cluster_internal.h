@@ -132,6 +132,9 @@ struct scenario {
     bool watchers; /* others write to a prefix, and watch it */
     bool operators; /* others change users */
     bool quotas; /* the older program has quotas, and counts as 0.7.0 does */
+    uint16_t regrouped; /* a set of numbered buckets, which an operator regroups in some runs */
+    bool spans; /* transactions use keys of any ranges, so their bucket gathers itself in every run */
+    bool grows; /* the first machine serves alone for a while, and no operator regroups */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 
@@ -179,6 +182,7 @@ struct collectors; /* sim_collector.c */
 struct operators; /* sim_users.c */
 struct workers; /* sim_worker.c */
 struct actors; /* sim_actor.c */
+struct regrouper; /* sim_regrouper.c */
 
 struct sim_cluster {
     const struct sim_cluster_options *options;
@@ -209,7 +213,8 @@ struct sim_cluster {
     struct tenants *tenants; /* NULL: nobody makes and drops buckets */
     struct collectors *collectors; /* NULL: nobody uses collections */
     struct workers *workers; /* NULL: nobody waits for keys */
-    struct actors *actors; /* NULL: the scenario has none */
+    struct actors *actors; /* a list, one for each kind; NULL: the scenario has none */
+    struct regrouper *regrouper; /* NULL: no bucket is regrouped */
     struct operators *operators; /* NULL: there are no users; else one allocation */
     /* Some machine has run a command, to this answer. NULL: nobody wants to know. */
     void (*ran)(struct sim_cluster *cluster, const struct call *call, struct bytes answer);
@@ -507,8 +512,7 @@ void workers_check(struct workers *all);
 
 /* ---- sim_actor.c: clients of a kind that the scenario names ---- */
 
-/* Never NULL. */
-struct actors *actors_new(struct sim_cluster *cluster, const struct actor_kind *kind);
+void actors_add(struct sim_cluster *cluster, const struct actor_kind *kind);
 void actors_free(struct actors *all);
 /* As of collectors. */
 void actors_turn(struct machine *machine);
@@ -517,6 +521,13 @@ void actors_tend(struct sim_cluster *cluster);
 void actors_process_ends(struct machine *machine);
 /* Every tick once the cluster has recovered. True: their work is done and checked. */
 bool actors_finish(struct sim_cluster *cluster);
+/* Some actor of this kind awaits a reply. */
+bool actors_wait(const struct sim_cluster *cluster, const struct actor_kind *kind);
+
+/* ---- sim_regrouper.c: buckets are gathered and spread ---- */
+
+/* The operator sets no more layouts. True: all regroupings have ended, and have left nothing behind. */
+bool regrouper_rest(struct sim_cluster *cluster, char *why, size_t why_size);
 
 /* ---- sim_scenario.c ---- */
 

@@ -45,7 +45,7 @@ enum collector_step {
 struct collector {
     struct collectors *all;
     unsigned which, machine;
-    uint16_t range; /* of all its keys */
+    uint16_t range; /* of all its keys, while its bucket is spread */
     uint32_t moves; /* to another bucket */
     struct connection *connection; /* NULL: none */
     enum collector_step step;
@@ -302,19 +302,23 @@ static void note_applied(struct collectors *all, const struct machine *machine)
     }
 }
 
-static void check_id(struct collector *collector, struct engine *engine, struct shelf_key *key)
+static void check_id(
+    struct collector *collector, struct node *node, uint16_t range, struct shelf_key *key)
 {
     struct collectors *all = collector->all;
-    uint8_t stored[2 + SHELF_KEY_BYTES];
+    uint8_t at[2 + SHELF_KEY_BYTES];
+    struct large_id found;
     struct value value;
     if (key->elements.count == 0) return; /* what has expired may still be stored */
-    store_u16_be(stored, bucket_of(collector));
-    memcpy(stored + 2, key->name, SHELF_KEY_BYTES);
-    if (engine_get(engine, collector->range, bytes_of(stored, 2 + strlen(key->name)), &value) !=
-            OK ||
-        (value.flags & VALUE_LARGE) == 0 || memcmp(value.bytes.at, key->id, VALUE_ID_SIZE) == 0)
+    struct bytes stored = effect_stored_key(
+        at, node_stored_bucket(node, range, bucket_of(collector)), bytes_of_text(key->name));
+    if (engine_get(node_engine(node), range, stored, &value) != OK ||
+        (value.flags & VALUE_LARGE) == 0)
         return;
-    memcpy(key->id, value.bytes.at, VALUE_ID_SIZE);
+    memcpy(found.at, value.bytes.at, VALUE_ID_SIZE);
+    node_move_id(found.at, 0); /* so it is the same in every layout */
+    if (memcmp(found.at, key->id, VALUE_ID_SIZE) == 0) return;
+    memcpy(key->id, found.at, VALUE_ID_SIZE);
     for (size_t i = 0; i < all->ids.count; i++) {
         if (memcmp(all->ids.at[i].at, key->id, VALUE_ID_SIZE) != 0) continue;
         sim_cluster_violation(all->cluster,
@@ -331,11 +335,13 @@ static void check_ids(struct collector *collector)
 {
     struct node *node = collector->all->cluster->machines[collector->machine].node;
     struct engine *engine = node_engine(node);
-    if (!node_has(node, collector->range) ||
-        engine_range_applied(engine, collector->range) < collector->all->applied[collector->range])
+    uint16_t range = node_range_of(node, bucket_of(collector), bytes_of_text(collector->guard));
+    if (!node_has_bucket(node, range, bucket_of(collector)) ||
+        node_bucket_access(node, bucket_of(collector)) != NODE_ACCESS_OPEN ||
+        engine_range_applied(engine, range) < collector->all->applied[range])
         return;
     for (uint32_t i = 0; i < SHELF_KEYS; i++)
-        check_id(collector, engine, &collector->shelf.keys[i]);
+        check_id(collector, node, range, &collector->shelf.keys[i]);
     engine_read_done(engine);
 }
 

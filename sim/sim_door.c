@@ -8,6 +8,7 @@
 enum {
     ANSWER_SIZE_MAX = 1 << 20,
     COMMAND_SIZE_MAX = 64 << 20,
+    GATHER_LIMIT = 64 << 20,
     FORGET_AFTER_MS = 5000, /* shorter than many a freeze */
 };
 
@@ -94,6 +95,8 @@ void door_open(struct machine *machine)
         .turn_ns = on_turn,
         .script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS,
         .script_memory = 1 << 20,
+        .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
+        .regroup_slice = 64u << machine->io.seed % 12,
         .deadline_ns = (uint64_t)NODE_DEADLINE_MS * MILLISECOND,
         .wake = on_wake,
         .answer_max = on_answer_max,

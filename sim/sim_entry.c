@@ -104,6 +104,7 @@ static enum history_outcome outcome_of(struct asked_entry *entry, struct operati
     case ANSWER_NO_ROOM:
         cluster->result->seen[SIM_SEEN_NO_ROOM]++;
         return HISTORY_FAILED;
+    case ANSWER_AGAIN:
     case ANSWER_DAMAGED:
     case ANSWER_FAILED:
     case ANSWER_UNAVAILABLE:
@@ -140,6 +141,25 @@ static enum history_outcome outcome_of(struct asked_entry *entry, struct operati
     return HISTORY_FAILED;
 }
 
+/* A key's versions only grow, also when a regrouping takes it to a range with lower indexes. */
+static void check_version(const struct asked_entry *entry)
+{
+    struct workload *workload = entry->caller->workload;
+    const char *name = entry->operation->keys[0];
+    uint32_t key = history_key(&workload->history, bytes_of_text(name));
+    while (workload->versions.count <= key) {
+        struct seen_version *none = ARRAY_ADD(&workload->versions);
+        ASSERT(none != NULL);
+        *none = (struct seen_version){0};
+    }
+    struct seen_version *seen = &workload->versions.at[key];
+    if (entry->version < seen->version && seen->ns < entry->caller->asked_ns)
+        sim_cluster_violation(workload->cluster, "the version of %s went from %llu to %llu", name,
+            (unsigned long long)seen->version, (unsigned long long)entry->version);
+    if (entry->version > seen->version)
+        *seen = (struct seen_version){entry->version, workload->cluster->now_ns};
+}
+
 static void take(struct asked_entry *entry)
 {
     struct caller *caller = entry->caller;
@@ -160,6 +180,7 @@ static void take(struct asked_entry *entry)
     if (!general || outcome != HISTORY_OK || entry->version == 0 ||
         entry->result > VERSIONED_ABSENT)
         return;
+    check_version(entry);
     caller->seen = *operation;
     caller->seen.version = entry->version;
     caller->seen.expected = writes ? operation->arguments[0] : entry->value;

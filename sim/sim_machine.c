@@ -170,7 +170,7 @@ static const struct release *program_now(const struct sim_cluster *cluster)
         return &with_quotas;
     bool early = scenario->tenants || scenario->collectors || scenario->workers ||
         scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
-        scenario->operators || scenario->actors != NULL || seed % NEVER == 0;
+        scenario->operators || cluster->actors != NULL || seed % NEVER == 0;
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 

@@ -50,6 +50,7 @@ static void check_structure(const struct machine *machine, uint16_t range)
     struct structure structure = {.machine = machine, .range = range};
     struct engine *engine = node_engine(machine->node);
     if (range == 0 || machine->cluster->result->faults[SIM_FAULT_ROT_STORE] > 0) return;
+    if (engine_count_range(engine, range, REGROUP_BUCKET) > 0) return; /* it has a partial copy */
     structure.check =
         (struct range_check){.memory = &memory, .ctx = &structure, .found = on_broken};
     enum err err =
@@ -504,27 +505,36 @@ static bool note_bucket(void *ctx, struct bytes key, const struct value *value)
     return false;
 }
 
-bool monitor_finds_hidden(struct sim_cluster *cluster, uint16_t first, char *why, size_t why_size)
+/* Returns whether the replica has a record in the block of stored buckets that begins with `first`. */
+static bool has_block(const struct machine *machine, uint16_t group, uint16_t first, uint16_t *out)
 {
     uint8_t from[2];
+    struct engine *engine = node_engine(machine->node);
     store_u16_be(from, first);
+    *out = 0;
+    /* damage is monitor_compare()'s to judge */
+    (void)!engine_scan(engine, group, bytes_of(from, sizeof from), false, note_bucket, out);
+    engine_read_done(engine);
+    return *out >= first && *out < first + NODE_BUCKETS_MAX;
+}
+
+bool monitor_finds_hidden(struct sim_cluster *cluster, uint16_t first, char *why, size_t why_size)
+{
     for (uint16_t group = 1; group <= cluster->ranges; group++) {
         struct node_range range;
         snprintf(why, why_size, "range %u has no leader", group);
         if (cluster_leader(cluster, group, &range) == NULL) return true;
         for (uint32_t i = 0; i < range.replica_count; i++) {
             const struct machine *machine = monitor_machine_of(cluster, range.replicas[i].number);
-            uint16_t bucket = 0;
+            uint16_t stored;
             if (machine == NULL || machine->node == NULL || !node_has(machine->node, group))
                 continue;
-            struct engine *engine = node_engine(machine->node);
-            /* damage is monitor_compare()'s to judge */
-            (void)!engine_scan(
-                engine, group, bytes_of(from, sizeof from), false, note_bucket, &bucket);
-            engine_read_done(engine);
-            if (bucket < first || bucket >= first + NODE_BUCKETS_MAX) continue;
+            /* a bucket that was regrouped has its records under either of two numbers */
+            if (!has_block(machine, group, first, &stored) &&
+                !has_block(machine, group, NODE_STAGED + first, &stored))
+                continue;
             snprintf(why, why_size, "m%u has some of bucket %u in range %u", machine->index,
-                bucket - first, group);
+                stored % NODE_BUCKETS_MAX, group);
             return true;
         }
     }

@@ -13,7 +13,7 @@
  * - When the faults have ended, a lower quota is reached by eviction. */
 
 enum {
-    BUCKET = 2, /* that actors use */
+    BUCKET = ACTOR_BUCKET,
     CLIENTS = 5,
     TAGS = 3,
     KEYS_EACH = 4,

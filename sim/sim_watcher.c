@@ -4,7 +4,9 @@
 
 #include "base/array.h"
 #include "base/hash.h"
+#include "cluster/map/map.h"
 #include "cluster/node/past.h"
+#include "cluster/node/regroup.h"
 #include "modules/changefeed/changefeed.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
@@ -48,6 +50,8 @@ struct watcher {
     struct buffer position;
     uint64_t next_ns; /* it is away, or busy, until then */
     bool is_slow, hops;
+    uint32_t switched; /* the layout that it last began in, and the ranges of that: */
+    uint16_t first, last;
     size_t seen[RANGES_MAX + 1]; /* facts, by range */
     struct known_key keys[KEYS];
 };
@@ -112,9 +116,9 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
     struct bytes rest = entry->effects;
     struct effect effect;
     if (entry->index > truth->committed) return false;
-    while (effect_next(&rest, &effect) == OK) {
+    while (!effects_are_staged(entry->effects) && effect_next(&rest, &effect) == OK) {
         bool clears = effect.kind == EFFECT_CLEAR_BUCKET;
-        if (effect.bucket != BUCKET ||
+        if (effect.bucket % NODE_STAGED != BUCKET ||
             (!clears && !bytes_have_prefix(effect.key, bytes_of_text(PREFIX))))
             continue;
         struct fact *fact = ARRAY_ADD(&truth->facts);
@@ -219,14 +223,18 @@ static void begin_anew(struct watcher *watcher, struct bytes text)
     struct watchers *all = watcher->all;
     struct place places[RANGES_MAX];
     struct position position = {.places = places};
-    ASSERT(position_read(text, RANGES_MAX, &position) && position.count == all->cluster->ranges);
-    for (uint16_t range = 1; range <= position.count; range++) {
+    ASSERT(position_read(text, RANGES_MAX, &position));
+    watcher->switched = position.switched;
+    watcher->first = position.first;
+    watcher->last = (uint16_t)(position.first + position.count - 1);
+    for (uint16_t range = watcher->first; range <= watcher->last; range++) {
+        uint64_t index = places[range - watcher->first].index;
         const struct truth *truth = &all->truths[range];
         size_t *seen = &watcher->seen[range];
-        if (places[range - 1].index > truth->applied + 1)
+        if (index > truth->applied + 1)
             sim_cluster_violation(all->cluster, "a watch begins ahead of range %u", range);
         for (*seen = 0; *seen < truth->facts.count; ++*seen) {
-            if (truth->facts.at[*seen].index >= places[range - 1].index) break;
+            if (truth->facts.at[*seen].index >= index) break;
         }
     }
     memset(watcher->keys, 0, sizeof watcher->keys);
@@ -249,21 +257,23 @@ static void check_next(struct watcher *watcher, uint16_t range, const struct cha
         next.kind, next.index);
 }
 
-static void heed_change(struct watcher *watcher, struct node *node, const struct change *change)
+static void heed_change(struct watcher *watcher, const struct changefeed_event *event)
 {
+    const struct change *change = &event->change;
     if (change->kind != CHANGE_CLEAR) {
-        check_next(watcher, node_range_of(node, BUCKET, change->key), change);
+        uint16_t own = map_range(change->key, watcher->all->cluster->ranges);
+        check_next(watcher, watcher->first == watcher->last ? watcher->first : own, change);
         watcher->keys[(unsigned)(change->key.at[1] - 'A') % KEYS] = (struct known_key){
-            .known = true, .version = change->kind == CHANGE_PUT ? change->place.index : 0};
+            .known = true, .version = change->kind == CHANGE_PUT ? event->version : 0};
         return;
     }
-    for (uint16_t range = 1; range <= (uint16_t)watcher->all->cluster->ranges; range++)
+    for (uint16_t range = watcher->first; range <= watcher->last; range++)
         check_next(watcher, range, change);
     for (unsigned i = 0; i < KEYS; i++)
         watcher->keys[i] = (struct known_key){.known = true};
 }
 
-static void heed(struct watcher *watcher, struct node *node, const struct changefeed_event *event)
+static void heed(struct watcher *watcher, const struct changefeed_event *event)
 {
     struct sim_cluster *cluster = watcher->all->cluster;
     bool resumes = event->kind == EVENT_START && watcher->position.size > 0;
@@ -271,7 +281,7 @@ static void heed(struct watcher *watcher, struct node *node, const struct change
         sim_cluster_note(cluster, "a watch is reset: %s", event->reason);
     if (event->kind == EVENT_RESET || (event->kind == EVENT_START && !resumes))
         begin_anew(watcher, event->position);
-    if (event->kind == EVENT_CHANGE) heed_change(watcher, node, &event->change);
+    if (event->kind == EVENT_CHANGE) heed_change(watcher, event);
     cluster->result->seen[SIM_SEEN_CHANGES] += event->kind == EVENT_CHANGE;
     cluster->result->seen[SIM_SEEN_RESUMED] += resumes;
     cluster->result->seen[SIM_SEEN_RESETS] += event->kind == EVENT_RESET;
@@ -312,7 +322,7 @@ static void watcher_turn(struct watcher *watcher, struct machine *machine)
             watcher_leave(watcher, AWAY_MS);
             return;
         }
-        heed(watcher, machine->node, &event);
+        heed(watcher, &event);
         if (watcher->is_slow && !all->resting && prng_chance(&all->prng, 1, 20))
             watcher->next_ns = in_at_most(all, AWAY_MS / 2);
     }
@@ -408,14 +418,19 @@ bool watchers_done(const struct watchers *all, char *why, size_t why_size)
     }
     for (unsigned i = 0; i < WATCHERS; i++) {
         const struct watcher *watcher = &all->at[i];
-        for (uint16_t range = 1; range <= (uint16_t)all->cluster->ranges; range++) {
+        const struct node *node = all->cluster->machines[watcher->machine].node;
+        snprintf(why, why_size, "watcher %u has not begun in the present layout", i);
+        if (watcher->feed == NULL || watcher->first == 0 ||
+            watcher->switched != node_bucket_switched(node, BUCKET))
+            return false;
+        for (uint16_t range = watcher->first; range <= watcher->last; range++) {
             size_t count = all->truths[range].facts.count;
             snprintf(why, why_size, "watcher %u has seen %zu of %zu changes of range %u", i,
                 watcher->seen[range], count, range);
             if (watcher->seen[range] != count) return false;
         }
         snprintf(why, why_size, "the keys of watcher %u are not those of the store", i);
-        if (watcher->feed == NULL || !knows_keys(watcher)) return false;
+        if (!knows_keys(watcher)) return false;
     }
     return true;
 }

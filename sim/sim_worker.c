@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "cluster/map/map.h"
 #include "exec/dispatch/block.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"
@@ -61,7 +60,6 @@ struct workers {
     bool allowed; /* the cluster has been seen at the level that this needs */
     bool drained;
     uint64_t connections, lull_ns;
-    uint16_t range;
     uint64_t line_term; /* of the range, when they began to line up */
     uint32_t lined,
         line_first; /* so many have asked; the first of the elements for them, 0: none yet */
@@ -84,7 +82,6 @@ struct workers *workers_new(struct sim_cluster *cluster)
     prng_init(&all->prng, cluster->options->seed + 5);
     all->tag = (unsigned)prng_below(&all->prng, 100);
     snprintf(all->list, sizeof all->list, "list{%u}", all->tag);
-    all->range = map_range(bytes_of_text(all->list), cluster->ranges);
     struct pushed *none = ARRAY_ADD(&all->elements);
     ASSERT(none != NULL);
     *none = (struct pushed){.state = ELEMENT_REFUSED};
@@ -121,7 +118,9 @@ static uint64_t term_of_list(const struct workers *all)
     uint64_t term = 0;
     for (unsigned i = 0; i < all->cluster->machine_count; i++) {
         const struct node *node = all->cluster->machines[i].node;
-        if (node != NULL && node_term(node, all->range) > term) term = node_term(node, all->range);
+        if (node == NULL) continue;
+        uint64_t own = node_term(node, node_range_of(node, BUCKET, bytes_of_text(all->list)));
+        if (own > term) term = own;
     }
     return term;
 }

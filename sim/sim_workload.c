@@ -396,5 +396,6 @@ void workload_free(struct workload *workload)
     for (unsigned i = 0; i < workload->caller_count; i++)
         buffer_deinit(&caller_at(workload, i)->commands);
     history_deinit(&workload->history);
+    free(workload->versions.at);
     free(workload);
 }
