@@ -20,13 +20,14 @@ const char *range_finding_text(
     const struct range_finding *finding, uint16_t range, char at[RANGE_FINDING_TEXT_SIZE])
 {
     char key[RANGE_KEY_TEXT_SIZE];
+    unsigned bucket = finding->bucket % NODE_STAGED;
     if (finding->orphans == 0) {
-        snprintf(at, RANGE_FINDING_TEXT_SIZE, "range %u, bucket %u, key \"%s\": %s", range,
-            finding->bucket, range_key_text(finding->key, key), finding->problem);
+        snprintf(at, RANGE_FINDING_TEXT_SIZE, "range %u, bucket %u, key \"%s\": %s", range, bucket,
+            range_key_text(finding->key, key), finding->problem);
     } else {
         snprintf(at, RANGE_FINDING_TEXT_SIZE,
             "range %u, bucket %u: %llu orphaned pages belong to no collection, and only take space",
-            range, finding->bucket, (unsigned long long)finding->orphans);
+            range, bucket, (unsigned long long)finding->orphans);
     }
     return at;
 }

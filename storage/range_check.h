@@ -1,6 +1,7 @@
 #ifndef STORAGE_RANGE_CHECK_H
 #define STORAGE_RANGE_CHECK_H
 
+#include "base/registry.h"
 #include "storage/memtable.h"
 
 /* A check of how the keys of one range fit together. Storage does not know what keys mean, so the layer that does
@@ -8,7 +9,7 @@
  * anyway. */
 
 struct range_finding {
-    uint16_t bucket;
+    uint16_t bucket; /* as it is stored */
     /* Either a key whose content is broken: */
     struct bytes key; /* without its bucket */
     uint64_t version;
@@ -25,6 +26,8 @@ struct range_check {
     /* the checker's own */
     void *state;
     bool failed, allows_orphans;
+    uint8_t staging
+        [NODE_BUCKETS_MAX]; /* 1 + stored number / NODE_STAGED of the incomplete copy; 0: none */
 };
 
 struct range_checker {

@@ -220,6 +220,27 @@ def test_a_missing_page_is_found_everywhere():
         check(metric(node, "broken_collections") == 0)
 
 
+def test_a_missing_page_is_found_under_the_staged_numbers():
+    _, requests = record_restore()
+    method, path, body = next(each for each in requests if each[2])
+    entries = list(entries_of(body))
+    lost = [each for each in entries if each[0] == PARTS][-1]
+    with Node(args=ARGS) as node:
+        node.client().must("BUCKET", "SET", 0, "TOGETHER")
+        send(node, [requests[0], (method, path, b"".join(each[2] for each in entries if each is not lost)),
+                    *filter(has_headers, requests), requests[-1]])
+        client = node.client()
+        client.must("SELECT", 1)
+        fill(client)  # these come first in the store
+        eventually(lambda: run("verify", back_up(node)).code == 3, what="the end of the regrouping")
+        for verified in (run("verify", back_up(node)), stop_and_verify(node)):
+            found = re.findall(r'bucket (\d+), key "\w+": a page of the collection is missing', verified.err)
+            check(verified.code == 3 and found == ["0"], verified)
+        node.start()
+        await_scrub(node)
+        check(metric(node, "broken_collections") == 1 and "bucket=0 key=" in node.stderr(), node.stderr())
+
+
 def test_orphaned_pages_are_found():
     _, requests = record_restore()
     with Node(args=ARGS) as node:

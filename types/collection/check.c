@@ -269,6 +269,7 @@ static bool keep_header(
             .value_size = (uint32_t)value->bytes.size,
             .version = value->version,
             .bytes = bytes};
+    check->sorted = false;
     return true;
 }
 

@@ -8,7 +8,8 @@
  * belongs to a collection or waits for garbage collection. Pure.
  *
  * The caller adds all keys, then all parts, then all chores, each sorted by bucket and key. The store and a backup have
- * this order, so the check needs one sequential pass and no lookups. */
+ * this order, so the check needs one sequential pass and no lookups. Buckets with higher numbers may follow in the same
+ * way, as the staged ones do. */
 
 struct collection_check_config {
     /* Bytes that the check may still take; several checks may share them. It needs about 100 for each large collection,
