@@ -31,6 +31,8 @@ struct size {
 struct bucket_sizes {
     char name[NODE_BUCKET_NAME_MAX + 1]; /* in the backup at hand; empty: it does not exist there */
     struct size here; /* likewise */
+    struct size staged; /* the same under its staged numbers; these are the live ones if it is: */
+    bool flipped;
     struct size least; /* in the newer backups, back to the last one that was kept for it */
     struct size kept; /* the most in those that were kept for it */
     bool dropped; /* after the backup at hand */
@@ -70,6 +72,7 @@ static void add_name(struct backup_drops *drops, const struct backup_entry *entr
     struct bytes name = bytes_skip(entry->key, prefix.size);
     snprintf(drops->buckets[record.id].name, sizeof drops->buckets->name, "%.*s", (int)name.size,
         (const char *)name.at);
+    drops->buckets[record.id].flipped = record.settings.layout.flipped;
 }
 
 enum err backup_drops_add(struct backup_drops *drops, struct bytes entries)
@@ -77,9 +80,11 @@ enum err backup_drops_add(struct backup_drops *drops, struct bytes entries)
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&entries, UINT16_MAX, &entry)) == OK) {
-        uint16_t id = load_u16_be(entry.key.at), owner = id % NODE_BUCKETS_MAX;
+        uint16_t stored = load_u16_be(entry.key.at), id = stored % NODE_STAGED;
+        uint16_t owner = id % NODE_BUCKETS_MAX;
         int64_t expires_ms = backup_entry_expires(&entry);
-        struct size *size = &drops->buckets[owner].here;
+        struct size *size =
+            id == stored ? &drops->buckets[owner].here : &drops->buckets[owner].staged;
         if (entry.range == 0) {
             add_name(drops, &entry);
         } else if ((id == owner || id == NODE_PART_BUCKETS + owner) &&
@@ -180,6 +185,7 @@ bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due)
     uint32_t buckets = 0;
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         struct bucket_sizes *bucket = &drops->buckets[id];
+        if (bucket->flipped) bucket->here = bucket->staged;
         if (bucket->name[0] == '\0') bucket->here = (struct size){0}; /* what a drop has left */
         if (!marked) bucket->dropped = has_dropped(bucket);
         if (!follow(bucket)) continue;

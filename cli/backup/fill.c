@@ -10,6 +10,9 @@
 #include "cli/backup/backup_structure.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
+#include "cluster/map/map.h"
+#include "cluster/node/regroup.h"
+#include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"
 #include "modules/restore/fill_source.h"
 
@@ -328,7 +331,7 @@ static enum err send_entries(void *ctx, struct bytes raw)
 /* ---- the whole ---- */
 
 /* Numbered buckets are the same everywhere; the others are found by name, and made if wanted. One that is there with
- * another mode is refused. What was together becomes so; what is together here stays so. */
+ * another mode is refused. */
 static bool find_buckets(struct fill_run *run, bool make)
 {
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
@@ -342,8 +345,30 @@ static bool find_buckets(struct fill_run *run, bool make)
                 run, &there, "bucket=%s&kind=%u%s", bucket->name, kind, make ? "" : "&make=no"))
             return false;
         bucket->there = (uint16_t)there;
-        if (make && settings->together &&
-            !ask_step(run, NULL, "step=together&bucket=%s", bucket->name))
+    }
+    return true;
+}
+
+/* Pages do not name their key, so what was together must be so before any arrives. It gets its old slot, and thus
+ * shares a range with the same buckets. The layout that was asked for is set again `last`. */
+static bool set_layouts(struct fill_run *run, bool last)
+{
+    for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        const struct bucket_settings *settings = &run->source.buckets[id].settings;
+        char number[12], place[16] = "";
+        snprintf(number, sizeof number, "%u", id);
+        const char *name = id < NODE_BUCKETS_NUMBERED ? number : run->source.buckets[id].name;
+        bool is_auto = settings->layout.wish == LAYOUT_AUTO;
+        uint16_t slot = name == number ? SHARED_SLOT : map_slot(bytes_of_text(name));
+        if (!last && (settings->together || (is_auto && bucket_set_has(&run->source.marked, id))))
+            snprintf(place, sizeof place, "&slot=%u", settings->together ? settings->slot : slot);
+        if (name[0] == '\0' || settings->mode != BUCKET_LEADER || (is_auto && place[0] == '\0') ||
+            ask_step(run, NULL, "step=layout&bucket=%s&layout=%s%s", name,
+                layout_wish_name(settings->layout.wish), place))
+            continue;
+        /* older versions know only TOGETHER */
+        if (strcmp(run->code, "bad_query") != 0 ||
+            (!last && settings->together && !ask_step(run, NULL, "step=together&bucket=%s", name)))
             return false;
     }
     return true;
@@ -379,7 +404,7 @@ static bool begin(struct fill_run *run)
             (long long)source->time_ms, (unsigned long long)source_epoch(source),
             source->collections ? "&collections=yes" : "",
             source->users.size > 0 ? "&users=yes" : ""))
-        return find_buckets(run, true) && set_quotas(run, true);
+        return find_buckets(run, true) && set_layouts(run, false) && set_quotas(run, true);
     /* what older versions say of parameters that they do not know */
     if (strstr(run->detail, "a restore takes ?step=") != NULL)
         snprintf(run->detail, sizeof run->detail,
@@ -452,7 +477,7 @@ static int fill(struct fill_run *run)
         if (run->source.parts[part_of(pass)] > 0 && begun < entries)
             err = send_pass(run, pass, begun);
     }
-    if (err == OK && !set_quotas(run, false)) err = ERR_CLOSED;
+    if (err == OK && !(set_quotas(run, false) && set_layouts(run, true))) err = ERR_CLOSED;
     snprintf(parameters, sizeof parameters, "step=end&done=%llu",
         SOURCE_PARTS * (unsigned long long)entries);
     /* with the last request, for they may not allow another */

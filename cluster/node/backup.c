@@ -60,7 +60,7 @@ struct node_backup {
     uint32_t settled; /* ranges that are held, then fixed */
     uint16_t *holders; /* by range id */
     struct backup_range *ranges; /* by range id */
-    bool collections, users; /* as backup_header has them: some range has said so */
+    uint32_t format; /* the newest that some range needs */
     struct backup_writer writer;
     RING(struct buffer) out;
     size_t out_bytes;
@@ -334,8 +334,7 @@ static void begin_send(struct node_backup *backup)
         .ranges = node->config.ranges,
         .lsn = stats.durable,
         .wall_ms = node->now_ms,
-        .collections = backup->collections,
-        .users = backup->users,
+        .format = backup->format,
     };
     memcpy(header.cluster_id, node->config.cluster_id, sizeof header.cluster_id);
     snprintf(header.name, sizeof header.name, "%s", node->name);
@@ -359,10 +358,9 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
     if (source->state != SOURCE_HELD) return;
     source->state = SOURCE_FIXED;
     for (struct codec_reader in = {.rest = content}; in.rest.size >= 2 * sizeof(uint32_t);) {
-        uint32_t id = codec_get_u32(&in), features = codec_get_u32(&in);
+        uint32_t id = codec_get_u32(&in), format = BACKUP_FORMAT_STRINGS + codec_get_u32(&in);
         struct backup_range range;
-        backup->collections = backup->collections || features != 0;
-        backup->users = backup->users || features > 1;
+        if (format > backup->format) backup->format = format;
         if (id >= backup->node->host.group_slots || backup->holders[id] != source->node ||
             backup_range_next(&in.rest, BACKUP_FORMAT, &range) != OK) {
             start_over(backup, ERR_CORRUPT, "a node's answer cannot be read");
@@ -491,6 +489,8 @@ static void on_failed(struct node_backup *backup, struct source *source, struct 
         snprintf(why, sizeof why, "another backup is being made; try again when it is done");
     else if (err == ERR_CLOSED)
         snprintf(why, sizeof why, "node %s no longer has its part of the snapshot", name);
+    else if (err == ERR_MISMATCH)
+        snprintf(why, sizeof why, "node %s has only a part of a regrouping; ask another", name);
     else if (err == ERR_FULL)
         snprintf(why, sizeof why, "more is written to node %s than its memory can hold", name);
     else

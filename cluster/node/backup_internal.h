@@ -25,7 +25,7 @@ enum backup_step {
     BACKUP_PREPARING = 16, /* it lives, and has nothing else to say */
     BACKUP_READY,
     BACKUP_HELD, /* for each range it leads: u16 id */
-    BACKUP_FIXED, /* for each of them: u32 id, u32 1 if level_is_used(), record as in the file */
+    BACKUP_FIXED, /* for each of them: u32 id, u32 format - 4, record as in the file */
     BACKUP_CHUNK, /* u64 number, from 1 | bytes of a block; a block begins a chunk */
     BACKUP_END, /* u64 chunks in all */
     BACKUP_FAILED, /* u64 enum err */

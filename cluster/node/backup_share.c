@@ -27,7 +27,7 @@ struct share_range {
     uint64_t term; /* in which it was led when the writes had ended */
     ticket_t ticket; /* that it still was at the moment */
     struct backup_range at;
-    bool collections, users; /* as backup_header has them */
+    uint32_t format; /* the oldest that can hold it */
 };
 
 struct backup_share {
@@ -244,20 +244,25 @@ static bool has_held(const struct node *node)
     return true;
 }
 
-/* Programs before LEVEL_USERS would ignore something of range 0. */
-static bool has_users_or_quotas(struct node *node)
+/* Programs that know only older formats would ignore or misread something of the range. */
+static uint32_t format_of(struct node *node, uint16_t range)
 {
-    for (uint32_t id = 0; id < node_bucket_count(node); id++) {
-        if (bucket_known(node, (uint16_t)id)->settings.quota.serial != 0) return true;
+    bool quotas = false;
+    if (engine_count_range(node->host.engine, range, REGROUP_BUCKET) > 0) return BACKUP_FORMAT;
+    for (uint16_t id = 0; range == META_RANGE && id < node_bucket_count(node); id++) {
+        uint8_t at[BUCKET_RECORD_MAX];
+        struct bucket_record record = {.settings = bucket_known(node, id)->settings};
+        if (bucket_record_encode(&record, at) == BUCKET_RECORD_MAX) return BACKUP_FORMAT;
+        quotas = quotas || record.settings.quota.serial != 0;
     }
-    return users_exist(node);
+    if (quotas || (range == META_RANGE && users_exist(node))) return BACKUP_FORMAT_USERS;
+    return level_is_used(node, range) ? BACKUP_FORMAT_COLLECTIONS : BACKUP_FORMAT_STRINGS;
 }
 
 static void note_place(struct node *node, struct share_range *range)
 {
     const struct group *group = node->host.groups[range->id];
-    range->users = range->id == META_RANGE && has_users_or_quotas(node);
-    range->collections = range->users || level_is_used(node, range->id);
+    range->format = format_of(node, range->id);
     uint64_t keys = image_estimate(node->backups.share->image, range->id);
     uint64_t receipts = engine_count_range(node->host.engine, range->id, RECEIPT_BUCKET);
     range->at = (struct backup_range){
@@ -276,8 +281,7 @@ static void tell_fixed(struct node *node)
     enum err err = OK;
     for (size_t i = 0; err == OK && i < share->ranges.count; i++) {
         codec_put_u32(&content, share->ranges.at[i].id);
-        codec_put_u32(
-            &content, (uint32_t)share->ranges.at[i].collections + share->ranges.at[i].users);
+        codec_put_u32(&content, share->ranges.at[i].format - BACKUP_FORMAT_STRINGS);
         err = content.failed ? ERR_NOMEM : backup_range_append(&content, &share->ranges.at[i].at);
     }
     if (err == OK) tell(node, BACKUP_FIXED, buffer_view(&content)); /* else it is asked again */
@@ -304,7 +308,8 @@ static void on_fix(struct node *node, uint32_t attempt)
     }
 }
 
-/* What is here, perhaps old: nobody is asked who leads, and nobody has to wait. */
+/* What is here, perhaps old: nobody is asked who leads, and nobody has to wait. A replica that is on the other side of
+ * a switch than range 0 may lack keys, or have removed them. */
 static void on_fix_local(struct node *node, uint32_t attempt)
 {
     struct backup_share *share = node->backups.share;
@@ -314,6 +319,10 @@ static void on_fix_local(struct node *node, uint32_t attempt)
     share->ranges.count = 0;
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
         if (!node_has(node, (uint16_t)i) || !image_has(share->image, (uint16_t)i)) continue;
+        if (!together_has_layout(node, (uint16_t)i, NODE_ALL_BUCKETS)) {
+            fail(node, ERR_MISMATCH);
+            return;
+        }
         struct share_range *range = ARRAY_ADD(&share->ranges);
         if (range == NULL) break; /* it is missed */
         *range = (struct share_range){.id = (uint16_t)i};
@@ -348,7 +357,7 @@ static enum err open_part(struct node *node)
     bool users = false;
     for (size_t i = 0; i < share->ranges.count; i++) {
         ids[i] = share->ranges.at[i].id;
-        users = users || share->ranges.at[i].users;
+        users = users || share->ranges.at[i].format >= BACKUP_FORMAT_USERS;
     }
     struct backup_part_config config = {
         .image = share->image,

@@ -313,7 +313,8 @@ static enum taken take_entries(struct filling *filling, struct codec_reader *rea
     return reader->failed ? TAKEN_NO_SENSE : TAKEN;
 }
 
-/* False: this node has not heard of some bucket yet, and would not know whose keys may have moved. */
+/* False: this node has not heard of some bucket yet, and would not know whose keys may have moved. Or the sender has
+ * not heard of a regrouping, and has given collections the wrong slots. */
 static bool knows_buckets(const struct filling *filling, struct codec_reader reader)
 {
     struct forward_entry entry;
@@ -322,6 +323,9 @@ static bool knows_buckets(const struct filling *filling, struct codec_reader rea
         forward_get_entry(&reader, &entry);
         if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
         if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
+        filling->execution->moved =
+            filling->execution->layouts < node_bucket_switched(filling->host->node, bucket);
+        if (filling->execution->moved) return false;
         if (bucket < NODE_BUCKETS_MAX &&
             node_bucket_state(filling->host->node, bucket, filling->execution->generation) !=
                 NODE_BUCKET_THERE)
@@ -478,13 +482,14 @@ static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
         fill_forget(host, range);
 }
 
-/* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. */
+/* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. It
+ * sets the layouts while the buckets are still empty. */
 static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     uint8_t at[KEY_SIZE_MAX];
     struct bytes key = record_key(host, range, at);
     struct value value;
-    (void)bucket;
+    if (!op_has_data(host->node, range, bucket)) return true;
     enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, key, &value);
     return err == ERR_NOT_FOUND || (err == OK && !fill_is_unfinished(key, value.bytes));
 }

@@ -20,9 +20,16 @@ static struct bytes user_key(const struct backup_entry *entry)
     return bytes_of(entry->key.at + 2, entry->key.size - 2);
 }
 
+/* The number that the entry has when its bucket is not flipped. */
+static uint16_t bucket_of(const struct backup_entry *entry)
+{
+    uint16_t stored = load_u16_be(entry->key.at);
+    return node_is_regrouped(stored) ? stored % NODE_STAGED : stored;
+}
+
 static enum source_part part_of(const struct backup_entry *entry)
 {
-    uint16_t bucket = load_u16_be(entry->key.at);
+    uint16_t bucket = bucket_of(entry);
     if (bucket == JOB_WAITING_BUCKET || bucket >= NODE_CHORE_BUCKETS) return SOURCE_JOBS;
     return (entry->value.flags & VALUE_LARGE) != 0 ? SOURCE_LARGE : SOURCE_DATA;
 }
@@ -81,7 +88,7 @@ static void learn_fence(struct source *source, const struct backup_entry *entry)
 
 enum err source_look(struct source *source, const struct backup_entry *entry)
 {
-    uint16_t bucket = load_u16_be(entry->key.at);
+    uint16_t bucket = bucket_of(entry);
     struct bytes name;
     if (backup_entry_is_user(entry, &name)) {
         codec_put_text(&source->users, name);
@@ -92,6 +99,9 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     if (entry->range == 0) {
         learn_bucket(source, entry);
         learn_quota(source, entry);
+        if (bytes_equal(user_key(entry), bytes_of_text(META_MARKED_KEY)) &&
+            entry->value.bytes.size == sizeof source->marked)
+            memcpy(&source->marked, entry->value.bytes.at, sizeof source->marked);
         return OK;
     }
     if (bucket == NUMBERS_BUCKET && entry->value.bytes.size == sizeof(uint32_t) &&
@@ -178,7 +188,7 @@ enum err source_take(const struct source *source, enum source_part part, struct 
     struct source_room *room)
 {
     struct bytes client, key = user_key(entry);
-    uint16_t bucket = load_u16_be(entry->key.at);
+    uint16_t bucket = bucket_of(entry);
     if (entry->range == 0 || part_of(entry) != part) return ERR_NOT_FOUND;
     if (bucket == JOB_WAITING_BUCKET) return take_job(source, entry, room);
     if (bucket == OWN_LANE_BUCKET) return take_on_its_way(source, entry, room);
@@ -187,6 +197,8 @@ enum err source_take(const struct source *source, enum source_part part, struct 
     if (bucket >= NODE_BUCKETS_MAX && !node_is_of_collections(bucket))
         return fill_takes(bucket) ? OK : ERR_NOT_FOUND;
     uint16_t owner = bucket % NODE_BUCKETS_MAX;
+    bool staged = load_u16_be(entry->key.at) != bucket;
+    if (staged != source->buckets[owner].settings.layout.flipped) return ERR_NOT_FOUND;
     /* records of keys without a leader are of the present generation */
     uint32_t generation =
         entry->value.flags == TYPE_RECORD ? UINT32_MAX : source->generations[entry->range];

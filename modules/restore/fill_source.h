@@ -37,6 +37,7 @@ struct source {
     uint32_t ranges; /* of the old cluster */
     int64_t time_ms; /* of it at the moment of the backup */
     struct source_bucket buckets[NODE_BUCKETS_MAX];
+    struct bucket_set marked; /* that a single node would gather before it grows */
     uint64_t fence, lead; /* the highest of any key, and of any range */
     bool collections; /* it has something that needs LEVEL_COLLECTIONS */
     struct buffer users; /* as users_restore() takes them */

@@ -15,6 +15,8 @@
  *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes]    {"done":N}: where to go on; the cluster's
  *                                             time and epochs go on from there
  *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER
+ *     POST /restore/ID?step=layout&bucket=NAME&layout=LAYOUT[&slot=N]      likewise; with a slot the layout is AUTO,
+ *                                             and the empty bucket is gathered there. 503 until it is
  *     POST /restore/ID?step=quota&bucket=NAME&max_keys=N&max_bytes=N&eviction=POLICY      likewise, for its quota
  *     PUT  /restore/ID?done=N[&ranges=N]      entries, as blocks of a backup have them, of a cluster with so many
  *                                             ranges
@@ -44,6 +46,8 @@ enum {
     AT_MAX_BYTES,
     AT_EVICTION,
     AT_USERS,
+    AT_LAYOUT,
+    AT_SLOT,
     PARAMETERS
 };
 
@@ -142,8 +146,14 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
                 &settings, on_named));
 }
 
-static void on_together(struct bucket_op *op, const struct answer_failure *failure)
+static void on_layout(struct bucket_op *op, const struct answer_failure *failure)
 {
+    const struct node *node = op->waiter.host->node;
+    struct answer_failure slow =
+        answer_failure_of(ANSWER_AGAIN, "a bucket is still being gathered; are moves paused?");
+    if (failure == NULL && op->bucket != BUCKET_ABSENT &&
+        node_bucket_range(node, op->bucket) == 0 && bucket_final_range(node, op->bucket) != 0)
+        failure = &slow;
     finish_step(request_of_client(op->waiter.client), failure, "together", 1);
 }
 
@@ -152,14 +162,24 @@ static void on_quota_set(struct bucket_op *op, const struct answer_failure *fail
     finish_step(request_of_client(op->waiter.client), failure, "quota", 1);
 }
 
-static void put_together(struct request *request, struct bytes name)
+/* Below LEVEL_REGROUP a node answers step=layout as an older version does. */
+static void set_layout(struct request *request, const struct parameter *parameters)
 {
+    struct node *node = request->http->server->node;
+    struct bytes name = parameter_value(&parameters[AT_BUCKET]);
+    enum layout_wish wish = LAYOUT_TOGETHER;
+    uint64_t slot = SLOT_SPREAD;
     uint16_t id;
-    if (node_bucket_find(request->http->server->node, name, &id) == ERR_INVALID)
+    if (parameter_is(&parameters[AT_STEP], "layout") &&
+        (node_level(node) < LEVEL_REGROUP ||
+            !layout_wish_named(parameter_value(&parameters[AT_LAYOUT]), &wish) ||
+            !parameter_number(&parameters[AT_SLOT], 0, MAP_SLOTS - 1, &slot)))
+        bad_query(request);
+    else if (node_bucket_find(node, name, &id) == ERR_INVALID)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
     else
-        request_await_bucket(request,
-            bucket_set_layout(request_client(request), name, LAYOUT_TOGETHER, on_together));
+        request_await_bucket(
+            request, bucket_place(request_client(request), name, wish, (uint16_t)slot, on_layout));
 }
 
 static void set_quota(struct request *request, const struct parameter *parameters)
@@ -307,7 +327,8 @@ void request_run_restore(struct request *request)
         {.name = "done"}, {.name = "key", .key_at = key_at}, {.name = "expires_ms"},
         {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
         {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"},
-        {.name = "max_keys"}, {.name = "max_bytes"}, {.name = "eviction"}, {.name = "users"}};
+        {.name = "max_keys"}, {.name = "max_bytes"}, {.name = "eviction"}, {.name = "users"},
+        {.name = "layout"}, {.name = "slot"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];
@@ -324,8 +345,9 @@ void request_run_restore(struct request *request)
     } else if (posts && parameter_is(step, "begin")) {
         if (!parameters[AT_USERS].found || takes_users(request))
             start(request, FILL_BEGIN, parameters);
-    } else if (posts && parameter_is(step, "together") && parameters[AT_BUCKET].found) {
-        put_together(request, parameter_value(&parameters[AT_BUCKET]));
+    } else if (posts && (parameter_is(step, "together") || parameter_is(step, "layout")) &&
+        parameters[AT_BUCKET].found) {
+        set_layout(request, parameters);
     } else if (posts && parameter_is(step, "quota") && parameters[AT_BUCKET].found) {
         set_quota(request, parameters);
     } else if (posts && parameter_is(step, "end")) {

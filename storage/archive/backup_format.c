@@ -27,10 +27,7 @@ void backup_header_encode(uint8_t at[BACKUP_HEADER_SIZE], const struct backup_he
     ASSERT(header->ranges > 0 && header->ranges < UINT16_MAX);
     memset(at, 0, BACKUP_HEADER_SIZE);
     memcpy(at, header_magic, sizeof header_magic);
-    store_u32(at + 8,
-        header->users             ? BACKUP_FORMAT
-            : header->collections ? BACKUP_FORMAT_COLLECTIONS
-                                  : BACKUP_FORMAT_STRINGS);
+    store_u32(at + 8, header->format != 0 ? header->format : BACKUP_FORMAT_STRINGS);
     store_u32(at + 12, BACKUP_HEADER_SIZE);
     memcpy(at + 16, header->cluster_id, 16);
     memcpy(at + 32, header->name, strnlen(header->name, sizeof header->name - 1));
@@ -51,8 +48,7 @@ enum err backup_header_decode(
         .ranges = load_u32(at + 96),
         .lsn = load_u64(at + 104),
         .wall_ms = (int64_t)load_u64(at + 112),
-        .collections = *format_out > BACKUP_FORMAT_STRINGS,
-        .users = *format_out > BACKUP_FORMAT_COLLECTIONS,
+        .format = *format_out,
     };
     memcpy(header.cluster_id, at + 16, 16);
     memcpy(header.name, at + 32, sizeof header.name);

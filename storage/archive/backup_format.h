@@ -13,7 +13,8 @@
  * is allocated or read. */
 
 enum {
-    BACKUP_FORMAT = 6,
+    BACKUP_FORMAT = 7,
+    BACKUP_FORMAT_USERS = 6, /* is written of a cluster without layouts */
     BACKUP_FORMAT_COLLECTIONS = 5, /* is written of a cluster without users */
     BACKUP_FORMAT_STRINGS = 4, /* is written of a cluster that has never had collections */
     BACKUP_FORMAT_LEAST =
@@ -44,9 +45,7 @@ struct backup_header {
     uint32_t ranges; /* data ranges; ids 0..ranges occur */
     uint64_t lsn; /* of the log of the node that was asked: a new log begins after it */
     int64_t wall_ms; /* when it was begun */
-    bool
-        collections; /* it may have some, long keys, or buckets that are together: the format says so */
-    bool users; /* likewise, it may have what came with users; then `collections` as well */
+    uint32_t format; /* the oldest that has all its content; 0: BACKUP_FORMAT_STRINGS */
 };
 
 enum backup_kind {

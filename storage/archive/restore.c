@@ -51,9 +51,10 @@ struct reader {
     uint32_t format;
     struct buffer *last_keys; /* by range: the last one that came */
     int64_t time_ms; /* the latest that a range had at the moment */
-    uint64_t keys[NODE_BUCKETS_MAX]; /* of clients, by bucket */
+    uint64_t keys[2][NODE_BUCKETS_MAX]; /* of clients, by bucket; [1]: under its staged number */
     uint64_t users;
     bool named[NODE_BUCKETS_MAX]; /* the bucket exists */
+    bool flipped[NODE_BUCKETS_MAX]; /* its live keys have the staged number */
     struct buffer stored, raw;
     struct buffer ranges; /* the content of the block of ranges */
     struct backup_observer observer;
@@ -131,9 +132,10 @@ static struct bytes name_prefix(void)
     return bytes_of((const uint8_t *)BACKUP_NAME_PREFIX, sizeof BACKUP_NAME_PREFIX - 1);
 }
 
-/* What is left of a dropped bucket are no keys. */
+/* What is left of a dropped bucket are no keys, nor is a staging area. Range 0 may come after the keys. */
 static void count_key(struct reader *reader, const struct backup_entry *entry)
 {
+    enum { FLIPPED_AT = 14 }; /* in a bucket's record: docs/formats/store.md */
     uint16_t bucket = load_u16_be(entry->key.at);
     int64_t expires_ms = backup_entry_expires(entry);
     size_t size = entry->value.bytes.size;
@@ -142,9 +144,12 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
     if (entry->range == 0 && size >= 2 && size != 4 && /* that is a generation */
         bytes_have_prefix(entry->key, name_prefix())) {
         uint16_t id = load_u16(entry->value.bytes.at);
-        if (id < NODE_BUCKETS_MAX) reader->named[id] = true;
-    } else if (entry->range != 0 && bucket < NODE_BUCKETS_MAX) {
-        reader->keys[bucket] += expires_ms == 0 || expires_ms > reader->time_ms;
+        if (id >= NODE_BUCKETS_MAX) return;
+        reader->named[id] = true;
+        reader->flipped[id] = size > FLIPPED_AT && entry->value.bytes.at[FLIPPED_AT] != 0;
+    } else if (entry->range != 0 && (bucket & ~NODE_STAGED) < NODE_BUCKETS_MAX) {
+        reader->keys[bucket >= NODE_STAGED][bucket % NODE_STAGED] +=
+            expires_ms == 0 || expires_ms > reader->time_ms;
     }
 }
 
@@ -152,7 +157,8 @@ static uint64_t count_keys(const struct reader *reader)
 {
     uint64_t keys = 0;
     for (uint32_t i = 0; i < NODE_BUCKETS_MAX; i++)
-        keys += i < NODE_BUCKETS_NUMBERED || reader->named[i] ? reader->keys[i] : 0;
+        keys +=
+            i < NODE_BUCKETS_NUMBERED || reader->named[i] ? reader->keys[reader->flipped[i]][i] : 0;
     return keys;
 }
 
@@ -402,19 +408,20 @@ struct target {
 };
 
 /* Of the system's range, what belongs to the data: the buckets' names and quotas, numbers that are not to be used
- * again yet, and how often buckets were closed, which ranges want their leaders to know. The level, if the data needs
+ * again yet, the layout clock, which ranges want their leaders to know, and the marks. The level, if the data needs
  * it. The users, and what the operator has set for moves. */
 static bool taken_over(const struct target *target, const struct backup_entry *entry)
 {
     struct bytes name, ledger = bytes_of(BACKUP_USERS_KEY, sizeof BACKUP_USERS_KEY - 1);
     if (backup_entry_is_user(entry, &name) ||
         (entry->range == 0 && bytes_equal(entry->key, ledger)))
-        return target->header->users;
+        return target->header->format >= BACKUP_FORMAT_USERS;
     return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0quota/", 8)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
-        (target->header->collections &&
+        bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0marked", 8)) ||
+        (target->header->format >= BACKUP_FORMAT_COLLECTIONS &&
             bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1))) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
 }
@@ -443,6 +450,9 @@ static enum err put_entries(struct target *target, struct kv_write *write)
         TRY(err);
         if (!taken_over(target, &entry)) continue;
         target->batch_given++;
+        /* a local backup may have more copies than their source knows of, so no attempt may go on with them */
+        if (load_u16_be(entry.key.at) == REGROUP_BUCKET && entry.value.bytes.size >= 4)
+            store_u32(target->batch.at + (entry.value.bytes.at - target->batch.at), 0);
         TRY(entry.value.flags == TYPE_RECORD
                 ? put_record(target, write, &entry)
                 : target->ops->put(write, entry.range, entry.key, &entry.value));
@@ -483,7 +493,7 @@ static enum err put_ranges(
 static enum err put_level_used(struct target *target, struct kv_write *write)
 {
     struct value value = {.bytes = bytes_of("\4\0\0", 4), .version = LOCAL_INDEX};
-    if (!target->header->collections || target->local == 0) return OK;
+    if (target->header->format < BACKUP_FORMAT_COLLECTIONS || target->local == 0) return OK;
     target->given++;
     return target->ops->put(write, target->local, bytes_of("\0\0level", 7), &value);
 }
@@ -568,10 +578,11 @@ static enum err finish_target(
 static enum err fill_folder(struct reader *reader, const char *path)
 {
     struct target target = {.ops = &kv_lmdb, .header = &reader->header};
-    struct folder_identity identity = {.format = reader->header.users ? FOLDER_FORMAT_USERS
-            : reader->header.collections                              ? FOLDER_FORMAT_COLLECTIONS
-                                                                      : FOLDER_FORMAT_STRINGS,
-        .ranges = reader->header.ranges};
+    /* from BACKUP_FORMAT_STRINGS on, each format of backups came with one of folders */
+    uint32_t newer =
+        reader->format > BACKUP_FORMAT_STRINGS ? reader->format - BACKUP_FORMAT_STRINGS : 0;
+    struct folder_identity identity = {
+        .format = FOLDER_FORMAT_STRINGS + newer, .ranges = reader->header.ranges};
     TRY(folder_random_id(identity.cluster_id));
     TRY(folder_random_id(identity.node_id));
     memcpy(identity.restored_from, reader->header.cluster_id, 16);

@@ -132,7 +132,7 @@ def test_into_a_folder_and_into_other_ranges():
 
 
 def test_only_a_backup_that_older_programs_would_misread_has_the_new_format():
-    for command in (("SADD", "s", 1), ("SET", "k" * 401, 1), ("BUCKET", "SET", 1, "TOGETHER")):
+    for command in (("SADD", "s", 1), ("SET", "k" * 401, 1), ("BUCKET", "CREATE", "queue", "MODE", "leader", "TOGETHER")):
         with Node(args=["--ranges", "2"]) as node:
             for form, write_first in ((4, ("SET", "k" * 400, 1)), (5, command)):
                 node.client().must(*write_first)
