@@ -144,6 +144,8 @@ script_test(own_commands.py LABELS "quick;cluster")
 script_test(quorum_commands.py LABELS quick)
 script_test(buckets.py LABELS quick)
 script_test(together.py ARGS test_one_redis_through_any_node test_what_is_said_of_it LABELS "cluster;once")
+script_test(regroup_backup.py ARGS test_after_a_regrouping test_a_regrouping_waits_for_the_restore_of_its_bucket LABELS once)
+script_test(regroup_backup.py NAME regroup_backup_all LABELS "cluster;once;long")
 script_test(together.py NAME together_all LABELS "cluster;once;long")
 script_test(regroup.py LABELS "cluster;once")
 script_test(databases.py LABELS "cluster;once")
@@ -203,7 +205,8 @@ script_test(restore_collections.py ARGS test_into_a_folder_and_into_other_ranges
   test_only_a_backup_that_older_programs_would_misread_has_the_new_format LABELS once)
 script_test(collection_structure.py ARGS test_requests_that_come_again_bring_back_no_part_of_a_removed_collection
   test_a_restore_that_starts_over_after_all_was_removed_is_whole test_a_restore_into_a_bucket_that_evicts
-  test_a_missing_page_is_found_everywhere test_orphaned_pages_are_found LABELS once)
+  test_a_missing_page_is_found_everywhere test_a_missing_page_is_found_under_the_staged_numbers test_orphaned_pages_are_found
+  LABELS once)
 script_test(collection_structure.py NAME collection_structure_busy ARGS test_no_alarm_while_collections_change LABELS "once;long")
 script_test(restore_collections.py NAME restore_collections_all LABELS "cluster;once;long")
 script_test(cluster_moment.py ARGS test_five_nodes_under_load_become_one_and_three LABELS "cluster;once")
