@@ -333,21 +333,24 @@ static void note_buckets(
         const struct survey_member *member = &watch->surveyed[i];
         uint16_t id = (uint16_t)(member->load.troubles / NODE_CROSSSLOT - 1);
         if (refused == NULL && id < node_bucket_count(node) &&
-            (refused = node_bucket_name(node, id)) != NULL)
+            (refused = node_bucket_name(node, id)) != NULL) {
             NOTE(verdict, "clients of bucket %s get CROSSSLOT: run `BUCKET SET %s %s`", refused,
                 refused, bucket_final_range(node, id) == 0 ? "TOGETHER" : "AUTO");
+        }
         if (stored == NULL && member->load.disk_free < member->load.disk_total / 5 &&
-            (stored = gathered_on(node, member->number, false)) != NULL)
+            (stored = gathered_on(node, member->number, false)) != NULL) {
             NOTE(verdict,
                 "bucket %s is in one range and must fit on %s, where less than a fifth of the "
                 "disk is free: add disk space, or add nodes and spread it",
                 stored, member->name);
+        }
         if (run == NULL && (member->load.troubles & NODE_SATURATED) != 0 &&
-            (run = gathered_on(node, member->number, true)) != NULL)
+            (run = gathered_on(node, member->number, true)) != NULL) {
             NOTE(verdict,
                 "bucket %s is in one range, and its leader %s is near the limit of one CPU core: "
                 "move load to another bucket, or spread it",
                 run, member->name);
+        }
     }
 }
 

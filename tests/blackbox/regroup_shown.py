@@ -4,12 +4,10 @@
 import json
 import os
 import subprocess
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, ClusterNode, check, eventually, key_of_range, main, private, temp_folder
 
 RANGES = 8
