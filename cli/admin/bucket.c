@@ -152,7 +152,7 @@ static int run_bucket(const struct command_line *line)
     return change(line, path, body,
         line->action != SET ? "there"
             : limits        ? "changed"
-                     : "given its layout; `duramen move list` shows whether keys still move");
+                            : "changed; `duramen move list` shows whether keys still move");
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
