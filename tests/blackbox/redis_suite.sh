@@ -47,13 +47,13 @@ if [ "${1:-}" = --cluster ]; then
 elif [ "${1:-}" = --valkey ]; then
     suite=valkey release=(sid) older_encodings='' one_database=''
     # The suite's other units need a server of their own, or test only internals.
-    units="unit/type/string:101 unit/type/incr:27 unit/type/hash:81 unit/type/list:250 unit/type/list-2:2
-        unit/type/list-3:11 unit/type/set:113 unit/type/zset:317 unit/type/stream:73 unit/type/stream-cgroups:54
-        unit/expire:59 unit/hashexpire:179 unit/scan:21 unit/keyspace:51 unit/protocol:26 unit/multi:29 unit/sort:54
+    units="unit/type/string:101 unit/type/incr:27 unit/type/hash:81 unit/type/list:251 unit/type/list-2:2
+        unit/type/list-3:11 unit/type/set:113 unit/type/zset:317 unit/type/stream:73 unit/type/stream-cgroups:56
+        unit/expire:59 unit/hashexpire:179 unit/scan:21 unit/keyspace:58 unit/protocol:26 unit/multi:31 unit/sort:54
         unit/bitops:49 unit/bitfield:18 unit/hyperloglog:22 unit/geo:73 unit/dump:9 unit/scripting:346 unit/functions:70
         unit/pubsub:33 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:56 unit/slowlog:13 unit/pause:16
         unit/introspection:82 unit/introspection-2:46 unit/info-command:4 unit/other:21 unit/quit:3 unit/violations:1
-        unit/acl-v2:70"
+        unit/acl-v2:75"
     shift
 fi
 cache=$build/$suite-suite
