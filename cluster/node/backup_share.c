@@ -248,7 +248,10 @@ static bool has_held(const struct node *node)
 static uint32_t format_of(struct node *node, uint16_t range)
 {
     bool quotas = false;
-    if (engine_count_range(node->host.engine, range, REGROUP_BUCKET) > 0) return BACKUP_FORMAT;
+    uint32_t level = level_used(node, range);
+    if (level >= LEVEL_STREAM_CLAIMS ||
+        engine_count_range(node->host.engine, range, REGROUP_BUCKET) > 0)
+        return BACKUP_FORMAT;
     for (uint16_t id = 0; range == META_RANGE && id < node_bucket_count(node); id++) {
         uint8_t at[BUCKET_RECORD_MAX];
         struct bucket_record record = {.settings = bucket_known(node, id)->settings};
@@ -256,7 +259,7 @@ static uint32_t format_of(struct node *node, uint16_t range)
         quotas = quotas || record.settings.quota.serial != 0;
     }
     if (quotas || (range == META_RANGE && users_exist(node))) return BACKUP_FORMAT_USERS;
-    return level_is_used(node, range) ? BACKUP_FORMAT_COLLECTIONS : BACKUP_FORMAT_STRINGS;
+    return level != 0 ? BACKUP_FORMAT_COLLECTIONS : BACKUP_FORMAT_STRINGS;
 }
 
 static void note_place(struct node *node, struct share_range *range)

@@ -80,7 +80,7 @@ struct lead {
     /* numbers.c */
     uint32_t numbers; /* generation of the numbers of buckets that its keys are of, at least */
     uint64_t numbers_term; /* in which that was last looked at for leading */
-    bool level_used; /* level.c: the range says so, in an entry that is committed */
+    uint32_t level_used; /* level_use.c: the range says so, in an entry that is committed */
     uint64_t closings_term; /* slots.c: in which this node has heard of all that the range has */
     uint64_t
         closings_index; /* slots.c, on any replica: as of this entry, the range's layout clock was: */
@@ -471,11 +471,11 @@ void membership_tick(struct node *node);
 /* After the table was loaded, before this node takes part. ERR_UNSUPPORTED: its program does not speak what the cluster
  * does; the detail says so in a sentence. */
 enum err level_open(struct node *node, char *detail, size_t detail_size) MUST_CHECK;
-/* In the open transaction, before a collection or a long key is put: the range notes that it has had one. False: no
+/* In the open transaction, before a collection or a long key is put: the range notes the level that it needs. False: no
  * room. */
-bool level_note_use(struct node *node, uint16_t range);
-/* The range has had one, or the records of this node have; range 0: a bucket that is together, or was closed. */
-bool level_is_used(struct node *node, uint16_t range);
+bool level_note_use(struct node *node, uint16_t range, uint32_t level);
+/* The level that the range or the records of this node have noted, or 0. Range 0: a bucket is or was together. */
+uint32_t level_used(struct node *node, uint16_t range);
 void membership_event(struct node *node, uint16_t number, enum net_event event);
 void membership_table_changed(struct node *node);
 /* Updates membership.alone. */

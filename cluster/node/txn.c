@@ -347,7 +347,10 @@ uint8_t *node_put_as(
     };
     size_t front = range == node_local_range(node) ? EFFECT_KEY_MAX - KEY_SIZE_MAX : 0;
     bool is_new = value->flags != TYPE_STRING || key.size > front + KEY_SIZE_SHORT;
-    if (is_new && !level_note_use(node, range)) return NULL;
+    bool may_claim =
+        value_type(value->flags) == TYPE_STREAM && node_level(node) >= LEVEL_STREAM_CLAIMS;
+    if (is_new && !level_note_use(node, range, may_claim ? LEVEL_STREAM_CLAIMS : LEVEL_COLLECTIONS))
+        return NULL;
     return replace(node, &effect, value->bytes);
 }
 

@@ -251,6 +251,14 @@ def test_only_a_backup_with_a_layout_has_format_7() -> None:
             check(format_of(file) == 7 and "format 6\n" in identity.read())
 
 
+def test_a_stream_needs_format_7() -> None:
+    """It may have released entries or idempotent ids, which 0.7.0 would misread."""
+    with Node(args=["--ranges", "1"]) as node:
+        for command, wanted in ((("SADD", "set", 1), 5), (("XADD", "stream", "*", "f", 1), 7), (("SADD", "set", 2), 7)):
+            node.client().must(*command)
+            check(format_of(back_up(node)) == wanted, command)
+
+
 def test_a_regrouping_is_no_sharp_drop() -> None:
     with Node(args=ARGS) as node:
         client, folder = node.client(), temp_folder()
