@@ -142,7 +142,8 @@ static void meta_duties(struct node *node)
 
 void membership_tick(struct node *node)
 {
-    if (!node->membership.alone) membership_note_alone(node);
+    if (!node->membership.alone && node->host.now_ns >= node->membership.reconcile_ns)
+        membership_note_alone(node);
     if (node->membership.alone) marks_store(node);
     level_tick(node);
     if (node->config.io->net.ctx == NULL) {

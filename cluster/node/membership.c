@@ -123,11 +123,13 @@ void membership_first_peers(struct node *node)
     }
 }
 
-/* The last other member leaves the table before or after it leaves the groups, so the tick asks too. */
+/* The last other member leaves the table before or after it leaves the groups, so the tick asks too. A new member
+ * is in the table before it is in any group. */
 void membership_note_alone(struct node *node)
 {
     bool alone = members_present(&node->membership.table) <= 1;
-    for (uint32_t range = 0; range <= node->config.ranges && alone; range++) {
+    uint32_t last = node->membership.alone ? META_RANGE : node->config.ranges;
+    for (uint32_t range = 0; range <= last && alone; range++) {
         const struct group *group = node->host.groups[range];
         alone = group != NULL && raft_is_sole_voter(&group->raft) &&
             group->raft.config.learner_count == 0;
