@@ -6,6 +6,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/past.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/survey.h"
 #include "cluster/node/usage.h"
 #include "cluster/node/users.h"
@@ -1162,4 +1163,146 @@ uint32_t node_txn_growth(const struct node *node, const struct node_savepoint *s
 {
     (void)node, (void)savepoint, (void)out;
     return 0;
+}
+
+/* ---- regroupings: its buckets keep their layouts ---- */
+
+uint32_t node_layout_clock(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
+uint32_t node_bucket_switched(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return 0;
+}
+
+uint16_t node_stored_bucket(const struct node *node, uint16_t range, uint16_t bucket)
+{
+    (void)node, (void)range;
+    return bucket;
+}
+
+uint32_t node_bucket_closing(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return 0;
+}
+
+bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket)
+{
+    (void)node, (void)range, (void)bucket;
+    return false;
+}
+
+uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket)
+{
+    (void)node, (void)range, (void)bucket;
+    return 0;
+}
+
+bool node_bucket_is_marked(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return false;
+}
+
+void node_mark_bucket(struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+}
+
+bool node_may_gather(const struct node *node, uint16_t bucket, uint16_t slot)
+{
+    (void)node, (void)bucket, (void)slot;
+    return false;
+}
+
+uint16_t node_gather_slot(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return 0;
+}
+
+bool node_has_room_to_regroup(const struct node *node, uint64_t bytes)
+{
+    (void)node, (void)bytes;
+    return false;
+}
+
+void node_want_layouts(struct node *node)
+{
+    (void)node;
+}
+
+enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return REGROUP_NO_FAILURE;
+}
+
+enum err node_regroup_wish(
+    struct node *node, uint16_t bucket, enum layout_wish wish, uint64_t bytes)
+{
+    (void)node, (void)bucket, (void)wish, (void)bytes;
+    return ERR_UNSUPPORTED;
+}
+
+enum err node_regroup_gather(
+    struct node *node, uint16_t bucket, uint16_t slot, uint64_t bytes, uint64_t limit)
+{
+    (void)node, (void)bucket, (void)slot, (void)bytes, (void)limit;
+    return ERR_UNSUPPORTED;
+}
+
+bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step step, uint64_t number)
+{
+    (void)node, (void)bucket, (void)step, (void)number;
+    return false;
+}
+
+enum err node_regroup_enter(
+    struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out)
+{
+    (void)node, (void)range, (void)bucket, (void)is_new_out;
+    return ERR_UNSUPPORTED;
+}
+
+enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
+{
+    (void)node, (void)range, (void)bucket;
+    return ERR_UNSUPPORTED;
+}
+
+enum err node_regroup_staged(struct node *node, uint16_t range, uint16_t bucket, uint16_t source,
+    uint64_t *bytes_out)
+{
+    (void)node, (void)range, (void)bucket, (void)source, (void)bytes_out;
+    return ERR_UNSUPPORTED;
+}
+
+enum err node_regroup_set_staged(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes)
+{
+    (void)node, (void)range, (void)bucket, (void)source, (void)bytes;
+    return ERR_UNSUPPORTED;
+}
+
+uint64_t node_proposed(const struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+    return 0;
+}
+
+bool node_move_may_send(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+void node_move_sent(struct node *node, uint64_t bytes)
+{
+    (void)node, (void)bytes;
 }

@@ -136,12 +136,19 @@ Test(routing, a_node_alone_asks_nobody_and_waits_for_nothing_to_read)
 }
 
 /* Range 0 is asked first whether the bucket is together. */
-static void expect_spread(int fd, const char *commands)
+static void ask_range_0(int fd, const char *commands)
 {
     ASK(fd, commands, "");
     cr_assert_eq(fixture->node->request_count, 1);
     answer(NODE_REPLIED);
-    EXPECT(fd, "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
+}
+
+static void expect_spread(int fd, const char *commands)
+{
+    ask_range_0(fd, commands);
+    EXPECT(fd,
+        "-CROSSSLOT Keys in request don't hash to the same slot: bucket 0 has the layout SPREAD; "
+        "run BUCKET SET 0 TOGETHER\r\n");
 }
 
 Test(routing, what_is_all_or_nothing_has_its_keys_in_one_range)
@@ -354,7 +361,8 @@ Test(routing, a_transaction_is_sent_elsewhere_at_its_first_key_or_not_at_all)
     fixture->node->serves[1] = fixture->node->serves[2] = fixture->node->serves[3] = false;
     /* a is of range 4, k of range 2 */
     ASK(fd, "MULTI\r\nSET a 1\r\nSET k 1\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
-    expect_spread(fd, "EXEC\r\n");
+    ask_range_0(fd, "EXEC\r\n"); /* a client of Redis Cluster is told no cure */
+    EXPECT(fd, "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
     cr_assert_eq(fixture->node->started, 1);
     close(fd);
 }
