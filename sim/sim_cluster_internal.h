@@ -147,6 +147,7 @@ struct nemesis {
     uint64_t ahead_until_ns[MACHINES_MAX];
     int64_t ahead_ms[MACHINES_MAX]; /* what its wall clock is set back by then */
     int64_t ahead_most_ns[MACHINES_MAX]; /* the latest time that it has ever said */
+    uint64_t burst_until_ns; /* faults are much more frequent until then */
     uint64_t crashed_ns; /* when it last killed a process, or cut its power */
     struct scenario scenario;
 };

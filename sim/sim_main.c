@@ -111,7 +111,7 @@ static const struct option_spec flags[] = {
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
         "slow, expiry, ranges, keyspace, backup, restore, own, jobs, scripts, quorum, voters, "
         "doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, collections, "
-        "transactions, streams, pubsub, eviction, users or mending; "
+        "transactions, regroup, growth, streams, pubsub, eviction, users or mending; "
         "with one node "
         "calm, crash, cache, torn, eio, full, "
         "store, rot, clock or mixed; drawn from the seed if absent (those up to all). Others have "

@@ -50,7 +50,6 @@ static void check_structure(const struct machine *machine, uint16_t range)
     struct structure structure = {.machine = machine, .range = range};
     struct engine *engine = node_engine(machine->node);
     if (range == 0 || machine->cluster->result->faults[SIM_FAULT_ROT_STORE] > 0) return;
-    if (engine_count_range(engine, range, REGROUP_BUCKET) > 0) return; /* it has a partial copy */
     structure.check =
         (struct range_check){.memory = &memory, .ctx = &structure, .found = on_broken};
     enum err err =

@@ -41,7 +41,8 @@ void nemesis_init(struct sim_cluster *cluster)
 
 static bool happens(struct nemesis *nemesis, enum sim_fault fault)
 {
-    uint32_t rate = nemesis->scenario.rates[fault];
+    enum { BURST = 20 };
+    uint32_t rate = nemesis->scenario.rates[fault] * (nemesis->burst_until_ns != 0 ? BURST : 1);
     return rate > 0 && prng_chance(&nemesis->prng, rate, 1000000);
 }
 
@@ -205,6 +206,7 @@ static void calm_down(struct sim_cluster *cluster)
         changed = true;
     }
     if (changed) sim_net_set_weather(cluster->net, &nemesis->weather);
+    if (nemesis->burst_until_ns < now) nemesis->burst_until_ns = 0;
     if (nemesis->cut_until_ns != 0 && nemesis->cut_until_ns <= now) clear_cuts(cluster);
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         struct machine *machine = &cluster->machines[i];

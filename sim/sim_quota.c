@@ -235,9 +235,10 @@ static bool finish(struct sim_cluster *cluster, void *state)
         struct node_range status;
         struct quota_amount use;
         struct machine *leader = cluster_leader(cluster, range, &status);
-        if (leader == NULL || !node_serves(leader->node, range) ||
-            !node_use(leader->node, range, BUCKET, &use))
-            return false;
+        if (leader == NULL || !node_serves(leader->node, range)) return false;
+        uint16_t only = node_bucket_range(leader->node, BUCKET);
+        if (only != 0 && only != range) continue;
+        if (!node_use(leader->node, range, BUCKET, &use)) return false;
         quota_add(&total, use, 1);
     }
     if (total.of[QUOTA_KEYS] > FINAL_KEYS / 2) return false;

@@ -13,7 +13,7 @@
  * - When the faults have ended, every regrouping ends, and nothing is left of it: no staged record, and no key or page
  *   in a range that it does not belong to. */
 
-enum { SWITCHES_MAX = 4096 };
+enum { SWITCHES_MAX = 4096, BURST_MS = 30 };
 
 struct seen_switch {
     bool is_known;
@@ -111,6 +111,9 @@ static void check_bucket(struct regrouper *own, const struct machine *machine, u
     if (closing > own->closings[bucket]) {
         own->closings[bucket] = closing;
         counts[SIM_SEEN_CLOSINGS]++;
+        /* a closing is short, so few faults would meet one by chance */
+        if (!cluster->nemesis.scenario.planned && prng_chance(&cluster->nemesis.prng, 1, 3))
+            cluster->nemesis.burst_until_ns = cluster->now_ns + BURST_MS * MILLISECOND;
         sim_cluster_note(cluster, "bucket %u is closed at %u", bucket, closing);
     }
     if (layout->switched == 0 || layout->switched >= SWITCHES_MAX) return;

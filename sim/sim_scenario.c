@@ -24,8 +24,15 @@
     [SIM_FAULT_WIPE] = 300, [SIM_FAULT_JOIN] = 700, [SIM_FAULT_REMOVE] = 300, \
     [SIM_FAULT_STOP] = 500, [SIM_FAULT_TRANSFER] = 3000
 
-/* Sets of buckets: that all clients use, that actors and workers use, and so on. */
-enum { COMMON = 0x0003, ACTORS = 0x0004, COLLECTORS = 0x0924, WATCHERS = 0x2000, ORDERED = 0x003c };
+/* Sets of buckets: of the common clients, of actors and workers, of sim_order.c, and so on. */
+enum {
+    COMMON = 1 << 0 | 1 << 1,
+    ACTORS = 1 << ACTOR_BUCKET,
+    ORDERED = 0xf << 2,
+    COLLECTORS = 1 << 2 | 1 << 5 | 1 << 8 | 1 << 11,
+    CACHE = 1 << 7,
+    WATCHERS = 1 << 13,
+};
 
 static const struct scenario scenarios[] = {
     {.name = "cluster",
@@ -183,6 +190,7 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_REMOVE] = 500,
             [SIM_FAULT_TRANSFER] = 3000}},
     {.name = "restore",
+        .regrouped = COMMON | CACHE,
         .restores = true,
         .voters_stay = true,
         .rates = {[SIM_FAULT_LOSS] = 500,
