@@ -107,24 +107,26 @@ static void take_answer(struct backups *backups, struct chain *chain)
 struct found {
     unsigned which;
     uint32_t age;
+    bool flipped; /* these keys have the staged number of their bucket */
     uint64_t numbers[LINKS];
 };
 
 struct content {
     ARRAY(struct found) found;
+    bool flipped; /* as the record of bucket 0 has it */
     struct backup_header header;
     uint64_t entries;
 };
 
-static struct found *found_of(struct content *content, unsigned which, uint32_t age)
+static struct found *found_of(struct content *content, unsigned which, uint32_t age, bool flipped)
 {
     for (size_t i = 0; i < content->found.count; i++) {
         struct found *found = &content->found.at[i];
-        if (found->which == which && found->age == age) return found;
+        if (found->which == which && found->age == age && found->flipped == flipped) return found;
     }
     struct found *found = ARRAY_ADD(&content->found);
     ASSERT(found != NULL);
-    *found = (struct found){.which = which, .age = age};
+    *found = (struct found){.which = which, .age = age, .flipped = flipped};
     return found;
 }
 
@@ -138,13 +140,21 @@ static enum err take_entries(void *ctx, enum backup_kind kind, struct bytes rest
         char key[64], value[24];
         unsigned which;
         uint32_t age, link;
+        uint16_t stored = load_u16_be(entry.key.at);
+        struct bucket_record record;
         content->entries++;
         snprintf(key, sizeof key, "%.*s", (int)entry.key.size - 2, (const char *)entry.key.at + 2);
+        bool is_named = entry.range == 0 && stored == META_BUCKET &&
+            bytes_have_prefix(bytes_of_text(key), bytes_of_text(META_BUCKET_PREFIX));
+        if (is_named && strcmp(key + strlen(META_BUCKET_PREFIX), "0") == 0 &&
+            bucket_record_decode(entry.value.bytes, &record))
+            content->flipped = record.settings.layout.flipped;
         if (sscanf(key, "chain:%u:%" SCNu32 ":%" SCNu32, &which, &age, &link) != 3) continue;
         snprintf(value, sizeof value, "%.*s", (int)entry.value.bytes.size,
             (const char *)entry.value.bytes.at);
         if (which >= CHAINS || link >= LINKS) return ERR_CORRUPT;
-        found_of(content, which, age)->numbers[link] = strtoull(value, NULL, 10);
+        found_of(content, which, age, stored == NODE_STAGED)->numbers[link] =
+            strtoull(value, NULL, 10);
     }
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -206,9 +216,11 @@ static void check_backup(struct backups *backups)
     if (err != OK)
         sim_cluster_violation(backups->cluster, "a backup cannot be read: %s", err_name(err));
     for (unsigned i = 0; err == OK && i < CHAINS; i++)
-        (void)found_of(&content, i, backups->ages[i]); /* also if nothing of it is there */
-    for (size_t i = 0; err == OK && i < content.found.count; i++)
-        check_found(backups, &content.found.at[i]);
+        (void)found_of(&content, i, backups->ages[i], content.flipped); /* also if it has no key */
+    for (size_t i = 0; err == OK && i < content.found.count; i++) {
+        if (content.found.at[i].flipped == content.flipped)
+            check_found(backups, &content.found.at[i]);
+    }
     sim_cluster_note(backups->cluster, "a backup through m%u has %" PRIu64 " keys",
         backups->machine, content.entries);
     free(content.found.at);

@@ -13,6 +13,7 @@
 
 enum {
     MEMORY = 192 * 1024,
+    STAGED_TALLY = 256 * 1024, /* what a memtable needs to count keys under a staged number */
     LOG_BYTES = 8 * 1024 * 1024,
     COLLECTING_SLOT_SIZE = 9 * SLOT_SIZE, /* a chore asks for room for a record of 256 KiB */
     CHUNK_PUTS = 16,
@@ -174,6 +175,14 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }
 
+/* A backup fails when a memtable outgrows the memory, which a regrouped bucket alone would make it do. */
+static size_t memory_of(const struct sim_cluster *cluster)
+{
+    const struct scenario *scenario = &cluster->nemesis.scenario;
+    bool has_both = cluster->regrouper != NULL && (scenario->backups || scenario->restores);
+    return MEMORY + (has_both ? STAGED_TALLY : 0);
+}
+
 static enum err open_node(struct machine *machine, struct engine_report *report)
 {
     struct sim_cluster *cluster = machine->cluster;
@@ -198,7 +207,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
             : cluster->nemesis.scenario.restores   ? restore_numbers()
                                                    : 0,
         .release = machine->release,
-        .memory = MEMORY,
+        .memory = memory_of(cluster),
         .log_bytes_max = LOG_BYTES,
         .slot_size = cluster->collectors != NULL || cluster->watchers != NULL ? COLLECTING_SLOT_SIZE
                                                                               : SLOT_SIZE,

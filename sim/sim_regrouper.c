@@ -216,8 +216,8 @@ bool regrouper_rest(struct sim_cluster *cluster, char *why, size_t why_size)
 static bool finish(struct sim_cluster *cluster, void *state)
 {
     (void)cluster;
-    (void)state;
-    return true; /* regrouper_rest() has been waited for */
+    ((struct regrouper *)state)->resting = true;
+    return true; /* the run waits for regrouper_rest() by itself */
 }
 
 const struct actor_kind regrouper_kind = {.count = 1,

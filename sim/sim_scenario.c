@@ -175,6 +175,7 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_STOP] = 500,
             [SIM_FAULT_TRANSFER] = 2000}},
     {.name = "backup",
+        .regrouped = COMMON,
         .backups = true,
         .rates = {[SIM_FAULT_LOSS] = 500,
             [SIM_FAULT_DELAY] = 2500,
