@@ -102,6 +102,19 @@ port=$(address resp)
 port=${port##*:}
 [ -n "$port" ] || { echo "no RESP address in: $line"; exit 1; }
 
+# Tests of encodings change a setting on one node only, so their database needs one leader from the start.
+if [ "$nodes" -gt 1 ]; then
+    exec 3<>"/dev/tcp/127.0.0.1/$port"
+    for ((i = 0; i < 300; i++)); do
+        printf 'SELECT 9\r\nRENAME a b\r\n' >&3
+        read -r _ <&3 && read -r reply <&3
+        [[ $reply == "-ERR no such key"* ]] && break
+        sleep 0.1
+    done
+    exec 3>&-
+    [[ $reply == "-ERR no such key"* ]] || { echo "database 9 does not gather itself: $reply"; exit 1; }
+fi
+
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/${suite}_suite_skips.txt" >"$logs/skips"
 # These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
 [ "$nodes" -eq 1 ] ||
