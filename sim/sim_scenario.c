@@ -30,7 +30,6 @@ enum {
     ACTORS = 1 << ACTOR_BUCKET,
     ORDERED = 0xf << 2,
     COLLECTORS = 1 << 2 | 1 << 5 | 1 << 8 | 1 << 11,
-    CACHE = 1 << 7,
     WATCHERS = 1 << 13,
 };
 
@@ -191,7 +190,7 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_REMOVE] = 500,
             [SIM_FAULT_TRANSFER] = 3000}},
     {.name = "restore",
-        .regrouped = COMMON | CACHE,
+        .regrouped = COMMON,
         .restores = true,
         .voters_stay = true,
         .rates = {[SIM_FAULT_LOSS] = 500,
