@@ -107,8 +107,9 @@ void expiry_evaluated(struct expiry *expiry, struct machine *machine, struct byt
     if (lived == NULL) return;
     expiry_look_at_clocks(expiry);
     static const struct watched nobody;
-    /* by quorum: whoever is asked, and it has not counted with the others */
-    const struct watched *watched = expiry->cluster->nemesis.scenario.quorum
+    /* by quorum: whoever is asked, and it has not counted with the others; nor has a moved key's leader */
+    bool has_moved = node_bucket_switched(machine->node, 0) != 0;
+    const struct watched *watched = expiry->cluster->nemesis.scenario.quorum || has_moved
         ? &nobody
         : &machine->watched[node_range_of(machine->node, NODE_SPREAD, key)];
     struct clock clock = sim_clock_io(&machine->clock);

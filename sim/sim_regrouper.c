@@ -124,9 +124,10 @@ static void check_bucket(struct regrouper *own, const struct machine *machine, u
         sim_cluster_note(
             cluster, "bucket %u switches at %u to range %u", bucket, layout->switched, now.range);
     }
-    if (seen->range != now.range || seen->version_base != now.version_base)
+    if (seen->range != now.range || seen->version_base != now.version_base) {
         sim_cluster_violation(cluster, "m%u has another layout of bucket %u at %u than others",
             machine->index, bucket, layout->switched);
+    }
 }
 
 static void check(struct machine *machine)
@@ -136,12 +137,13 @@ static void check(struct machine *machine)
     uint32_t clock = node_layout_clock(machine->node);
     bool is_same = own->starts[i] == machine->io.seed;
     if (is_same && clock == own->clocks[i]) return;
-    if (is_same && clock < own->clocks[i])
+    if (is_same && clock < own->clocks[i]) {
         sim_cluster_violation(machine->cluster, "the layout clock of m%u went from %u to %u", i,
             own->clocks[i], clock);
+    }
     own->starts[i] = machine->io.seed;
     own->clocks[i] = clock;
-    for (uint16_t bucket = 0; bucket < node_bucket_count(machine->node); bucket++)
+    for (uint16_t bucket = 0; bucket < (uint16_t)node_bucket_count(machine->node); bucket++)
         check_bucket(own, machine, bucket);
 }
 
@@ -168,9 +170,10 @@ static bool is_in_place(void *ctx, struct bytes stored, const struct value *valu
     } else if (node_is_regrouped(bucket) && settings != NULL && settings->layout.switched != 0) {
         search->found = node_range_of(node, bucket, key) != search->range;
     }
-    if (search->found)
+    if (search->found) {
         snprintf(search->why, search->why_size, "m%u has a record of bucket %u in range %u",
             search->machine->index, bucket, search->range);
+    }
     return !search->found;
 }
 
@@ -180,7 +183,7 @@ static bool has_settled(const struct machine *machine, uint32_t clock, char *why
     struct leftovers search = {.machine = machine, .why = why, .why_size = why_size};
     snprintf(why, why_size, "m%u has not heard of layout clock %u", machine->index, clock);
     if (node_layout_clock(node) != clock) return false;
-    for (uint16_t bucket = 0; bucket < node_bucket_count(node); bucket++) {
+    for (uint16_t bucket = 0; bucket < (uint16_t)node_bucket_count(node); bucket++) {
         snprintf(why, why_size, "m%u knows bucket %u as %s", machine->index, bucket,
             node_bucket_closing(node, bucket) != 0 ? "closed" : "regrouping");
         if (node_bucket_closing(node, bucket) != 0 ||
