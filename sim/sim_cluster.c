@@ -418,8 +418,6 @@ static void demand_layouts(struct sim_cluster *cluster)
     while (going(cluster) && !regrouper_rest(cluster, why, sizeof why)) {
         for (int i = 0; i < TEND_STEPS; i++)
             tick(cluster, &ticks);
-        /* a source does not hold the WAL back, so under load it may lose the small one again and again */
-        if (ticks * 10 > SIM_HEALED_MS) workload_pause(cluster->workload, true);
         if (ticks * 10 > QUIET_MS) stuck(cluster, "a regrouping does not end", why);
     }
 }

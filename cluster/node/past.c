@@ -16,6 +16,18 @@ enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads
     return group == NULL ? ERR_GAP : past_read(group, index, reads_log, each, ctx);
 }
 
+void node_keep_past(struct node *node, uint16_t range, uint64_t index)
+{
+    struct group *group = group_of(&node->host, range);
+    if (group != NULL && (group->kept_from == 0 || index < group->kept_from))
+        group->kept_from = index;
+}
+
+void node_hold_writes(struct node *node, uint16_t range, uint64_t progress_ns)
+{
+    throttle_hold_range(group_of(&node->host, range), progress_ns);
+}
+
 static uint64_t awaits_of(uint16_t range)
 {
     enum { AWAITS_ENTRIES = 1 << 16 };

@@ -115,18 +115,23 @@ void catchup_repair(struct replica_host *host)
     }
 }
 
+static lsn_t keep_entry(lsn_t keep, const struct group *group, uint64_t index)
+{
+    lsn_t lsn = index > group->raft.last ? 0 : entries_lsn(&group->entries, index);
+    return lsn > 0 && lsn - 1 < keep ? lsn - 1 : keep;
+}
+
 lsn_t catchup_keep_after(const struct replica_host *host)
 {
     lsn_t keep = feeds_keep_after(host);
-    for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
+    for (uint32_t i = 0; i < host->group_slots; i++) {
         const struct group *group = host->groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
+        if (group->kept_from != 0) keep = keep_entry(keep, group, group->kept_from);
         for (uint32_t p = 0; p < group->raft.progress_count; p++) {
             const struct raft_progress *progress = &group->raft.progress[p];
             uint64_t from = progress->state == RAFT_SNAPSHOT ? progress->snapshot : progress->match;
-            if (from >= group->raft.last) continue;
-            lsn_t lsn = entries_lsn(&group->entries, from + 1);
-            if (lsn > 0 && lsn - 1 < keep) keep = lsn - 1;
+            keep = keep_entry(keep, group, from + 1);
         }
     }
     return keep;

@@ -50,7 +50,6 @@ struct laggard {
     uint64_t replay_ns, replay_match; /* when it began to replay the log, and from where */
     uint64_t last; /* of the leader's log, at the last turn */
     int64_t credit; /* of the lag rule, in half entries */
-    uint64_t renew_ns;
 };
 
 static struct throttle *throttle_of(struct replica_host *host)
@@ -166,6 +165,17 @@ bool throttle_is_active(const struct replica_host *host)
 
 /* ---- the lag rule ---- */
 
+void throttle_hold_range(struct group *group, uint64_t progress_ns)
+{
+    struct replica_host *host = group->host;
+    uint8_t body[HOLD_HEAD + 2];
+    if (host->now_ns < group->hold_renew_ns ||
+        host->now_ns > progress_ns + (uint64_t)LAG_STALL_MS * 1000000)
+        return;
+    store_u16(body + HOLD_HEAD, group->id);
+    group->hold_renew_ns = hold(host, body, 1, LAG_HOLD_MS);
+}
+
 /* Updates what is known of the replica and applies the lag rule. False: the replica needs no more help. */
 static bool follow(struct replica_host *host, struct laggard *laggard)
 {
@@ -195,11 +205,7 @@ static bool follow(struct replica_host *host, struct laggard *laggard)
     if (idle_ms > LAG_STALL_MS || ms_since(host, laggard->replay_ns) < GRACE_MS)
         return idle_ms < GIVE_UP_MS;
     laggard->credit += taken - 2 * added;
-    if (laggard->credit < 0 && host->now_ns >= laggard->renew_ns) {
-        uint8_t body[HOLD_HEAD + 2];
-        store_u16(body + HOLD_HEAD, group->id);
-        laggard->renew_ns = hold(host, body, 1, LAG_HOLD_MS);
-    }
+    if (laggard->credit < 0) throttle_hold_range(group, laggard->progress_ns);
     return true;
 }
 

@@ -13,7 +13,8 @@
 
 /* A mover works in rounds, and begins the next one when all targets have committed the last. A round first takes the
  * effects that the range has applied since. Only if these are all does it read further records, so the targets get
- * everything in the order of the source's log. Effects are absolute, so the copy converges as a snapshot does.
+ * everything in the order of the source's log. Effects are absolute, so the copy converges as a snapshot does. While
+ * a round cannot take all, the range's writers are held, or they could outrun the mover for good.
  *
  * The parts and chores of a large collection begin with its id, which has the slot of its key, and they do not name
  * that key. So the mover *adopts* an id when it meets the header: from then on it passes on effects with that id, and
@@ -23,7 +24,7 @@
 
 enum {
     SLICE_BYTES = 256 << 10, /* that a round reads from the store */
-    LOG_BYTES = 1 << 20, /* that it takes from the log, and at least one entry */
+    LOG_SLICES = 4, /* that it takes from the log, and at least one entry */
     IN_FLIGHT_MAX = 1 << 20, /* of all movers of a node; beyond this they only follow their logs */
     VISITS = 4096, /* of records in a round, expired ones included */
     REPORT_MS = 200,
@@ -52,6 +53,8 @@ struct mover {
     enum range_state failure; /* RANGE_BUSY: none */
 
     uint64_t next; /* the entry of the log that is taken next */
+    bool is_behind; /* the last round has left entries in the log, */
+    uint64_t taken_ns; /* and has taken some at this time */
     uint64_t flushed; /* the targets have committed the whole state as of this entry; 0: not yet */
     uint32_t closing; /* of the last fence, */
     uint64_t fence; /* and its index */
@@ -67,7 +70,7 @@ struct mover {
     bool reads_chores; /* of the next one; else its parts */
     struct node_position id_position; /* range 0: at the start */
 
-    size_t round_bytes;
+    size_t slice, round_bytes;
     bool round_completes; /* nothing is left to read behind it */
     uint32_t waiting; /* targets that have not answered */
     uint16_t first_target, target_count;
@@ -243,23 +246,23 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
             add_key(mover, &effect, mover->has_field_expiry);
         }
     }
-    return mover->round_bytes < LOG_BYTES;
+    return mover->round_bytes < LOG_SLICES * mover->slice;
 }
 
-/* Returns whether the mover has taken all that is applied. */
-static bool follow_log(struct mover *mover)
+static void follow_log(struct mover *mover)
 {
     struct op_host *host = mover->host;
-    uint64_t applied = node_applied(host->node, mover->range);
+    uint64_t applied = node_applied(host->node, mover->range), first = mover->next;
     enum err err = OK;
-    while (err == OK && mover->next <= applied && mover->round_bytes < LOG_BYTES) {
+    while (err == OK && mover->next <= applied && mover->round_bytes < LOG_SLICES * mover->slice) {
         err = node_past(host->node, mover->range, mover->next, false, take_entry, mover);
         if (err == ERR_AGAIN && op_in_time(host))
             err = node_past(host->node, mover->range, mover->next, true, take_entry, mover);
     }
     if (err == ERR_AGAIN) host->wake(host->ctx);
     if (err != OK && err != ERR_AGAIN) fail(mover, RANGE_LOST, "the copy fell behind the WAL");
-    return mover->next > applied;
+    mover->is_behind = mover->next <= applied;
+    if (mover->next != first) mover->taken_ns = host->turn_ns(host->ctx);
 }
 
 /* ---- reading the store ---- */
@@ -352,8 +355,7 @@ static void read_slice(struct mover *mover)
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
         return;
     size_t before = mover->round_bytes;
-    size_t slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
-    struct reading reading = {.mover = mover, .stop_at = before + slice};
+    struct reading reading = {.mover = mover, .stop_at = before + mover->slice};
     bool goes_on = true;
     while (goes_on && has_more_to_read(mover) && mover->round_bytes < reading.stop_at)
         goes_on = mover->read < mover->adopted.count ? read_adopted(&reading) : read_pass(&reading);
@@ -403,7 +405,8 @@ static void run_round(struct mover *mover)
 {
     /* a later leader must find that the range has entered, before any target has a batch of this term */
     if (node_applied(mover->host->node, mover->range) < mover->next - 1) return;
-    if (follow_log(mover) && has_more_to_read(mover)) read_slice(mover);
+    follow_log(mover);
+    if (!mover->is_behind && has_more_to_read(mover)) read_slice(mover);
     mover->round_completes = !has_more_to_read(mover);
     for (uint16_t i = 0; i < mover->target_count && mover->failure == RANGE_BUSY; i++) {
         if (mover->targets[i].body.size > 0) send(mover, &mover->targets[i]);
@@ -426,6 +429,7 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->bucket = bucket;
     mover->to_slot = layout->to_slot;
     mover->attempt = layout->attempt;
+    mover->slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
     mover->term = node_term(node, range);
     mover->next = node_proposed(node, range) + 1;
     mover->first_target = spreads ? 1 : map_slot_range(layout->to_slot, node_ranges(node));
@@ -493,6 +497,8 @@ static void movers_turn(struct op_host *host)
 {
     struct list *movers = movers_of(host);
     struct list_link *link = movers->first;
+    LIST_EACH (movers, struct mover, link, mover)
+        node_keep_past(host->node, mover->range, 0);
     for (size_t left = movers->count; left > 0; left--) {
         struct mover *mover = CONTAINER_OF(link, struct mover, link);
         link = link->next;
@@ -502,6 +508,8 @@ static void movers_turn(struct op_host *host)
             continue;
         }
         if (mover->waiting == 0 && mover->failure == RANGE_BUSY) run_round(mover);
+        node_keep_past(host->node, mover->range, mover->next);
+        if (mover->is_behind) node_hold_writes(host->node, mover->range, mover->taken_ns);
         report(mover, host->turn_ns(host->ctx));
     }
 }
