@@ -14,7 +14,7 @@
  *   any of them: no node's time is ahead of the newest wall clock there ever was, moved on at the fastest rate.
  * - Too late: a key is shown although the wall clock of the leader says that it has expired, or although this leader
  *   alone has seen more time pass than the key was to live. A later leader counts from when it began to serve at
- *   the latest: it has applied the write by then, and heard its time.
+ *   the latest: it has applied the write by then, and heard its time. After a regrouping it counts from the switch.
  * - Back again: a key is shown after it was missing. */
 
 enum {
@@ -31,6 +31,7 @@ struct moment {
     bool writes;
     unsigned machine;
     uint64_t start, term; /* which start of which machine, and which of its leaderships */
+    uint32_t switched; /* under which layout of the bucket */
     uint64_t mono_ns, serves_ns;
     /* When its turn began: the node looks at the clocks once a turn, and may have slept since. */
     uint64_t turn_ns;
@@ -50,6 +51,10 @@ struct expiry {
     struct sim_cluster *cluster;
     int64_t latest_ns; /* since 1970: see above */
     uint64_t latest_at_ns;
+    struct seen_layout {
+        uint64_t start, mono_ns; /* when the machine first evaluated a command under it */
+        uint32_t switched;
+    } layouts[MACHINES_MAX];
     ARRAY(struct moment) moments;
     ARRAY(struct lived) keys;
 };
@@ -107,13 +112,19 @@ void expiry_evaluated(struct expiry *expiry, struct machine *machine, struct byt
     if (lived == NULL) return;
     expiry_look_at_clocks(expiry);
     static const struct watched nobody;
-    /* by quorum: whoever is asked, and it has not counted with the others; nor has a moved key's leader */
-    bool has_moved = node_bucket_switched(machine->node, 0) != 0;
-    const struct watched *watched = expiry->cluster->nemesis.scenario.quorum || has_moved
+    /* by quorum: whoever is asked, and it has not counted with the others */
+    const struct watched *watched = expiry->cluster->nemesis.scenario.quorum
         ? &nobody
-        : &machine->watched[node_range_of(machine->node, NODE_SPREAD, key)];
+        : &machine->watched[node_range_of(machine->node, 0, key)];
     struct clock clock = sim_clock_io(&machine->clock);
     uint64_t mono_ns = clock.monotonic_ns(clock.ctx);
+    /* it began within this turn */
+    uint64_t serves_ns = watched->serves_ns != 0 ? watched->serves_ns : mono_ns;
+    struct seen_layout *layout = &expiry->layouts[machine->index];
+    uint32_t switched = node_bucket_switched(machine->node, 0);
+    if (layout->switched != switched || layout->start != machine->starts.count)
+        *layout = (struct seen_layout){machine->starts.count, mono_ns, switched};
+    if (switched != 0 && layout->mono_ns > serves_ns) serves_ns = layout->mono_ns;
     struct moment *moment = ARRAY_ADD(&expiry->moments);
     ASSERT(moment != NULL);
     *moment = (struct moment){
@@ -124,8 +135,8 @@ void expiry_evaluated(struct expiry *expiry, struct machine *machine, struct byt
         .start = machine->starts.count,
         .term = watched->term,
         .mono_ns = mono_ns,
-        /* it began within this turn */
-        .serves_ns = watched->serves_ns != 0 ? watched->serves_ns : mono_ns,
+        .switched = switched,
+        .serves_ns = serves_ns,
         .turn_ns = machine->turn_ns,
         .wall_ms = machine->turn_wall_ms,
         .latest_ms = expiry->latest_ns / MILLISECOND,
@@ -180,7 +191,7 @@ void expiry_written(struct expiry *expiry, uint32_t key)
 static int64_t counted_ms(const struct moment *written, const struct moment *read)
 {
     bool same = written->machine == read->machine && written->start == read->start &&
-        written->term == read->term;
+        written->term == read->term && written->switched == read->switched;
     uint64_t since_ns = same ? written->mono_ns : read->serves_ns;
     int64_t passed_ms = (int64_t)(read->turn_ns - since_ns) / MILLISECOND;
     return passed_ms - passed_ms / RATE;
