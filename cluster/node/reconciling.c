@@ -186,7 +186,7 @@ static bool may_go_home(struct node *node, struct group *group, const struct rec
     if (home == 0 || home == node->config.number || is_kept(node, group, home)) return false;
     return has_room(node, home) && passed(node, lead_of(group)->well_ns, WELL_MS) &&
         passed(node, lead_of(group)->transfer_ns, HANDOVER_AGAIN_MS) &&
-        passed(node, node->membership.handover_ns, HANDOVER_EVERY_MS);
+        passed(node, node->membership.handover_ns, HANDOVER_EVERY_MS) && !regroup_is_running(node);
 }
 
 /* A leader whose disk is full refuses writes that a majority with room would take: it hands over to one of these.

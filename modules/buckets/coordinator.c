@@ -119,6 +119,8 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
     } else if (layout->limit != 0 && coordinator->copied > layout->limit) {
         give_up(coordinator, REGROUP_TOO_LARGE);
     } else if (coordinator->worst == RANGE_LOST) {
+        log_info("a regrouping begins again, because a range has a new leader or could not go on",
+            "bucket=%s", node_bucket_name(node, coordinator->bucket));
         decide(coordinator, REGROUP_RESTART, 0);
         coordinator->ask_at_ns = now_ns + coordinator->pause_ns;
         if (coordinator->pause_ns < PAUSE_MAX_MS * MILLISECOND) coordinator->pause_ns *= 2;
