@@ -3,12 +3,17 @@
 
 #include "base/io.h"
 
-static uint64_t real_monotonic_ns(void *ctx)
+uint64_t clock_now_ns(void)
 {
-    (void)ctx;
     struct timespec now;
     clock_gettime(CLOCK_BOOTTIME, &now);
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
+}
+
+static uint64_t real_monotonic_ns(void *ctx)
+{
+    (void)ctx;
+    return clock_now_ns();
 }
 
 static int64_t real_wall_ns(void *ctx)

@@ -21,6 +21,8 @@ struct clock {
 
 /* The system's clocks. */
 struct clock clock_real(void);
+/* The system's monotonic clock, for code that is never simulated. It also runs while the machine sleeps. */
+uint64_t clock_now_ns(void);
 /* Nanoseconds since 1970, as fine as the clock has them. */
 static inline int64_t clock_wall_ns(const struct clock *clock)
 {

@@ -169,6 +169,21 @@ bool text_next_word(struct bytes *rest, const char *separators, struct bytes *wo
     return true;
 }
 
+void text_copy(char *target, size_t size, struct bytes text)
+{
+    snprintf(target, size, "%.*s", (int)(text.size < size ? text.size : size - 1),
+        (const char *)text.at);
+}
+
+bool text_refuse(char *target, size_t size, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(target, size, format, arguments);
+    va_end(arguments);
+    return false;
+}
+
 void text_append(char *text, size_t size, const char *format, ...)
 {
     size_t used = strlen(text);

@@ -39,6 +39,11 @@ bool text_next_word(struct bytes *rest, const char *separators, struct bytes *wo
 /* Appends printf-formatted text to the C string in `text`, which has `size` bytes. What does not fit is cut off. */
 void text_append(char *text, size_t size, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Stores `text` as a C string in `target`, which has `size` bytes. What does not fit is cut off. */
+void text_copy(char *target, size_t size, struct bytes text);
+/* Stores the printf-formatted reason for a failure in the same way, and returns false. */
+bool text_refuse(char *target, size_t size, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 
 /* The password in a file, or in a line that was typed: all of its first line, whatever that has. NULL, or why there is
  * none: "has ...". */

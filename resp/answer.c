@@ -118,7 +118,7 @@ static __attribute__((format(printf, 3, 0))) void write_error(
     resp_error(answer->out, "%s %s", word, text);
 }
 
-void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
+bool answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
 {
     va_list arguments;
     ASSERT(error != ANSWER_SOUND);
@@ -126,6 +126,7 @@ void answer_error(struct answer *answer, enum answer_error error, const char *fo
     write_error(answer, answer->format->word(error), format, arguments);
     va_end(arguments);
     answer->error = error;
+    return false;
 }
 
 void answer_error_as(struct answer *answer, const char *word, const char *format, ...)

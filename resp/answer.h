@@ -192,8 +192,8 @@ static inline void answer_pair(struct answer *answer)
 size_t answer_array_begin(struct answer *answer);
 void answer_array_end(struct answer *answer, size_t place, uint64_t count);
 
-/* The text is for people: a sentence without a full stop. */
-void answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
+/* The text is for people: a sentence without a full stop. Returns false, for a caller that fails with it. */
+bool answer_error(struct answer *answer, enum answer_error error, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Answers ANSWER_WRONG under a word of Redis that only RESP clients tell apart, such as WRONGPASS. */
 void answer_error_as(struct answer *answer, const char *word, const char *format, ...)

@@ -153,6 +153,8 @@ void reply_not_integer(struct call *call);
 void reply_wrong_arity(struct call *call);
 void reply_wrong_type(struct call *call);
 void reply_no_memory(struct call *call);
+/* Answers ANSWER_WRONG (Redis' ERR) with a printf-formatted text, and yields false. */
+#define reply_error(call, ...) answer_error(&(call)->answer, ANSWER_WRONG, __VA_ARGS__)
 void reply_unreadable(struct call *call, enum err err);
 /* Answers that there is no room for a write, and has the transaction aborted. */
 void reply_no_room(struct call *call);
