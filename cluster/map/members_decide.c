@@ -431,20 +431,12 @@ bool members_decide_rejoin(const struct members *members, uint16_t number,
 
 /* ---- the operator's and the leader's own ---- */
 
-static bool find_name(const struct members *members, const char *name,
-    const struct member **member_out, struct members_decision *decision)
-{
-    *member_out = members_by_name(members, name);
-    if (*member_out != NULL) return true;
-    return refuse(decision, "there is no member called \"%.63s\"", name);
-}
-
 bool members_decide_remove(const struct members *members, const char *name,
     struct members_alive alive, struct members_decision *decision_out)
 {
     *decision_out = (struct members_decision){0};
-    const struct member *member;
-    if (!find_name(members, name, &member, decision_out)) return false;
+    const struct member *member = members_by_name(members, name);
+    if (member == NULL) return refuse(decision_out, "there is no member called \"%.63s\"", name);
     if (member->state != MEMBER_LEAVING) {
         if (member->joined && !keeps_majorities(members, member, alive, decision_out)) return false;
         struct member leaving = *member;
@@ -460,8 +452,8 @@ bool members_decide_replace(const struct members *members, const char *name,
     struct members_alive alive, struct members_decision *decision_out)
 {
     *decision_out = (struct members_decision){0};
-    const struct member *member;
-    if (!find_name(members, name, &member, decision_out)) return false;
+    const struct member *member = members_by_name(members, name);
+    if (member == NULL) return refuse(decision_out, "there is no member called \"%.63s\"", name);
     if (looks_alive(alive, member->number)) {
         return refuse(decision_out,
             "%s looks alive; stop it first, or run `duramen member remove %s`", name, name);

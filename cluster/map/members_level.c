@@ -2,6 +2,7 @@
 
 #include "base/array.h"
 #include "base/check.h"
+#include "base/text.h"
 #include "cluster/map/members.h"
 
 /* Which protocol the cluster speaks: docs/decisions/0049-the-cluster-has-a-level.md. */
@@ -53,16 +54,14 @@ bool members_understand(
     char runs[RELEASE_VERSION_MAX + 16] = "an older version";
     if (program->version[0] != '\0') snprintf(runs, sizeof runs, "version %s", program->version);
     if (at_least_first(program->highest) < members->level) {
-        snprintf(detail, MEMBERS_DETAIL_MAX,
+        return text_refuse(detail, MEMBERS_DETAIL_MAX,
             "this node runs %s, and the cluster has gone on to version %s: install that or a newer "
             "one on this node",
             runs, members->needs);
-        return false;
     }
     if (program->lowest <= members->level) return true;
-    snprintf(detail, MEMBERS_DETAIL_MAX,
+    return text_refuse(detail, MEMBERS_DETAIL_MAX,
         "this node runs %s, which no longer works with the cluster's version %s: install a version "
         "in between on all nodes first",
         runs, members->level > RELEASE_FIRST ? members->needs : release_with(RELEASE_FIRST));
-    return false;
 }

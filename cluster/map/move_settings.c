@@ -106,21 +106,19 @@ bool move_settings_change(
     } else {
         known = known && is(what, "limit");
         if (known && !change_rate(&next, first)) {
-            snprintf(detail, detail_size,
+            return text_refuse(detail, detail_size,
                 "a limit is a rate from 1 KiB to 1 TiB a second, like 50MiB, or off; `move pause` "
                 "stops all moves");
-            return false;
         }
         if (known && second.size > 0 &&
             (!bytes_decimal(second, MOVES_AT_ONCE_MAX, &at_once) || at_once == 0)) {
-            snprintf(
+            return text_refuse(
                 detail, detail_size, "a node sends 1 to %d snapshots at once", MOVES_AT_ONCE_MAX);
-            return false;
         }
     }
     if (!known) {
-        snprintf(detail, detail_size, "moves can be paused, resumed or limited, nothing else");
-        return false;
+        return text_refuse(
+            detail, detail_size, "moves can be paused, resumed or limited, nothing else");
     }
     next.at_once = (uint8_t)at_once;
     *settings = next;

@@ -262,8 +262,7 @@ struct transport {
 /* Milliseconds of a clock that never goes back. */
 static inline uint64_t now_ms(void)
 {
-    struct clock clock = clock_real();
-    return clock.monotonic_ns(clock.ctx) / 1000000;
+    return clock_now_ns() / 1000000;
 }
 
 /* The next tick comes no later than this. */

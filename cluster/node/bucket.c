@@ -51,9 +51,8 @@ static struct named_bucket *bucket_of_id(struct node *node, uint64_t id)
 static void load_dropped(struct node *node, struct bytes id, struct bytes value)
 {
     uint64_t number;
-    struct named_bucket *bucket = NULL;
-    if (value.size == sizeof(uint64_t) && bytes_decimal(id, NODE_BUCKETS_MAX, &number))
-        bucket = bucket_of_id(node, number);
+    if (value.size != sizeof(uint64_t) || !bytes_decimal(id, NODE_BUCKETS_MAX, &number)) return;
+    struct named_bucket *bucket = bucket_of_id(node, number);
     if (bucket == NULL) return;
     *bucket = (struct named_bucket){
         .dropped_ms = (int64_t)load_u64(value.at), .generation = bucket->generation};

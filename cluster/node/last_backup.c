@@ -16,17 +16,16 @@ void last_backup_apply(struct node *node, struct bytes key, const struct bytes *
 
 ticket_t last_backup_execute(struct node *node, struct buffer *reply)
 {
-    uint8_t time[sizeof(uint64_t)];
     uint64_t monotonic_ns;
-    store_u64(time, (uint64_t)(node_wall_ns(node, &monotonic_ns) / 1000000));
-    struct value record = {.bytes = bytes_of(time, sizeof time)};
     ticket_t ticket = 0;
-    enum err err = node_admit(node, sizeof time);
+    enum err err = node_admit(node, sizeof(uint64_t));
     if (err == OK) {
         node_txn_begin(node);
         struct bytes key = bytes_of_text(META_BACKUP_KEY);
-        if (!node_put_value(node, META_RANGE, MEMBER_BUCKET, key, &record)) err = ERR_NOMEM;
-        ticket = txn_end(node, err == OK);
+        uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, sizeof(uint64_t), 0);
+        if (at == NULL) err = ERR_NOMEM;
+        if (at != NULL) store_u64(at, (uint64_t)(node_wall_ns(node, &monotonic_ns) / 1000000));
+        ticket = node_txn_end(node, err == OK);
     }
     if (err == OK) {
         (void)buffer_printf(reply, "+the backup is recorded");

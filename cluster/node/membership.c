@@ -237,5 +237,6 @@ ticket_t membership_propose(struct node *node, const struct members_decision *de
         done = put_record(node, key, value, member_encode(&decision->changed[i], value)) &&
             put_program(node, &decision->changed[i]);
     }
-    return txn_end(node, done && put_cluster(node, decision) && placement_follow(node, decision));
+    return node_txn_end(
+        node, done && put_cluster(node, decision) && placement_follow(node, decision));
 }

@@ -98,7 +98,7 @@ static void write_again(struct group *group, uint16_t bucket, struct bytes key, 
     if (node->mend.bytes > WRITE_BYTES) return;
     if (node_admit(node, key.size + value.bytes.size) != OK) return;
     node_txn_begin(node);
-    if (txn_end(node, node_put_value(node, group->id, bucket, key, &value)) == 0) return;
+    if (node_txn_end(node, node_put_value(node, group->id, bucket, key, &value)) == 0) return;
     node->mend.bytes += key.size + value.bytes.size;
     group->repair.wrote_ms = node->host.now_mono_ms;
 }

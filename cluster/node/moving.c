@@ -45,7 +45,7 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
         uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, MOVE_SETTINGS_SIZE, 0);
         accepted = at != NULL;
         if (accepted) move_settings_encode(&settings, at);
-        ticket = txn_end(node, accepted);
+        ticket = node_txn_end(node, accepted);
     }
     (void)buffer_printf(reply, "%c%s", accepted ? '+' : '-', detail);
     return ticket;

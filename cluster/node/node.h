@@ -678,6 +678,13 @@ bool node_txn_follow(
 ticket_t node_txn_commit(struct node *node);
 /* Drops the effects since begin. */
 void node_txn_abort(struct node *node);
+/* Commits the open transaction if it is complete; else aborts it and returns 0. */
+static inline ticket_t node_txn_end(struct node *node, bool complete)
+{
+    if (complete) return node_txn_commit(node);
+    node_txn_abort(node);
+    return 0;
+}
 
 /* Walks the keys of a bucket in (range, key) order; absent and expired keys are left out. With
  * several nodes each range is walked where it is led (only_range). */

@@ -369,8 +369,6 @@ void node_check(const struct node *node);
 void receive_start(struct node *node);
 
 /* txn.c, read.c, bucket.c */
-/* Commits the open transaction if it is complete; else aborts it and returns 0. */
-ticket_t txn_end(struct node *node, bool complete);
 /* The open transaction, which was admitted, may take `size` more bytes. It is committed either way, so unlike
  * node_admit() this does not wait for a checkpoint, and allows 1 MiB on a full disk. */
 bool txn_can_grow(struct node *node, size_t size);

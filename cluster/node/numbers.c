@@ -164,7 +164,7 @@ static void sweep(struct node *node, uint16_t range)
         renews = renews || (!is_final && before < present);
     }
     if (room && renews) room = renew(node, range);
-    (void)txn_end(node, room);
+    (void)node_txn_end(node, room);
 }
 
 bool numbers_are_clean(struct node *node, uint16_t range)

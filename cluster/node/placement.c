@@ -165,7 +165,7 @@ bool placement_tend(struct node *node)
     ticket_t ticket = 0;
     if (!fits) {
         node_txn_begin(node);
-        ticket = txn_end(node, put(node, ranges));
+        ticket = node_txn_end(node, put(node, ranges));
     }
     if (fits || ticket != 0) node->membership.tended_epoch = table->epoch;
     free(ranges);

@@ -191,7 +191,7 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
     bool done = bucket_read(node, bucket, &record) == OK && record.closing == known->closing &&
         record.settings.layout.attempt == known->settings.layout.attempt &&
         take_step(node, &record, step, number) == OK && bucket_write(node, &record) == OK;
-    return txn_end(node, done) != 0;
+    return node_txn_end(node, done) != 0;
 }
 
 /* Clients wait while a bucket is closed, so the followers of range 0 should not wait for the next heartbeat. */
@@ -229,7 +229,7 @@ void marks_store(struct node *node)
     node_txn_begin(node);
     bool put =
         node_put_value(node, META_RANGE, META_BUCKET, bytes_of_text(META_MARKED_KEY), &value);
-    if (txn_end(node, put) != 0) buckets->marks = MARKS_STORED;
+    if (node_txn_end(node, put) != 0) buckets->marks = MARKS_STORED;
 }
 
 /* False: there is no room. */
@@ -244,7 +244,7 @@ static bool gather_for_join(struct node *node, uint16_t bucket)
     if (node_admit_removal(node, RECORD_ROOM) != OK) return true;
     node_txn_begin(node);
     enum err err = node_regroup_gather(node, bucket, node_gather_slot(node, bucket), bytes, 0);
-    if (txn_end(node, err == OK) != 0) {
+    if (node_txn_end(node, err == OK) != 0) {
         log_info("a bucket is gathered into one range before a second node joins, because it has "
                  "had commands across ranges or has keys from an older release; BUCKET SET name "
                  "SPREAD spreads it again",

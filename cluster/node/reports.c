@@ -513,12 +513,11 @@ static bool copies_without(struct node *node, uint16_t number, char *detail, siz
         bool known = range_known(node, (uint16_t)id, &range, &joint);
         if (!known && has_lost_majority(node, &range, name, detail, detail_size)) return false;
         if (!known || joint) {
-            snprintf(detail, detail_size,
+            return text_refuse(detail, detail_size,
                 "range %u %s, so it is not known who has all of it; %s must not be given up before "
                 "that: try again in a moment",
                 (unsigned)id,
                 joint ? "is changing its replicas" : "has no leader that was heard lately", name);
-            return false;
         }
         uint32_t voters = 0, whole = 0;
         uint16_t filling = 0;
@@ -534,11 +533,10 @@ static bool copies_without(struct node *node, uint16_t number, char *detail, siz
         }
         if (!holds || whole >= voters / 2 + 1) continue;
         const char *other = filling == 0 ? NULL : node_member_name(node, filling);
-        snprintf(detail, detail_size,
+        return text_refuse(detail, detail_size,
             "without %s range %u would have %u whole copies of %u, no majority%s%s%s", name,
             (unsigned)id, (unsigned)whole, (unsigned)voters, other == NULL ? "" : "; wait until ",
             other == NULL ? "" : other, other == NULL ? "" : " has all of it, or start it");
-        return false;
     }
     return true;
 }

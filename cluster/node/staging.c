@@ -120,7 +120,7 @@ static bool clean_up(struct node *node, uint16_t range, uint16_t bucket)
         if (node_get_in(node, NODE_PENDING, range, REGROUP_BUCKET, key, &value) != ERR_NOT_FOUND)
             room = node_delete_in(node, range, REGROUP_BUCKET, key);
     }
-    return txn_end(node, room && clear_staging(node, range, bucket) == OK) != 0;
+    return node_txn_end(node, room && clear_staging(node, range, bucket) == OK) != 0;
 }
 
 static bool clean_range(struct node *node, uint16_t range)

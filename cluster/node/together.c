@@ -115,7 +115,7 @@ void together_tend(struct node *node)
             continue;
         if (node_admit_removal(node, RECORD_SIZE) != OK) return;
         node_txn_begin(node);
-        (void)txn_end(node, node_bucket_open(node, (uint16_t)id, known->closing, false) == OK);
+        (void)node_txn_end(node, node_bucket_open(node, (uint16_t)id, known->closing, false) == OK);
     }
 }
 

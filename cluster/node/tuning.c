@@ -11,8 +11,3 @@ void node_set_replace_after(struct node *node, uint32_t seconds)
 {
     node->config.replace_after_s = seconds;
 }
-
-enum err node_set_scrub(struct node *node, bool on)
-{
-    return engine_set_scrub(node->host.engine, on);
-}

@@ -9,7 +9,5 @@
 void node_set_deadline(struct node *node, uint32_t deadline_ms);
 /* Counts for members that are dead already, too. */
 void node_set_replace_after(struct node *node, uint32_t seconds);
-/* ERR_NOMEM: there is no thread for it. */
-enum err node_set_scrub(struct node *node, bool on) MUST_CHECK;
 
 #endif

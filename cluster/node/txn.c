@@ -623,13 +623,6 @@ void node_txn_abort(struct node *node)
     (void)tell_end(node, false, 0);
 }
 
-ticket_t txn_end(struct node *node, bool complete)
-{
-    if (complete) return node_txn_commit(node);
-    node_txn_abort(node);
-    return 0;
-}
-
 /* An entry that changes nothing but the time. */
 static void propose_time(struct group *group)
 {

@@ -100,7 +100,7 @@ bool node_use_count(struct node *node, uint16_t range, uint16_t bucket, uint32_t
         node_admit_removal(node, RECORD_ROOM) != OK)
         return false;
     node_txn_begin(node);
-    return txn_end(node, count(node, group_of(&node->host, range), bucket, limit)) != 0;
+    return node_txn_end(node, count(node, group_of(&node->host, range), bucket, limit)) != 0;
 }
 
 static void forget(struct node *node, const struct group *group, uint16_t bucket)
@@ -113,7 +113,7 @@ static void forget(struct node *node, const struct group *group, uint16_t bucket
         node_txn_begin(node);
         bool done = node_delete_in(node, group->id, USE_BUCKET, bytes_of(key, sizeof key)) &&
             clear_sizes(node, group->id, bucket);
-        if (txn_end(node, done) == 0) return;
+        if (node_txn_end(node, done) == 0) return;
     }
     use_set_counts(lead_of(group), bucket, false);
 }

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/text.h"
 #include "cluster/node/tuning.h"
 #include "server/core/tls.h"
 #include "server/observe/slowlog.h"
@@ -28,7 +29,7 @@ static void update_copies(struct server *server)
 /* Stops or starts the scrub thread, so this must run only when that setting has changed. */
 static void update_scrub(struct server *server)
 {
-    if (node_set_scrub(server->node, server->config.scrub) == OK) return;
+    if (engine_set_scrub(node_engine(server->node), server->config.scrub) == OK) return;
     server->config.scrub = false;
     log_error("background checking of data (scrub) stays off: no thread can be started; raise the "
               "limit (ulimit -u)",
@@ -129,7 +130,7 @@ static bool parse(const struct option_spec *spec, struct bytes value, struct opt
     if (value.size == 0 && spec->fallback[0] == '\0') return true;
     if (value.size >= sizeof text || (value.size > 0 && memchr(value.at, '\0', value.size) != NULL))
         return false;
-    snprintf(text, sizeof text, "%.*s", (int)value.size, (const char *)value.at);
+    text_copy(text, sizeof text, value);
     return option_parse(spec, text, parsed);
 }
 

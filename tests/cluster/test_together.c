@@ -17,7 +17,7 @@ static void begin_with_ranges(void)
 /* Of the open transaction. */
 static enum err finish(enum err err)
 {
-    (void)txn_end(world.node, err == OK);
+    (void)node_txn_end(world.node, err == OK);
     settle();
     return err;
 }
