@@ -44,9 +44,8 @@ bool call_passes(struct call *call, struct plan plan)
 bool call_reaches(struct call *call, struct bytes key)
 {
     if (!call_has(call, MODE_UNNAMED_KEYS)) {
-        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+        return answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a command can read keys that it does not name only in a bucket of mode leader");
-        return false;
     }
     /* inside EXEC the call's range is not looked up */
     return node_range_of(call->node, call->bucket, key) == call_range_of(call, call->argv[1]) ||
@@ -188,7 +187,7 @@ bool call_allows_collections(struct call *call)
         call->abort = call->retry = true;
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "hashes, lists, sets and sorted sets cannot be used until all members run %s or newer",
             release_with(LEVEL_COLLECTIONS));
     } else {
@@ -249,7 +248,6 @@ bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
 bool value_fits(struct call *call, uint64_t size)
 {
     if (size <= VALUE_SIZE_MAX) return true;
-    answer_error(&call->answer, ANSWER_TOO_LARGE, "string exceeds maximum allowed size (%d bytes)",
-        (int)VALUE_SIZE_MAX);
-    return false;
+    return answer_error(&call->answer, ANSWER_TOO_LARGE,
+        "string exceeds maximum allowed size (%d bytes)", (int)VALUE_SIZE_MAX);
 }

@@ -44,18 +44,17 @@ struct work *call_work(struct call *call)
 static bool has_collections(struct call *call)
 {
     if (call_has(call, MODE_COLLECTIONS)) return true;
-    answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+    return answer_error(&call->answer, ANSWER_NOT_IN_MODE,
         "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; so do "
         "sets, except that mode gossip has SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
-    return false;
 }
 
 static bool allows_expiring_fields(struct call *call)
 {
     if (!has_collections(call)) return false;
     if (call_has(call, MODE_PAGES)) return true;
-    answer_error(&call->answer, ANSWER_NOT_IN_MODE, "fields expire only in buckets of mode leader");
-    return false;
+    return answer_error(
+        &call->answer, ANSWER_NOT_IN_MODE, "fields expire only in buckets of mode leader");
 }
 
 static struct opened *open_value(struct call *call, struct bytes key, const struct value *value)

@@ -178,11 +178,7 @@ void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct byt
                                                        : sweep(&parts, work, key, &chore, most);
     bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms)
                            : due_ms == 0 && node_delete_in(node, range, bucket, key);
-    if (done) {
-        (void)node_txn_commit(node);
-    } else {
-        node_txn_abort(node);
-    }
+    (void)node_txn_end(node, done);
     work_end(work, &host->spare_work);
 }
 

@@ -19,10 +19,9 @@ bool bounded_argument(struct call *call, struct bytes argument, int64_t min, int
     bool integer = bytes_integer(argument, value_out);
     if (integer && *value_out >= min && *value_out <= max) return true;
     if (complaint != NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "%s", complaint);
+        reply_error(call, "%s", complaint);
     } else if (integer) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "value is out of range, value must between %lld and %lld", (long long)min,
+        reply_error(call, "value is out of range, value must between %lld and %lld", (long long)min,
             (long long)max);
     } else {
         reply_not_integer(call);
@@ -45,11 +44,7 @@ bool expiry_argument(struct call *call, struct bytes amount, uint32_t unit, int6
     if (fits && (unit & EXPIRY_ABSOLUTE) == 0) {
         fits = !__builtin_add_overflow(when, node_now_ms(call->node), &when);
     }
-    if (!fits) {
-        answer_error(&call->answer, ANSWER_WRONG, "invalid expire time in '%s' command",
-            call->command->name);
-        return false;
-    }
+    if (!fits) return reply_error(call, "invalid expire time in '%s' command", call->command->name);
     *expires_ms_out = when;
     return true;
 }
@@ -61,18 +56,17 @@ void reply_ok(struct call *call)
 
 void reply_syntax_error(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG, "syntax error");
+    reply_error(call, "syntax error");
 }
 
 void reply_not_integer(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG, "value is not an integer or out of range");
+    reply_error(call, "value is not an integer or out of range");
 }
 
 void reply_wrong_arity(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG, "wrong number of arguments for '%s' command",
-        call->command->name);
+    reply_error(call, "wrong number of arguments for '%s' command", call->command->name);
 }
 
 void reply_wrong_type(struct call *call)
@@ -114,8 +108,7 @@ void reply_wrong_subcommand(struct call *call)
 {
     char name[COMMAND_NAME_MAX + 1];
     container_name(call->command, name);
-    answer_error(&call->answer, ANSWER_WRONG,
-        "unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
+    reply_error(call, "unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
         QUOTED(call->argv[1]), name);
 }
 
@@ -141,14 +134,11 @@ void reply_help(struct call *call)
 bool database_number(struct call *call, int64_t number, uint16_t *bucket_out)
 {
     if (number < INT32_MIN || number > INT32_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "value is out of range, value must between -2147483648 and 2147483647");
-        return false;
+        return reply_error(
+            call, "value is out of range, value must between -2147483648 and 2147483647");
     }
-    if (number < 0 || number >= NODE_BUCKETS_NUMBERED) {
-        answer_error(&call->answer, ANSWER_WRONG, "DB index is out of range");
-        return false;
-    }
+    if (number < 0 || number >= NODE_BUCKETS_NUMBERED)
+        return reply_error(call, "DB index is out of range");
     *bucket_out = (uint16_t)number;
     return true;
 }
@@ -164,7 +154,7 @@ void call_refuse_long(struct call *call, size_t mark)
 {
     ASSERT(!client_is_versioned(call->client));
     answer_back(&call->answer, mark);
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "the reply is longer than the limit of %llu bytes (see output-limit, client-memory): "
         "ask for less at a time; nothing was changed",
         (unsigned long long)call->host->answer_max(call->host->ctx));

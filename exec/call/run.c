@@ -232,9 +232,7 @@ void call_rollback(const struct call *call, const struct call_savepoint *savepoi
 
 ticket_t call_read_ticket(const struct call *call, enum node_view view)
 {
-    struct node *node = call->node;
-    return call->range != 0 ? node_read_ticket(node, call->range, view)
-                            : node_read_ticket(node, NODE_ALL_RANGES, view);
+    return node_read_ticket(call->node, call->range != 0 ? call->range : NODE_ALL_RANGES, view);
 }
 
 bool call_transact(struct call *call, ticket_t *ticket_out)

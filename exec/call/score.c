@@ -110,6 +110,5 @@ bool score_parse_bound(struct bytes text, double *score_out)
 bool score_argument(struct call *call, struct bytes argument, double *score_out)
 {
     if (score_parse(argument, score_out)) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "value is not a valid float");
-    return false;
+    return reply_error(call, "value is not a valid float");
 }

@@ -20,8 +20,7 @@ bool call_wait(struct call *call, const struct wait_terms *terms)
     } else if (call->wait == NULL) {
         return false;
     } else if (terms->count > WAIT_KEYS_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG, "a command can block on up to %d keys",
-            (int)WAIT_KEYS_MAX);
+        reply_error(call, "a command can block on up to %d keys", (int)WAIT_KEYS_MAX);
     } else if (call->wait->pins.failed) {
         reply_no_memory(call);
     } else {

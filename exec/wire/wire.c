@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/text.h"
 
 /* ---- writing ---- */
 
@@ -68,9 +69,7 @@ bool forward_get_failure(struct codec_reader *reader, struct answer_failure *fai
 {
     struct bytes words = codec_get_text(reader), text;
     failure_out->error = answer_error_of(words, &text);
-    snprintf(failure_out->text, sizeof failure_out->text, "%.*s",
-        (int)(text.size < sizeof failure_out->text ? text.size : sizeof failure_out->text - 1),
-        (const char *)text.at);
+    text_copy(failure_out->text, sizeof failure_out->text, text);
     return words.size > 0;
 }
 

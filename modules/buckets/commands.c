@@ -176,9 +176,8 @@ static bool has_valid_name(struct call *call)
 {
     uint16_t bucket;
     if (node_bucket_find(call->node, call->argv[2], &bucket) != ERR_INVALID) return true;
-    answer_error(&call->answer, ANSWER_WRONG,
-        "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
-    return false;
+    return reply_error(
+        call, "a bucket's name is a letter and up to 63 letters, digits, '_', '.' or '-'");
 }
 
 static void run_create(struct call *call)
@@ -197,7 +196,7 @@ static void run_create(struct call *call)
         }
     }
     if (!fits || !bucket_wish_end(&wish, call->node, text))
-        answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+        reply_error(call, "%s", text);
     else if (has_valid_name(call))
         await(call,
             bucket_resolve(
@@ -217,7 +216,7 @@ static void set_quota(struct call *call)
     if (refusal == NULL)
         quota_change_for(call, call->argv[2], &wish);
     else
-        answer_error(&call->answer, ANSWER_WRONG, "%s", refusal);
+        reply_error(call, "%s", refusal);
 }
 
 static void run_set(struct call *call)
@@ -247,7 +246,7 @@ static void run_info(struct call *call)
         /* a transaction cannot wait for other nodes: it is told what this one has */
         answer_info(call, bucket, mode_count_keys(call->host, 0, bucket), NULL);
     } else {
-        answer_error(&call->answer, ANSWER_WRONG, "there is no such bucket");
+        reply_error(call, "there is no such bucket");
     }
 }
 
@@ -323,16 +322,12 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
         transaction_note_refusal(call->client, call->command, ANSWER_NO_ROOM);
     if (begun) node_txn_begin(call->node);
     if (err == OK) err = node_bucket_make(call->node, name, bucket_out);
-    if (begun && err == OK) {
-        (void)node_txn_commit(call->node); /* read_pending below makes the reply wait for it */
-        call->read_pending = true;
-    } else if (begun) {
-        node_txn_abort(call->node);
-    }
+    /* read_pending makes the reply wait for the commit */
+    if (begun) (void)node_txn_end(call->node, err == OK);
+    if (begun && err == OK) call->read_pending = true;
     if (err == OK) return true;
     if (err == ERR_FULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "no room for another bucket: %d at most",
-            NODE_BUCKETS_MAX);
+        reply_error(call, "no room for another bucket: %d at most", NODE_BUCKETS_MAX);
     } else if (err == ERR_AGAIN) {
         call->retry = !call->in_exec;
         answer_error(
@@ -340,7 +335,7 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
     } else if (err == ERR_INVALID) {
         reply_not_integer(call);
     } else {
-        answer_error(&call->answer, ANSWER_WRONG, "the bucket cannot be made: %s", err_text(err));
+        reply_error(call, "the bucket cannot be made: %s", err_text(err));
     }
     return false;
 }
@@ -366,8 +361,8 @@ static void run_select(struct call *call)
             return;
         }
         if (has_peers && err != OK) {
-            answer_error(&call->answer, ANSWER_WRONG,
-                "a bucket cannot be created inside a transaction: SELECT it before MULTI");
+            reply_error(
+                call, "a bucket cannot be created inside a transaction: SELECT it before MULTI");
             return;
         }
         if (err != OK && !make_bucket(call, name, &bucket)) return;

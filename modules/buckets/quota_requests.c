@@ -103,7 +103,7 @@ struct bucket_op *bucket_set_quota(struct op_client *client, struct bytes name,
 void quota_change_for(struct call *call, struct bytes name, const struct quota_wish *wish)
 {
     if (node_knows_level(call->node) && node_level(call->node) < LEVEL_USERS) {
-        answer_error(&call->answer, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
+        reply_error(call, QUOTA_NEEDS_LEVEL);
         return;
     }
     struct bucket_op *op = bucket_set_quota(call->client, name, wish, bucket_op_reply);

@@ -171,8 +171,7 @@ static bool together_execute(
     if (err == OK) {
         node_txn_begin(node);
         err = do_step(node, execution->range, &asked);
-        if (err == OK) execution->ticket = node_txn_commit(node);
-        if (err != OK) node_txn_abort(node);
+        execution->ticket = node_txn_end(node, err == OK);
     }
     if (err == ERR_AGAIN) return false;
     if (execution->ticket == 0)

@@ -129,10 +129,9 @@ static void run_watch(struct call *call)
     if (call->argc != 2 && !resumes) {
         reply_syntax_error(call);
     } else if (call->argv[1].size > KEY_SIZE_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG, "prefix is longer than %d bytes", KEY_SIZE_MAX);
+        reply_error(call, "prefix is longer than %d bytes", KEY_SIZE_MAX);
     } else if (waiter_find(client, &watches) != NULL) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "this connection watches a prefix already; DURAMEN.UNWATCH ends that");
+        reply_error(call, "this connection watches a prefix already; DURAMEN.UNWATCH ends that");
     } else if (node_bucket_state(call->node, client->bucket, client->generation) !=
         NODE_BUCKET_THERE) {
         answer_error(&call->answer, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);

@@ -85,10 +85,9 @@ static bool object_argument(struct call *call, struct own_object *object_out)
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "keys can be owned only in a bucket that was made with MODE directory");
     } else if (call->argv[1].size > KEY_SIZE_SHORT) {
-        answer_error(&call->answer, ANSWER_WRONG, KEY_NOT_OWNED_TEXT);
+        reply_error(call, KEY_NOT_OWNED_TEXT);
     } else if (!own_object_of(call->bucket, call->argv[1], object_out)) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "in a directory bucket a hash tag must be at the beginning of the key");
+        reply_error(call, "in a directory bucket a hash tag must be at the beginning of the key");
     } else {
         return true;
     }
@@ -107,10 +106,9 @@ static bool times(struct call *call, uint32_t from, uint32_t *ttl_ms, uint32_t *
             return false;
         }
         if (!bytes_integer(call->argv[i + 1], &ms) || ms < ttl || ms > OWN_TTL_MAX_MS) {
-            answer_error(&call->answer, ANSWER_WRONG,
+            return reply_error(call,
                 ttl ? "TTL is a number of milliseconds, from 1 to one day"
                     : "WAIT is a number of milliseconds, from 0 to one day");
-            return false;
         }
         *(ttl ? ttl_ms : wait_ms) = (uint32_t)ms;
     }
@@ -129,8 +127,7 @@ static uint64_t epoch_argument(
                 "this connection does not have the right to the key; nothing was changed");
     } else if (!bytes_integer(*argument, &epoch) || epoch < 1) {
         epoch = 0;
-        answer_error(
-            &call->answer, ANSWER_WRONG, "the epoch must be the positive number that OWN returned");
+        reply_error(call, "the epoch must be the positive number that OWN returned");
     }
     return (uint64_t)epoch;
 }

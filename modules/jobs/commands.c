@@ -12,7 +12,7 @@ static bool find_text(struct call *call, struct bytes *text_out)
     struct value value = {0};
     enum err err = node_get(call->node, call->view, JOB_TEXT_BUCKET, name, &value);
     if (err == ERR_NOT_FOUND) {
-        answer_error(&call->answer, ANSWER_WRONG, "there is no job '%.*s'",
+        reply_error(call, "there is no job '%.*s'",
             (int)(name.size < JOB_NAME_MAX ? name.size : JOB_NAME_MAX), (const char *)name.at);
     } else if (err != OK) {
         answer_error(&call->answer, ANSWER_DAMAGED, "the job cannot be read: %s", err_text(err));
@@ -28,7 +28,7 @@ static void run_define(struct call *call)
     struct job_program *program;
     struct job_fault fault;
     if (!job_name_is_legal(name)) {
-        answer_error(&call->answer, ANSWER_WRONG, JOB_NAME_RULE);
+        reply_error(call, JOB_NAME_RULE);
         return;
     }
     enum err err = job_plain(call->argv[JOB_NAME + 1], &text, &fault);
@@ -117,12 +117,11 @@ static void run_wait(struct call *call)
     struct bytes id = call->argv[JOB_NAME];
     int64_t ms;
     if (!bytes_integer(call->argv[JOB_NAME + 1], &ms) || ms < 0 || ms > WAIT_MAX_MS) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "the time to wait is in milliseconds, up to one day");
+        reply_error(call, "the time to wait is in milliseconds, up to one day");
         return;
     }
     if (id.size > KEY_SIZE_SHORT) {
-        answer_error(&call->answer, ANSWER_WRONG, JOB_UNKNOWN);
+        reply_error(call, JOB_UNKNOWN);
         return;
     }
     struct job_wait *wait = waiter_new(&waits, sizeof *wait, call->host, call->client);

@@ -243,9 +243,8 @@ bool errand_start(struct call *call)
     ASSERT(!client->awaits_own && !client->in_flight);
     if (!job_input_of(call, &input)) return false;
     if (!bucket_has(host->node, call->bucket, MODE_JOBS)) {
-        answer_error(&call->answer, ANSWER_NOT_IN_MODE,
+        return answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "an executable can run only in a bucket of mode leader");
-        return false;
     }
     struct errand *errand = waiter_new(&waits, sizeof *errand, host, client);
     if (errand != NULL) {
@@ -260,9 +259,7 @@ bool errand_start(struct call *call)
     }
     if (errand->order.size > RUN_ORDER_MAX) {
         waiter_end(&errand->waiter);
-        answer_error(&call->answer, ANSWER_WRONG,
-            "keys and arguments of an executable have up to 1 MiB together");
-        return false;
+        return reply_error(call, "keys and arguments of an executable have up to 1 MiB together");
     }
     for (uint32_t i = 0; i < input.key_count; i++)
         add_key(host, errand, node_range_of(host->node, call->bucket, input.keys[i]),

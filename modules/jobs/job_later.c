@@ -173,7 +173,7 @@ static bool perform(struct call *call, struct bytes id, enum node_bucket_state s
     if (call->command == NULL) {
         answer_error(&call->answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
     } else if (state == NODE_BUCKET_GONE) {
-        answer_error(&call->answer, ANSWER_WRONG, "its bucket was dropped");
+        reply_error(call, "its bucket was dropped");
     } else if (!command_range(
                    call->node, call->bucket, call->command, call->argc, call->argv, &range) ||
         range != call->range) {
@@ -218,11 +218,8 @@ bool job_run_waiting(struct op_host *host, uint16_t range, struct bytes id)
         (state != NODE_BUCKET_UNHEARD && !node_bucket_is_frozen(node, range, waiting.bucket));
     if (known) node_txn_begin(node);
     bool done = known && perform(&call, id, state);
-    if (done) {
-        (void)node_txn_commit(node); /* if it comes to nothing, the record is still there */
-    } else if (known) {
-        node_txn_abort(node);
-    }
+    /* if it comes to nothing, the record is still there */
+    if (done || known) (void)node_txn_end(node, done);
     buffer_deinit(&answer);
     forward_arguments_deinit(&waiting.arguments);
     return done;
@@ -262,12 +259,11 @@ static bool has_room(struct call *call, uint16_t range)
     if (!node_counted(node)) {
         /* there may be fewer */
         call->abort = call->retry = true;
-        answer_error(&call->answer, ANSWER_AGAIN, "jobs are being counted; nothing was changed");
-        return false;
+        return answer_error(
+            &call->answer, ANSWER_AGAIN, "jobs are being counted; nothing was changed");
     }
-    answer_error(&call->answer, ANSWER_NO_ROOM,
+    return answer_error(&call->answer, ANSWER_NO_ROOM,
         "%d jobs wait already in this range of keys; nothing was changed", (int)JOB_WAITING_MAX);
-    return false;
 }
 
 /* Appends the arguments of the call, with its owner behind the job's name. */
@@ -298,8 +294,8 @@ void job_run_submit(struct call *call)
     }
     if (!job_work_of(call, &work)) return;
     if (work.input.key_count == 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "a submitted job needs at least one key; run one without keys with JOB RUN");
+        reply_error(
+            call, "a submitted job needs at least one key; run one without keys with JOB RUN");
         return;
     }
     if (!command_range(call->node, call->bucket, call->command, call->argc, call->argv, &range)) {
@@ -359,7 +355,7 @@ static bool find(struct call *call, struct bytes *record_out, struct bytes *owne
         err = ERR_NOT_FOUND;
     *owner_out = bytes_skip(job.name, name.size);
     if (err == ERR_NOT_FOUND)
-        answer_error(&call->answer, ANSWER_WRONG, JOB_UNKNOWN);
+        reply_error(call, JOB_UNKNOWN);
     else if (err != OK)
         answer_error(&call->answer, ANSWER_DAMAGED, "the job cannot be read: %s", err_text(err));
     return err == OK;

@@ -71,9 +71,8 @@ bool job_work_of(struct call *call, struct job_work *work_out)
 {
     if (!job_get_text(call->argv[JOB_NAME], &work_out->name, &work_out->text)) {
         struct bytes name = call->argv[JOB_NAME];
-        answer_error(&call->answer, ANSWER_WRONG, "there is no job '%.*s'; JOB DEFINE makes one",
+        return reply_error(call, "there is no job '%.*s'; JOB DEFINE makes one",
             (int)(name.size < JOB_NAME_MAX ? name.size : JOB_NAME_MAX), (const char *)name.at);
-        return false;
     }
     return job_input_of(call, &work_out->input);
 }
@@ -248,13 +247,9 @@ static void find_same_keys(struct run *run)
 
 bool job_refuse_fault(struct answer *answer, enum err err, const struct job_fault *fault)
 {
-    if (err != ERR_INVALID)
-        answer_error(answer, ANSWER_FAILED, "out of memory");
-    else if (fault->line == 0)
-        answer_error(answer, ANSWER_WRONG, "%s", fault->text);
-    else
-        answer_error(answer, ANSWER_WRONG, "line %u: %s", fault->line, fault->text);
-    return false;
+    if (err != ERR_INVALID) return answer_error(answer, ANSWER_FAILED, "out of memory");
+    if (fault->line == 0) return answer_error(answer, ANSWER_WRONG, "%s", fault->text);
+    return answer_error(answer, ANSWER_WRONG, "line %u: %s", fault->line, fault->text);
 }
 
 static bool run_program(struct run *run, const struct job_program *program, struct buffer *result)

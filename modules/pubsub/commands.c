@@ -50,9 +50,8 @@ static void end_confirmation(struct confirmations *all, struct answer *answer)
 static bool may_subscribe(struct call *call)
 {
     if (!client_takes_pushes(call->client)) {
-        answer_error(&call->answer, ANSWER_WRONG, "'%s' needs a connection that takes messages",
-            call->command->name);
-        return false;
+        return reply_error(
+            call, "'%s' needs a connection that takes messages", call->command->name);
     }
     call->retry = !call->in_exec && client_awaits_confirmation(call->client);
     return !call->retry && call_messages(call) != NULL;
@@ -193,8 +192,7 @@ static void run_unsubscribe(struct call *call)
 static void run_ssubscribe(struct call *call)
 {
     if (call->in_exec) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+        reply_error(call, "SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
         return;
     }
     run_subscribe(call);
@@ -228,8 +226,8 @@ static bool list_topic(void *ctx, struct bytes name)
     }
     if (listing->work <= WORK_MAX) return !call_too_long(listing->call, listing->mark);
     answer_back(&listing->call->answer, listing->mark);
-    answer_error(&listing->call->answer, ANSWER_WRONG, "the pattern takes too long to match");
-    return false;
+    return answer_error(
+        &listing->call->answer, ANSWER_WRONG, "the pattern takes too long to match");
 }
 
 static void run_channels(struct call *call)

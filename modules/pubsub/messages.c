@@ -124,8 +124,7 @@ struct messages *call_messages(struct call *call)
     if (!node_knows_level(call->node)) {
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_PROGRAMS) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "channels cannot be used until all members run %s or newer",
+        reply_error(call, "channels cannot be used until all members run %s or newer",
             release_with(LEVEL_PROGRAMS));
     } else if (op_messages(call->host) == NULL) {
         reply_no_memory(call);

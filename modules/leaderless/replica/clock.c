@@ -122,7 +122,7 @@ ticket_t clock_keep(struct leaderless *leaderless)
     uint64_t correction = (uint64_t)leaderless->stats.clock_correction_ms;
     bool room = local_set_note(leaderless, 0, CORRECTION, correction) && stamps_keep(leaderless) &&
         local_set_note(leaderless, 0, PROMISED, leaderless->promised);
-    return local_end(leaderless, room);
+    return node_txn_end(leaderless->node, room);
 }
 
 /* ---- what others' clocks say ---- */

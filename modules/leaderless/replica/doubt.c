@@ -26,7 +26,7 @@ static bool set(struct leaderless *leaderless, uint16_t range, bool doubt)
     /* below its floor a replica has all: this one may not */
     bool room = local_set_note(leaderless, range, DOUBT, doubt) &&
         (!doubt || local_set_note(leaderless, range, FLOOR, 0));
-    if (local_end(leaderless, room) == 0) return false;
+    if (node_txn_end(leaderless->node, room) == 0) return false;
     leaderless->tended[range].doubt = doubt;
     leaderless->tended[range].doubt_known = true;
     if (doubt) leaderless->tended[range].floor = 0;
@@ -68,7 +68,7 @@ static void mend(struct leaderless *leaderless, const struct damage_place *place
     bool room = node_delete_in(node, leaderless->local, range, key) &&
         local_set_note(leaderless, range, DOUBT, 1) &&
         local_set_note(leaderless, range, FLOOR, 0) && local_set_note(leaderless, range, SUMMED, 0);
-    if (local_end(leaderless, room) == 0) return;
+    if (node_txn_end(leaderless->node, room) == 0) return;
     leaderless->tended[range] = (struct tended){.doubt = true, .doubt_known = true};
 }
 

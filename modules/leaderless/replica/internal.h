@@ -224,10 +224,7 @@ enum { NOTES_BYTES = 256 };
 bool local_begin(struct leaderless *leaderless, size_t size);
 /* In the open transaction. False: no room. */
 bool local_set_note(struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t note);
-/* Ends the open transaction: what it has written counts only if there was room for all of it. Returns its ticket,
- * or 0. */
-ticket_t local_end(struct leaderless *leaderless, bool room);
-/* Writes one note in a transaction of its own, and returns as local_end(). */
+/* Writes one note in a transaction of its own, and returns as node_txn_end(). */
 ticket_t local_write_note(
     struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t note);
 /* With this turn's writes the record goes, if it is still the one with this digest. It may be left out. */
@@ -267,7 +264,7 @@ void clock_open(struct leaderless *leaderless);
 bool clock_is_settled(const struct leaderless *leaderless);
 /* Nobody has said so for long enough. */
 void clock_settle(struct leaderless *leaderless);
-/* Writes down what is known of this node's clock, and returns as local_end(). */
+/* Writes down what is known of this node's clock, and returns as node_txn_end(). */
 ticket_t clock_keep(struct leaderless *leaderless);
 /* Some time a second: compares with what others have told. */
 void clock_turn(struct leaderless *leaderless);

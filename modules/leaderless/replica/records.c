@@ -149,18 +149,11 @@ bool local_begin(struct leaderless *leaderless, size_t size)
     return true;
 }
 
-ticket_t local_end(struct leaderless *leaderless, bool room)
-{
-    if (room) return node_txn_commit(leaderless->node);
-    node_txn_abort(leaderless->node);
-    return 0;
-}
-
 ticket_t local_write_note(
     struct leaderless *leaderless, uint16_t range, uint32_t number, uint64_t note)
 {
     if (!local_begin(leaderless, NOTES_BYTES)) return 0;
-    return local_end(leaderless, local_set_note(leaderless, range, number, note));
+    return node_txn_end(leaderless->node, local_set_note(leaderless, range, number, note));
 }
 
 /* In the open transaction: `toggled` is added to the note without carry, or `added` with it. */
@@ -285,7 +278,7 @@ static void drop_all(struct leaderless *leaderless)
         /* without its sums a range is not changed */
         if (leaderless->tended[range].summed) err = drop(leaderless, range, key, digest);
     }
-    (void)local_end(leaderless, err == OK);
+    (void)node_txn_end(leaderless->node, err == OK);
     buffer_reset(&leaderless->drops, 0);
 }
 

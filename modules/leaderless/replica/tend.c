@@ -167,7 +167,7 @@ static struct errand *errand_new(struct leaderless *leaderless, uint16_t range, 
 static void drop_range(struct leaderless *leaderless, uint16_t range)
 {
     if (!local_begin(leaderless, NOTES_BYTES) ||
-        local_end(leaderless, node_clear(leaderless->node, range, leaderless->local)) == 0)
+        node_txn_end(leaderless->node, node_clear(leaderless->node, range, leaderless->local)) == 0)
         return;
     /* not to be read again: the notes are there until this is durable, and with a floor but without records it would
      * say that everything was deleted */
