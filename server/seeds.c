@@ -7,6 +7,7 @@
 
 #include "base/dial.h"
 #include "base/logger.h"
+#include "base/text.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"
 #include "server/rejoin.h"
@@ -120,11 +121,10 @@ bool seeds_diagnose(const char *const *seeds, const char *own, char why_out[SEED
         if (strcmp(seeds[i], own) == 0) continue;
         enum port port = look_at(seeds[i], &reason);
         if (port == PORT_SILENT) {
-            snprintf(why_out, SEEDS_WHY_SIZE,
+            return text_refuse(why_out, SEEDS_WHY_SIZE,
                 "%s does not answer; check that both nodes have the same secret "
                 "(--cluster-secret-file), and that a majority of the cluster runs",
                 seeds[i]);
-            return false;
         }
         if (port != PORT_CLOSED) {
             for_clients++;

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "base/text.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/once.h"
 #include "exec/wire/versioned.h"
@@ -281,7 +282,7 @@ static void on_admin(struct node_request *remote, enum node_outcome outcome, str
     request->outcome = outcome_error(replied ? NODE_UNAVAILABLE : outcome, true);
     if (replied) {
         struct bytes sentence = bytes_of(reply.at + 1, reply.size - 1);
-        if (!all || !done) copy_text(request->message, sizeof request->message, sentence);
+        if (!all || !done) text_copy(request->message, sizeof request->message, sentence);
         request->outcome = outcome_of(409, "refused", request->message);
         request->admin_done += done;
     }
@@ -307,7 +308,7 @@ static bool add_word(struct request *request, struct bytes word)
         memchr(word.at, 0, word.size) == NULL;
     if (!single || used + word.size + 2 > MOVE_CHANGE_MAX) return false;
     if (used > 0) request->code[used++] = ' ';
-    copy_text(request->code + used, sizeof request->code - used, word);
+    text_copy(request->code + used, sizeof request->code - used, word);
     return true;
 }
 
@@ -374,7 +375,7 @@ void request_run_admin(struct request *request)
         request_fail(request, 400, "bad_query", request->message);
         return;
     }
-    copy_text(request->code, sizeof request->code, parameter_value(&parameters[0]));
+    text_copy(request->code, sizeof request->code, parameter_value(&parameters[0]));
     request->admin_range = (uint32_t)range;
     request->admin_last = transfer && !parameters[1].found ? node_ranges(node) : 0;
     ask_admin(request);

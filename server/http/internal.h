@@ -400,8 +400,6 @@ struct outcome outcome_of_answer(
     struct request *request, enum answer_error error, struct bytes message);
 struct outcome outcome_of_failure(struct request *request, const struct answer_failure *failure);
 struct outcome outcome_of_reply(struct request *request, struct bytes text);
-/* Copies as much as fits, and ends it with NUL. */
-void copy_text(char *target, size_t size, struct bytes text);
 
 /* ---- server/http/response.c; `fields` are whole lines ---- */
 

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/text.h"
 #include "server/http/internal.h"
 
 struct outcome outcome_err(enum err err)
@@ -50,12 +51,6 @@ struct outcome outcome_too_long(struct request *request, const char *what, size_
     snprintf(request->message, sizeof request->message, "the %s is over the limit of %zu bytes",
         what, most);
     return outcome_of(400, "key_too_large", request->message);
-}
-
-void copy_text(char *target, size_t size, struct bytes text)
-{
-    snprintf(target, size, "%.*s", (int)(text.size < size ? text.size : size - 1),
-        (const char *)text.at);
 }
 
 struct outcome outcome_error(enum node_outcome outcome, bool writes)
@@ -110,7 +105,7 @@ struct outcome outcome_of_answer(
         [ANSWER_BUCKET_GONE] = {404, "bucket_not_found"},
         [ANSWER_FORBIDDEN] = {403, "forbidden"},
     };
-    copy_text(request->message, sizeof request->message, message);
+    text_copy(request->message, sizeof request->message, message);
     struct outcome outcome =
         outcome_of(outcomes[error].status, outcomes[error].code, request->message);
     outcome.retry_s = error == ANSWER_AGAIN || error == ANSWER_OVER_RATE;

@@ -2,6 +2,7 @@
 
 #define _GNU_SOURCE
 #include "server/security/secret.h"
+#include "base/text.h"
 
 #include <stdlib.h>
 
@@ -20,9 +21,8 @@ static bool has_answers(struct request *request)
     const char *hindrance = secret_hindrance(server);
     bool late = request_is_older(request, ADMISSION_MS);
     /* a node that has just started learns the level in a moment */
-    if (hindrance != NULL && (late || server->secret == NULL)) {
+    if (hindrance != NULL && (late || server->secret == NULL))
         return request_fail(request, 409, "refused", hindrance);
-    }
     if (hindrance == NULL && (secret_survey(server, request->began_ns) || late)) return true;
     request_defer(request);
     return false;
@@ -47,7 +47,7 @@ static bool read_query(struct request *request, struct secret_wish *wish)
     if (until->found && wish->until == ROTATION_DROP && !parameter_is(until, "drop")) return false;
     if (!to->found) return true;
     char text[SECRET_NAME_SIZE];
-    copy_text(text, sizeof text, parameter_value(to));
+    text_copy(text, sizeof text, parameter_value(to));
     wish->to = strtoull(text, NULL, 16);
     return wish->to != 0 && parameter_is(to, secret_name(wish->to, text));
 }

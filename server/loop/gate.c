@@ -86,12 +86,6 @@ struct gate {
     atomic_bool has_done;
 };
 
-static uint64_t monotonic_ns(void)
-{
-    struct clock clock = clock_real();
-    return clock.monotonic_ns(clock.ctx);
-}
-
 static bool watch(struct gate *gate, int operation, int fd, uint32_t events, void *what)
 {
     struct epoll_event event = {.events = events, .data.ptr = what};
@@ -371,7 +365,7 @@ static void handle_events(struct gate *gate, int timeout_ms)
     struct epoll_event events[EVENTS];
     bool knocked[GATE_DOORS] = {false};
     int count = epoll_wait(gate->epoll_fd, events, EVENTS, timeout_ms);
-    gate->now_ns = monotonic_ns();
+    gate->now_ns = clock_now_ns();
     for (int i = 0; i < count; i++) {
         void *what = events[i].data.ptr;
         for (size_t k = 0; k < GATE_DOORS; k++) {
@@ -417,7 +411,7 @@ static void run(void *ctx)
             thread_lock(&gate->thread);
             (void)thread_rest(&gate->thread, wait_ns);
             thread_unlock(&gate->thread);
-            gate->now_ns = monotonic_ns();
+            gate->now_ns = clock_now_ns();
         }
         if (gate->turns.count > 0) take_turn(gate);
         bool timed = gate->visitors.count > 0 || gate->deaf_until_ns != 0;
@@ -435,7 +429,7 @@ enum err gate_open(
     if (gate == NULL) return ERR_NOMEM;
     gate->config = *config;
     gate->context = tls_context_share(context);
-    gate->sessions_ns = monotonic_ns();
+    gate->sessions_ns = clock_now_ns();
     gate->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     gate->stop_fd = eventfd(0, EFD_CLOEXEC);
     bool watched = watch(gate, EPOLL_CTL_ADD, gate->stop_fd, EPOLLIN, NULL);

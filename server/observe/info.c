@@ -390,28 +390,15 @@ static uint32_t info_meant(struct bytes name)
     return bytes_is_word(name, "default") ? standard : 0;
 }
 
-/* Replaces the newline that ends a JSON document by the CR LF that ends an INFO field. */
-static enum err end_json_field(struct buffer *out)
+/* Two sections have /status or /activity as their only field, for `duramen status` and `duramen top` where there is no
+ * HTTP. They are no part of "all". */
+static enum err info_document(
+    struct server *server, const struct op_client *client, bool status, struct buffer *out)
 {
-    out->size--;
+    buffer_printf(out, status ? "# Status\r\nstatus:" : "# Activity\r\nactivity:");
+    TRY(status ? report_status(server, out) : report_activity(server, client, out));
+    out->size--; /* an INFO field ends with CR LF, not with the document's newline */
     return buffer_printf(out, "\r\n");
-}
-
-/* The next two sections have /status and /activity as their only field, for `duramen status` and `duramen top` where
- * there is no HTTP. They are no part of "all". */
-static enum err info_status(struct server *server, struct buffer *out)
-{
-    buffer_printf(out, "# Status\r\nstatus:");
-    TRY(report_status(server, out));
-    return end_json_field(out);
-}
-
-static enum err info_activity(
-    struct server *server, const struct op_client *client, struct buffer *out)
-{
-    buffer_printf(out, "# Activity\r\nactivity:");
-    TRY(report_activity(server, client, out));
-    return end_json_field(out);
 }
 
 enum err report_info(struct server *server, struct call *call, struct buffer *out)
@@ -421,9 +408,9 @@ enum err report_info(struct server *server, struct call *call, struct buffer *ou
     uint32_t count = call->argc - 1, keyspace = info_meant(bytes_of_text("keyspace"));
     struct key_counts key_counts;
     struct sample sample;
-    if (count == 1 && bytes_is_word(names[0], "status")) return info_status(server, out);
-    if (count == 1 && bytes_is_word(names[0], "activity"))
-        return info_activity(server, client, out);
+    bool status = count == 1 && bytes_is_word(names[0], "status");
+    if (status || (count == 1 && bytes_is_word(names[0], "activity")))
+        return info_document(server, client, status, out);
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
         wanted |= info_meant(names[i]);

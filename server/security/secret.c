@@ -6,6 +6,7 @@
 #include "base/codec.h"
 #include "base/json_writer.h"
 #include "base/logger.h"
+#include "base/text.h"
 #include "cluster/net/nng.h"
 #include "exec/call/module.h"
 #include "server/security/secret_file.h"
@@ -137,8 +138,8 @@ static bool follow(
     struct secret_state *state = server->secret;
     struct secrets *next = secrets_new();
     if (next == NULL) {
-        snprintf(state->trouble, sizeof state->trouble, "cannot be written: out of memory");
-        return false;
+        return text_refuse(
+            state->trouble, sizeof state->trouble, "cannot be written: out of memory");
     }
     *next = *state->secrets;
     bool changed = rotation_follow(next, order, fresh);
@@ -246,8 +247,7 @@ static void on_answer(struct server *server, uint16_t from, uint8_t stage, uint8
     answer->has = (struct rotation_member){
         .stage = stage, .used = used, .other = other, .settled = (flags & FLAG_SETTLED) != 0};
     answer->writable = (flags & FLAG_WRITABLE) != 0;
-    snprintf(answer->trouble, sizeof answer->trouble, "%.*s", (int)in->rest.size,
-        (const char *)in->rest.at);
+    text_copy(answer->trouble, sizeof answer->trouble, in->rest);
 }
 
 static void secret_told(struct op_host *host, uint16_t from, struct bytes message)
@@ -413,18 +413,15 @@ static bool plan(struct server *server, uint64_t since_ns, uint64_t wanted,
     const struct secret_state *state = server->secret;
     const struct answer_of *silent = find_silent(state, since_ns);
     if (silent != NULL) {
-        snprintf(why, why_size,
+        return text_refuse(why, why_size,
             "%s does not answer, and would be locked out; start it, or remove it from the cluster, "
             "and rotate again",
             name_of(server, silent));
-        return false;
     }
     struct rotation_member *members =
         state->count == 0 ? NULL : calloc(state->count, sizeof *members);
-    if (members == NULL) {
-        snprintf(why, why_size, "the members cannot be listed now; try again");
-        return false;
-    }
+    if (members == NULL)
+        return text_refuse(why, why_size, "the members cannot be listed now; try again");
     for (size_t i = 0; i < state->count; i++)
         members[i] = state->answers[i].has;
     *order_out = rotation_plan(members, state->count, wanted);
@@ -451,11 +448,10 @@ static bool can_all_write(struct server *server, uint64_t to, char *why, size_t 
         const struct answer_of *answer = &state->answers[i];
         if (answer->writable || (answer->has.stage == SECRETS_ONE && answer->has.used == to))
             continue;
-        snprintf(why, why_size,
+        return text_refuse(why, why_size,
             "%s cannot replace its secret file; let it write the file and its folder, or change "
             "the files yourself: see `duramen secret --help`",
             name_of(server, answer));
-        return false;
     }
     return true;
 }
@@ -500,16 +496,12 @@ bool secret_step(struct server *server, uint64_t since_ns, const struct secret_w
     if (order.step > wish->until) order.step = ROTATION_DONE;
     if (order.step != ROTATION_DONE && !can_all_write(server, order.to, why, why_size))
         return false;
-    if (order.step == ROTATION_BEGIN && wish->given == NULL && wanted != 0) {
-        snprintf(why, why_size, "somebody else has changed the secret meanwhile");
-        return false;
-    }
+    if (order.step == ROTATION_BEGIN && wish->given == NULL && wanted != 0)
+        return text_refuse(why, why_size, "somebody else has changed the secret meanwhile");
     bool here = order.step == ROTATION_USE || order.step == ROTATION_DROP;
     if ((order.step == ROTATION_BEGIN && !begin(server, wish->given, &order)) ||
-        (here && !follow(server, &order, NULL))) {
-        snprintf(why, why_size, "%s %s", path_of(server), server->secret->trouble);
-        return false;
-    }
+        (here && !follow(server, &order, NULL)))
+        return text_refuse(why, why_size, "%s %s", path_of(server), server->secret->trouble);
     if (here || order.step == ROTATION_ACCEPT) spread(server, &order);
     *order_out = order;
     return true;

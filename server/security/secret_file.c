@@ -13,6 +13,7 @@
 #include "base/file.h"
 #include "base/input.h"
 #include "base/output.h"
+#include "base/text.h"
 
 bool secret_file_read(const char *path, struct secrets *out, char why[SECRET_WHY_SIZE])
 {
@@ -55,8 +56,7 @@ bool secret_file_write(
     if (fd >= 0 && !(done && replace)) unlink(draft);
     errno = error;
     if (done && file_sync_folder(AT_FDCWD, dirname(real)) == OK) return true;
-    snprintf(why, SECRET_WHY_SIZE, "cannot be written: %m; %s", output_advice(errno));
-    return false;
+    return text_refuse(why, SECRET_WHY_SIZE, "cannot be written: %m; %s", output_advice(errno));
 }
 
 bool secret_file_is_writable(const char *path)
