@@ -12,6 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/io.h"
 #include "base/thread.h"
 #include "base/units.h"
 #include "cli/common/guard.h"
@@ -39,7 +40,7 @@ struct right {
 
 static uint64_t ms_until(uint64_t ns)
 {
-    uint64_t now = guard_now_ns();
+    uint64_t now = clock_now_ns();
     return ns > now ? (ns - now) / MILLISECOND : 0;
 }
 
@@ -102,7 +103,7 @@ static enum said ask(
 static enum said renew(struct right *right, uint64_t within_ms)
 {
     char query[96];
-    uint64_t sent_ns = guard_now_ns(), ttl_ms = right->input->ttl_ms;
+    uint64_t sent_ns = clock_now_ns(), ttl_ms = right->input->ttl_ms;
     snprintf(query, sizeof query, "epoch=%llu&ttl_ms=%llu", (unsigned long long)right->epoch,
         (unsigned long long)ttl_ms);
     enum said said = ask(right, query, false, within_ms, NULL);
@@ -114,7 +115,7 @@ static enum said renew(struct right *right, uint64_t within_ms)
 static bool acquire(struct right *right)
 {
     const struct operator_input *input = right->input;
-    uint64_t until_ns = guard_now_ns() + input->wait_ms * MILLISECOND;
+    uint64_t until_ns = clock_now_ns() + input->wait_ms * MILLISECOND;
     enum said said = SAID_NOTHING;
     for (bool first = true; first || ms_until(until_ns) > 0; first = false) {
         char query[96];

@@ -109,11 +109,10 @@ static void show(const struct status_input *input, struct look *look)
     struct bytes text = text_without_end(buffer_view(&look->text));
     if (output_json()) {
         if (text.size > 0) {
-            fwrite(text.at, 1, text.size, stdout);
+            printf("%.*s\n", (int)text.size, (const char *)text.at);
         } else {
             result_dump(look->status, 10, stdout);
         }
-        putchar('\n');
         return;
     }
     struct layout_wrap wrap;
@@ -139,7 +138,6 @@ static void show_silence(const struct look *look)
             look->code[0] != '\0' ? look->code : "failed", "message", sentence);
         result_dump(error, 0, stdout);
         json_decref(error);
-        putchar('\n');
     } else {
         struct layout_wrap wrap;
         layout_wrap_begin(&wrap);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/io.h"
 #include "cli/backup/backup.h"
 #include "cli/backup/backup_folder.h"
 #include "cli/common/guard.h"
@@ -262,7 +263,7 @@ static void choose_node(struct series *series)
 /* By the clock that neither jumps nor stops while the machine sleeps. */
 static uint64_t uptime_ms(void)
 {
-    return guard_now_ns() / 1000000;
+    return clock_now_ns() / 1000000;
 }
 
 static void sleep_until(uint64_t due_ms)

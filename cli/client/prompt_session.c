@@ -146,8 +146,7 @@ static enum session_result print_reply(struct prompt_session *session, bool repo
             reply.at[0] == '-' ? session->resp.code : "");
         if (of_script && strcmp(session->code, "unavailable") == 0)
             snprintf(session->code, sizeof session->code, "unknown");
-        snprintf(
-            session->error, sizeof session->error, "%.*s", (int)error.size, (const char *)error.at);
+        text_copy(session->error, sizeof session->error, error);
         if (!session->interactive && client_resp_said(&session->resp, "NOAUTH ")) {
             snprintf(session->error, sizeof session->error, "NOAUTH %s", session->resp.detail);
         }
@@ -160,11 +159,6 @@ static enum session_result print_reply(struct prompt_session *session, bool repo
 
 /* ---- the connection ---- */
 
-static void set_text(char *target, size_t capacity, struct bytes text)
-{
-    snprintf(target, capacity, "%.*s", (int)text.size, (const char *)text.at);
-}
-
 static struct standing standing_after(
     const struct prompt_session *session, const struct errand *errand)
 {
@@ -174,7 +168,7 @@ static struct standing standing_after(
     if (is_among(errand, "reset")) return (struct standing){0};
     if (session->in_multi) return after;
     if (is_among(errand, "select") && count == 2)
-        set_text(after.bucket, sizeof after.bucket, words[1]);
+        text_copy(after.bucket, sizeof after.bucket, words[1]);
     if (is_among(errand, "auth") && count > 1) {
         password = count - 1;
         user = count - 2;
@@ -186,8 +180,8 @@ static struct standing standing_after(
         }
     }
     if (password == 0) return after;
-    set_text(after.user, sizeof after.user, user != 0 ? words[user] : bytes_of_text(""));
-    set_text(after.password, sizeof after.password, words[password]);
+    text_copy(after.user, sizeof after.user, user != 0 ? words[user] : bytes_of_text(""));
+    text_copy(after.password, sizeof after.password, words[password]);
     return after;
 }
 
@@ -216,8 +210,7 @@ bool prompt_session_open(struct prompt_session *session)
     standing->resp3 = session->style == SHOW_JSON; /* so that a map is an object */
     if (connect_as(session, standing)) return true;
     snprintf(session->code, sizeof session->code, "%s", session->resp.code);
-    snprintf(session->error, sizeof session->error, "%s", session->resp.detail);
-    return false;
+    return text_refuse(session->error, sizeof session->error, "%s", session->resp.detail);
 }
 
 void prompt_session_close(struct prompt_session *session)
@@ -304,7 +297,7 @@ static void note_exec(struct prompt_session *session)
     while (selects.size > 0 && rest.size > 0) {
         struct bytes bucket = bytes_of_text((const char *)selects.at);
         if (show_skip(&rest).at == NULL && bucket.size > 0)
-            set_text(session->standing.bucket, sizeof session->standing.bucket, bucket);
+            text_copy(session->standing.bucket, sizeof session->standing.bucket, bucket);
         selects = bytes_skip(selects, bucket.size + 1);
     }
 }
@@ -316,7 +309,7 @@ static void note_reply(struct prompt_session *session, const struct errand *erra
     if (session->in_multi && bytes_equal(resp->reply, bytes_of_text("+QUEUED\r\n"))) {
         char bucket[sizeof session->standing.bucket] = "";
         if (is_among(errand, "select") && errand->count == 2)
-            set_text(bucket, sizeof bucket, errand->words[1]);
+            text_copy(bucket, sizeof bucket, errand->words[1]);
         (void)!buffer_append(&session->selects, bucket, strlen(bucket) + 1); /* a few bytes */
         return;
     }

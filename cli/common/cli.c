@@ -50,8 +50,7 @@ struct figure cli_bytes(double bytes)
 
 double cli_now_s(void)
 {
-    struct clock clock = clock_real();
-    return (double)clock.monotonic_ns(clock.ctx) / 1e9;
+    return (double)clock_now_ns() / 1e9;
 }
 
 int64_t cli_wall_ms(void)

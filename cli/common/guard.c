@@ -18,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/io.h"
 #include "base/units.h"
 #include "cli/common/cli.h"
 
@@ -49,13 +50,6 @@ struct guard {
     bool stopped; /* as its time was over */
     bool done; /* all that had to end has */
 };
-
-uint64_t guard_now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_BOOTTIME, &now);
-    return (uint64_t)now.tv_sec * SECOND + (uint64_t)now.tv_nsec;
-}
 
 struct guard *guard_new(uint64_t spare_ns)
 {
@@ -153,7 +147,7 @@ static void pass_on(const struct watch *watch, int number)
 static void pause_for(const struct watch *watch)
 {
     const struct guard *guard = watch->guard;
-    uint64_t now = guard_now_ns();
+    uint64_t now = clock_now_ns();
     uint64_t next_ns = watch->asked ? watch->kill_ns : guard_ends_ns(guard) - guard->spare_ns;
     uint64_t ms = next_ns > now ? (next_ns - now) / MILLISECOND + 1 : LEAST_MS;
     struct pollfd fds[] = {{.fd = guard->signals, .events = POLLIN},
@@ -183,7 +177,7 @@ static void ask_to_end(struct watch *watch)
 {
     uint64_t last_ns = guard_ends_ns(watch->guard) - watch->guard->spare_ns / 4;
     watch->asked = true;
-    watch->kill_ns = guard_now_ns() + STOP_MS * MILLISECOND;
+    watch->kill_ns = clock_now_ns() + STOP_MS * MILLISECOND;
     if (watch->kill_ns > last_ns) watch->kill_ns = last_ns;
     pass_on(watch, SIGTERM);
 }
@@ -192,7 +186,7 @@ static void end_in_time(struct watch *watch)
 {
     struct guard *guard = watch->guard;
     bool over = atomic_load(&guard->over);
-    uint64_t now = guard_now_ns();
+    uint64_t now = clock_now_ns();
     if (!watch->asked && (over || now + guard->spare_ns >= guard_ends_ns(guard))) {
         guard->stopped = true;
         ask_to_end(watch);

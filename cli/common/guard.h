@@ -16,9 +16,8 @@
 
 struct guard;
 
-/* Nanoseconds of the clock that the time is counted by, which goes on while the machine sleeps. */
-uint64_t guard_now_ns(void);
-/* The command gets SIGTERM `spare_ns` before its deadline, which guard_extend() sets. NULL: no memory. */
+/* The command gets SIGTERM `spare_ns` before its deadline, a time of clock_now_ns() that guard_extend() sets. NULL: no
+ * memory. */
 struct guard *guard_new(uint64_t spare_ns);
 /* Before this process has threads, and with the environment that the command shall have. False: errno says why. */
 bool guard_start(struct guard *guard, char **command);

@@ -82,8 +82,7 @@ enum client_outcome operator_http(
 static void field_of(
     const struct client_resp *resp, const char *name, char *target, size_t capacity)
 {
-    struct bytes value = client_resp_field(resp, name);
-    snprintf(target, capacity, "%.*s", (int)value.size, (const char *)value.at);
+    text_copy(target, capacity, client_resp_field(resp, name));
 }
 
 static enum client_outcome identify_by_resp(struct client_resp *resp, struct identity *identity)
@@ -249,7 +248,7 @@ static void learn_by_resp(struct operator_input *input, struct bytes text)
     bool direct = false;
     for (struct bytes line; text_line(&text, &line);) {
         char row[256], address[OPTION_ADDRESS_SIZE];
-        snprintf(row, sizeof row, "%.*s", (int)line.size, (const char *)line.at);
+        text_copy(row, sizeof row, line);
         if (sscanf(row, "%*s %95[^@ ]", address) != 1) continue;
         if (strstr(row, " myself,") != NULL) {
             direct = strcmp(port_of(address), port_of(named)) == 0;

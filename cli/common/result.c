@@ -39,6 +39,7 @@ void result_dump(const json_t *value, int digits, FILE *out)
 {
     (void)json_dump_callback(
         value, write_part, out, JSON_COMPACT | JSON_REAL_PRECISION((size_t)digits));
+    fputc('\n', out);
 }
 
 int result_print(json_t *value)
@@ -47,10 +48,7 @@ int result_print(json_t *value)
         return cli_fail(
             "no_memory", "the command is done, but there is no memory to print its result");
     }
-    FILE *out = output_results();
-    /* main() tells of a failed write */
-    result_dump(value, 0, out);
-    fputc('\n', out);
+    result_dump(value, 0, output_results()); /* main() tells of a failed write */
     json_decref(value);
     return CLI_DONE;
 }

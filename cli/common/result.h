@@ -9,7 +9,7 @@ struct backup_info;
 
 /* A JSON string of any bytes: those that are not UTF-8 become U+FFFD. NULL is null. For "o" of json_pack(). */
 json_t *result_text(const char *text);
-/* Writes the value without a line end; `digits` is the precision of real numbers, 0 for all. Errors are in `out`. */
+/* Writes the value as one line; `digits` is the precision of real numbers, 0 for all. Errors are in `out`. */
 void result_dump(const json_t *value, int digits, FILE *out);
 /* Prints the value as one line, and releases it; NULL is a lack of memory. Returns the exit code. */
 int result_print(json_t *value);

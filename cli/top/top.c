@@ -94,7 +94,6 @@ static bool put_frame(struct top *top)
     if (top->frame == NULL) return false;
     if (output_json()) {
         result_dump(top->frame, 12, stdout);
-        putchar('\n');
     } else {
         show(top);
     }
