@@ -12,6 +12,14 @@ int file_open_folder(int at, const char *path)
     return openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }
 
+DIR *file_list_folder(int at, const char *path, int flags)
+{
+    int fd = openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+    DIR *folder = fd < 0 ? NULL : fdopendir(fd);
+    if (folder == NULL && fd >= 0) close(fd);
+    return folder;
+}
+
 enum err file_sync_folder(int at, const char *path)
 {
     int fd = file_open_folder(at, path);

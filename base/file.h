@@ -1,6 +1,7 @@
 #ifndef BASE_FILE_H
 #define BASE_FILE_H
 
+#include <dirent.h>
 #include <sys/stat.h>
 
 #include "base/bytes.h"
@@ -11,6 +12,8 @@
 
 /* Returns a descriptor of the folder, or -1. */
 int file_open_folder(int at, const char *path);
+/* Opens it for readdir(3), with `flags` for openat(2) beside the usual ones; NULL if that fails. */
+DIR *file_list_folder(int at, const char *path, int flags);
 /* Makes creations, renames and removals in the folder durable. */
 enum err file_sync_folder(int at, const char *path) MUST_CHECK;
 /* The same for the folder that the file is in. */

@@ -1,7 +1,6 @@
 #define _GNU_SOURCE
 #include "server/process.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -15,6 +14,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/logger.h"
 #include "base/option.h"
 #include "server/peer.h"
@@ -125,11 +125,9 @@ static int give_folder(const struct process *process, const struct server_config
 {
     struct stat status;
     if (mkdir(config->data, 0700) != 0 && errno != EEXIST) return 0; /* who opens it says why */
-    int fd = open(config->data, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *folder = fd < 0 ? NULL : fdopendir(fd);
-    if (folder == NULL && fd >= 0) close(fd);
+    DIR *folder = file_list_folder(AT_FDCWD, config->data, O_NOFOLLOW);
     if (folder == NULL) return 0;
-    int code = 0;
+    int fd = dirfd(folder), code = 0;
     if (fstat(fd, &status) == 0 && status.st_uid == 0 && (status.st_mode & S_ISVTX) == 0 &&
         is_empty(folder) && fchown(fd, process->uid, process->gid) != 0) {
         code = SERVER_FAIL(EXIT_FAILED, "%s cannot be handed over (chown) to --user %s: %m",

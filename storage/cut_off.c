@@ -1,23 +1,16 @@
 #define _GNU_SOURCE
 #include "storage/cut_off.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
 
-static DIR *list(int parent_fd, const char *name)
-{
-    int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-    DIR *folder = fd < 0 ? NULL : fdopendir(fd);
-    if (folder == NULL && fd >= 0) close(fd);
-    return folder;
-}
+#include "base/file.h"
 
 void cut_off_remove_folder(int parent_fd, const char *name, int depth)
 {
-    DIR *folder = list(parent_fd, name);
+    DIR *folder = file_list_folder(parent_fd, name, O_NOFOLLOW);
     if (folder == NULL) return;
     for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) continue;
@@ -49,7 +42,7 @@ bool cut_off_is_one(int folder_fd, const char *name, const char *front, bool *mo
 
 void cut_off_remove(int folder_fd, const char *front, bool moved)
 {
-    DIR *folder = list(folder_fd, ".");
+    DIR *folder = file_list_folder(folder_fd, ".", 0);
     bool moving;
     if (folder == NULL) return;
     /* first: without the identity beside them they would pass for data that has lost it */

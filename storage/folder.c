@@ -1,7 +1,6 @@
 #define _GNU_SOURCE
 #include "storage/folder.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -325,13 +324,8 @@ struct contents {
 static enum err look_around(int folder_fd, struct contents *out)
 {
     *out = (struct contents){0};
-    int fd = file_open_folder(folder_fd, ".");
-    DIR *folder = fd < 0 ? NULL : fdopendir(fd);
-    if (folder == NULL) {
-        enum err err = err_from_errno(errno);
-        if (fd >= 0) close(fd);
-        return err;
-    }
+    DIR *folder = file_list_folder(folder_fd, ".", 0);
+    if (folder == NULL) return err_from_errno(errno);
     bool wal = false, db = false, witness = false, moved = false, moving;
     for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
         const char *name = entry->d_name;

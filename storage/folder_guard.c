@@ -4,7 +4,6 @@
 #define _GNU_SOURCE
 #include "storage/folder_guard.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -76,21 +75,18 @@ static enum err check_entry(
 static enum err check_entries(
     int above_fd, const char *name, const char *path, bool top, char *detail, size_t detail_size)
 {
-    int fd = file_open_folder(above_fd, name);
-    if (fd < 0 && (errno == ENOENT || errno == ENOTDIR)) return OK;
-    DIR *folder = fd < 0 ? NULL : fdopendir(fd);
+    DIR *folder = file_list_folder(above_fd, name, 0);
+    if (folder == NULL && (errno == ENOENT || errno == ENOTDIR)) return OK;
     if (folder == NULL) {
-        enum err err = err_explain(err_from_errno(errno), detail, detail_size,
+        return err_explain(err_from_errno(errno), detail, detail_size,
             "%s cannot be read (%s); make it readable and writable for this user, or run as its "
             "owner.",
             path, strerror(errno));
-        if (fd >= 0) close(fd);
-        return err;
     }
     enum err err = OK;
     for (struct dirent *entry; err == OK && (entry = readdir(folder)) != NULL;) {
         if (!top || is_ours(entry->d_name))
-            err = check_entry(fd, path, entry->d_name, top, detail, detail_size);
+            err = check_entry(dirfd(folder), path, entry->d_name, top, detail, detail_size);
     }
     closedir(folder);
     return err;

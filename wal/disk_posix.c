@@ -1,5 +1,4 @@
 #define _GNU_SOURCE
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -176,13 +175,8 @@ static enum err files_list(
 {
     struct disk_files *files = ctx;
     /* A descriptor of its own: the position in a folder belongs to the open file. */
-    int fd = file_open_folder(files->folder, ".");
-    if (fd < 0) return err_from_errno(errno);
-    DIR *folder = fdopendir(fd);
-    if (folder == NULL) {
-        (void)close(fd);
-        return ERR_NOMEM;
-    }
+    DIR *folder = file_list_folder(files->folder, ".", 0);
+    if (folder == NULL) return err_from_errno(errno);
     enum err err = OK;
     for (;;) {
         errno = 0;
