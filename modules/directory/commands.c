@@ -144,8 +144,9 @@ static void run_own(struct call *call)
 }
 
 /* Those that are about an epoch. */
-static void run_epoch(struct call *call, enum own_ask what)
+static void run_epoch(struct call *call)
 {
+    enum own_ask what = (enum own_ask)call->command->variant;
     struct own_object object;
     struct own_operation operation = {.what = what, .ttl_ms = OWN_TTL_MS};
     if (!object_argument(call, &object)) return;
@@ -156,21 +157,6 @@ static void run_epoch(struct call *call, enum own_ask what)
     if (!times(call, 3, &operation.ttl_ms, NULL)) return;
     operation.epoch = epoch_argument(call, &object, call->argc > 2 ? &call->argv[2] : NULL);
     if (operation.epoch != 0) start(call, &object, operation);
-}
-
-static void run_check(struct call *call)
-{
-    run_epoch(call, OWN_CHECK);
-}
-
-static void run_release(struct call *call)
-{
-    run_epoch(call, OWN_RELEASE);
-}
-
-static void run_renew(struct call *call)
-{
-    run_epoch(call, OWN_RENEW);
 }
 
 /* ---- OWN.INFO ---- */
@@ -264,18 +250,21 @@ const struct command commands_own[] = {
         "O(1)", "Wait for the exclusive right to a key of a directory bucket",
         .categories = "@keyspace @write @fast @blocking"},
     {"own.check", 3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
-        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_check, "key epoch", "1.0.0", "O(1)",
-        "Whether an epoch has the right to a key now", .categories = "@keyspace @read @fast"},
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_epoch, "key epoch", "1.0.0", "O(1)",
+        "Whether an epoch has the right to a key now", .variant = OWN_CHECK,
+        .categories = "@keyspace @read @fast"},
     {"own.info", 2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_info, "key", "1.0.0",
         "O(N) with the nodes that use it", "Get the owner and the state of the right to a key",
         .categories = "@keyspace @read @slow"},
     {"own.release", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
-        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_release, "key [epoch]", "1.0.0", "O(1)",
-        "Release the right to a key", .categories = "@keyspace @write @fast"},
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_epoch, "key [epoch]", "1.0.0", "O(1)",
+        "Release the right to a key", .variant = OWN_RELEASE,
+        .categories = "@keyspace @write @fast"},
     {"own.renew", -3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
-        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_renew, "key epoch [TTL ms]", "1.0.0",
-        "O(1)", "Renew the right to a key", .categories = "@keyspace @write @fast"},
+        SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_epoch, "key epoch [TTL ms]", "1.0.0",
+        "O(1)", "Renew the right to a key", .variant = OWN_RENEW,
+        .categories = "@keyspace @write @fast"},
     {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS, NO_KEYS, run_fence, "epoch command [argument]...",
         "1.0.0", "That of the command", "Run a command only if the epoch has the right to its keys",
         .kind = KIND_FENCE, .inner_at = FENCE_WRAPPED, .categories = "@keyspace @write @fast"},

@@ -22,9 +22,7 @@ enum { PUT_HEAD = sizeof(struct receipt) + 2 * sizeof(uint32_t) };
 struct bytes local_key(uint8_t *at, uint16_t bucket, struct bytes key)
 {
     ASSERT(key.size + 2 <= LOCAL_KEY_MAX);
-    store_u16_be(at, bucket);
-    if (key.size > 0) memcpy(at + 2, key.at, key.size);
-    return bytes_of(at, key.size + 2);
+    return effect_stored_key(at, bucket, key);
 }
 
 struct node_position local_behind(const struct leaderless *leaderless, uint16_t bucket)
