@@ -242,6 +242,11 @@ static double overfill(const struct engine *engine)
     return fill - checkpoint_progress(&engine->checkpoint) - THROTTLE_SLACK_PERCENT / 100.0;
 }
 
+bool engine_is_behind(const struct engine *engine)
+{
+    return engine->sealed.memtable != NULL && overfill(engine) > -THROTTLE_SLACK_PERCENT / 100.0;
+}
+
 static void maintain(struct engine *engine)
 {
     if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);

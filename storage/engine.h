@@ -106,6 +106,8 @@ enum err engine_admit(struct engine *engine, size_t size) MUST_CHECK;
 enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
 /* Writes have got ERR_AGAIN for ten seconds without a break. */
 bool engine_is_stuck(const struct engine *engine);
+/* The memtable fills faster than the running checkpoint proceeds. Writers are slowed only later. */
+bool engine_is_behind(const struct engine *engine);
 /* Writes are refused for want of disk space, or a small one would be if it came. It ends by itself when there is room;
  * if only large ones lack it, also some seconds after the last of them. */
 bool engine_is_full(struct engine *engine);

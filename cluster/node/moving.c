@@ -241,7 +241,12 @@ static void adapt(struct node *node, const struct node_move *moves, uint32_t cou
 bool node_move_may_send(const struct node *node)
 {
     const struct moves *moves = &node->host.catchup.moves;
-    return !moves->settings.paused && pace_may_send(&moves->pace, node->host.now_ns);
+    /* copies go through the memtable, whose room is for clients first */
+    PEER_EACH (node, peer) {
+        if ((load_of(node, peer->number).troubles & NODE_BEHIND) != 0) return false;
+    }
+    return !moves->settings.paused && pace_may_send(&moves->pace, node->host.now_ns) &&
+        !engine_is_behind(node->host.engine) && !node_holds_writes(node, 0);
 }
 
 void node_move_sent(struct node *node, uint64_t bytes)

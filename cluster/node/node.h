@@ -342,6 +342,7 @@ enum {
     NODE_TLS_UNTIMELY = 8, /* shifted left by an enum tls_part: that part is not valid now */
     NODE_BROKEN = 64, /* the scrub has found a broken collection */
     NODE_SATURATED = 128, /* its event loop needs most of a core */
+    NODE_BEHIND = 256, /* engine_is_behind() */
     NODE_CROSSSLOT = 1 << 16, /* times a bucket's id plus 1: it refuses commands of that bucket */
 };
 enum { NODE_TLS_PARTS = 3 };

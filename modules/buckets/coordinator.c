@@ -11,8 +11,7 @@
  * nothing that must survive: the next leader of range 0 reads the step from the bucket's record, and asks again. */
 
 enum {
-    CLOSED_MS =
-        250, /* a closing that takes longer is ended, and the next one gets twice the time */
+    CLOSED_MS = 200, /* a longer closing is ended, and the next one gets twice the time */
     PAUSE_MS = 20, /* after a failure; before a new attempt it doubles up to: */
     PAUSE_MAX_MS = 2000,
     PROGRESS_MS = 1000,
@@ -24,8 +23,7 @@ struct coordinator {
     uint16_t bucket;
     uint32_t attempt, closing; /* the phase that the ranges are asked about */
     struct scatter scatter;
-    uint64_t closed_ns,
-        pause_ns; /* how long the next closing may last, and the next restart waits */
+    uint64_t closed_ns, pause_ns; /* the limit of the next closing; the wait of the next restart */
     uint64_t reopen_at_ns, ask_at_ns, progress_at_ns;
     /* What the ranges have answered: */
     enum range_state worst;

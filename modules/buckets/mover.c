@@ -272,6 +272,7 @@ struct reading {
     uint16_t bucket;
     struct bytes prefix;
     size_t stop_at; /* of round_bytes */
+    bool is_late; /* the turn's time is used up; on cold data each page is a read from disk */
     bool ended; /* a key without the prefix was met */
 };
 
@@ -291,7 +292,8 @@ static bool take_record(void *ctx, struct bytes key, const struct value *value)
     }
     if (reading->bucket != ONCE_BUCKET && mover->pass == PASS_KEYS)
         mover->copied += regroup_weight(key, value);
-    return mover->round_bytes < reading->stop_at;
+    reading->is_late = mover->pass != PASS_DONE && !op_in_time(mover->host);
+    return mover->round_bytes < reading->stop_at && !reading->is_late;
 }
 
 /* Returns whether the bucket, or its keys with the prefix, have ended. */
@@ -344,16 +346,17 @@ static size_t bytes_in_flight(const struct op_host *host)
     return bytes;
 }
 
-/* Commands wait for a gather with a limit, and for the end of any other, so these do not go at the pace of moves. */
-static void read_slice(struct mover *mover)
+/* Commands wait for a gather with a limit, and for the end of any other, so these do not go at the pace of moves.
+ * Returns whether the round should go on in the next turn. */
+static bool read_slice(struct mover *mover)
 {
     struct op_host *host = mover->host;
     struct node *node = host->node;
     bool is_bulk = mover->pass != PASS_DONE;
     bool is_paced = is_bulk && node_bucket_settings(node, mover->bucket)->layout.limit == 0;
-    if ((is_paced && (!node_move_may_send(node) || node_holds_writes(node, 0))) ||
+    if ((is_paced && !node_move_may_send(node)) ||
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
-        return;
+        return false;
     size_t before = mover->round_bytes;
     struct reading reading = {.mover = mover, .stop_at = before + mover->slice};
     bool goes_on = true;
@@ -364,6 +367,7 @@ static void read_slice(struct mover *mover)
     /* sources that take turns fill the target's B-tree from left to right */
     list_remove(&mover->link);
     list_append(movers_of(host), &mover->link);
+    return reading.is_late && mover->round_bytes < mover->slice;
 }
 
 /* ---- sending ---- */
@@ -406,7 +410,7 @@ static void run_round(struct mover *mover)
     /* a later leader must find that the range has entered, before any target has a batch of this term */
     if (node_applied(mover->host->node, mover->range) < mover->next - 1) return;
     follow_log(mover);
-    if (!mover->is_behind && has_more_to_read(mover)) read_slice(mover);
+    if (!mover->is_behind && has_more_to_read(mover) && read_slice(mover)) return;
     mover->round_completes = !has_more_to_read(mover);
     for (uint16_t i = 0; i < mover->target_count && mover->failure == RANGE_BUSY; i++) {
         if (mover->targets[i].body.size > 0) send(mover, &mover->targets[i]);

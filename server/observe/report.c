@@ -80,6 +80,7 @@ static uint32_t troubles_of(struct server *server, const struct engine_stats *en
         troubles |= NODE_DAMAGED;
     if (engine->broken > 0) troubles |= NODE_BROKEN;
     if (survey_stalled_ms(server->node) > NODE_DEADLINE_MS) troubles |= NODE_STALLED;
+    if (engine_is_behind(node_engine(server->node))) troubles |= NODE_BEHIND;
     if (server->report.loop_share > 0.8) troubles |= NODE_SATURATED;
     uint16_t bucket;
     uint64_t refused_ns = auto_gather_last_refusal(&server->op, &bucket);

@@ -652,6 +652,16 @@ enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads
     return ERR_GAP;
 }
 
+void node_keep_past(struct node *node, uint16_t range, uint64_t index)
+{
+    (void)node, (void)range, (void)index;
+}
+
+void node_hold_writes(struct node *node, uint16_t range, uint64_t progress_ns)
+{
+    (void)node, (void)range, (void)progress_ns;
+}
+
 uint64_t node_await_entry(struct node *node, uint16_t range)
 {
     (void)node;
