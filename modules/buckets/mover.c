@@ -177,8 +177,7 @@ static void adopt(struct mover *mover, const uint8_t *id, uint16_t slot)
     mover->adopted.at[mover->adopted.count++] = adopted;
 }
 
-/* The chore for a hash's expiring fields goes along with the key, because its deletion does not name the key. If the
- * source only postpones the chore, the target's copy is due too early, and then postpones itself. */
+/* The chore for a hash's expiring fields goes along with the key, because its deletion does not name the key. */
 static void add_field_expiry(struct mover *mover, struct bytes key, uint16_t slot)
 {
     struct node *node = mover->host->node;
@@ -206,8 +205,11 @@ static void add_key(struct mover *mover, const struct effect *effect, bool may_h
         add_field_expiry(mover, effect->key, slot);
 }
 
+/* A restore puts the chore for a hash's expiring fields without writing the key. The chore's value is that key. */
 static void add_part_or_chore(struct mover *mover, const struct effect *effect)
 {
+    if (effect->key.size == FIELD_EXPIRY_KEY_SIZE && effect->kind == EFFECT_PUT)
+        add_field_expiry(mover, effect->value, slot_for(mover, effect->value));
     if (effect->key.size <= VALUE_ID_SIZE) return;
     const struct adopted *adopted = find_adopted(mover, effect->key.at);
     uint8_t *key = adopted != NULL ? add_at(mover, adopted->slot, effect) : NULL;
