@@ -112,6 +112,8 @@ static bool clean_up(struct node *node, uint16_t range, uint16_t bucket)
 {
     if (node_admit_removal(node, CLEANUP_ROOM) != OK) return false;
     bool room = true;
+    /* a dropped bucket no longer knows which set is the incomplete copy, so both go before the record */
+    if (node_bucket_name(node, bucket) == NULL) buckets_sweep(node);
     node_txn_begin(node);
     for (uint32_t source = 0; source <= node->config.ranges && room; source++) {
         uint8_t at[4];
