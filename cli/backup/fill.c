@@ -334,7 +334,7 @@ static enum err send_entries(void *ctx, struct bytes raw)
  * another mode is refused. */
 static bool find_buckets(struct fill_run *run, bool make)
 {
-    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+    for (uint32_t id = NODE_BUCKETS_NUMBERED; id < NODE_BUCKETS_MAX; id++) {
         struct source_bucket *bucket = &run->source.buckets[id];
         const struct bucket_settings *settings = &bucket->settings;
         uint64_t there;
@@ -354,18 +354,20 @@ static bool find_buckets(struct fill_run *run, bool make)
 static bool set_layouts(struct fill_run *run, bool last)
 {
     for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
-        const struct bucket_settings *settings = &run->source.buckets[id].settings;
-        char number[12], place[16] = "";
-        snprintf(number, sizeof number, "%u", id);
-        const char *name = id < NODE_BUCKETS_NUMBERED ? number : run->source.buckets[id].name;
+        struct source_bucket *bucket = &run->source.buckets[id];
+        const struct bucket_settings *settings = &bucket->settings;
+        const char *name = bucket->name;
+        char place[16] = "";
         bool is_auto = settings->layout.wish == LAYOUT_AUTO;
-        uint16_t slot = name == number ? SHARED_SLOT : map_slot(bytes_of_text(name));
+        uint16_t slot = id < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : map_slot(bytes_of_text(name));
         if (!last && (settings->together || (is_auto && bucket_set_has(&run->source.marked, id))))
             snprintf(place, sizeof place, "&slot=%u", settings->together ? settings->slot : slot);
-        if (name[0] == '\0' || settings->mode != BUCKET_LEADER || (is_auto && place[0] == '\0') ||
-            ask_step(run, NULL, "step=layout&bucket=%s&layout=%s%s", name,
-                layout_wish_name(settings->layout.wish), place))
+        if (name[0] == '\0' || settings->mode != BUCKET_LEADER || (is_auto && place[0] == '\0'))
             continue;
+        bool is_set = ask_step(run, NULL, "step=layout&bucket=%s&layout=%s%s", name,
+            layout_wish_name(settings->layout.wish), place);
+        bucket->is_gathered = is_set && settings->together;
+        if (is_set) continue;
         /* older versions know only TOGETHER */
         if (strcmp(run->code, "bad_query") != 0 ||
             (!last && settings->together && !ask_step(run, NULL, "step=together&bucket=%s", name)))
@@ -382,14 +384,11 @@ static bool set_quotas(struct fill_run *run, bool lift)
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         const struct source_bucket *bucket = &run->source.buckets[id];
         const struct bucket_quota *quota = &bucket->quota;
-        char number[12];
         if (!quota_is_set(quota)) continue;
         if (lift) quota = &none;
-        snprintf(number, sizeof number, "%u", id);
         if (!ask_step(run, NULL, "step=quota&bucket=%s&max_keys=%lld&max_bytes=%lld&eviction=%s",
-                id < NODE_BUCKETS_NUMBERED ? number : bucket->name,
-                (long long)quota->most.of[QUOTA_KEYS], (long long)quota->most.of[QUOTA_BYTES],
-                quota_policy_name(quota->policy)))
+                bucket->name, (long long)quota->most.of[QUOTA_KEYS],
+                (long long)quota->most.of[QUOTA_BYTES], quota_policy_name(quota->policy)))
             return false;
     }
     return true;
@@ -399,10 +398,12 @@ static bool set_quotas(struct fill_run *run, bool lift)
 static bool begin(struct fill_run *run)
 {
     const struct source *source = &run->source;
+    /* in older formats no stream has released entries, claim queues or idempotent ids */
+    bool has_new_streams = source->streams && run->info.format > BACKUP_FORMAT_USERS;
     if (find_buckets(run, false) &&
-        ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s",
+        ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s%s",
             (long long)source->time_ms, (unsigned long long)source_epoch(source),
-            source->collections ? "&collections=yes" : "",
+            source->collections ? "&collections=yes" : "", has_new_streams ? "&streams=yes" : "",
             source->users.size > 0 ? "&users=yes" : ""))
         return find_buckets(run, true) && set_layouts(run, false) && set_quotas(run, true);
     /* what older versions say of parameters that they do not know */
@@ -521,6 +522,8 @@ static int fill_through_node(struct fill_run *run, struct operator_input *input)
     run->login = operator_login(input);
     run->source.ranges = info->ranges;
     run->source.time_ms = info->time_ms;
+    for (uint32_t id = 0; id < NODE_BUCKETS_NUMBERED; id++)
+        snprintf(run->source.buckets[id].name, sizeof run->source.buckets->name, "%u", id);
     snprintf(run->id, sizeof run->id, "%s%08x%08llx", info->cluster_id, info->checksum,
         (unsigned long long)info->end_lsn);
     return fill(run);

@@ -208,9 +208,20 @@ static enum err add_slotted(
     return err;
 }
 
+static bool is_type(uint16_t bucket, uint8_t flags)
+{
+    if (!type_is_collection(value_type(flags)))
+        return flags == TYPE_STRING || (flags == TYPE_RECORD && bucket < NODE_BUCKETS_MAX);
+    return bucket < NODE_BUCKETS_MAX || bucket >= NODE_CHORE_BUCKETS;
+}
+
 enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value)
 {
     const struct node *node = fill->request.host->node;
+    bool was_gathered = bucket >= FILL_GATHERED;
+    bucket %= FILL_GATHERED;
+    if (!fill_takes(bucket) || !is_type(bucket, value->flags)) return ERR_CORRUPT;
+    uint16_t owner = bucket % NODE_BUCKETS_MAX;
     uint16_t range = node_range_of(node, bucket, key);
     char number[24];
     struct value shown = *value;
@@ -222,7 +233,9 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     bool slotted = node_is_of_collections(bucket),
          typed = fill_is_of_collections(bucket, value->flags);
     if (bucket >= NODE_BUCKETS_MAX && !slotted) return add(fill, range, bucket, key, value);
-    if (node_bucket_name(node, bucket % NODE_BUCKETS_MAX) == NULL) return ERR_AGAIN;
+    if (node_bucket_name(node, owner) == NULL) return ERR_AGAIN;
+    if (was_gathered && node_bucket_range(node, owner) == 0)
+        return node_bucket_settings(node, owner)->layout.attempt != 0 ? ERR_BUSY : ERR_CLOSED;
     if (typed && node_level(node) < LEVEL_COLLECTIONS) return ERR_UNSUPPORTED;
     fill->found.keys += !slotted;
     if (slotted || (value->flags & VALUE_LARGE) != 0) return add_slotted(fill, bucket, key, value);
@@ -347,7 +360,7 @@ static const char *judge(struct fill *fill)
     /* whatever was there was cleared, or a part of it */
     if (!fill->keys) fill->done = 0;
     if (fill->forgotten) fill->done = 0;
-    if (fill->request.collections && node_level(fill->request.host->node) < LEVEL_COLLECTIONS)
+    if (node_level(fill->request.host->node) < fill->request.level)
         return "the backup has what older versions cannot store, and some nodes run one: upgrade "
                "them first";
     if (fill->foreign) return FILL_HOLDS_KEYS;

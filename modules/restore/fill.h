@@ -22,6 +22,9 @@ enum fill_step {
 };
 
 enum { FILL_ID_MAX = 64 };
+/* Is added to the bucket of an entry that was gathered in the backup. Its parts and chores have the bucket's slot, and
+ * do not name their key, so a spread bucket cannot take them. */
+enum { FILL_GATHERED = 1 << 15 };
 
 /* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what
  * became of others; libraries of functions, but not scripts, which programs load again when they are told to; and
@@ -60,7 +63,7 @@ struct fill_request {
     /* Of FILL_BEGIN, each may be 0: time and highest epoch of that cluster, which this one goes on from. */
     int64_t time_ms;
     uint64_t epoch;
-    bool collections; /* what is to come needs LEVEL_COLLECTIONS */
+    uint32_t level; /* that the entries to come need */
     /* failure NULL: the step is done, and committed. */
     void (*answered)(
         void *ctx, const struct answer_failure *failure, const struct fill_answer *answer);
@@ -73,12 +76,15 @@ struct fill *fill_new(const struct fill_request *request);
  * whatever mode the bucket has here. Collections get the slot of a bucket that is
  * together here. ERR_MISMATCH: it is a collection that this bucket cannot have; ERR_AGAIN: the bucket is
  * not known here yet; ERR_UNSUPPORTED: the key is too long for the bucket, or for the cluster's level;
+ * ERR_BUSY: the entry needs a gathered bucket, and its gather has not ended; ERR_CLOSED: likewise, and none runs;
  * ERR_TOO_LARGE, ERR_CORRUPT, ERR_NOMEM. */
 enum err fill_add(
     struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value) MUST_CHECK;
 /* Once. answered() comes later, never from within. ERR_NOT_FOUND: there are no entries and there is nothing to do.
  * ERR_NOMEM. */
 enum err fill_start(struct fill *fill, enum fill_step step) MUST_CHECK;
+/* For messages; never NULL. */
+const char *fill_bucket_name(const struct node *node, uint16_t bucket);
 /* Memory that it takes. */
 size_t fill_bytes(const struct fill *fill);
 /* Also while it runs. NULL is fine. */

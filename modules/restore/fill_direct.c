@@ -5,6 +5,7 @@
 #include "exec/call/rpc.h"
 #include "modules/directory/own.h"
 #include "modules/leaderless/leaderless.h"
+#include "modules/restore/fill.h"
 #include "modules/restore/fill_internal.h"
 #include "resp/reply.h"
 

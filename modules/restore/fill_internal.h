@@ -27,8 +27,6 @@ struct fill_found {
     uint64_t wrong; /* entries that are missing or different */
     char first[160]; /* one of them, for people */
 };
-/* For people; never NULL. */
-const char *fill_bucket_name(const struct node *node, uint16_t bucket);
 /* Counts an entry that is not here as it was put. */
 void fill_note(struct fill_found *found, uint16_t bucket, struct bytes key, enum fill_fate fate);
 

@@ -314,7 +314,7 @@ static enum taken take_entries(struct filling *filling, struct codec_reader *rea
 }
 
 /* False: this node has not heard of some bucket yet, and would not know whose keys may have moved. Or the sender has
- * not heard of a regrouping, and has given collections the wrong slots. */
+ * not heard of a regrouping, and has given collections the wrong slots, or stored replies the wrong ranges. */
 static bool knows_buckets(const struct filling *filling, struct codec_reader reader)
 {
     struct forward_entry entry;
@@ -322,6 +322,7 @@ static bool knows_buckets(const struct filling *filling, struct codec_reader rea
         uint16_t bucket = codec_get_u16(&reader);
         forward_get_entry(&reader, &entry);
         if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
+        if (bucket == ONCE_BUCKET) bucket = NODE_ALL_BUCKETS;
         if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
         filling->execution->moved =
             filling->execution->layouts < node_bucket_switched(filling->host->node, bucket);
@@ -482,14 +483,17 @@ static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
         fill_forget(host, range);
 }
 
-/* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. It
- * sets the layouts while the buckets are still empty. */
+/* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. A
+ * spread also waits for other keys, because it would make the restore fail (FILL_GATHERED). */
 static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     uint8_t at[KEY_SIZE_MAX];
     struct bytes key = record_key(host, range, at);
     struct value value;
-    if (!op_has_data(host->node, range, bucket)) return true;
+    bool spreads = node_bucket_settings(host->node, bucket)->layout.to_slot == SLOT_SPREAD;
+    if (spreads ? !op_has_data(host->node, range, bucket)
+                : node_count(host->node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) == 0)
+        return true;
     enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, key, &value);
     return err == ERR_NOT_FOUND || (err == OK && !fill_is_unfinished(key, value.bytes));
 }

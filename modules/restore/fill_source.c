@@ -111,6 +111,8 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     if (fill_is_of_collections(bucket, entry->value.flags) || bucket == LIBRARY_BUCKET ||
         user_key(entry).size > KEY_SIZE_SHORT)
         source->collections = true;
+    if (bucket < NODE_BUCKETS_MAX && value_type(entry->value.flags) == TYPE_STREAM)
+        source->streams = true;
     if (bucket >= NODE_VERTEX_BUCKETS && bucket < NODE_HOME_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }
@@ -203,6 +205,7 @@ enum err source_take(const struct source *source, enum source_part part, struct 
     uint32_t generation =
         entry->value.flags == TYPE_RECORD ? UINT32_MAX : source->generations[entry->range];
     if (!exists(source, owner, generation)) return ERR_NOT_FOUND;
+    if (source->buckets[owner].is_gathered) bucket += FILL_GATHERED;
     set_key(entry, (uint16_t)(bucket - owner + number_there(source, owner)), key, room);
     return OK;
 }

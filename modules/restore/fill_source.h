@@ -24,6 +24,7 @@ struct source_bucket {
     struct bucket_quota quota;
     uint32_t generation; /* of numbers, in which it got this one: node_bucket_state() */
     uint16_t there; /* its number in the other cluster: to be filled in */
+    bool is_gathered; /* likewise: its entries get FILL_GATHERED */
 };
 
 /* How far one range has taken what another sent. */
@@ -40,6 +41,7 @@ struct source {
     struct bucket_set marked; /* that a single node would gather before it grows */
     uint64_t fence, lead; /* the highest of any key, and of any range */
     bool collections; /* it has something that needs LEVEL_COLLECTIONS */
+    bool streams;
     struct buffer users; /* as users_restore() takes them */
     uint64_t parts[SOURCE_PARTS]; /* entries of each */
     ARRAY(struct source_lane) lanes;

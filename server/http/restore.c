@@ -12,11 +12,11 @@
  *     POST /restore/ID?bucket=NAME[&kind=N][&make=no]      {"bucket":N}: its number here, made if there is none, or
  *                                             65535; `kind` has a byte each for mode, policy and tree, the first one
  *                                             lowest: 409 if the bucket has others
- *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes]    {"done":N}: where to go on; the cluster's
- *                                             time and epochs go on from there
- *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER
+ *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes][&streams=yes]    {"done":N}: where to go on;
+ *                                             the cluster's time and epochs go on from there
+ *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER; 503 until it is gathered
  *     POST /restore/ID?step=layout&bucket=NAME&layout=LAYOUT[&slot=N]      likewise; with a slot the layout is AUTO,
- *                                             and the empty bucket is gathered there. 503 until it is
+ *                                             and the empty bucket is gathered there
  *     POST /restore/ID?step=quota&bucket=NAME&max_keys=N&max_bytes=N&eviction=POLICY      likewise, for its quota
  *     PUT  /restore/ID?done=N[&ranges=N]      entries, as blocks of a backup have them, of a cluster with so many
  *                                             ranges
@@ -48,6 +48,7 @@ enum {
     AT_USERS,
     AT_LAYOUT,
     AT_SLOT,
+    AT_STREAMS,
     PARAMETERS
 };
 
@@ -148,13 +149,17 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
 
 static void on_layout(struct bucket_op *op, const struct answer_failure *failure)
 {
-    const struct node *node = op->waiter.host->node;
-    struct answer_failure slow =
-        answer_failure_of(ANSWER_AGAIN, "a bucket is still being gathered; are moves paused?");
-    if (failure == NULL && op->bucket != BUCKET_ABSENT &&
-        node_bucket_range(node, op->bucket) == 0 && bucket_final_range(node, op->bucket) != 0)
-        failure = &slow;
     finish_step(request_of_client(op->waiter.client), failure, "together", 1);
+}
+
+/* The programs that send this step do not set FILL_GATHERED. */
+static void on_together(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct answer_failure slow =
+        answer_failure_of(ANSWER_AGAIN, "a bucket is not gathered yet; are moves paused?");
+    bool is_spread =
+        op->bucket != BUCKET_ABSENT && node_bucket_range(op->waiter.host->node, op->bucket) == 0;
+    on_layout(op, failure == NULL && is_spread ? &slow : failure);
 }
 
 static void on_quota_set(struct bucket_op *op, const struct answer_failure *failure)
@@ -170,7 +175,8 @@ static void set_layout(struct request *request, const struct parameter *paramete
     enum layout_wish wish = LAYOUT_TOGETHER;
     uint64_t slot = SLOT_SPREAD;
     uint16_t id;
-    if (parameter_is(&parameters[AT_STEP], "layout") &&
+    bool is_layout = parameter_is(&parameters[AT_STEP], "layout");
+    if (is_layout &&
         (node_level(node) < LEVEL_REGROUP ||
             !layout_wish_named(parameter_value(&parameters[AT_LAYOUT]), &wish) ||
             !parameter_number(&parameters[AT_SLOT], 0, MAP_SLOTS - 1, &slot)))
@@ -178,8 +184,9 @@ static void set_layout(struct request *request, const struct parameter *paramete
     else if (node_bucket_find(node, name, &id) == ERR_INVALID)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
     else
-        request_await_bucket(
-            request, bucket_place(request_client(request), name, wish, (uint16_t)slot, on_layout));
+        request_await_bucket(request,
+            bucket_place(request_client(request), name, wish, (uint16_t)slot,
+                is_layout ? on_layout : on_together));
 }
 
 static void set_quota(struct request *request, const struct parameter *parameters)
@@ -198,55 +205,56 @@ static void set_quota(struct request *request, const struct parameter *parameter
             request_client(request), parameter_value(&parameters[AT_BUCKET]), &wish, on_quota_set));
 }
 
-static bool is_type(uint16_t bucket, uint8_t flags)
-{
-    if (!type_is_collection(value_type(flags)))
-        return flags == TYPE_STRING || (flags == TYPE_RECORD && bucket < NODE_BUCKETS_MAX);
-    return bucket < NODE_BUCKETS_MAX || bucket >= NODE_CHORE_BUCKETS;
-}
-
-/* The body as entries; ERR_CORRUPT: it is not that. */
-static enum err add_entries(struct request *request)
+/* The body as entries; ERR_CORRUPT: it is not that. *bucket_out: of the last one. */
+static enum err add_entries(struct request *request, uint64_t *bucket_out)
 {
     struct bytes rest = buffer_view(&request->body);
-    for (;;) {
-        struct backup_entry entry;
-        enum err err = backup_entry_next(&rest, UINT16_MAX, &entry);
-        if (err == ERR_NOT_FOUND) return OK;
-        TRY(err);
-        uint16_t bucket = load_u16_be(entry.key.at);
-        if (!fill_takes(bucket) || !is_type(bucket, entry.value.flags)) return ERR_CORRUPT;
-        struct bytes key = bytes_of(entry.key.at + 2, entry.key.size - 2);
-        TRY(fill_add(request->operation.fill, bucket, key, &entry.value));
+    struct backup_entry entry;
+    enum err err;
+    while ((err = backup_entry_next(&rest, UINT16_MAX, &entry)) == OK) {
+        *bucket_out = load_u16_be(entry.key.at);
+        TRY(fill_add(request->operation.fill, (uint16_t)*bucket_out, bytes_skip(entry.key, 2),
+            &entry.value));
     }
+    return err == ERR_NOT_FOUND ? OK : err;
 }
 
 /* The body as the value of the key that the parameters name. */
-static enum err add_value(struct request *request, const struct parameter *parameters)
+static enum err add_value(
+    struct request *request, const struct parameter *parameters, uint64_t *bucket_out)
 {
-    uint64_t bucket, expires_ms = 0, type = TYPE_STRING;
+    uint64_t expires_ms = 0, type = TYPE_STRING;
     struct bytes key = parameter_value(&parameters[AT_KEY]);
     if (key.size > KEY_SIZE_MAX || !parameters[AT_BUCKET].found ||
-        !bytes_decimal(parameter_value(&parameters[AT_BUCKET]), UINT16_MAX, &bucket) ||
-        !fill_takes((uint16_t)bucket) ||
+        !bytes_decimal(parameter_value(&parameters[AT_BUCKET]), UINT16_MAX, bucket_out) ||
         !parameter_number(&parameters[AT_EXPIRES], 0, INT64_MAX, &expires_ms) ||
-        !parameter_number(&parameters[AT_TYPE], 0, UINT8_MAX, &type) ||
-        !is_type((uint16_t)bucket, (uint8_t)type))
+        !parameter_number(&parameters[AT_TYPE], 0, UINT8_MAX, &type))
         return ERR_CORRUPT;
     struct value value = {.bytes = buffer_view(&request->body),
         .expires_ms = (int64_t)expires_ms,
         .flags = (uint8_t)type};
-    return fill_add(request->operation.fill, (uint16_t)bucket, key, &value);
+    return fill_add(request->operation.fill, (uint16_t)*bucket_out, key, &value);
+}
+
+static void refuse_ungathered(struct request *request, uint16_t bucket, bool is_gathering)
+{
+    snprintf(request->message, sizeof request->message,
+        "bucket %s is spread here, but gathered in the backup: %s",
+        fill_bucket_name(request->http->server->node, bucket % NODE_BUCKETS_MAX),
+        is_gathering ? "its gather has not ended (if it has large collections, flush it)"
+                     : "somebody has spread it, or a disk is full");
+    request_fail(request, is_gathering ? 503 : 409, is_gathering ? "unavailable" : "refused",
+        request->message);
 }
 
 static void start(struct request *request, enum fill_step step, const struct parameter *parameters)
 {
     struct fill_request wanted = {.host = &request->http->server->op,
         .id = bytes_of(request->key, request->key_size),
-        .collections = parameters[AT_COLLECTIONS].found,
+        .level = parameters[AT_COLLECTIONS].found ? LEVEL_COLLECTIONS : 0,
         .answered = on_filled,
         .ctx = request};
-    uint64_t time_ms = 0, ranges = 0;
+    uint64_t time_ms = 0, ranges = 0, bucket = 0;
     if (!parameter_number(&parameters[AT_DONE], 0, INT64_MAX, &wanted.done) ||
         !parameter_number(&parameters[AT_TIME], 0, INT64_MAX, &time_ms) ||
         !parameter_number(&parameters[AT_EPOCH], 0, (UINT64_C(1) << 53) - 1, &wanted.epoch) ||
@@ -255,13 +263,15 @@ static void start(struct request *request, enum fill_step step, const struct par
         bad_query(request);
         return;
     }
+    if (parameters[AT_STREAMS].found) wanted.level = LEVEL_STREAM_CLAIMS;
     wanted.time_ms = (int64_t)time_ms;
     wanted.ranges = (uint32_t)ranges;
     request->compares = step == FILL_CHECK;
     request->operation.fill = fill_new(&wanted);
     enum err err = request->operation.fill == NULL ? ERR_NOMEM : OK;
     if (err == OK && (step == FILL_PUT || step == FILL_CHECK))
-        err = parameters[AT_KEY].found ? add_value(request, parameters) : add_entries(request);
+        err = parameters[AT_KEY].found ? add_value(request, parameters, &bucket)
+                                       : add_entries(request, &bucket);
     buffer_deinit(&request->body);
     if (err == OK) err = fill_start(request->operation.fill, step);
     request_count_bytes(request);
@@ -280,6 +290,8 @@ static void start(struct request *request, enum fill_step step, const struct par
     else if (err == ERR_AGAIN)
         request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");
+    else if (err == ERR_BUSY || err == ERR_CLOSED)
+        refuse_ungathered(request, (uint16_t)bucket, err == ERR_BUSY);
     else if (err != ERR_NOT_FOUND)
         request->outcome = outcome_err(err);
     else if (request->compares)
@@ -328,7 +340,7 @@ void request_run_restore(struct request *request)
         {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
         {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"},
         {.name = "max_keys"}, {.name = "max_bytes"}, {.name = "eviction"}, {.name = "users"},
-        {.name = "layout"}, {.name = "slot"}};
+        {.name = "layout"}, {.name = "slot"}, {.name = "streams"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];

@@ -57,7 +57,7 @@ enum err backup_check_take(struct backup_check *check, struct bytes bytes) MUST_
 struct backup_info {
     char cluster_id[33];
     char name[64];
-    uint32_t ranges;
+    uint32_t format, ranges;
     uint32_t nodes; /* that it came from */
     uint64_t end_lsn; /* of the log of the node that was asked */
     int64_t wall_ms; /* when it was begun */

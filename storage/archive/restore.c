@@ -380,6 +380,7 @@ static uint32_t count_nodes(const struct reader *reader)
 static void fill_info(const struct reader *reader, struct backup_info *info_out)
 {
     *info_out = (struct backup_info){
+        .format = reader->header.format,
         .ranges = reader->header.ranges,
         .end_lsn = reader->header.lsn,
         .wall_ms = reader->header.wall_ms,

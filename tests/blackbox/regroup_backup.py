@@ -1,14 +1,20 @@
 #!/usr/bin/env python3
 """Backups, restores, `verify` and the scrub take the live keys of a bucket and not its staging area, at any step of a
-regrouping. A restore carries the layouts over."""
+regrouping. A restore carries the layouts over.
 
+With OLDER=/opt/duramen-0.7.0/duramen, test_older_programs_get_no_newer_streams restores into that release."""
+
+import http.server
 import json
 import os
+import threading
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from cluster import Cluster, check, eventually, key_of_range, main, temp_folder
-from lib import Client, Node, run
+from lib import Client, Node, Result, run
 
 ARGS = ["--ranges", "4"]
 FAR = 4102444800000
@@ -118,14 +124,14 @@ def test_after_a_regrouping() -> None:
             check_restores(back_up(node), contents(client), (wish.lower(), together))
 
 
-def stop_half_way(node: Node, wish: str) -> None:
+def stop_half_way(node: Node, wish: str, bucket: object = 0) -> None:
     """Leaves headers in the staging area whose pages have not all come."""
     before = verified(back_up(node))["entries"]
     succeed("move", "limit", "64KiB", "--node", node.http_address)
-    node.client().must("BUCKET", "SET", 0, wish)
+    node.client().must("BUCKET", "SET", bucket, wish)
     eventually(lambda: verified(back_up(node))["entries"] > before + 50, what="the first copies")
     succeed("move", "pause", "--node", node.http_address)
-    check(info(node.client())["regrouping"] == 1)
+    check(info(node.client(), bucket)["regrouping"] == 1)
 
 
 def test_during_a_regrouping() -> None:
@@ -212,14 +218,120 @@ def test_a_regrouping_waits_for_the_restore_of_its_bucket() -> None:
 
         check(step("POST", "step=begin") == 200)
         check(step("PUT", "done=0&bucket=0&key=k", b"v") == 200)
+        check(step("PUT", "done=0&bucket=2&key=k", b"v") == 200)
+        check(step("PUT", "done=0&bucket=2048&key=" + "%01" * 24, b"a page") == 200)
         for query in ("layout=auto", "bucket=1", "bucket=1&layout=near", "bucket=1&layout=auto&slot=16384"):
             check(step("POST", f"step=layout&{query}") == 400, query)
-        set_layout(client, "TOGETHER", 1)
+        set_layout(client, "TOGETHER", 2)
+        client.must("BUCKET", "SET", 2, "SPREAD")
         client.must("BUCKET", "SET", 0, "TOGETHER")
         time.sleep(0.3)
-        check(info(client)["regrouping"] == 1)
+        check(info(client)["regrouping"] == info(client, 2)["regrouping"] == 1)
         check(step("POST", "step=end&done=1") == 200)
         check(layout(client) == ("together", True) and client.must("GET", "k") == b"v")
+        check(layout(client, 2) == ("spread", False))
+
+
+def restore_with(file: str, target: Node, before: Callable[[str, str], None]) -> Result:
+    """Calls before() with the method and path of each request, which it then passes on."""
+    lock = threading.Lock()
+
+    class Relay(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def relay(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            with lock:
+                before(self.command, self.path)
+                status, _, answer = target.http(self.command, self.path, body)
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(answer)))
+            self.end_headers()
+            self.wfile.write(answer)
+
+        do_GET = do_PUT = do_POST = relay
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
+        done: Result = run("restore", "--in", file, "--node", f"127.0.0.1:{proxy.server_port}")
+        proxy.shutdown()
+    return done
+
+
+def test_a_bucket_that_is_spread_before_its_keys_come() -> None:
+    with Node(args=ARGS) as source, Node(args=ARGS) as target:
+        fill(source.client())
+        set_layout(source.client(), "TOGETHER")
+        file, client = back_up(source), target.client()
+
+        def spread(method: str, _: str) -> None:
+            if method == "PUT":
+                set_layout(client, "SPREAD")
+
+        done = restore_with(file, target, spread)
+        check(done.code == 1 and "bucket 0 is spread here" in done.err and "run the same command again" in done.err, done)
+        client.must("SET", "early", 1)
+        succeed("restore", "--in", file, "--node", target.http_address)
+        check(layout(client) == ("together", True) and contents(client) == {**contents(source.client()), b"early": b"1"})
+        verified(back_up(target))
+
+
+def test_a_gather_that_begins_during_a_restore_takes_all_along() -> None:
+    with Node(args=ARGS) as source, Node(args=ARGS) as target:
+        fill(source.client())
+        file, client = back_up(source), target.client()
+
+        def gather(_: str, path: str) -> None:
+            if "check=yes" in path:
+                client.must("BUCKET", "SET", 0, "TOGETHER")
+            time.sleep(0.1)  # for the copy to catch up
+
+        check(restore_with(file, target, gather).code == 0)
+        check(layout(client) == ("together", True) and contents(client) == contents(source.client()))
+        check(metric(target, "collection_chores") == metric(source, "collection_chores") == 4, "the expiry of fields is lost")
+
+
+def test_a_bucket_that_is_dropped_half_way_leaves_no_damage() -> None:
+    with Node(args=ARGS) as node:
+        client = node.client()
+        for _ in range(3):  # the two removals have timers of their own
+            client.must("SELECT", "queue")
+            fill(client, 4000)
+            succeed("move", "limit", "default", "--node", node.http_address)
+            succeed("move", "resume", "--node", node.http_address)
+            set_layout(client, "TOGETHER", "queue")
+            time.sleep(0.2)
+            stop_half_way(node, "SPREAD", "queue")
+            client.must("SELECT", 0)
+            client.must("BUCKET", "DROP", "queue")
+            eventually(lambda: verified(back_up(node))["entries"] < 60, what="the removal of both copies")
+
+
+def test_older_programs_get_no_newer_streams() -> None:
+    if "OLDER" not in os.environ:
+        print("no OLDER program")
+        return
+    with Node(args=ARGS) as node:
+        client = node.client()
+        fill(client)
+        set_layout(client, "TOGETHER")
+        plain, expected = back_up(node), contents(client)
+        client.must("XADD", "stream", "IDMP", "producer", "iid", "*", "f", 1)
+        file = back_up(node)
+    with Cluster(0, ranges=4, settle=False) as cluster:
+        older = cluster.add(start=False)
+        older.program = os.environ["OLDER"]
+        older.start()
+        cluster.add()
+        cluster.settle()
+        for each in cluster:
+            done = run("restore", "--in", file, "--node", each.http_address)
+            check(done.code == 1 and "upgrade" in done.err and each.client().must("DBSIZE") == 0, done)
+        succeed("restore", "--in", plain, "--node", cluster[1].http_address)
+        check(contents(older.client()) == expected)
 
 
 def test_the_marks_of_a_single_node_go_along() -> None:
@@ -288,15 +400,19 @@ def test_a_local_backup_does_not_mix_two_layouts() -> None:
             for node in (cluster[1], cluster[2]):
                 node.freeze()
             done = run("backup", "--local", "--out", file, "--node", cluster[0].http_address)
-            for node in (cluster[1], cluster[2]):
-                node.thaw()
-            cluster.wait_writable(cluster[0])
             check(done.code == 0 or "regrouping" in done.err, done)
+            with ThreadPoolExecutor() as pool:
+                waiting = pool.submit(back_up, cluster[0], "--local")
+                time.sleep(5 if done.code != 0 else 0)
+                for node in (cluster[1], cluster[2]):
+                    node.thaw()
+            for each in [waiting.result(), *[file] * (done.code == 0)]:
+                with Node(data=restored_folder(each)) as restored:
+                    check(contents(restored.client()) == expected)
+            cluster.wait_writable(cluster[0])
             return bool(done.code != 0)
 
         check(any(is_refused() for _ in range(30)), "the old keys go within 0.1 s, so some attempt must come before")
-        with Node(data=restored_folder(back_up(cluster[0], "--local"))) as node:
-            check(contents(node.client()) == expected)
 
 
 main()
