@@ -5,6 +5,7 @@
 
 #include "cluster/node/backup.h"
 #include "exec/dispatch/bucket_request.h"
+#include "modules/buckets/layout.h"
 #include "modules/restore/fill_source.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
@@ -49,6 +50,7 @@ struct talk {
 enum filler_step {
     STEP_BEGIN,
     STEP_BUCKETS,
+    STEP_LAYOUTS,
     STEP_DATA,
     STEP_CHECK,
     STEP_LARGE,
@@ -65,8 +67,11 @@ struct filler {
     struct backup_entry *entries;
     uint32_t count;
     uint32_t place, next; /* in the entries: done up to there; the batch under way ends there */
-    uint16_t bucket; /* the one that is to be made next */
+    uint16_t bucket; /* the one that is to be made or gathered next */
     struct bucket_request request;
+    struct connection *placer; /* the client of `placing` */
+    struct bucket_op *placing;
+    uint64_t placings;
     struct fill *fill;
     bool asks; /* something is under way */
     unsigned machine;
@@ -295,6 +300,10 @@ static void ask_another(struct restore *restore)
     struct filler *filler = &restore->filler;
     fill_free(filler->fill);
     filler->fill = NULL;
+    if (filler->placing != NULL) waiter_end(&filler->placing->waiter);
+    connection_leave(filler->placer);
+    filler->placing = NULL;
+    filler->placer = NULL;
     filler->asks = false;
     filler->machine = (unsigned)prng_below(&restore->prng, restore->cluster->machine_count);
 }
@@ -337,7 +346,7 @@ static void on_filled(
                 restore->cluster, "what was restored is not there: %s", failure->text);
         }
     }
-    bool may = filler->step > STEP_BUCKETS && filler->step < STEP_END;
+    bool may = filler->step >= STEP_DATA && filler->step < STEP_END;
     if (may && prng_chance(&restore->prng, 1, BROKEN_OFF)) filler->step = STEP_BEGIN;
     ask_another(restore);
 }
@@ -359,7 +368,8 @@ static void make_bucket(struct machine *machine, struct filler *filler)
         filler->bucket < NODE_BUCKETS_MAX && filler->source.buckets[filler->bucket].name[0] == '\0')
         filler->bucket++;
     if (filler->bucket == NODE_BUCKETS_MAX) {
-        filler->step = STEP_DATA;
+        filler->bucket = 0;
+        filler->step = STEP_LAYOUTS;
         return;
     }
     const struct source_bucket *bucket = &filler->source.buckets[filler->bucket];
@@ -371,8 +381,33 @@ static void make_bucket(struct machine *machine, struct filler *filler)
     ASSERT(err == OK);
 }
 
-/* False: one of them cannot be taken yet. */
-static bool add_entries(struct filler *filler)
+static void on_placed(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct restore *restore = ((struct connection *)op->waiter.client)->machine->cluster->restore;
+    struct filler *filler = &restore->filler;
+    if (failure == NULL) filler->source.buckets[filler->bucket++].is_gathered = true;
+    ask_another(restore);
+}
+
+static void gather_bucket(struct machine *machine, struct filler *filler)
+{
+    const struct source_bucket *buckets_there = filler->source.buckets;
+    while (filler->bucket < NODE_BUCKETS_MAX && !buckets_there[filler->bucket].settings.together)
+        filler->bucket++;
+    if (filler->bucket == NODE_BUCKETS_MAX) {
+        filler->step = STEP_DATA;
+        return;
+    }
+    const struct source_bucket *bucket = &buckets_there[filler->bucket];
+    sim_cluster_note(machine->cluster, "the restore gathers bucket %s", bucket->name);
+    filler->asks = true;
+    filler->placer = connection_new(machine, (UINT64_C(1) << 41) + 2 * ++filler->placings + 1);
+    filler->placing = bucket_place(&filler->placer->client, bytes_of_text(bucket->name),
+        LAYOUT_AUTO, bucket->settings.slot, on_placed);
+    ASSERT(filler->placing != NULL);
+}
+
+static enum err add_entries(struct filler *filler)
 {
     enum err err = OK;
     uint32_t end = filler->place + BATCH;
@@ -390,7 +425,7 @@ static bool add_entries(struct filler *filler)
             err = OK;
         }
     }
-    return err == OK;
+    return err;
 }
 
 static void take_step(struct machine *machine)
@@ -404,7 +439,8 @@ static void take_step(struct machine *machine)
     struct restore *restore = machine->cluster->restore;
     struct filler *filler = &restore->filler;
     if (filler->step == STEP_BUCKETS) make_bucket(machine, filler);
-    if (filler->asks || filler->step == STEP_BUCKETS) return;
+    if (filler->step == STEP_LAYOUTS) gather_bucket(machine, filler);
+    if (filler->asks) return;
     struct fill_request request = {.host = &machine->op,
         .id = bytes_of_text("simulated"),
         .done = filler->step == STEP_DATA ? filler->place : filler->count,
@@ -417,9 +453,13 @@ static void take_step(struct machine *machine)
     filler->fill = fill_new(&request);
     ASSERT(filler->fill != NULL);
     bool entries = filler->step >= STEP_DATA && filler->step < STEP_END;
-    enum err err =
-        entries && !add_entries(filler) ? ERR_AGAIN : fill_start(filler->fill, steps[filler->step]);
+    enum err err = entries ? add_entries(filler) : OK;
+    if (err == OK) err = fill_start(filler->fill, steps[filler->step]);
     if (err == OK) return;
+    if (err == ERR_CLOSED) {
+        sim_cluster_note(machine->cluster, "the restore is refused, as a bucket was spread");
+        filler->step = STEP_BEGIN;
+    }
     if (err == ERR_NOT_FOUND) go_on(restore, 0); /* none of these entries goes over */
     ask_another(restore);
 }
@@ -614,6 +654,6 @@ void restore_process_ends(struct machine *machine)
     if (restore->talk.connection != NULL && restore->talk.machine == machine->index) leave(restore);
     struct filler *filler = &restore->filler;
     if (!filler->asks || filler->machine != machine->index) return;
-    if (filler->fill == NULL) bucket_request_cancel(&filler->request);
+    if (filler->step == STEP_BUCKETS) bucket_request_cancel(&filler->request);
     ask_another(restore);
 }

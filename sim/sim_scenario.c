@@ -15,13 +15,13 @@
     [SIM_FAULT_TRANSFER] = 1000, [SIM_FAULT_LATE] = 1000, [SIM_FAULT_AHEAD] = 200
 
 /* Networks, processes, disks and members; no stored value is damaged. */
-#define MIXED_RATES \
-    [SIM_FAULT_LOSS] = 1000, [SIM_FAULT_DELAY] = 1000, [SIM_FAULT_DUPLICATE] = 500, \
-    [SIM_FAULT_RESET] = 1500, [SIM_FAULT_ONE_WAY] = 500, [SIM_FAULT_PARTITION] = 700, \
-    [SIM_FAULT_KILL] = 1000, [SIM_FAULT_POWER] = 500, [SIM_FAULT_TORN] = 300, \
-    [SIM_FAULT_ALL_DOWN] = 100, [SIM_FAULT_PAUSE] = 1000, [SIM_FAULT_FREEZE] = 100, \
-    [SIM_FAULT_FREEZE_INSIDE] = 100, [SIM_FAULT_SLOW_DISK] = 500, [SIM_FAULT_FULL] = 300, \
-    [SIM_FAULT_WIPE] = 300, [SIM_FAULT_JOIN] = 700, [SIM_FAULT_REMOVE] = 300, \
+#define MIXED_RATES                                                                                \
+    [SIM_FAULT_LOSS] = 1000, [SIM_FAULT_DELAY] = 1000, [SIM_FAULT_DUPLICATE] = 500,                \
+    [SIM_FAULT_RESET] = 1500, [SIM_FAULT_ONE_WAY] = 500, [SIM_FAULT_PARTITION] = 700,              \
+    [SIM_FAULT_KILL] = 1000, [SIM_FAULT_POWER] = 500, [SIM_FAULT_TORN] = 300,                      \
+    [SIM_FAULT_ALL_DOWN] = 100, [SIM_FAULT_PAUSE] = 1000, [SIM_FAULT_FREEZE] = 100,                \
+    [SIM_FAULT_FREEZE_INSIDE] = 100, [SIM_FAULT_SLOW_DISK] = 500, [SIM_FAULT_FULL] = 300,          \
+    [SIM_FAULT_WIPE] = 300, [SIM_FAULT_JOIN] = 700, [SIM_FAULT_REMOVE] = 300,                      \
     [SIM_FAULT_STOP] = 500, [SIM_FAULT_TRANSFER] = 3000
 
 /* Sets of buckets: of the common clients, of actors and workers, of sim_order.c, and so on. */
@@ -30,6 +30,7 @@ enum {
     ACTORS = 1 << ACTOR_BUCKET,
     ORDERED = 0xf << 2,
     COLLECTORS = 1 << 2 | 1 << 5 | 1 << 8 | 1 << 11,
+    CACHE = 1 << 7,
     WATCHERS = 1 << 13,
 };
 
@@ -190,7 +191,7 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_REMOVE] = 500,
             [SIM_FAULT_TRANSFER] = 3000}},
     {.name = "restore",
-        .regrouped = COMMON,
+        .regrouped = COMMON | CACHE,
         .restores = true,
         .voters_stay = true,
         .rates = {[SIM_FAULT_LOSS] = 500,
