@@ -9,56 +9,66 @@ void tally_init(struct tally *tally, uint32_t ranges)
     *tally = (struct tally){.ranges = ranges};
 }
 
+/* NULL: all are 0. */
+static int64_t *find(const struct tally *tally, uint32_t bucket)
+{
+    int64_t **block = tally->blocks[bucket / TALLY_BLOCK];
+    return block != NULL ? block[bucket % TALLY_BLOCK] : NULL;
+}
+
+/* Returns the first bucket from this one on that has numbers; above UINT16_MAX: there is none. */
+static uint32_t next_used(const struct tally *tally, uint32_t bucket)
+{
+    while (bucket <= UINT16_MAX && find(tally, bucket) == NULL)
+        bucket += tally->blocks[bucket / TALLY_BLOCK] != NULL ? 1 : TALLY_BLOCK;
+    return bucket;
+}
+
 void tally_deinit(struct tally *tally)
 {
-    for (uint32_t i = 0; i < tally->buckets; i++)
-        free(tally->keys[i]);
-    free(tally->keys);
+    for (uint32_t i = next_used(tally, 0); i <= UINT16_MAX; i = next_used(tally, i + 1))
+        free(find(tally, i));
+    for (size_t i = 0; i < sizeof tally->blocks / sizeof *tally->blocks; i++)
+        free(tally->blocks[i]);
     tally_init(tally, tally->ranges);
 }
 
-static bool grow(struct tally *tally, uint32_t wanted)
+/* Not inlined, because tally_bucket() is on the path of every write. */
+__attribute__((noinline)) static int64_t *add_bucket(struct tally *tally, uint16_t bucket)
 {
-    enum { LEAST = 16 };
-    uint32_t buckets = tally->buckets == 0 ? LEAST : tally->buckets * 2;
-    while (buckets < wanted)
-        buckets *= 2;
-    int64_t **keys = realloc(tally->keys, buckets * sizeof *keys);
-    if (keys == NULL) return false;
-    for (uint32_t i = tally->buckets; i < buckets; i++)
-        keys[i] = NULL;
-    tally->bytes += (buckets - tally->buckets) * sizeof *keys;
-    tally->keys = keys;
-    tally->buckets = buckets;
-    return true;
+    int64_t ***block = &tally->blocks[bucket / TALLY_BLOCK];
+    if (*block == NULL) {
+        *block = calloc(TALLY_BLOCK, sizeof **block);
+        if (*block == NULL) return NULL;
+        tally->bytes += TALLY_BLOCK * sizeof **block;
+    }
+    int64_t *keys = calloc(tally->ranges, sizeof *keys);
+    if (keys != NULL) tally->bytes += tally->ranges * sizeof *keys;
+    (*block)[bucket % TALLY_BLOCK] = keys;
+    return keys;
 }
 
 int64_t *tally_bucket(struct tally *tally, uint16_t bucket)
 {
-    if (bucket >= tally->buckets && !grow(tally, bucket + 1u)) return NULL;
-    if (tally->keys[bucket] == NULL) {
-        tally->keys[bucket] = calloc(tally->ranges, sizeof **tally->keys);
-        if (tally->keys[bucket] != NULL) tally->bytes += tally->ranges * sizeof **tally->keys;
-    }
-    return tally->keys[bucket];
+    int64_t *keys = find(tally, bucket);
+    return keys != NULL ? keys : add_bucket(tally, bucket);
 }
 
 int64_t tally_get(const struct tally *tally, uint16_t range, uint16_t bucket)
 {
     ASSERT(range < tally->ranges);
-    if (bucket >= tally->buckets || tally->keys[bucket] == NULL) return 0;
-    return __atomic_load_n(&tally->keys[bucket][range], __ATOMIC_RELAXED);
+    const int64_t *keys = find(tally, bucket);
+    return keys != NULL ? __atomic_load_n(&keys[range], __ATOMIC_RELAXED) : 0;
 }
 
 enum err tally_add(struct tally *tally, const struct tally *other)
 {
     ASSERT(tally->ranges == other->ranges);
     enum err err = OK;
-    for (uint32_t bucket = 0; bucket < other->buckets; bucket++) {
-        if (other->keys[bucket] == NULL) continue;
-        int64_t *keys = tally_bucket(tally, (uint16_t)bucket);
+    for (uint32_t i = next_used(other, 0); i <= UINT16_MAX; i = next_used(other, i + 1)) {
+        int64_t *keys = tally_bucket(tally, (uint16_t)i);
         for (uint32_t range = 0; range < tally->ranges && keys != NULL; range++)
-            keys[range] += other->keys[bucket][range];
+            keys[range] += find(other, i)[range];
         if (keys == NULL) err = ERR_NOMEM;
     }
     return err;
@@ -66,7 +76,6 @@ enum err tally_add(struct tally *tally, const struct tally *other)
 
 void tally_drop(struct tally *tally, uint16_t range)
 {
-    for (uint32_t bucket = 0; bucket < tally->buckets; bucket++) {
-        if (tally->keys[bucket] != NULL) tally->keys[bucket][range] = 0;
-    }
+    for (uint32_t i = next_used(tally, 0); i <= UINT16_MAX; i = next_used(tally, i + 1))
+        find(tally, i)[range] = 0;
 }

@@ -9,11 +9,15 @@
 
 /* A number of keys for every bucket of every range. Only buckets that were ever touched take memory. */
 
+enum {
+    TALLY_BLOCK = 256
+}; /* buckets: their numbers are far apart, so one array of all would be large */
+
 struct tally {
     uint32_t ranges; /* highest range id + 1 */
-    uint32_t buckets;
-    int64_t **keys; /* by bucket, then by range; NULL: all are 0 */
     size_t bytes; /* in use */
+    int64_t **
+        blocks[(UINT16_MAX + 1) / TALLY_BLOCK]; /* then by bucket, then by range; NULL: all are 0 */
 };
 
 /* All numbers are 0. `ranges`: highest range id + 1. */
@@ -21,6 +25,11 @@ void tally_init(struct tally *tally, uint32_t ranges);
 void tally_deinit(struct tally *tally);
 /* The numbers of a bucket, by range, which the caller may change; they stay the tally's. NULL: no memory. */
 int64_t *tally_bucket(struct tally *tally, uint16_t bucket);
+/* The same, of a bucket that tally_bucket() has returned before. */
+static inline int64_t *tally_used(const struct tally *tally, uint16_t bucket)
+{
+    return tally->blocks[bucket / TALLY_BLOCK][bucket % TALLY_BLOCK];
+}
 int64_t tally_get(const struct tally *tally, uint16_t range, uint16_t bucket);
 /* Adds all numbers of `other`, which has as many ranges. ERR_NOMEM. */
 enum err tally_add(struct tally *tally, const struct tally *other) MUST_CHECK;

@@ -496,6 +496,17 @@ static int64_t keys_of(const struct memtable *memtable, uint16_t range, uint16_t
     return tally_get(memtable_keys(memtable), range, bucket);
 }
 
+Test(memtable, a_high_bucket_number_takes_little_memory)
+{
+    struct memtable *memtable = memtable_new(3, 1);
+    put_text(memtable, 1, 0, "a", "1");
+    size_t before = memtable_bytes(memtable);
+    put_text(memtable, 1, UINT16_MAX, "a", "1");
+    cr_assert_leq(memtable_bytes(memtable), before + 4096);
+    cr_assert_eq(keys_of(memtable, 1, UINT16_MAX), 1);
+    memtable_free(memtable);
+}
+
 /* Older layers have the keys from "m" on. */
 static unsigned settle(struct memtable *memtable)
 {
