@@ -52,6 +52,7 @@ struct node_backup {
     bool local;
     uint64_t id;
     enum phase phase;
+    uint64_t opened_ns;
     uint64_t phase_ns; /* when it began */
     uint64_t pause_until_ns;
     uint64_t leaderless_ns; /* since then some range has no leader; 0: all have one */
@@ -158,11 +159,14 @@ static uint64_t pause_ms(const struct node_backup *backup, uint32_t tries)
     return most / 2 + random % most;
 }
 
-/* The images are of no use any more: others are made. */
+/* The images are of no use any more: others are made. Replicas that disagree about a regrouping (ERR_MISMATCH) get as
+ * much time as a range without a leader. */
 static void start_over(struct node_backup *backup, enum err err, const char *why)
 {
     release_sources(backup);
-    if (backup->starts >= STARTS_MAX) {
+    bool waits =
+        err == ERR_MISMATCH && since_ms(backup->node, backup->opened_ns) < BACKUP_SILENCE_MS;
+    if (backup->starts >= STARTS_MAX && !waits) {
         give_up(backup, err, "%s", why);
         return;
     }
@@ -580,6 +584,7 @@ enum err node_backup_open(struct node *node, bool local, struct node_backup **ba
     if (backup == NULL) return ERR_NOMEM;
     backup->node = node;
     backup->local = local;
+    backup->opened_ns = node->host.now_ns;
     backup->holders = calloc(node->host.group_slots, sizeof *backup->holders);
     backup->ranges = calloc(node->host.group_slots, sizeof *backup->ranges);
     node->backups.asked = backup;
