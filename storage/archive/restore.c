@@ -39,6 +39,8 @@
 
 enum { READ_STEP = 1 << 20, BATCH_BYTES = 4 << 20, ATTEMPTS = 40, LOCAL_INDEX = 1 };
 
+#define MARKS_KEY bytes_of("\0\0marked", 8)
+
 struct reader {
     const char *name;
     int fd;
@@ -52,7 +54,8 @@ struct reader {
     struct buffer *last_keys; /* by range: the last one that came */
     int64_t time_ms; /* the latest that a range had at the moment */
     uint64_t keys[2][NODE_BUCKETS_MAX]; /* of clients, by bucket; [1]: under its staged number */
-    uint64_t users;
+    uint64_t users, members;
+    bool has_marks;
     bool named[NODE_BUCKETS_MAX]; /* the bucket exists */
     bool flipped[NODE_BUCKETS_MAX]; /* its live keys have the staged number */
     struct buffer stored, raw;
@@ -132,6 +135,14 @@ static struct bytes name_prefix(void)
     return bytes_of((const uint8_t *)BACKUP_NAME_PREFIX, sizeof BACKUP_NAME_PREFIX - 1);
 }
 
+static bool is_member(const struct backup_entry *entry)
+{
+    enum { STATE_AT = 1, JOINING = 1, REMOVED = 5 }; /* cluster/map/members.h */
+    struct bytes record = entry->value.bytes;
+    return entry->range == 0 && bytes_have_prefix(entry->key, bytes_of("\0\1node/", 7)) &&
+        record.size > STATE_AT && record.at[STATE_AT] != JOINING && record.at[STATE_AT] != REMOVED;
+}
+
 /* What is left of a dropped bucket are no keys, nor is a staging area. Range 0 may come after the keys. */
 static void count_key(struct reader *reader, const struct backup_entry *entry)
 {
@@ -141,6 +152,8 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
     size_t size = entry->value.bytes.size;
     struct bytes name;
     reader->users += backup_entry_is_user(entry, &name);
+    reader->members += is_member(entry);
+    if (entry->range == 0 && bytes_equal(entry->key, MARKS_KEY)) reader->has_marks = true;
     if (entry->range == 0 && size >= 2 && size != 4 && /* that is a generation */
         bytes_have_prefix(entry->key, name_prefix())) {
         uint16_t id = load_u16(entry->value.bytes.at);
@@ -421,7 +434,7 @@ static bool taken_over(const struct target *target, const struct backup_entry *e
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0quota/", 8)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
-        bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0marked", 8)) ||
+        bytes_equal(entry->key, MARKS_KEY) ||
         (target->header->format >= BACKUP_FORMAT_COLLECTIONS &&
             bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1))) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
@@ -499,6 +512,18 @@ static enum err put_level_used(struct target *target, struct kv_write *write)
     return target->ops->put(write, target->local, bytes_of("\0\0level", 7), &value);
 }
 
+/* A single node without marks gathers every bucket before it grows. A cluster that was founded before 0.8.0 has no
+ * marks either, but its programs have worked with spread buckets. */
+static enum err put_marks(
+    struct target *target, struct kv_write *write, const struct reader *reader)
+{
+    static const uint8_t none[NODE_BUCKETS_MAX / 8];
+    struct value value = {.bytes = bytes_of(none, sizeof none), .version = LOCAL_INDEX};
+    if (reader->has_marks || reader->members <= 1) return OK;
+    target->given++;
+    return target->ops->put(write, 0, MARKS_KEY, &value);
+}
+
 static enum err put_meta(struct target *target, struct kv_write *write, const uint8_t node_id[16],
     const struct reader *reader)
 {
@@ -509,6 +534,7 @@ static enum err put_meta(struct target *target, struct kv_write *write, const ui
     TRY(meta_put_number(ops, write, META_LOG_ABSENT, 1, 1));
     TRY(put_ranges(target, write, reader));
     TRY(put_level_used(target, write));
+    TRY(put_marks(target, write, reader));
     TRY(meta_put_number(ops, write, META_PROMISED, 8, lsn));
     return meta_put_number(ops, write, META_APPLIED, 8, lsn);
 }

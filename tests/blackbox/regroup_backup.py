@@ -2,7 +2,7 @@
 """Backups, restores, `verify` and the scrub take the live keys of a bucket and not its staging area, at any step of a
 regrouping. A restore carries the layouts over.
 
-With OLDER=/opt/duramen-0.7.0/duramen, test_older_programs_get_no_newer_streams restores into that release."""
+With OLDER=/opt/duramen-0.7.0/duramen, two more tests restore into that release, and from it."""
 
 import http.server
 import json
@@ -350,6 +350,29 @@ def test_the_marks_of_a_single_node_go_along() -> None:
         succeed("restore", "--in", file, "--node", target[0].http_address)
         for cluster in (grown, target):
             check([layout(cluster.client(0), bucket)[1] for bucket in (0, "queue", 1)] == [True, True, False])
+
+
+def test_only_the_backup_of_an_older_single_node_is_gathered() -> None:
+    if "OLDER" not in os.environ:
+        print("no OLDER program")
+        return
+    for count in (1, 3):
+        with Cluster(0, ranges=4, settle=False) as source:
+            for _ in range(count):
+                node = source.add(start=False)
+                node.program = os.environ["OLDER"]
+                node.start()
+            source.settle()
+            fill(source.client(0), 100)
+            file = back_up(source[0])
+        with Node(data=restored_folder(file), start=False) as older:
+            older.program = os.environ["OLDER"]
+            older.start()
+            check(older.client().must("DBSIZE") == 212)
+        with Cluster(0, ranges=4, settle=False) as grown:
+            grown.add(data=restored_folder(file))
+            grown.add()
+            check(layout(grown.client(0)) == ("auto", count == 1), count)
 
 
 def test_only_a_backup_with_a_layout_has_format_7() -> None:

@@ -603,20 +603,25 @@ static void made_begin(struct made *made)
     cr_assert_eq(backup_writer_begin(&made->writer, &header, ranges, &made->out), OK);
 }
 
-/* A block with one entry: "1b" is key b of range 1. */
-static void made_add(struct made *made, const char *what)
+static void made_add_entry(struct made *made, const struct backup_entry *entry)
 {
-    uint8_t key[3] = {0, 0, (uint8_t)what[1]};
-    struct backup_entry entry = {.range = (uint16_t)(what[0] - '0'), .key = bytes_of(key, 3)};
     struct buffer raw = {0}, block = {0};
     void *zstd = backup_compressor_new();
-    cr_assert_eq(backup_entry_append(&raw, &entry), OK);
+    cr_assert_eq(backup_entry_append(&raw, entry), OK);
     cr_assert_eq(backup_pack_entries(zstd, 1, buffer_view(&raw), &block), OK);
     backup_writer_add(&made->writer, block.at, block.size);
     cr_assert_eq(buffer_append(&made->out, block.at, block.size), OK);
     backup_compressor_free(zstd);
     buffer_deinit(&raw);
     buffer_deinit(&block);
+}
+
+/* A block with one entry: "1b" is key b of range 1. */
+static void made_add(struct made *made, const char *what)
+{
+    uint8_t key[3] = {0, 0, (uint8_t)what[1]};
+    made_add_entry(
+        made, &(struct backup_entry){.range = (uint16_t)(what[0] - '0'), .key = bytes_of(key, 3)});
 }
 
 static void made_end(struct made *made, const char *file)
@@ -650,6 +655,39 @@ Test(backup, ranges_may_alternate_but_each_is_in_order)
         if (cases[i].err == OK) cr_assert_eq(scene.info.nodes, 2);
     }
     scene_close(&scene);
+}
+
+/* `states`: of the old cluster's members. */
+static bool gets_marks(const char *states)
+{
+    struct scene scene;
+    struct made made;
+    struct value marks;
+    uint8_t key[] = "\0\1node/0";
+    scene_open(&scene, 1);
+    made_begin(&made);
+    for (const char *state = states; *state != '\0'; state++) {
+        uint8_t record[] = {1, (uint8_t)(*state - '0')};
+        key[sizeof key - 2]++;
+        made_add_entry(&made,
+            &(struct backup_entry){
+                .key = bytes_of(key, sizeof key - 1), .value.bytes = bytes_of(record, 2)});
+    }
+    cr_assert_eq(backup_writer_end(&made.writer, &made.out), OK);
+    made_end(&made, scene.file);
+    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
+                     scene.detail, sizeof scene.detail),
+        OK);
+    harness_open(&scene.restored, scene.target);
+    bool found = engine_get(scene.restored.engine, 0, bytes_of("\0\0marked", 8), &marks) == OK;
+    scene_close(&scene);
+    return found;
+}
+
+Test(backup, only_a_cluster_without_marks_gets_empty_ones)
+{
+    cr_assert(gets_marks("22"));
+    cr_assert_not(gets_marks("125"), "one node has not started, and one is removed");
 }
 
 Test(backup, one_that_was_given_up_says_why)
