@@ -172,9 +172,8 @@ static bool parse_bitop(struct call *call, enum bitop *bitop_out)
     enum bitop bitop = *bitop_out = (enum bitop)index;
     bool compares = bitop == BIT_DIFF || bitop == BIT_DIFF1 || bitop == BIT_ANDOR;
     if (bitop == BIT_NOT ? call->argc == 4 : !compares || call->argc > 4) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "BITOP %s must be called with %s.", names[bitop],
+    return reply_error(call, "BITOP %s must be called with %s.", names[bitop],
         compares ? "at least two source keys" : "a single source key");
-    return false;
 }
 
 /* For the three that compare the first source with all others, `result` is the OR of those. */

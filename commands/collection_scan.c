@@ -42,9 +42,8 @@ static bool parse_option(struct call *call, uint8_t type, uint32_t *at, struct s
     if (no_values || argument_is(option, "noscores")) {
         scan->members_only = true;
         if (type == (no_values ? TYPE_HASH : TYPE_ZSET)) return true;
-        answer_error(&call->answer, ANSWER_WRONG, "%s option can only be used in %s",
+        return reply_error(call, "%s option can only be used in %s",
             no_values ? "NOVALUES" : "NOSCORES", no_values ? "HSCAN" : "ZSCAN");
-        return false;
     }
     if (more && argument_is(option, "match")) {
         scan->pattern = call->argv[++*at];

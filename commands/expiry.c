@@ -64,10 +64,7 @@ bool parse_expire_options(struct call *call, uint32_t from, uint32_t end, uint32
     for (uint32_t i = from; i < end; i++) {
         struct bytes option = call->argv[i];
         int bit = argument_index(option, words);
-        if (bit < 0) {
-            answer_error(&call->answer, ANSWER_WRONG, "Unsupported option %.*s", QUOTED(option));
-            return false;
-        }
+        if (bit < 0) return reply_error(call, "Unsupported option %.*s", QUOTED(option));
         options |= 1u << bit;
     }
     if ((options & EXPIRE_NX) != 0 && (options & (EXPIRE_XX | EXPIRE_GT | EXPIRE_LT)) != 0) {

@@ -18,9 +18,8 @@ static bool place_arguments(struct call *call, const struct bytes *two, struct p
         !score_argument(call, two[1], &place_out->latitude))
         return false;
     if (place_is_valid(*place_out)) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "invalid longitude,latitude pair %f,%f",
-        place_out->longitude, place_out->latitude);
-    return false;
+    return reply_error(
+        call, "invalid longitude,latitude pair %f,%f", place_out->longitude, place_out->latitude);
 }
 
 static bool unit_argument(struct call *call, struct bytes argument, double *unit_m_out)
@@ -191,9 +190,8 @@ static bool read_centre_member(struct search *search, const struct bytes *given)
     if (collection_count(search->zset) == 0 ||
         find_place(search->zset, given[0], &search->shape.centre))
         return true;
-    answer_error(&search->call->answer, ANSWER_WRONG, "member %.*s does not exist",
+    return reply_error(search->call, "member %.*s does not exist",
         (int)(given[0].size < SHOWN_MAX ? given[0].size : SHOWN_MAX), (const char *)given[0].at);
-    return false;
 }
 
 static bool read_centre(struct search *search, const struct bytes *given)
@@ -315,18 +313,14 @@ static bool options_agree(const struct search *search)
     struct call *call = search->call;
     uint32_t options = search->options;
     bool no_centre = (options & (FROM | BY_POLYGON)) == 0;
-    if ((options & STORE) != 0 && (options & WITH) != 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
+    if ((options & STORE) != 0 && (options & WITH) != 0)
+        return reply_error(call,
             "%s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
             (search->form & SEARCH) != 0 ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
-        return false;
-    }
-    if ((search->form & SEARCH) != 0 && (no_centre || (options & BY) == 0)) {
-        answer_error(&call->answer, ANSWER_WRONG, "exactly one of %s can be specified for %.*s",
+    if ((search->form & SEARCH) != 0 && (no_centre || (options & BY) == 0))
+        return reply_error(call, "exactly one of %s can be specified for %.*s",
             no_centre ? "FROMMEMBER or FROMLONLAT" : "BYRADIUS, BYBOX and BYPOLYGON",
             (int)call->argv[0].size, (const char *)call->argv[0].at);
-        return false;
-    }
     return (options & (ANY | COUNT)) != ANY ||
         refuse(call, "the ANY argument requires COUNT argument");
 }

@@ -13,9 +13,8 @@ bool stream_level_allows(struct call *call, const char *what)
     if (!call_has(call, MODE_COLLECTIONS)) return true; /* opening the stream refuses the command */
     if (!call_allows_collections(call)) return false;
     if (node_level(call->node) >= LEVEL_STREAM_CLAIMS) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "%s cannot be used until all members run %s or newer",
-        what, release_with(LEVEL_STREAM_CLAIMS));
-    return false;
+    return reply_error(call, "%s cannot be used until all members run %s or newer", what,
+        release_with(LEVEL_STREAM_CLAIMS));
 }
 
 /* ---- ids ---- */
@@ -81,9 +80,7 @@ static bool bound_argument(
     bool open = argument.size > 1 && argument.at[0] == '(';
     if (!id_or_error(call, bytes_skip(argument, open), last ? UINT64_MAX : 0, id_out)) return false;
     if (!open || (last ? stream_id_decrement(id_out) : stream_id_increment(id_out))) return true;
-    answer_error(
-        &call->answer, ANSWER_WRONG, "invalid %s ID for the interval", last ? "end" : "start");
-    return false;
+    return reply_error(call, "invalid %s ID for the interval", last ? "end" : "start");
 }
 
 bool span_first_argument(struct call *call, struct bytes argument, struct stream_id *id_out)

@@ -63,9 +63,7 @@ static bool parse_nack(struct call *call, struct nack *nack)
         } else if (argument_is(option, "force")) {
             nack->force = true;
         } else {
-            answer_error(&call->answer, ANSWER_WRONG, "Unrecognized XNACK option '%.*s'",
-                NAME_SHOWN(option));
-            return false;
+            return reply_error(call, "Unrecognized XNACK option '%.*s'", NAME_SHOWN(option));
         }
     }
     return nack->count > 0 || refuse(call, "syntax error, expected IDS keyword");
@@ -215,9 +213,8 @@ static bool number_argument(
     struct call *call, struct bytes argument, const char *what, int64_t *number_out)
 {
     if (bytes_integer(argument, number_out)) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "Invalid %s argument for %s", what,
+    return reply_error(call, "Invalid %s argument for %s", what,
         argument_is(call->argv[0], "xclaim") ? "XCLAIM" : "XAUTOCLAIM");
-    return false;
 }
 
 /* One that is taken is answered. One that the stream has no more is pending no more. */

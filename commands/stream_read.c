@@ -32,23 +32,11 @@ struct reading {
 
 /* ---- arguments ---- */
 
-static bool parse_block(struct reading *reading, struct bytes argument)
-{
-    struct call *call = reading->call;
-    reading->blocks = true;
-    if (!bytes_integer(argument, &reading->timeout_ms))
-        return refuse(call, "timeout is not an integer or out of range");
-    if (reading->timeout_ms < 0) return refuse(call, "timeout is negative");
-    return reading->timeout_ms <= INT64_MAX - node_now_ms(call->node) ||
-        refuse(call, "timeout is out of range");
-}
-
 static bool allows_option(const struct reading *reading, const char *option)
 {
     if (reading->grouped) return true;
-    answer_error(&reading->call->answer, ANSWER_WRONG,
+    return reply_error(reading->call,
         "The %s option is only supported by XREADGROUP. You called XREAD instead.", option);
-    return false;
 }
 
 static bool parse_claim(struct reading *reading, struct bytes argument)
@@ -71,10 +59,9 @@ static bool parse_streams(struct reading *reading, uint32_t first)
         return !reading->grouped || reading->has_names ||
             refuse(call, "Missing GROUP option for XREADGROUP");
     }
-    answer_error(&call->answer, ANSWER_WRONG,
+    return reply_error(call,
         "Unbalanced '%s' list of streams: for each stream key an ID or '%c' must be specified.",
         call->command->name, reading->grouped ? '>' : '$');
-    return false;
 }
 
 static bool parse(struct reading *reading)
@@ -85,7 +72,8 @@ static bool parse(struct reading *reading)
         int64_t most;
         if (argument_is(option, "streams")) return parse_streams(reading, i + 1);
         if (argument_is(option, "block")) {
-            if (!parse_block(reading, call->argv[++i])) return false;
+            reading->blocks = true;
+            if (!timeout_ms_argument(call, call->argv[++i], &reading->timeout_ms)) return false;
         } else if (argument_is(option, "claim")) {
             if (!parse_claim(reading, call->argv[++i])) return false;
         } else if (argument_is(option, "count")) {
@@ -132,12 +120,11 @@ static bool parse_id(const struct reading *reading, struct bytes argument, struc
         if (!id_argument(call, argument, &source->behind)) return false;
         source->history = stream_id_compare(source->behind, STREAM_ID_MAX) != 0;
     } else if (reading->grouped) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        return reply_error(call,
             "The %c ID is meaningless in the context of XREADGROUP: you want to read the history "
             "of this consumer by specifying a proper ID, or use the > ID to get new messages. The "
             "%c ID would just return an empty result set.",
             argument.at[0], argument.at[0]);
-        return false;
     } else if (source->stream != NULL) {
         source->behind =
             newest ? before_newest(source->stream) : stream_state(source->stream)->last;

@@ -86,9 +86,8 @@ static bool parse_producer(
     addition->producer = call->argv[++*index];
     if (!automatic) addition->iid = call->argv[++*index];
     if (addition->producer.size > 0 && (automatic || addition->iid.size > 0)) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "syntax error, %s requires a non-empty %s ID",
+    return reply_error(call, "syntax error, %s requires a non-empty %s ID",
         automatic ? "IDMPAUTO" : "IDMP", addition->producer.size == 0 ? "producer" : "idempotent");
-    return false;
 }
 
 /* Takes options from argument 2 on; *index_out: the first that is none. `addition` is NULL for XTRIM. */
@@ -379,16 +378,11 @@ static bool parse_settings(struct call *call, struct stream_dedup *dedup)
         int64_t value;
         if (i + 1 == call->argc || !argument_is(call->argv[i], setting->word))
             return refuse_syntax(call);
-        if (setting->given) {
-            answer_error(&call->answer, ANSWER_WRONG, "%s specified multiple times", setting->name);
-            return false;
-        }
+        if (setting->given) return reply_error(call, "%s specified multiple times", setting->name);
         if (!integer_argument(call, call->argv[i + 1], &value)) return false;
-        if (value < 1 || value > setting->max) {
-            answer_error(&call->answer, ANSWER_WRONG, "%s must be between 1 and %d %s",
-                setting->name, (int)setting->max, setting->unit);
-            return false;
-        }
+        if (value < 1 || value > setting->max)
+            return reply_error(call, "%s must be between 1 and %d %s", setting->name,
+                (int)setting->max, setting->unit);
         *setting->value = (uint64_t)value;
         setting->given = true;
     }

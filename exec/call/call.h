@@ -141,6 +141,8 @@ bool bounded_argument(struct call *call, struct bytes argument, int64_t min, int
     const char *complaint, int64_t *value_out);
 /* How many to pop: not negative. */
 bool count_argument(struct call *call, struct bytes argument, int64_t *count_out);
+/* A timeout in milliseconds: not negative, and its end fits the clock. */
+bool timeout_ms_argument(struct call *call, struct bytes argument, int64_t *ms_out);
 /* Turns the `amount` of SET, GETEX or SETEX into a time in ms. */
 enum expiry_unit { EXPIRY_SECONDS = 1, EXPIRY_ABSOLUTE = 2 };
 bool expiry_argument(

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "exec/call/call.h"
+#include "exec/call/refuse.h"
 
 /* The arguments and replies that families of commands share. */
 
@@ -33,6 +33,15 @@ bool count_argument(struct call *call, struct bytes argument, int64_t *count_out
 {
     return bounded_argument(
         call, argument, 0, INT64_MAX, "value is out of range, must be positive", count_out);
+}
+
+bool timeout_ms_argument(struct call *call, struct bytes argument, int64_t *ms_out)
+{
+    if (!bytes_integer(argument, ms_out))
+        return refuse(call, "timeout is not an integer or out of range");
+    if (*ms_out < 0) return refuse(call, "timeout is negative");
+    return *ms_out <= INT64_MAX - node_now_ms(call->node) ||
+        refuse(call, "timeout is out of range");
 }
 
 bool expiry_argument(struct call *call, struct bytes amount, uint32_t unit, int64_t *expires_ms_out)

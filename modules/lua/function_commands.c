@@ -117,11 +117,8 @@ static bool compile(struct call *call, struct bytes text, uint64_t *spent_ns, st
     const struct script *library = eval_compile(
         call, SCRIPT_LIBRARY, text, call->scripts_ns != NULL ? call->scripts_ns : spent_ns);
     if (library == NULL) return false;
-    if (find_library(buffer_view(added), library->name, &other)) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Library '%.*s' already exists", QUOTED(library->name));
-        return false;
-    }
+    if (find_library(buffer_view(added), library->name, &other))
+        return reply_error(call, "Library '%.*s' already exists", QUOTED(library->name));
     catalog_put_library(added, library, text);
     if (added->failed) reply_no_memory(call);
     return !added->failed;

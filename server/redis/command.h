@@ -38,16 +38,6 @@ static inline void reply_verbatim_and_free(struct call *call, struct buffer *tex
     buffer_deinit(text);
 }
 
-/* Parses a timeout in milliseconds. False: an error is answered. */
-static inline bool timeout_ms_argument(struct call *call, struct bytes argument, int64_t *ms_out)
-{
-    if (!bounded_argument(call, argument, INT64_MIN, INT64_MAX,
-            "timeout is not an integer or out of range", ms_out))
-        return false;
-    if (*ms_out < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
-    return *ms_out >= 0;
-}
-
 /* server/redis/operations.c. Adds all commands of a server to the table; a second call does nothing. */
 void operations_register(void);
 /* Does that, and fills in server->op: operations run in this server. */

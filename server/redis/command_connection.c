@@ -289,11 +289,8 @@ static bool client_name_valid(struct call *call, struct bytes name)
     enum { MOST = sizeof((struct session *)NULL)->name - 1 };
     if (!text_valid(name))
         return refuse(call, "Client names cannot contain spaces, newlines or special characters.");
-    if (name.size > MOST) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Client names cannot be longer than %d bytes.", (int)MOST);
-        return false;
-    }
+    if (name.size > MOST)
+        return reply_error(call, "Client names cannot be longer than %d bytes.", (int)MOST);
     return true;
 }
 

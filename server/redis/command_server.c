@@ -544,7 +544,11 @@ static void run_role(struct call *call)
 static bool timeout_is_valid(struct call *call)
 {
     int64_t timeout;
-    return timeout_ms_argument(call, call->argv[call->argc - 1], &timeout);
+    if (!bounded_argument(call, call->argv[call->argc - 1], INT64_MIN, INT64_MAX,
+            "timeout is not an integer or out of range", &timeout))
+        return false;
+    if (timeout < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
+    return timeout >= 0;
 }
 
 /* Whatever was answered is durable on a majority already; without replies to wait for, so is what was sent before. Of
