@@ -7,6 +7,7 @@
 /* Commands at the RESP door: those of exec/dispatch, and those about connections and this server, which are here. */
 
 extern const struct command commands_connection[];
+extern const struct command commands_client_list[];
 extern const struct command commands_pause[];
 extern const struct command commands_server[];
 extern const struct command commands_sentinel[];

@@ -10,7 +10,6 @@
 #include "modules/changefeed/changefeed.h"
 #include "modules/directory/own.h"
 #include "modules/pubsub/messages.h"
-#include "server/redis/client_filter.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 #include "server/security/login.h"
@@ -341,72 +340,6 @@ static void run_hello(struct call *call)
 
 /* CLIENT */
 
-static void describe_client(
-    const struct session *session, const struct session *asking, struct buffer *out)
-{
-    const struct tracker *tracker = session->tracker;
-    struct client_traits traits = client_traits_of(session, asking);
-    size_t watched = 0;
-    for (const struct watched_key *key = session->client.watched; key != NULL; key = key->next)
-        watched++;
-    const struct resp_queue *queue = &session->conn.queue;
-    size_t in = queue->saved.size - queue->saved.head,
-           out_size = session->out.size - session->out.head;
-    buffer_printf(out,
-        "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s capa=%s db=%s sub=%zu "
-        "psub=%zu ssub=%zu multi=%lld watch=%zu qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%llu "
-        "rbs=%zu rbp=%zu obl=%zu "
-        "oll=%zu omem=%zu tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s "
-        "lib-ver=%s tot-net-in=%llu tot-net-out=%llu tot-cmds=%llu\n",
-        (unsigned long long)session->client.id, session->address, session->local_address,
-        session->conn.stream.fd, session->name, (unsigned long long)traits.age_s,
-        (unsigned long long)traits.idle_s, traits.flags, traits.capabilities, traits.bucket,
-        client_subscriptions(&session->client, TOPIC_CHANNEL),
-        client_subscriptions(&session->client, TOPIC_PATTERN),
-        client_subscriptions(&session->client, TOPIC_SHARD),
-        session->client.in_multi ? (long long)session->client.queue_count : -1, watched, in,
-        queue->saved.capacity - queue->saved.size, (unsigned long long)session->client.queue_bytes,
-        session->out.capacity, session->out.capacity, out_size, session->held.count,
-        session->conn.sending.size - session->conn.sending.head,
-        queue->saved.capacity + session->out.capacity + session->conn.sending.capacity +
-            sizeof *session,
-        session->conn.sending.size > session->conn.sending.head ? "rw" : "r",
-        session->client.last_command == NULL ? "NULL" : session->client.last_command->name,
-        client_user_name(&session->client), tracker != NULL ? (long long)tracker->redirect : -1,
-        session->client.dialect, session->lib_name, session->lib_version,
-        (unsigned long long)session->in_total, (unsigned long long)session->out_given,
-        (unsigned long long)session->commands);
-}
-
-/* Shows the oldest client first; with ID, shows the clients in the order of those ids. */
-static void run_client_list(struct call *call)
-{
-    const struct session *asking = call_session(call), *found[COMMAND_OPTIONS_MAX] = {NULL};
-    struct client_filter filter = {0};
-    struct buffer text = {0};
-    if (!client_filter_parse(call, &filter)) return;
-    const struct list_link *link = call_server(call)->sessions.last;
-    for (; link != NULL; link = link->previous) {
-        const struct session *session = CONTAINER_OF(link, struct session, link);
-        if (!client_filter_matches(&filter, session, asking)) continue;
-        if (filter.wanted.id_count == 0) describe_client(session, asking, &text);
-        for (uint32_t i = 0; i < filter.wanted.id_count; i++) {
-            if (filter.wanted.ids[i] == session->client.id) found[i] = session;
-        }
-    }
-    for (uint32_t i = 0; i < filter.wanted.id_count; i++) {
-        if (found[i] != NULL) describe_client(found[i], asking, &text);
-    }
-    reply_verbatim_and_free(call, &text);
-}
-
-static void run_client_info(struct call *call)
-{
-    struct buffer text = {0};
-    describe_client(call_session(call), call_session(call), &text);
-    reply_verbatim_and_free(call, &text);
-}
-
 static void run_client_id(struct call *call)
 {
     answer_integer(&call->answer, (int64_t)call->client->id);
@@ -447,36 +380,6 @@ static void run_client_setinfo(struct call *call)
     if (text.size > most) text.size = most; /* for show only: a part of it serves */
     set_text(name ? session->lib_name : session->lib_version, most + 1, text);
     reply_ok(call);
-}
-
-static void run_client_kill(struct call *call)
-{
-    struct client_filter filter = {0};
-    int64_t killed = 0;
-    if (call->argc == 3) {
-        filter.wanted.of[FIELD_ADDR] =
-            (struct client_condition){.given = true, .text = call->argv[2]};
-    } else {
-        filter.wanted.of[FIELD_SKIPME] = (struct client_condition){.given = true, .number = 1};
-        if (!client_filter_parse(call, &filter)) return;
-    }
-    LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
-        bool self = session == call_session(call);
-        if (!client_filter_matches(&filter, session, call_session(call))) continue;
-        killed++;
-        if (self) {
-            session->flags |= SESSION_CLOSE_AFTER;
-        } else {
-            session_close(session);
-        }
-    }
-    if (call->argc != 3) {
-        answer_integer(&call->answer, killed);
-    } else if (killed == 0) {
-        answer_error(&call->answer, ANSWER_WRONG, "No such client");
-    } else {
-        reply_ok(call);
-    }
 }
 
 static void run_client_unblock(struct call *call)
@@ -583,11 +486,6 @@ static const char *const client_help[] = {
     NULL,
 };
 
-#define FILTERS                                                                                    \
-    "[ID id...] [TYPE type] [USER user] [ADDR address] [LADDR address] [IP ip] [DB bucket] "       \
-    "[NAME name] [LIB-NAME name] [LIB-VER version] [FLAGS flags] [CAPA capa] [MAXAGE seconds] "    \
-    "[IDLE seconds] [SKIPME (YES|NO)] [not-filter value]..."
-
 const struct command commands_connection[] = {
     {"auth", -2, COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS,
         run_auth, "[user] password", "1.0.0", "O(1)", "Authenticate to the server"},
@@ -601,13 +499,6 @@ const struct command commands_connection[] = {
         "Show helpful text about the different subcommands", .help = client_help},
     {"client|id", 2, COMMAND_LOADING, NO_KEYS, run_client_id, "", "5.0.0", "O(1)",
         "Returns the client ID for the current connection"},
-    {"client|info", 2, COMMAND_LOADING, NO_KEYS, run_client_info, "", "6.2.0", "O(1)",
-        "Returns information about the current client connection."},
-    {"client|kill", -3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_kill,
-        "address|" FILTERS, "2.4.0", "O(N) where N is the number of client connections",
-        "Kill the connection of a client"},
-    {"client|list", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_list, FILTERS, "2.4.0",
-        "O(N) where N is the number of client connections", "Get the list of client connections"},
     {"client|no-evict", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF",
         "7.0.0", "O(1)", "Set client eviction mode for the current connection",
         .variant = SESSION_NO_EVICT},
