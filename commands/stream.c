@@ -101,14 +101,9 @@ void reply_id(struct call *call, struct stream_id id)
     answer_bytes(&call->answer, id_text(id, room));
 }
 
-void reply_entry(struct call *call, struct stream_entry *entry)
+void reply_entry(struct call *call, struct stream_entry *entry, uint32_t more)
 {
-    answer_array(&call->answer, 2);
-    reply_entry_items(call, entry);
-}
-
-void reply_entry_items(struct call *call, struct stream_entry *entry)
-{
+    answer_array(&call->answer, 2 + more);
     reply_id(call, entry->id);
     answer_array(&call->answer, entry->count);
     while (entry->count > 0)
@@ -123,7 +118,7 @@ void reply_entries(struct call *call, struct collection *stream, struct stream_s
     uint64_t count = 0;
     for (; count < most && !call_too_long(call, mark) && stream_take(stream, &span, flags, &entry);
          count++)
-        reply_entry(call, &entry);
+        reply_entry(call, &entry, 0);
     answer_array_end(&call->answer, array, count);
 }
 

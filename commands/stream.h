@@ -29,10 +29,8 @@ bool span_last_argument(struct call *call, struct bytes argument, struct stream_
 /* ---- answers ---- */
 
 void reply_id(struct call *call, struct stream_id id);
-/* Its id, and an array of its fields and values. */
-void reply_entry(struct call *call, struct stream_entry *entry);
-/* The same two, as items of an array that the caller has begun. */
-void reply_entry_items(struct call *call, struct stream_entry *entry);
+/* An array of its id, an array of its fields and values, and `more` items that the caller adds. */
+void reply_entry(struct call *call, struct stream_entry *entry, uint32_t more);
 /* An array of up to `most` entries, as stream_take() gives them. It stops when it is too long. */
 void reply_entries(struct call *call, struct collection *stream, struct stream_span span,
     uint32_t flags, uint64_t most);

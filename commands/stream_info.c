@@ -211,7 +211,7 @@ static void show_end(const struct report *report, const char *field, uint32_t fl
     struct stream_entry entry;
     answer_text(&report->call->answer, field);
     if (stream_take(report->stream, &all, flags, &entry)) {
-        reply_entry(report->call, &entry);
+        reply_entry(report->call, &entry, 0);
     } else {
         answer_null(&report->call->answer);
     }

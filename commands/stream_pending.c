@@ -237,7 +237,7 @@ static enum claim_outcome claim_entry(
     if (claim->just_ids) {
         reply_id(call, pending->id);
     } else {
-        reply_entry(call, &entry);
+        reply_entry(call, &entry, 0);
     }
     claim->count++;
     return CLAIM_TAKEN;

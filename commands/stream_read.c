@@ -201,19 +201,19 @@ static uint64_t show_new(const struct reading *reading, const struct source *sou
     uint64_t count = 0;
     size_t array = answer_array_begin(&reading->call->answer);
     for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++)
-        reply_entry(reading->call, &entry);
+        reply_entry(reading->call, &entry, 0);
     answer_array_end(&reading->call->answer, array, count);
     return count;
 }
 
-/* With CLAIM, an entry is followed by how long it was idle, and how often it was delivered before. */
-static void reply_claimed(
-    struct call *call, struct stream_entry *entry, int64_t idle_ms, uint64_t deliveries)
+/* Answers an entry that a group delivers. With CLAIM, how long it was idle and how often it was delivered follow. */
+static void reply_delivered(
+    const struct reading *reading, struct stream_entry *entry, int64_t idle_ms, uint64_t deliveries)
 {
-    answer_array(&call->answer, 4);
-    reply_entry_items(call, entry);
-    answer_integer(&call->answer, idle_ms);
-    answer_integer(&call->answer, (int64_t)deliveries);
+    reply_entry(reading->call, entry, reading->claims ? 2 : 0);
+    if (!reading->claims) return;
+    answer_integer(&reading->call->answer, idle_ms);
+    answer_integer(&reading->call->answer, (int64_t)deliveries);
 }
 
 /* Gives the group a claim queue. A group may have any number of pending entries, so this can take several commands. */
@@ -283,7 +283,8 @@ static uint64_t claim_idle(struct reading *reading, const struct source *source,
          wants_more(reading, count) && stream_find(source->stream, at->pending.id, &entry);
          at = at->next, count++) {
         struct stream_pending *pending = &at->pending;
-        reply_claimed(call, &entry, ms_since(call, pending->delivered_ms), pending->deliveries);
+        reply_delivered(
+            reading, &entry, ms_since(call, pending->delivered_ms), pending->deliveries);
         pending->consumer = consumer;
         pending->delivered_ms = node_now_ms(call->node);
         count_delivery(pending);
@@ -306,11 +307,7 @@ static uint64_t deliver_new(struct reading *reading, struct source *source, uint
     for (; wants_more(reading, count) && stream_take(source->stream, &span, 0, &entry); count++) {
         pending.id = entry.id;
         if (!reading->no_ack) stream_pending_put(source->stream, source->group->number, &pending);
-        if (reading->claims) {
-            reply_claimed(call, &entry, 0, 0);
-        } else {
-            reply_entry(call, &entry);
-        }
+        reply_delivered(reading, &entry, 0, 0);
     }
     answer_array_end(&call->answer, array, count);
     source->claimed = claimed > 0;
@@ -336,7 +333,7 @@ static uint64_t deliver_again(
             pending.delivered_ms = node_now_ms(call->node);
             count_delivery(&pending);
             stream_pending_put(source->stream, group, &pending);
-            reply_entry(call, &entry);
+            reply_entry(call, &entry, 0);
         } else {
             answer_array(&call->answer, 2);
             reply_id(call, pending.id);

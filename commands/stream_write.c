@@ -307,21 +307,15 @@ static bool is_duplicate(struct call *call, struct collection *stream,
     uint8_t digest[DEDUP_DIGEST_SIZE];
     struct stream_dedup dedup = stream_dedup_get(stream);
     struct bytes iid = addition->iid;
-    struct stream_id earlier;
     if (iid.size == 0) {
         stream_dedup_digest(call->argc - at, call->argv + at, digest);
         iid = bytes_of(digest, sizeof digest);
     }
-    bool found = stream_dedup_find(stream, &dedup, addition->producer, iid, &earlier);
-    dedup.duplicates += found;
-    dedup.added += !found;
+    bool added = stream_dedup_add(stream, &dedup, addition->producer, iid, id);
+    dedup.added += added;
+    dedup.duplicates += !added;
     stream_dedup_put(stream, &dedup);
-    if (found) {
-        *id = earlier;
-    } else {
-        stream_dedup_add(stream, &dedup, addition->producer, iid, *id);
-    }
-    return found;
+    return !added;
 }
 
 static void run_xadd(struct call *call)
@@ -361,41 +355,37 @@ static void run_xadd(struct call *call)
 
 /* ---- XCFGSET ---- */
 
-static bool parse_settings(struct call *call, struct stream_dedup *dedup)
+/* Reads the value of the setting at argument `at`. *value is 0 unless the setting was given before. */
+static bool parse_setting(struct call *call, uint32_t at, bool is_duration, int64_t *value)
 {
-    struct setting {
-        const char *word, *name, *unit;
-        int64_t max;
-        uint64_t *value;
-        bool given;
-    } all[] = {
-        {"idmp-duration", "IDMP-DURATION", "seconds", DEDUP_DURATION_MAX_S, &dedup->duration_s,
-            false},
-        {"idmp-maxsize", "IDMP-MAXSIZE", "entries", DEDUP_IIDS_MAX, &dedup->iids_max, false},
-    };
-    for (uint32_t i = 2; i < call->argc; i += 2) {
-        struct setting *setting = &all[argument_is(call->argv[i], all[1].word)];
-        int64_t value;
-        if (i + 1 == call->argc || !argument_is(call->argv[i], setting->word))
-            return refuse_syntax(call);
-        if (setting->given) return reply_error(call, "%s specified multiple times", setting->name);
-        if (!integer_argument(call, call->argv[i + 1], &value)) return false;
-        if (value < 1 || value > setting->max)
-            return reply_error(call, "%s must be between 1 and %d %s", setting->name,
-                (int)setting->max, setting->unit);
-        *setting->value = (uint64_t)value;
-        setting->given = true;
-    }
-    return call->argc > 2 || refuse(call, "At least one parameter must be specified");
+    const char *name = is_duration ? "IDMP-DURATION" : "IDMP-MAXSIZE";
+    int max = is_duration ? DEDUP_DURATION_MAX_S : DEDUP_IIDS_MAX;
+    if (at + 1 == call->argc || !bytes_equal_nocase(call->argv[at], bytes_of_text(name)))
+        return refuse_syntax(call);
+    if (*value != 0) return reply_error(call, "%s specified multiple times", name);
+    if (!integer_argument(call, call->argv[at + 1], value)) return false;
+    return (*value >= 1 && *value <= max) ||
+        reply_error(
+            call, "%s must be between 1 and %d %s", name, max, is_duration ? "seconds" : "entries");
 }
 
 static void run_xcfgset(struct call *call)
 {
+    int64_t duration_s = 0, iids_max = 0;
     if (!stream_level_allows(call, "XCFGSET")) return;
     struct collection *stream = open_stream(call, call->argv[1]);
     if (stream == NULL) return;
+    if (call->argc == 2) {
+        (void)refuse(call, "At least one parameter must be specified");
+        return;
+    }
+    for (uint32_t i = 2; i < call->argc; i += 2) {
+        bool is_duration = argument_is(call->argv[i], "idmp-duration");
+        if (!parse_setting(call, i, is_duration, is_duration ? &duration_s : &iids_max)) return;
+    }
     struct stream_dedup old = stream_dedup_get(stream), dedup = old;
-    if (!parse_settings(call, &dedup)) return;
+    if (duration_s != 0) dedup.duration_s = (uint64_t)duration_s;
+    if (iids_max != 0) dedup.iids_max = (uint64_t)iids_max;
     if (dedup.duration_s != old.duration_s || dedup.iids_max != old.iids_max)
         stream_dedup_clear(stream, &dedup);
     stream_dedup_put(stream, &dedup);

@@ -99,7 +99,7 @@ static void answer_entries(struct call *call, struct collection *stream, size_t 
     uint64_t count = 0;
     for (; answer_size(&call->answer) - mark <= most && stream_take(stream, &span, 0, &entry);
          count++)
-        reply_entry(call, &entry);
+        reply_entry(call, &entry, 0);
     answer_array_end(&call->answer, array, count);
 }
 

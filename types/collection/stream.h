@@ -207,23 +207,14 @@ struct stream_dedup {
     uint64_t added, duplicates; /* statistics */
 };
 
-struct stream_producer {
-    struct bytes name;
-    uint64_t number;
-    uint64_t iid_count; /* with expired ones */
-};
-
 /* Returns the stored settings, or the usual ones. */
 struct stream_dedup stream_dedup_get(struct collection *stream);
 void stream_dedup_put(struct collection *stream, struct stream_dedup *dedup);
 /* Forgets all iids; the cost does not grow with their number. */
 void stream_dedup_clear(struct collection *stream, const struct stream_dedup *dedup);
-/* False: the iid is unknown, or has expired. */
-bool stream_dedup_find(struct collection *stream, const struct stream_dedup *dedup,
-    struct bytes producer, struct bytes iid, struct stream_id *id_out);
-/* `dedup` has been put. */
-void stream_dedup_add(struct collection *stream, const struct stream_dedup *dedup,
-    struct bytes producer, struct bytes iid, struct stream_id id);
+/* Remembers the iid with *id. False: the iid is known and has not expired, and *id is replaced with its entry's id. */
+bool stream_dedup_add(struct collection *stream, struct stream_dedup *dedup, struct bytes producer,
+    struct bytes iid, struct stream_id *id);
 /* Writes an iid for these fields and values that does not depend on the order of the pairs. */
 void stream_dedup_digest(
     uint64_t count, const struct bytes *strings, uint8_t digest_out[DEDUP_DIGEST_SIZE]);
@@ -232,9 +223,10 @@ uint64_t stream_iid_count(struct collection *stream, const struct stream_dedup *
 /* As stream_take(), among the iids of one producer, with expired ones. */
 bool stream_iid_take(struct collection *stream, const struct stream_dedup *dedup, uint64_t producer,
     struct stream_span *span, struct bytes *iid_out, struct stream_id *id_out);
-/* These two are as those for consumers. A producer exists until its last iid is removed. */
+/* A producer is like a consumer of the group `dedup->number`, with only a name and a number, whose pending entries are
+ * its iids. It exists until its last iid is removed. */
 uint64_t stream_producer_count(struct collection *stream, const struct stream_dedup *dedup);
 bool stream_producer_next(
-    struct collection *stream, const struct stream_dedup *dedup, struct stream_producer *producer);
+    struct collection *stream, const struct stream_dedup *dedup, struct stream_consumer *producer);
 
 #endif

@@ -105,6 +105,16 @@ static void drop(struct collection *stream, struct bytes key)
         stream_record_remove(stream, GROUPS);
 }
 
+/* Adds a record that is only its key, or drops it. */
+static void set_mark(struct collection *stream, struct stream_key key, bool present)
+{
+    if (present) {
+        put(stream, stream_key_bytes(&key), bytes_of("", 0));
+    } else {
+        drop(stream, stream_key_bytes(&key));
+    }
+}
+
 static struct bytes pack(struct collection *stream, size_t count, const uint64_t *numbers)
 {
     return stream_numbers_pack(stream->parts.work, count, numbers, bytes_of("", 0));
@@ -255,20 +265,6 @@ static struct stream_key place_key(uint64_t group, const struct stream_pending *
     return with_id(key, pending->id);
 }
 
-static void enqueue(struct collection *stream, uint64_t group, const struct stream_pending *pending)
-{
-    if (!has_place(pending)) return;
-    struct stream_key key = place_key(group, pending);
-    put(stream, stream_key_bytes(&key), bytes_of("", 0));
-}
-
-static void dequeue(struct collection *stream, uint64_t group, const struct stream_pending *pending)
-{
-    if (!has_place(pending)) return;
-    struct stream_key key = place_key(group, pending);
-    drop(stream, stream_key_bytes(&key));
-}
-
 uint64_t stream_released_count(struct collection *stream, uint64_t group)
 {
     return count_between(stream, key_of(group, RELEASED), key_of(group, QUEUED));
@@ -341,7 +337,7 @@ void stream_consumer_remove(
     struct stream_pending pending;
     while (stream_pending_take(stream, group, consumer->number, &span, 0, &pending)) {
         stream_record_remove(stream, GROUPS);
-        dequeue(stream, group, &pending);
+        if (has_place(&pending)) set_mark(stream, place_key(group, &pending), false);
     }
     drop(stream, name_key(stream, group, consumer->name));
     uint64_t first = rank_of(stream, own);
@@ -393,13 +389,6 @@ bool stream_pending_take(struct collection *stream, uint64_t group, uint64_t con
     return read_pending(stream, item, id, pending_out);
 }
 
-static void disown(struct collection *stream, uint64_t group, const struct stream_pending *pending)
-{
-    if (pending->consumer == STREAM_NO_CONSUMER) return;
-    struct stream_key key = with_id(consumer_key(group, pending->consumer), pending->id);
-    drop(stream, stream_key_bytes(&key));
-}
-
 void stream_pending_put(
     struct collection *stream, uint64_t group, const struct stream_pending *pending)
 {
@@ -410,16 +399,16 @@ void stream_pending_put(
     struct stream_pending old = {.consumer = STREAM_NO_CONSUMER};
     if (stream_pending_find(stream, group, pending->id, &old)) {
         stream_record_update(stream, GROUPS, value);
-        dequeue(stream, group, &old);
+        if (has_place(&old)) set_mark(stream, place_key(group, &old), false);
     } else {
         stream_record_insert(stream, GROUPS, stream_key_bytes(&key), value);
     }
-    enqueue(stream, group, pending);
+    if (has_place(pending)) set_mark(stream, place_key(group, pending), true);
     if (old.consumer == pending->consumer) return;
-    disown(stream, group, &old);
-    if (pending->consumer == STREAM_NO_CONSUMER) return;
-    key = with_id(consumer_key(group, pending->consumer), pending->id);
-    put(stream, stream_key_bytes(&key), bytes_of("", 0));
+    if (old.consumer != STREAM_NO_CONSUMER)
+        set_mark(stream, with_id(consumer_key(group, old.consumer), old.id), false);
+    if (pending->consumer != STREAM_NO_CONSUMER)
+        set_mark(stream, with_id(consumer_key(group, pending->consumer), pending->id), true);
 }
 
 bool stream_pending_remove(struct collection *stream, uint64_t group, struct stream_id id)
@@ -427,8 +416,9 @@ bool stream_pending_remove(struct collection *stream, uint64_t group, struct str
     struct stream_pending pending;
     if (!stream_pending_find(stream, group, id, &pending)) return false;
     stream_record_remove(stream, GROUPS);
-    disown(stream, group, &pending);
-    dequeue(stream, group, &pending);
+    if (pending.consumer != STREAM_NO_CONSUMER)
+        set_mark(stream, with_id(consumer_key(group, pending.consumer), id), false);
+    if (has_place(&pending)) set_mark(stream, place_key(group, &pending), false);
     return true;
 }
 
@@ -480,26 +470,6 @@ static struct bytes iid_key(struct collection *stream, const struct stream_dedup
     return with_name(stream, prefix, iid);
 }
 
-/* Finds an expired one too. */
-static bool find_iid(struct collection *stream, const struct stream_dedup *dedup,
-    struct bytes producer, struct bytes iid, struct stream_id *id_out)
-{
-    uint64_t numbers[2] = {0};
-    uint64_t number = dedup->number == 0 ? 0 : find_name(stream, dedup->number, producer);
-    if (number == 0) return false;
-    struct item *item = stream_record_find(stream, GROUPS, iid_key(stream, dedup, number, iid));
-    if (item == NULL || !read_numbers(stream, item, 2, numbers, NULL)) return false;
-    *id_out = (struct stream_id){numbers[0], numbers[1]};
-    return true;
-}
-
-bool stream_dedup_find(struct collection *stream, const struct stream_dedup *dedup,
-    struct bytes producer, struct bytes iid, struct stream_id *id_out)
-{
-    return find_iid(stream, dedup, producer, iid, id_out) &&
-        stream_id_compare(*id_out, last_expired(stream, dedup)) > 0;
-}
-
 /* Removes the iid of this entry, if it has one, and its producer with the last. */
 static void forget(struct collection *stream, const struct stream_dedup *dedup, struct stream_id id)
 {
@@ -527,29 +497,40 @@ static bool forget_oldest(struct collection *stream, const struct stream_dedup *
     return true;
 }
 
-void stream_dedup_add(struct collection *stream, const struct stream_dedup *dedup,
-    struct bytes producer, struct bytes iid, struct stream_id id)
+bool stream_dedup_add(struct collection *stream, struct stream_dedup *dedup, struct bytes producer,
+    struct bytes iid, struct stream_id *id)
 {
     enum { EXPIRED_MAX = 8 }; /* more than are added, so a backlog shrinks */
+    if (dedup->number == 0) stream_dedup_put(stream, dedup);
     struct stream_key by_age = key_of(dedup->number, PENDING);
-    struct stream_id old, expired = last_expired(stream, dedup);
+    struct stream_id expired = last_expired(stream, dedup);
+    uint64_t number = find_name(stream, dedup->number, producer), numbers[2] = {0};
+    struct item *item = stream_record_find(stream, GROUPS, iid_key(stream, dedup, number, iid));
+    if (item != NULL && read_numbers(stream, item, 2, numbers, NULL)) {
+        struct stream_id old = {numbers[0], numbers[1]};
+        if (stream_id_compare(old, expired) > 0) {
+            *id = old;
+            return false;
+        }
+        forget(stream, dedup, old);
+    }
     for (int i = 0; i < EXPIRED_MAX && forget_oldest(stream, dedup, by_age, expired); i++)
         continue;
-    if (find_iid(stream, dedup, producer, iid, &old)) forget(stream, dedup, old);
-    forget(stream, dedup, id); /* after XSETID, an id can be given out again */
-    uint64_t number = find_name(stream, dedup->number, producer);
+    forget(stream, dedup, *id); /* after XSETID, an id can be given out again */
+    number = find_name(stream, dedup->number, producer); /* it may have gone with its last iid */
     if (number != 0 && stream_pending_count(stream, dedup->number, number) >= dedup->iids_max) {
         (void)forget_oldest(stream, dedup, consumer_key(dedup->number, number), STREAM_ID_MAX);
         number = find_name(stream, dedup->number, producer);
     }
     if (number == 0) number = add_name(stream, dedup->number, producer);
     struct work *work = stream->parts.work;
-    struct stream_key key = with_id(by_age, id);
+    struct stream_key key = with_id(by_age, *id);
     put(stream, stream_key_bytes(&key), stream_numbers_pack(work, 1, &number, producer));
-    key = with_id(consumer_key(dedup->number, number), id);
+    key = with_id(consumer_key(dedup->number, number), *id);
     put(stream, stream_key_bytes(&key), work_copy(work, iid));
     put(stream, iid_key(stream, dedup, number, iid),
-        pack(stream, 2, (const uint64_t[]){id.ms, id.sequence}));
+        pack(stream, 2, (const uint64_t[]){id->ms, id->sequence}));
+    return true;
 }
 
 void stream_dedup_digest(
@@ -584,11 +565,9 @@ uint64_t stream_producer_count(struct collection *stream, const struct stream_de
 }
 
 bool stream_producer_next(
-    struct collection *stream, const struct stream_dedup *dedup, struct stream_producer *producer)
+    struct collection *stream, const struct stream_dedup *dedup, struct stream_consumer *producer)
 {
     if (dedup->number == 0) return false;
     producer->number = next_name(stream, dedup->number, producer->number, &producer->name);
-    if (producer->number == 0) return false;
-    producer->iid_count = stream_pending_count(stream, dedup->number, producer->number);
-    return true;
+    return producer->number != 0;
 }

@@ -245,14 +245,14 @@ static void read_dedup(struct reading *reading)
     dedup.iids_max = reader_length(reader);
     reader_expect(reader, dedup.duration_s >= 1 && dedup.duration_s <= DEDUP_DURATION_MAX_S);
     reader_expect(reader, dedup.iids_max >= 1 && dedup.iids_max <= DEDUP_IIDS_MAX);
-    uint64_t producers = reader_length(reader);
-    if (producers > 0) stream_dedup_put(reading->stream, &dedup);
-    for (; producers > 0 && goes_on(reading); producers--) {
+    for (uint64_t producers = reader_length(reader); producers > 0 && goes_on(reading);
+         producers--) {
         struct rdb_string name, iid;
         reader_string(reader, reading->work, &name);
         for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
             reader_string(reader, reading->work, &iid);
-            stream_dedup_add(reading->stream, &dedup, name.bytes, iid.bytes, read_id(reader));
+            struct stream_id id = read_id(reader);
+            (void)stream_dedup_add(reading->stream, &dedup, name.bytes, iid.bytes, &id);
         }
     }
     dedup.added = reader_length(reader);

@@ -195,7 +195,7 @@ static void put_group(
 static void put_dedup(struct buffer *out, struct collection *stream, uint64_t size_max)
 {
     struct stream_dedup dedup = stream_dedup_get(stream);
-    struct stream_producer producer = {0};
+    struct stream_consumer producer = {0};
     writer_length(out, dedup.duration_s);
     writer_length(out, dedup.iids_max);
     writer_length(out, stream_producer_count(stream, &dedup));
@@ -204,7 +204,7 @@ static void put_dedup(struct buffer *out, struct collection *stream, uint64_t si
         struct stream_id id;
         struct bytes iid;
         writer_string(out, producer.name);
-        writer_length(out, producer.iid_count);
+        writer_length(out, stream_pending_count(stream, dedup.number, producer.number));
         while (out->size <= size_max &&
             stream_iid_take(stream, &dedup, producer.number, &span, &iid, &id)) {
             writer_string(out, iid);
