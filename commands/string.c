@@ -244,36 +244,50 @@ static void run_mget(struct call *call)
     }
 }
 
-enum { ONLY_NEW = 1 }; /* the variant of MSETNX */
+/* Stores the pairs of keys and values from argument `first` to before `end`. False: NX or XX has failed and 0 is
+ * answered, or an error is. */
+static bool put_pairs(
+    struct call *call, uint32_t first, uint32_t end, uint32_t options, int64_t expires_ms)
+{
+    struct value old;
+    /* also for KEEPTTL: a damaged value must be found before the first write */
+    for (uint32_t i = first; (options & (SET_NX | SET_XX | SET_KEEPTTL)) != 0 && i < end; i += 2) {
+        enum err found = call_get_any(call, call->argv[i], &old);
+        if (found == ERR_REPLIED) return false;
+        if ((options & (found == OK ? SET_NX : SET_XX)) != 0) {
+            answer_integer(&call->answer, 0);
+            return false;
+        }
+    }
+    for (uint32_t i = first; i < end; i += 2) {
+        if ((options & SET_KEEPTTL) != 0) {
+            enum err found = call_get_any(call, call->argv[i], &old);
+            if (found == ERR_REPLIED) return false;
+            expires_ms = found == OK ? old.expires_ms : 0;
+        }
+        if (!put(call, "set", call->argv[i], call->argv[i + 1], expires_ms)) return false;
+        if ((options & SET_EXPIRES) != 0)
+            call_notify(call, NOTIFY_GENERIC, "expire", call->argv[i]);
+    }
+    return true;
+}
 
+/* MSETNX has the variant SET_NX. */
 static void run_mset(struct call *call)
 {
-    bool only_new = call->command->variant == ONLY_NEW;
     if (call->argc % 2 == 0) {
         reply_wrong_arity(call);
-        return;
-    }
-    for (uint32_t i = 1; only_new && i < call->argc; i += 2) {
-        struct value value;
-        enum err found = call_get_any(call, call->argv[i], &value);
-        if (found == OK) answer_integer(&call->answer, 0);
-        if (found != ERR_NOT_FOUND) return;
-    }
-    for (uint32_t i = 1; i < call->argc; i += 2) {
-        if (!put(call, "set", call->argv[i], call->argv[i + 1], 0)) return;
-    }
-    if (only_new) {
-        answer_integer(&call->answer, 1);
-    } else {
+    } else if (call->command->variant == SET_NX) {
+        if (put_pairs(call, 1, call->argc, SET_NX, 0)) answer_integer(&call->answer, 1);
+    } else if (put_pairs(call, 1, call->argc, 0, 0)) {
         reply_ok(call);
     }
 }
 
 static void run_msetex(struct call *call)
 {
-    enum { READS = SET_NX | SET_XX | SET_KEEPTTL, ALLOWED = READS | SET_EXPIRES };
+    enum { ALLOWED = SET_NX | SET_XX | SET_KEEPTTL | SET_EXPIRES };
     struct set_request request = {0};
-    struct value old;
     int64_t count, expires_ms = 0;
     if (!bounded_argument(
             call, call->argv[1], 1, INT32_MAX, "invalid numkeys value or out of range", &count))
@@ -284,29 +298,10 @@ static void run_msetex(struct call *call)
     }
     uint32_t end = 2 + 2 * (uint32_t)count;
     if (!parse_set_options(call, end, call->argc, ALLOWED, &request)) return;
-    bool expires = (request.options & SET_EXPIRES) != 0;
-    if (expires &&
+    if ((request.options & SET_EXPIRES) != 0 &&
         !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms))
         return;
-    /* also for KEEPTTL: a damaged value must be found before the first write */
-    for (uint32_t i = 2; (request.options & READS) != 0 && i < end; i += 2) {
-        enum err found = call_get_any(call, call->argv[i], &old);
-        if (found == ERR_REPLIED) return;
-        if ((request.options & (found == OK ? SET_NX : SET_XX)) != 0) {
-            answer_integer(&call->answer, 0);
-            return;
-        }
-    }
-    for (uint32_t i = 2; i < end; i += 2) {
-        if ((request.options & SET_KEEPTTL) != 0) {
-            enum err found = call_get_any(call, call->argv[i], &old);
-            if (found == ERR_REPLIED) return;
-            expires_ms = found == OK ? old.expires_ms : 0;
-        }
-        if (!put(call, "set", call->argv[i], call->argv[i + 1], expires_ms)) return;
-        if (expires) call_notify(call, NOTIFY_GENERIC, "expire", call->argv[i]);
-    }
-    answer_integer(&call->answer, 1);
+    if (put_pairs(call, 2, end, request.options, expires_ms)) answer_integer(&call->answer, 1);
 }
 
 static void run_append(struct call *call)
@@ -464,8 +459,7 @@ const struct command commands_string[] = {
         "Set multiple keys to multiple values, with one expiration"},
     {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, CREATE)), run_mset, "key value [key value]...",
         "1.0.1", "O(N) where N is the number of keys",
-        "Set multiple keys to multiple values, only if none of the keys exist",
-        .variant = ONLY_NEW},
+        "Set multiple keys to multiple values, only if none of the keys exist", .variant = SET_NX},
     {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key ms value", "2.6.0", "O(1)",
         "Set the value and expiration in milliseconds of a key"},
     {"set", -3, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_set,
