@@ -30,8 +30,7 @@ static void run_expire(struct call *call)
         return;
     }
     if (when <= node_now_ms(call->node)) {
-        if (!call_delete(call, call->argv[1])) return;
-        call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
+        if (!expire_now(call)) return;
     } else {
         value.expires_ms = when;
         if (!call_put_value(call, call->argv[1], &value)) return;

@@ -1,6 +1,16 @@
 #include "commands/expiry.h"
 #include "exec/call/refuse.h"
 
+bool expire_now(struct call *call)
+{
+    bool is_del = (call->host->notifies & NOTIFY_GENERIC) != 0;
+    if (!call_delete(call, call->argv[1])) return false;
+    call_notify(
+        call, is_del ? NOTIFY_GENERIC : NOTIFY_EXPIRED, is_del ? "del" : "expired", call->argv[1]);
+    call->host->keys_expired++;
+    return true;
+}
+
 /* An option may be repeated, as Redis lets it be; two different ones of a kind may not stand together. A comparison
  * may not be repeated, as in Valkey. */
 bool parse_set_options(

@@ -6,6 +6,10 @@
 /* The options that keys and the fields of hashes have alike. Each function reads the arguments from `from` to before
  * `end`, and adds to what it is given. False: an error is answered. */
 
+/* Deletes the key of argument 1, which is given a time in the past. The event is "del", as in Redis; if generic events
+ * are off it is "expired", as in Valkey. */
+bool expire_now(struct call *call);
+
 /* ---- of SET, MSETEX, GETEX, HSETEX, HGETEX ---- */
 
 enum set_options {

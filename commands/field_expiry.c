@@ -62,13 +62,11 @@ enum { PLAIN_FIRST = 4 };
 static struct collection *open_plain(struct call *call)
 {
     int64_t count;
-    if (!integer_argument(call, call->argv[PLAIN_FIRST - 1], &count)) return NULL;
-    if (count != call->argc - PLAIN_FIRST) {
-        if (command_has(call->command, COMMAND_READ)) {
-            reply_syntax_error(call);
-        } else {
-            (void)refuse_number(call);
-        }
+    bool has_word = argument_is(call->argv[PLAIN_FIRST - 2], "fields");
+    if (has_word && !integer_argument(call, call->argv[PLAIN_FIRST - 1], &count)) return NULL;
+    if (!has_word || count != call->argc - PLAIN_FIRST) {
+        (void)(!has_word || command_has(call->command, COMMAND_READ) ? refuse_syntax(call)
+                                                                     : refuse_number(call));
         return NULL;
     }
     struct collection *hash = call_open(call, call->argv[1], TYPE_HASH);
@@ -105,6 +103,7 @@ static bool put_until(
 {
     if (expires_ms != 0 && expires_ms <= node_now_ms(call->node)) {
         (void)collection_remove(hash, field.member);
+        call->host->fields_expired++;
         return false;
     }
     field.expires_ms = expires_ms;
@@ -192,7 +191,8 @@ static void run_hsetex(struct call *call)
         (void)put_until(call, hash, field, keeps ? old.expires_ms : when);
     }
     call_notify_changed(call, hash, NOTIFY_HASH, "hset");
-    if (when != 0) notify_until(call, hash, when);
+    if (when != 0) call_notify_changed(call, hash, NOTIFY_HASH, "hexpire");
+    if (when != 0 && when <= node_now_ms(call->node)) notify_until(call, hash, when);
     answer_integer(&call->answer, 1);
 }
 

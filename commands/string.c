@@ -202,6 +202,8 @@ static void run_getex(struct call *call)
     struct value value;
     int64_t expires_ms = 0;
     if (!parse_set_options(call, 2, call->argc, SET_PERSIST | SET_EXPIRES, &request)) return;
+    bool expires = (request.options & SET_EXPIRES) != 0;
+    if (expires && !integer_argument(call, request.expiry, &expires_ms)) return;
     enum err found = call_get(call, call->argv[1], &value);
     if (found == ERR_REPLIED) return;
     count_lookup(call, call->argv[1], found);
@@ -209,14 +211,12 @@ static void run_getex(struct call *call)
         answer_null(&call->answer);
         return;
     }
-    bool expires = (request.options & SET_EXPIRES) != 0;
     if (expires &&
         !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms)) {
         return;
     }
     if (expires && expires_ms <= node_now_ms(call->node)) {
-        if (!call_delete(call, call->argv[1])) return;
-        call_notify(call, NOTIFY_GENERIC, "del", call->argv[1]);
+        if (!expire_now(call)) return;
     } else if (expires || ((request.options & SET_PERSIST) != 0 && value.expires_ms != 0)) {
         if (!call_put(call, call->argv[1], value.bytes, expires_ms)) return;
         call_notify(call, NOTIFY_GENERIC, expires ? "expire" : "persist", call->argv[1]);

@@ -90,7 +90,9 @@ static enum resp_result fail_no_memory(struct resp_parser *parser, const char **
 
 #define HEADER_NUMBER_LIMIT INT64_C(1000000000000000000) /* a count or size has up to 18 digits */
 
-enum line { LINE_MORE, LINE_BAD, LINE_OK };
+#define BAD_CRLF "ERR Protocol error: invalid CRLF in request"
+
+enum line { LINE_MORE, LINE_BAD, LINE_BAD_CRLF, LINE_OK };
 
 /* As header_number(), for any line. */
 static enum line any_header_number(
@@ -100,7 +102,7 @@ static enum line any_header_number(
     if (end == NULL) return LINE_MORE;
     size_t at = (size_t)(end - input.at);
     if (at + 1 >= input.size) return LINE_MORE;
-    if (input.at[at + 1] != '\n') return LINE_BAD;
+    if (input.at[at + 1] != '\n') return LINE_BAD_CRLF;
     struct bytes number = bytes_of(input.at + from + 1, at - from - 1);
     if (!bytes_integer(number, value_out)) return LINE_BAD;
     if (*value_out <= -HEADER_NUMBER_LIMIT || *value_out >= HEADER_NUMBER_LIMIT) return LINE_BAD;
@@ -263,6 +265,7 @@ static enum resp_result parse_bulk_header(struct resp_parser *parser,
     enum line line = header_number(input, *position, &size, position);
     if (line == LINE_MORE && rest.size <= limits->inline_max) return RESP_MORE;
     if (line == LINE_MORE) return fail(error_out, "ERR Protocol error: too big bulk count string");
+    if (line == LINE_BAD_CRLF) return fail(error_out, BAD_CRLF);
     if (line == LINE_BAD || size < 0 || size > RESP_ANNOUNCED_MAX)
         return fail(error_out, "ERR Protocol error: invalid bulk length");
     if (size > limits->bulk_max) {
@@ -283,6 +286,7 @@ static enum resp_result parse_multibulk_header(struct resp_parser *parser,
     enum line line = header_number(input, *position, &count, position);
     if (line == LINE_MORE && input.size <= limits->inline_max) return RESP_MORE;
     if (line == LINE_MORE) return fail(error_out, "ERR Protocol error: too big mbulk count string");
+    if (line == LINE_BAD_CRLF) return fail(error_out, BAD_CRLF);
     if (line == LINE_BAD) return fail(error_out, "ERR Protocol error: invalid multibulk length");
     enum { SKIPPED_MAX = 16 * RESP_ARGUMENTS_MAX }; /* more is no command that somebody means */
     if (count > RESP_ARGUMENTS_MAX && count <= SKIPPED_MAX && !limits->unauthenticated) {
@@ -305,7 +309,7 @@ static enum resp_result parse_bulk_end(struct bytes input, size_t *position, con
     const uint8_t *at = input.at + *position;
     size_t there = input.size - *position;
     if ((there > 0 && at[0] != '\r') || (there > 1 && at[1] != '\n')) {
-        *error_out = "ERR Protocol error: expected CRLF after a bulk string of that length";
+        *error_out = BAD_CRLF ": expected CRLF after a bulk string of that length";
         return RESP_ERROR;
     }
     if (there < 2) return RESP_MORE;

@@ -394,6 +394,12 @@ uint64_t node_expired_count(const struct node *node)
     return node->expiry.removed;
 }
 
+void node_hold_expiry(struct node *node, uint64_t until_ns)
+{
+    node->expiry.held_until_ns = until_ns;
+    node->expiry.more = true;
+}
+
 void node_cluster_stats(const struct node *node, struct node_cluster_stats *out)
 {
     *out = node->host.stats;

@@ -329,6 +329,7 @@ void node_request_end(struct node *node, struct node_request *request);
 /* What stays here, for all members. */
 struct node_stay_stats {
     uint64_t requests, queues;
+    int64_t keys, keys_of_loss; /* that are waited for; by requests that notice their loss */
 };
 void node_stay_stats(const struct node *node, struct node_stay_stats *out);
 
@@ -735,5 +736,7 @@ uint64_t node_local_index(const struct node *node);
 bool node_accepted_loss(const struct node *node);
 /* Keys removed because they had expired. */
 uint64_t node_expired_count(const struct node *node);
+/* Until this time of the monotonic clock, a node that is alone removes no expired keys. Readers still do not see them. */
+void node_hold_expiry(struct node *node, uint64_t until_ns);
 
 #endif

@@ -158,6 +158,7 @@ enum { EXPIRY_URGENT_BYTES = 64 << 10 };
 struct node_expiry {
     bool urgent; /* a read has met a large expired value: remove it in this turn */
     uint64_t removed;
+    uint64_t held_until_ns; /* node_hold_expiry() */
     uint64_t
         chores_until_ns; /* a chore was due lately: until then each tick looks for its next slice */
     bool more; /* more of them wait than the last tick had time for */

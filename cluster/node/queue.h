@@ -26,6 +26,7 @@ struct key_queues {
     struct list of_loss; /* those that notice that a key is lost */
     struct list timed; /* those that become ready at a time */
     uint64_t seed;
+    int64_t keys, keys_of_loss; /* that have a queue; that have one in `of_loss` */
 };
 
 /* Takes the place in the queue of one of the keys, unless the same stay has just taken one there. False: no memory. */

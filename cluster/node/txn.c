@@ -792,7 +792,7 @@ void txn_remove_expired(struct node *node)
     size_t each = effect_size(ENGINE_EXPIRED_KEY, 0);
     size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;
     if (most > EXPIRED_PER_RECORD) most = EXPIRED_PER_RECORD;
-    if (most == 0) return;
+    if (most == 0 || (node->host.now_ns < node->expiry.held_until_ns && node_alone(node))) return;
     uint64_t started_ns = host_clock_ns(&node->host);
     node->expiry.more = true;
     for (uint32_t round = 0; round < EXPIRED_ROUNDS && node->expiry.more; round++) {

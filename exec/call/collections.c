@@ -243,7 +243,7 @@ static void report_expired_fields(struct call *call, struct opened *opened)
     struct collection *hash = opened->collection;
     if (collection_type(hash) == TYPE_HASH && collection_exists(hash) &&
         exec_hooks.notify_hash(call, opened->parts.key))
-        collection_expire(hash, REMOVED_MAX);
+        call->host->fields_expired += collection_expire(hash, REMOVED_MAX);
 }
 
 /* False: the work has ended, or an error is answered. */

@@ -79,6 +79,9 @@ struct op_host {
     uint32_t walk_turn; /* the one that `walk_until_ns` is about */
     uint64_t walk_until_ns;
     uint64_t keys_found, keys_missed;
+    int64_t
+        keys_expired; /* what INFO adds to node_expired_count(): by commands, less those before a reset */
+    uint64_t fields_expired;
     uint64_t throttled; /* times that a command had to wait for room */
     struct list waiters; /* exec/call/waiter.h */
     uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */

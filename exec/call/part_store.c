@@ -143,7 +143,7 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     if (value_type(value.flags) != TYPE_HASH) return 0;
     struct collection *hash = collection_open(work, &parts->store, &value);
     if (hash == NULL) return -1;
-    collection_expire(hash, most);
+    parts->host->fields_expired += collection_expire(hash, most);
     int64_t due_ms = collection_next_expiry(hash);
     bool room = true, notifies = parts->host->notifies != 0;
     if (notifies && collection_is_changed(hash))

@@ -31,12 +31,23 @@ static bool has_own_exec(const struct command *command)
     return command->hooks != NULL && command->hooks->exec != NULL;
 }
 
+/* Programs match the text of Valkey or that of Redis 7.0. So where these differ, a refusal has both. */
+#define NOT_IN_MULTI(name) "Command '" name "' not allowed inside a transaction"
+
+static struct plan refuse_in_multi(const struct call *call)
+{
+    const char *name = call->command->name, *text = "Command not allowed inside a transaction";
+    if (strcmp(name, "client|reply") == 0)
+        return plan_refuse(ANSWER_WRONG, NOT_IN_MULTI("client|reply"));
+    if (!command_has(call->command, COMMAND_ADMIN)) return plan_refuse(ANSWER_WRONG, text);
+    return plan_refusef(call, ANSWER_WRONG, NOT_IN_MULTI("%s") " (ERR %s)", name, text);
+}
+
 static struct plan plan_queue(struct call *call)
 {
     const struct op_client *client = call->client;
     bool own_exec = has_own_exec(call->command);
-    if (command_has(call->command, COMMAND_NO_MULTI))
-        return plan_refuse(ANSWER_WRONG, "Command not allowed inside a transaction");
+    if (command_has(call->command, COMMAND_NO_MULTI)) return refuse_in_multi(call);
     /* users are in a range of their own, so a transaction that changes them can have nothing else */
     if (client->queue == NULL ? own_exec && client->watched != NULL
                               : own_exec != has_own_exec(client->queue->command)) {
@@ -160,7 +171,8 @@ void transaction_note_refusal(
 static void run_multi(struct call *call)
 {
     if (call->client->in_multi) {
-        answer_error(&call->answer, ANSWER_WRONG, "MULTI calls can not be nested");
+        answer_error(&call->answer, ANSWER_WRONG,
+            NOT_IN_MULTI("multi") " (ERR MULTI calls can not be nested)");
         return;
     }
     ASSERT(call->client->queue == NULL && !call->client->spoiled);
@@ -181,7 +193,8 @@ static void run_discard(struct call *call)
 static void run_watch(struct call *call)
 {
     if (call->client->in_multi) {
-        answer_error(&call->answer, ANSWER_WRONG, "WATCH inside MULTI is not allowed");
+        answer_error(&call->answer, ANSWER_WRONG,
+            NOT_IN_MULTI("watch") " (ERR WATCH inside MULTI is not allowed)");
         return;
     }
     if (slices_wanted(call)) {

@@ -65,10 +65,14 @@ static const struct command *resolve(uint32_t argc, const struct bytes *argv, st
     const char *text = "This Redis command is not allowed from script";
     if (command != NULL && is_for_scripts(command)) return command;
     if (why == LOOKUP_TOO_MANY) return NULL;
-    if (why == LOOKUP_UNKNOWN) text = "Unknown Redis command called from script";
     if (why == LOOKUP_ARITY) text = "Wrong number of args calling Redis command from script";
     answer_back(reply, 0);
-    answer_error(reply, ANSWER_WRONG, "%s", text);
+    if (why == LOOKUP_UNKNOWN) {
+        answer_error(reply, ANSWER_WRONG,
+            "Unknown Redis command called from script. Unknown command '%.*s'", QUOTED(argv[0]));
+    } else {
+        answer_error(reply, ANSWER_WRONG, "%s", text);
+    }
     return NULL;
 }
 

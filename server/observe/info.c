@@ -83,6 +83,10 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));
     FIELD("blocked_clients", "%llu", U(block_count(&server->op) + server->pause.clients.count));
+    struct node_stay_stats stays;
+    node_stay_stats(server->node, &stays);
+    FIELD("total_blocking_keys", "%llu", U(stays.keys));
+    FIELD("total_blocking_keys_on_nokey", "%llu", U(stays.keys_of_loss));
     FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
     FIELD("tracking_clients", "%llu", U(server->tracking_stats.clients));
     FIELD("http_connections", "%u", server->http_stats.connections);
@@ -158,7 +162,9 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("instantaneous_input_kbps", "%.2f", server->report.in_per_s / 1024);
     FIELD("instantaneous_output_kbps", "%.2f", server->report.out_per_s / 1024);
     FIELD("rejected_connections", "%llu", U(counters->connections_rejected));
-    FIELD("expired_keys", "%llu", U(node_expired_count(server->node)));
+    FIELD("expired_keys", "%llu",
+        U((int64_t)node_expired_count(server->node) + server->op.keys_expired));
+    FIELD("expired_fields", "%llu", U(server->op.fields_expired));
     FIELD("evicted_keys", "%llu", U(quota_host(&server->op)->keys_evicted));
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));

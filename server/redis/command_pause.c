@@ -4,7 +4,8 @@
 #include "server/security/audit_commands.h"
 
 /* CLIENT PAUSE and UNPAUSE. A pause concerns the commands that this node's own clients send from then on. Commands
- * that are under way finish, and other nodes still forward theirs to the ranges that this node leads.
+ * that are under way finish, and other nodes still forward theirs to the ranges that this node leads. A single
+ * node also keeps its expired keys until the pause ends.
  *
  * During a pause op_host.admitted points here, so commands pay nothing at other times. A RESP client is blocked with
  * its command first in its queue, and the command is dispatched anew when the pause ends. HTTP clients get a 503. */
@@ -41,6 +42,7 @@ bool pause_abandon(struct op_client *client)
 static void end_pause(struct server *server)
 {
     server->pause.until_ns = 0;
+    node_hold_expiry(server->node, 0);
     server->op.admitted = server->config.audit_log != NULL ? audit_admitted : NULL;
     server->op.needs_admission = audit_concerns;
     LIST_EACH (&server->pause.clients, struct paused_client, link, paused)
@@ -51,6 +53,8 @@ static void end_pause(struct server *server)
 static bool may_write(
     const struct op_host *host, const struct command *command, const struct bytes *argv)
 {
+    if (strcmp(command->name, "pfcount") == 0)
+        return true; /* it writes in Redis, and is paused there */
     return command_has(command, COMMAND_WRITE | COMMAND_PUBLISHES) &&
         !(command_has(command, COMMAND_SCRIPT) && eval_has_no_writes_flag(host, command, argv[1]));
 }
@@ -109,6 +113,7 @@ static void run_client_pause(struct call *call)
         uint64_t until_ns = ms == 0 ? 0 : server_clock_ns(server) + (uint64_t)ms * NS_PER_MS;
         pause->all = all || (pause->all && server->now_ns < pause->until_ns);
         if (until_ns > pause->until_ns) pause->until_ns = until_ns;
+        node_hold_expiry(server->node, pause->until_ns);
         server->op.admitted = admit;
         server->op.needs_admission = needs_admission;
         reply_ok(call);

@@ -498,6 +498,8 @@ static void run_config_resetstat(struct call *call)
     memset(server->error_counts, 0, sizeof server->error_counts);
     memset(server->op.users->denials.counts, 0, sizeof server->op.users->denials.counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
+    server->op.keys_expired = -(int64_t)node_expired_count(server->node);
+    server->op.fields_expired = 0;
     quota_host(&server->op)->keys_evicted = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];
@@ -616,6 +618,12 @@ static void run_bgsave(struct call *call)
         answer_status(&call->answer,
             call->in_exec ? "Background saving scheduled" : "Background saving started");
     }
+}
+
+static void run_shutdown(struct call *call)
+{
+    answer_error(&call->answer, ANSWER_WRONG,
+        "a client cannot stop a node: send it SIGTERM, or run systemctl stop duramen");
 }
 
 static void run_lolwut(struct call *call)
@@ -765,6 +773,8 @@ const struct command commands_server[] = {
         .categories = "@admin @fast @dangerous"},
     {"save", 1, COMMAND_ADMIN | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_save, "", "1.0.0",
         "O(1)", "Succeeds at once: every write is on disk already"},
+    {"shutdown", -1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS, run_shutdown,
+        "[option]...", "1.0.0", "O(1)", "Refused: a node is stopped by SIGTERM"},
     {"slowlog", -2, 0, NO_KEYS, NULL, "", "2.2.12", "Depends on subcommand.",
         "A container for slow log commands"},
     {"slowlog|get", -2, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_ALL_BUCKETS,

@@ -243,6 +243,10 @@ LIMIT = (re.compile(r"\((16777216 bytes|proto-max-bulk-len)\)"), "")
 
 def same(command, ours, theirs):
     name = command[0].upper()
+    if name in ("MULTI", "WATCH") and str(ours).startswith("ERR Command '%s' not allowed" % name.lower()):
+        return str(ours).endswith("(%s)" % theirs)  # the text of Valkey, and then that of Redis
+    if name == "GETEX" and "x" in command[3:] and (theirs is None or str(theirs).startswith("WRONGTYPE")):
+        return str(ours) == "ERR value is not an integer or out of range"  # as Valkey, before it looks for the key
     if isinstance(ours, RespError) and isinstance(theirs, RespError):
         return LIMIT[0].sub("", str(ours)) == LIMIT[0].sub("", str(theirs))
     if name in TIMED and isinstance(ours, int) and isinstance(theirs, int) and ours > 0:

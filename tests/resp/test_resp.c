@@ -195,15 +195,15 @@ Test(resp_parse, wrong_lengths_get_the_errors_of_redis)
 
 Test(resp_parse, a_bulk_string_that_does_not_end_where_its_length_says_is_an_error)
 {
-    const char *wanted =
-        "error ERR Protocol error: expected CRLF after a bulk string of that length\n";
+    const char *wanted = "error ERR Protocol error: invalid CRLF in request: expected CRLF after a "
+                         "bulk string of that length\n";
     /* shorter than what was sent: Redis stores "caf" and goes on out of step */
     expect_text("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\ncaf\xc3\xa9\r\n", wanted);
     expect_text("*1\r\n$4\r\nPING\n\n", wanted);
     expect_text("*1\r\n$4\r\nPING\r\r\n", wanted);
     expect_text("*2\r\n$4\r\nECHO\r\n$0\r\nx\r\n", wanted);
-    expect_text("*1\rx$4\r\nPING\r\n", "error ERR Protocol error: invalid multibulk length\n");
-    expect_text("*1\r\n$4\rxPING\r\n", "error ERR Protocol error: invalid bulk length\n");
+    expect_text("*1\rx$4\r\nPING\r\n", "error ERR Protocol error: invalid CRLF in request\n");
+    expect_text("*1\r\n$4\rxPING\r\n", "error ERR Protocol error: invalid CRLF in request\n");
     struct feeding feeding;
     feeding_init(&feeding);
     feeding.limits.bulk_max = 4;

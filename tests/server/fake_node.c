@@ -627,6 +627,12 @@ bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct
     return false;
 }
 
+void node_hold_expiry(struct node *node, uint64_t until_ns)
+{
+    (void)node;
+    (void)until_ns;
+}
+
 void node_stay_stats(const struct node *node, struct node_stay_stats *out)
 {
     (void)node;
@@ -1273,8 +1279,7 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
     return false;
 }
 
-enum err node_regroup_enter(
-    struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out)
+enum err node_regroup_enter(struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out)
 {
     (void)node, (void)range, (void)bucket, (void)is_new_out;
     return ERR_UNSUPPORTED;
@@ -1286,8 +1291,8 @@ enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
     return ERR_UNSUPPORTED;
 }
 
-enum err node_regroup_staged(struct node *node, uint16_t range, uint16_t bucket, uint16_t source,
-    uint64_t *bytes_out)
+enum err node_regroup_staged(
+    struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t *bytes_out)
 {
     (void)node, (void)range, (void)bucket, (void)source, (void)bytes_out;
     return ERR_UNSUPPORTED;

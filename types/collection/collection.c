@@ -598,13 +598,14 @@ int64_t collection_next_expiry(struct collection *collection)
     return item != NULL && item->number > 0 && item->number < 0x1p63 ? (int64_t)item->number : 0;
 }
 
-void collection_expire(struct collection *collection, uint32_t most)
+uint32_t collection_expire(struct collection *collection, uint32_t most)
 {
-    for (; most > 0; most--) {
+    for (uint32_t count = 0; count < most; count++) {
         struct item *item = first_to_expire(collection);
         if (item == NULL || !has_expired(collection, item) ||
             !parts_read_member(&collection->parts, item))
-            return;
+            return count;
         (void)collection_remove(collection, item->member);
     }
+    return most;
 }

@@ -140,8 +140,8 @@ uint64_t collection_rank_of_score(struct collection *collection, double score, b
 
 /* When the first field expires, or has; 0: none does. */
 int64_t collection_next_expiry(struct collection *collection);
-/* Removes up to `most` fields that have expired. */
-void collection_expire(struct collection *collection, uint32_t most);
+/* Removes up to `most` fields that have expired, and returns how many. */
+uint32_t collection_expire(struct collection *collection, uint32_t most);
 /* Writes the key of a root page of a large value. False: the value has no pages, or is not a valid header. */
 bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE]);
 /* The roots of a large value: all that collection_copy_parts() has to copy, and a chore for collection_sweep(). */

@@ -68,39 +68,46 @@ const struct script_function *script_function(const struct script *library, stru
     return find(library->functions, library->function_count, name);
 }
 
+/* The upvalue of library_register() is the name by which the library has called it. */
+static const char *called_as(lua_State *lua)
+{
+    return lua_tostring(lua, lua_upvalueindex(1));
+}
+
+static _Noreturn void complain(lua_State *lua, const char *format)
+{
+    redis_raise(lua, lua_pushfstring(lua, format, called_as(lua)));
+}
+
 /* The place for the value on top, by the key below it. */
 static int named_place(lua_State *lua)
 {
-    if (!lua_isstring(lua, -2))
-        redis_raise(lua, "named argument key given to redis.register_function is not a string");
+    if (!lua_isstring(lua, -2)) complain(lua, "named argument key given to %s is not a string");
     struct bytes key = lua_type(lua, -2) == LUA_TSTRING ? bytes_at(lua, -2) : bytes_of(NULL, 0);
     if (bytes_is_word(key, "function_name")) {
         if (lua_isstring(lua, -1)) return NAME;
-        redis_raise(
-            lua, "function_name argument given to redis.register_function must be a string");
+        complain(lua, "function_name argument given to %s must be a string");
     }
     if (bytes_is_word(key, "description")) {
         if (lua_isstring(lua, -1)) return DESCRIPTION;
-        redis_raise(lua, "description argument given to redis.register_function must be a string");
+        complain(lua, "description argument given to %s must be a string");
     }
     if (bytes_is_word(key, "callback")) {
         if (lua_isfunction(lua, -1)) return CALLBACK;
-        redis_raise(lua, "callback argument given to redis.register_function must be a function");
+        complain(lua, "callback argument given to %s must be a function");
     }
     if (bytes_is_word(key, "flags")) {
         if (lua_istable(lua, -1)) return FLAGS;
-        redis_raise(lua,
-            "flags argument to redis.register_function must be a table representing function "
-            "flags");
+        complain(lua, "flags argument to %s must be a table representing function flags");
     }
-    redis_raise(lua, "unknown argument given to redis.register_function");
+    complain(lua, "unknown argument given to %s");
 }
 
 static void spread_named(lua_State *lua)
 {
     if (!lua_istable(lua, 1)) {
-        redis_raise(lua,
-            "calling redis.register_function with a single argument is only applicable to Lua "
+        complain(lua,
+            "calling %s with a single argument is only applicable to Lua "
             "table (representing named arguments).");
     }
     for (int i = 0; i < FLAGS; i++) {
@@ -109,10 +116,8 @@ static void spread_named(lua_State *lua)
     }
     for (lua_pushnil(lua); lua_next(lua, FLAGS + 1);)
         lua_replace(lua, named_place(lua));
-    if (lua_isnil(lua, NAME))
-        redis_raise(lua, "redis.register_function must get a function name argument");
-    if (lua_isnil(lua, CALLBACK))
-        redis_raise(lua, "redis.register_function must get a callback argument");
+    if (lua_isnil(lua, NAME)) complain(lua, "%s must get a function name argument");
+    if (lua_isnil(lua, CALLBACK)) complain(lua, "%s must get a callback argument");
 }
 
 static unsigned flags_argument(lua_State *lua)
@@ -134,23 +139,23 @@ int library_register(lua_State *lua)
 {
     struct interpreter *interpreter = interpreter_of(lua);
     struct compiled *library = interpreter->loading;
-    if (library == NULL)
-        redis_raise(lua, "redis.register_function can only be called on FUNCTION LOAD command");
+    if (library == NULL) complain(lua, "%s can only be called on FUNCTION LOAD command");
     if (lua_gettop(lua) == 1) {
         spread_named(lua);
     } else if (lua_gettop(lua) != 2) {
-        redis_raise(lua, "wrong number of arguments to redis.register_function");
+        complain(lua, "wrong number of arguments to %s");
     } else if (!lua_isstring(lua, NAME)) {
-        redis_raise(lua, "first argument to redis.register_function must be a string");
+        complain(lua, "first argument to %s must be a string");
     } else if (!lua_isfunction(lua, CALLBACK)) {
-        redis_raise(lua, "second argument to redis.register_function must be a function");
+        complain(lua, "second argument to %s must be a function");
     }
     lua_settop(lua, FLAGS);
     struct script_function function = {.name = bytes_at(lua, NAME),
         .description = bytes_at(lua, DESCRIPTION),
         .flags = flags_argument(lua)};
-    const char *complaint = shebang_check_name(function.name);
-    if (complaint != NULL) redis_raise(lua, complaint);
+    bool as_redis = strcmp(called_as(lua), "redis.register_function") == 0; /* Redis misnames it */
+    if (!shebang_name_is_valid(function.name))
+        redis_raise(lua, as_redis ? "Library " NAME_RULE : "Function " NAME_RULE);
     size_t index = library->functions.count;
     meter_spend(&interpreter->meter, index * (1 + function.name.size / 8));
     if (find(library->functions.at, index, function.name) != NULL)

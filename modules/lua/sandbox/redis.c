@@ -161,7 +161,8 @@ static int redis_log(lua_State *lua)
     const struct script_run *run = interpreter_of(lua)->run;
     uint8_t line[LOG_SIZE_MAX];
     size_t size = 0;
-    if (lua_gettop(lua) < 2) redis_raise(lua, "redis.log() requires two arguments or more.");
+    if (lua_gettop(lua) < 2)
+        redis_raise(lua, "redis.log() or server.log() requires two arguments or more.");
     if (!lua_isnumber(lua, 1)) redis_raise(lua, "First argument must be a number (log level).");
     int64_t level = integer_of(lua_tonumber(lua, 1));
     if (level < 0 || level > LOG_WARNING) redis_raise(lua, "Invalid log level.");
@@ -181,7 +182,8 @@ static int redis_log(lua_State *lua)
 /* All effects are replicated, whatever a script says. */
 static int redis_set_repl(lua_State *lua)
 {
-    if (lua_gettop(lua) != 1) redis_raise(lua, "redis.set_repl() requires one argument.");
+    if (lua_gettop(lua) != 1)
+        redis_raise(lua, "redis.set_repl() or server.set_repl() requires one argument.");
     int64_t flags = integer_of(lua_tonumber(lua, 1));
     if (flags < 0 || flags > REPL_ALL) {
         redis_raise(
@@ -251,9 +253,10 @@ void redis_fill(lua_State *lua)
     set_number(lua, "REPL_ALL", REPL_ALL);
 }
 
-void redis_fill_loading(lua_State *lua)
+void redis_fill_loading(lua_State *lua, const char *table_name)
 {
     fill_common(lua);
-    lua_pushcfunction(lua, library_register);
+    lua_pushfstring(lua, "%s.register_function", table_name);
+    lua_pushcclosure(lua, library_register, 1);
     lua_setfield(lua, -2, "register_function");
 }

@@ -177,12 +177,14 @@ static void push_loading_globals(lua_State *lua)
 {
     lua_newtable(lua);
     int globals = lua_gettop(lua);
-    lua_newtable(lua);
-    redis_fill_loading(lua);
-    make_strict(lua);
-    seal(lua);
-    lua_setfield(lua, globals, "redis");
-    copy_field(lua, globals, "redis", globals, "server");
+    for (size_t i = 0; i < 2; i++) {
+        const char *name = i == 0 ? "redis" : "server";
+        lua_newtable(lua);
+        redis_fill_loading(lua, name);
+        make_strict(lua);
+        seal(lua);
+        lua_setfield(lua, globals, name);
+    }
     make_strict(lua);
 }
 

@@ -123,7 +123,7 @@ void struct_fill(lua_State *lua);
 void cmsgpack_fill(lua_State *lua);
 void cjson_fill(lua_State *lua);
 void redis_fill(lua_State *lua);
-void redis_fill_loading(lua_State *lua);
+void redis_fill_loading(lua_State *lua, const char *table_name);
 
 extern const struct cjson_settings cjson_defaults;
 
@@ -161,8 +161,11 @@ bool shebang_read(
     enum script_kind kind, struct bytes text, struct answer *answer, struct shebang *shebang_out);
 /* 0: there is none of that name. */
 unsigned shebang_flag(struct bytes name);
-/* NULL, or why this is no name for a library or a function. */
-const char *shebang_check_name(struct bytes name);
+/* Of a library or a function. */
+bool shebang_name_is_valid(struct bytes name);
+#define NAME_RULE                                                                                  \
+    "names can only contain letters, numbers, or underscores(_) and must be at least one "         \
+    "character long"
 
 /* ---- library.c ---- */
 

@@ -22,16 +22,14 @@ unsigned shebang_flag(struct bytes name)
     return 0;
 }
 
-const char *shebang_check_name(struct bytes name)
+bool shebang_name_is_valid(struct bytes name)
 {
     bool sound = name.size > 0;
     for (size_t i = 0; sound && i < name.size; i++) {
         uint8_t byte = name.at[i], letter = byte | 0x20;
         sound = byte == '_' || (byte >= '0' && byte <= '9') || (letter >= 'a' && letter <= 'z');
     }
-    if (sound) return NULL;
-    return "Library names can only contain letters, numbers, or underscores(_) and must be at "
-           "least one character long";
+    return sound;
 }
 
 static bool refuse(struct answer *answer, const char *text, struct bytes word)
@@ -59,7 +57,8 @@ static bool read_plain(
 {
     struct bytes option = bytes_of_text("flags=");
     if (!bytes_equal(words[0], bytes_of_text("#!lua")))
-        return refuse(answer, "Unexpected engine in script shebang: ", words[0]);
+        return refuse(answer,
+            "Could not find scripting engine. Unexpected engine in script shebang: ", words[0]);
     shebang->flags = SCRIPT_DECLARED;
     for (uint32_t i = 1; i < count; i++) {
         if (!bytes_have_prefix(words[i], option))
@@ -85,8 +84,7 @@ static bool read_library(
         name = bytes_skip(words[i], option.size);
     }
     if (name.at == NULL) return refuse(answer, "Library name was not given", none);
-    const char *complaint = shebang_check_name(name);
-    if (complaint != NULL) return refuse(answer, complaint, none);
+    if (!shebang_name_is_valid(name)) return refuse(answer, "Library " NAME_RULE, none);
     if (!bytes_is_word(engine, "lua")) {
         answer_error(answer, ANSWER_WRONG, "Engine '%.*s' not found", (int)engine.size,
             (const char *)engine.at);

@@ -234,7 +234,8 @@ Test(script, the_first_line_has_flags)
     cr_assert_eq(compile(SCRIPT_PLAIN, "return 1")->flags, 0);
     fails(text, "user_script:2:");
     gives("#!lua", "-ERR Invalid script shebang");
-    gives("#!js\n", "-ERR Unexpected engine in script shebang: #!js");
+    gives("#!js\n",
+        "-ERR Could not find scripting engine. Unexpected engine in script shebang: #!js");
     gives("#!lua a=b\n", "-ERR Unknown lua shebang option: a=b");
     gives("#!lua flags=no-writes,x\n", "-ERR Unexpected flag in script shebang: x");
 }

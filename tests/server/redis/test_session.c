@@ -472,11 +472,11 @@ Test(session, a_transaction_has_a_reply_for_each_of_its_commands)
     int fd = dial();
     say(fd, "MULTI\r\nCLIENT REPLY SKIP\r\nPING\r\nEXEC\r\nECHO a\r\nECHO b\r\n");
     expect(fd,
-        "+OK\r\n-ERR Command not allowed inside a transaction\r\n+QUEUED\r\n"
+        "+OK\r\n-ERR Command 'client|reply' not allowed inside a transaction\r\n+QUEUED\r\n"
         "-EXECABORT Transaction discarded because of previous errors.\r\n$1\r\na\r\n$1\r\nb\r\n");
     say(fd, "CLIENT REPLY SKIP\r\nMULTI\r\nPING\r\nCLIENT REPLY ON\r\nEXEC\r\nPING\r\n");
     expect(fd,
-        "+QUEUED\r\n-ERR Command not allowed inside a transaction\r\n"
+        "+QUEUED\r\n-ERR Command 'client|reply' not allowed inside a transaction\r\n"
         "-EXECABORT Transaction discarded because of previous errors.\r\n+PONG\r\n");
     close(fd);
 }
