@@ -188,18 +188,6 @@ static void run_object(struct call *call)
     if (subcommand == OBJECT_REFCOUNT) answer_integer(&call->answer, 1);
 }
 
-static const char *const object_help[] = {
-    "ENCODING <key>",
-    "    Return the kind of internal representation Redis would choose for the value.",
-    "FREQ <key>",
-    "    Return the logarithmic count of its uses, in a bucket that evicts.",
-    "IDLETIME <key>",
-    "    Return the seconds since it was used, in a bucket that evicts; else 0.",
-    "REFCOUNT <key>",
-    "    Return the number of references of the value: always 1.",
-    NULL,
-};
-
 /* COPY ... DB also needs permission for the target bucket. */
 static bool check_copy(const struct permission_check *check)
 {
@@ -228,7 +216,7 @@ const struct command commands_key[] = {
     {"object|freq", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "4.0.0", "O(1)",
         "Get the logarithmic access frequency counter of an object", .variant = OBJECT_FREQ},
     {"object|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = object_help},
+        "Show helpful text about the different subcommands"},
     {"object|idletime", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "2.2.3",
         "O(1)", "Get the time since an object was last accessed", .variant = OBJECT_IDLETIME},
     {"object|refcount", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "2.2.3",

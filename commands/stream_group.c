@@ -126,20 +126,6 @@ static void run_delconsumer(struct call *call)
     answer_integer(&call->answer, (int64_t)pending);
 }
 
-static const char *const xgroup_help[] = {
-    "CREATE <key> <groupname> <id|$> [MKSTREAM] [ENTRIESREAD <count>]",
-    "    Create a group that has read up to this id; with MKSTREAM the stream too.",
-    "CREATECONSUMER <key> <groupname> <consumer>",
-    "    Add a consumer to the group.",
-    "DELCONSUMER <key> <groupname> <consumer>",
-    "    Remove the consumer, and what is pending for it.",
-    "DESTROY <key> <groupname>",
-    "    Remove the group.",
-    "SETID <key> <groupname> <id|$> [ENTRIESREAD <count>]",
-    "    Set how far the group has read.",
-    NULL,
-};
-
 const struct command commands_stream_group[] = {
     {"xgroup", -2, 0, NO_KEYS, NULL, "", "5.0.0", "Depends on subcommand.",
         "A container for commands on the groups of a stream"},
@@ -153,7 +139,7 @@ const struct command commands_stream_group[] = {
     {"xgroup|destroy", 4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEY_AT(2, DELETE)), run_destroy,
         "key group", "5.0.0", "O(log N)", "Remove a group"},
     {"xgroup|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = xgroup_help},
+        "Show helpful text about the different subcommands"},
     {"xgroup|setid", -5, COMMAND_WRITE, SPECS(KEY_AT(2, WRITE)), run_setid,
         "key group (id|$) [ENTRIESREAD count]", "5.0.0", "O(log N)",
         "Set the last id that a group was given"},

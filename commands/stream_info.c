@@ -253,16 +253,6 @@ static void run_stream(struct call *call)
     }
 }
 
-static const char *const xinfo_help[] = {
-    "CONSUMERS <key> <groupname>",
-    "    Show the consumers of a group.",
-    "GROUPS <key>",
-    "    Show the groups of a stream.",
-    "STREAM <key> [FULL [COUNT <count>]]",
-    "    Show the stream; with FULL its entries and groups too.",
-    NULL,
-};
-
 const struct command commands_stream_info[] = {
     {"xinfo", -2, 0, NO_KEYS, NULL, "", "5.0.0", "Depends on subcommand.",
         "A container for commands that describe a stream"},
@@ -271,7 +261,7 @@ const struct command commands_stream_info[] = {
     {"xinfo|groups", 3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_groups, "key", "5.0.0",
         "O(log N) for each group", "Get the groups of a stream"},
     {"xinfo|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = xinfo_help},
+        "Show helpful text about the different subcommands"},
     {"xinfo|stream", -3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_stream,
         "key [FULL [COUNT count]]", "5.0.0", "O(log N)", "Get information about a stream"},
     {.name = NULL},

@@ -162,7 +162,7 @@ void reply_unreadable(struct call *call, enum err err);
 void reply_no_room(struct call *call);
 /* Refuses the arguments of a subcommand, and refers to the HELP of its container. */
 void reply_wrong_subcommand(struct call *call);
-/* Replies with the `help` of the command's row. The row of a HELP subcommand has this as its `run`. */
+/* Lists the subcommands beside this one, from their rows. The row of a HELP subcommand has this as its `run`. */
 void reply_help(struct call *call);
 /* The answer since `mark` is too long. A command that may find much stops then. */
 bool call_too_long(const struct call *call, size_t mark);

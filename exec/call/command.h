@@ -111,7 +111,6 @@ struct command {
     /* ACL rules cannot name a COMMAND_VERSIONED: it is allowed if this command is. */
     const char *permitted_as;
     const char *read_only_form; /* the row for READONLY clients when nothing is written */
-    const char *const *help; /* of a HELP subcommand: the lines for reply_help(), up to a NULL */
     const struct command_hooks *hooks; /* what its module does before the command runs */
 
     /* Set by command_table_add(): */

@@ -121,23 +121,30 @@ void reply_wrong_subcommand(struct call *call)
         QUOTED(call->argv[1]), name);
 }
 
+/* Answers a line of HELP: the name in upper case, and the text. */
+static void reply_usage(struct call *call, const char *name, const char *text)
+{
+    char line[512];
+    snprintf(line, sizeof line, "%.*s%s%s", (int)strcspn(name, "|"), name, text[0] != 0 ? " " : "",
+        text);
+    for (size_t i = 0; i < strcspn(name, "|"); i++)
+        line[i] = (char)toupper((unsigned char)line[i]);
+    answer_status(&call->answer, line);
+}
+
 void reply_help(struct call *call)
 {
-    const char *const *lines = call->command->help;
-    uint64_t count = 0;
-    char name[COMMAND_NAME_MAX + 1];
-    char first[96];
-    while (lines[count] != NULL)
-        count++;
-    container_name(call->command, name);
-    snprintf(
-        first, sizeof first, "%s <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", name);
-    answer_array(&call->answer, count + 3);
-    answer_status(&call->answer, first);
-    for (uint64_t i = 0; i < count; i++)
-        answer_status(&call->answer, lines[i]);
-    answer_status(&call->answer, "HELP");
-    answer_status(&call->answer, "    Prints this help.");
+    const char *name = call->command->name;
+    const struct command *container = command_find(bytes_of(name, strcspn(name, "|")));
+    uint32_t count;
+    const struct command *table = command_table(&count);
+    answer_array(&call->answer, 1 + 2 * (uint64_t)container->subcommands);
+    reply_usage(call, name, "<subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+    for (const struct command *row = table; row < table + count; row++) {
+        if (!command_is_subcommand_of(row, container)) continue;
+        reply_usage(call, strchr(row->name, '|') + 1, row->syntax);
+        reply_usage(call, "   ", row->summary);
+    }
 }
 
 bool database_number(struct call *call, int64_t number, uint16_t *bucket_out)

@@ -293,30 +293,6 @@ static void run_genpass(struct call *call)
     answer_bytes(&call->answer, bytes_of(digits, (size_t)(bits + 3) / 4));
 }
 
-static const char *const acl_help[] = {
-    "CAT [<category>]",
-    "    List all commands that belong to <category>, or all command categories.",
-    "DELUSER <username> [<username> ...]",
-    "    Delete users, and close their connections on all nodes.",
-    "DRYRUN <username> <command> [<arg> ...]",
-    "    Say whether the user may give this command. Nothing is run.",
-    "GENPASS [<bits>]",
-    "    Return a random password, of 256 bits unless another number is given.",
-    "GETUSER <username>",
-    "    Get the user's details.",
-    "LIST",
-    "    Show all users, each as the rules that make it.",
-    "LOG [<count> | RESET]",
-    "    Show what this node has refused lately, or forget it.",
-    "SETUSER <username> [<rule> ...]",
-    "    Make a user, or change one, on all nodes.",
-    "USERS",
-    "    List all usernames.",
-    "WHOAMI",
-    "    Return the current connection username.",
-    NULL,
-};
-
 const struct command commands_acl[] = {
     {"acl", -2, 0, NO_KEYS, NULL, "", "6.0.0", "Depends on subcommand.",
         "A container for Access List Control commands"},
@@ -333,7 +309,7 @@ const struct command commands_acl[] = {
     {"acl|getuser", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_getuser, "user", "6.0.0",
         "O(1)", "Get the rules of a user"},
     {"acl|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = acl_help},
+        "Show helpful text about the different subcommands"},
     {"acl|list", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_list, "", "6.0.0",
         "O(N) where N is the number of users", "List the rules of all users"},
     {"acl|load", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_without_file, "", "6.0.0", "O(1)",

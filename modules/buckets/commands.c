@@ -266,18 +266,6 @@ static void run_list(struct call *call)
         await(call, bucket_find_all(call->client, on_listed));
 }
 
-static const char *const bucket_help[] = {
-    "CREATE <name> MODE leader|directory|quorum|gossip [TOGETHER] [REPLICAS <n>] "
-    "[PROTOCOL arrow|ivy|arvy] [POLICY <policy>] [TREE <tree>] [<quota>]",
-    "    Create a bucket with the given mode.", "DROP <name>",
-    "    Drop a bucket and all its keys.", "INFO <name>",
-    "    What kind of bucket it is, and how it is used.", "LIST",
-    "    All named buckets, and numbered ones that are together or have a quota.",
-    "SET <name>|<number> TOGETHER|SPREAD|AUTO",
-    "    Gather its keys into one range, spread them, or let it gather itself when needed.",
-    "SET <name>|<number> [MAXKEYS <n>] [MAXBYTES <n>] [EVICTION <policy>]",
-    "    Change its quota; 0 is none. The policies are those of maxmemory-policy.", NULL};
-
 /* ---- SELECT ---- */
 
 static void enter(struct call *call, uint16_t bucket)
@@ -383,7 +371,7 @@ const struct command commands_bucket[] = {
         "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
         .categories = "@keyspace @write @admin @slow @dangerous"},
     {"bucket|help", 2, 0, NO_KEYS, reply_help, "", "1.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .help = bucket_help},
+        "Return helpful text about the different subcommands"},
     {"bucket|info", 3, COMMAND_FOLLOWS, SPECS(BUCKET_AT(2), ALL_KEYS(READ)), run_info, "bucket",
         "1.0.0", "O(1)", "What kind of bucket it is"},
     {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) with the buckets",

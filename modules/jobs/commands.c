@@ -209,20 +209,6 @@ static void run_list(struct call *call)
     waiter_block(call, list, list != NULL && scatter_start(&list->scatter) == OK);
 }
 
-static const char *const job_help[] = {"DEFINE <name> <text>",
-    "    Store a program under a name, replacing any that has this name.", "DROP <name>",
-    "    Delete a program.", "RUN <name> KEYS <count> <key> ... [ARGS <arg> ...]",
-    "    Run a program over keys of one hash tag, atomically.", "SHOW <name>",
-    "    The text of a program.", "NAMES", "    All programs.",
-    "SUBMIT <name> KEYS <count> <key> ... [ARGS <arg> ...]",
-    "    The same as RUN, but in the background; returns the job's id at once.", "RESULT <id>",
-    "    The state of a submitted job: waiting, finished, failed or cancelled, and its result.",
-    "WAIT <id> <ms>", "    Wait for a job to end and return its state; nil on timeout.",
-    "CANCEL <id>", "    Cancel a job that has not run yet.", "LIST",
-    "    All submitted jobs with their states and names.",
-    "READ <name> KEYS <count> <key> ... [ARGS <arg> ...]",
-    "    The same as RUN, for a program that only reads.", NULL};
-
 /* Only ARGS and the job's arguments may follow the keys. */
 static bool find_job_keys(const struct command *command, struct key_list *keys)
 {
@@ -245,8 +231,7 @@ const struct command commands_job[] = {
         SPECS(KEY_AT(JOB_NAME, READ_WRITE)), run_drop, "name", "1.0.0", "O(1)", "Delete a program",
         .categories = "@write @slow @scripting"},
     {"job|help", 2, 0, NO_KEYS, reply_help, "", "1.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .categories = "@slow @scripting",
-        .help = job_help},
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
     {"job|list", 2, COMMAND_NAMES | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_list, "",
         "1.0.0", "O(N) with the jobs", "All submitted jobs with their states",
         .variant = JOB_ASK_LIST, .categories = "@read @slow @scripting"},

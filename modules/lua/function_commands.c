@@ -325,26 +325,6 @@ static void run_stats(struct call *call)
     reply_integer_field(call, "functions_count", functions);
 }
 
-static const char *const function_help[] = {
-    "LOAD [REPLACE] <FUNCTION CODE>",
-    "    Create a new library with the given library name and code.",
-    "DELETE <LIBRARY NAME>",
-    "    Delete the given library.",
-    "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
-    "    Return the libraries with their functions.",
-    "STATS",
-    "    Return how many libraries and functions there are.",
-    "KILL",
-    "    Never needed: a function that takes too long is ended, and changes nothing.",
-    "FLUSH [ASYNC|SYNC]",
-    "    Delete all the libraries.",
-    "DUMP",
-    "    Return a serialized payload representing the current libraries.",
-    "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
-    "    Restore the libraries represented by the given payload.",
-    NULL,
-};
-
 #define ALL "O(N) with the size of all libraries"
 
 const struct command commands_function[] = {
@@ -360,10 +340,9 @@ const struct command commands_function[] = {
         NO_KEYS, run_flush, "[ASYNC|SYNC]", "7.0.0", ALL, "Delete all libraries and functions",
         .kind = KIND_FUNCTION_FLUSH, .categories = "@write @slow @scripting", .hooks = &eval_hooks},
     {"function|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "7.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .categories = "@slow @scripting",
-        .help = function_help},
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
     {"function|kill", 2, 0, NO_KEYS, reply_not_busy, "", "7.0.0", "O(1)",
-        "Say that no function is running", .categories = "@slow @scripting"},
+        "Never needed: a function that takes too long is ended", .categories = "@slow @scripting"},
     {"function|list", -2, COMMAND_READ | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_list,
         "[LIBRARYNAME pattern] [WITHCODE]", "7.0.0", ALL, "List the libraries and their functions",
         .categories = "@slow @scripting", .hooks = &eval_hooks},

@@ -75,20 +75,6 @@ void reply_not_busy(struct call *call)
     answer_error(&call->answer, ANSWER_NOT_BUSY, "No scripts in execution right now.");
 }
 
-static const char *const script_help[] = {
-    "EXISTS <sha1> [<sha1> ...]",
-    "    Return information about the existence of the scripts in the script cache.",
-    "FLUSH [ASYNC|SYNC]",
-    "    Remove all scripts, on all nodes.",
-    "KILL",
-    "    Never needed: a script that takes too long is ended, and changes nothing.",
-    "LOAD <script>",
-    "    Load a script into the scripts cache without executing it.",
-    "SHOW <sha1>",
-    "    Show a script from the scripts cache.",
-    NULL,
-};
-
 #define DEPENDS "Depends on the script that is executed."
 
 /* Scripts have COMMAND_REMOVES: a full disk refuses the commands of a script that store, not the script. */
@@ -126,10 +112,9 @@ const struct command commands_script[] = {
         run_flush, "[ASYNC|SYNC]", "2.6.0", "O(1)", "Remove all scripts", .kind = KIND_SCRIPT_FLUSH,
         .categories = "@slow @scripting", .hooks = &eval_hooks},
     {"script|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .categories = "@slow @scripting",
-        .help = script_help},
+        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
     {"script|kill", 2, 0, NO_KEYS, reply_not_busy, "", "2.6.0", "O(1)",
-        "Say that no script is running", .categories = "@slow @scripting"},
+        "Never needed: a script that takes too long is ended", .categories = "@slow @scripting"},
     {"script|load", 3, 0, NO_KEYS, run_load, "script", "2.6.0",
         "O(N) with the length of the script", "Make a Lua script known to all nodes",
         .kind = KIND_SCRIPT_TEXT, .categories = "@slow @scripting", .hooks = &eval_hooks},

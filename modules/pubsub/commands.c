@@ -268,21 +268,6 @@ static void run_numpat(struct call *call)
     answer_integer(&call->answer, (int64_t)listing.count);
 }
 
-static const char *const pubsub_help[] = {
-    "CHANNELS [<pattern>]",
-    "    Return the currently active channels matching a <pattern> (default: '*').",
-    "NUMPAT",
-    "    Return number of subscriptions to patterns.",
-    "NUMSUB [<channel> ...]",
-    "    Return the number of subscribers for the specified channels, excluding",
-    "    pattern subscriptions(default: no channels).",
-    "SHARDCHANNELS [<pattern>]",
-    "    Return the currently active shard level channels matching a <pattern> (default: '*').",
-    "SHARDNUMSUB [<shardchannel> ...]",
-    "    Return the number of subscribers for the specified shard level channel(s)",
-    NULL,
-};
-
 #define EACH_NAME "O(N) where N is the number of names"
 #define EACH_TOPIC "O(N) where N is the number of active channels or patterns"
 
@@ -302,8 +287,7 @@ const struct command commands_pubsub[] = {
         run_channels, "[pattern]", "2.8.0", EACH_TOPIC, "List active channels",
         .variant = TOPIC_CHANNEL},
     {"pubsub|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands", .categories = "@slow",
-        .help = pubsub_help},
+        "Show helpful text about the different subcommands", .categories = "@slow"},
     {"pubsub|numpat", 2, COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_PUBSUB, NO_KEYS, run_numpat,
         "", "2.8.0", EACH_TOPIC, "Get the count of unique patterns that are subscribed to"},
     {"pubsub|numsub", -2, COMMAND_LOADING | COMMAND_MANY | COMMAND_IN_SCRIPT | COMMAND_PUBSUB,

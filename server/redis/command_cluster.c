@@ -506,32 +506,6 @@ static void run_change(struct call *call)
         call->command->name);
 }
 
-static const char *const cluster_help[] = {
-    "COUNTKEYSINSLOT <slot>",
-    "    Return the number of keys in <slot>.",
-    "GETKEYSINSLOT <slot> <count>",
-    "    Return the names of up to <count> keys in a slot.",
-    "INFO",
-    "    Return information about the cluster.",
-    "KEYSLOT <key>",
-    "    Return the hash slot for <key>.",
-    "MYID",
-    "    Return the node id.",
-    "MYSHARDID",
-    "    Return the node id: each node leads slots of its own.",
-    "NODES",
-    "    Return cluster configuration seen by node. Output format:",
-    "    <id> <ip:port> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...",
-    "REPLICAS <node-id>",
-    "    Return the nodes that lead nothing and have replicas of <node-id>'s slots.",
-    "SHARDS",
-    "    Return information about slot ranges and the nodes that have them.",
-    "SLOTS",
-    "    Return information about slots range mappings. Each range is made of:",
-    "    start, end, master and replicas IP addresses, ports and ids",
-    NULL,
-};
-
 static void run_help(struct call *call)
 {
     if (is_enabled(call)) reply_help(call);
@@ -566,7 +540,7 @@ const struct command commands_cluster[] = {
         run_getkeysinslot, "slot count", "3.0.0", KEYS_OF_RANGE,
         "Return keys in the specified hash slot"},
     {"cluster|help", 2, COMMAND_LOADING, NO_KEYS, run_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = cluster_help},
+        "Show helpful text about the different subcommands"},
     {"cluster|info", 2, 0, NO_KEYS, run_info, "", "3.0.0", ALL_RANGES,
         "Provides info about Redis Cluster node state"},
     {"cluster|keyslot", 3, COMMAND_IN_SCRIPT, NO_KEYS, run_keyslot, "key", "3.0.0",

@@ -429,26 +429,6 @@ static void run_command_getkeys(struct call *call)
     }
 }
 
-static const char *const command_help[] = {
-    "(no subcommand)",
-    "    Return details about all commands.",
-    "COUNT",
-    "    Return the total number of commands in this server.",
-    "LIST [FILTERBY (MODULE|ACLCAT|PATTERN) <filter>]",
-    "    Return a list of all commands in this server.",
-    "INFO [<command-name> ...]",
-    "    Return details about multiple commands.",
-    "    If no command names are given, details for all commands are returned.",
-    "DOCS [<command-name> ...]",
-    "    Return documentation details about multiple commands.",
-    "    If no command names are given, details for all commands are returned.",
-    "GETKEYS <full-command>",
-    "    Return the keys from a full command.",
-    "GETKEYSANDFLAGS <full-command>",
-    "    Return the keys and the access flags from a full command.",
-    NULL,
-};
-
 const struct command commands_describe[] = {
     {"command", -1, COMMAND_LOADING, NO_KEYS, run_command_all, "", "2.8.13",
         "O(N) where N is the total number of commands", "Get array of command details",
@@ -466,8 +446,7 @@ const struct command commands_describe[] = {
         "Extract keys and access flags given a full command", .categories = "@slow @connection",
         .variant = true},
     {"command|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .categories = "@slow @connection",
-        .help = command_help},
+        "Show helpful text about the different subcommands", .categories = "@slow @connection"},
     {"command|info", -2, COMMAND_LOADING, NO_KEYS, run_command_info, "[command]...", "2.8.13",
         "O(N) where N is the number of commands to look up",
         "Get array of specific command details, or all when no argument is given.",

@@ -204,22 +204,6 @@ static void run_histogram(struct call *call)
     }
 }
 
-static const char *const latency_help[] = {
-    "DOCTOR",
-    "    Return a human readable latency analysis report.",
-    "GRAPH <event>",
-    "    Return an ASCII latency graph for the <event> class.",
-    "HISTORY <event>",
-    "    Return time-latency samples for the <event> class.",
-    "LATEST",
-    "    Return the latest latency samples for all events.",
-    "RESET [<event> ...]",
-    "    Reset latency data of one or more <event> classes (default: all).",
-    "HISTOGRAM [<command> ...]",
-    "    Return a cumulative distribution of latencies for these commands (default: all).",
-    NULL,
-};
-
 const struct command commands_latency[] = {
     {"latency", -2, 0, NO_KEYS, NULL, "", "2.8.13", "Depends on subcommand.",
         "A container for latency diagnostics commands"},
@@ -228,7 +212,7 @@ const struct command commands_latency[] = {
     {"latency|graph", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_graph, "event", "2.8.13",
         "O(1)", "Return a latency graph for the event"},
     {"latency|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "2.8.13", "O(1)",
-        "Show helpful text about the different subcommands", .help = latency_help},
+        "Show helpful text about the different subcommands"},
     {"latency|histogram", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_histogram,
         "[command]...", "7.0.0", "O(N) where N is the number of commands",
         "Return the cumulative distribution of latencies of some commands or all"},

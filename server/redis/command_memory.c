@@ -103,25 +103,11 @@ static void run_memory_malloc_stats(struct call *call)
     answer_verbatim(&call->answer, bytes_of_text("Stats not supported for the current allocator"));
 }
 
-static const char *const memory_help[] = {
-    "DOCTOR",
-    "    Return memory problems reports.",
-    "MALLOC-STATS",
-    "    Return internal statistics report from the memory allocator.",
-    "PURGE",
-    "    Attempt to give free memory back to the system.",
-    "STATS",
-    "    Return information about the memory usage of the server.",
-    "USAGE <key> [SAMPLES <count>]",
-    "    Return memory in bytes used by <key> and its value.",
-    NULL,
-};
-
 const struct command commands_memory[] = {
     {"memory", -2, 0, NO_KEYS, NULL, "", "4.0.0", "Depends on subcommand.",
         "A container for memory diagnostics commands"},
     {"memory|help", 2, 0, NO_KEYS, reply_help, "", "4.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = memory_help},
+        "Show helpful text about the different subcommands"},
     {"memory|usage", -3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_memory_usage,
         "key [SAMPLES count]", "4.0.0", "O(1)", "Estimate the memory usage of a key"},
     {"memory|doctor", 2, 0, NO_KEYS, run_memory_doctor, "", "4.0.0", "O(1)",

@@ -225,24 +225,6 @@ static void run_myid(struct call *call)
     endpoint_reply_id(call, node_number(call->node));
 }
 
-static const char *const sentinel_help[] = {
-    "CKQUORUM <master-name>",
-    "    Check that this node reaches a majority of the members.",
-    "GET-MASTER-ADDR-BY-NAME <master-name>",
-    "    Return ip and port of this node, whatever the name; of another if it cannot serve.",
-    "MASTER <master-name>",
-    "    Show the state and info of that node.",
-    "MASTERS",
-    "    Show it under each name of the setting sentinel-names.",
-    "MYID",
-    "    Return the ID of this node.",
-    "REPLICAS <master-name>",
-    "    Show the other nodes as replicas.",
-    "SENTINELS <master-name>",
-    "    Show the other nodes as Sentinels.",
-    NULL,
-};
-
 #define MEMBERS "O(N) where N is the number of nodes"
 
 const struct command commands_sentinel[] = {
@@ -257,7 +239,7 @@ const struct command commands_sentinel[] = {
         run_master_address, "name", "8.0.0", MEMBERS,
         "Get the address of a node that takes all commands"},
     {"sentinel|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = sentinel_help},
+        "Show helpful text about the different subcommands"},
     {"sentinel|master", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_master, "name", "2.8.4",
         MEMBERS, "Get the state of a node that takes all commands"},
     {"sentinel|masters", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_masters, "", "2.8.4",

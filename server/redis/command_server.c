@@ -509,16 +509,6 @@ static void run_config_resetstat(struct call *call)
     reply_ok(call);
 }
 
-static const char *const config_help[] = {
-    "GET <pattern>",
-    "    Return parameters matching the glob-like <pattern> and their values.",
-    "SET <directive> <value>",
-    "    Set the configuration <directive> to <value>.",
-    "RESETSTAT",
-    "    Reset statistics reported by the INFO command.",
-    NULL,
-};
-
 /* INFO, TIME, ROLE, WAIT, DEBUG */
 
 static void run_info(struct call *call)
@@ -648,9 +638,6 @@ static void run_module_list(struct call *call)
     answer_array(&call->answer, 0);
 }
 
-static const char *const module_help[] = {
-    "LIST", "    Return a list of loaded modules: none.", NULL};
-
 static void run_debug(struct call *call)
 {
     if (!call_server(call)->config.debug_command) {
@@ -720,19 +707,6 @@ static void run_slowlog_reset(struct call *call)
     reply_ok(call);
 }
 
-static const char *const slowlog_help[] = {
-    "GET [<count>]",
-    "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
-    "    Entries are made of:",
-    "    id, timestamp, time in microseconds, arguments array, client IP and port,",
-    "    client name",
-    "LEN",
-    "    Return the length of the slowlog.",
-    "RESET",
-    "    Reset the slowlog.",
-    NULL,
-};
-
 const struct command commands_server[] = {
     {"bgsave", -1, COMMAND_ADMIN | COMMAND_FOLLOWS, NO_KEYS, run_bgsave, "[SCHEDULE|CANCEL]",
         "1.0.0", "O(1)", "Succeeds at once: every write is on disk already"},
@@ -742,7 +716,7 @@ const struct command commands_server[] = {
         "2.0.0", "O(N) when N is the number of configuration parameters provided",
         "Get the values of configuration parameters"},
     {"config|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = config_help},
+        "Show helpful text about the different subcommands"},
     {"config|resetstat", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_resetstat, "",
         "2.0.0", "O(1)", "Reset the stats returned by INFO"},
     {"config|rewrite", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_rewrite, "", "2.8.0",
@@ -765,7 +739,7 @@ const struct command commands_server[] = {
     {"module", -2, 0, NO_KEYS, NULL, "", "4.0.0", "Depends on subcommand.",
         "A container for module commands"},
     {"module|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = module_help},
+        "Show helpful text about the different subcommands"},
     {"module|list", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_module_list, "", "4.0.0",
         "O(1)", "List all modules loaded by the server"},
     {"role", 1, COMMAND_FAST | COMMAND_LOADING, NO_KEYS, run_role, "", "2.8.12", "O(1)",
@@ -781,7 +755,7 @@ const struct command commands_server[] = {
         SPECS(ALL_KEYS(READ)), run_slowlog_get, "[count]", "2.2.12",
         "O(N) where N is the number of entries returned", "Get the slow log's entries"},
     {"slowlog|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands", .help = slowlog_help},
+        "Show helpful text about the different subcommands"},
     {"slowlog|len", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_slowlog_len, "", "2.2.12",
         "O(1)", "Get the slow log's length"},
     {"slowlog|reset", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_slowlog_reset, "", "2.2.12",
