@@ -397,7 +397,7 @@ uint64_t node_expired_count(const struct node *node)
 void node_hold_expiry(struct node *node, uint64_t until_ns)
 {
     node->expiry.held_until_ns = until_ns;
-    node->expiry.more = true;
+    node->expiry.urgent = true; /* when a hold ends, the keys go in this turn */
 }
 
 void node_cluster_stats(const struct node *node, struct node_cluster_stats *out)

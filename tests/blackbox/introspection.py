@@ -123,7 +123,7 @@ def test_client_filters():
 
 
 def is_in_info(client, line):
-    return line.encode() + b"\r\n" in client.must("INFO", "clients", "persistence")
+    return line.encode() + b"\r\n" in client.must("INFO", "clients", "persistence", "stats")
 
 
 def test_client_pause():
@@ -157,6 +157,51 @@ def test_client_pause():
         writer.send("SET", "k", 1)
         eventually(lambda: is_in_info(admin, "blocked_clients:1"))
         check(cluster[0].term() == 0 and writer.closed_by_server())
+
+
+def test_expiry_is_counted_and_waits_for_the_end_of_a_pause():
+    with Node() as node, node.client() as client, node.client() as listener:
+        listener.must("SUBSCRIBE", "__keyevent@0__:expired")
+        listener.must("SUBSCRIBE", "__keyevent@0__:del")
+        for classes, event in (("Egx", b"del"), ("Ex", b"expired")):
+            client.pipeline([("CONFIG", "SET", "notify-keyspace-events", classes), ("SET", classes, 1), ("EXPIRE", classes, -1)])
+            check(listener.read()[1:] == [b"__keyevent@0__:" + event, classes.encode()], "a time in the past", classes)
+        client.pipeline([("HSETEX", "hash", "PX", 0, "FIELDS", 1, "a", 1), ("HSETEX", "hash", "PX", 1, "FIELDS", 1, "b", 1)])
+        eventually(lambda: is_in_info(client, "expired_fields:2") and is_in_info(client, "expired_keys:2"))
+
+        client.must("CONFIG", "RESETSTAT")
+        client.pipeline([("MULTI",), ("SET", "brief", 1, "PX", 1), ("CLIENT", "PAUSE", 600000, "WRITE"), ("EXEC",)])
+        time.sleep(0.25)  # two rounds of expiry
+        check(client.must("GET", "brief") is None and is_in_info(client, "expired_keys:0"))
+        client.must("CLIENT", "UNPAUSE")
+        check(listener.read()[2] == b"brief" and is_in_info(client, "expired_keys:1"))
+
+
+def test_blocking_keys_are_counted_once():
+    with Node() as node, node.client() as client, node.client() as popper, node.client() as reader:
+        def counts(keys, on_nokey):
+            eventually(lambda: is_in_info(client, "total_blocking_keys:%d" % keys) and
+                       is_in_info(client, "total_blocking_keys_on_nokey:%d" % on_nokey))
+
+        popper.send("BLPOP", "k", "other", 0)
+        counts(2, 0)
+        client.must("XGROUP", "CREATE", "k", "g", "$", "MKSTREAM")
+        reader.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "k", ">")
+        counts(2, 1)
+        client.must("RPUSH", "other", 1)
+        counts(1, 1)
+        client.must("DEL", "k")
+        counts(0, 0)
+
+
+def test_help_names_every_subcommand():
+    with Node() as node, node.client() as client:
+        names = [name.decode().upper().split("|") for name in client.must("COMMAND", "LIST") if b"|" in name]
+        for container in {container for container, subcommand in names if subcommand == "HELP"}:
+            first, *lines = client.must(container, "HELP")
+            check(first.startswith(container + " <subcommand> "), first)
+            check([line.split()[0] for line in lines[::2]] == [name for owner, name in names if owner == container], lines)
+        check({"SETNAME name", "    Set the current connection name"} <= set(client.must("CLIENT", "HELP")))
 
 
 def test_saves_succeed():

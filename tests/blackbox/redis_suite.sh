@@ -21,7 +21,7 @@ program=${DURAMEN:-$build/duramen}
 suite=redis release=()
 
 # unit, and how many of its tests have to pass
-units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:27
+units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:28
     unit/type/hash:70 unit/type/list:219 unit/type/list-2:2 unit/type/list-3:11 unit/type/set:95 unit/type/zset:304
     unit/sort:51 unit/bitops:43 unit/bitfield:16 unit/hyperloglog:19 unit/geo:58 unit/dump:8
     unit/scripting:159 unit/functions:83 unit/type/stream:61 unit/type/stream-cgroups:43
@@ -47,11 +47,11 @@ if [ "${1:-}" = --cluster ]; then
 elif [ "${1:-}" = --valkey ]; then
     suite=valkey release=(sid) older_encodings='' one_database=''
     # The suite's other units need a server of their own, or test only internals.
-    units="unit/type/string:101 unit/type/incr:27 unit/type/hash:81 unit/type/list:251 unit/type/list-2:2
-        unit/type/list-3:11 unit/type/set:113 unit/type/zset:317 unit/type/stream:73 unit/type/stream-cgroups:56
-        unit/expire:59 unit/hashexpire:179 unit/scan:21 unit/keyspace:58 unit/protocol:26 unit/multi:31 unit/sort:54
-        unit/bitops:49 unit/bitfield:18 unit/hyperloglog:22 unit/geo:73 unit/dump:9 unit/scripting:346 unit/functions:70
-        unit/pubsub:33 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:56 unit/slowlog:13 unit/pause:16
+    units="unit/type/string:101 unit/type/incr:27 unit/type/hash:82 unit/type/list:251 unit/type/list-2:2
+        unit/type/list-3:11 unit/type/set:113 unit/type/zset:317 unit/type/stream:73 unit/type/stream-cgroups:57
+        unit/expire:61 unit/hashexpire:195 unit/scan:21 unit/keyspace:58 unit/protocol:27 unit/multi:34 unit/sort:54
+        unit/bitops:49 unit/bitfield:18 unit/hyperloglog:22 unit/geo:73 unit/dump:9 unit/scripting:367 unit/functions:84
+        unit/pubsub:34 unit/pubsubshard:9 unit/latency-monitor:13 unit/tracking:56 unit/slowlog:13 unit/pause:18
         unit/introspection:82 unit/introspection-2:46 unit/info-command:4 unit/other:21 unit/quit:3 unit/violations:1
         unit/acl-v2:75"
     shift
