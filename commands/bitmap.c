@@ -422,7 +422,7 @@ static void run_bitfield(struct call *call)
     uint8_t *copy = NULL;
     if (!parse_fields(call, &fields)) return;
     if (fields.written_size > 0 && !command_has(call->command, COMMAND_WRITE)) {
-        answer_error(&call->answer, ANSWER_WRONG, "BITFIELD_RO only supports the GET subcommand");
+        reply_error(call, "BITFIELD_RO only supports the GET subcommand");
         return;
     }
     if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;

@@ -129,7 +129,7 @@ static void run_collection_scan(struct call *call)
     struct node_position position;
     uint64_t cursor;
     if (!bytes_decimal(call->argv[2], UINT64_MAX, &cursor)) {
-        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
+        reply_error(call, "invalid cursor");
         return;
     }
     struct collection *collection = call_open(call, call->argv[1], type);

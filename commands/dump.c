@@ -91,15 +91,15 @@ static bool is_free(struct call *call, struct bytes key)
 static bool was_read(struct call *call, enum err err)
 {
     if (err == ERR_INVALID) {
-        answer_error(&call->answer, ANSWER_WRONG, "DUMP payload version or checksum are wrong");
+        reply_error(call, "DUMP payload version or checksum are wrong");
     } else if (err == ERR_UNSUPPORTED) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "Bad data format: only strings, lists, sets, hashes, sorted sets and streams can be "
             "restored");
     } else if (err == ERR_TOO_LARGE) {
         (void)value_fits(call, VALUE_SIZE_MAX + 1);
     } else if (err != OK) {
-        answer_error(&call->answer, ANSWER_WRONG, "Bad data format");
+        reply_error(call, "Bad data format");
     }
     return err == OK;
 }

@@ -18,8 +18,7 @@ static void run_expire(struct call *call)
     if ((unit & EXPIRY_SECONDS) != 0) fits = !__builtin_mul_overflow(when, 1000, &when);
     if (fits) fits = when <= INT64_MAX - base;
     if (!fits) {
-        answer_error(&call->answer, ANSWER_WRONG, "invalid expire time in '%s' command",
-            call->command->name);
+        reply_error(call, "invalid expire time in '%s' command", call->command->name);
         return;
     }
     when += base;

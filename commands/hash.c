@@ -101,7 +101,7 @@ static void run_hincrby(struct call *call)
     struct collection *hash = open_hash(call);
     if (hash == NULL) return;
     if (collection_find(hash, field.member, &field) && !bytes_integer(field.value, &number)) {
-        answer_error(&call->answer, ANSWER_WRONG, "hash value is not an integer");
+        reply_error(call, "hash value is not an integer");
         return;
     }
     field.value = increment_integer(call, &number, amount, text);
@@ -118,13 +118,13 @@ static void run_hincrbyfloat(struct call *call)
     struct element field = {.member = call->argv[2]};
     if (!float_argument(call, call->argv[3], &amount)) return;
     if (isinf(amount)) {
-        answer_error(&call->answer, ANSWER_WRONG, "value is NaN or Infinity");
+        reply_error(call, "value is NaN or Infinity");
         return;
     }
     struct collection *hash = open_hash(call);
     if (hash == NULL) return;
     if (collection_find(hash, field.member, &field) && !float_of(field.value, &number)) {
-        answer_error(&call->answer, ANSWER_WRONG, "hash value is not a float");
+        reply_error(call, "hash value is not a float");
         return;
     }
     field.value = increment_float(call, number, amount, text);

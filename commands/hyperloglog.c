@@ -24,10 +24,8 @@ static enum err get_hll(struct call *call, struct bytes key, struct value *value
 static bool merge(struct call *call, struct hll *hll, struct bytes string)
 {
     if (string.size == 0) return true;
-    if (hll_merge(hll, string) != OK) {
-        answer_error(&call->answer, ANSWER_BAD_OBJECT, "Corrupted HLL object detected");
-        return false;
-    }
+    if (hll_merge(hll, string) != OK)
+        return answer_error(&call->answer, ANSWER_BAD_OBJECT, "Corrupted HLL object detected");
     struct work *work = call_work(call);
     return work != NULL && work_spend(work, STEPS_TO_FIND + string.size / BYTES_PER_STEP);
 }
@@ -112,14 +110,13 @@ static void run_pfdebug(struct call *call)
     enum err found = get_hll(call, call->argv[2], &value);
     if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND) {
-        answer_error(&call->answer, ANSWER_WRONG, "The specified key does not exist");
+        reply_error(call, "The specified key does not exist");
     } else if (argument_is(what, "encoding")) {
         answer_status(&call->answer, hll_is_dense(value.bytes) ? "dense" : "sparse");
     } else if (argument_is(what, "getreg") || argument_is(what, "todense")) {
         debug_dense(call, &value, argument_is(what, "getreg"));
     } else {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Unknown PFDEBUG subcommand '%.*s'", QUOTED(what));
+        reply_error(call, "Unknown PFDEBUG subcommand '%.*s'", QUOTED(what));
     }
 }
 
@@ -143,7 +140,7 @@ static void run_pfselftest(struct call *call)
         if (count < checked_at) continue;
         checked_at *= 10;
         if (is_sound(&hll, count)) continue;
-        answer_error(&call->answer, ANSWER_WRONG, "TESTFAILED at %lld elements", (long long)count);
+        reply_error(call, "TESTFAILED at %lld elements", (long long)count);
         return;
     }
     reply_ok(call);

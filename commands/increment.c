@@ -33,7 +33,7 @@ struct bytes increment_integer(
     struct call *call, int64_t *number, int64_t amount, char text[INTEGER_TEXT_MAX])
 {
     if (__builtin_add_overflow(*number, amount, number)) {
-        answer_error(&call->answer, ANSWER_WRONG, "increment or decrement would overflow");
+        reply_error(call, "increment or decrement would overflow");
         return (struct bytes){0};
     }
     return bytes_of(text, (size_t)snprintf(text, INTEGER_TEXT_MAX, "%lld", (long long)*number));
@@ -56,7 +56,7 @@ struct bytes increment_float(
 {
     number += amount;
     if (isnan(number) || isinf(number)) {
-        answer_error(&call->answer, ANSWER_WRONG, "increment would produce NaN or Infinity");
+        reply_error(call, "increment would produce NaN or Infinity");
         return (struct bytes){0};
     }
     return float_text(number, text);

@@ -54,7 +54,7 @@ static void run_rename(struct call *call)
     enum err found = call_get_any(call, from, &value);
     if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND) {
-        answer_error(&call->answer, ANSWER_WRONG, "no such key");
+        reply_error(call, "no such key");
         return;
     }
     bool done = !bytes_equal(from, to);
@@ -114,7 +114,7 @@ static void run_copy(struct call *call)
         return;
     }
     if (source == target && bytes_equal(call->argv[1], call->argv[2])) {
-        answer_error(&call->answer, ANSWER_WRONG, "source and destination objects are the same");
+        reply_error(call, "source and destination objects are the same");
         return;
     }
     if (!call_reaches_bucket(call, target, call->argv[2])) return;
@@ -159,7 +159,7 @@ static void show_frequency(struct call *call)
         answer_integer(&call->answer, use.frequency);
         return;
     }
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "An LFU maxmemory policy is not selected, access frequency not tracked. "
         "Please note that when switching between policies at runtime LRU and LFU "
         "data will take some time to adjust.");

@@ -172,7 +172,7 @@ static void run_scan(struct call *call)
         .type = scan.type,
         .work_max = GLOB_WORK_MAX};
     if (cursor != 0 && !cursor_find(call->host, call->bucket, cursor, &position)) {
-        answer_error(&call->answer, ANSWER_WRONG, "invalid cursor");
+        reply_error(call, "invalid cursor");
         return;
     }
     if (position.only_range != 0 && position.range != position.only_range) position.range = 0;

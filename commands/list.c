@@ -193,12 +193,12 @@ static void run_lset(struct call *call)
     struct collection *list = open_list(call);
     if (list == NULL) return;
     if (collection_count(list) == 0) {
-        answer_error(&call->answer, ANSWER_WRONG, "no such key");
+        reply_error(call, "no such key");
         return;
     }
     if (!index_argument(call, list, &position)) return;
     if (position >= collection_count(list)) {
-        answer_error(&call->answer, ANSWER_WRONG, "index out of range");
+        reply_error(call, "index out of range");
         return;
     }
     collection_set(list, position, call->argv[3]);

@@ -172,8 +172,7 @@ static void run_sintercard(struct call *call)
             call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0", &keys))
         return;
     if (keys > call->argc - 2) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Number of keys can't be greater than number of args");
+        reply_error(call, "Number of keys can't be greater than number of args");
         return;
     }
     for (uint32_t i = 2 + (uint32_t)keys; i < call->argc; i += 2) {

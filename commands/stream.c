@@ -139,17 +139,16 @@ struct collection *open_stream(struct call *call, struct bytes key)
 {
     struct collection *stream = call_open(call, key, TYPE_STREAM);
     if (stream == NULL || collection_exists(stream)) return stream;
-    answer_error(&call->answer, ANSWER_WRONG, "no such key");
+    reply_error(call, "no such key");
     return NULL;
 }
 
 bool group_argument(struct call *call, struct collection *stream, struct stream_group *group_out)
 {
     if (stream_group_find(stream, call->argv[3], group_out)) return true;
-    answer_error(&call->answer, ANSWER_NO_GROUP,
+    return answer_error(&call->answer, ANSWER_NO_GROUP,
         "No such consumer group '%.*s' for key name '%.*s'", NAME_SHOWN(call->argv[3]),
         NAME_SHOWN(call->argv[2]));
-    return false;
 }
 
 int64_t ms_since(const struct call *call, int64_t then_ms)

@@ -28,7 +28,7 @@ static struct collection *open_key(struct call *call, bool may_lack)
 {
     struct collection *stream = call_open(call, call->argv[2], TYPE_STREAM);
     if (stream == NULL || may_lack || collection_exists(stream)) return stream;
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use "
         "the MKSTREAM option to create an empty stream automatically.");
     return NULL;

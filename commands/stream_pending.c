@@ -277,8 +277,7 @@ static bool parse_claim(
         } else if (more && argument_is(option, "lastid")) {
             sound = id_argument(call, call->argv[++i], last);
         } else {
-            answer_error(&call->answer, ANSWER_WRONG, "Unrecognized XCLAIM option '%.*s'",
-                NAME_SHOWN(option));
+            reply_error(call, "Unrecognized XCLAIM option '%.*s'", NAME_SHOWN(option));
             sound = false;
         }
     }

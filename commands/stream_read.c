@@ -150,10 +150,9 @@ static bool open_source(const struct reading *reading, struct bytes key, struct 
     if (source->stream == NULL) return false;
     if (!reading->grouped || stream_group_find(source->stream, reading->group_name, source->group))
         return true;
-    answer_error(&call->answer, ANSWER_NO_GROUP,
+    return answer_error(&call->answer, ANSWER_NO_GROUP,
         "No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP option",
         NAME_SHOWN(key), NAME_SHOWN(reading->group_name));
-    return false;
 }
 
 static bool open_sources(struct reading *reading)

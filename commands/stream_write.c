@@ -335,8 +335,7 @@ static void run_xadd(struct call *call)
         return;
     }
     if (new.kind == ID_GIVEN && stream_id_is_zero(new.id)) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "The ID specified in XADD must be greater than 0-0");
+        reply_error(call, "The ID specified in XADD must be greater than 0-0");
         return;
     }
     struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);

@@ -349,7 +349,7 @@ static void run_setrange(struct call *call)
     int64_t offset;
     if (!integer_argument(call, call->argv[2], &offset)) return;
     if (offset < 0) {
-        answer_error(&call->answer, ANSWER_WRONG, "offset is out of range");
+        reply_error(call, "offset is out of range");
         return;
     }
     if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
@@ -386,7 +386,7 @@ static void run_incr(struct call *call)
     bool decrements = call->command->variant == DECREMENT;
     if (call->argc == 3 && !integer_argument(call, call->argv[2], &amount)) return;
     if (decrements && amount == INT64_MIN) {
-        answer_error(&call->answer, ANSWER_WRONG, "decrement would overflow");
+        reply_error(call, "decrement would overflow");
         return;
     }
     add_integer(call, decrements ? -amount : amount);

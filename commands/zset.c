@@ -105,7 +105,7 @@ void zadd(struct call *call, uint32_t options, const struct scored *members, siz
     if ((options & ZADD_INCR) == 0) {
         answer_integer(&call->answer, counted);
     } else if (outcome == ZADD_NAN) {
-        answer_error(&call->answer, ANSWER_WRONG, "resulting score is not a number (NaN)");
+        reply_error(call, "resulting score is not a number (NaN)");
     } else if (outcome == ZADD_SKIPPED) {
         answer_null(&call->answer);
     } else {
@@ -132,7 +132,7 @@ static void run_zadd(struct call *call)
     uint32_t options = call->command->variant | zadd_options(call, UINT32_MAX, &next);
     const char *objection = zadd_objection(options, call->argc - next);
     if (objection != NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "%s", objection);
+        reply_error(call, "%s", objection);
         return;
     }
     size_t count = (call->argc - next) / 2;

@@ -54,12 +54,12 @@ static bool bounds_arguments(struct call *call, const struct bytes *two, struct 
     case BY_SCORE:
         if (parse_score_bound(low, &interval->low) && parse_score_bound(high, &interval->high))
             return true;
-        answer_error(&call->answer, ANSWER_WRONG, "min or max is not a float");
+        reply_error(call, "min or max is not a float");
         break;
     case BY_MEMBER:
         if (parse_member_bound(low, &interval->low) && parse_member_bound(high, &interval->high))
             return true;
-        answer_error(&call->answer, ANSWER_WRONG, "min or max not valid string range item");
+        reply_error(call, "min or max not valid string range item");
         break;
     }
     return false;
@@ -200,11 +200,10 @@ static bool query_options(struct call *call, uint32_t next, struct query *query)
         }
     }
     if (query->limit != -1 && interval->kind == BY_POSITION) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX");
     } else if (query->with_scores && interval->kind == BY_MEMBER) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "syntax error, WITHSCORES not supported in combination with BYLEX");
+        reply_error(call, "syntax error, WITHSCORES not supported in combination with BYLEX");
     }
     return call->answer.error == ANSWER_SOUND;
 }

@@ -171,8 +171,7 @@ void transaction_note_refusal(
 static void run_multi(struct call *call)
 {
     if (call->client->in_multi) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MULTI("multi") " (ERR MULTI calls can not be nested)");
+        reply_error(call, NOT_IN_MULTI("multi") " (ERR MULTI calls can not be nested)");
         return;
     }
     ASSERT(call->client->queue == NULL && !call->client->spoiled);
@@ -183,7 +182,7 @@ static void run_multi(struct call *call)
 static void run_discard(struct call *call)
 {
     if (!call->client->in_multi) {
-        answer_error(&call->answer, ANSWER_WRONG, "DISCARD without MULTI");
+        reply_error(call, "DISCARD without MULTI");
         return;
     }
     transaction_discard(call->client);
@@ -193,8 +192,7 @@ static void run_discard(struct call *call)
 static void run_watch(struct call *call)
 {
     if (call->client->in_multi) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            NOT_IN_MULTI("watch") " (ERR WATCH inside MULTI is not allowed)");
+        reply_error(call, NOT_IN_MULTI("watch") " (ERR WATCH inside MULTI is not allowed)");
         return;
     }
     if (slices_wanted(call)) {
@@ -386,7 +384,7 @@ static void run_exec(struct call *call)
     struct op_client *client = call->client;
     ASSERT(call->view == NODE_PENDING && !call->in_exec);
     if (!client->in_multi) {
-        answer_error(&call->answer, ANSWER_WRONG, "EXEC without MULTI");
+        reply_error(call, "EXEC without MULTI");
         return;
     }
     /* A client that watches nothing does not expect null: it may have got this connection from a pool. */

@@ -16,7 +16,7 @@ static void reply_bytes_and_free(struct call *call, struct buffer *text)
 
 static void run_without_file(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "This Redis instance is not configured to use an ACL file. Users are stored with the "
         "data, and every change of them is durable when it is answered.");
 }
@@ -187,7 +187,7 @@ static void run_cat(struct call *call)
     } else if (acl_category_find(call->argv[2], &category)) {
         reply_category(call, call->argv[2]);
     } else {
-        answer_error(&call->answer, ANSWER_WRONG, "Unknown category '%.*s'", QUOTED(call->argv[2]));
+        reply_error(call, "Unknown category '%.*s'", QUOTED(call->argv[2]));
     }
 }
 
@@ -198,12 +198,11 @@ static void run_dryrun(struct call *call)
     const struct user *user = users_find(call->host, call->argv[2]);
     const struct command *named = command_find(call->argv[3]);
     if (user == NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "User '%.*s' not found", QUOTED(call->argv[2]));
+        reply_error(call, "User '%.*s' not found", QUOTED(call->argv[2]));
         return;
     }
     if (named == NULL || !command_is_top_level(named)) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Command '%.*s' not found", QUOTED(call->argv[3]));
+        reply_error(call, "Command '%.*s' not found", QUOTED(call->argv[3]));
         return;
     }
     struct attempt attempt = {.argc = call->argc - 3,
@@ -276,7 +275,7 @@ static void run_genpass(struct call *call)
     }
     if (call->argc == 3 && !integer_argument(call, call->argv[2], &bits)) return;
     if (bits <= 0 || bits > GENPASS_BITS_MAX) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "ACL GENPASS argument must be the number of bits for the output password, a "
             "positive number up to %d",
             GENPASS_BITS_MAX);

@@ -131,7 +131,7 @@ static bool may_change(struct call *call)
     } else if (!node_may_have_users(call->node)) {
         text = USERS_NEED_LEVEL;
     }
-    if (text != NULL) answer_error(&call->answer, ANSWER_WRONG, "%s", text);
+    if (text != NULL) reply_error(call, "%s", text);
     return text == NULL;
 }
 
@@ -162,10 +162,8 @@ static bool makes_sense(
 {
     char error[ACL_ERROR_SIZE];
     struct acl_user *tried;
-    if (acl_user_change(users_acl_table(), older, change, &tried, error) != OK) {
-        answer_error(&call->answer, ANSWER_WRONG, "%s", error);
-        return false;
-    }
+    if (acl_user_change(users_acl_table(), older, change, &tried, error) != OK)
+        return reply_error(call, "%s", error);
     acl_user_release(tried);
     return true;
 }
@@ -216,11 +214,10 @@ static bool may_delete(struct call *call, uint32_t count, const struct bytes *na
 {
     for (uint32_t i = 0; i < count; i++) {
         if (!bytes_equal(names[i], bytes_of_text(ACL_DEFAULT_NAME))) continue;
-        answer_error(&call->answer, ANSWER_WRONG, "The 'default' user cannot be removed");
-        return false;
+        return reply_error(call, "The 'default' user cannot be removed");
     }
     bool fits = count <= USERS_MAX && arguments_size(count, names) <= USERS_BYTES_MAX;
-    if (!fits) answer_error(&call->answer, ANSWER_WRONG, "more names than there can be users");
+    if (!fits) reply_error(call, "more names than there can be users");
     return fits;
 }
 
@@ -279,9 +276,8 @@ static bool may_exec(struct call *call)
     QUEUE_EACH (client, one)
         names += one->command->run == users_run_delete ? one->argc - 2 : 1;
     if (names <= USERS_MAX && client->queue_bytes <= USERS_BYTES_MAX) return may_change(call);
-    answer_error(&call->answer, ANSWER_WRONG,
+    return reply_error(call,
         "a transaction takes up to 10000 changes of users, of 8 MiB in all; nothing was changed");
-    return false;
 }
 
 static bool users_exec(struct call *call)

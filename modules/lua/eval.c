@@ -87,8 +87,7 @@ static bool admit(struct run *run, struct call *one)
     if (plan.error == ANSWER_SEVERAL_RANGES || plan.error == ANSWER_NOT_IN_MODE ||
         plan.error == ANSWER_BAD_KEY || plan.error == ANSWER_AGAIN)
         return stop(run, plan.error, plan.text);
-    answer_error(&one->answer, plan.error, "%s", plan.text);
-    return false;
+    return answer_error(&one->answer, plan.error, "%s", plan.text);
 }
 
 /* The client lends itself to the command, and gets back what it had. */
@@ -306,7 +305,7 @@ static bool find_function(struct call *call, struct source *source_out)
     if (err != OK) {
         reply_unreadable(call, err);
     } else if (function == NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "Function not found");
+        reply_error(call, "Function not found");
     } else {
         *source_out = (struct source){.text = function->text, .sha = sha_bytes(&function->sha)};
     }
@@ -464,7 +463,7 @@ void eval_run(struct call *call)
     } else if (outcome == SCRIPT_EXCEEDED && stopwatch_was_tried(&run.stopwatch) &&
         run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
         answer_back(&call->answer, mark);
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "Script exceeded the limit of 1 ms of execution time, which holds for a while as it or "
             "another one has run into a limit of time or memory; nothing was changed");
     }

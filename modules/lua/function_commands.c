@@ -42,10 +42,9 @@ static bool fit_together(struct call *call, struct bytes libraries)
     for (struct bytes rest = libraries; catalog_next_library(&rest, &library);)
         count += library.function_count;
     if (count > CATALOG_FUNCTIONS_MAX || libraries.size > CATALOG_LIBRARY_BYTES) {
-        answer_error(&call->answer, ANSWER_TOO_LARGE,
+        return answer_error(&call->answer, ANSWER_TOO_LARGE,
             "all libraries together have up to %d functions and %d bytes",
             (int)CATALOG_FUNCTIONS_MAX, (int)CATALOG_LIBRARY_BYTES);
-        return false;
     }
     struct bytes *names = malloc((count + 1) * sizeof *names);
     if (names == NULL) {
@@ -60,10 +59,7 @@ static bool fit_together(struct call *call, struct bytes libraries)
     qsort(names, found, sizeof *names, by_name);
     while (twice < found && by_name(&names[twice - 1], &names[twice]) != 0)
         twice++;
-    if (twice < found) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Function %.*s already exists", QUOTED(names[twice]));
-    }
+    if (twice < found) reply_error(call, "Function %.*s already exists", QUOTED(names[twice]));
     free(names);
     return twice >= found;
 }
@@ -96,8 +92,7 @@ static bool merge(struct call *call, struct bytes added, enum policy policy, con
         bool meets = find_library(added, old.name, &other);
         bool same = meets && bytes_equal(old.whole, other.whole);
         if (meets && policy == POLICY_APPEND) {
-            answer_error(&call->answer, ANSWER_WRONG, "Library %s%.*s%s already exists", quote,
-                QUOTED(old.name), quote);
+            reply_error(call, "Library %s%.*s%s already exists", quote, QUOTED(old.name), quote);
             sound = false;
         }
         if (!meets && policy != POLICY_FLUSH) codec_put_bytes(&all, old.whole);
@@ -131,8 +126,7 @@ static void run_load(struct call *call)
     uint64_t spent_ns = 0;
     for (uint32_t i = 2; i + 1 < call->argc; i++) {
         if (argument_is(call->argv[i], "replace")) continue;
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Unknown option given: %.*s", QUOTED(call->argv[i]));
+        reply_error(call, "Unknown option given: %.*s", QUOTED(call->argv[i]));
         return;
     }
     if (compile(call, call->argv[call->argc - 1], &spent_ns, &added)) {
@@ -151,7 +145,7 @@ static void run_delete(struct call *call)
     struct buffer all = {0};
     if (!read_libraries(call, &before)) return;
     if (!find_library(before, call->argv[2], &library)) {
-        answer_error(&call->answer, ANSWER_WRONG, "Library not found");
+        reply_error(call, "Library not found");
         return;
     }
     size_t front = (size_t)(library.whole.at - before.at);
@@ -170,7 +164,7 @@ static void run_flush(struct call *call)
         reply_wrong_subcommand(call);
     } else if (call->argc == 3 && !argument_is(call->argv[2], "sync") &&
         !argument_is(call->argv[2], "async")) {
-        answer_error(&call->answer, ANSWER_WRONG, "FUNCTION FLUSH only supports SYNC|ASYNC option");
+        reply_error(call, "FUNCTION FLUSH only supports SYNC|ASYNC option");
     } else if (node_level(call->node) < LEVEL_PROGRAMS ||
         (catalog_libraries(call->node, call->view, &before, &version) == OK && before.size == 0) ||
         store(call, &(struct buffer){0}, true)) {
@@ -229,8 +223,8 @@ static void run_restore(struct call *call)
         return;
     }
     if (policy < 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
+        reply_error(
+            call, "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
         return;
     }
     if (compile_payload(call, &added) && merge(call, buffer_view(&added), (enum policy)policy, ""))
@@ -283,13 +277,12 @@ static void run_list(struct call *call)
         if (!with_code && argument_is(call->argv[i], "withcode")) {
             with_code = true;
         } else if (pattern != NULL || !argument_is(call->argv[i], "libraryname")) {
-            answer_error(
-                &call->answer, ANSWER_WRONG, "Unknown argument %.*s", QUOTED(call->argv[i]));
+            reply_error(call, "Unknown argument %.*s", QUOTED(call->argv[i]));
             return;
         } else if (++i < call->argc) {
             pattern = &call->argv[i];
         } else {
-            answer_error(&call->answer, ANSWER_WRONG, "library name argument was not given");
+            reply_error(call, "library name argument was not given");
             return;
         }
     }
@@ -304,7 +297,7 @@ static void run_list(struct call *call)
     answer_array_end(&call->answer, array, count);
     if (work <= GLOB_WORK_MAX) return;
     answer_back(&call->answer, mark);
-    answer_error(&call->answer, ANSWER_WRONG, "the pattern takes too long to match");
+    reply_error(call, "the pattern takes too long to match");
 }
 
 static void run_stats(struct call *call)

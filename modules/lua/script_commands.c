@@ -58,7 +58,7 @@ static void run_flush(struct call *call)
     if (call->argc > 3 ||
         (call->argc == 3 && !argument_is(call->argv[2], "sync") &&
             !argument_is(call->argv[2], "async"))) {
-        answer_error(&call->answer, ANSWER_WRONG, "SCRIPT FLUSH only support SYNC|ASYNC option");
+        reply_error(call, "SCRIPT FLUSH only support SYNC|ASYNC option");
         return;
     }
     if (!eval_revoke(call)) return;

@@ -300,7 +300,7 @@ static void run_client_kill(struct call *call)
     if (call->argc != 3) {
         answer_integer(&call->answer, killed);
     } else if (killed == 0) {
-        answer_error(&call->answer, ANSWER_WRONG, "No such client");
+        reply_error(call, "No such client");
     } else {
         reply_ok(call);
     }

@@ -180,8 +180,7 @@ static bool topology_take(struct call *call, struct topology *topology, bool rep
         .session = call_session(call), .arcs = calloc(ranges, sizeof *topology->arcs)};
     if (topology->arcs == NULL || !take_members(node, topology)) {
         topology_free(topology);
-        answer_error(&call->answer, ANSWER_WRONG, "out of memory");
-        return false;
+        return reply_error(call, "out of memory");
     }
     for (uint32_t id = 1; id <= ranges; id++) {
         struct arc next;
@@ -201,8 +200,7 @@ static bool topology_take(struct call *call, struct topology *topology, bool rep
 static bool is_enabled(struct call *call)
 {
     if (call_server(call)->config.redis_cluster != REDIS_CLUSTER_NO) return true;
-    answer_error(&call->answer, ANSWER_WRONG, "This instance has cluster support disabled");
-    return false;
+    return reply_error(call, "This instance has cluster support disabled");
 }
 
 /* The same for what only those ask who look for leaders themselves: from now on this client is told. Others are asked
@@ -385,9 +383,9 @@ static void run_replicas(struct call *call)
     }
     const struct arc *arc = master < topology.member_count ? topology.roles[master] : NULL;
     if (master == topology.member_count) {
-        answer_error(&call->answer, ANSWER_WRONG, "Unknown node %.*s", QUOTED(wanted));
+        reply_error(call, "Unknown node %.*s", QUOTED(wanted));
     } else if (arc == NULL || arc->nodes[0] != master) {
-        answer_error(&call->answer, ANSWER_WRONG, "The specified node is not a master");
+        reply_error(call, "The specified node is not a master");
     } else {
         size_t mark = answer_array_begin(&call->answer);
         uint64_t count = 0;
@@ -470,7 +468,7 @@ static void run_countkeysinslot(struct call *call)
     int64_t slot;
     if (!is_enabled(call) || !integer_argument(call, call->argv[2], &slot)) return;
     if (slot < 0 || slot >= MAP_SLOTS) {
-        answer_error(&call->answer, ANSWER_WRONG, "Invalid slot");
+        reply_error(call, "Invalid slot");
     } else {
         find_keys(call, slot, UINT64_MAX, true);
     }
@@ -483,7 +481,7 @@ static void run_getkeysinslot(struct call *call)
         !integer_argument(call, call->argv[3], &most))
         return;
     if (slot < 0 || slot >= MAP_SLOTS || most < 0) {
-        answer_error(&call->answer, ANSWER_WRONG, "Invalid slot or number of keys");
+        reply_error(call, "Invalid slot or number of keys");
     } else {
         find_keys(call, slot, (uint64_t)most, false);
     }
@@ -500,7 +498,7 @@ static void run_asking(struct call *call)
 static void run_change(struct call *call)
 {
     if (!is_enabled(call)) return;
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "'%s' is not possible here, and nothing was changed: nodes join with --join, slots are "
         "assigned to nodes automatically; see `duramen member` and `duramen leader`",
         call->command->name);

@@ -192,12 +192,10 @@ static void conclude(
         finish_hello(call, hello);
         break;
     case AUTH_LIMITED:
-        answer_error(&call->answer, ANSWER_WRONG,
-            "too many failed authentications from this address; try again later");
+        reply_error(call, "too many failed authentications from this address; try again later");
         break;
     case AUTH_BUSY:
-        answer_error(
-            &call->answer, ANSWER_WRONG, "too many passwords are being checked; try again");
+        reply_error(call, "too many passwords are being checked; try again");
         break;
     case AUTH_WRONG:
     case AUTH_WAIT:
@@ -236,12 +234,12 @@ static void authenticate(
         return;
     }
     if (call->in_exec) {
-        answer_error(&call->answer, ANSWER_WRONG, "AUTH is not possible inside a transaction");
+        reply_error(call, "AUTH is not possible inside a transaction");
         return;
     }
     struct waiting_auth *waiting = malloc(sizeof *waiting);
     if (waiting == NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "out of memory");
+        reply_error(call, "out of memory");
         return;
     }
     *waiting = (struct waiting_auth){.session = call_session(call), .hello = *hello};
@@ -264,7 +262,7 @@ static void run_auth(struct call *call)
         return;
     }
     if (call->argc == 2 && user_needs_no_password(call->host, login_default(call_server(call)))) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "AUTH <password> called without any password configured for the "
             "default user. Are you sure your configuration is correct?");
         return;
@@ -326,8 +324,7 @@ static void run_hello(struct call *call)
             set_text(hello.name, sizeof hello.name, call->argv[i + 1]);
             i++;
         } else {
-            answer_error(&call->answer, ANSWER_WRONG, "Syntax error in HELLO option '%.*s'",
-                QUOTED(call->argv[i]));
+            reply_error(call, "Syntax error in HELLO option '%.*s'", QUOTED(call->argv[i]));
             return;
         }
     }
@@ -367,13 +364,12 @@ static void run_client_setinfo(struct call *call)
     struct bytes option = call->argv[2], text = call->argv[3];
     bool name = argument_is(option, "lib-name");
     if (!name && !argument_is(option, "lib-ver")) {
-        answer_error(&call->answer, ANSWER_WRONG, "Unrecognized option '%.*s'", QUOTED(option));
+        reply_error(call, "Unrecognized option '%.*s'", QUOTED(option));
         return;
     }
     const char *label = name ? "lib-name" : "lib-ver";
     if (!text_valid(text)) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "%s cannot contain spaces, newlines or special characters.", label);
+        reply_error(call, "%s cannot contain spaces, newlines or special characters.", label);
         return;
     }
     size_t most = (name ? sizeof session->lib_name : sizeof session->lib_version) - 1;
@@ -389,8 +385,7 @@ static void run_client_unblock(struct call *call)
     if (call->argc > 4) {
         reply_wrong_subcommand(call);
     } else if (call->argc == 4 && !fails && !argument_is(call->argv[3], "timeout")) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+        reply_error(call, "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
     } else if (integer_argument(call, call->argv[2], &id)) {
         struct session *session = session_find(call_server(call), (uint64_t)id);
         answer_integer(&call->answer,

@@ -376,7 +376,7 @@ static void run_command_list(struct call *call)
             wanted = glob_match(call->argv[4], bytes_of_text(table[i].name), true, &work);
         if (work > GLOB_WORK_MAX) {
             answer_back(&call->answer, mark);
-            answer_error(&call->answer, ANSWER_WRONG, "the pattern takes too long to match");
+            reply_error(call, "the pattern takes too long to match");
             return;
         }
         if (!wanted || command_has(&table[i], COMMAND_VERSIONED)) continue;
@@ -395,17 +395,16 @@ static void run_command_getkeys(struct call *call)
     if (command != NULL && argc > 1 && command->subcommands > 0)
         command = command_resolve(argc, argv, NULL);
     if (command == NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "Invalid command specified");
+        reply_error(call, "Invalid command specified");
         return;
     }
     if (!command_has(command, COMMAND_KEYS | COMMAND_WRAPS)) {
-        answer_error(&call->answer, ANSWER_WRONG, "The command has no key arguments");
+        reply_error(call, "The command has no key arguments");
         return;
     }
     int64_t count = argc;
     if (command->arity >= 0 ? count != command->arity : count < -(int64_t)command->arity) {
-        answer_error(
-            &call->answer, ANSWER_WRONG, "Invalid number of arguments specified for command");
+        reply_error(call, "Invalid number of arguments specified for command");
         return;
     }
     struct key_list keys;
@@ -414,7 +413,7 @@ static void run_command_getkeys(struct call *call)
             answer_array(&call->answer, 0);
             return;
         }
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             command_has(command, COMMAND_KEYS) ? "Invalid arguments specified for command"
                                                : "The command has no key arguments");
         return;

@@ -85,8 +85,7 @@ static void run_graph(struct call *call)
 {
     const struct latency_event *event = find_event(call, call->argv[2]);
     if (event == NULL) {
-        answer_error(&call->answer, ANSWER_WRONG, "No samples available for event '%.*s'",
-            QUOTED(call->argv[2]));
+        reply_error(call, "No samples available for event '%.*s'", QUOTED(call->argv[2]));
         return;
     }
     uint32_t first = event->count > GRAPH_COLUMNS ? event->count - GRAPH_COLUMNS : 0;

@@ -107,7 +107,7 @@ static void run_monitor(struct call *call)
 {
     struct session *session = call_session(call);
     if (call->in_exec) {
-        answer_error(&call->answer, ANSWER_WRONG, "MONITOR isn't allowed for DENY BLOCKING client");
+        reply_error(call, "MONITOR isn't allowed for DENY BLOCKING client");
         return;
     }
     if (!list_is_linked(&session->in_monitors)) {

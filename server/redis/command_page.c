@@ -38,8 +38,7 @@ static bool has_bucket(struct call *call)
     const struct op_client *client = call->client;
     if (node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_THERE)
         return true;
-    answer_error(&call->answer, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
-    return false;
+    return answer_error(&call->answer, ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
 }
 
 /* A page without entries that is not the last has got to a key that its client must not learn: so, a cursor. */
@@ -124,7 +123,7 @@ static bool may_list(struct call *call, const struct page_request *request)
     if (!sight_is_open(&sight)) {
         answer_error(&call->answer, ANSWER_FORBIDDEN, "this needs the right to the 'scan' command");
     } else if (request->prefix.size > most || request->after.size > most) {
-        answer_error(&call->answer, ANSWER_WRONG, "prefix or key is longer than %zu bytes", most);
+        reply_error(call, "prefix or key is longer than %zu bytes", most);
     } else if (has_bucket(call) && !bucket_has(call->node, request->bucket, MODE_LISTING)) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "the keys of a directory bucket move between ranges: there is no list of them");

@@ -107,7 +107,7 @@ static void run_client_pause(struct call *call)
     if (call->argc > 4) {
         reply_wrong_subcommand(call);
     } else if (!all && !argument_is(call->argv[3], "write")) {
-        answer_error(&call->answer, ANSWER_WRONG, "CLIENT PAUSE mode must be WRITE or ALL");
+        reply_error(call, "CLIENT PAUSE mode must be WRITE or ALL");
     } else if (timeout_ms_argument(call, call->argv[2], &ms)) {
         if (ms > INT64_MAX / NS_PER_MS) ms = INT64_MAX / NS_PER_MS; /* 292 years */
         uint64_t until_ns = ms == 0 ? 0 : server_clock_ns(server) + (uint64_t)ms * NS_PER_MS;

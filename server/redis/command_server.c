@@ -361,7 +361,7 @@ static void run_config_get(struct call *call)
         struct bytes name = bytes_of_text(parameters[i].name);
         for (uint32_t k = 2; k < call->argc && names[i].size == 0; k++) {
             if (work > GLOB_WORK_MAX) {
-                answer_error(&call->answer, ANSWER_WRONG, "the patterns take too long to match");
+                reply_error(call, "the patterns take too long to match");
                 return;
             }
             if (argument_is(call->argv[k], parameters[i].name)) {
@@ -423,8 +423,8 @@ static void set_password(struct call *call, struct bytes password)
         ? "this node has a password in its settings, which no command can remove"
         : NULL;
     if (refusal != NULL) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "CONFIG SET failed (possibly related to argument 'requirepass') - %s", refusal);
+        reply_error(
+            call, "CONFIG SET failed (possibly related to argument 'requirepass') - %s", refusal);
         return;
     }
     users_set(call,
@@ -452,17 +452,16 @@ static void run_config_set(struct call *call)
         while (at < known && !argument_is(name, parameters[at].name))
             at++;
         if (at == known) {
-            answer_error(&call->answer, ANSWER_WRONG,
-                "Unknown option or number of arguments for CONFIG SET - '%.*s'", QUOTED(name));
+            reply_error(call, "Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                QUOTED(name));
             return;
         }
         const char *refusal = chosen[at] != 0
             ? "duplicate parameter"
             : parameter_refusal(call, &parameters[at], call->argv[i + 1], room);
         if (refusal != NULL) {
-            answer_error(&call->answer, ANSWER_WRONG,
-                "CONFIG SET failed (possibly related to argument '%s') - %s", parameters[at].name,
-                refusal);
+            reply_error(call, "CONFIG SET failed (possibly related to argument '%s') - %s",
+                parameters[at].name, refusal);
             return;
         }
         chosen[at] = i + 1;
@@ -484,7 +483,7 @@ static void run_config_set(struct call *call)
 
 static void run_config_rewrite(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "changes by CONFIG SET last until the node stops; to keep one, put it into the "
         "configuration file, or give it as a flag at the next start");
 }
@@ -520,7 +519,7 @@ static void run_info(struct call *call)
     } else if (err == OK) {
         answer_verbatim(&call->answer, buffer_view(&text));
     } else {
-        answer_error(&call->answer, ANSWER_WRONG, "the report cannot be made: %s", err_text(err));
+        reply_error(call, "the report cannot be made: %s", err_text(err));
     }
     buffer_deinit(&text);
 }
@@ -539,7 +538,7 @@ static bool timeout_is_valid(struct call *call)
     if (!bounded_argument(call, call->argv[call->argc - 1], INT64_MIN, INT64_MAX,
             "timeout is not an integer or out of range", &timeout))
         return false;
-    if (timeout < 0) answer_error(&call->answer, ANSWER_WRONG, "timeout is negative");
+    if (timeout < 0) reply_error(call, "timeout is negative");
     return timeout >= 0;
 }
 
@@ -599,8 +598,7 @@ static void run_save(struct call *call)
 static void run_bgsave(struct call *call)
 {
     if (call->argc == 2 && argument_is(call->argv[1], "cancel")) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "Background saving is currently not in progress or scheduled");
+        reply_error(call, "Background saving is currently not in progress or scheduled");
     } else if (call->argc > 2 || (call->argc == 2 && !argument_is(call->argv[1], "schedule"))) {
         reply_syntax_error(call);
     } else {
@@ -612,8 +610,8 @@ static void run_bgsave(struct call *call)
 
 static void run_shutdown(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_WRONG,
-        "a client cannot stop a node: send it SIGTERM, or run systemctl stop duramen");
+    reply_error(
+        call, "a client cannot stop a node: send it SIGTERM, or run systemctl stop duramen");
 }
 
 static void run_lolwut(struct call *call)
@@ -641,7 +639,7 @@ static void run_module_list(struct call *call)
 static void run_debug(struct call *call)
 {
     if (!call_server(call)->config.debug_command) {
-        answer_error(&call->answer, ANSWER_WRONG,
+        reply_error(call,
             "DEBUG command not allowed. If the enable-debug-command option is set to "
             "\"local\", "
             "you can run it from a local connection, otherwise you need to set this option in the "
@@ -676,7 +674,7 @@ static void run_slowlog_get(struct call *call)
         return;
     }
     if (call->argc == 3 && (!bytes_integer(call->argv[2], &wanted) || wanted < -1)) {
-        answer_error(&call->answer, ANSWER_WRONG, "count should be greater than or equal to -1");
+        reply_error(call, "count should be greater than or equal to -1");
         return;
     }
     if (wanted == -1 || wanted > (int64_t)server->slowlog.count)

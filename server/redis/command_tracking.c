@@ -82,7 +82,7 @@ static bool modes_fit(struct call *call, const struct options *options)
 static bool overlap(struct call *call, struct bytes prefix, struct bytes other, const char *which)
 {
     if (!bytes_have_prefix(prefix, other) && !bytes_have_prefix(other, prefix)) return false;
-    answer_error(&call->answer, ANSWER_WRONG,
+    reply_error(call,
         "Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not "
         "overlap.",
         QUOTED(prefix), which, QUOTED(other));
@@ -207,8 +207,7 @@ static void run_caching(struct call *call)
     } else if (!yes && !argument_is(call->argv[2], "no")) {
         reply_syntax_error(call);
     } else if ((tracker->flags & (yes ? TRACKER_OPTIN : TRACKER_OPTOUT)) == 0) {
-        answer_error(&call->answer, ANSWER_WRONG,
-            "CLIENT CACHING %s is only valid when tracking is enabled in %s mode.",
+        reply_error(call, "CLIENT CACHING %s is only valid when tracking is enabled in %s mode.",
             yes ? "YES" : "NO", yes ? "OPTIN" : "OPTOUT");
     } else {
         tracker->flags |= TRACKER_CACHING;

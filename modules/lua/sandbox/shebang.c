@@ -34,9 +34,8 @@ bool shebang_name_is_valid(struct bytes name)
 
 static bool refuse(struct answer *answer, const char *text, struct bytes word)
 {
-    answer_error(answer, ANSWER_WRONG, "%s%.*s", text, (int)word.size,
+    return answer_error(answer, ANSWER_WRONG, "%s%.*s", text, (int)word.size,
         word.size > 0 ? (const char *)word.at : "");
-    return false;
 }
 
 static bool read_flags(struct bytes list, struct answer *answer, struct shebang *shebang)
@@ -86,13 +85,11 @@ static bool read_library(
     if (name.at == NULL) return refuse(answer, "Library name was not given", none);
     if (!shebang_name_is_valid(name)) return refuse(answer, "Library " NAME_RULE, none);
     if (!bytes_is_word(engine, "lua")) {
-        answer_error(answer, ANSWER_WRONG, "Engine '%.*s' not found", (int)engine.size,
+        return answer_error(answer, ANSWER_WRONG, "Engine '%.*s' not found", (int)engine.size,
             (const char *)engine.at);
-        return false;
     }
     if (buffer_append(&shebang->name, name.at, name.size) == OK) return true;
-    answer_error(answer, ANSWER_FAILED, "%s", err_text(ERR_NOMEM));
-    return false;
+    return answer_error(answer, ANSWER_FAILED, "%s", err_text(ERR_NOMEM));
 }
 
 bool shebang_read(
