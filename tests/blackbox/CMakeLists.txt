@@ -149,6 +149,7 @@ script_test(regroup_backup.py NAME regroup_backup_all LABELS "cluster;once;long"
 script_test(together.py NAME together_all LABELS "cluster;once;long")
 script_test(regroup.py LABELS "cluster;once")
 script_test(databases.py LABELS "cluster;once")
+script_test(regroup_long.py LABELS "cluster;once;long")
 script_test(regroup_shown.py LABELS "cluster;once;long")
 script_test(bucket_figures.py LABELS "cluster;long")
 script_test(modes.py LABELS "cluster;long")

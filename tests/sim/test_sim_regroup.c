@@ -16,7 +16,8 @@ int main(void)
         uint64_t seed;
     } runs[] = {{"regroup", 1}, {"collections", 1}, {"watch", 1}, {"eviction", 1}, {"jobs", 1},
         {"regroup", 2}, {"collections", 5}, {"eviction", 6}, {"jobs", 5}, {"keyspace", 6},
-        {"regroup", 3}, {"collections", 6}, {"blocking", 5}, {"growth", 1}, {"regroup", 4}};
+        {"regroup", 3}, {"collections", 6}, {"blocking", 5}, {"growth", 1}, {"regroup", 4},
+        {"ranges", 2001}};
     uint64_t gathers = 0, spreads = 0;
     logger_setup(LOG_NONE, false);
     for (size_t i = 0; i < sizeof runs / sizeof *runs; i++) {
