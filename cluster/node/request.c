@@ -228,6 +228,7 @@ static void settle_moved(struct node *node, struct node_request *request, uint32
     request->sent_to = 0;
     request->moved = true;
     request->layouts = layouts;
+    request->deadline_ns += (uint64_t)NODE_DEADLINE_MS * 1000000; /* to hear of the layout */
     if (node->buckets.closings >= layouts) finish(node, request, NODE_MOVED, bytes_of(NULL, 0));
 }
 
@@ -353,7 +354,9 @@ void item_answer(struct node *node, struct execution_item *item, enum reply_how 
 
 static uint64_t late_ns(const struct node *node, const struct execution_item *item)
 {
-    return item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000 / 4;
+    /* one that awaits a layout is only sent again, so it leaves most of its time for the reply */
+    uint64_t quarters = item->awaits_layout ? 3 : 1;
+    return item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000 / 4 * quarters;
 }
 
 /* False: no memory. */
@@ -361,6 +364,7 @@ static bool await(struct node *node, struct execution_item *item, uint64_t await
 {
     if (!table_insert(&node->requests.by_awaits, &item->by_awaits, awaits)) return false;
     item->awaits = item->again = true;
+    item->awaits_layout = awaits == NODE_AWAITS_OPENING && node_level(node) >= LEVEL_REGROUP;
     list_prepend(&node->requests.awaiting, &item->link);
     return true;
 }

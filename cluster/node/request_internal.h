@@ -30,7 +30,7 @@ struct execution_item {
     struct table_link by_awaits, by_id;
     struct stay *stay; /* NULL: it does not stay */
     bool findable; /* by_id is in stays.by_id */
-    bool awaits, again;
+    bool awaits, awaits_layout, again;
     bool copy; /* this node need not lead the range */
     uint64_t id;
     uint16_t origin; /* 0: here */

@@ -22,8 +22,10 @@ static bool is_closed_since(const struct node *node, const struct named_bucket *
 static enum node_access access_to(const struct node *node, const struct named_bucket *known)
 {
     if (known->closing == 0) return NODE_ACCESS_OPEN;
-    return is_closed_since(node, known, node->config.deadline_ms) ? NODE_ACCESS_OVERDUE
-                                                                  : NODE_ACCESS_CLOSED;
+    /* a short deadline does not make a switch faster */
+    bool is_overdue = is_closed_since(node, known, node->config.deadline_ms) &&
+        is_closed_since(node, known, NODE_DEADLINE_MS);
+    return is_overdue ? NODE_ACCESS_OVERDUE : NODE_ACCESS_CLOSED;
 }
 
 enum node_access node_bucket_access(const struct node *node, uint16_t bucket)
