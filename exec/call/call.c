@@ -52,6 +52,25 @@ bool call_reaches(struct call *call, struct bytes key)
         call_passes(call, gather_for_run(call, call->bucket));
 }
 
+bool call_sorts_across_slots(const struct call *call)
+{
+    uint32_t at;
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &at);
+    for (uint32_t i = at + 2; command != NULL && command->kind == KIND_SORT && i < call->argc;
+         i++) {
+        struct bytes pattern = call->argv[i];
+        const uint8_t *star = memchr(pattern.at, '*', pattern.size);
+        if (star == NULL) continue;
+        /* the text before the star must have the hash tag of the sorted key */
+        struct bytes fixed = bytes_of(pattern.at, (size_t)(star - pattern.at));
+        uint16_t slot = node_slot_of(call->node, NODE_SPREAD, call->argv[at + 1]);
+        if (node_slot_of(call->node, NODE_SPREAD, fixed) != slot ||
+            node_slot_of(call->node, NODE_SPREAD, pattern) != slot)
+            return true;
+    }
+    return false;
+}
+
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
 {
     struct node *node = call->node;

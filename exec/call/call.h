@@ -40,6 +40,7 @@ struct call {
     enum node_view view;
     bool in_exec;
     bool in_script; /* then in_exec as well */
+    bool overtaken; /* FORWARD_OVERTAKEN */
     bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
     bool read_pending; /* a pending record may have been read: the answer waits for its ticket */
     bool abort; /* there is no room, which was answered: the transaction is to be aborted */
@@ -65,6 +66,8 @@ uint16_t call_range_of(struct call *call, struct bytes key);
 bool call_spans_ranges(const struct call *call);
 /* A key that the call does not name is where its argument 1 is, and may be read. False: an error is answered. */
 bool call_reaches(struct call *call, struct bytes key);
+/* The call is, or wraps, a SORT with a pattern that may yield keys of other hash slots. */
+bool call_sorts_across_slots(const struct call *call);
 /* The reply depends on a key that the client's command does not name: CLIENT TRACKING must learn of it. */
 void call_note_derived(const struct call *call, struct bytes key);
 /* Stores a string; without room, answers an error and returns false. `expires_ms` replaces the key's expiry (0: none).

@@ -120,6 +120,7 @@ struct op_client {
     struct list waiters; /* what it waits for: exec/call/waiter.h */
     struct client_epoch *epochs; /* of the rights that it has */
     const struct mode_leases *leases; /* of the mode that keeps `epochs`; NULL: none so far */
+    uint16_t exec_range; /* on a single node: where its EXEC would run in a cluster */
     uint16_t key_pattern; /* of its user's, the one to try first: modules/acl/rights.c */
 };
 

@@ -164,7 +164,7 @@ static inline bool command_miscounts_keys(
 static inline bool command_needs_user(const struct command *command)
 {
     return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
-        command->specs[0].target == SPEC_VISIBLE_KEYS;
+        command->specs[0].target == SPEC_VISIBLE_KEYS || command->kind == KIND_SORT;
 }
 /* Whether the command, or the one that it wraps, may block with these arguments. */
 bool command_may_block(const struct command *command, uint32_t argc, const struct bytes *argv);
@@ -202,6 +202,7 @@ bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, cons
 #define KEY_NOT_OWNED_TEXT KEY_NOT_SHORT_TEXT ", the limit in a directory bucket"
 #define SEVERAL_RANGES_TEXT "Keys in request don't hash to the same slot"
 #define BUCKET_CLOSED_TEXT "the bucket's keys are moving to other ranges; nothing was changed"
+#define KEYS_UNREACHED_TEXT "some of the keys cannot be reached yet; nothing was changed"
 #define JUST_STARTED_TEXT                                                                          \
     "this node has just started, and has yet to hear of the others; nothing was changed"
 #define SCRIPTS_NEED_LEADER_TEXT "scripts need a leader: use a bucket of mode leader or directory"

@@ -18,8 +18,7 @@ struct command_hooks {
     /* Called on the node that is about to run the command. `call` is the command, its wrapper or its EXEC. */
     struct plan (*prepare)(
         struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv);
-    /* For an EXEC that names no keys: runs the command without effect, and returns the range of the first key that it
-     * touches, or 0. */
+    /* Runs a script that names no keys without effect or reply, and returns the range of its first key, or 0. */
     uint16_t (*probe)(struct call *call);
     /* Runs a transaction that consists of such commands, as plan.start. They cannot be mixed with others. */
     bool (*exec)(struct call *call);

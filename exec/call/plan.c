@@ -35,13 +35,22 @@ struct plan plan_await_layout(const struct call *call)
 {
     call->client->awaits_layout = true;
     if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_OPENING;
-    return plan_of(PLAN_WAIT);
+    return (struct plan){PLAN_WAIT, .for_layout = true};
 }
 
 struct plan plan_for_access(const struct call *call, enum node_access access)
 {
     if (access == NODE_ACCESS_OVERDUE) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     return access == NODE_ACCESS_CLOSED ? plan_await_layout(call) : plan_of(PLAN_PASS);
+}
+
+struct plan plan_refuse_spread(const struct call *call)
+{
+    const char *name = node_bucket_name(call->node, call->bucket);
+    if (name == NULL || node_bucket_switched(call->node, call->bucket) == 0)
+        return plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    return plan_refusef(call, ANSWER_SEVERAL_RANGES,
+        SEVERAL_RANGES_TEXT ": bucket %s has been spread; run BUCKET SET %s AUTO", name, name);
 }
 
 struct plan plan_gather(struct call *call, uint16_t other, const char *refusal)

@@ -35,6 +35,7 @@ struct plan {
     union {
         const char *text; /* PLAN_REFUSE: valid until the host's next plan_refusef() */
         uint16_t home; /* PLAN_FORWARD: a range to try first, as mode_leases.route() says; or 0 */
+        bool for_layout; /* PLAN_WAIT: it comes from plan_await_layout() */
         /* PLAN_DELEGATE: blocks the client until its reply. False: it has written an error instead. */
         bool (*start)(struct call *call);
     };
@@ -77,6 +78,8 @@ struct plan plan_await_layout(const struct call *call);
 struct plan plan_for_access(const struct call *call, enum node_access access);
 /* For a command that needs keys of several ranges, in its own bucket and `other`: as exec_hooks.gather(). */
 struct plan plan_gather(struct call *call, uint16_t other, const char *refusal);
+/* Returns CROSSSLOT for a command whose keys were in one range when it was routed. */
+struct plan plan_refuse_spread(const struct call *call);
 /* For a check that a running command makes. False: it has replied with an error, or is to run again. */
 bool call_passes(struct call *call, struct plan plan);
 

@@ -105,6 +105,16 @@ bool block_concerns(const struct call *call)
         command_may_block(call->command, call->argc, call->argv);
 }
 
+/* A block of this kind has only `began_ns`. */
+static const struct waiter_kind awaits_layout = {.per_command = true};
+
+void block_await_layout(const struct call *call)
+{
+    if (!block_concerns(call) || waiter_find(call->client, &awaits_layout) != NULL) return;
+    struct block *block = waiter_new(&awaits_layout, sizeof *block, call->host, call->client);
+    if (block != NULL) block->began_ns = call->host->turn_ns(call->host->ctx);
+}
+
 static void stop_waiting(struct block *block)
 {
     if (block->waits) block->waiter.host->blocks.count--;
@@ -262,7 +272,8 @@ static enum err send(const struct call *call, struct block *block)
     if (command_needs_user(call->command)) exec_hooks.put_user(&body, call->client);
     block->envelope_size = body.size;
     put_body(&body, &head, call->argc, call->argv, pins);
-    block->began_ns = call->host->turn_ns(call->host->ctx);
+    const struct block *earlier = waiter_find(call->client, &awaits_layout);
+    block->began_ns = earlier != NULL ? earlier->began_ns : call->host->turn_ns(call->host->ctx);
     block->argc = call->argc;
     return send_body(block, range, command_has(call_fenced(call), COMMAND_WRITE), &body);
 }
@@ -299,7 +310,8 @@ bool block_waits(const struct op_client *client)
 
 bool block_end(struct op_client *client, enum block_end how)
 {
-    if (!block_waits(client)) return false;
+    if (!block_waits(client))
+        return how == BLOCK_ABANDONED && waiter_find(client, &awaits_layout) != NULL;
     struct block *block = waiter_find(client, &waits);
     stop_waiting(block);
     block->ended = true;

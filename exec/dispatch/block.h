@@ -13,6 +13,10 @@ bool block_concerns(const struct call *call);
  * go on with that. */
 void block_start(struct call *call);
 
+/* For a command that waits for its bucket's layout. If it is a blocking one, its timeout begins now, and block_end()
+ * can abandon it. The timeout cannot end the wait yet, because the keys may have elements. */
+void block_await_layout(const struct call *call);
+
 enum block_end {
     BLOCK_TIMES_OUT, /* the answer is that there is nothing */
     BLOCK_FAILS, /* it is the error UNBLOCKED */

@@ -30,8 +30,7 @@ struct origin {
     struct call *script; /* dispatch() sets its range at the first key, if it has none */
     bool read_only; /* by the script's command or flags */
     bool on_replica; /* the script may write, but has to start again at the leader then */
-    uint16_t
-        first_range; /* on a single node: the range that the script would be bound to in a cluster */
+    uint16_t first_range; /* of its first key, where that does not bind the script */
     bool probes; /* the run only looks for the script's first key */
 };
 

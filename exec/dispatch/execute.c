@@ -46,7 +46,9 @@ static struct call call_of(struct context *context, uint16_t bucket)
     struct call call =
         client_call(&context->client, NULL, context->arguments.argc, context->arguments.argv);
     call.execution = context->execution;
-    call.bucket = bucket;
+    context->client.direct |= (bucket & FORWARD_DIRECT) != 0;
+    call.overtaken = (bucket & FORWARD_OVERTAKEN) != 0;
+    call.bucket = bucket % FORWARD_DIRECT;
     call.range = context->execution->range;
     call.wait = context->wait;
     call.view = context->wait != NULL ? NODE_PENDING : NODE_COMMITTED;

@@ -260,8 +260,8 @@ static void on_moved(struct forwarded *forwarded)
     uint16_t range = 0, before = forwarded->rpc.request.range;
     struct codec_reader reader = {.rest = bytes_skip(sent, forwarded->kind_at + 1)};
     struct plan plan = plan_of(PLAN_PASS);
+    struct call call = waiter_call(&forwarded->waiter);
     if (forwarded->kind == FORWARD_WATCH) {
-        struct call call = waiter_call(&forwarded->waiter);
         if (client->watched != NULL) watch_spoil(client);
         reply_ok(&call);
         waiter_finish(&forwarded->waiter);
@@ -269,6 +269,8 @@ static void on_moved(struct forwarded *forwarded)
     }
     if (forwarded->kind == FORWARD_EXEC) {
         plan = transaction_range(client, &range);
+        if (plan.error == ANSWER_SEVERAL_RANGES) plan = plan_refuse_spread(&call);
+        if (plan.action == PLAN_PASS && range == 0) range = transaction_probe(client);
     } else if (forwarded->kind == FORWARD_KEY) {
         struct versioned_request request;
         uint16_t bucket = versioned_v1_get_request(&reader, &request);
@@ -281,9 +283,9 @@ static void on_moved(struct forwarded *forwarded)
     codec_put_bytes(&forwarded->body, sent);
     if (plan.action == PLAN_PASS && send(forwarded, range != 0 ? range : before) == OK) return;
     if (plan.action == PLAN_PASS) plan = plan_refuse(ANSWER_FAILED, "out of memory");
-    struct answer_failure failure = answer_failure_of(plan.error, plan.text);
+    answer_error(&call.answer, plan.error, "%s", plan.text);
     forget(forwarded, plan.error);
-    waiter_fail(&forwarded->waiter, &failure);
+    waiter_finish(&forwarded->waiter);
 }
 
 static void on_done(void *ctx, struct rpc_reply *result)
@@ -468,7 +470,7 @@ static void forward_exec(struct call *call)
     codec_put_u32(body, count);
     QUEUE_EACH (client, queued) {
         if (!has_keys(queued)) continue;
-        codec_put_u16(body, queued->bucket);
+        codec_put_u16(body, queued->bucket | forward_flags(call));
         put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
     }
     start(call, forwarded);

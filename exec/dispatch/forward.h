@@ -18,6 +18,13 @@ void forward_start(struct call *call, uint16_t home);
 size_t forward_begin_frame(struct buffer *reply);
 void forward_end_frame(struct buffer *reply, size_t frame);
 
+/* Returns the forward_command_flags of the call's command. */
+static inline uint16_t forward_flags(const struct call *call)
+{
+    bool is_direct = call->client->direct && node_level(call->node) >= LEVEL_REGROUP;
+    return (is_direct ? FORWARD_DIRECT : 0) | (call->overtaken ? FORWARD_OVERTAKEN : 0);
+}
+
 /* Gives an answer as another node has written it, or an error if it cannot be one. */
 void forward_take_answer(struct answer *answer, struct bytes written);
 

@@ -16,15 +16,18 @@
  * Only a client's command can be sent elsewhere. For a forwarded command and for one of a script the range is given,
  * and this file only checks that the keys are there. */
 
-static struct plan refuse_spread(void)
+/* Finds the one range of the command's keys, if they were in `bucket`; 0: it names none. */
+static bool find_range_in(const struct call *call, uint16_t bucket, uint16_t *range_out)
 {
-    return plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    if (!command_has(call->command, COMMAND_KEYSPACE))
+        return command_range(call->node, bucket, call->command, call->argc, call->argv, range_out);
+    *range_out = transaction_keyspace_range(call->node, bucket, call->command);
+    return *range_out != 0;
 }
 
 static bool find_range(const struct call *call, uint16_t *range_out)
 {
-    return command_range(
-        call->node, call->bucket, call->command, call->argc, call->argv, range_out);
+    return find_range_in(call, call->bucket, range_out);
 }
 
 uint16_t locate_range(const struct call *call)
@@ -68,10 +71,12 @@ static struct plan find_exec_range(struct call *call, uint16_t *range_out)
 /* A single node runs any command, and notes the buckets that would have to be gathered in a cluster. */
 static void note_spanning(struct call *call)
 {
+    struct op_client *client = call->client;
     uint16_t range;
     if (command_has(call->command, COMMAND_EXEC)) {
-        if (call->client->in_multi && !call->client->spoiled) (void)find_exec_range(call, &range);
-    } else if (!command_has(call->command, COMMAND_SPREADS) && !find_range(call, &range)) {
+        if (client->in_multi && !client->spoiled) (void)find_exec_range(call, &client->exec_range);
+    } else if (!command_has(call->command, COMMAND_SPREADS | COMMAND_KEYSPACE) &&
+        !find_range(call, &range)) {
         (void)gather_bucket(call);
     }
 }
@@ -115,7 +120,7 @@ static struct plan locate_keys(struct call *call, bool pipelined)
         call->range = 0;
         if (command_has(call->command, COMMAND_SPREADS))
             return plan_of(gather_is_complete(call) ? PLAN_PIPELINE : PLAN_RUN);
-        return pipelined ? refuse_spread() : confirm_spread(call, gather_bucket(call));
+        return pipelined ? plan_of(PLAN_WAIT) : confirm_spread(call, gather_bucket(call));
     }
     if (call->range == 0) return plan_of(PLAN_RUN);
     if (!pipelined) return locate_in_range(call, true);
@@ -226,7 +231,7 @@ static struct plan locate_for_peer(
     uint16_t range;
     if (command_has(call->command, COMMAND_EXEC)) return plan_of(PLAN_RUN);
     if (mode->leases != NULL) {
-        if (!joins_lease(call, origin, mode)) return refuse_spread();
+        if (!joins_lease(call, origin, mode)) return plan_refuse_spread(call);
         if (origin->only_new && !call->execution->again &&
             mode->leases->exists(call->host, &origin->lease))
             return plan_of(PLAN_FORWARD);
@@ -236,7 +241,7 @@ static struct plan locate_for_peer(
         (range != 0 && range != call->range)) {
         /* this node may have been replaced as the leader, and have missed a whole regrouping */
         bool is_behind = call->execution->layouts > node_layout_clock(call->node);
-        return is_behind ? plan_await_layout(call) : refuse_spread();
+        return is_behind ? plan_await_layout(call) : plan_refuse_spread(call);
     }
     return plan_of(call->client->in_multi ? PLAN_QUEUE : PLAN_RUN);
 }
@@ -260,14 +265,6 @@ static struct plan check_script_lease(const struct call *call, const struct call
         "keys that are used together in a directory bucket must share a hash tag");
 }
 
-/* Finds the one range of the keys of a script's command; 0: the command says what is wrong with its keys. */
-static bool find_script_range(const struct call *call, uint16_t *range_out)
-{
-    if (!command_has(call->command, COMMAND_KEYSPACE)) return find_range(call, range_out);
-    *range_out = transaction_keyspace_range(call->node, call->bucket, call->command);
-    return *range_out != 0;
-}
-
 static struct plan gather_for_script(struct call *call, const struct call *script)
 {
     const char *text = !command_has(call->command, COMMAND_KEYSPACE)
@@ -279,14 +276,32 @@ static struct plan gather_for_script(struct call *call, const struct call *scrip
     return plan_refuse(ANSWER_SEVERAL_RANGES, text);
 }
 
-static void note_spanning_script(struct call *call, struct origin *origin)
+/* The command's keys, if they were in `bucket`, are not all in *first: the range of its script's first key, or 0. */
+static bool leaves_first_range(
+    const struct call *call, const struct call *script, uint16_t bucket, uint16_t *first)
 {
     uint16_t range = 0;
-    bool found = find_script_range(call, &range);
-    if (origin->first_range == 0) (void)find_range(origin->script, &origin->first_range);
-    if (origin->first_range == 0) origin->first_range = range;
-    if (!found || (range != 0 && range != origin->first_range))
-        (void)gather_for_script(call, origin->script);
+    bool found = find_range_in(call, bucket, &range);
+    if (*first == 0)
+        (void)find_range_in(script, bucket == NODE_SPREAD ? bucket : script->bucket, first);
+    if (*first == 0) *first = range;
+    return !found || (range != 0 && range != *first);
+}
+
+/* An overtaken script must not see the keys that the later commands of its client may have changed in other ranges,
+ * even if the bucket has been gathered since. It starts the gather for its next run. */
+static struct plan check_overtaken(struct call *call, struct origin *origin)
+{
+    const struct call *script = origin->script;
+    if (!leaves_first_range(call, script, NODE_SPREAD, &origin->first_range) &&
+        !call_sorts_across_slots(call))
+        return plan_of(PLAN_PASS);
+    struct plan plan = gather_for_script(call, script);
+    if (plan.action == PLAN_REFUSE && node_bucket_range(call->node, script->bucket) == 0)
+        return plan;
+    return plan_refuse(ANSWER_AGAIN,
+        "the script needs undeclared keys, and later commands of the pipeline were sent before "
+        "its bucket was gathered; nothing was changed");
 }
 
 static struct plan locate_for_script(
@@ -298,11 +313,14 @@ static struct plan locate_for_script(
     if (mode->coordinator != NULL) return plan_refuse(ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
     if (script->place != 0 || mode->leases != NULL) return check_script_lease(call, script);
     if (script->range == 0 && alone) {
-        note_spanning_script(call, origin);
+        uint16_t *first = script->in_exec ? &call->client->exec_range : &origin->first_range;
+        if (leaves_first_range(call, script, call->bucket, first))
+            (void)gather_for_script(call, script);
         return plan_of(PLAN_RUN);
     }
-    if (!find_script_range(call, &range)) return gather_for_script(call, script);
-    if (range == 0) return plan_of(PLAN_RUN);
+    if (script->overtaken) PLAN_TRY(check_overtaken(call, origin));
+    if (!find_range(call, &range)) return gather_for_script(call, script);
+    if (range == 0) return plan_of(PLAN_RUN); /* the command says what is wrong with its keys */
     /* the first key decides the range of a script that names none, unless its transaction has begun */
     if (script->range == 0 && (!script->in_exec || origin->probes)) {
         script->range = range;

@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "base/logger.h"
 #include "base/ring.h"
-#include "cluster/node/regroup.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
@@ -20,7 +20,11 @@
  * once more.
  *
  * All pieces in flight were routed by one layout. When a leader answers NODE_MOVED, nothing more is sent until all
- * lanes are idle, and then the unanswered pieces are routed again, in their order. */
+ * lanes are idle, and then the unanswered pieces are routed again, in their order.
+ *
+ * In a spread bucket, a script or SORT may turn out to need keys of other ranges, and then runs after a gather. It must
+ * not see the later commands of its client, so those for other ranges wait behind it. Only a script that has already
+ * run without a gather lets them pass, if it can still be sent as FORWARD_OVERTAKEN. */
 
 enum {
     PIECES_MAX = 1024,
@@ -29,6 +33,7 @@ enum {
     REPLIES_MAX = 256 << 10,
     HEAD_MAX = 12, /* of a request, before its commands */
     ITEMS_KEPT = 4 << 10, /* of each lane */
+    SCRIPTS_KNOWN = 16,
 };
 
 /* What a range has sent, for all the pieces it answers. */
@@ -43,6 +48,7 @@ struct piece {
     struct gather *gather; /* at the first part of a command over several ranges, NULL elsewhere */
     struct lane *lane; /* NULL: nobody is asked */
     size_t size; /* in lane->items */
+    uint32_t script; /* a hash of its name and spread bucket; 0: it is none */
     bool here; /* this node runs it, and says what came of it */
     bool writes;
     bool defines; /* it writes names */
@@ -77,8 +83,9 @@ struct pipeline {
     size_t lane_bytes; /* memory of the lanes */
     uint32_t defining; /* pieces that define, and are not answered */
     uint32_t layouts; /* node_layout_clock() by which the pieces were routed */
-    /* A script in this range may turn out to need a key of any other, so commands for the others wait; 0: none. */
-    uint16_t script_range;
+    uint32_t known[SCRIPTS_KNOWN]; /* piece.script of the last that have run without a gather */
+    uint16_t script_range; /* has pieces that may gather, and are not overtaken; 0: none has */
+    bool is_barrier; /* these cannot be overtaken */
     bool moved; /* the pieces are to be routed again */
     bool awaited; /* the client is blocked until all is answered */
     bool refused; /* something was answered without being sent */
@@ -128,11 +135,16 @@ void op_client_trim(struct op_client *client)
 static struct pipeline *pipeline_of(struct op_client *client)
 {
     struct pipeline *pipeline = waiter_find(client, &waits);
-    if (pipeline != NULL) return pipeline;
-    size_t lanes = (node_ranges(client->host->node) + 1) * sizeof(struct lane *);
-    pipeline = waiter_new(&waits, sizeof *pipeline + lanes, client->host, client);
-    if (pipeline == NULL) return NULL;
-    pipeline->lane_bytes = lanes;
+    if (pipeline == NULL) {
+        size_t lanes = (node_ranges(client->host->node) + 1) * sizeof(struct lane *);
+        pipeline = waiter_new(&waits, sizeof *pipeline + lanes, client->host, client);
+        if (pipeline == NULL) return NULL;
+        pipeline->lane_bytes = lanes;
+    }
+    if (pipeline->pieces.count > 0) return pipeline;
+    pipeline->layouts = node_layout_clock(client->host->node);
+    pipeline->script_range = 0;
+    pipeline->is_barrier = false;
     return pipeline;
 }
 
@@ -165,7 +177,7 @@ static bool add_piece(
     struct piece *piece = lane == NULL ? NULL : RING_ADD(&pipeline->pieces);
     if (piece == NULL) return false;
     size_t before = buffer_view(&lane->items).size, capacity = lane->items.capacity;
-    codec_put_u16(&lane->items, call->bucket);
+    codec_put_u16(&lane->items, call->bucket | forward_flags(call));
     if (gather == NULL) {
         forward_put_arguments(&lane->items, call->argc, call->argv);
     } else {
@@ -233,21 +245,45 @@ static bool has_room(const struct pipeline *pipeline, size_t size)
         !client_is_greedy(client, bytes);
 }
 
-/* The command may use keys that it does not name, and so gather its bucket at the leader. */
-static bool may_gather(const struct call *call)
+static bool is_known(const struct pipeline *pipeline, uint32_t script)
 {
-    uint32_t skipped;
-    const struct command *command = command_inner(call->command, call->argc, call->argv, &skipped);
-    return command != NULL && command_has(command, COMMAND_SCRIPT) &&
-        call->host->gather_limit != 0 && node_bucket_range(call->node, call->bucket) == 0 &&
-        node_may_gather(call->node, call->bucket, SHARED_SLOT);
+    for (size_t i = 0; i < SCRIPTS_KNOWN; i++) {
+        if (pipeline->known[i] == script) return true;
+    }
+    return false;
 }
 
-static void note_first(struct pipeline *pipeline)
+/* Notes whether the call, which is the last piece, may gather its bucket at the leader. */
+static void note_script(struct pipeline *pipeline, const struct call *call)
 {
-    if (pipeline->pieces.count > 0) return;
-    pipeline->layouts = node_layout_clock(pipeline->waiter.host->node);
+    uint32_t at;
+    struct piece *piece = RING_LAST(&pipeline->pieces);
+    const struct command *command = command_inner(call->command, call->argc, call->argv, &at);
+    if (command == NULL || node_bucket_range(call->node, call->bucket) != 0) return;
+    if (command_has(command, COMMAND_SCRIPT))
+        piece->script = (uint32_t)hash64(call->bucket, call->argv[at + 1]) | 1;
+    bool sorts = call_sorts_across_slots(call);
+    if ((piece->script == 0 && !sorts) || node_level(call->node) < LEVEL_REGROUP) return;
+    pipeline->script_range = call->range;
+    pipeline->is_barrier |= sorts || !is_known(pipeline, piece->script);
+}
+
+/* Lets a command for another range pass the scripts of `script_range`, which are in the last pieces. False: it must
+ * wait for them. */
+static bool overtake(struct pipeline *pipeline)
+{
+    struct lane *lane = pipeline->by_range[pipeline->script_range];
+    size_t end = lane->items.size;
+    if (pipeline->is_barrier) return false;
+    for (size_t i = pipeline->pieces.count; i-- > 0 && end > lane->items.head;) {
+        const struct piece *piece = RING_AT(&pipeline->pieces, i);
+        if (piece->lane != lane && piece->answers == NULL) break;
+        if (piece->answers != NULL) continue;
+        uint8_t *bucket = lane->items.at + (end -= piece->size);
+        store_u16(bucket, load_u16(bucket) | FORWARD_OVERTAKEN);
+    }
     pipeline->script_range = 0;
+    return true;
 }
 
 bool pipeline_add(struct call *call)
@@ -255,16 +291,17 @@ bool pipeline_add(struct call *call)
     struct op_client *client = call->client;
     ASSERT(!client->in_multi && !client->blocked);
     struct pipeline *pipeline = pipeline_of(client);
-    if (pipeline != NULL) {
-        note_first(pipeline);
-        if (pipeline->pieces.count > 0 && !has_room(pipeline, call->size)) return false;
-        if (pipeline->script_range != 0 && pipeline->script_range != call->range) return false;
-        if (may_gather(call)) pipeline->script_range = call->range;
+    if (pipeline != NULL && pipeline->pieces.count > 0) {
+        bool passes_script = pipeline->script_range != 0 && pipeline->script_range != call->range;
+        if (!has_room(pipeline, call->size) || (passes_script && !overtake(pipeline))) return false;
     }
     client->in_flight = true;
     if (pipeline == NULL ||
-        !(call->range != 0 ? add_piece(pipeline, call, NULL, 0) : add_parts(pipeline, call)))
+        !(call->range != 0 ? add_piece(pipeline, call, NULL, 0) : add_parts(pipeline, call))) {
         give_up(client);
+    } else if (command_needs_user(call->command)) {
+        note_script(pipeline, call);
+    }
     return true;
 }
 
@@ -402,6 +439,12 @@ static void answer(struct lane *lane, size_t *at, struct answers *answers, struc
     size_t capacity = lane->items.capacity;
     ASSERT_IF(piece->defines, pipeline->defining > 0);
     ASSERT(lane->waiting > 0 && pipeline->argument_bytes >= piece->size);
+    if (piece->script != 0 && !is_known(pipeline, piece->script) &&
+        !bytes_have_prefix(reply, bytes_of_text("-"))) {
+        memmove(
+            pipeline->known + 1, pipeline->known, sizeof pipeline->known - sizeof piece->script);
+        pipeline->known[0] = piece->script;
+    }
     lane->oldest = pipeline->dropped + *at + 1;
     piece->answers = answers;
     piece->reply = reply;
@@ -544,7 +587,6 @@ bool pipeline_takes(const struct op_client *client, size_t size)
 bool pipeline_reserve(struct op_client *client, size_t size, uint64_t *place_out)
 {
     struct pipeline *pipeline = pipeline_of(client);
-    if (pipeline != NULL) note_first(pipeline);
     struct piece *piece = pipeline == NULL ? NULL : RING_ADD(&pipeline->pieces);
     if (piece == NULL) return false;
     *piece = (struct piece){.here = true, .size = size};
@@ -578,19 +620,29 @@ static bool add_again(struct pipeline *pipeline, struct piece *old, bool is_part
     struct codec_reader reader = {.rest = buffer_view(&old->lane->old_items)};
     struct forward_arguments arguments = {0};
     uint16_t bucket = codec_get_u16(&reader), range;
+    uint64_t probe_ns = 0;
     if (!forward_get_arguments(&reader, &arguments)) return false;
     const struct command *command = command_resolve(arguments.argc, arguments.argv, NULL);
     struct call call =
         client_call(pipeline->waiter.client, command, arguments.argc, arguments.argv);
-    call.bucket = bucket;
-    bool found = command_range(call.node, bucket, command, call.argc, call.argv, &range);
+    call.bucket = bucket % FORWARD_DIRECT;
+    bool was_spread = node_bucket_range(call.node, call.bucket) == 0 &&
+        pipeline->layouts < node_bucket_switched(call.node, call.bucket);
+    call.overtaken = (bucket & FORWARD_OVERTAKEN) != 0 || was_spread;
+    call.scripts_ns = &probe_ns;
+    bool found = command_range(call.node, call.bucket, command, call.argc, call.argv, &range);
+    if (range == 0 && command_has(command, COMMAND_SCRIPT)) range = command->hooks->probe(&call);
+    bool is_lost = range == 0 && call.answer.error != ANSWER_SOUND; /* this node lacks the script */
+    if (is_lost) pipeline_add_error(call.client, ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+    pipeline->refused |= is_lost;
     /* a command that cannot be cut gets CROSSSLOT from its old leader */
     call.range = found && range != 0 ? range : old->lane->range;
     bool cuts =
         !found && !is_part && command_has(command, COMMAND_SPREADS) && gather_is_complete(&call);
-    bool added = cuts ? add_parts(pipeline, &call) : add_piece(pipeline, &call, NULL, 0);
-    if (added && !cuts) {
-        RING_AT(&pipeline->pieces, pipeline->pieces.count - 1)->gather = old->gather;
+    bool added =
+        is_lost || (cuts ? add_parts(pipeline, &call) : add_piece(pipeline, &call, NULL, 0));
+    if (added && is_part) {
+        RING_LAST(&pipeline->pieces)->gather = old->gather;
         old->gather = NULL;
     }
     forward_arguments_deinit(&arguments);
@@ -613,7 +665,6 @@ static bool reroute(struct pipeline *pipeline)
     }
     memset(&pipeline->pieces, 0, sizeof pipeline->pieces);
     pipeline->argument_bytes = pipeline->defining = 0;
-    pipeline->layouts = node_layout_clock(pipeline->waiter.host->node);
     pipeline->moved = false;
     for (size_t i = 0; i < old.count; i++) {
         struct piece *piece = RING_AT(&old, i);
@@ -633,6 +684,7 @@ static bool reroute(struct pipeline *pipeline)
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next)
         buffer_deinit(&lane->old_items);
     free(old.at);
+    pipeline->layouts = node_layout_clock(pipeline->waiter.host->node);
     return added;
 }
 
@@ -725,6 +777,7 @@ static void send_lane(struct lane *lane)
             client_is_greedy(client, pipeline->reply_bytes)))
         return;
     write_request(lane, first, is_next, &body, &writes);
+    pipeline->is_barrier |= lane->range == pipeline->script_range;
     if (answered > 0 && lane->alone && !writes &&
         pipeline->reply_bytes > host->answer_max(host->ctx)) {
         /* the other parts of the same command have brought too much already */

@@ -152,6 +152,7 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
         refuse(call, plan);
         return true;
     case PLAN_WAIT:
+        if (plan.for_layout) block_await_layout(call);
         return false;
     case PLAN_PASS:
         break;

@@ -305,19 +305,14 @@ static struct call queued_call(
 
 uint16_t transaction_probe(struct op_client *client)
 {
-    struct buffer dropped = {0};
     uint16_t range = 0;
     uint64_t scripts_ns = 0;
-    node_txn_begin(client->host->node);
     QUEUE_EACH (client, queued) {
         if (range != 0 || !command_has(queued->command, COMMAND_SCRIPT)) continue;
         struct call call = queued_call(client, queued, &scripts_ns);
-        call.answer.out = &dropped;
         call.bucket = queued->bucket;
         range = queued->command->hooks->probe(&call);
-        buffer_reset(&dropped, 0);
     }
-    node_txn_abort(client->host->node);
     return range;
 }
 
@@ -330,6 +325,10 @@ static struct plan check_goes_on(const struct call *call, size_t mark)
         return plan_refuse(
             ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
     }
+    bool is_cut_short =
+        call->answer.error == ANSWER_AGAIN || call->answer.error == ANSWER_UNAVAILABLE;
+    if (is_cut_short && command_is_of_keys(call->command) && !call->answer.script_error)
+        return plan_refuse(call->answer.error, KEYS_UNREACHED_TEXT);
     if (call->answer.error == ANSWER_OVER_QUOTA && call->host->quotas != NULL)
         return plan_refuse(ANSWER_OVER_QUOTA, call->host->quota_refusal);
     if (call->abort && call->answer.error == ANSWER_FENCED)

@@ -57,6 +57,12 @@ enum forward_batch_flags {
     FORWARD_BATCH_PENDING = 2, /* they are to see what is proposed and not yet committed */
 };
 
+/* From LEVEL_REGROUP on, the bucket in front of a command of COMMAND, EXEC or BATCH may have these bits. */
+enum forward_command_flags {
+    FORWARD_DIRECT = 0x4000, /* the client speaks Redis Cluster, so the command gathers no bucket */
+    FORWARD_OVERTAKEN = 0x8000, /* later commands of the client may have run in other ranges */
+};
+
 enum forward_result {
     FORWARD_FAILED,
     FORWARD_DONE,

@@ -85,7 +85,8 @@ static bool admit(struct run *run, struct call *one)
     ASSERT(plan.action == PLAN_REFUSE);
     /* a script cannot catch the error that a key is out of its reach */
     if (plan.error == ANSWER_SEVERAL_RANGES || plan.error == ANSWER_NOT_IN_MODE ||
-        plan.error == ANSWER_BAD_KEY || plan.error == ANSWER_AGAIN)
+        plan.error == ANSWER_BAD_KEY || plan.error == ANSWER_AGAIN ||
+        plan.error == ANSWER_UNAVAILABLE)
         return stop(run, plan.error, plan.text);
     return answer_error(&one->answer, plan.error, "%s", plan.text);
 }
@@ -178,6 +179,8 @@ static bool run_command(
     if (reply->out->failed) return stop(run, ANSWER_FAILED, "out of memory");
     if (reply->error == ANSWER_SEVERAL_RANGES)
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
+    if (reply->error == ANSWER_AGAIN || reply->error == ANSWER_UNAVAILABLE)
+        return stop(run, reply->error, KEYS_UNREACHED_TEXT);
     return call->steps <= TRANSACTION_STEPS_MAX ||
         stop(run, ANSWER_TOO_LARGE,
             "the script's commands are over the limit of steps of work: give it fewer elements at "
@@ -446,8 +449,15 @@ static enum script_outcome run_timed(struct run *run)
 
 uint16_t eval_probe(struct call *call)
 {
+    struct buffer dropped = {0};
+    call->answer.out = &dropped;
+    call->view = NODE_PENDING;
+    node_txn_begin(call->node);
     if (*call->scripts_ns < PROBE_NS)
         (void)run_timed(&(struct run){.call = call, .origin.probes = true});
+    node_txn_abort(call->node);
+    buffer_deinit(&dropped);
+    call->answer.out = NULL;
     return call->range;
 }
 

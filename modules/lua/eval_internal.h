@@ -21,7 +21,7 @@ struct scripts {
 bool eval_reads_catalog(const struct call *call);
 /* A trial is not enough for the command. True: it comes again after a rest; false: it has waited for long enough. */
 bool eval_rest(struct call *call, struct script_use use);
-/* Runs a script up to its first key, in a transaction that is to be dropped; returns the key's range, or 0. */
+/* As command_hooks.probe(). */
 uint16_t eval_probe(struct call *call);
 
 #endif

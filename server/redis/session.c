@@ -559,7 +559,7 @@ static void on_input(struct conn *conn, size_t size, bool probed)
 static void abandon_wait(struct session *session)
 {
     struct op_client *client = &session->client;
-    if (!client->blocked || !(block_end(client, BLOCK_ABANDONED) || pause_abandon(client))) return;
+    if (!pause_abandon(client) && !block_end(client, BLOCK_ABANDONED)) return;
     session->flags |= SESSION_CLOSE_AFTER;
     mark_dirty(session);
 }
@@ -577,6 +577,7 @@ static void on_end(struct conn *conn)
 static void session_continue(struct session *session)
 {
     if ((session->flags & SESSION_CLOSING) != 0) return;
+    if ((session->flags & SESSION_ENDED) != 0) abandon_wait(session);
     session->flags &= ~(uint32_t)SESSION_PAUSED;
     list_remove(&session->in_paused);
     run_input(session);

@@ -148,6 +148,7 @@ script_test(regroup_backup.py ARGS test_after_a_regrouping test_a_regrouping_wai
 script_test(regroup_backup.py NAME regroup_backup_all LABELS "cluster;once;long")
 script_test(together.py NAME together_all LABELS "cluster;once;long")
 script_test(regroup.py LABELS "cluster;once")
+script_test(regroup_pipelines.py LABELS "cluster;once;long")
 script_test(databases.py LABELS "cluster;once")
 script_test(regroup_long.py LABELS "cluster;once;long")
 script_test(regroup_shown.py LABELS "cluster;once;long")
