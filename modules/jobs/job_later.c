@@ -241,6 +241,10 @@ static bool is_of_other_bucket(void *ctx, struct bytes id, const struct value *r
 
 bool job_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 {
+    enum { FEW = 256 }; /* these can run while the bucket is closed, when no more are submitted */
+    if (node_bucket_closing(host->node, bucket) == 0 &&
+        node_count(host->node, NODE_PENDING, range, JOB_WAITING_BUCKET) < FEW)
+        return true;
     struct search search = {.bucket = bucket};
     struct node_position position = {.only_range = range};
     bool done;
