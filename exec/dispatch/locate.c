@@ -44,7 +44,8 @@ uint16_t locate_range(const struct call *call)
 /* This node may not have heard yet that the bucket's keys are together in one range. */
 static struct plan confirm_spread(struct call *call, struct plan plan)
 {
-    bool stands = plan.action != PLAN_REFUSE || exec_hooks.confirm_spread(call);
+    bool stands = plan.action != PLAN_REFUSE || plan.error != ANSWER_SEVERAL_RANGES ||
+        exec_hooks.confirm_spread(call);
     return stands ? plan : plan_of(PLAN_WAIT);
 }
 

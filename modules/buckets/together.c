@@ -107,12 +107,8 @@ static void on_checked(struct bucket_op *op, const struct answer_failure *failur
 
 bool together_check(struct call *call)
 {
-    const char *name = node_bucket_name(call->node, call->bucket);
-    if (call->client->bucket_checked || name == NULL ||
-        node_bucket_range(call->node, call->bucket) != 0)
-        return true;
-    call->client->blocked =
-        bucket_resolve(call->client, BUCKET_FIND, bytes_of_text(name), NULL, on_checked) != NULL;
+    if (call->client->bucket_checked) return true;
+    call->client->blocked = bucket_find_all(call->client, on_checked) != NULL;
     return !call->client->blocked;
 }
 

@@ -29,8 +29,8 @@ enum together_step {
 struct bucket_op *bucket_put_together(
     struct op_client *client, struct bytes name, bucket_callback *done);
 
-/* Before a command is refused for having keys in several ranges: this node may not have heard yet that their bucket is
- * together. False: range 0 is asked, and the client is blocked until its command may come again. */
+/* Before a command is refused for having keys in several ranges: this node may not have heard yet of a change of
+ * layout. False: range 0 is asked, and the client is blocked until its command may come again. */
 bool together_check(struct call *call);
 
 extern struct module together_module;
