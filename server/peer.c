@@ -241,7 +241,7 @@ static int ask_to_join(struct server *server, struct join *join)
     const struct server_config *config = &server->config;
     uint64_t began_ns = server_clock_ns(server);
     char why[SEEDS_WHY_SIZE] = "";
-    bool was_put_off = false;
+    char said[sizeof join->result.detail] = "";
     const char *founding = join->founders != 0
         ? "; a new cluster starts only when all nodes of --join run, each with the same list"
         : "";
@@ -252,9 +252,9 @@ static int ask_to_join(struct server *server, struct join *join)
             return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s", config->join,
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
         if (join->put_off_ns > began_ns) {
-            if (!was_put_off)
+            if (strcmp(said, join->result.detail) != 0)
                 output_complain(NULL, NULL, "waiting to join: %s", join->result.detail);
-            was_put_off = true;
+            memcpy(said, join->result.detail, sizeof said);
             began_ns = join->put_off_ns;
         }
         uint64_t waited_ms = (server_clock_ns(server) - began_ns) / 1000000;

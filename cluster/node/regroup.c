@@ -1,7 +1,5 @@
 #include "cluster/node/regroup.h"
 
-#include <stdio.h>
-
 #include "cluster/map/map.h"
 #include "cluster/node/membership_internal.h"
 
@@ -11,16 +9,10 @@ enum { RECORD_ROOM = 512 };
 
 /* ---- what this node knows ---- */
 
-static uint16_t slot_of(const struct bucket_settings *settings)
-{
-    return settings->together ? settings->slot : SLOT_SPREAD;
-}
-
-static bool may_gather(
-    const struct node *node, const struct bucket_settings *settings, uint16_t slot)
+static bool may_move(const struct node *node, const struct bucket_settings *settings, uint16_t slot)
 {
     uint32_t ranges = node->config.ranges;
-    return settings->mode == BUCKET_LEADER && settings->layout.wish == LAYOUT_AUTO &&
+    return settings->mode == BUCKET_LEADER && settings->layout.wish != LAYOUT_SPREAD &&
         settings->layout.attempt == 0 &&
         (!settings->together ||
             map_slot_range(settings->slot, ranges) != map_slot_range(slot, ranges));
@@ -28,13 +20,16 @@ static bool may_gather(
 
 bool node_may_gather(const struct node *node, uint16_t bucket, uint16_t slot)
 {
-    return node_bucket_name(node, bucket) != NULL &&
-        may_gather(node, node_bucket_settings(node, bucket), slot);
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    return node_bucket_name(node, bucket) != NULL && settings->layout.wish == LAYOUT_AUTO &&
+        may_move(node, settings, slot);
 }
 
 uint16_t node_gather_slot(const struct node *node, uint16_t bucket)
 {
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    if (settings->layout.attempt != 0 && settings->layout.to_slot != SLOT_SPREAD)
+        return settings->layout.to_slot;
     if (settings->together) return settings->slot;
     return bucket < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : together_choose(node, bucket);
 }
@@ -61,20 +56,17 @@ enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16
 }
 
 /* LMDB needs up to twice the bytes of its records. */
-static bool has_room(const struct node_load *load, uint64_t bytes)
-{
-    return load->disk_total == 0 || load->disk_free / 2 >= bytes;
-}
-
 bool node_has_room_to_regroup(const struct node *node, uint64_t bytes)
 {
     const struct members *table = &node->membership.table;
     for (uint32_t i = 0; i < table->count; i++) {
         struct node_load load;
         (void)node_member_state(node, table->at[i].number, &load);
-        if (table->at[i].state != MEMBER_REMOVED && !has_room(&load, bytes)) return false;
+        if (table->at[i].state != MEMBER_REMOVED && load.disk_total != 0 &&
+            load.disk_free / 2 < bytes)
+            return false;
     }
-    return has_room(&node->load, bytes);
+    return true;
 }
 
 /* ---- changes of the record ---- */
@@ -101,7 +93,8 @@ static enum err begin_attempt(
     struct node *node, struct bucket_record *record, uint16_t slot, uint64_t bytes, uint64_t limit)
 {
     struct bucket_layout *layout = &record->settings.layout;
-    ASSERT(node_level(node) >= LEVEL_REGROUP && slot != slot_of(&record->settings));
+    ASSERT(node_level(node) >= LEVEL_REGROUP);
+    ASSERT(slot != (record->settings.together ? record->settings.slot : SLOT_SPREAD));
     record->closing = 0;
     layout->to_slot = slot;
     layout->failure = REGROUP_NO_FAILURE;
@@ -120,14 +113,15 @@ enum err node_regroup_wish(
     bool together = record.settings.together;
     bool moves = wish == (together ? LAYOUT_SPREAD : LAYOUT_TOGETHER);
     bool is_moving = layout->attempt != 0 && together == (layout->to_slot == SLOT_SPREAD);
+    bool is_news = layout->attempt != 0 || layout->wish != wish;
     layout->wish = wish;
     layout->limit = 0;
     layout->failure = REGROUP_NO_FAILURE;
     if (moves && !is_moving) {
         uint16_t slot = together ? SLOT_SPREAD : together_choose(node, bucket);
         TRY(begin_attempt(node, &record, slot, bytes, 0));
-    } else if (!moves && layout->attempt != 0) {
-        TRY(end_attempt(node, &record));
+    } else if (!moves && is_news) {
+        TRY(end_attempt(node, &record)); /* all nodes hear of the new clock at once */
     }
     return bucket_write(node, &record);
 }
@@ -137,7 +131,8 @@ enum err node_regroup_gather(
 {
     struct bucket_record record;
     TRY(read_record(node, bucket, &record));
-    if (!may_gather(node, &record.settings, slot)) return OK;
+    bool stays = limit != 0 && record.settings.layout.wish != LAYOUT_AUTO;
+    if (stays || !may_move(node, &record.settings, slot)) return OK;
     TRY(begin_attempt(node, &record, slot, bytes, limit));
     return bucket_write(node, &record);
 }
@@ -194,12 +189,15 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
     return node_txn_end(node, done) != 0;
 }
 
-/* Clients wait while a bucket is closed, so the followers of range 0 should not wait for the next heartbeat. */
+/* Clients wait while a bucket is closed, so the followers of range 0 should not wait for the next heartbeat. A single
+ * node logs a new mark in the same batch as the command's write. */
 void regroup_announce(struct node *node)
 {
     node->buckets.has_news = false;
-    if (!node_serves(node, META_RANGE) || node->membership.alone) return;
-    group_send_heartbeats(group_of(&node->host, META_RANGE));
+    if (node->membership.alone)
+        marks_store(node);
+    else if (node_serves(node, META_RANGE))
+        group_send_heartbeats(group_of(&node->host, META_RANGE));
 }
 
 /* ---- a single node ---- */
@@ -213,9 +211,10 @@ void node_mark_bucket(struct node *node, uint16_t bucket)
 {
     bucket_set_add(&node->buckets.marked, bucket);
     node->buckets.marks = node->buckets.marks == MARKS_ABSENT ? MARKS_ABSENT : MARKS_CHANGED;
+    node->buckets.has_news = true;
 }
 
-/* A folder of an older release has no marks, so any bucket with keys may have had such commands. */
+/* A folder of an older release has no marks, so any spread bucket with keys may have had such commands. */
 void marks_store(struct node *node)
 {
     struct node_buckets *buckets = &node->buckets;
@@ -223,7 +222,8 @@ void marks_store(struct node *node)
         !node_serves(node, META_RANGE) || node_admit_removal(node, RECORD_ROOM) != OK)
         return;
     for (uint16_t id = 0; buckets->marks == MARKS_ABSENT && id < node_bucket_count(node); id++) {
-        if (node_count(node, NODE_COMMITTED, 0, id) > 0) node_mark_bucket(node, id);
+        if (node_bucket_range(node, id) == 0 && node_count(node, NODE_COMMITTED, 0, id) > 0)
+            node_mark_bucket(node, id);
     }
     struct value value = {.bytes = bytes_of(buckets->marked.bits, sizeof buckets->marked.bits)};
     node_txn_begin(node);
@@ -233,18 +233,17 @@ void marks_store(struct node *node)
 }
 
 /* False: there is no room. */
-static bool gather_for_join(struct node *node, uint16_t bucket)
+static bool gather_for_join(struct node *node, uint16_t bucket, uint16_t slot)
 {
     uint64_t bytes = 0;
     for (uint16_t range = 1; range <= node->config.ranges; range++)
-        bytes += node_bucket_bytes(node, range, bucket);
+        bytes += node_bucket_bytes(node, range, bucket, false);
     if (node_regroup_recent_failure(node, bucket) == REGROUP_NO_ROOM ||
         !node_has_room_to_regroup(node, bytes))
         return false;
     if (node_admit_removal(node, RECORD_ROOM) != OK) return true;
     node_txn_begin(node);
-    enum err err = node_regroup_gather(node, bucket, node_gather_slot(node, bucket), bytes, 0);
-    if (node_txn_end(node, err == OK) != 0) {
+    if (node_txn_end(node, node_regroup_gather(node, bucket, slot, bytes, 0) == OK) != 0) {
         log_info("a bucket is gathered into one range before a second node joins, because it has "
                  "had commands across ranges or has keys from an older release; BUCKET SET name "
                  "SPREAD spreads it again",
@@ -253,28 +252,34 @@ static bool gather_for_join(struct node *node, uint16_t bucket)
     return true;
 }
 
+/* A numbered bucket that is together may be marked for its use with another, so it goes to the shared slot, too. */
 enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_MAX])
 {
     enum err result = OK;
-    if (!node->membership.alone || node_level(node) < LEVEL_REGROUP) return OK;
+    if (!node->membership.alone || node->config.release->highest < LEVEL_REGROUP) return OK;
+    if (node_level(node) < LEVEL_REGROUP || node->buckets.marks == MARKS_ABSENT)
+        return err_explain(ERR_AGAIN, detail_out, MEMBERS_DETAIL_MAX, "the first node is starting");
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         const struct bucket_settings *settings = node_bucket_settings(node, id);
         const char *name = node_bucket_name(node, id);
-        if (!node_bucket_is_marked(node, id) || name == NULL || settings->together ||
-            settings->mode != BUCKET_LEADER || settings->layout.wish == LAYOUT_SPREAD)
+        if (!node_bucket_is_marked(node, id) || name == NULL || settings->mode != BUCKET_LEADER ||
+            settings->layout.wish == LAYOUT_SPREAD)
             continue;
-        if (settings->layout.attempt == 0 && !gather_for_join(node, id)) {
-            snprintf(detail_out, MEMBERS_DETAIL_MAX,
+        uint16_t slot = id < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : node_gather_slot(node, id);
+        if (node_bucket_range(node, id) == map_slot_range(slot, node->config.ranges)) continue;
+        if (settings->layout.attempt == 0 && !gather_for_join(node, id, slot)) {
+            return err_explain(ERR_FULL, detail_out, MEMBERS_DETAIL_MAX,
                 "the first node lacks the disk space to gather bucket %.32s into one range; free "
                 "some, or run BUCKET SET %.32s SPREAD there",
                 name, name);
-            return ERR_FULL;
         }
-        snprintf(detail_out, MEMBERS_DETAIL_MAX,
-            "bucket %.32s is gathered into one range first, so that its transactions keep working; "
-            "BUCKET SET %.32s SPREAD spreads it",
-            name, name);
-        result = ERR_AGAIN;
+        result = err_explain(ERR_AGAIN, detail_out, MEMBERS_DETAIL_MAX,
+            "bucket %.32s is gathered into one range first, %s; BUCKET SET %.32s SPREAD spreads it",
+            name,
+            node->host.catchup.moves.settings.paused
+                ? "but moves are paused until `duramen move resume`"
+                : "so that its transactions keep working",
+            name);
     }
     return result;
 }

@@ -25,7 +25,7 @@
 enum err node_regroup_wish(
     struct node *node, uint16_t bucket, enum layout_wish wish, uint64_t bytes) MUST_CHECK;
 /* Within a txn: begins to gather the bucket into `slot`, if node_may_gather() still holds. The attempt is given up when
- * it has copied more than `limit` bytes; 0: never. Errors as above. */
+ * it has copied more than `limit` bytes. 0 is for a join: no limit, and the layout may be TOGETHER. Errors as above. */
 enum err node_regroup_gather(
     struct node *node, uint16_t bucket, uint16_t slot, uint64_t bytes, uint64_t limit) MUST_CHECK;
 
@@ -55,8 +55,9 @@ uint32_t node_bucket_closing(const struct node *node, uint16_t bucket);
 enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16_t bucket);
 /* All members that report their free disk space have room for a second copy of so many bytes. */
 bool node_has_room_to_regroup(const struct node *node, uint64_t bytes);
-/* Estimates the bytes of a bucket in a range from a sample of its keys and parts. */
-uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket);
+/* Estimates the bytes of a bucket in a range from its first keys and parts, which may be much larger than the others.
+ * `at_least`: returns a lower bound instead. */
+uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, bool at_least);
 /* What a record weighs in that estimate, and in the progress of an attempt. */
 static inline uint64_t regroup_weight(struct bytes key, const struct value *value)
 {

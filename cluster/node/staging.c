@@ -152,31 +152,45 @@ void staging_tend(struct node *node)
 
 struct sample {
     uint16_t stored;
-    uint64_t records, bytes;
+    uint64_t records, bytes, largest;
+    bool is_full;
 };
 
 static bool add_to_sample(void *ctx, struct bytes stored, const struct value *value)
 {
-    enum { RECORDS_MAX = 2048, BYTES_MAX = 1 << 20 };
+    enum { RECORDS_MAX = 256, BYTES_MAX = 256 << 10 }; /* each page may be a read from disk */
     struct sample *sample = ctx;
     if (load_u16_be(stored.at) != sample->stored) return false;
-    sample->bytes += regroup_weight(bytes_skip(stored, 2), value);
-    return ++sample->records < RECORDS_MAX && sample->bytes < BYTES_MAX;
+    uint64_t weight = regroup_weight(bytes_skip(stored, 2), value);
+    sample->bytes += weight;
+    if (weight > sample->largest) sample->largest = weight;
+    sample->is_full =
+        ++sample->records == RECORDS_MAX || sample->bytes - sample->largest >= BYTES_MAX;
+    return !sample->is_full;
 }
 
-static uint64_t estimate(struct node *node, uint16_t range, uint16_t bucket)
+/* The records behind the sample are taken to be like those in it but the largest, and must fit into the store. */
+static uint64_t estimate(struct node *node, uint16_t range, uint16_t bucket, bool at_least)
 {
     uint8_t first[2];
+    struct engine_stats stats;
     uint64_t count = node_count(node, NODE_COMMITTED, range, bucket);
     struct sample sample = {.stored = node_stored_bucket(node, range, bucket)};
     if (count == 0) return 0;
     store_u16_be(first, sample.stored);
     /* damaged values only make the sample smaller */
     (void)!engine_scan(node->host.engine, range, bytes_of(first, 2), false, add_to_sample, &sample);
-    return sample.records == 0 ? 0 : sample.bytes / sample.records * count;
+    if (!sample.is_full || sample.records >= count) return sample.bytes;
+    uint64_t each =
+        at_least ? EFFECT_HEADER : (sample.bytes - sample.largest) / (sample.records - 1);
+    uint64_t bytes = sample.bytes + each * (count - sample.records);
+    engine_stats(node->host.engine, &stats);
+    uint64_t most = stats.kv.used_bytes + stats.memtable_bytes + stats.sealed_bytes;
+    return bytes < most ? bytes : most;
 }
 
-uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket)
+uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, bool at_least)
 {
-    return estimate(node, range, bucket) + estimate(node, range, NODE_PART_BUCKETS + bucket);
+    return estimate(node, range, bucket, at_least) +
+        estimate(node, range, NODE_PART_BUCKETS + bucket, at_least);
 }

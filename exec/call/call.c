@@ -74,8 +74,10 @@ bool call_sorts_across_slots(const struct call *call)
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
 {
     struct node *node = call->node;
+    /* a single node marks both buckets, because it may gather just one of them before a join */
+    bool marks = bucket != call->bucket && call_spans_ranges(call);
     return call_passes(call, plan_for_access(call, node_bucket_access(node, bucket))) &&
-        (node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key) ||
+        ((!marks && node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key)) ||
             call_passes(call, gather_for_run(call, bucket)));
 }
 

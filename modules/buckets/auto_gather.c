@@ -20,9 +20,12 @@ enum {
 };
 
 struct bucket_wait {
-    uint64_t first_ns, last_ns; /* of the commands that wait for it */
+    uint64_t first_ns; /* since when commands wait for it; reset at idle_ns, and by a switch */
+    uint64_t idle_ns;
+    uint32_t switched;
     enum answer_error error; /* of the last operation, */
     uint64_t error_until_ns; /* which stands until then */
+    uint64_t limit; /* that was in force then, or at the last refusal */
 };
 
 struct gatherer {
@@ -50,16 +53,20 @@ static bool selector_writes(const struct acl_selector *selector)
     if (!acl_keys_resume(selector, bytes_of("", 0), ACL_WRITE, &start)) return false;
     for (uint32_t i = 0; i < count; i++) {
         if (command_has(&commands[i], COMMAND_WRITE) && command_has(&commands[i], COMMAND_KEYS) &&
+            !command_has(&commands[i], COMMAND_SCRIPT | COMMAND_JOB | COMMAND_NAMES) &&
             acl_may_run(selector, i, NULL))
             return true;
     }
     return false;
 }
 
-/* The client may write some key of the bucket. */
-static bool may_write(const struct op_client *client, uint16_t bucket)
+/* The client may write some key of the bucket. A permission for scripts or jobs counts only for a job that writes. */
+static bool may_write(const struct call *call, uint16_t bucket)
 {
-    if (client_may_all(client)) return true;
+    const struct op_client *client = call->client;
+    if (client_may_all(client) ||
+        (command_has(call->command, COMMAND_JOB) && command_has(call->command, COMMAND_WRITE)))
+        return true;
     const struct acl_user *user = client->user->acl;
     for (size_t i = 0; i < user->selectors.count; i++) {
         const struct acl_selector *selector = &user->selectors.at[i];
@@ -70,50 +77,46 @@ static bool may_write(const struct op_client *client, uint16_t bucket)
     return false;
 }
 
-/* Buckets that one command uses together go to the shared slot, so that none is ever moved back and forth. */
-static uint16_t slot_for(const struct call *call, const struct bucket_set *buckets)
-{
-    uint16_t count = 0, only = 0;
-    for (uint16_t id = 0; id < node_bucket_count(call->node); id++) {
-        if (!bucket_set_has(buckets, id)) continue;
-        count++;
-        only = id;
-    }
-    const struct bucket_layout *layout = &node_bucket_settings(call->node, only)->layout;
-    if (count != 1) return SHARED_SLOT;
-    bool is_gathering = layout->attempt != 0 && layout->to_slot != SLOT_SPREAD;
-    return is_gathering ? layout->to_slot : node_gather_slot(call->node, only);
-}
-
-/* Why the bucket, which is not in the right range, does not gather itself; NULL: it may. */
-static const char *obstacle(
-    const struct call *call, uint16_t bucket, uint16_t slot, uint64_t now_ns)
-{
-    const struct bucket_wait *wait = &(*gatherer_of(call->host))->buckets[bucket];
-    enum answer_error error = now_ns < wait->error_until_ns ? wait->error : ANSWER_SOUND;
-    enum regroup_failure failure = node_regroup_recent_failure(call->node, bucket);
-    if (!node_may_gather(call->node, bucket, slot))
-        return bucket_final_range(call->node, bucket) == 0 ? "has the layout SPREAD"
-                                                           : "is together in another range";
-    if (!may_write(call->client, bucket)) return "is spread, and this user may not write to it";
-    if (call->host->gather_limit == 0 || error == ANSWER_TOO_LARGE || failure == REGROUP_TOO_LARGE)
-        return "is too large to gather itself (--gather-limit)";
-    if (error == ANSWER_NO_ROOM || failure == REGROUP_NO_ROOM)
-        return "cannot gather itself while a node lacks disk space";
-    return NULL;
-}
-
-static struct plan refuse(
-    const struct call *call, struct plan refusal, uint16_t bucket, const char *why)
+/* Passes if the bucket, which is not in the range of `slot`, may gather itself. Otherwise adds the cure to `refusal`.
+ * TOGETHER is no cure for a command over `several` buckets, because it gives each a range of its own. */
+static struct plan check_bucket(
+    const struct call *call, uint16_t bucket, uint16_t slot, bool several, struct plan refusal)
 {
     struct gatherer *gatherer = *gatherer_of(call->host);
-    const char *name = node_bucket_name(call->node, bucket);
-    gatherer->refused_ns = call->host->turn_ns(call->host->ctx);
+    struct bucket_wait *wait = &gatherer->buckets[bucket];
+    const struct bucket_layout *layout = &node_bucket_settings(call->node, bucket)->layout;
+    uint64_t now_ns = call->host->turn_ns(call->host->ctx), limit = call->host->gather_limit;
+    bool is_raised = wait->limit != 0 && limit > wait->limit;
+    if (now_ns >= wait->error_until_ns || is_raised) wait->error = ANSWER_SOUND;
+    enum regroup_failure failure = node_regroup_recent_failure(call->node, bucket);
+    const char *name = node_bucket_name(call->node, bucket), *why, *cure = NULL;
+    if (!node_may_gather(call->node, bucket, slot)) {
+        if (layout->wish == LAYOUT_AUTO && layout->attempt != 0) return plan_of(PLAN_PASS);
+        why = layout->wish == LAYOUT_TOGETHER ? "is together in another range"
+                                              : "has the layout SPREAD";
+    } else if (!may_write(call, bucket)) {
+        why = "is not gathered, and this user may not write to it";
+        cure = several ? "let a user who may write send the command once" : NULL;
+    } else if (limit == 0 || wait->error == ANSWER_TOO_LARGE ||
+        (failure == REGROUP_TOO_LARGE && !is_raised)) {
+        wait->limit = limit;
+        why = "is too large to gather itself (--gather-limit)";
+        cure = several ? "raise gather-limit on all nodes" : NULL;
+    } else if (wait->error == ANSWER_NO_ROOM || failure == REGROUP_NO_ROOM) {
+        why = "cannot gather itself while a node lacks disk space";
+        cure = "free some";
+    } else {
+        if (wait->error != ANSWER_UNAVAILABLE) return plan_of(PLAN_PASS);
+        return plan_refuse(ANSWER_UNAVAILABLE, "no majority can be reached; nothing was changed");
+    }
+    gatherer->refused_ns = now_ns;
     gatherer->refused_clock = node_layout_clock(call->node);
     gatherer->refused_bucket = bucket;
-    const char *cure = bucket_final_range(call->node, bucket) == 0 ? "TOGETHER" : "AUTO";
+    if (cure != NULL)
+        return plan_refusef(
+            call, refusal.error, "%s: bucket %s %s; %s", refusal.text, name, why, cure);
     return plan_refusef(call, refusal.error, "%s: bucket %s %s; run BUCKET SET %s %s", refusal.text,
-        name, why, name, cure);
+        name, why, name, several ? "AUTO" : "TOGETHER");
 }
 
 /* ---- gathering ---- */
@@ -127,10 +130,11 @@ static void on_asked(struct bucket_op *op, const struct answer_failure *failure)
     for (uint16_t id = 0; id < node_bucket_count(host->node); id++) {
         const char *name = node_bucket_name(host->node, id);
         if (!bucket_set_has(&gatherer->asked, id) || name == NULL) continue;
-        gatherer->buckets[id].error = error;
+        gatherer->buckets[id].limit = host->gather_limit;
+        gatherer->buckets[id].error = error == ANSWER_UNKNOWN ? ANSWER_UNAVAILABLE : error;
         gatherer->buckets[id].error_until_ns =
             host->turn_ns(host->ctx) + (uint64_t)(lasts ? REFUSED_MS : FAILED_MS) * MILLISECOND;
-        if (failure != NULL) continue;
+        if (failure != NULL || bucket_final_range(host->node, id) == 0) continue;
         log_info("a bucket gathers itself into one range, because a command needs keys of several",
             "bucket=%s %s", name, gatherer->cause);
     }
@@ -152,34 +156,38 @@ static void ask(const struct call *call, const struct bucket_set *buckets, uint1
     call->host->wake(call->host->ctx);
 }
 
-/* False: commands have waited for this bucket for too long. */
-static bool keep_waiting(struct bucket_wait *wait, uint64_t now_ns)
-{
-    if (wait->last_ns == 0 || now_ns - wait->last_ns > IDLE_MS * MILLISECOND)
-        wait->first_ns = now_ns;
-    wait->last_ns = now_ns;
-    return now_ns - wait->first_ns < PATIENCE_MS * MILLISECOND;
-}
-
 static struct plan gather(struct call *call, const struct bucket_set *buckets, struct plan refusal)
 {
     struct node *node = call->node;
     struct gatherer *gatherer = *gatherer_of(call->host);
     uint64_t now_ns = call->host->turn_ns(call->host->ctx);
-    uint16_t slot = slot_for(call, buckets), range = map_slot_range(slot, node_ranges(node));
-    struct bucket_set to_ask = {0};
+    uint16_t count = 0, only = 0;
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        count += bucket_set_has(buckets, id);
+        if (bucket_set_has(buckets, id)) only = id;
+    }
+    /* buckets that one command uses together go to the shared slot, so that none is moved back and forth */
+    uint16_t slot = count != 1 ? SHARED_SLOT : node_gather_slot(node, only);
+    uint16_t range = map_slot_range(slot, node_ranges(node));
     bool waits = false, asks = false, is_patient = true;
+    struct bucket_set to_ask = {0};
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         if (!bucket_set_has(buckets, id)) continue;
         if (node_bucket_name(node, id) == NULL || !bucket_has(node, id, MODE_TOGETHER))
             return refusal;
-        if (node_bucket_range(node, id) == range && bucket_final_range(node, id) == range) continue;
-        bool is_coming = bucket_final_range(node, id) == range;
-        const char *why = is_coming ? NULL : obstacle(call, id, slot, now_ns);
-        if (why != NULL) return refuse(call, refusal, id, why);
-        if (!is_coming) bucket_set_add(&to_ask, id);
-        asks = asks || (!is_coming && now_ns >= gatherer->buckets[id].error_until_ns);
-        is_patient = keep_waiting(&gatherer->buckets[id], now_ns) && is_patient;
+        struct bucket_wait *wait = &gatherer->buckets[id];
+        if (bucket_final_range(node, id) != range) {
+            PLAN_TRY(check_bucket(call, id, slot, count != 1, refusal));
+            bucket_set_add(&to_ask, id);
+            asks = asks || (wait->error == ANSWER_SOUND && node_may_gather(node, id, slot));
+        } else if (node_bucket_range(node, id) == range) {
+            continue;
+        }
+        uint32_t switched = node_bucket_switched(node, id);
+        if (now_ns >= wait->idle_ns || wait->switched != switched) wait->first_ns = now_ns;
+        wait->switched = switched;
+        wait->idle_ns = now_ns + IDLE_MS * MILLISECOND;
+        is_patient = is_patient && now_ns - wait->first_ns < PATIENCE_MS * MILLISECOND;
         waits = true;
     }
     if (!waits) return refusal;
@@ -189,20 +197,15 @@ static struct plan gather(struct call *call, const struct bucket_set *buckets, s
         ANSWER_AGAIN, "the bucket is still being gathered into one range; nothing was changed");
 }
 
-static void mark(const struct call *call, const struct bucket_set *buckets)
-{
-    for (uint16_t id = 0; id < node_bucket_count(call->node); id++) {
-        if (bucket_set_has(buckets, id) && !node_bucket_is_marked(call->node, id) &&
-            may_write(call->client, id))
-            node_mark_bucket(call->node, id);
-    }
-}
-
 struct plan auto_gather(struct call *call, const struct bucket_set *buckets, struct plan refusal)
 {
     struct gatherer **gatherer = gatherer_of(call->host);
     if (node_alone(call->node)) {
-        if (!call->client->direct) mark(call, buckets);
+        for (uint16_t id = 0; !call->client->direct && id < node_bucket_count(call->node); id++) {
+            if (bucket_set_has(buckets, id) && !node_bucket_is_marked(call->node, id) &&
+                may_write(call, id))
+                node_mark_bucket(call->node, id);
+        }
         return plan_of(PLAN_PASS);
     }
     if (!node_knows_level(call->node)) return plan_await_level(call);

@@ -225,7 +225,7 @@ static void run_set(struct call *call)
     if (call->argc != 4 || !layout_wish_named(call->argv[3], &wish))
         set_quota(call);
     else if (has_valid_name(call))
-        await(call, bucket_set_layout(call->client, call->argv[2], wish, bucket_op_reply));
+        await(call, bucket_place(call->client, call->argv[2], wish, SLOT_SPREAD, bucket_op_reply));
 }
 
 static void run_drop(struct call *call)

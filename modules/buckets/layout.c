@@ -1,6 +1,7 @@
 #include "modules/buckets/layout.h"
 
 #include "cluster/map/map.h"
+#include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/together.h"
@@ -13,8 +14,7 @@ enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER, STEP_PLACE /* both */ };
 struct change {
     enum step step;
     struct bucket_set buckets; /* that are to move */
-    struct bucket_set
-        sharing; /* STEP_GATHER: those that are in the target range, or on their way there */
+    struct bucket_set sharing; /* STEP_GATHER: buckets_at() the slot */
     enum layout_wish wish;
     uint16_t slot;
     uint64_t bytes, limit;
@@ -40,6 +40,17 @@ uint16_t bucket_final_range(const struct node *node, uint16_t bucket)
     const struct bucket_layout *layout = &node_bucket_settings(node, bucket)->layout;
     if (layout->attempt == 0) return node_bucket_range(node, bucket);
     return layout->to_slot == SLOT_SPREAD ? 0 : map_slot_range(layout->to_slot, node_ranges(node));
+}
+
+/* Returns the buckets that are in the range of `slot`, or on their way there. */
+static struct bucket_set buckets_at(const struct node *node, uint16_t slot)
+{
+    struct bucket_set buckets = {0};
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        if (bucket_final_range(node, id) == map_slot_range(slot, node_ranges(node)))
+            bucket_set_add(&buckets, id);
+    }
+    return buckets;
 }
 
 static void put_change(struct buffer *body, enum step step, const struct change *change)
@@ -209,11 +220,11 @@ struct bucket_op *buckets_gather(
     struct layout_op *changing = (struct layout_op *)op;
     if (op == NULL) return NULL;
     changing->generation = node_bucket_generation(node);
-    changing->change = (struct change){.step = STEP_GATHER, .buckets = *buckets, .slot = slot};
-    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
-        if (bucket_final_range(node, id) == map_slot_range(slot, node_ranges(node)))
-            bucket_set_add(&changing->change.sharing, id);
-    }
+    changing->change = (struct change){.step = STEP_GATHER,
+        .buckets = *buckets,
+        .sharing = buckets_at(node, slot),
+        .slot = slot,
+        .limit = host->gather_limit};
     if (measure(changing)) return op;
     waiter_end(&op->waiter);
     return NULL;
@@ -221,17 +232,28 @@ struct bucket_op *buckets_gather(
 
 /* ---- the leaders ---- */
 
-static uint64_t bytes_of_set(struct node *node, uint16_t range, const struct bucket_set *buckets)
+/* An attempt with a limit gives up by itself, so a mere estimate prevents one only after another has failed. */
+static uint64_t bytes_of_set(
+    struct node *node, uint16_t range, const struct bucket_set *buckets, bool has_limit)
 {
     uint64_t bytes = 0;
-    for (uint16_t id = 0; id < node_bucket_count(node); id++)
-        bytes += bucket_set_has(buckets, id) ? node_bucket_bytes(node, range, id) : 0;
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        bool at_least =
+            has_limit && node_bucket_settings(node, id)->layout.failure == REGROUP_NO_FAILURE;
+        bytes += bucket_set_has(buckets, id) ? node_bucket_bytes(node, range, id, at_least) : 0;
+    }
     return bytes;
 }
 
 /* In the open transaction. */
 static enum err change_records(struct node *node, const struct change *change, uint32_t generation)
 {
+    /* the limit was checked for the buckets in `sharing`, and holds only if no others have come or may be coming */
+    struct bucket_set sharing = buckets_at(node, change->slot);
+    if (change->step == STEP_GATHER &&
+        (node_applied(node, META_RANGE) < node_proposed(node, META_RANGE) ||
+            memcmp(&sharing, &change->sharing, sizeof sharing) != 0))
+        return OK;
     for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         if (!bucket_set_has(&change->buckets, id)) continue;
         enum node_bucket_state state = node_bucket_state(node, id, generation);
@@ -273,10 +295,11 @@ static bool layout_execute(
         (change.step == STEP_MEASURE) == (execution->range == META_RANGE))
         return execution_malformed(execution);
     if (change.step != STEP_MEASURE) return execute_change(host->node, &change, execution);
-    if (!node_counted(host->node) || !op_in_time(host)) return false;
     codec_put_u8(execution->reply, FORWARD_DONE);
-    codec_put_u64(execution->reply, bytes_of_set(host->node, execution->range, &change.buckets));
-    codec_put_u64(execution->reply, bytes_of_set(host->node, execution->range, &change.sharing));
+    codec_put_u64(execution->reply,
+        bytes_of_set(host->node, execution->range, &change.buckets, change.limit != 0));
+    codec_put_u64(
+        execution->reply, bytes_of_set(host->node, execution->range, &change.sharing, false));
     return true;
 }
 

@@ -12,15 +12,14 @@ const char *layout_wish_name(enum layout_wish wish);
 /* In any case. False: there is no such layout. */
 bool layout_wish_named(struct bytes name, enum layout_wish *wish_out);
 
-/* BUCKET SET with a layout. For an empty bucket it waits for the end, too. NULL: no memory. */
-#define bucket_set_layout(client, name, wish, done)                                                \
-    bucket_place(client, name, wish, SLOT_SPREAD, done)
-/* The same. With a `slot`, for a restore, the layout becomes AUTO and the empty bucket is gathered there. */
+/* BUCKET SET with a layout, if `slot` is SLOT_SPREAD. With another, for a restore, the layout becomes AUTO and the
+ * empty bucket is gathered there. For an empty bucket it waits for the end, too. NULL: no memory. */
 struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum layout_wish wish,
     uint16_t slot, bucket_callback *done);
 
 /* Gathers buckets into `slot` for commands that wait. It fails with ANSWER_TOO_LARGE if they and those in that range
- * exceed op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. NULL: no memory. */
+ * exceed op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. It begins nothing if the buckets in that
+ * range may have changed since they were measured. NULL: no memory. */
 struct bucket_op *buckets_gather(
     struct op_host *host, const struct bucket_set *buckets, uint16_t slot, bucket_callback *done);
 

@@ -137,7 +137,8 @@ static void on_created_to_spread(struct bucket_op *op, const struct answer_failu
 {
     struct bytes name = bytes_of_text(op->request.name);
     struct answer_failure no_memory = answer_failure_of(ANSWER_FAILED, "out of memory");
-    if (failure == NULL && bucket_set_layout(op->waiter.client, name, LAYOUT_SPREAD, on_created))
+    if (failure == NULL &&
+        bucket_place(op->waiter.client, name, LAYOUT_SPREAD, SLOT_SPREAD, on_created))
         waiter_end(&op->waiter);
     else
         on_created(op, failure != NULL ? failure : &no_memory);
@@ -180,7 +181,7 @@ static void make_bucket(struct request *request)
         request_await_bucket(
             request, bucket_resolve(client, BUCKET_CREATE, name, &wish.settings, created));
     else if (wish.quota.given == 0)
-        request_await_bucket(request, bucket_set_layout(client, name, layout, on_changed));
+        request_await_bucket(request, bucket_place(client, name, layout, SLOT_SPREAD, on_changed));
     else if (layout == LAYOUT_WISHES)
         request_await_bucket(request, bucket_set_quota(client, name, &wish.quota, on_quota_set));
     else

@@ -8,7 +8,6 @@
 #include "base/text.h"
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
-#include "modules/buckets/layout.h"
 #include "server/core/tls.h"
 #include "server/observe/report_internal.h"
 
@@ -334,8 +333,10 @@ static void note_buckets(
         uint16_t id = (uint16_t)(member->load.troubles / NODE_CROSSSLOT - 1);
         if (refused == NULL && id < node_bucket_count(node) &&
             (refused = node_bucket_name(node, id)) != NULL) {
-            NOTE(verdict, "clients of bucket %s get CROSSSLOT: run `BUCKET SET %s %s`", refused,
-                refused, bucket_final_range(node, id) == 0 ? "TOGETHER" : "AUTO");
+            NOTE(verdict,
+                "clients of bucket %s get CROSSSLOT: run `BUCKET SET %s TOGETHER`, or AUTO with a "
+                "higher gather-limit if they use several buckets at once",
+                refused, refused);
         }
         if (stored == NULL && member->load.disk_free < member->load.disk_total / 5 &&
             (stored = gathered_on(node, member->number, false)) != NULL) {

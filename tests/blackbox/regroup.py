@@ -1,18 +1,25 @@
 #!/usr/bin/env python3
 """A bucket with keys is gathered into one range and spread again while it serves, on request or by itself."""
 
+import contextlib
 import os
 import random
+import shutil
+import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, ClusterNode, RespError, check, eventually, key_of_range, main, take_seed
-from lib import Client
+from cluster import (
+    Cluster, ClusterNode, NodeExited, RespError, check, eventually, in_time, key_of_range, main, private, take_seed,
+    temp_folder)
+from lib import SOURCE, Client
 
 RANGES = 8
+LONG = bool(os.environ.get("DURAMEN_LONG"))
 
 
 def info(client: Client, bucket: object = 0) -> dict[str, Any]:
@@ -193,12 +200,99 @@ def test_what_does_not_gather() -> None:
         client.must("SELECT", 2)
         set_layout(client, "SPREAD", 2)
         check("SPREAD" in refusal(client))
-        client.must("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read", "+select")
-        reader = cluster.client(1)
-        reader.must("AUTH", "reader", "secret")
-        reader.must("SELECT", 3)
-        check("may not write" in str(reader.cmd("SUNION", A, B)))
+        reader = cluster[1].enter(3)
+        for name, rules in (("reader", "+@all -@write"), ("scripter", "+@read +@scripting")):
+            client.must("ACL", "SETUSER", name, "on", ">secret", "~*", *rules.split())
+            eventually(lambda name=name: reader.cmd("AUTH", name, "secret") == "OK", what="the user")
+            check("may not write" in str(reader.cmd("SUNION", A, B)), rules)
         check(all("together" not in info(client, bucket) for bucket in (1, 2, 3)))
+        client.must("JOB", "DEFINE", "both", "set KEY[1], 1; set KEY[2], 1; return 1")
+        check(reader.must("JOB", "RUN", "both", "KEYS", 2, A, B) == 1)
+
+
+def test_a_few_large_values_do_not_make_a_bucket_too_large() -> None:
+    with ready_cluster(args=("--gather-limit", "8MiB")) as cluster:
+        client = cluster.client(0)
+        for bucket, large in enumerate((1, 3)):
+            client.must("SELECT", bucket)
+            client.must("MSET", *[word for i in range(large) for word in (f"a{{tag}}{i}", "x" * (1 << 20))])
+            client.must("MSET", *[word for i in range(2000) for word in (f"user {i}", 1)])
+            check(client.cmd("MSETNX", A, 1, B, 2) == 1, bucket)
+
+
+def test_the_limit_holds_for_gathers_that_begin_at_once() -> None:
+    with ready_cluster(args=("--gather-limit", "64KiB")) as cluster:
+        clients = [node.enter(bucket) for bucket, node in enumerate(cluster)]
+        for client in clients:
+            client.must("MSET", *[word for i in range(40) for word in (i, "x" * 1000)])
+        cluster[0].freeze()
+        for client in clients:
+            client.send("SINTER", A, B)
+        time.sleep(0.05)
+        cluster[0].thaw()
+        replies = [client.read() for client in clients]
+        check(replies.count([]) == 1 and str(replies).count("--gather-limit") == 2, replies)
+
+
+def test_the_cures_of_errors_work_at_once() -> None:
+    with ready_cluster(args=("--gather-limit", "1KiB")) as cluster:
+        clients = [node.client() for node in cluster]
+        for step in range(9):
+            set_layout(clients[step // 3], "SPREAD", 0)
+            check("SPREAD" in refusal(clients[step % 3]))
+            clients[step // 3].must("BUCKET", "SET", 0, "AUTO")
+            check(clients[step % 3].cmd("SINTER", A, B) == [], step)
+        client = clients[0]
+        for bucket, layout in ((2, "SPREAD"), (1, "TOGETHER")):
+            client.must("SELECT", bucket)
+            client.must("MSET", *[word for i in range(3000) for word in (f"{{tag}}{i}", "x" * 100)])
+            set_layout(client, layout, bucket)
+        for _ in range(6):
+            reply = client.pipeline([("MULTI",), ("SET", A, 1), ("SELECT", 2), ("SET", A, 1), ("SELECT", 1), ("EXEC",)])[-1]
+            if not isinstance(reply, RespError):
+                break
+            if "; run " in str(reply):
+                client.must(*str(reply).split("; run ")[1].split())
+            else:
+                check("raise gather-limit" in str(reply), reply)
+                limit = int(client.must("CONFIG", "GET", "gather-limit")[1])
+                for each in clients:
+                    each.must("CONFIG", "SET", "gather-limit", limit * 200)
+        check(reply == ["OK"] * 4, reply)
+
+
+def test_without_a_majority_nothing_waits_for_a_gather() -> None:
+    with ready_cluster(args=("--deadline-ms", "500")) as cluster:
+        cluster[1].kill9()
+        cluster[2].kill9()
+        for commands in ([("BRPOP", A, B, 1)], SPANNING[0][0]):
+            began = time.monotonic()
+            reply = cluster.client(0).pipeline(commands)[-1]
+            check("CLUSTERDOWN" in str(reply), reply)
+            in_time(time.monotonic() - began < 0.95, time.monotonic() - began)
+
+
+def test_submitted_jobs_do_not_hold_up_a_regrouping() -> None:
+    with ready_cluster() as cluster:
+        client, stop = cluster.client(0), threading.Event()
+        client.must("JOB", "DEFINE", "count", "i = 0; while i < 8000 { i = i + 1 }; set KEY[1], number(get(KEY[1])) + 1")
+
+        def submit(own: Client) -> int:
+            count = 0
+            while not stop.is_set():
+                replies = own.pipeline([("JOB", "SUBMIT", "count", "KEYS", 1, A)] * 20)
+                count += sum(isinstance(reply, bytes) for reply in replies)
+            return count
+
+        with ThreadPoolExecutor(6) as pool:
+            submitted = [pool.submit(submit, node.client()) for node in [*cluster] * 2]
+            try:
+                eventually(lambda: client.must("EXISTS", A), what="the first job")
+                set_layout(client, "TOGETHER")
+                set_layout(client, "SPREAD")
+            finally:
+                stop.set()
+        eventually(lambda: int(client.must("GET", A)) == sum(each.result() for each in submitted), what="all jobs")
 
 
 def test_growing_changes_nothing() -> None:
@@ -210,13 +304,92 @@ def test_growing_changes_nothing() -> None:
             client.pipeline(commands)
         client.must("SELECT", 9)
         client.must("MSET", A, 1, B, 2)
-        time.sleep(0.1)
-        cluster[0].restart()
+        client.must("COPY", A, f"{{{A}}}")
+        client.must("SELECT", 10)
+        set_layout(client, "TOGETHER", 11)
+        across = [("MULTI",), ("SET", A, 1), ("SELECT", 11), ("SET", A, 1), ("SELECT", 12), ("EXEC",)]
+        client.pipeline(across)
+        client.must("SET", A, 1)
+        client.must("MOVE", A, 0)
+        cluster[0].kill9()
+        cluster[0].start()
         client = cluster.client(0)
         check("together" not in info(client, 0))
         cluster.add()
         check(all("together" in info(client, bucket) for bucket in range(len(SPANNING))))
         check("together" not in info(client, 9))
+        check(len({info(client, bucket).get("range") for bucket in (0, 10, 11, 12)}) == 1)
+        check(info(client, 11)["layout"] == b"together")
+
+
+def test_nobody_joins_an_old_folder_before_its_upgrade() -> None:
+    root = temp_folder()
+    subprocess.run(["tar", "-C", root, "-xJf", f"{SOURCE}/tests/golden/folder/0.7.0-stopped.tar.xz"], check=True)
+    os.mkdir(f"{root}/data/identity.new")  # the node cannot record the new level
+    with Cluster(0, settle=False) as cluster, ThreadPoolExecutor() as pool:
+        first = cluster.add(data=f"{root}/data", start=False)
+        first.member, first.args = True, []
+        first.start()
+        second = cluster.add(start=False)
+        started = pool.submit(second.start)
+        eventually(lambda: started.done() or (second.process and "waiting to join" in second.stderr()), what="an answer")
+        os.rmdir(f"{root}/data/identity.new")
+        started.result()
+        check("together" in info(first.client()) and "BUCKET SET" in second.stderr(), second.stderr())
+
+
+def test_each_gather_is_waited_for_anew() -> None:
+    """Commands wait for one gather for at most 20 seconds."""
+    if not LONG:
+        print("skipped: needs DURAMEN_LONG=1")
+        return
+    with ready_cluster() as cluster:
+        client, end = cluster.client(0), time.monotonic() + 22
+        while time.monotonic() < end:
+            client.must("SINTER", A, B)
+            set_layout(client, "SPREAD")
+            client.must("BUCKET", "SET", 0, "AUTO")
+
+
+def test_a_joining_node_is_told_of_paused_moves() -> None:
+    with ready_cluster(1) as cluster, ThreadPoolExecutor() as pool:
+        cluster.client(0).must("MSETNX", A, 1, B, 2)
+        check(cluster[0].run("move", "pause").code == 0)
+        second = cluster.add(start=False)
+        started = pool.submit(second.start)
+        try:
+            eventually(lambda: second.process and "duramen move resume" in second.stderr(), 5, "the reason")
+        finally:
+            check(cluster[0].run("move", "resume").code == 0)
+        started.result()
+        check("together" in info(cluster.client(1)))
+
+
+def test_without_disk_space_nothing_is_gathered_and_nobody_joins() -> None:
+    folder = temp_folder("duramen-full-")
+    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder], check=False).returncode:
+        print("skipped: needs a mount of its own")
+        return
+    with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
+        first = cluster.add(data=os.path.join(folder, "data"))
+        client = first.client()
+        client.pipeline([("SET", i, os.urandom(200000)) for i in range(20)])
+        client.must("MSETNX", A, 1, B, 2)
+        with open(f"{folder}/ballast", "wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(folder).free - (2 << 20))
+        eventually(lambda: first.status()["members"][0].get("load", {}).get("disk_free", 1 << 30) < 4 << 20, what="the report of the disk")
+        second = cluster.add(start=False)
+        with contextlib.suppress(NodeExited):
+            second.start()
+        check(not second.alive() and "lacks the disk space to gather bucket 0" in second.stderr(), second.stderr())
+        client.must("BUCKET", "SET", 0, "SPREAD")
+        second.start()
+        client.must("BUCKET", "SET", 0, "AUTO")
+        check("free some" in refusal(client), refusal(client))
+        check(client.cmd("BUCKET", "SET", 0, "TOGETHER").word == "OOM")
+        os.unlink(f"{folder}/ballast")
+        eventually(lambda: client.cmd("BUCKET", "SET", 0, "TOGETHER") == "OK", what="the room")
+        eventually(lambda: client.cmd("RENAME", A, B) == "OK", what="the gather")
 
 
 main()

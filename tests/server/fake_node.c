@@ -1213,9 +1213,9 @@ bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket)
     return false;
 }
 
-uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket)
+uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, bool at_least)
 {
-    (void)node, (void)range, (void)bucket;
+    (void)node, (void)range, (void)bucket, (void)at_least;
     return 0;
 }
 
