@@ -7,7 +7,7 @@
 
 void backup_writer_deinit(struct backup_writer *writer)
 {
-    if (writer->codec.zstd != NULL) backup_packer_deinit(&writer->codec);
+    backup_packer_deinit(&writer->codec);
 }
 
 static void count_block(struct backup_writer *writer, size_t size)

@@ -29,9 +29,13 @@ enum err backup_writer_end(struct backup_writer *writer, struct buffer *out) MUS
 enum err backup_writer_give_up(
     struct backup_writer *writer, const char *why, struct buffer *out) MUST_CHECK;
 
-/* Checks a file while it passes by: every checksum, and that it ends as it should, but not the entries themselves.
- * Needs no memory but for the block of ranges. Zeroed at first. */
+/* Parses a file while it passes by, and checks every checksum and that it ends as it should. Without `take`, it keeps
+ * no entries and does not look at them. Zeroed at first. */
 struct backup_check {
+    /* May be set: gets each block of entries, unpacked. Its error ends the check; ERR_CORRUPT: they are malformed. */
+    enum err (*take)(struct backup_check *check, struct bytes entries);
+    struct backup_header header;
+    struct backup_range *ranges; /* 0 to header.ranges; NULL: they have not come yet */
     uint64_t entries, expected; /* passed so far; about how many there are */
     uint64_t bytes;
     bool complete; /* the file has ended as it should */
@@ -39,19 +43,17 @@ struct backup_check {
     /* its own */
     uint8_t head[BACKUP_HEADER_SIZE];
     size_t head_size;
-    bool begun;
-    struct backup_header header;
-    uint32_t format;
     struct backup_codec codec;
     struct backup_block block;
     uint64_t left; /* bytes of the block that are to come */
     uint64_t blocks;
     uint64_t block_at; /* where the block begins */
     uint32_t checksum;
-    struct buffer kept; /* the bytes of a block that is looked into */
+    struct buffer kept, raw; /* a block that is looked into, as it is stored and unpacked */
 };
 void backup_check_deinit(struct backup_check *check);
-/* The next bytes of the file. ERR_CORRUPT: detail says why; ERR_CLOSED: the node has given up, detail says why. */
+/* The next bytes of the file. ERR_CORRUPT; ERR_CLOSED: the node has given up; ERR_MISMATCH: header.format is not
+ * read here. With these, `detail` says why. */
 enum err backup_check_take(struct backup_check *check, struct bytes bytes) MUST_CHECK;
 
 struct backup_info {

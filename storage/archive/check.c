@@ -1,62 +1,68 @@
 #include <inttypes.h>
-#include <stdio.h>
+#include <stdlib.h>
 
-#include "base/check.h"
 #include "base/crc32c.h"
 #include "storage/archive/backup.h"
 
-/* A backup's bytes on their way to where they are kept. Content whose checksum fits is what was packed; so nothing but
- * the ranges, the footer and a reason for giving up is decompressed here. */
+/* The one parser of a backup's file. Every byte is treated as hostile: memory for a block grows only as its bytes
+ * arrive, and never beyond what the format allows. Content whose checksum fits is what was packed, so entries are
+ * unpacked only for take(). */
 
 void backup_check_deinit(struct backup_check *check)
 {
-    if (check->codec.zstd != NULL) backup_unpacker_deinit(&check->codec);
+    backup_unpacker_deinit(&check->codec);
     buffer_deinit(&check->kept);
+    buffer_deinit(&check->raw);
+    free(check->ranges);
 }
 
 static enum err damaged(struct backup_check *check, const char *what)
 {
-    snprintf(check->detail, sizeof check->detail, "block %" PRIu64 " at byte %" PRIu64 " %s",
-        check->blocks, check->block_at, what);
-    return ERR_CORRUPT;
+    return err_explain(ERR_CORRUPT, check->detail, sizeof check->detail,
+        "block %" PRIu64 " at byte %" PRIu64 " %s", check->blocks, check->block_at, what);
 }
 
 static enum err begin_file(struct backup_check *check)
 {
-    enum err err = backup_header_decode(check->head, &check->header, &check->format);
-    if (err != OK)
-        return err_explain(ERR_CORRUPT, check->detail, sizeof check->detail,
-            err == ERR_MISMATCH ? "it is of a format that this version does not know"
-                                : "it does not begin as a backup does");
-    check->begun = true;
-    return backup_unpacker_init(&check->codec, check->head);
+    enum err err = backup_header_decode(check->head, &check->header, &check->header.format);
+    if (err == OK) return backup_unpacker_init(&check->codec, check->head);
+    return err_explain(err, check->detail, sizeof check->detail,
+        err == ERR_MISMATCH ? "it is of a format that this version does not know"
+                            : "it does not begin as a backup does");
 }
 
 static enum err begin_block(struct backup_check *check)
 {
     check->block_at = check->bytes - BACKUP_BLOCK_HEAD_SIZE;
-    if (backup_block_head(&check->codec, check->head, &check->block) != OK)
+    /* the ranges come first, and only then */
+    if (backup_block_head(&check->codec, check->head, &check->block) != OK ||
+        (check->block.kind == BACKUP_RANGES) != (check->blocks == 0))
         return damaged(check, "has no valid header");
     check->left = check->block.stored_size;
     check->checksum = check->block.expected;
-    buffer_reset(&check->kept, 0);
+    buffer_reset(&check->kept, 2 * (size_t)BACKUP_RAW_TARGET);
     return OK;
 }
 
 static enum err look_at_ranges(struct backup_check *check, struct bytes rest)
 {
-    struct backup_range range;
-    enum err err;
-    while ((err = backup_range_next(&rest, check->format, &range)) == OK)
-        check->expected += range.entries;
-    return err == ERR_NOT_FOUND ? OK : damaged(check, "has malformed content");
+    check->ranges = calloc((size_t)check->header.ranges + 1, sizeof *check->ranges);
+    if (check->ranges == NULL) return ERR_NOMEM;
+    for (uint32_t id = 0; id <= check->header.ranges; id++) {
+        if (backup_range_next(&rest, check->header.format, &check->ranges[id]) != OK)
+            return ERR_CORRUPT;
+        check->expected += check->ranges[id].entries;
+    }
+    return rest.size == 0 ? OK : ERR_CORRUPT;
 }
 
+/* In format 2 a block does not say how many entries it has, so take() sets block.entries. */
 static enum err look_at_footer(struct backup_check *check, struct bytes raw)
 {
     struct backup_footer footer;
+    bool has_counted = check->header.format > 2 || check->take != NULL;
     if (backup_footer_decode(raw, &footer) != OK || footer.blocks != check->blocks ||
-        footer.bytes != check->block_at || (check->format > 2 && footer.entries != check->entries))
+        footer.bytes != check->block_at || (has_counted && footer.entries != check->entries))
         return damaged(check, "has totals that do not match the blocks before it");
     check->entries = footer.entries;
     check->complete = true;
@@ -65,33 +71,34 @@ static enum err look_at_footer(struct backup_check *check, struct bytes raw)
 
 static enum err look_into(struct backup_check *check)
 {
-    struct buffer raw = {0};
-    enum err err = backup_unpack(&check->codec, &check->block, buffer_view(&check->kept), &raw);
-    if (err == ERR_CORRUPT) {
-        err = damaged(check, "fails its checksum");
-    } else if (err == OK && check->block.kind == BACKUP_RANGES) {
-        err = look_at_ranges(check, buffer_view(&raw));
-    } else if (err == OK && check->block.kind == BACKUP_FOOTER) {
-        err = look_at_footer(check, buffer_view(&raw));
-    } else if (err == OK) {
-        snprintf(check->detail, sizeof check->detail, "%.*s", (int)raw.size, (const char *)raw.at);
-        err = ERR_CLOSED;
-    }
-    buffer_deinit(&raw);
-    return err;
+    enum err err =
+        backup_unpack(&check->codec, &check->block, buffer_view(&check->kept), &check->raw);
+    if (err != OK) return err == ERR_CORRUPT ? damaged(check, "fails its checksum") : err;
+    struct bytes raw = buffer_view(&check->raw);
+    if (check->block.kind == BACKUP_FOOTER) return look_at_footer(check, raw);
+    if (check->block.kind == BACKUP_FAILURE)
+        return err_explain(ERR_CLOSED, check->detail, sizeof check->detail, "%.*s", (int)raw.size,
+            (const char *)raw.at);
+    err = check->block.kind == BACKUP_RANGES ? look_at_ranges(check, raw) : check->take(check, raw);
+    return err == ERR_CORRUPT ? damaged(check, "has malformed content") : err;
+}
+
+static bool keeps_block(const struct backup_check *check)
+{
+    return check->block.kind != BACKUP_ENTRIES || check->take != NULL;
 }
 
 static enum err end_block(struct backup_check *check)
 {
-    if (check->block.kind != BACKUP_ENTRIES) {
+    if (keeps_block(check)) {
         TRY(look_into(check));
     } else if (check->checksum != check->block.checksum) {
         return damaged(check, "fails its checksum");
     } else {
         check->codec.chain = check->checksum;
         check->codec.sequence++;
-        check->entries += check->block.entries;
     }
+    if (check->block.kind == BACKUP_ENTRIES) check->entries += check->block.entries;
     if (!check->complete) check->blocks++;
     return OK;
 }
@@ -99,28 +106,28 @@ static enum err end_block(struct backup_check *check)
 /* Takes what belongs to a head, of the file or of a block. */
 static enum err take_head(struct backup_check *check, struct bytes *bytes)
 {
-    size_t wanted = check->begun ? BACKUP_BLOCK_HEAD_SIZE : BACKUP_HEADER_SIZE;
+    bool has_begun = check->bytes >= BACKUP_HEADER_SIZE;
+    size_t wanted = has_begun ? BACKUP_BLOCK_HEAD_SIZE : BACKUP_HEADER_SIZE;
     size_t size = wanted - check->head_size;
     if (size > bytes->size) size = bytes->size;
-    memcpy(check->head + check->head_size, bytes->at, size);
+    memcpy(check->head + check->head_size, bytes_take(bytes, size).at, size);
     check->head_size += size;
     check->bytes += size;
-    *bytes = bytes_of(bytes->at + size, bytes->size - size);
     if (check->head_size < wanted) return OK;
     check->head_size = 0;
-    return check->begun ? begin_block(check) : begin_file(check);
+    return has_begun ? begin_block(check) : begin_file(check);
 }
 
 static enum err take_content(struct backup_check *check, struct bytes *bytes)
 {
     size_t size = bytes->size < check->left ? bytes->size : (size_t)check->left;
-    if (check->block.kind == BACKUP_ENTRIES)
-        check->checksum = crc32c(check->checksum, bytes->at, size);
+    const uint8_t *at = bytes_take(bytes, size).at;
+    if (keeps_block(check))
+        TRY(buffer_append(&check->kept, at, size));
     else
-        TRY(buffer_append(&check->kept, bytes->at, size));
+        check->checksum = crc32c(check->checksum, at, size);
     check->left -= size;
     check->bytes += size;
-    *bytes = bytes_of(bytes->at + size, bytes->size - size);
     return check->left == 0 ? end_block(check) : OK;
 }
 

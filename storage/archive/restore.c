@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/list.h"
 #include "base/output.h"
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
@@ -22,8 +23,8 @@
 #include "storage/folder.h"
 #include "storage/folder_guard.h"
 
-/* Reading a backup, for verification and for restoring: in one pass, with every byte treated as hostile. Memory
- * grows only as bytes really arrive, and never beyond what the format allows for a block.
+/* Reading a backup, for verification and for restoring: in one pass. check.c parses the file, and this file checks
+ * the entries.
  *
  * Restoring puts the entries into a new bottom store in a temporary folder, and moves that to the target. The last
  * rename makes it a complete data folder. No file of the backup is used as it is.
@@ -37,29 +38,23 @@
  * Records of keys without a leader become the new node's own (node_local_range()). Only a store that has some gets a
  * range for them here, others when a node starts on them. */
 
-enum { READ_STEP = 1 << 20, BATCH_BYTES = 4 << 20, ATTEMPTS = 40, LOCAL_INDEX = 1 };
+enum { READ_STEP = 64 << 10, BATCH_BYTES = 4 << 20, ATTEMPTS = 40, LOCAL_INDEX = 1 };
 
 #define MARKS_KEY bytes_of("\0\0marked", 8)
 
 struct reader {
     const char *name;
     int fd;
-    uint64_t offset; /* plain bytes taken so far */
     uint64_t taken, size; /* of the file as it is; 0: its size is not known */
     struct encryption *encryption; /* NULL: it is plain */
-    struct backup_codec codec;
-    struct backup_header header;
-    struct backup_footer footer; /* counted here, compared with the file's */
-    uint32_t format;
+    struct backup_check check;
     struct buffer *last_keys; /* by range: the last one that came */
-    int64_t time_ms; /* the latest that a range had at the moment */
+    int64_t time_ms; /* time_of(), once entries come */
     uint64_t keys[2][NODE_BUCKETS_MAX]; /* of clients, by bucket; [1]: under its staged number */
     uint64_t users, members;
     bool has_marks;
     bool named[NODE_BUCKETS_MAX]; /* the bucket exists */
     bool flipped[NODE_BUCKETS_MAX]; /* its live keys have the staged number */
-    struct buffer stored, raw;
-    struct buffer ranges; /* the content of the block of ranges */
     struct backup_observer observer;
     struct target *target; /* the store that gets the entries; NULL: they are only checked */
     char *detail;
@@ -80,12 +75,9 @@ __attribute__((format(printf, 3, 4))) static enum err explain(
     return err;
 }
 
-static enum err damaged(struct reader *reader, uint64_t offset, const char *what)
+static enum err damaged(struct reader *reader, enum err err, const char *how)
 {
-    return explain(reader, ERR_CORRUPT,
-        "block %" PRIu32 " at byte %" PRIu64
-        " %s; the backup is damaged and cannot be used, take another.",
-        reader->codec.sequence, offset, what);
+    return explain(reader, err, "%s; the backup is damaged and cannot be used, take another.", how);
 }
 
 static enum err read_from_file(void *ctx, void *to, size_t size, size_t *size_out)
@@ -97,37 +89,13 @@ static enum err read_from_file(void *ctx, void *to, size_t size, size_t *size_ou
     return OK;
 }
 
-static enum err read_decrypted(struct reader *reader, void *to, size_t size, size_t *size_out)
+/* Reads `size` plain bytes, or fewer at the end of the file. */
+static enum err read_plain(struct reader *reader, void *to, size_t size, size_t *size_out)
 {
+    if (reader->encryption == NULL) return read_from_file(reader, to, size, size_out);
     enum err err = encryption_read(reader->encryption, to, size, size_out);
     const char *damage = encryption_damage(reader->encryption);
-    if (damage[0] == '\0') return err;
-    return explain(
-        reader, err, "%s; the backup is damaged and cannot be used, take another.", damage);
-}
-
-/* Exactly `size` plain bytes; ERR_TRUNCATED at the end of the file. */
-static enum err read_bytes(struct reader *reader, void *to, size_t size)
-{
-    size_t got = 0;
-    TRY(reader->encryption != NULL ? read_decrypted(reader, to, size, &got)
-                                   : read_from_file(reader, to, size, &got));
-    reader->offset += got;
-    return got == size ? OK : ERR_TRUNCATED;
-}
-
-static enum err read_stored(struct reader *reader, size_t size)
-{
-    buffer_reset(&reader->stored, 2 * (size_t)READ_STEP);
-    while (size > 0) {
-        size_t step = size < READ_STEP ? size : READ_STEP;
-        uint8_t *at = buffer_reserve(&reader->stored, step);
-        if (at == NULL) return explain(reader, ERR_NOMEM, "there is not enough memory.");
-        TRY(read_bytes(reader, at, step));
-        buffer_wrote(&reader->stored, step);
-        size -= step;
-    }
-    return OK;
+    return damage[0] == '\0' ? err : damaged(reader, err, damage);
 }
 
 static struct bytes name_prefix(void)
@@ -176,15 +144,13 @@ static uint64_t count_keys(const struct reader *reader)
 }
 
 /* The entries of several ranges may alternate; those of one are in order, each key once. */
-static enum err check_entries(struct reader *reader, const struct backup_block *block)
+static enum err check_entries(struct reader *reader, struct bytes rest)
 {
-    struct bytes rest = buffer_view(&reader->raw);
-    uint64_t count = 0;
-    for (;;) {
-        struct backup_entry entry;
-        enum err err = backup_entry_next(&rest, reader->header.ranges, &entry);
-        if (err == ERR_NOT_FOUND) break;
-        TRY(err);
+    struct backup_check *check = &reader->check;
+    struct backup_entry entry;
+    uint32_t count = 0;
+    enum err err;
+    while ((err = backup_entry_next(&rest, check->header.ranges, &entry)) == OK) {
         struct buffer *last = &reader->last_keys[entry.range]; /* empty at first, as no key is */
         if (bytes_compare(entry.key, buffer_view(last)) <= 0) return ERR_CORRUPT;
         buffer_reset(last, SIZE_MAX);
@@ -192,119 +158,58 @@ static enum err check_entries(struct reader *reader, const struct backup_block *
         count_key(reader, &entry);
         count++;
     }
-    reader->footer.entries += count;
-    return reader->format == 2 || count == block->entries ? OK : ERR_CORRUPT;
+    if (check->header.format == 2) check->block.entries = count;
+    return err == ERR_NOT_FOUND && count == check->block.entries ? OK : ERR_CORRUPT;
 }
 
-static enum err check_ranges(struct reader *reader)
+/* The latest time that a range had at the moment of the backup. In format 2 ranges do not say theirs. */
+static int64_t time_of(const struct backup_check *check)
 {
-    struct bytes rest = buffer_view(&reader->raw);
-    struct backup_range range;
-    uint64_t count = 0;
-    enum err err;
-    while ((err = backup_range_next(&rest, reader->format, &range)) == OK) {
-        if (range.wall_ms > reader->time_ms) reader->time_ms = range.wall_ms;
-        count++;
+    int64_t time_ms = check->header.wall_ms;
+    for (uint32_t id = 0; id <= check->header.ranges; id++) {
+        if (check->ranges[id].wall_ms > time_ms) time_ms = check->ranges[id].wall_ms;
     }
-    if (err != ERR_NOT_FOUND || count != (uint64_t)reader->header.ranges + 1) return ERR_CORRUPT;
-    struct bytes raw = buffer_view(&reader->raw);
-    buffer_reset(&reader->ranges, SIZE_MAX);
-    return buffer_append(&reader->ranges, raw.at, raw.size);
+    return time_ms;
 }
 
-static enum err check_footer(struct reader *reader, uint64_t offset)
+static enum err on_entries(struct backup_check *check, struct bytes raw)
 {
-    struct backup_footer footer;
-    TRY(backup_footer_decode(buffer_view(&reader->raw), &footer));
-    if (footer.entries != reader->footer.entries || footer.blocks != reader->footer.blocks ||
-        footer.bytes != offset)
-        return ERR_CORRUPT;
-    return OK;
-}
-
-static enum err check_block(
-    struct reader *reader, const struct backup_block *block, uint64_t offset, bool *end_out)
-{
-    /* the ranges come first, and only then */
-    if ((block->kind == BACKUP_RANGES) != (reader->footer.blocks == 0)) return ERR_CORRUPT;
-    switch (block->kind) {
-    case BACKUP_ENTRIES:
-        return check_entries(reader, block);
-    case BACKUP_RANGES:
-        return check_ranges(reader);
-    case BACKUP_FOOTER:
-        *end_out = true;
-        return check_footer(reader, offset);
-    case BACKUP_FAILURE:
-        return explain(reader, ERR_CLOSED,
-            "is not complete, because the backup was aborted (%.*s); take another.",
-            (int)(reader->raw.size < 300 ? reader->raw.size : 300), (const char *)reader->raw.at);
-    }
-    return ERR_CORRUPT;
-}
-
-static enum err read_block(struct reader *reader, bool *end_out)
-{
-    uint64_t offset = reader->offset;
-    uint8_t head[BACKUP_BLOCK_HEAD_SIZE];
-    struct backup_block block;
-    enum err err = read_bytes(reader, head, sizeof head);
-    if (err == ERR_TRUNCATED)
-        return explain(reader, ERR_CORRUPT,
-            "ends at byte %" PRIu64
-            " without its footer; the backup is not complete and cannot be used, take another.",
-            reader->offset);
-    TRY(err);
-    if (backup_block_head(&reader->codec, head, &block) != OK)
-        return damaged(reader, offset, "has no valid header");
-    err = read_stored(reader, block.stored_size);
-    if (err == ERR_TRUNCATED) return damaged(reader, offset, "is cut off");
-    TRY(err);
-    err = backup_unpack(&reader->codec, &block, buffer_view(&reader->stored), &reader->raw);
-    if (err == ERR_CORRUPT) return damaged(reader, offset, "fails its checksum");
-    if (err != OK) return explain(reader, err, "%s.", err_text(err));
-    err = check_block(reader, &block, offset, end_out);
-    if (err == ERR_CLOSED) return ERR_CORRUPT; /* it is explained */
-    if (err == ERR_CORRUPT) return damaged(reader, offset, "has malformed content");
-    if (err != OK) return explain(reader, err, "%s.", err_text(err));
-    if (!*end_out) reader->footer.blocks++;
+    struct reader *reader = CONTAINER_OF(check, struct reader, check);
     const struct backup_observer *observer = &reader->observer;
-    if (block.kind == BACKUP_ENTRIES) {
-        struct bytes raw = buffer_view(&reader->raw);
-        if (observer->entries != NULL) err = observer->entries(observer->ctx, raw);
-        if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
-        if (err != OK && reader->detail[0] == 0)
-            return explain(reader, err, "restoring stopped: %s.", err_text(err));
-        TRY(err);
-    }
-    if (observer->progress != NULL) observer->progress(observer->ctx, reader->taken, reader->size);
-    return OK;
+    if (check->blocks == 1) reader->time_ms = time_of(check);
+    TRY(check_entries(reader, raw));
+    enum err err = observer->entries != NULL ? observer->entries(observer->ctx, raw) : OK;
+    if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
+    if (err == OK || reader->detail[0] != 0) return err;
+    return explain(reader, err, "restoring stopped: %s.", err_text(err));
 }
 
-/* Reads the plain header, which in an encrypted file stands behind another. */
+#define NAME_ONE "name a file that `duramen backup` has written."
+
+/* That of an encrypted file starts the decryption, and the plain header follows it. */
 static enum err read_header(
     struct reader *reader, const struct encryption_key *key, uint8_t header[BACKUP_HEADER_SIZE])
 {
-    TRY(read_bytes(reader, header, BACKUP_HEADER_SIZE));
-    if (!encryption_is_header(header)) return OK;
+    size_t size;
+    TRY(read_plain(reader, header, BACKUP_HEADER_SIZE, &size));
+    if (size < BACKUP_HEADER_SIZE)
+        return explain(reader, ERR_CORRUPT, "is too short to be a backup; " NAME_ONE);
+    if (reader->encryption != NULL || !encryption_is_header(header)) return OK;
     if (key == NULL)
         return explain(reader, ERR_PERMISSION, "is encrypted; give its key with --key-file FILE.");
     enum err err = encryption_open_reader(key, header, read_from_file, reader, &reader->encryption);
     if (err == ERR_PERMISSION)
         return explain(reader, err,
             "was encrypted with another key; give --key-file the key that it was made with.");
-    if (err != OK) return explain(reader, err, "%s.", err_text(err));
-    reader->offset = 0;
-    return read_bytes(reader, header, BACKUP_HEADER_SIZE);
+    return err;
 }
-
-#define NAME_ONE "name a file that `duramen backup` has written."
 
 static enum err reader_open(struct reader *reader, const char *file,
     const struct encryption_key *key, char *detail, size_t detail_size)
 {
-    *reader = (struct reader){.name = file, .fd = -1, .detail = detail, .detail_size = detail_size};
-    if (detail_size > 0) detail[0] = 0;
+    *reader =
+        (struct reader){.check.take = on_entries, .detail = detail, .detail_size = detail_size};
+    detail[0] = 0;
     bool standard_input = strcmp(file, "-") == 0;
     reader->name = standard_input ? "standard input" : file;
     reader->fd = standard_input ? dup(0) : open(file, O_RDONLY | O_CLOEXEC);
@@ -317,52 +222,56 @@ static enum err reader_open(struct reader *reader, const char *file,
     reader->size = S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
 
     uint8_t header[BACKUP_HEADER_SIZE];
-    enum err err = read_header(reader, key, header);
-    if (err == ERR_TRUNCATED)
-        return explain(reader, ERR_CORRUPT, "is too short to be a backup; " NAME_ONE);
-    TRY(err);
-    err = backup_header_decode(header, &reader->header, &reader->format);
-    if (err == ERR_MISMATCH && reader->format < BACKUP_FORMAT)
+    TRY(read_header(reader, key, header));
+    if (reader->encryption != NULL) TRY(read_header(reader, key, header));
+    enum err err = backup_check_take(&reader->check, bytes_of(header, sizeof header));
+    if (err == ERR_MISMATCH && reader->check.header.format < BACKUP_FORMAT)
         return explain(reader, err,
             "was made by a pre-release of Duramen, whose backups cannot be read any more; restore "
             "it with that "
             "version.");
     if (err == ERR_MISMATCH)
         return explain(reader, err, "was made by a newer version of Duramen; use that version.");
-    if (err != OK)
+    if (err == ERR_CORRUPT)
         return explain(reader, err, "is not a Duramen backup, or its header is damaged; " NAME_ONE);
-    reader->time_ms = reader->header.wall_ms; /* in format 2 ranges do not say theirs */
-    err = backup_unpacker_init(&reader->codec, header);
-    reader->last_keys = calloc((size_t)reader->header.ranges + 1, sizeof *reader->last_keys);
-    if (reader->last_keys == NULL) err = ERR_NOMEM;
-    if (err != OK) return explain(reader, err, "%s.", err_text(err));
-    return OK;
+    TRY(err);
+    reader->last_keys = calloc((size_t)reader->check.header.ranges + 1, sizeof *reader->last_keys);
+    return reader->last_keys != NULL ? OK : ERR_NOMEM;
 }
 
 static void reader_close(struct reader *reader)
 {
     if (reader->fd >= 0) close(reader->fd);
     encryption_close(reader->encryption);
-    if (reader->codec.zstd != NULL) backup_unpacker_deinit(&reader->codec);
-    buffer_deinit(&reader->stored);
-    buffer_deinit(&reader->raw);
-    for (uint32_t i = 0; reader->last_keys != NULL && i <= reader->header.ranges; i++)
+    for (uint32_t i = 0; reader->last_keys != NULL && i <= reader->check.header.ranges; i++)
         buffer_deinit(&reader->last_keys[i]);
     free(reader->last_keys);
-    buffer_deinit(&reader->ranges);
+    backup_check_deinit(&reader->check);
 }
 
 static enum err read_all(struct reader *reader)
 {
-    bool end = false;
-    while (!end)
-        TRY(read_block(reader, &end));
-    uint8_t more;
-    enum err err = read_bytes(reader, &more, 1);
-    if (err == OK)
+    struct backup_check *check = &reader->check;
+    const struct backup_observer *observer = &reader->observer;
+    uint8_t bytes[READ_STEP];
+    size_t size = sizeof bytes;
+    enum err err = OK;
+    while (err == OK && size == sizeof bytes) {
+        TRY(read_plain(reader, bytes, sizeof bytes, &size));
+        err = backup_check_take(check, bytes_of(bytes, size));
+        if (observer->progress != NULL)
+            observer->progress(observer->ctx, reader->taken, reader->size);
+    }
+    if (reader->detail[0] != 0) return err;
+    if (err == ERR_CLOSED)
         return explain(reader, ERR_CORRUPT,
-            "has bytes after its end; it is not what was written, so take another.");
-    return err == ERR_TRUNCATED ? OK : err;
+            "is not complete, because the backup was aborted (%s); take another.", check->detail);
+    if (err == ERR_CORRUPT) return damaged(reader, err, check->detail);
+    if (err != OK || check->complete) return err;
+    return explain(reader, ERR_CORRUPT,
+        "is cut off at byte %" PRIu64
+        ", before its footer; the backup is not complete and cannot be used, take another.",
+        check->bytes);
 }
 
 static int by_value(const void *a, const void *b)
@@ -372,17 +281,14 @@ static int by_value(const void *a, const void *b)
 }
 
 /* Nodes that have sent ranges: so many different names there are. */
-static uint32_t count_nodes(const struct reader *reader)
+static uint32_t count_nodes(const struct backup_check *check)
 {
-    struct bytes rest = buffer_view(&reader->ranges);
-    struct backup_range range;
-    size_t count = 0;
+    size_t count = (size_t)check->header.ranges + 1;
     uint32_t nodes = 0;
-    if (reader->format == 2) return 1;
-    uint64_t *names = malloc(((size_t)reader->header.ranges + 1) * sizeof *names);
+    uint64_t *names = malloc(count * sizeof *names);
     if (names == NULL) return 0;
-    while (backup_range_next(&rest, reader->format, &range) == OK)
-        names[count++] = hash64(0, bytes_of_text(range.node));
+    for (size_t i = 0; i < count; i++)
+        names[i] = hash64(0, bytes_of_text(check->ranges[i].node));
     qsort(names, count, sizeof *names, by_value);
     for (size_t i = 0; i < count; i++)
         nodes += i == 0 || names[i] != names[i - 1];
@@ -392,22 +298,23 @@ static uint32_t count_nodes(const struct reader *reader)
 
 static void fill_info(const struct reader *reader, struct backup_info *info_out)
 {
+    const struct backup_check *check = &reader->check;
     *info_out = (struct backup_info){
-        .format = reader->header.format,
-        .ranges = reader->header.ranges,
-        .end_lsn = reader->header.lsn,
-        .wall_ms = reader->header.wall_ms,
-        .time_ms = reader->time_ms,
-        .entries = reader->footer.entries,
+        .format = check->header.format,
+        .ranges = check->header.ranges,
+        .nodes = count_nodes(check),
+        .end_lsn = check->header.lsn,
+        .wall_ms = check->header.wall_ms,
+        .time_ms = time_of(check),
+        .entries = check->entries,
         .keys = count_keys(reader),
         .users = reader->users,
         .bytes = reader->taken,
         .encrypted = reader->encryption != NULL,
-        .checksum = reader->codec.chain,
+        .checksum = check->codec.chain,
     };
-    bytes_hex(bytes_of(reader->header.cluster_id, 16), info_out->cluster_id);
-    memcpy(info_out->name, reader->header.name, sizeof info_out->name);
-    info_out->nodes = count_nodes(reader);
+    bytes_hex(bytes_of(reader->check.header.cluster_id, 16), info_out->cluster_id);
+    memcpy(info_out->name, reader->check.header.name, sizeof info_out->name);
 }
 
 /* The new store while it is filled. */
@@ -475,32 +382,19 @@ static enum err put_entries(struct target *target, struct kv_write *write)
 
 /* The node that starts on it has the old cluster's time, or keys would live longer than they had left, and what is
  * numbered by the time would go back. */
-static enum err put_range(struct target *target, struct kv_write *write, uint32_t id,
-    const struct backup_range *range, int64_t time_ms)
-{
-    struct range_meta meta = {
-        .index = range->index,
-        .term = range->term,
-        .hash = range->hash,
-        .hard_term = range->term,
-        .time_ms = time_ms,
-        .flags = RANGE_META_GENESIS,
-    };
-    return meta_put_range(target->ops, write, id, &meta);
-}
-
 static enum err put_ranges(
-    struct target *target, struct kv_write *write, const struct reader *reader)
+    struct target *target, struct kv_write *write, const struct backup_check *check)
 {
-    struct bytes ranges = buffer_view(&reader->ranges);
-    struct backup_range range;
-    for (uint32_t id = 0; id <= target->header->ranges; id++) {
-        TRY(backup_range_next(&ranges, reader->format, &range));
-        TRY(put_range(target, write, id, &range, reader->time_ms));
+    static const struct backup_range local = {.index = LOCAL_INDEX, .term = 1};
+    struct range_meta meta = {.time_ms = time_of(check), .flags = RANGE_META_GENESIS};
+    for (uint32_t id = 0; id < target->config.ranges; id++) {
+        const struct backup_range *range = id <= check->header.ranges ? &check->ranges[id] : &local;
+        meta.index = range->index;
+        meta.term = meta.hard_term = range->term;
+        meta.hash = range->hash;
+        TRY(meta_put_range(target->ops, write, id, &meta));
     }
-    range = (struct backup_range){.index = LOCAL_INDEX, .term = 1};
-    return target->local == 0 ? OK
-                              : put_range(target, write, target->local, &range, reader->time_ms);
+    return OK;
 }
 
 /* Records may have long keys: then the node's own range says so, as in cluster/node/level.c. */
@@ -527,12 +421,12 @@ static enum err put_marks(
 static enum err put_meta(struct target *target, struct kv_write *write, const uint8_t node_id[16],
     const struct reader *reader)
 {
-    lsn_t lsn = reader->header.lsn;
+    lsn_t lsn = reader->check.header.lsn;
     const struct kv_ops *ops = target->ops;
     TRY(ops->meta_put(write, META_STORE, bytes_of(node_id, 16)));
     TRY(meta_put_number(ops, write, META_RANGES, 4, target->config.ranges));
     TRY(meta_put_number(ops, write, META_LOG_ABSENT, 1, 1));
-    TRY(put_ranges(target, write, reader));
+    TRY(put_ranges(target, write, &reader->check));
     TRY(put_level_used(target, write));
     TRY(put_marks(target, write, reader));
     TRY(meta_put_number(ops, write, META_PROMISED, 8, lsn));
@@ -604,17 +498,18 @@ static enum err finish_target(
 /* Fills the folder `path`, which exists and is empty. */
 static enum err fill_folder(struct reader *reader, const char *path)
 {
-    struct target target = {.ops = &kv_lmdb, .header = &reader->header};
+    const struct backup_header *header = &reader->check.header;
+    struct target target = {.ops = &kv_lmdb, .header = header};
     /* from BACKUP_FORMAT_STRINGS on, each format of backups came with one of folders */
     uint32_t newer =
-        reader->format > BACKUP_FORMAT_STRINGS ? reader->format - BACKUP_FORMAT_STRINGS : 0;
+        header->format > BACKUP_FORMAT_STRINGS ? header->format - BACKUP_FORMAT_STRINGS : 0;
     struct folder_identity identity = {
-        .format = FOLDER_FORMAT_STRINGS + newer, .ranges = reader->header.ranges};
+        .format = FOLDER_FORMAT_STRINGS + newer, .ranges = header->ranges};
     TRY(folder_random_id(identity.cluster_id));
     TRY(folder_random_id(identity.node_id));
-    memcpy(identity.restored_from, reader->header.cluster_id, 16);
-    if (folder_name_valid(reader->header.name))
-        memcpy(identity.name, reader->header.name, sizeof identity.name);
+    memcpy(identity.restored_from, header->cluster_id, 16);
+    if (folder_name_valid(header->name))
+        memcpy(identity.name, header->name, sizeof identity.name);
     else
         snprintf(identity.name, sizeof identity.name, "restored");
 
@@ -631,7 +526,7 @@ static enum err fill_folder(struct reader *reader, const char *path)
     if (err == OK) err = count_entries(&target, reader);
     if (target.kv != NULL) target.ops->close(target.kv);
     buffer_deinit(&target.batch);
-    identity.restored_lsn = reader->header.lsn;
+    identity.restored_lsn = header->lsn;
     if (err == OK) err = file_sync_folder(AT_FDCWD, db);
     if (err == OK) err = folder_write_identity(path, &identity);
     return err;
@@ -754,6 +649,7 @@ enum err backup_restore(const char *file, const struct encryption_key *key, cons
     if (err == OK)
         err = dry_run || folder == NULL ? read_all(&reader) : restore_into(&reader, folder);
     if (err == OK) fill_info(&reader, info_out);
+    if (err != OK && detail[0] == 0) explain(&reader, err, "%s.", err_text(err));
     reader_close(&reader);
     return err;
 }
