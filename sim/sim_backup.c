@@ -163,12 +163,11 @@ enum err backups_read(struct bytes file, struct backup_header *header_out,
     enum err (*each)(void *ctx, enum backup_kind kind, struct bytes raw), void *ctx)
 {
     uint32_t format;
-    struct backup_codec codec;
     struct backup_block block = {0};
     struct buffer raw = {0};
     if (file.size < BACKUP_HEADER_SIZE) return ERR_CORRUPT;
     TRY(backup_header_decode(file.at, header_out, &format));
-    TRY(backup_unpacker_init(&codec, file.at));
+    struct backup_codec codec = backup_codec_of(file.at);
     enum err err = OK;
     size_t at = BACKUP_HEADER_SIZE;
     while (err == OK && block.kind != BACKUP_FOOTER) {
@@ -182,7 +181,6 @@ enum err backups_read(struct bytes file, struct backup_header *header_out,
         at += block.stored_size;
         if (err == OK) err = each(ctx, block.kind, buffer_view(&raw));
     }
-    backup_unpacker_deinit(&codec);
     buffer_deinit(&raw);
     return err == OK && at != file.size ? ERR_CORRUPT : err;
 }

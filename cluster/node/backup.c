@@ -608,7 +608,6 @@ void node_backup_close(struct node_backup *backup)
         buffer_deinit(RING_FIRST(&backup->out));
         RING_DROP(&backup->out);
     }
-    backup_writer_deinit(&backup->writer);
     free(backup->out.at);
     free(backup->sources.at);
     free(backup->holders);

@@ -5,11 +5,6 @@
 
 /* Writing a backup's file from its begin to its end; who has the blocks decides their order. */
 
-void backup_writer_deinit(struct backup_writer *writer)
-{
-    backup_packer_deinit(&writer->codec);
-}
-
 static void count_block(struct backup_writer *writer, size_t size)
 {
     writer->footer.blocks++;
@@ -19,10 +14,9 @@ static void count_block(struct backup_writer *writer, size_t size)
 enum err backup_writer_begin(struct backup_writer *writer, const struct backup_header *header,
     const struct backup_range *ranges, struct buffer *out)
 {
-    *writer = (struct backup_writer){0};
     uint8_t head[BACKUP_HEADER_SIZE];
     backup_header_encode(head, header);
-    TRY(backup_packer_init(&writer->codec, head));
+    *writer = (struct backup_writer){.codec = backup_codec_of(head)};
     struct buffer raw = {0};
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i <= header->ranges; i++)

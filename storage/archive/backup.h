@@ -12,12 +12,11 @@
  * What is in it comes from images (storage/image.h) of one node or of several, as blocks (part.h); here they become one
  * file. */
 
-/* Writes a file. Zeroed, or begun; then backup_writer_deinit(). After an error the file cannot be finished. */
+/* Writes a file. After an error the file cannot be finished. */
 struct backup_writer {
     struct backup_codec codec;
     struct backup_footer footer; /* so far */
 };
-void backup_writer_deinit(struct backup_writer *writer);
 /* Appends the begin of the file to `out`. `ranges`: of all, 0 to header->ranges. */
 enum err backup_writer_begin(struct backup_writer *writer, const struct backup_header *header,
     const struct backup_range *ranges, struct buffer *out) MUST_CHECK;

@@ -2,6 +2,7 @@
 #include "storage/archive/backup_format.h"
 
 #include <zstd.h>
+#include <zstd_errors.h>
 
 #include "base/check.h"
 #include "base/codec.h"
@@ -78,39 +79,20 @@ enum err backup_footer_decode(struct bytes raw, struct backup_footer *footer_out
     return OK;
 }
 
-enum err backup_packer_init(struct backup_codec *codec, const uint8_t header[BACKUP_HEADER_SIZE])
+struct backup_codec backup_codec_of(const uint8_t header[BACKUP_HEADER_SIZE])
 {
-    *codec = (struct backup_codec){.chain = load_u32(header + CRC_AT)};
-    codec->zstd = backup_compressor_new();
-    return codec->zstd == NULL ? ERR_NOMEM : OK;
+    return (struct backup_codec){.chain = load_u32(header + CRC_AT)};
 }
 
-void backup_packer_deinit(struct backup_codec *codec)
-{
-    backup_compressor_free(codec->zstd);
-    codec->zstd = NULL;
-}
-
-void *backup_compressor_new(void)
-{
-    return ZSTD_createCCtx();
-}
-
-void backup_compressor_free(void *zstd)
-{
-    ZSTD_freeCCtx(zstd);
-}
-
-/* A block but for what its place in the file decides. */
-static enum err pack(void *zstd, enum backup_kind kind, uint32_t entries, struct bytes raw,
-    struct buffer *out, uint8_t **block_out)
+enum err backup_pack_unplaced(
+    enum backup_kind kind, uint32_t entries, struct bytes raw, struct buffer *out)
 {
     ASSERT(raw.size > 0 && raw.size <= BACKUP_RAW_MAX);
     size_t bound = ZSTD_compressBound(raw.size);
     uint8_t *head = buffer_reserve(out, BACKUP_BLOCK_HEAD_SIZE + bound);
     if (head == NULL) return ERR_NOMEM;
     uint8_t *stored = head + BACKUP_BLOCK_HEAD_SIZE;
-    size_t size = ZSTD_compressCCtx(zstd, stored, bound, raw.at, raw.size, LEVEL);
+    size_t size = ZSTD_compress(stored, bound, raw.at, raw.size, LEVEL);
     bool compressed = !ZSTD_isError(size) && size < raw.size;
     if (!compressed) {
         size = raw.size;
@@ -124,14 +106,7 @@ static enum err pack(void *zstd, enum backup_kind kind, uint32_t entries, struct
     store_u32(head + 16, (uint32_t)size);
     store_u32(head + 20, entries);
     buffer_wrote(out, BACKUP_BLOCK_HEAD_SIZE + size);
-    *block_out = head;
     return OK;
-}
-
-enum err backup_pack_entries(void *zstd, uint32_t entries, struct bytes raw, struct buffer *out)
-{
-    uint8_t *block;
-    return pack(zstd, BACKUP_ENTRIES, entries, raw, out, &block);
 }
 
 void backup_place(struct backup_codec *codec, uint8_t *block)
@@ -147,23 +122,10 @@ void backup_place(struct backup_codec *codec, uint8_t *block)
 enum err backup_pack(
     struct backup_codec *codec, enum backup_kind kind, struct bytes raw, struct buffer *out)
 {
-    uint8_t *block;
-    TRY(pack(codec->zstd, kind, 0, raw, out, &block));
-    backup_place(codec, block);
+    size_t before = buffer_view(out).size;
+    TRY(backup_pack_unplaced(kind, 0, raw, out));
+    backup_place(codec, out->at + out->head + before);
     return OK;
-}
-
-enum err backup_unpacker_init(struct backup_codec *codec, const uint8_t header[BACKUP_HEADER_SIZE])
-{
-    *codec = (struct backup_codec){.chain = load_u32(header + CRC_AT)};
-    codec->zstd = ZSTD_createDCtx();
-    return codec->zstd == NULL ? ERR_NOMEM : OK;
-}
-
-void backup_unpacker_deinit(struct backup_codec *codec)
-{
-    ZSTD_freeDCtx(codec->zstd);
-    codec->zstd = NULL;
 }
 
 /* What a head says of its block, wherever that stands. */
@@ -220,7 +182,8 @@ enum err backup_unpack(struct backup_codec *codec, const struct backup_block *bl
     uint8_t *at = buffer_reserve(raw, block->raw_size);
     if (at == NULL) return ERR_NOMEM;
     if (block->compressed) {
-        size_t size = ZSTD_decompressDCtx(codec->zstd, at, block->raw_size, stored.at, stored.size);
+        size_t size = ZSTD_decompress(at, block->raw_size, stored.at, stored.size);
+        if (ZSTD_getErrorCode(size) == ZSTD_error_memory_allocation) return ERR_NOMEM;
         if (ZSTD_isError(size) || size != block->raw_size) return ERR_CORRUPT;
     } else {
         memcpy(at, stored.at, stored.size);

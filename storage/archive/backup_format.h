@@ -71,28 +71,22 @@ void backup_footer_encode(uint8_t at[BACKUP_FOOTER_SIZE], const struct backup_fo
 /* ERR_CORRUPT. */
 enum err backup_footer_decode(struct bytes raw, struct backup_footer *footer_out) MUST_CHECK;
 
-/* Compression state and the chain of checksums: each block's checksum is seeded with the one
+/* The chain of checksums: each block's checksum is seeded with the one
  * before, the first with the header's, so that a block that is missing, moved or of another file
  * is detected like a flipped bit. One codec writes or reads one file, from its start. */
 struct backup_codec {
-    void *zstd;
     uint32_t chain;
     uint32_t sequence;
 };
-/* To write a file: after its header was encoded. ERR_NOMEM. */
-enum err backup_packer_init(
-    struct backup_codec *codec, const uint8_t header[BACKUP_HEADER_SIZE]) MUST_CHECK;
-void backup_packer_deinit(struct backup_codec *codec);
+/* Returns the codec for the first block behind this header. */
+struct backup_codec backup_codec_of(const uint8_t header[BACKUP_HEADER_SIZE]);
 /* Appends one block with the content `raw` to `out`. ERR_NOMEM. */
 enum err backup_pack(struct backup_codec *codec, enum backup_kind kind, struct bytes raw,
     struct buffer *out) MUST_CHECK;
-/* The same in two steps, of which the first may be done elsewhere and for several blocks at once: a block of entries
- * without its place in the file, and giving it that place, which is the next one. `zstd`: of
- * backup_compressor_new(). */
-void *backup_compressor_new(void);
-void backup_compressor_free(void *zstd);
-enum err backup_pack_entries(
-    void *zstd, uint32_t entries, struct bytes raw, struct buffer *out) MUST_CHECK;
+/* The same in two steps, of which the first may be done elsewhere and for several blocks at once: a block without its
+ * place in the file, and giving it that place, which is the next one. */
+enum err backup_pack_unplaced(
+    enum backup_kind kind, uint32_t entries, struct bytes raw, struct buffer *out) MUST_CHECK;
 void backup_place(struct backup_codec *codec, uint8_t *block);
 /* ERR_CORRUPT: these bytes are not the head of a block of entries. *size_out: of the whole block. */
 enum err backup_unplaced_size(
@@ -107,10 +101,6 @@ struct backup_block {
     uint32_t expected; /* seed and head, so far */
     bool compressed;
 };
-/* To read a file: after its header was decoded. ERR_NOMEM. */
-enum err backup_unpacker_init(
-    struct backup_codec *codec, const uint8_t header[BACKUP_HEADER_SIZE]) MUST_CHECK;
-void backup_unpacker_deinit(struct backup_codec *codec);
 /* Reads the head of the next block; its stored_size bytes follow. ERR_CORRUPT. */
 enum err backup_block_head(struct backup_codec *codec, const uint8_t at[BACKUP_BLOCK_HEAD_SIZE],
     struct backup_block *block_out) MUST_CHECK;

@@ -10,7 +10,6 @@
 
 void backup_check_deinit(struct backup_check *check)
 {
-    backup_unpacker_deinit(&check->codec);
     buffer_deinit(&check->kept);
     buffer_deinit(&check->raw);
     free(check->ranges);
@@ -25,7 +24,8 @@ static enum err damaged(struct backup_check *check, const char *what)
 static enum err begin_file(struct backup_check *check)
 {
     enum err err = backup_header_decode(check->head, &check->header, &check->header.format);
-    if (err == OK) return backup_unpacker_init(&check->codec, check->head);
+    check->codec = backup_codec_of(check->head);
+    if (err == OK) return OK;
     return err_explain(err, check->detail, sizeof check->detail,
         err == ERR_MISMATCH ? "it is of a format that this version does not know"
                             : "it does not begin as a backup does");

@@ -29,7 +29,6 @@ struct backup_part {
     enum err result; /* OK: there is more to come */
 
     /* who makes blocks */
-    void *zstd;
     struct buffer raw;
     uint32_t at; /* of config.ranges */
     struct source values, records; /* in that range */
@@ -164,7 +163,7 @@ static enum err make_block(struct backup_part *part, struct buffer *block)
 {
     uint32_t entries;
     TRY(gather(part, &entries));
-    return backup_pack_entries(part->zstd, entries, buffer_view(&part->raw), block);
+    return backup_pack_unplaced(BACKUP_ENTRIES, entries, buffer_view(&part->raw), block);
 }
 
 static void work(void *ctx)
@@ -201,7 +200,6 @@ static void part_free(struct backup_part *part)
         buffer_deinit(&part->ring[(part->first + i) % AHEAD]);
     buffer_deinit(&part->raw);
     buffer_deinit(&part->record);
-    backup_compressor_free(part->zstd);
     free(part);
 }
 
@@ -213,10 +211,9 @@ enum err backup_part_open(const struct backup_part_config *config, struct backup
     if (config->count > 0)
         memcpy(part->ranges, config->ranges, config->count * sizeof part->ranges[0]);
     part->config.ranges = part->ranges;
-    part->zstd = backup_compressor_new();
     /* a backup takes what the loop and the log leave; clients must not notice it */
     struct thread_config thread = {.name = "backup", .run = work, .ctx = part, .idle = true};
-    if (part->zstd == NULL || (config->background && thread_start(&part->thread, thread) != OK)) {
+    if (config->background && thread_start(&part->thread, thread) != OK) {
         part_free(part);
         return ERR_NOMEM;
     }

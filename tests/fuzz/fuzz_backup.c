@@ -58,13 +58,12 @@ static void file(const uint8_t *at, size_t size)
 {
     uint8_t head[BACKUP_HEADER_SIZE];
     struct backup_header header;
-    struct backup_codec codec;
     if (size < sizeof head) return;
     memcpy(head, at, sizeof head);
     store_u32(head + 252, crc32c(0, head, 252));
     uint32_t format;
     if (backup_header_decode(head, &header, &format) != OK) return;
-    if (backup_unpacker_init(&codec, head) != OK) return;
+    struct backup_codec codec = backup_codec_of(head);
     struct buffer raw = {0};
     size_t offset = sizeof head;
     while (size - offset >= BACKUP_BLOCK_HEAD_SIZE) {
@@ -83,7 +82,6 @@ static void file(const uint8_t *at, size_t size)
         offset += block.stored_size;
     }
     buffer_deinit(&raw);
-    backup_unpacker_deinit(&codec);
 }
 
 static void identity(const uint8_t *at, size_t size)

@@ -106,6 +106,7 @@ THIRD_PARTY = {
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"modules/lua/sandbox/\w+\.[ch]",
     "zstd.h": r"storage/archive/backup_format\.c",
+    "zstd_errors.h": r"storage/archive/backup_format\.c",
     "histedit.h": r"cli/client/prompt_editor\.c",
     "curl/curl.h": r"cli/common/client_http\.c",
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",

@@ -59,6 +59,5 @@ void taking_end(struct taking *taking)
 {
     if (taking->part != NULL) cr_assert(backup_part_close(taking->part, true));
     image_close(taking->image);
-    backup_writer_deinit(&taking->writer);
     buffer_deinit(&taking->out);
 }

@@ -270,17 +270,16 @@ Test(backup, blocks_of_another_backup_or_in_another_order_are_refused)
     backup_header_encode(header, &fields);
     struct backup_codec packer, unpacker;
     struct buffer blocks[3] = {0}, out = {0};
-    cr_assert_eq(backup_packer_init(&packer, header), OK);
+    packer = backup_codec_of(header);
     for (int i = 0; i < 3; i++) {
         memset(raw, i, sizeof raw);
         cr_assert_eq(
             backup_pack(&packer, BACKUP_ENTRIES, bytes_of(raw, sizeof raw), &blocks[i]), OK);
     }
-    backup_packer_deinit(&packer);
 
     struct backup_block block;
     struct bytes stored;
-    cr_assert_eq(backup_unpacker_init(&unpacker, header), OK);
+    unpacker = backup_codec_of(header);
     for (int i = 0; i < 3; i++) {
         cr_assert_eq(backup_block_head(&unpacker, blocks[i].at, &block), OK);
         stored = bytes_of(blocks[i].at + BACKUP_BLOCK_HEAD_SIZE, block.stored_size);
@@ -288,19 +287,16 @@ Test(backup, blocks_of_another_backup_or_in_another_order_are_refused)
         cr_assert_eq(out.size, sizeof raw);
         cr_assert_eq(out.at[63], i);
     }
-    backup_unpacker_deinit(&unpacker);
 
-    cr_assert_eq(backup_unpacker_init(&unpacker, header), OK);
+    unpacker = backup_codec_of(header);
     cr_assert_eq(backup_block_head(&unpacker, blocks[1].at, &block), ERR_CORRUPT);
-    backup_unpacker_deinit(&unpacker);
 
     fields.lsn = 1;
     backup_header_encode(header, &fields);
-    cr_assert_eq(backup_unpacker_init(&unpacker, header), OK);
+    unpacker = backup_codec_of(header);
     cr_assert_eq(backup_block_head(&unpacker, blocks[0].at, &block), OK);
     stored = bytes_of(blocks[0].at + BACKUP_BLOCK_HEAD_SIZE, block.stored_size);
     cr_assert_eq(backup_unpack(&unpacker, &block, stored, &out), ERR_CORRUPT);
-    backup_unpacker_deinit(&unpacker);
     for (int i = 0; i < 3; i++)
         buffer_deinit(&blocks[i]);
     buffer_deinit(&out);
@@ -606,12 +602,10 @@ static void made_begin(struct made *made)
 static void made_add_entry(struct made *made, const struct backup_entry *entry)
 {
     struct buffer raw = {0}, block = {0};
-    void *zstd = backup_compressor_new();
     cr_assert_eq(backup_entry_append(&raw, entry), OK);
-    cr_assert_eq(backup_pack_entries(zstd, 1, buffer_view(&raw), &block), OK);
+    cr_assert_eq(backup_pack_unplaced(BACKUP_ENTRIES, 1, buffer_view(&raw), &block), OK);
     backup_writer_add(&made->writer, block.at, block.size);
     cr_assert_eq(buffer_append(&made->out, block.at, block.size), OK);
-    backup_compressor_free(zstd);
     buffer_deinit(&raw);
     buffer_deinit(&block);
 }
@@ -627,7 +621,6 @@ static void made_add(struct made *made, const char *what)
 static void made_end(struct made *made, const char *file)
 {
     harness_write_file(file, buffer_view(&made->out));
-    backup_writer_deinit(&made->writer);
     buffer_deinit(&made->out);
 }
 
@@ -740,7 +733,6 @@ Test(backup, what_passes_by_is_checked_byte_by_byte)
     }
     cr_assert_eq(buffer_append(&made.out, "", 1), OK);
     cr_assert_not(passes(buffer_view(&made.out), 7), "a byte too many");
-    backup_writer_deinit(&made.writer);
     buffer_deinit(&made.out);
 }
 
