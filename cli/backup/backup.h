@@ -45,7 +45,7 @@ bool partial_rename(struct partial *partial, const char *path);
 void partial_close(struct partial *partial);
 
 /* As backup_read(), but from the disk, and without leaving the file in the system's memory. `drops` (may be
- * NULL) gets its entries. */
+ * NULL) gets the sizes of its buckets. */
 enum err backup_read_back(const char *path, const struct encryption_key *key,
     struct backup_drops *drops, struct backup_info *info_out, char *detail,
     size_t detail_size) MUST_CHECK;

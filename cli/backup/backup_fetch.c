@@ -276,7 +276,6 @@ struct reading {
     bool terminal;
     double shown_s;
     uint64_t forgotten; /* bytes at the file's start that are not in memory */
-    struct backup_drops *drops;
 };
 
 static void on_read(void *ctx, uint64_t done, uint64_t total)
@@ -291,24 +290,19 @@ static void on_read(void *ctx, uint64_t done, uint64_t total)
         fprintf(stderr, "\rverifying, %.0f%%\033[K", 100.0 * (double)done / (double)total);
 }
 
-static enum err on_entries(void *ctx, struct bytes entries)
-{
-    const struct reading *reading = ctx;
-    return reading->drops == NULL ? OK : backup_drops_add(reading->drops, entries);
-}
-
 enum err backup_read_back(const char *path, const struct encryption_key *key,
     struct backup_drops *drops, struct backup_info *info_out, char *detail, size_t detail_size)
 {
     /* if it cannot be opened, the reader says why */
     struct reading reading = {.fd = open(path, O_RDONLY | O_CLOEXEC),
         .terminal = isatty(STDERR_FILENO) != 0,
-        .shown_s = cli_now_s(),
-        .drops = drops};
-    struct backup_observer observer = {.ctx = &reading, .progress = on_read, .entries = on_entries};
-    if (drops != NULL) backup_drops_begin(drops);
+        .shown_s = cli_now_s()};
+    struct backup_observer observer = {.ctx = &reading,
+        .progress = on_read,
+        .buckets = drops != NULL ? drops->here : NULL,
+        .now_ms = drops != NULL ? drops->now_ms : 0};
     (void)posix_fadvise(reading.fd, 0, 0, POSIX_FADV_DONTNEED);
-    enum err err = backup_restore(path, key, NULL, true, &observer, info_out, detail, detail_size);
+    enum err err = backup_read(path, key, NULL, &observer, info_out, detail, detail_size);
     (void)posix_fadvise(reading.fd, 0, 0, POSIX_FADV_DONTNEED);
     if (reading.fd >= 0) close(reading.fd);
     if (reading.terminal) fputs("\r\033[K", stderr);

@@ -418,12 +418,13 @@ static bool begin(struct fill_run *run)
 static enum err send_all(struct fill_run *run, struct backup_info *info)
 {
     struct thread_config config = {.name = "restore", .run = lane, .ctx = run};
+    struct backup_observer observer = {.ctx = run, .entries = send_entries};
     int started = 0;
     while (started < LANES && thread_start(&run->lanes[started], config) == OK)
         started++;
-    enum err err = started == 0 ? ERR_NOMEM
-                                : backup_read(run->file, run->key, send_entries, run, info,
-                                      run->detail, sizeof run->detail);
+    enum err err = started == 0
+        ? ERR_NOMEM
+        : backup_read(run->file, run->key, NULL, &observer, info, run->detail, sizeof run->detail);
     if (err == OK) err = push(run);
     thread_lock(run->lanes);
     run->ended = true;
@@ -542,7 +543,8 @@ int cli_fill(struct operator_input *input, const struct encryption_key *key)
     run->file = input->in;
     run->key = key;
     run->terminal = isatty(STDERR_FILENO) != 0;
-    enum err err = backup_read(run->file, key, look, run, &run->info, detail, sizeof detail);
+    struct backup_observer observer = {.ctx = run, .entries = look};
+    enum err err = backup_read(run->file, key, NULL, &observer, &run->info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
     if (backup_structure_end(&run->structure, err, detail, key, &run->info))

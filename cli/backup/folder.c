@@ -96,8 +96,8 @@ static int run_restore(const struct command_line *line)
     struct backup_observer observer = {.ctx = &restoring,
         .progress = terminal ? show_restore : NULL,
         .entries = backup_structure_add};
-    enum err err = backup_restore(
-        input->in, key, input->data, input->dry_run, &observer, &info, detail, sizeof detail);
+    enum err err = backup_read(input->in, key, input->dry_run ? NULL : input->data, &observer,
+        &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
     if (!backup_structure_end(&restoring.structure, err, detail, key, &info))
         return exit_code_of(err);
@@ -179,8 +179,8 @@ static int run_verify(const struct command_line *line)
     struct encryption_key room;
     const struct encryption_key *key = backup_key_read(input->key_file, &room);
     struct backup_structure structure = {0};
-    enum err err =
-        backup_read(path, key, backup_structure_add, &structure, &info, detail, sizeof detail);
+    struct backup_observer observer = {.ctx = &structure, .entries = backup_structure_add};
+    enum err err = backup_read(path, key, NULL, &observer, &info, detail, sizeof detail);
     if (!backup_structure_end(&structure, err, detail, key, &info)) return exit_code_of(err);
     if (structure.broken > 0 || structure.orphans > 0)
         return backup_structure_complain(&structure, false);

@@ -71,27 +71,32 @@ struct backup_info {
     bool encrypted;
 };
 
+/* What a backup has of a bucket of clients, without expired keys and without its staging area. */
+struct backup_bucket {
+    char name[65]; /* empty: it does not exist */
+    uint64_t keys, bytes; /* with the parts of its collections */
+};
+
 struct encryption_key; /* storage/archive/encryption.h */
 
-/* Reads a whole backup file and checks every checksum. `key` is for an encrypted one, and may be NULL; ERR_PERMISSION
- * if it is not the file's. `detail` gets one sentence. entries(), which may be NULL, gets the content of each checked
- * block of entries (backup_entry_next() reads it); an error of entries() ends the reading and is returned. */
-enum err backup_read(const char *file, const struct encryption_key *key,
-    enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
-    char *detail, size_t detail_size) MUST_CHECK;
-/* What a reader of a backup tells its caller. Both functions may be NULL. */
+/* What a reader of a backup does beside checking it. Each field may be zero. */
 struct backup_observer {
     void *ctx;
     void (*progress)(void *ctx, uint64_t done, uint64_t total);
-    enum err (*entries)(void *ctx, struct bytes raw); /* as for backup_read() */
+    /* Gets the content of each checked block of entries, for backup_entry_next(). Its error ends the reading. */
+    enum err (*entries)(void *ctx, struct bytes raw);
+    struct backup_bucket *buckets; /* NODE_BUCKETS_MAX, by number: are filled in */
+    int64_t now_ms; /* keys that expire by then do not count; 0: by the backup's time */
 };
-/* Restores into `folder`, which must be absent or empty (ERR_EXISTS): builds a temporary folder
- * beside it, syncs, renames. dry_run: only reads and checks. `observer` may be NULL. `detail` as above.
- * Every range of the restored store has RANGE_META_GENESIS: a node that starts on it is a new cluster. Of range
- * 0 only buckets and users are restored. */
-enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
-    bool dry_run, const struct backup_observer *observer, struct backup_info *info_out,
-    char *detail, size_t detail_size) MUST_CHECK;
+/* Reads a whole backup file and checks every checksum. `key` is for an encrypted one, and may be NULL; ERR_PERMISSION
+ * if it is not the file's. `observer` may be NULL. `detail` gets one sentence.
+ *
+ * Unless `folder` is NULL, the backup is restored there. It must be absent or empty (ERR_EXISTS): builds a temporary
+ * folder beside it, syncs, renames. Every range of the restored store has RANGE_META_GENESIS: a node that starts on it
+ * is a new cluster. Of range 0 only buckets and users are restored. */
+enum err backup_read(const char *file, const struct encryption_key *key, const char *folder,
+    const struct backup_observer *observer, struct backup_info *info_out, char *detail,
+    size_t detail_size) MUST_CHECK;
 
 /* Verifies a stopped node's folder: identity, log, every stored value. found() gets a sentence
  * for each damage (which file, range, key, LSN). ERR_CORRUPT if there was any; ERR_BUSY if a node

@@ -40,6 +40,7 @@
 
 enum { READ_STEP = 64 << 10, BATCH_BYTES = 4 << 20, ATTEMPTS = 40, LOCAL_INDEX = 1 };
 
+#define NAME_PREFIX bytes_of(BACKUP_NAME_PREFIX, sizeof BACKUP_NAME_PREFIX - 1)
 #define MARKS_KEY bytes_of("\0\0marked", 8)
 
 struct reader {
@@ -49,12 +50,10 @@ struct reader {
     struct encryption *encryption; /* NULL: it is plain */
     struct backup_check check;
     struct buffer *last_keys; /* by range: the last one that came */
-    int64_t time_ms; /* time_of(), once entries come */
-    uint64_t keys[2][NODE_BUCKETS_MAX]; /* of clients, by bucket; [1]: under its staged number */
+    /* By number; [1]: under the staged one. Range 0 may come after the keys, and gives the live set its name. */
+    struct backup_bucket (*buckets)[2];
     uint64_t users, members;
     bool has_marks;
-    bool named[NODE_BUCKETS_MAX]; /* the bucket exists */
-    bool flipped[NODE_BUCKETS_MAX]; /* its live keys have the staged number */
     struct backup_observer observer;
     struct target *target; /* the store that gets the entries; NULL: they are only checked */
     char *detail;
@@ -98,52 +97,58 @@ static enum err read_plain(struct reader *reader, void *to, size_t size, size_t 
     return damage[0] == '\0' ? err : damaged(reader, err, damage);
 }
 
-static struct bytes name_prefix(void)
-{
-    return bytes_of((const uint8_t *)BACKUP_NAME_PREFIX, sizeof BACKUP_NAME_PREFIX - 1);
-}
-
 static bool is_member(const struct backup_entry *entry)
 {
     enum { STATE_AT = 1, JOINING = 1, REMOVED = 5 }; /* cluster/map/members.h */
     struct bytes record = entry->value.bytes;
-    return entry->range == 0 && bytes_have_prefix(entry->key, bytes_of("\0\1node/", 7)) &&
-        record.size > STATE_AT && record.at[STATE_AT] != JOINING && record.at[STATE_AT] != REMOVED;
+    return bytes_have_prefix(entry->key, bytes_of("\0\1node/", 7)) && record.size > STATE_AT &&
+        record.at[STATE_AT] != JOINING && record.at[STATE_AT] != REMOVED;
 }
 
-/* What is left of a dropped bucket are no keys, nor is a staging area. Range 0 may come after the keys. */
-static void count_key(struct reader *reader, const struct backup_entry *entry)
+static void count_meta(struct reader *reader, const struct backup_entry *entry)
 {
     enum { FLIPPED_AT = 14 }; /* in a bucket's record: docs/formats/store.md */
-    uint16_t bucket = load_u16_be(entry->key.at);
-    int64_t expires_ms = backup_entry_expires(entry);
-    size_t size = entry->value.bytes.size;
-    struct bytes name;
+    struct bytes name, record = entry->value.bytes;
     reader->users += backup_entry_is_user(entry, &name);
     reader->members += is_member(entry);
-    if (entry->range == 0 && bytes_equal(entry->key, MARKS_KEY)) reader->has_marks = true;
-    if (entry->range == 0 && size >= 2 && size != 4 && /* that is a generation */
-        bytes_have_prefix(entry->key, name_prefix())) {
-        uint16_t id = load_u16(entry->value.bytes.at);
-        if (id >= NODE_BUCKETS_MAX) return;
-        reader->named[id] = true;
-        reader->flipped[id] = size > FLIPPED_AT && entry->value.bytes.at[FLIPPED_AT] != 0;
-    } else if (entry->range != 0 && (bucket & ~NODE_STAGED) < NODE_BUCKETS_MAX) {
-        reader->keys[bucket >= NODE_STAGED][bucket % NODE_STAGED] +=
-            expires_ms == 0 || expires_ms > reader->time_ms;
-    }
+    if (bytes_equal(entry->key, MARKS_KEY)) reader->has_marks = true;
+    if (!bytes_have_prefix(entry->key, NAME_PREFIX) || record.size < 2 ||
+        record.size == 4 || /* a generation */
+        load_u16(record.at) >= NODE_BUCKETS_MAX)
+        return;
+    bool flipped = record.size > FLIPPED_AT && record.at[FLIPPED_AT] != 0;
+    struct backup_bucket *live = &reader->buckets[load_u16(record.at)][flipped];
+    name = bytes_skip(entry->key, NAME_PREFIX.size);
+    snprintf(live->name, sizeof live->name, "%.*s", (int)name.size, (const char *)name.at);
 }
 
-static uint64_t count_keys(const struct reader *reader)
+static void count_key(struct reader *reader, const struct backup_entry *entry)
+{
+    uint16_t stored = load_u16_be(entry->key.at), id = stored % NODE_BUCKETS_MAX;
+    int first = (stored & ~NODE_STAGED) - id;
+    int64_t expires_ms = backup_entry_expires(entry);
+    struct backup_bucket *bucket = &reader->buckets[id][stored >= NODE_STAGED];
+    if ((first != 0 && first != NODE_PART_BUCKETS) ||
+        (expires_ms != 0 && expires_ms <= reader->observer.now_ms))
+        return;
+    bucket->keys += first == 0;
+    bucket->bytes += entry->key.size + entry->value.bytes.size;
+}
+
+/* Returns the keys of all buckets, and tells the observer of each. What is left of a dropped bucket does not count. */
+static uint64_t sum_buckets(const struct reader *reader)
 {
     uint64_t keys = 0;
-    for (uint32_t i = 0; i < NODE_BUCKETS_MAX; i++)
-        keys +=
-            i < NODE_BUCKETS_NUMBERED || reader->named[i] ? reader->keys[reader->flipped[i]][i] : 0;
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        struct backup_bucket live = reader->buckets[id][reader->buckets[id][1].name[0] != '\0'];
+        if (id < NODE_BUCKETS_NUMBERED) snprintf(live.name, sizeof live.name, "%u", id);
+        if (live.name[0] == '\0') live = (struct backup_bucket){0};
+        if (reader->observer.buckets != NULL) reader->observer.buckets[id] = live;
+        keys += live.keys;
+    }
     return keys;
 }
 
-/* The entries of several ranges may alternate; those of one are in order, each key once. */
 static enum err check_entries(struct reader *reader, struct bytes rest)
 {
     struct backup_check *check = &reader->check;
@@ -155,7 +160,7 @@ static enum err check_entries(struct reader *reader, struct bytes rest)
         if (bytes_compare(entry.key, buffer_view(last)) <= 0) return ERR_CORRUPT;
         buffer_reset(last, SIZE_MAX);
         TRY(buffer_append(last, entry.key.at, entry.key.size));
-        count_key(reader, &entry);
+        (entry.range == 0 ? count_meta : count_key)(reader, &entry);
         count++;
     }
     if (check->header.format == 2) check->block.entries = count;
@@ -176,7 +181,7 @@ static enum err on_entries(struct backup_check *check, struct bytes raw)
 {
     struct reader *reader = CONTAINER_OF(check, struct reader, check);
     const struct backup_observer *observer = &reader->observer;
-    if (check->blocks == 1) reader->time_ms = time_of(check);
+    if (observer->now_ms == 0) reader->observer.now_ms = time_of(check);
     TRY(check_entries(reader, raw));
     enum err err = observer->entries != NULL ? observer->entries(observer->ctx, raw) : OK;
     if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
@@ -236,7 +241,8 @@ static enum err reader_open(struct reader *reader, const char *file,
         return explain(reader, err, "is not a Duramen backup, or its header is damaged; " NAME_ONE);
     TRY(err);
     reader->last_keys = calloc((size_t)reader->check.header.ranges + 1, sizeof *reader->last_keys);
-    return reader->last_keys != NULL ? OK : ERR_NOMEM;
+    reader->buckets = calloc(NODE_BUCKETS_MAX, sizeof *reader->buckets);
+    return reader->last_keys != NULL && reader->buckets != NULL ? OK : ERR_NOMEM;
 }
 
 static void reader_close(struct reader *reader)
@@ -246,6 +252,7 @@ static void reader_close(struct reader *reader)
     for (uint32_t i = 0; reader->last_keys != NULL && i <= reader->check.header.ranges; i++)
         buffer_deinit(&reader->last_keys[i]);
     free(reader->last_keys);
+    free(reader->buckets);
     backup_check_deinit(&reader->check);
 }
 
@@ -307,7 +314,7 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .wall_ms = check->header.wall_ms,
         .time_ms = time_of(check),
         .entries = check->entries,
-        .keys = count_keys(reader),
+        .keys = sum_buckets(reader),
         .users = reader->users,
         .bytes = reader->taken,
         .encrypted = reader->encryption != NULL,
@@ -337,7 +344,7 @@ static bool taken_over(const struct target *target, const struct backup_entry *e
     if (backup_entry_is_user(entry, &name) ||
         (entry->range == 0 && bytes_equal(entry->key, ledger)))
         return target->header->format >= BACKUP_FORMAT_USERS;
-    return entry->range != 0 || bytes_have_prefix(entry->key, name_prefix()) ||
+    return entry->range != 0 || bytes_have_prefix(entry->key, NAME_PREFIX) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
         bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0quota/", 8)) ||
         bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
@@ -638,26 +645,17 @@ static enum err restore_into(struct reader *reader, const char *folder)
     return err;
 }
 
-enum err backup_restore(const char *file, const struct encryption_key *key, const char *folder,
-    bool dry_run, const struct backup_observer *observer, struct backup_info *info_out,
-    char *detail, size_t detail_size)
+enum err backup_read(const char *file, const struct encryption_key *key, const char *folder,
+    const struct backup_observer *observer, struct backup_info *info_out, char *detail,
+    size_t detail_size)
 {
     ASSERT(detail_size > 0);
     struct reader reader;
     enum err err = reader_open(&reader, file, key, detail, detail_size);
     if (observer != NULL) reader.observer = *observer;
-    if (err == OK)
-        err = dry_run || folder == NULL ? read_all(&reader) : restore_into(&reader, folder);
+    if (err == OK) err = folder == NULL ? read_all(&reader) : restore_into(&reader, folder);
     if (err == OK) fill_info(&reader, info_out);
     if (err != OK && detail[0] == 0) explain(&reader, err, "%s.", err_text(err));
     reader_close(&reader);
     return err;
-}
-
-enum err backup_read(const char *file, const struct encryption_key *key,
-    enum err (*entries)(void *ctx, struct bytes raw), void *ctx, struct backup_info *info_out,
-    char *detail, size_t detail_size)
-{
-    struct backup_observer observer = {.ctx = ctx, .entries = entries};
-    return backup_restore(file, key, NULL, true, &observer, info_out, detail, detail_size);
 }

@@ -85,8 +85,8 @@ static void take_backup(struct harness *store, const char *file, struct buffer *
 
 static void restore_and_compare(struct scene *scene)
 {
-    enum err err = backup_restore(scene->file, NULL, scene->target, false, NULL, &scene->info,
-        scene->detail, sizeof scene->detail);
+    enum err err = backup_read(
+        scene->file, NULL, scene->target, NULL, &scene->info, scene->detail, sizeof scene->detail);
     cr_assert_eq(err, OK, "%s", scene->detail);
     harness_open(&scene->restored, scene->target);
     harness_dump(&scene->restored, &scene->after);
@@ -318,8 +318,8 @@ Test(backup, a_damaged_backup_restores_nothing_and_leaves_nothing)
     whole.at[whole.size / 2] ^= 0x10;
     harness_write_file(scene.file, buffer_view(&whole));
     int before = harness_entries(scene.store.root);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
-                     scene.detail, sizeof scene.detail),
+    cr_assert_eq(backup_read(scene.file, NULL, scene.target, NULL, &scene.info, scene.detail,
+                     sizeof scene.detail),
         ERR_CORRUPT);
     cr_assert_not_null(strstr(scene.detail, "block"), "%s", scene.detail);
     cr_assert_eq(harness_entries(scene.store.root), before);
@@ -337,8 +337,8 @@ Test(backup, nothing_is_restored_over_data)
     cr_assert_eq(mkdir(scene.target, 0700), 0);
     snprintf(inside, sizeof inside, "%s/precious", scene.target);
     harness_write_file(inside, bytes_of_text("x"));
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
-                     scene.detail, sizeof scene.detail),
+    cr_assert_eq(backup_read(scene.file, NULL, scene.target, NULL, &scene.info, scene.detail,
+                     sizeof scene.detail),
         ERR_EXISTS);
     cr_assert_eq(access(inside, F_OK), 0);
     cr_assert_eq(harness_entries(scene.target), 1);
@@ -366,8 +366,8 @@ Test(backup, a_dry_run_changes_nothing)
     harness_put(&scene.store, 0, "a", bytes_of_text("b"), 0);
     take_backup(&scene.store, scene.file, NULL, NULL, NULL);
     int before = harness_entries(scene.store.root);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, true, NULL, &scene.info,
-                     scene.detail, sizeof scene.detail),
+    cr_assert_eq(
+        backup_read(scene.file, NULL, NULL, NULL, &scene.info, scene.detail, sizeof scene.detail),
         OK);
     cr_assert_eq(scene.info.entries, 1);
     cr_assert_eq(harness_entries(scene.store.root), before);
@@ -506,8 +506,8 @@ Test(backup, a_replicated_node_comes_back_as_a_genesis_with_its_indexes)
         source.ranges[0].meta, source.ranges[1].meta, source.ranges[2].meta};
     uint64_t hashes[] = {0, replica_hash(&source, 1), replica_hash(&source, 2)};
     cr_assert_eq(replica_backup(&source, scene.file), ERR_NOT_FOUND);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
-                     scene.detail, sizeof scene.detail),
+    cr_assert_eq(backup_read(scene.file, NULL, scene.target, NULL, &scene.info, scene.detail,
+                     sizeof scene.detail),
         OK, "%s", scene.detail);
 
     struct folder folder;
@@ -668,8 +668,8 @@ static bool gets_marks(const char *states)
     }
     cr_assert_eq(backup_writer_end(&made.writer, &made.out), OK);
     made_end(&made, scene.file);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
-                     scene.detail, sizeof scene.detail),
+    cr_assert_eq(backup_read(scene.file, NULL, scene.target, NULL, &scene.info, scene.detail,
+                     sizeof scene.detail),
         OK);
     harness_open(&scene.restored, scene.target);
     bool found = engine_get(scene.restored.engine, 0, bytes_of("\0\0marked", 8), &marks) == OK;
@@ -742,8 +742,8 @@ Test(backup, format_2_is_still_restored)
     scene_open(&scene, 1);
     struct bytes old = bytes_of_text(GOLDEN "/format2.backup");
     snprintf(scene.file, sizeof scene.file, "%.*s", (int)old.size, (const char *)old.at);
-    cr_assert_eq(backup_restore(scene.file, NULL, scene.target, false, NULL, &scene.info,
-                     scene.detail, sizeof scene.detail),
+    cr_assert_eq(backup_read(scene.file, NULL, scene.target, NULL, &scene.info, scene.detail,
+                     sizeof scene.detail),
         OK, "%s", scene.detail);
     cr_assert_eq(scene.info.entries, 47);
     cr_assert_eq(scene.info.nodes, 1);

@@ -108,8 +108,8 @@ Test(verify, a_fresh_and_a_restored_folder_are_sound)
     harness_write_file(file, buffer_view(&taking.out));
     taking_end(&taking);
     struct backup_info info;
-    cr_assert_eq(backup_restore(file, NULL, restored, false, NULL, &info, detail, sizeof detail),
-        OK, "%s", detail);
+    cr_assert_eq(
+        backup_read(file, NULL, restored, NULL, &info, detail, sizeof detail), OK, "%s", detail);
     cr_assert_eq(verify(restored, &findings), OK, "%s", findings.text);
 
     char fresh[160];
