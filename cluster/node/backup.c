@@ -98,10 +98,7 @@ static bool put_out(struct node_backup *backup, struct buffer *bytes)
 {
     size_t size = buffer_view(bytes).size;
     struct buffer *place = size == 0 ? NULL : RING_ADD(&backup->out);
-    if (place == NULL) {
-        buffer_deinit(bytes);
-        return size == 0;
-    }
+    if (place == NULL) return size == 0;
     *place = *bytes;
     *bytes = (struct buffer){0};
     backup->out_bytes += size;
@@ -134,6 +131,15 @@ __attribute__((format(printf, 3, 4))) static void give_up(
     backup->result = err;
     release_sources(backup);
     enter(backup, PHASE_ENDED);
+}
+
+/* Takes the bytes that the writer has made with the result `err`. False: the backup is given up. */
+static bool send_out(struct node_backup *backup, enum err err, struct buffer *bytes)
+{
+    bool taken = err == OK && put_out(backup, bytes);
+    buffer_deinit(bytes);
+    if (!taken) give_up(backup, ERR_NOMEM, "there is no memory");
+    return taken;
 }
 
 /* ---- preparing ---- */
@@ -237,15 +243,6 @@ static void fix_here(struct node_backup *backup)
     ask(backup, source, BACKUP_FIX_LOCAL);
 }
 
-/* Whoever has an image ready keeps it as long as it hears that this is still wanted: others may take longer. False: it
- * is not ready. */
-static bool look_after(struct node_backup *backup, struct source *source)
-{
-    const struct node *node = backup->node;
-    if (since_ms(node, source->asked_ns) >= ASK_AGAIN_MS) ask(backup, source, BACKUP_PREPARE);
-    return !source->needed || source->state == SOURCE_READY;
-}
-
 static void prepare(struct node_backup *backup)
 {
     struct node *node = backup->node;
@@ -262,7 +259,9 @@ static void prepare(struct node_backup *backup)
     }
     for (size_t i = 0; i < backup->sources.count; i++) {
         struct source *source = &backup->sources.at[i];
-        if (!look_after(backup, source)) ready = false;
+        /* a leader keeps its image as long as it hears that this is still wanted: others may take longer */
+        if (since_ms(node, source->asked_ns) >= ASK_AGAIN_MS) ask(backup, source, BACKUP_PREPARE);
+        if (source->needed && source->state != SOURCE_READY) ready = false;
         if (!source->needed || since_ms(node, source->heard_ns) <= BACKUP_SILENCE_MS) continue;
         give_up(backup, ERR_CLOSED, "node %s does not answer", name_of(backup, source->node));
         return;
@@ -344,11 +343,7 @@ static void begin_send(struct node_backup *backup)
     snprintf(header.name, sizeof header.name, "%s", node->name);
     struct buffer first = {0};
     enum err err = backup_writer_begin(&backup->writer, &header, backup->ranges, &first);
-    if (err != OK || !put_out(backup, &first)) {
-        buffer_deinit(&first);
-        give_up(backup, ERR_NOMEM, "there is no memory");
-        return;
-    }
+    if (!send_out(backup, err, &first)) return;
     enter(backup, PHASE_SEND);
     for (size_t i = 0; i < backup->sources.count; i++) {
         struct source *source = &backup->sources.at[i];
@@ -386,7 +381,7 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
 static void take_block(struct node_backup *backup, struct buffer *block)
 {
     backup_writer_add(&backup->writer, block->at + block->head, buffer_view(block).size);
-    if (!put_out(backup, block)) give_up(backup, ERR_NOMEM, "there is no memory");
+    (void)send_out(backup, OK, block);
 }
 
 static void finish(struct node_backup *backup)
@@ -396,11 +391,7 @@ static void finish(struct node_backup *backup)
         const struct source *source = &backup->sources.at[i];
         if (source->state == SOURCE_FIXED) return;
     }
-    if (backup_writer_end(&backup->writer, &last) != OK || !put_out(backup, &last)) {
-        buffer_deinit(&last);
-        give_up(backup, ERR_NOMEM, "there is no memory");
-        return;
-    }
+    if (!send_out(backup, backup_writer_end(&backup->writer, &last), &last)) return;
     release_sources(backup);
     enter(backup, PHASE_ENDED);
 }

@@ -20,6 +20,7 @@ struct part {
     struct buffer entries;
     uint32_t count;
     bool records; /* there are some of this range, too */
+    bool has_gathered; /* some bucket is together in this range */
 };
 
 struct fill {
@@ -36,8 +37,6 @@ struct fill {
     struct scatter scatter;
     struct fill_found found;
     struct fill_direct direct;
-    uint16_t wholes[NODE_BUCKETS_MAX]; /* ranges that have a bucket which is together, each once */
-    uint32_t whole_count;
     uint32_t ranges;
     struct part parts[]; /* by range */
 };
@@ -45,16 +44,6 @@ struct fill {
 static struct fill *fill_of(const struct scatter *scatter)
 {
     return CONTAINER_OF(scatter, struct fill, scatter);
-}
-
-static void find_wholes(struct fill *fill)
-{
-    const struct node *node = fill->request.host->node;
-    for (uint32_t bucket = 0; bucket < node_bucket_count(node); bucket++) {
-        uint16_t range = node_bucket_range(node, (uint16_t)bucket);
-        if (range != 0 && !array_has_u16(fill->wholes, fill->whole_count, range))
-            fill->wholes[fill->whole_count++] = range;
-    }
 }
 
 struct fill *fill_new(const struct fill_request *request)
@@ -70,7 +59,8 @@ struct fill *fill_new(const struct fill_request *request)
     fill->bytes = sizeof *fill + (ranges + 1) * sizeof fill->parts[0];
     fill->direct = (struct fill_direct){.host = request->host, .found = &fill->found};
     fill->found.node = request->host->node;
-    find_wholes(fill);
+    for (uint16_t bucket = 0; bucket < node_bucket_count(request->host->node); bucket++)
+        fill->parts[node_bucket_range(request->host->node, bucket)].has_gathered = true;
     return fill;
 }
 
@@ -141,15 +131,10 @@ static enum err add_client(struct fill *fill, struct bytes key, const struct val
     uint32_t count = there == 0 || here <= there ? 1 : here / there;
     uint32_t first =
         (node_range_of(fill->request.host->node, ONCE_BUCKET, key) - 1u) / count * count + 1;
-    for (uint32_t range = first; range < first + count; range++) {
+    for (uint32_t range = 1; range <= here; range++) {
+        if ((range < first || range >= first + count) && !fill->parts[range].has_gathered) continue;
         size_t size = once_key(fill->request.host, (uint16_t)range, front, client, at);
         TRY(add(fill, (uint16_t)range, ONCE_BUCKET, bytes_of(at, size), value));
-    }
-    for (uint32_t i = 0; i < fill->whole_count; i++) {
-        uint16_t range = fill->wholes[i];
-        if (range >= first && range < first + count) continue;
-        size_t size = once_key(fill->request.host, range, front, client, at);
-        TRY(add(fill, range, ONCE_BUCKET, bytes_of(at, size), value));
     }
     return OK;
 }

@@ -123,16 +123,14 @@ static enum err next_entry(struct backup_part *part, const struct backup_entry *
     look_at(part, values, next_value);
     look_at(part, records, next_record);
     if (values->found != OK && values->found != ERR_NOT_FOUND) return values->found;
-    if (records->found != OK) {
-        if (records->found != ERR_NOT_FOUND || values->found != OK) return records->found;
-    }
+    if (records->found != OK && records->found != ERR_NOT_FOUND) return records->found;
     struct source *first = values;
     if (records->found == OK &&
         (values->found != OK || bytes_compare(records->entry.key, values->entry.key) < 0))
         first = records;
     first->given = true;
     *entry_out = &first->entry;
-    return OK;
+    return first->found;
 }
 
 /* Fills `raw` with entries of one range after the other, up to the size of a block. */

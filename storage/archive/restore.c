@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -589,20 +590,13 @@ static int make_temporary(const char *parent, const char *target, bool fresh, ch
  * system, or stand where its owner can make no other: it is filled from within. */
 static enum err restore_into(struct reader *reader, const char *folder)
 {
-    char target[3900], temporary[3960], parent[3900];
+    char target[3900], temporary[3960], copy[sizeof target];
     size_t size = strlen(folder);
     while (size > 1 && folder[size - 1] == '/')
         size--;
     if (size == 0 || size >= sizeof target)
         return explain(reader, ERR_INVALID, "the path of the folder is empty or too long.");
     snprintf(target, sizeof target, "%.*s", (int)size, folder);
-    const char *slash = strrchr(target, '/');
-    if (slash == NULL)
-        snprintf(parent, sizeof parent, ".");
-    else
-        snprintf(
-            parent, sizeof parent, "%.*s", slash == target ? 1 : (int)(slash - target), target);
-
     enum err err = folder_check_empty(target);
     bool fresh = err == ERR_NOT_FOUND;
     if (err == ERR_EXISTS)
@@ -611,7 +605,7 @@ static enum err restore_into(struct reader *reader, const char *folder)
             target);
     if (err != OK && !fresh)
         return explain(reader, err, "%s cannot be read: %s.", target, err_text(err));
-    if (!fresh) snprintf(parent, sizeof parent, "%s", target);
+    const char *parent = fresh ? dirname(memcpy(copy, target, sizeof copy)) : target;
     snprintf(temporary, sizeof temporary, "%s%s" CUT_OFF_TEMPLATE, target, fresh ? "." : "/");
     int held = make_temporary(parent, target, fresh, temporary);
     if (held < 0)
