@@ -77,7 +77,8 @@ enum err numbers_look(struct node *node, enum node_view view, uint16_t range, ui
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket)
 {
     uint32_t found;
-    if (!node_has(node, range) || !together_has_layout(node, range, bucket)) return false;
+    if (!node_has(node, range)) return false;
+    if (!node_serves(node, range) && !together_has_layout(node, range, bucket)) return false;
     if (owner_of(bucket) == 0 || !has_numbers(node, range)) return true;
     return generation_of(node, NODE_COMMITTED, range, &found) == OK &&
         found <= node->buckets.generation;

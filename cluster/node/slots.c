@@ -110,7 +110,7 @@ bool together_has_layout(struct node *node, uint16_t range, uint16_t bucket)
 {
     const struct group *group = group_of(&node->host, range);
     struct lead *lead = lead_of(group);
-    if (range == META_RANGE || range > node->config.ranges || node_serves(node, range)) return true;
+    if (range == META_RANGE || range > node->config.ranges) return true;
     if (lead->closings_index != group->applied) {
         if (closings_of(node, NODE_COMMITTED, range, &lead->closings) != OK) return false;
         lead->closings_index = group->applied;

@@ -410,6 +410,20 @@ def test_a_regrouping_is_no_sharp_drop() -> None:
         check(len(kept()) == 1)
 
 
+def test_a_leader_too_waits_with_a_local_backup_until_its_range_knows_of_the_switch() -> None:
+    """It may have been deposed before the copies came. A range notes the switch when it removes the old keys."""
+    file = os.path.join(temp_folder(), "backup")
+    with Node(args=ARGS) as node:
+        client = node.client()
+        fill(client)
+        entries = verified(back_up(node))["entries"]
+        for _ in range(4):
+            switch(client)
+            with open(file, "wb") as out:
+                out.write(node.http("GET", "/backup?consistency=local")[2])
+            check(verified(file)["entries"] < 1.1 * entries and verified(file)["keys"] == 212)
+
+
 def test_a_local_backup_does_not_mix_two_layouts() -> None:
     file = os.path.join(temp_folder(), "backup")
     with Cluster(3, ranges=4) as cluster:
