@@ -246,7 +246,7 @@ bool node_move_may_send(const struct node *node)
         if ((load_of(node, peer->number).troubles & NODE_BEHIND) != 0) return false;
     }
     return !moves->settings.paused && pace_may_send(&moves->pace, node->host.now_ns) &&
-        !engine_is_behind(node->host.engine) && !node_holds_writes(node, 0);
+        !engine_is_behind(node->host.engine);
 }
 
 void node_move_sent(struct node *node, uint64_t bytes)

@@ -429,8 +429,6 @@ void together_tend(struct node *node);
 /* regroup.c, staging.c */
 /* At the end of a turn with buckets.has_news. */
 void regroup_announce(struct node *node);
-/* Some bucket is being regrouped. That would begin again if a source's leader changed. */
-bool regroup_is_running(const struct node *node);
 /* Gathers the marked buckets of a single node. ERR_AGAIN: a second node has to wait; ERR_FULL: it is refused. The
  * detail is for that node's operator. */
 enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_MAX]) MUST_CHECK;

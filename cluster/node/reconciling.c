@@ -176,6 +176,15 @@ static bool has_room(const struct node *node, uint16_t number)
     return load.disk_total == 0 || load.disk_free > load.disk_total / 50;
 }
 
+/* A regrouping would begin again if a source's leader changed. */
+static bool regroup_is_running(const struct node *node)
+{
+    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
+        if (node_bucket_settings(node, id)->layout.attempt != 0) return true;
+    }
+    return false;
+}
+
 /* Whether the lead may go home now. */
 static bool may_go_home(struct node *node, struct group *group, const struct reconcile_input *input)
 {

@@ -39,14 +39,6 @@ uint32_t node_bucket_closing(const struct node *node, uint16_t bucket)
     return bucket_known(node, bucket)->closing;
 }
 
-bool regroup_is_running(const struct node *node)
-{
-    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
-        if (node_bucket_settings(node, id)->layout.attempt != 0) return true;
-    }
-    return false;
-}
-
 enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16_t bucket)
 {
     const uint64_t recent_ns = UINT64_C(10000000000);

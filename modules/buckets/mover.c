@@ -52,6 +52,7 @@ struct mover {
     uint64_t term;
     enum range_state failure; /* RANGE_BUSY: none */
 
+    uint64_t old_version; /* keys with a higher one have come through the log */
     uint64_t next; /* the entry of the log that is taken next */
     bool is_behind; /* the last round has left entries in the log, */
     uint64_t taken_ns; /* and has taken some at this time */
@@ -288,7 +289,7 @@ static bool take_record(void *ctx, struct bytes key, const struct value *value)
     if (reading->bucket == ONCE_BUCKET) {
         add_reply(mover, &effect);
     } else if (reading->bucket == mover->bucket) {
-        add_key(mover, &effect, false);
+        if (value->version <= mover->old_version) add_key(mover, &effect, false);
     } else {
         add_part_or_chore(mover, &effect);
     }
@@ -350,13 +351,14 @@ static size_t bytes_in_flight(const struct op_host *host)
 
 /* Commands wait for a gather with a limit, and for the end of any other, so these do not go at the pace of moves.
  * Returns whether the round should go on in the next turn. */
-static bool read_slice(struct mover *mover)
+static bool read_slice(struct mover *mover, bool was_behind)
 {
     struct op_host *host = mover->host;
     struct node *node = host->node;
     bool is_bulk = mover->pass != PASS_DONE;
     bool is_paced = is_bulk && node_bucket_settings(node, mover->bucket)->layout.limit == 0;
-    if ((is_paced && !node_move_may_send(node)) ||
+    bool yields = !was_behind && node_holds_writes(node, 0); /* but not to its own hold */
+    if ((is_paced && (yields || !node_move_may_send(node))) ||
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
         return false;
     size_t before = mover->round_bytes;
@@ -411,8 +413,9 @@ static void run_round(struct mover *mover)
 {
     /* a later leader must find that the range has entered, before any target has a batch of this term */
     if (node_applied(mover->host->node, mover->range) < mover->next - 1) return;
+    bool was_behind = mover->is_behind;
     follow_log(mover);
-    if (!mover->is_behind && has_more_to_read(mover) && read_slice(mover)) return;
+    if (!mover->is_behind && has_more_to_read(mover) && read_slice(mover, was_behind)) return;
     mover->round_completes = !has_more_to_read(mover);
     for (uint16_t i = 0; i < mover->target_count && mover->failure == RANGE_BUSY; i++) {
         if (mover->targets[i].body.size > 0) send(mover, &mover->targets[i]);
@@ -438,6 +441,7 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
     mover->term = node_term(node, range);
     mover->next = node_proposed(node, range) + 1;
+    mover->old_version = layout->version_base + node_proposed(node, range);
     mover->first_target = spreads ? 1 : map_slot_range(layout->to_slot, node_ranges(node));
     mover->target_count = count;
     list_append(movers_of(host), &mover->link);
