@@ -52,7 +52,7 @@ struct mover {
     uint64_t term;
     enum range_state failure; /* RANGE_BUSY: none */
 
-    uint64_t old_version; /* keys with a higher one have come through the log */
+    uint64_t start, version_base; /* what was written after entry `start` comes through the log */
     uint64_t next; /* the entry of the log that is taken next */
     bool is_behind; /* the last round has left entries in the log, */
     uint64_t taken_ns; /* and has taken some at this time */
@@ -287,9 +287,9 @@ static bool take_record(void *ctx, struct bytes key, const struct value *value)
     reading->ended = !bytes_have_prefix(key, reading->prefix);
     if (reading->ended) return false;
     if (reading->bucket == ONCE_BUCKET) {
-        add_reply(mover, &effect);
+        if (value->version <= mover->start) add_reply(mover, &effect);
     } else if (reading->bucket == mover->bucket) {
-        if (value->version <= mover->old_version) add_key(mover, &effect, false);
+        if (value->version <= mover->start + mover->version_base) add_key(mover, &effect, false);
     } else {
         add_part_or_chore(mover, &effect);
     }
@@ -362,7 +362,8 @@ static bool read_slice(struct mover *mover, bool was_behind)
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
         return false;
     size_t before = mover->round_bytes;
-    struct reading reading = {.mover = mover, .stop_at = before + mover->slice};
+    size_t slices = was_behind ? LOG_SLICES : 1; /* writers leave it few rounds for this */
+    struct reading reading = {.mover = mover, .stop_at = before + slices * mover->slice};
     bool goes_on = true;
     while (goes_on && has_more_to_read(mover) && mover->round_bytes < reading.stop_at)
         goes_on = mover->read < mover->adopted.count ? read_adopted(&reading) : read_pass(&reading);
@@ -440,8 +441,9 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->attempt = layout->attempt;
     mover->slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
     mover->term = node_term(node, range);
-    mover->next = node_proposed(node, range) + 1;
-    mover->old_version = layout->version_base + node_proposed(node, range);
+    mover->start = node_proposed(node, range);
+    mover->version_base = layout->version_base;
+    mover->next = mover->start + 1;
     mover->first_target = spreads ? 1 : map_slot_range(layout->to_slot, node_ranges(node));
     mover->target_count = count;
     list_append(movers_of(host), &mover->link);
