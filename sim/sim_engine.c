@@ -21,7 +21,7 @@ struct scenario {
     unsigned cut_within; /* power cut in the middle of one of the next operations */
     unsigned kill; /* the process dies */
     unsigned io_error; /* an operation on the log's disk fails */
-    unsigned full; /* the log's disk is full for a while */
+    unsigned full; /* the disk is full for a while */
     unsigned store; /* a commit of the bottom store fails */
     unsigned rot; /* a stored value is damaged */
     unsigned clock; /* the wall clock jumps forward, the rate drifts */
@@ -206,6 +206,14 @@ static void check_recovered(struct world *world)
     node_turn_end(world->node, false);
 }
 
+/* Neither the WAL nor the store can grow until that step; 0: both can again. */
+static void fill_disk(struct world *world, uint64_t until)
+{
+    sim_disk_set_capacity(world->disk, until != 0 ? 3 * SLOT_SIZE : 0);
+    sim_kv_set_full(world->stores, "node", until != 0);
+    world->full_until = until;
+}
+
 /* Tears the node down as a crash does and starts it again; recovery may be cut too. */
 static void restart(struct world *world, bool power)
 {
@@ -217,8 +225,7 @@ static void restart(struct world *world, bool power)
     if (!power && !sim_disk_is_cut(world->disk)) sim_disk_kill(world->disk);
     for (int attempt = 0; attempt < RECOVERY_ATTEMPTS; attempt++) {
         sim_disk_restart(world->disk);
-        sim_disk_set_capacity(world->disk, 0);
-        world->full_until = 0;
+        fill_disk(world, 0);
         sim_clock_restart(&world->clock);
         bool cut_again = attempt < 3 && prng_chance(prng, world->scenario->cut_within, 20);
         world->faults_planned = cut_again;
@@ -259,14 +266,8 @@ static void inject(struct world *world)
         world->faults_planned = true;
         counts->io_errors++;
     }
-    if (happens(world, scenario->full)) {
-        sim_disk_set_capacity(world->disk, 3 * SLOT_SIZE);
-        world->full_until = world->step + 50 + prng_below(prng, 400);
-    }
-    if (world->full_until != 0 && world->step >= world->full_until) {
-        sim_disk_set_capacity(world->disk, 0);
-        world->full_until = 0;
-    }
+    if (happens(world, scenario->full)) fill_disk(world, world->step + 50 + prng_below(prng, 400));
+    if (world->full_until != 0 && world->step >= world->full_until) fill_disk(world, 0);
     if (happens(world, scenario->store)) {
         sim_kv_fail_commit(world->stores, "node", 1 + prng_below(prng, 3),
             prng_chance(prng, 1, 2) ? ERR_FULL : ERR_IO);
@@ -339,8 +340,7 @@ static void demand_progress(struct world *world)
     sim_disk_cut_at(world->disk, 0);
     sim_disk_fail_at(world->disk, 0, 0, OK);
     sim_kv_fail_commit(world->stores, "node", 0, OK);
-    sim_disk_set_capacity(world->disk, 0);
-    world->full_until = 0;
+    fill_disk(world, 0);
     uint64_t commits = world->result->counts.commits;
     struct checkpoint_result checkpoint = {0};
     bool asked = false;

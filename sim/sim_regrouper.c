@@ -43,7 +43,7 @@ static void *open_regrouper(struct sim_cluster *cluster)
 static uint16_t draw_bucket(struct actor *actor, const struct node *node)
 {
     uint32_t numbered = actor->cluster->nemesis.scenario.regrouped;
-    uint16_t count = (uint16_t)node_bucket_count(node);
+    uint16_t count = node_bucket_count(node);
     for (;;) {
         uint16_t bucket = (uint16_t)prng_below(actor->prng, count);
         if (bucket < NODE_BUCKETS_NUMBERED ? (numbered >> bucket & 1) != 0
@@ -143,7 +143,7 @@ static void check(struct machine *machine)
     }
     own->starts[i] = machine->io.seed;
     own->clocks[i] = clock;
-    for (uint16_t bucket = 0; bucket < (uint16_t)node_bucket_count(machine->node); bucket++)
+    for (uint16_t bucket = 0; bucket < node_bucket_count(machine->node); bucket++)
         check_bucket(own, machine, bucket);
 }
 
@@ -183,7 +183,7 @@ static bool has_settled(const struct machine *machine, uint32_t clock, char *why
     struct leftovers search = {.machine = machine, .why = why, .why_size = why_size};
     snprintf(why, why_size, "m%u has not heard of layout clock %u", machine->index, clock);
     if (node_layout_clock(node) != clock) return false;
-    for (uint16_t bucket = 0; bucket < (uint16_t)node_bucket_count(node); bucket++) {
+    for (uint16_t bucket = 0; bucket < node_bucket_count(node); bucket++) {
         snprintf(why, why_size, "m%u knows bucket %u as %s", machine->index, bucket,
             node_bucket_closing(node, bucket) != 0 ? "closed" : "regrouping");
         if (node_bucket_closing(node, bucket) != 0 ||
