@@ -54,28 +54,39 @@ static void print_quota(const json_t *bucket)
     printf(" %s\n", text_of(bucket, "eviction"));
 }
 
-static void print_bucket(const json_t *bucket)
+static bool has_layout(const json_t *bucket)
+{
+    return number_of(bucket, "range") != 0 || text_is(bucket, "layout", "spread") ||
+        is_true(bucket, "regrouping");
+}
+
+static void print_bucket(const json_t *bucket, bool with_layout)
 {
     json_int_t range = number_of(bucket, "range");
-    printf("%-24s %-10s %-10s %-14s %-10s", cell_of(bucket, "name"), cell_of(bucket, "mode"),
-        cell_of(bucket, "protocol"), cell_of(bucket, "policy"), cell_of(bucket, "tree"));
+    printf("%-24s %-10s %-10s %-14s %-*s", cell_of(bucket, "name"), cell_of(bucket, "mode"),
+        cell_of(bucket, "protocol"), cell_of(bucket, "policy"), with_layout ? 10 : 0,
+        cell_of(bucket, "tree"));
     if (range != 0)
         printf(" together in range %lld%s", (long long)range,
             text_is(bucket, "layout", "auto") ? " (auto)" : "");
-    else
+    else if (with_layout)
         printf(" %s", cell_of(bucket, "layout"));
     puts(is_true(bucket, "regrouping") ? ", regrouping" : "");
     print_quota(bucket);
 }
 
-/* Prints a list of buckets, or one. */
+/* Prints a list of buckets, or one. The last column is there only if some bucket has something to say in it. */
 static void print_buckets(const json_t *answer)
 {
     const json_t *buckets = json_object_get(answer, "buckets");
-    printf("%-24s %-10s %-10s %-14s TREE       LAYOUT\n", "BUCKET", "MODE", "PROTOCOL", "POLICY");
-    if (buckets == NULL) print_bucket(answer);
+    bool with_layout = has_layout(answer);
     JSON_EACH (buckets, each)
-        print_bucket(each);
+        with_layout |= has_layout(each);
+    printf("%-24s %-10s %-10s %-14s %s\n", "BUCKET", "MODE", "PROTOCOL", "POLICY",
+        with_layout ? "TREE       LAYOUT" : "TREE");
+    if (buckets == NULL) print_bucket(answer, with_layout);
+    JSON_EACH (buckets, each)
+        print_bucket(each, with_layout);
 }
 
 /* Gives the bucket these settings, or drops it if they are NULL. */
