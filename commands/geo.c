@@ -313,14 +313,16 @@ static bool options_agree(const struct search *search)
     struct call *call = search->call;
     uint32_t options = search->options;
     bool no_centre = (options & (FROM | BY_POLYGON)) == 0;
-    if ((options & STORE) != 0 && (options & WITH) != 0)
+    if ((options & STORE) != 0 && (options & WITH) != 0) {
         return reply_error(call,
             "%s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
             (search->form & SEARCH) != 0 ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
-    if ((search->form & SEARCH) != 0 && (no_centre || (options & BY) == 0))
+    }
+    if ((search->form & SEARCH) != 0 && (no_centre || (options & BY) == 0)) {
         return reply_error(call, "exactly one of %s can be specified for %.*s",
             no_centre ? "FROMMEMBER or FROMLONLAT" : "BYRADIUS, BYBOX and BYPOLYGON",
             (int)call->argv[0].size, (const char *)call->argv[0].at);
+    }
     return (options & (ANY | COUNT)) != ANY ||
         refuse(call, "the ANY argument requires COUNT argument");
 }

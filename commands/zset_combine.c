@@ -39,9 +39,10 @@ static bool open_inputs(struct call *call, struct combination *all, uint32_t *ne
 {
     int64_t count;
     if (!integer_argument(call, call->argv[(*next)++], &count)) return false;
-    if (count < 1)
+    if (count < 1) {
         return reply_error(
             call, "at least 1 input key is needed for '%s' command", call->command->name);
+    }
     if (count > call->argc - *next) return refuse_syntax(call);
     all->input_count = (uint32_t)count;
     all->work = call_work(call);

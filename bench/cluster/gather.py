@@ -1,5 +1,8 @@
 """The rows of scripts/bench-cluster about gathering a bucket into one range."""
 
+# The modules beside this one have no annotations.
+# mypy: allow-untyped-calls
+
 import socket
 import statistics
 import time

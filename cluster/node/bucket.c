@@ -367,7 +367,7 @@ const struct bucket_settings *node_bucket_settings(const struct node *node, uint
     return known != NULL ? &known->settings : NULL;
 }
 
-uint32_t node_bucket_count(const struct node *node)
+uint16_t node_bucket_count(const struct node *node)
 {
-    return node->buckets.count + NODE_BUCKETS_NUMBERED;
+    return (uint16_t)(node->buckets.count + NODE_BUCKETS_NUMBERED);
 }

@@ -31,9 +31,10 @@ uint32_t level_used(struct node *node, uint16_t range)
 {
     uint16_t wholes[NODE_BUCKETS_MAX];
     if (node->membership.prepared < LEVEL_COLLECTIONS) return 0;
-    if (range == META_RANGE)
+    if (range == META_RANGE) {
         return node->buckets.closings > 0 || together_ranges(node, wholes) > 0 ? LEVEL_COLLECTIONS
                                                                                : 0;
+    }
     uint32_t level = used_in(node, NODE_COMMITTED, range);
     return level != 0 ? level : used_in(node, NODE_COMMITTED, node_local_range(node));
 }

@@ -562,7 +562,7 @@ const char *node_bucket_name(const struct node *node, uint16_t bucket);
 /* What kind it is; all zero if it was dropped. NULL: this node does not know of it yet. */
 const struct bucket_settings *node_bucket_settings(const struct node *node, uint16_t bucket);
 /* Highest bucket id + 1. */
-uint32_t node_bucket_count(const struct node *node);
+uint16_t node_bucket_count(const struct node *node);
 /* What this node knows of members and buckets: it grows with each change, and is the same number on every node. */
 uint64_t node_table_version(const struct node *node);
 

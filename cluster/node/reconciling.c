@@ -179,8 +179,9 @@ static bool has_room(const struct node *node, uint16_t number)
 /* A regrouping would begin again if a source's leader changed. */
 static bool regroup_is_running(const struct node *node)
 {
-    for (uint16_t id = 0; id < node_bucket_count(node); id++) {
-        if (node_bucket_settings(node, id)->layout.attempt != 0) return true;
+    const struct named_bucket *known;
+    for (uint16_t id = 0; (known = bucket_known(node, id)) != NULL; id++) {
+        if (known->settings.layout.attempt != 0) return true;
     }
     return false;
 }

@@ -186,10 +186,11 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
 void regroup_announce(struct node *node)
 {
     node->buckets.has_news = false;
-    if (node->membership.alone)
+    if (node->membership.alone) {
         marks_store(node);
-    else if (node_serves(node, META_RANGE))
+    } else if (node_serves(node, META_RANGE)) {
         group_send_heartbeats(group_of(&node->host, META_RANGE));
+    }
 }
 
 /* ---- a single node ---- */
@@ -228,7 +229,7 @@ void marks_store(struct node *node)
 static bool gather_for_join(struct node *node, uint16_t bucket, uint16_t slot)
 {
     uint64_t bytes = 0;
-    for (uint16_t range = 1; range <= node->config.ranges; range++)
+    for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++)
         bytes += node_bucket_bytes(node, range, bucket, false);
     if (node_regroup_recent_failure(node, bucket) == REGROUP_NO_ROOM ||
         !node_has_room_to_regroup(node, bytes))

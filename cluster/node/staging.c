@@ -69,10 +69,10 @@ enum err node_regroup_enter(struct node *node, uint16_t range, uint16_t bucket, 
 enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
 {
     uint8_t at[USE_KEY_SIZE];
-    struct bytes key = bytes_of(at, sizeof at);
     struct value value;
     ASSERT(node_bucket_closing(node, bucket) != 0);
     store_u16_be(at, bucket);
+    struct bytes key = bytes_of(at, sizeof at);
     if (node_get_in(node, NODE_PENDING, range, USE_BUCKET, key, &value) != ERR_NOT_FOUND &&
         !node_delete_in(node, range, USE_BUCKET, key))
         return ERR_NOMEM;

@@ -87,9 +87,10 @@ static bool may_be_forwarded(const struct call *call)
 {
     const struct command *command = call->command;
     if (command_has(command, COMMAND_EXEC)) return call->client->in_multi && !call->in_exec;
-    if (command_has(command, COMMAND_KEYSPACE)) /* with hooks it has chosen its own route */
+    if (command_has(command, COMMAND_KEYSPACE)) { /* with hooks it has chosen its own route */
         return (call->in_exec || command->hooks != NULL) &&
             !command_has(command, COMMAND_ALL_BUCKETS);
+    }
     return command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_CATALOG) &&
         !command_has(command, COMMAND_IN_MULTI);
 }

@@ -123,9 +123,10 @@ static void reply_rights(struct call *call, const struct acl_selector *selector)
 
 static void reply_buckets(struct call *call, const struct acl_selector *selector)
 {
-    if (selector->buckets_named)
+    if (selector->buckets_named) {
         reply_part(
             call, selector->by_database ? "databases" : "buckets", selector, ACL_PART_BUCKETS);
+    }
 }
 
 static void run_getuser(struct call *call)

@@ -112,9 +112,10 @@ static struct plan check_bucket(
     gatherer->refused_ns = now_ns;
     gatherer->refused_clock = node_layout_clock(call->node);
     gatherer->refused_bucket = bucket;
-    if (cure != NULL)
+    if (cure != NULL) {
         return plan_refusef(
             call, refusal.error, "%s: bucket %s %s; %s", refusal.text, name, why, cure);
+    }
     return plan_refusef(call, refusal.error, "%s: bucket %s %s; run BUCKET SET %s %s", refusal.text,
         name, why, name, several ? "AUTO" : "TOGETHER");
 }

@@ -12,6 +12,7 @@
 
 enum {
     CLOSED_MS = 200, /* a longer closing is ended, and the next one gets twice the time */
+    CLOSED_MAX_MS = 4000,
     PAUSE_MS = 20, /* after a failure; before a new attempt it doubles up to: */
     PAUSE_MAX_MS = 2000,
     PROGRESS_MS = 1000,
@@ -170,7 +171,7 @@ static void drive(struct coordinator *coordinator)
     if (closing != 0 && !coordinator->has_decided && now_ns >= coordinator->reopen_at_ns) {
         decide(coordinator, REGROUP_REOPEN, 0);
         coordinator->ask_at_ns = now_ns + coordinator->closed_ns;
-        if (coordinator->closed_ns < 2 * host->deadline_ns) coordinator->closed_ns *= 2;
+        if (coordinator->closed_ns < CLOSED_MAX_MS * MILLISECOND) coordinator->closed_ns *= 2;
     }
     if (coordinator->has_decided) {
         (void)node_regroup_step(

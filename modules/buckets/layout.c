@@ -254,7 +254,7 @@ static enum err change_records(struct node *node, const struct change *change, u
         (node_applied(node, META_RANGE) < node_proposed(node, META_RANGE) ||
             memcmp(&sharing, &change->sharing, sizeof sharing) != 0))
         return OK;
-    for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX; id++) {
         if (!bucket_set_has(&change->buckets, id)) continue;
         enum node_bucket_state state = node_bucket_state(node, id, generation);
         if (state != NODE_BUCKET_THERE)

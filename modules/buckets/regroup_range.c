@@ -182,18 +182,20 @@ static bool stage_execute(
     if (is_malformed(execution, reader, batch.bucket, attempt) || batch.source == META_RANGE)
         return execution_malformed(execution);
     enum err err = enter(host, execution, batch.bucket, attempt, attempt);
-    if (err == OK)
+    if (err == OK) {
         err =
             node_regroup_staged(host->node, batch.range, batch.bucket, batch.source, &batch.staged);
+    }
     if (err == OK && batch.staged < offset) err = ERR_GAP;
     if (err == OK && batch.staged - offset < reader->rest.size)
         batch.effects = bytes_skip(reader->rest, batch.staged - offset);
     while (err == OK && batch.effects.size > 0)
         err = stage_piece(&batch);
     if (err == ERR_AGAIN) return false;
-    if (err != OK)
+    if (err != OK) {
         return execution_fail(
             execution, err == ERR_FULL ? ANSWER_NO_ROOM : ANSWER_AGAIN, err_text(err));
+    }
     codec_put_u8(execution->reply, FORWARD_DONE);
     execution->ticket = node_read_ticket(host->node, batch.range, NODE_PENDING);
     return true;

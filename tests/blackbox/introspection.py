@@ -206,6 +206,8 @@ def test_help_names_every_subcommand():
 
 def test_saves_succeed():
     with Node() as node, node.client() as client:
+        # the node's own records count as changes, and it writes some after its start
+        eventually(lambda: client.cmd("BUCKET", "SET", 0, "AUTO") == "OK", what="the level")
         for command, reply in (("BGSAVE", "Background saving started"), ("SAVE", "OK")):
             before = client.must("LASTSAVE")
             check(client.pipeline([("SET", "k", command), (command,)])[1] == reply)

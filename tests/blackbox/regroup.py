@@ -6,13 +6,11 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import (
     Cluster, ClusterNode, NodeExited, RespError, check, eventually, in_time, key_of_range, main, private, take_seed,
     temp_folder)

@@ -1,13 +1,10 @@
 #!/usr/bin/env python3
 """Pipelines, transactions and blocked clients while their bucket is gathered or spread."""
 
-import os
-import sys
 import threading
 import time
 from collections.abc import Callable
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, RespError, check, eventually, key_of_range, main
 from lib import Client
 

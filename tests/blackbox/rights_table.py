@@ -52,7 +52,7 @@ publish CHANNEL v|spublish CHANNEL v|subscribe CHANNEL CHANNEL|ssubscribe CHANNE
 # They tell nothing of keys or channels, and change none: the right to run them is all.
 PLAIN = """
 asking discard duramen.unwatch echo exec info lastsave lolwut multi pfselftest ping readonly readwrite role time unwatch wait
-bgsave save waitaof debug unsubscribe punsubscribe sunsubscribe command
+bgsave save shutdown waitaof debug unsubscribe punsubscribe sunsubscribe command
 acl: cat deluser dryrun genpass getuser help list load log save setuser users whoami
 bucket: help list
 client: capa pause unpause

@@ -532,7 +532,7 @@ const char *node_bucket_name(const struct node *node, uint16_t bucket)
     return bucket == NODE_BUCKETS_NUMBERED && node->bucket[0] != '\0' ? node->bucket : NULL;
 }
 
-uint32_t node_bucket_count(const struct node *node)
+uint16_t node_bucket_count(const struct node *node)
 {
     return NODE_BUCKETS_NUMBERED + (node->bucket[0] != '\0');
 }

@@ -48,7 +48,7 @@ LINTERS = (
     (is_shell, ["shellcheck"]),
     (is_python, ["flake8", "--config", os.path.join(SOURCE, ".flake8")]),
     (lambda root, path: is_python(root, path) and not path.startswith("tests/"),
-     ["mypy", "--strict", "--ignore-missing-imports", "--scripts-are-modules", "--cache-dir=/dev/null"]),
+     ["mypy", "--strict", "--ignore-missing-imports", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir=/dev/null"]),
 )
 
 

@@ -55,9 +55,10 @@ static bool read_plain(
     uint32_t count, const struct bytes *words, struct answer *answer, struct shebang *shebang)
 {
     struct bytes option = bytes_of_text("flags=");
-    if (!bytes_equal(words[0], bytes_of_text("#!lua")))
+    if (!bytes_equal(words[0], bytes_of_text("#!lua"))) {
         return refuse(answer,
             "Could not find scripting engine. Unexpected engine in script shebang: ", words[0]);
+    }
     shebang->flags = SCRIPT_DECLARED;
     for (uint32_t i = 1; i < count; i++) {
         if (!bytes_have_prefix(words[i], option))

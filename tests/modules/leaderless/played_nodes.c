@@ -115,7 +115,7 @@ const struct bucket_settings *node_bucket_settings(const struct node *node, uint
     return &settings;
 }
 
-uint32_t node_bucket_count(const struct node *node)
+uint16_t node_bucket_count(const struct node *node)
 {
     (void)node;
     return NODE_BUCKETS_NUMBERED + 1;
