@@ -206,12 +206,11 @@ def test_help_names_every_subcommand():
 
 def test_saves_succeed():
     with Node() as node, node.client() as client:
-        # the node's own records count as changes, and it writes some after its start
-        eventually(lambda: client.cmd("BUCKET", "SET", 0, "AUTO") == "OK", what="the level")
         for command, reply in (("BGSAVE", "Background saving started"), ("SAVE", "OK")):
             before = client.must("LASTSAVE")
-            check(client.pipeline([("SET", "k", command), (command,)])[1] == reply)
-            check(is_in_info(client, "rdb_changes_since_last_save:0") and is_in_info(client, "rdb_last_bgsave_status:ok"))
+            # INFO follows at once, because the node's own records count as changes
+            _, saved, info = client.pipeline([("SET", "k", command), (command,), ("INFO", "persistence")])
+            check(saved == reply and {b"rdb_changes_since_last_save:0", b"rdb_last_bgsave_status:ok"} <= set(info.split()), info)
             eventually(lambda: client.must("LASTSAVE") > before, 10)
             check(client.must("LASTSAVE") <= time.time() + 0.1)
         check(is_in_info(client, "rdb_saves:2") and client.cmd("BGSAVE", "NOW") == RespError("ERR syntax error"))

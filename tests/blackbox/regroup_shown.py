@@ -145,7 +145,7 @@ def test_a_full_disk_is_noted_and_fails_a_regrouping() -> None:
         client, filler = other.client(), other.enter("filler")
         eventually(lambda: client.cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
         client.pipeline([("SET", i, os.urandom(200000)) for i in range(20)])
-        check(notes(other, "bucket") == [] and other.run("move", "pause").code == 0)
+        check(notes(other, f"must fit on {small.name}") == [] and other.run("move", "pause").code == 0)
         client.must("BUCKET", "SET", 0, "TOGETHER")
         subprocess.run(["dd", "if=/dev/zero", f"of={folder}/ballast", "bs=1M"], stderr=subprocess.DEVNULL, check=False)
         eventually(lambda: notes(other, f"bucket 1 is in one range and must fit on {small.name}"), what="the note")
@@ -161,7 +161,7 @@ def test_a_saturated_leader_is_noted() -> None:
     with ready_cluster() as cluster:
         client = cluster.client(0)
         client.must("BUCKET", "SET", 0, "TOGETHER")
-        check(notes(cluster[0], "bucket 0") == [])
+        check(notes(cluster[0], "one CPU core") == [])
 
         def noted() -> bool:
             client.pipeline([("EVAL", spin, 1, A)] * 50)

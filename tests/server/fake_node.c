@@ -182,7 +182,9 @@ void fake_node_answer(struct node *node, struct op_host *host, enum node_outcome
         bool served = node->serves[request->range];
         node->serves[request->range] = true;
         bool done = op_execute(host, &execution);
-        ASSERT(done);
+        /* the fake cannot park an execution, so one that waits, as for the catalog, times out */
+        ASSERT(done || execution.awaits != 0);
+        if (!done) outcome = NODE_UNAVAILABLE;
         node->serves[request->range] = served;
     }
     request->done(request, outcome, buffer_view(&reply));
