@@ -24,7 +24,7 @@
 
 enum {
     SLICE_BYTES = 256 << 10, /* that a round reads from the store */
-    LOG_SLICES = 4, /* that it takes from the log, and at least one entry */
+    LOG_BYTES = 1 << 20, /* that it takes from the log, and at least one entry */
     IN_FLIGHT_MAX = 1 << 20, /* of all movers of a node; beyond this they only follow their logs */
     VISITS = 4096, /* of records in a round, expired ones included */
     REPORT_MS = 200,
@@ -71,7 +71,7 @@ struct mover {
     bool reads_chores; /* of the next one; else its parts */
     struct node_position id_position; /* range 0: at the start */
 
-    size_t slice, round_bytes;
+    size_t round_bytes;
     bool round_completes; /* nothing is left to read behind it */
     uint32_t waiting; /* targets that have not answered */
     uint16_t first_target, target_count;
@@ -249,7 +249,7 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
             add_key(mover, &effect, mover->has_field_expiry);
         }
     }
-    return mover->round_bytes < LOG_SLICES * mover->slice;
+    return mover->round_bytes < LOG_BYTES;
 }
 
 static void follow_log(struct mover *mover)
@@ -257,7 +257,7 @@ static void follow_log(struct mover *mover)
     struct op_host *host = mover->host;
     uint64_t applied = node_applied(host->node, mover->range), first = mover->next;
     enum err err = OK;
-    while (err == OK && mover->next <= applied && mover->round_bytes < LOG_SLICES * mover->slice) {
+    while (err == OK && mover->next <= applied && mover->round_bytes < LOG_BYTES) {
         err = node_past(host->node, mover->range, mover->next, false, take_entry, mover);
         if (err == ERR_AGAIN && op_in_time(host))
             err = node_past(host->node, mover->range, mover->next, true, take_entry, mover);
@@ -362,8 +362,9 @@ static bool read_slice(struct mover *mover, bool was_behind)
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
         return false;
     size_t before = mover->round_bytes;
-    size_t slices = was_behind ? LOG_SLICES : 1; /* writers leave it few rounds for this */
-    struct reading reading = {.mover = mover, .stop_at = before + slices * mover->slice};
+    size_t slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
+    if (was_behind) slice = LOG_BYTES; /* writers leave it few rounds for this */
+    struct reading reading = {.mover = mover, .stop_at = before + slice};
     bool goes_on = true;
     while (goes_on && has_more_to_read(mover) && mover->round_bytes < reading.stop_at)
         goes_on = mover->read < mover->adopted.count ? read_adopted(&reading) : read_pass(&reading);
@@ -372,7 +373,7 @@ static bool read_slice(struct mover *mover, bool was_behind)
     /* sources that take turns fill the target's B-tree from left to right */
     list_remove(&mover->link);
     list_append(movers_of(host), &mover->link);
-    return reading.is_late && mover->round_bytes < mover->slice;
+    return reading.is_late && mover->round_bytes < SLICE_BYTES;
 }
 
 /* ---- sending ---- */
@@ -439,7 +440,6 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->bucket = bucket;
     mover->to_slot = layout->to_slot;
     mover->attempt = layout->attempt;
-    mover->slice = host->regroup_slice != 0 ? host->regroup_slice : SLICE_BYTES;
     mover->term = node_term(node, range);
     mover->start = node_proposed(node, range);
     mover->version_base = layout->version_base;
