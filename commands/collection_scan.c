@@ -94,7 +94,8 @@ static bool fill_page(struct call *call, struct collection *collection, const st
             }
         }
         uint64_t before = matching;
-        bool matches = glob_match(scan->pattern, element.member, false, &matching);
+        bool matches =
+            !element.stale && glob_match(scan->pattern, element.member, false, &matching);
         bytes += element.member.size + element.value.size;
         if (!work_spend(work, (matching - before) / MATCHING_PER_STEP)) return false;
         if (!matches) continue;

@@ -332,7 +332,8 @@ static void draw_list_move(const struct draw *draw)
 
 static void draw_rank_cut(const struct draw *draw)
 {
-    uint32_t count, first = draw_span(draw, REMOVED_MAX, &count);
+    uint32_t count,
+        first = draw_span(draw, draw->shelf->is_bulky ? COUNT_MAX : REMOVED_MAX, &count);
     begin(draw->command, "ZREMRANGEBYRANK", draw->key, true);
     say_number(draw->command, first);
     say_number(draw->command, first + count - 1);
@@ -379,6 +380,24 @@ static void draw_find(const struct draw *draw)
         put_text(&command->answer, key->elements.at[index].value);
     } else {
         resp_integer(&command->answer, key->type == TYPE_SET ? 1 : index);
+    }
+}
+
+/* Asks for members from all over, so also for some that were removed. */
+static void draw_scores(const struct draw *draw)
+{
+    const struct shelf_key *key = draw->key;
+    uint32_t first = below(draw, MEMBERS / REMOVED_MAX);
+    begin(draw->command, "ZMSCORE", key, false);
+    resp_array(&draw->command->answer, REMOVED_MAX);
+    for (uint32_t member = first; member < MEMBERS; member += MEMBERS / REMOVED_MAX) {
+        size_t index = find(key, member);
+        say_text(draw->command, member);
+        if (index == key->elements.count) {
+            resp_null(&draw->command->answer, 2);
+        } else {
+            put_number(&draw->command->answer, key->elements.at[index].value);
+        }
     }
 }
 
@@ -467,8 +486,8 @@ static draw_fn *choose(const struct draw *draw)
             draw_list_move, draw_count, draw_range},
         [TYPE_SET] = {draw_remove, draw_remove, draw_remove, draw_remove, draw_count, draw_count,
             draw_find, draw_find},
-        [TYPE_ZSET] = {draw_remove, draw_pop, draw_pop, draw_rank_cut, draw_count, draw_find,
-            draw_find, draw_range},
+        [TYPE_ZSET] = {draw_remove, draw_pop, draw_rank_cut, draw_rank_cut, draw_count, draw_find,
+            draw_scores, draw_range},
     };
     struct shelf_key *key = draw->key;
     if (key->elements.count == 0) {

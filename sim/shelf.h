@@ -31,6 +31,8 @@ struct shelf_key {
 
 struct shelf {
     uint32_t batch_max; /* elements that a command adds */
+    bool
+        is_bulky; /* the nodes are at LEVEL_BULK, so commands may remove or copy any number of elements */
     struct shelf_key keys[SHELF_KEYS]; /* the client names them, in one range */
 };
 

@@ -17,7 +17,13 @@ static inline struct bytes chore_deleted_key(
     return bytes_of(at, DELETED_KEY_SIZE);
 }
 
-/* Of the chore that removes the expired fields of the hash under `key`. */
+/* A value with these flags may have the chore below: a hash for its expiring fields, a sorted set for stale members. */
+static inline bool chore_may_follow(uint8_t flags)
+{
+    return value_type(flags) == TYPE_HASH || flags == (TYPE_ZSET | VALUE_LARGE);
+}
+
+/* Of the chore that removes the expired fields, or the stale members, of the collection under `key`. */
 static inline struct bytes chore_field_expiry_key(
     const struct node *node, uint16_t bucket, struct bytes key, uint8_t at[FIELD_EXPIRY_KEY_SIZE])
 {

@@ -67,7 +67,7 @@ static bool remove_if_stale(struct node *node, uint16_t range, uint16_t bucket, 
         chore.bytes.size > KEY_SIZE_MAX)
         return true;
     enum err err = read_with_expired(node, NODE_PENDING, range, bucket, chore.bytes, &hash);
-    bool stale = err == ERR_NOT_FOUND || (err == OK && value_type(hash.flags) != TYPE_HASH);
+    bool stale = err == ERR_NOT_FOUND || (err == OK && !chore_may_follow(hash.flags));
     return !stale || node_delete_in(node, range, chores, key);
 }
 

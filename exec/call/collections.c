@@ -1,6 +1,7 @@
 #include "exec/call/collections.h"
 
 #include "base/check.h"
+#include "cluster/node/chore.h"
 #include "exec/call/hooks.h"
 #include "exec/call/large_copy.h"
 #include "exec/call/mode.h"
@@ -150,11 +151,12 @@ void call_notify_changed(
 /* Stores a value that another key had, or whose parts are written already. */
 static bool put_whole(struct call *call, struct bytes key, const struct value *value)
 {
-    if (value_type(value->flags) == TYPE_HASH) {
-        struct opened *opened = open_value(call, key, value); /* for fields that expire */
+    if (chore_may_follow(value->flags)) {
+        struct opened *opened = open_value(call, key, value); /* store() sets its chore */
         if (opened == NULL) return false;
         opened->moved = true;
-        if (call->host->notifies != 0) (void)exec_hooks.notify_hash(call, key);
+        if (call->host->notifies != 0 && value_type(value->flags) == TYPE_HASH)
+            (void)exec_hooks.notify_hash(call, key);
     }
     return call_put_value(call, key, value);
 }
@@ -254,6 +256,7 @@ static bool store(struct call *call, struct opened *opened)
     if (call->host->notifies != 0 && !opened->moved) report_expired_fields(call, opened);
     int64_t due_ms = collection_next_expiry(opened->collection);
     if (due_ms != 0 && !allows_expiring_fields(call)) return false;
+    if (collection_has_stale(opened->collection)) due_ms = node_now_ms(call->node) + 1;
     if (!opened->moved) {
         if (!collection_save(opened->collection, &value))
             return work_error(call->collections->work) == OK && remove_key(call, parts->key);

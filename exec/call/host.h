@@ -43,6 +43,7 @@ struct op_host {
     size_t script_memory;
     uint64_t gather_limit; /* bytes of the buckets that may gather themselves into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
+    uint32_t slice_steps; /* of background work on a collection in one turn; 0: the default */
     uint64_t deadline_ns; /* of what other nodes are asked for */
     uint64_t level_due_ns; /* until when long keys wait for node_knows_level(); 0: none has yet */
     void (*wake)(void *ctx); /* there is to be another turn soon */

@@ -4,12 +4,17 @@
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
+#include "exec/call/waiter.h"
 
 /* Parts, and the two kinds of chores, which the leader of their range does when they are due, each time in a
  * transaction of its own. So every replica loses the same parts at the same place of the log.
  *
  *   sweeping          key as a part's              value: what collection_sweep() takes
  *   expiring fields   slot | hash of the user's key    value: that key
+ *
+ * The second kind also purges the stale members of a sorted set. It does not rewrite the set's key for each slice,
+ * since WATCH and changefeeds would see a change each time. The leader keeps the cursor in memory, and its successor
+ * begins anew.
  *
  * The chore of a hash goes with its key, or with its last expiry. One that 0.7.0 has left removes itself when it is
  * due, or goes when its bucket is counted for a quota. */
@@ -19,6 +24,8 @@ enum {
     SLICE = 128,
     SLICE_LATE = 2,
     SLICE_BYTES = 256 << 10,
+    CUT_SLICES =
+        16, /* a command removes as many members of a range as take the steps of so many slices */
 };
 _Static_assert(
     (int)FIELD_EXPIRY_KEY_SIZE != (int)PART_KEY_SIZE, "chores differ by the sizes of their keys");
@@ -87,8 +94,9 @@ static uint64_t random_below(struct collection_store *store, uint64_t most)
 struct part_store part_store_of(
     struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key)
 {
+    uint64_t cut_steps = node_level(host->node) >= LEVEL_BULK ? CUT_SLICES * slice_steps(host) : 0;
     return (struct part_store){
-        .store = {get, put, remove_part, sweep_later, new_id, random_below},
+        .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = cut_steps},
         .host = host,
         .view = view,
         .range = range,
@@ -123,7 +131,41 @@ bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)
     return (err == OK && chore.expires_ms <= due_ms) || put_chore(parts, key, parts->key, due_ms);
 }
 
-/* These two return when the chore is due again: 0 never, -1 it has failed. */
+/* The pass of collection_purge() over one sorted set. */
+struct purge {
+    struct waiter waiter; /* ends a pass that nobody continues */
+    struct list_link link;
+    uint64_t name;
+    uint64_t surplus;
+    struct buffer next;
+};
+
+static void purge_end(struct waiter *waiter)
+{
+    list_remove(&((struct purge *)waiter)->link);
+    buffer_deinit(&((struct purge *)waiter)->next);
+}
+
+/* Returns the set's pass, or a new one. No other leader has had the set since it began. NULL: no memory. */
+static struct purge *purge_of(const struct part_store *parts, const uint8_t id[VALUE_ID_SIZE])
+{
+    static const struct waiter_kind kind = {.end = purge_end, .wake = waiter_end};
+    struct op_host *host = parts->host;
+    struct list *all = &MODULE_STATE(host, chore_module, struct list);
+    uint64_t tenure =
+        node_term(host->node, parts->range) << 32 | node_bucket_switched(host->node, parts->bucket);
+    uint64_t name = hash64(tenure, bytes_of(id, VALUE_ID_SIZE));
+    LIST_EACH (all, struct purge, link, purge) {
+        if (purge->name == name) return purge;
+    }
+    struct purge *purge = waiter_new(&kind, sizeof *purge, host, NULL);
+    if (purge == NULL) return NULL;
+    purge->name = name;
+    list_append(all, &purge->link);
+    return purge;
+}
+
+/* These return when the chore is due again: 0 never, -1 it has failed. */
 
 static int64_t sweep(struct part_store *parts, struct work *work, struct bytes key,
     struct value *chore, uint32_t most)
@@ -133,6 +175,32 @@ static int64_t sweep(struct part_store *parts, struct work *work, struct bytes k
     return chore->bytes.size > 0 ? node_now_ms(parts->host->node) + 1 : 0;
 }
 
+static int64_t purge_members(
+    struct part_store *parts, struct work *work, const struct value *stored, uint32_t most)
+{
+    const uint64_t keep_ns = UINT64_C(600) * 1000000000;
+    struct op_host *host = parts->host;
+    struct collection *zset = collection_open(work, &parts->store, stored);
+    if (zset == NULL || !collection_has_stale(zset)) return zset == NULL ? -1 : 0;
+    struct purge *purge = parts->purge = purge_of(parts, stored->bytes.at);
+    if (purge == NULL) return -1;
+    struct purge_pass pass = {purge->surplus, buffer_view(&purge->next)};
+    struct value value = *stored;
+    collection_purge(zset, &pass, slice_steps(host) * most / SLICE);
+    bool has_stale = collection_has_stale(zset);
+    if (!collection_save(zset, &value)) return -1;
+    if (!bytes_equal(value.bytes, stored->bytes) &&
+        !node_put_value(host->node, parts->range, parts->bucket, parts->key, &value))
+        return -1;
+    purge->surplus = pass.surplus;
+    buffer_reset(&purge->next, 0);
+    if (pass.surplus != 0 && buffer_append(&purge->next, pass.next.at, pass.next.size) != OK)
+        return -1;
+    waiter_sleep(
+        &purge->waiter, has_stale ? host->turn_ns(host->ctx) + keep_ns : 0, AWAITS_NOTHING);
+    return has_stale ? node_now_ms(host->node) + 1 : 0;
+}
+
 static int64_t expire_fields(struct part_store *parts, struct work *work, uint32_t most)
 {
     struct node *node = parts->host->node;
@@ -140,6 +208,7 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     if (parts->key.size > KEY_SIZE_MAX) return 0;
     enum err err = node_get_in(node, NODE_PENDING, parts->range, parts->bucket, parts->key, &value);
     if (err != OK) return err == ERR_NOT_FOUND ? 0 : -1;
+    if (value_type(value.flags) == TYPE_ZSET) return purge_members(parts, work, &value, most);
     if (value_type(value.flags) != TYPE_HASH) return 0;
     struct collection *hash = collection_open(work, &parts->store, &value);
     if (hash == NULL) return -1;
@@ -179,6 +248,8 @@ void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct byt
     bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms)
                            : due_ms == 0 && node_delete_in(node, range, bucket, key);
     (void)node_txn_end(node, done);
+    /* the cursor must not pass members whose removal was aborted */
+    if (!done && parts.purge != NULL) waiter_end(&parts.purge->waiter);
     work_end(work, &host->spare_work);
 }
 

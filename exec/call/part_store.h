@@ -14,10 +14,16 @@ struct part_store {
     uint16_t range, bucket;
     struct bytes key; /* of the collection; its slot is that of new ids */
     size_t written; /* bytes */
+    struct purge *purge; /* the pass that a chore has continued; else NULL */
 };
 
 struct part_store part_store_of(
     struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key);
+/* Returns the steps that background work on one collection may take in a turn: 2 to 4 ms. */
+static inline uint64_t slice_steps(const struct op_host *host)
+{
+    return host->slice_steps != 0 ? host->slice_steps : 1 << 15;
+}
 /* All fields of the hash have expired, so its key counts as absent. False also if they cannot be read. */
 bool hash_has_expired(struct part_store *parts, const struct value *value);
 /* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. False: no room. */

@@ -201,8 +201,7 @@ static void add_key(struct mover *mover, const struct effect *effect, bool may_h
     uint16_t slot = slot_for(mover, effect->key);
     (void)add_at(mover, slot, effect);
     if (has_header(effect)) adopt(mover, effect->value.at, slot);
-    if (may_have_been_hash ||
-        (effect->kind == EFFECT_PUT && value_type(effect->flags) == TYPE_HASH))
+    if (may_have_been_hash || (effect->kind == EFFECT_PUT && chore_may_follow(effect->flags)))
         add_field_expiry(mover, effect->key, slot);
 }
 

@@ -235,7 +235,7 @@ static bool has_lost_its_hash(
     if (entry->value.size > KEY_SIZE_MAX) return true;
     enum err err = node_get_in(filling->host->node, NODE_PENDING, filling->execution->range,
         bucket - NODE_CHORE_BUCKETS, entry->value, &value);
-    return err == ERR_NOT_FOUND || (err == OK && value_type(value.flags) != TYPE_HASH);
+    return err == ERR_NOT_FOUND || (err == OK && !chore_may_follow(value.flags));
 }
 
 static bool may_be_evicted(

@@ -90,7 +90,8 @@ static uint64_t random_below(struct collection_store *store, uint64_t most)
 
 void shelf_init(struct shelf *shelf, uint8_t type, uint64_t seed)
 {
-    *shelf = (struct shelf){.store = {get, put, remove_part, sweep_later, new_id, random_below},
+    *shelf = (struct shelf){
+        .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = 0},
         .value.flags = type,
         .now_ms = 1000};
     prng_init(&shelf->random, seed);

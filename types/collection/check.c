@@ -164,11 +164,12 @@ static uint64_t walk_page(struct walk *walk, const struct part *page, bool first
     return total;
 }
 
-static void walk_tree(struct walk *walk, const struct tree *tree)
+/* Returns the number of elements. */
+static uint64_t walk_tree(struct walk *walk, const struct tree *tree)
 {
     const struct part *root = tree->root_part == 0 ? NULL : reach(walk, tree->root_part);
     walk->tree = tree;
-    if (root != NULL) expect(walk, walk_page(walk, root, true, true) == tree->count, MISCOUNTED);
+    return root == NULL ? 0 : walk_page(walk, root, true, true);
 }
 
 static void walk_header(
@@ -182,11 +183,16 @@ static void walk_header(
     check->lacks_parts = check->lacks_parts || collection == NULL;
     if (collection != NULL) {
         struct walk walk = {.outline = outline, .last = collection->parts.last};
-        walk_tree(&walk, &collection->trees[BY_MEMBER]);
-        /* members with a score or an expiry are in the second tree, too */
+        const struct tree *members = &collection->trees[BY_MEMBER];
+        const struct tree *ranks = &collection->trees[BY_RANK];
+        uint64_t count = walk_tree(&walk, members);
+        /* members with a score or an expiry are in the second tree, too, unless they are stale */
         bool indexed = collection->type != TYPE_LIST && collection->type != TYPE_STREAM;
-        expect(&walk, !indexed || walk.numbered == collection->trees[BY_RANK].count, MISCOUNTED);
-        walk_tree(&walk, &collection->trees[BY_RANK]);
+        bool counted = collection_has_stale(collection)
+            ? count <= members->count && walk.numbered >= ranks->count
+            : count == members->count && (!indexed || walk.numbered == ranks->count);
+        expect(&walk, counted, MISCOUNTED);
+        expect(&walk, walk_tree(&walk, ranks) == ranks->count, MISCOUNTED);
         if (walk.problem != NULL) report(check, header, walk.problem);
     }
     if (work != NULL) work_end(work, &check->spare);

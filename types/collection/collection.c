@@ -16,6 +16,10 @@
  * and then it is not sorted. Members are searched from end to end there. It becomes large with the change that takes
  * it over the limits, and stays so until it is empty.
  *
+ * A long range of a sorted set is cut from BY_RANK alone, in whole branches. Its members stay in BY_MEMBER, where they
+ * are *stale*, and that tree's count is then above the other's. While there is such a *surplus*, a member exists only
+ * if BY_RANK has it too. Only a cut raises the surplus, and only a complete pass of collection_purge() ends it.
+ *
  * A large value: id | varint last part | for each tree varint root, count, and the two shifts in zigzag. */
 
 enum {
@@ -51,6 +55,29 @@ static bool has_expired(const struct collection *collection, const struct item *
         return false;
     work->saw_expired = true;
     return true;
+}
+
+static uint64_t surplus_of(const struct collection *collection)
+{
+    uint64_t members = collection->trees[BY_MEMBER].count, ranks = collection->trees[BY_RANK].count;
+    return collection->type == TYPE_ZSET && members > ranks ? members - ranks : 0;
+}
+
+/* For an item of BY_MEMBER and its whole member. Moves the cursor of BY_RANK. */
+static bool is_stale(struct collection *collection, const struct item *item, struct bytes member)
+{
+    return surplus_of(collection) > 0 &&
+        !tree_seek(&collection->trees[BY_RANK], item->number, member);
+}
+
+/* Removes the stale member at the cursor of BY_MEMBER. The surplus stays. */
+static void remove_stale(struct collection *collection)
+{
+    struct tree *tree = &collection->trees[BY_MEMBER];
+    uint64_t count = tree->count;
+    tree_remove(tree);
+    tree->count = count;
+    collection->changed = true;
 }
 
 /* ---- opening and saving ---- */
@@ -283,7 +310,9 @@ bool collection_next(struct collection *collection, struct element *element_out)
         if (item == NULL) return end_walk(collection);
         if (has_expired(collection, item)) continue;
         collection->walk_passed++;
-        return element_of(collection, item, collection->walk_flags, element_out);
+        if (!element_of(collection, item, collection->walk_flags, element_out)) return false;
+        element_out->stale = !collection->walk_counts && is_stale(collection, item, item->member);
+        return true;
     }
     return false;
 }
@@ -329,7 +358,8 @@ bool collection_find(
     struct collection *collection, struct bytes member, struct element *element_out)
 {
     struct item *item = seek_member(collection, member);
-    if (item == NULL || has_expired(collection, item)) return false;
+    if (item == NULL || has_expired(collection, item) || is_stale(collection, item, member))
+        return false;
     return element_out == NULL || element_of(collection, item, 0, element_out);
 }
 
@@ -463,6 +493,10 @@ bool collection_put(struct collection *collection, const struct element *element
         .whole = true,
     };
     struct item *old = seek_member(collection, element->member);
+    if (old != NULL && is_stale(collection, old, element->member)) {
+        remove_stale(collection);
+        old = seek_member(collection, element->member);
+    }
     if (old != NULL && !hash && (!item.numbered || old->number == item.number)) return false;
     bool is_new = old == NULL || has_expired(collection, old);
     item.member = work_copy(work, element->member);
@@ -476,10 +510,30 @@ bool collection_put(struct collection *collection, const struct element *element
     return is_new && work->err == OK;
 }
 
+void collection_load(struct collection *zset, const struct element *element, bool by_score)
+{
+    struct tree *tree = &zset->trees[by_score ? BY_RANK : BY_MEMBER];
+    ASSERT(zset->type == TYPE_ZSET);
+    if (!zset->parts.large) {
+        (void)collection_put(zset, element);
+        return;
+    }
+    /* the members of the small form are in both trees already */
+    if (!work_spend(work_of(zset), STEPS_TO_FIND) ||
+        tree_seek(tree, element->score, element->member))
+        return;
+    tree_insert(tree,
+        (struct item){.member = work_copy(work_of(zset), element->member),
+            .number = element->score,
+            .numbered = true,
+            .whole = true});
+    zset->changed = true;
+}
+
 bool collection_remove(struct collection *collection, struct bytes member)
 {
     struct item *item = seek_member(collection, member);
-    if (item == NULL) return false;
+    if (item == NULL || is_stale(collection, item, member)) return false;
     bool expired = has_expired(collection, item);
     if (collection->parts.large) remove_rank(collection, item, member);
     tree_remove(member_tree(collection));
@@ -509,8 +563,13 @@ void collection_cut(struct collection *collection, uint64_t first, uint64_t coun
     } else if (collection->type == TYPE_LIST || !collection->parts.large) {
         tree_cut(tree, first, count);
     } else {
-        for (; count > 0 && work_of(collection)->err == OK; count--)
+        const struct work *work = work_of(collection);
+        uint64_t most = collection->parts.store->cut_steps;
+        for (; count > 0 && work->err == OK; count--) {
+            if (most != 0 && work->steps + count * STEPS_TO_WRITE > most) break;
             remove_at(collection, first);
+        }
+        if (count > 0 && work->err == OK) tree_cut(tree, first, count);
     }
     collection->changed = true;
 }
@@ -608,4 +667,36 @@ uint32_t collection_expire(struct collection *collection, uint32_t most)
         (void)collection_remove(collection, item->member);
     }
     return most;
+}
+
+/* ---- stale members ---- */
+
+bool collection_has_stale(const struct collection *collection)
+{
+    return surplus_of(collection) > 0;
+}
+
+void collection_purge(struct collection *zset, struct purge_pass *pass, uint64_t steps)
+{
+    struct tree *tree = &zset->trees[BY_MEMBER];
+    struct work *work = work_of(zset);
+    struct item *item;
+    ASSERT(collection_has_stale(zset));
+    if (pass->surplus == 0) *pass = (struct purge_pass){surplus_of(zset), bytes_of("", 0)};
+    (void)tree_seek(tree, 0, pass->next);
+    for (bool first = true; (item = tree_next(tree)) != NULL; first = false) {
+        if (!work_spend(work, STEPS_TO_FIND) || !parts_read_member(&zset->parts, item)) return;
+        pass->next = work_copy(work, item->member);
+        if (!first && work->steps > steps) return;
+        if (!is_stale(zset, item, pass->next)) continue;
+        if (!tree_seek(tree, 0, pass->next)) work_fail(work, ERR_CORRUPT);
+        remove_stale(zset);
+        (void)tree_seek(tree, 0, pass->next);
+    }
+    /* a cut during the pass may have left members behind its cursor */
+    if (pass->surplus == surplus_of(zset)) {
+        tree->count = zset->trees[BY_RANK].count;
+        zset->changed = true;
+    }
+    pass->surplus = 0;
 }

@@ -46,6 +46,8 @@ struct collection_store {
     void (*new_id)(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE]);
     /* A number below `most`. */
     uint64_t (*random)(struct collection_store *store, uint64_t most);
+    /* collection_cut() leaves stale members where the work would exceed so many steps. 0: never. */
+    uint64_t cut_steps;
 };
 
 /* ---- work ---- */
@@ -76,6 +78,8 @@ struct element {
     struct bytes value; /* of a field; a list's element */
     double score; /* never NaN */
     int64_t expires_ms; /* of a field; 0: never */
+    bool
+        stale; /* only from collection_walk_from(): the member is removed, and just marks the walk's progress */
 };
 
 /* Opens a stored value, or with no bytes a new collection of the type in its flags. NULL: the work has ended. */
@@ -120,12 +124,16 @@ bool collection_find(
 /* Adds or replaces. True: the member is new. */
 bool collection_put(struct collection *collection, const struct element *element);
 bool collection_remove(struct collection *collection, struct bytes member);
+/* Fills a new sorted set with sequential writes. The caller gives each element twice: all in the order of members, then
+ * all with `by_score` in the order of scores. The set may be saved and opened in between, but not used otherwise. */
+void collection_load(struct collection *zset, const struct element *element, bool by_score);
 /* Each is as likely as any other. False: it is empty. */
 bool collection_random(struct collection *collection, struct element *element_out);
 
 /* ---- by position: lists, sorted sets ---- */
 
-/* Removes elements that are there. For a list the cost does not grow with their number. */
+/* Removes elements that are there, at a cost that does not grow with their number. A sorted set may keep *stale*
+ * members in its tree by member, until collection_purge() removes them. */
 void collection_cut(struct collection *collection, uint64_t first, uint64_t count);
 /* In a list: adds before `position`, which may be its count; replaces. */
 void collection_insert(struct collection *collection, uint64_t position, struct bytes value);
@@ -142,6 +150,17 @@ uint64_t collection_rank_of_score(struct collection *collection, double score, b
 int64_t collection_next_expiry(struct collection *collection);
 /* Removes up to `most` fields that have expired, and returns how many. */
 uint32_t collection_expire(struct collection *collection, uint32_t most);
+/* A sorted set may have stale members. */
+bool collection_has_stale(const struct collection *collection);
+/* One pass over the members of such a set. It begins zeroed. */
+struct purge_pass {
+    uint64_t
+        surplus; /* of the header's count of members when the pass began; 0: it has not begun */
+    struct bytes next;
+};
+/* Continues the pass for about `steps`, and removes the stale members that it meets. The header stays as it is until
+ * the pass ends, unless a root changes. */
+void collection_purge(struct collection *zset, struct purge_pass *pass, uint64_t steps);
 /* Writes the key of a root page of a large value. False: the value has no pages, or is not a valid header. */
 bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE]);
 /* The roots of a large value: all that collection_copy_parts() has to copy, and a chore for collection_sweep(). */
