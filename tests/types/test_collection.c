@@ -408,6 +408,43 @@ Test(collection, changed_bytes_end_the_work_at_worst)
     cr_expect_gt(refused, 500);
 }
 
+/* A page is parsed only as far as a command needs it. Each part is a block of its own, for the sanitizer's sake. */
+Test(collection, a_page_that_is_cut_short_gives_an_error_or_the_right_element)
+{
+    enum { COUNT = 1500 };
+    static const uint8_t types[] = {TYPE_HASH, TYPE_LIST, TYPE_ZSET};
+    for (uint32_t run = 0; run < 3; run++) {
+        struct shelf shelf;
+        uint32_t refused = 0;
+        fill(&shelf, types[run], COUNT, 50);
+        for (uint32_t round = 0; round < 6000; round++) {
+            struct bytes *part = &shelf.parts.at[below(&shelf, shelf.parts.count)], whole = *part;
+            if (whole.size < 2) continue;
+            size_t size = 1 + below(&shelf, whole.size - 1);
+            *part = bytes_of(memcpy(malloc(size), whole.at, size), size);
+            struct element element;
+            struct text text;
+            uint32_t number = below(&shelf, COUNT);
+            struct bytes name = name_of(&text, number, 50);
+            struct collection *collection = shelf_open(&shelf);
+            if (types[run] == TYPE_LIST) collection_walk(collection, number, 0);
+            bool found = types[run] == TYPE_LIST ? collection_next(collection, &element)
+                                                 : collection_find(collection, name, &element);
+            bool right = found &&
+                (types[run] == TYPE_ZSET
+                        ? collection_rank(collection, number, name, false) == number
+                        : bytes_equal(element.value, name));
+            enum err err = shelf_close(&shelf);
+            ASSERT(err == ERR_CORRUPT || (err == OK && right));
+            refused += err != OK;
+            free((void *)part->at);
+            *part = whole;
+        }
+        cr_expect_gt(refused, 30);
+        shelf_deinit(&shelf);
+    }
+}
+
 /* ---- costs, in parts ---- */
 
 Test(collection_cost, positions_are_found_by_one_way_down)

@@ -39,12 +39,16 @@ struct item {
     };
     bool numbered;
     bool whole;
+    bool encoded; /* `member` has all of the item's stored bytes, and no other field is valid */
 };
 
-/* Items point to bytes that never change: those of the store, or copies in the work's memory. */
+/* Items point to bytes that never change: those of the store, or copies in the work's memory. A page from
+ * page_open() is parsed only as far as it is used, so its items are reached through page_item(). */
 struct page {
     struct item *items;
     uint32_t count, capacity;
+    uint32_t located; /* the array has the first so many items; */
+    struct bytes rest; /* these are the stored bytes of the others */
     uint64_t part; /* 0: the only page of a small collection */
     size_t size; /* of a leaf: about page_size(), for page_weight(); 0: not known */
     uint8_t height; /* 0: a leaf */
@@ -85,17 +89,47 @@ bool varint_take(struct bytes *rest, uint64_t *number_out);
 struct page *page_make(struct work *work, uint8_t height);
 /* Its memory is used for the next. */
 void page_recycle(struct work *work, struct page *page);
-/* NULL: the work has ended, with ERR_CORRUPT if this is no page. */
+/* Reads only the height and the count. NULL: the work has ended, with ERR_CORRUPT if this is no page. A function
+ * that meets a malformed item later ends the work with ERR_CORRUPT, and goes on with empty items. */
+struct page *page_open(struct work *work, struct bytes bytes);
+/* As page_open(), but checks and decodes all items. */
 struct page *page_decode(struct work *work, struct bytes bytes);
+/* Puts the first `count` items into the array, where they may stay encoded. */
+void page_locate(struct work *work, struct page *page, uint32_t count);
+struct item *page_decode_item(struct work *work, struct page *page, uint32_t index);
+
+/* Returns the decoded item, which the caller may change. Never NULL. */
+static inline struct item *page_item(struct work *work, struct page *page, uint32_t index)
+{
+    bool decoded = index < page->located && !page->items[index].encoded;
+    return decoded ? &page->items[index] : page_decode_item(work, page, index);
+}
+
+/* A search for the first item that is not below a key, which is at an index from `low` to `high`. */
+struct page_search {
+    struct bytes member;
+    double number;
+    bool ranked; /* the number counts */
+    bool equal; /* the item at `low` has the key, and the search is over */
+    uint32_t low, high;
+};
+
+/* Narrows the search until it is over, or until it meets a member that is a part of its own. */
+void page_search(struct work *work, struct page *page, struct page_search *search);
+/* Returns the child of an inner page that has the position, or the last one. *position becomes one within it. */
+uint32_t page_child_with(struct work *work, struct page *page, uint64_t *position);
 size_t page_size(const struct page *page);
 /* About the same, and cheap while a leaf only gets further items. Who changes items otherwise sets `size` to 0. */
 size_t page_weight(struct page *page);
 /* Writes page_size() bytes. */
 void page_encode(const struct page *page, uint8_t *at);
-/* Elements in it, or below. */
-uint64_t page_total(const struct page *page);
+/* Elements in its first `count` items, or below them; in all. */
+uint64_t page_sum(struct work *work, struct page *page, uint32_t count);
+uint64_t page_total(struct work *work, struct page *page);
 bool page_insert(struct work *work, struct page *page, uint32_t index, const struct item *item);
-void page_remove(struct page *page, uint32_t index, uint32_t count);
+/* Appends the items of `from`, beginning with the one at `index`, and takes them out of `from`. */
+bool page_move(struct work *work, struct page *page, struct page *from, uint32_t index);
+void page_remove(struct work *work, struct page *page, uint32_t index, uint32_t count);
 
 /* ---- parts.c ---- */
 

@@ -9,9 +9,15 @@
  *   item   varint (size of the member << 2 | NUMBERED | FAR) | [f64 number] | member | value, or child
  *   member its bytes; if FAR: varint part | the first PREFIX_SIZE
  *   value  varint (size << 1 | FAR) | its bytes; if FAR: varint part
- *   child  varint part | varint count */
+ *   child  varint part | varint count
+ *
+ * Most commands use one item of a page. So a page is parsed in three degrees: the items at its end are not looked at,
+ * those before are *located* (only their sizes are read), and those that page_item() has returned are decoded. Keys
+ * are compared where they are stored, and page_encode() copies runs of items that were never decoded. */
 
 enum { FAR = 1, NUMBERED = 2, PAGE_CAPACITY = LEAF_ITEMS + 1, CACHE_LINE = 64 };
+/* A search locates at most so many further items for one comparison, which costs as much as locating three. */
+enum { SEARCH_STRIDE = 6 };
 
 size_t varint_put(uint8_t *at, uint64_t number)
 {
@@ -63,6 +69,7 @@ static uint64_t value_head(const struct item *item)
 
 static size_t item_size(const struct page *page, const struct item *item)
 {
+    if (item->encoded) return item->member.size;
     size_t size = varint_size(key_head(item)) + (item->numbered ? sizeof item->number : 0);
     size +=
         item->member_part != 0 ? varint_size(item->member_part) + PREFIX_SIZE : item->member.size;
@@ -100,38 +107,41 @@ void page_recycle(struct work *work, struct page *page)
     work->free_pages = page;
 }
 
-uint64_t page_total(const struct page *page)
-{
-    if (page->height == 0) return page->count;
-    uint64_t total = 0;
-    for (uint32_t i = 0; i < page->count; i++)
-        total += page->items[i].count;
-    return total;
-}
-
 bool page_insert(struct work *work, struct page *page, uint32_t index, const struct item *item)
 {
-    ASSERT(index <= page->count);
+    page_locate(work, page, index);
     if (page->count == page->capacity) {
         struct item *items = work_take(work, (size_t)2 * page->capacity * sizeof *items);
         if (items == NULL) return false;
-        page->items = memcpy(items, page->items, page->count * sizeof *items);
+        page->items = memcpy(items, page->items, page->located * sizeof *items);
         page->capacity *= 2;
     }
-    memmove(page->items + index + 1, page->items + index, (page->count - index) * sizeof *item);
+    memmove(page->items + index + 1, page->items + index, (page->located - index) * sizeof *item);
     page->items[index] = *item;
     page->count++;
+    page->located++;
     if (page->size != 0) page->size += item_size(page, item);
     return true;
 }
 
-void page_remove(struct page *page, uint32_t index, uint32_t count)
+void page_remove(struct work *work, struct page *page, uint32_t index, uint32_t count)
 {
-    ASSERT(index + count <= page->count);
+    page_locate(work, page, index + count);
     page->count -= count;
+    page->located -= count;
     page->size = 0;
     memmove(page->items + index, page->items + index + count,
-        (page->count - index) * sizeof *page->items);
+        (page->located - index) * sizeof *page->items);
+}
+
+bool page_move(struct work *work, struct page *page, struct page *from, uint32_t index)
+{
+    page_locate(work, from, from->count);
+    for (uint32_t i = index; i < from->count; i++) {
+        if (!page_insert(work, page, page->count, &from->items[i])) return false;
+    }
+    page_remove(work, from, index, from->count - index);
+    return true;
 }
 
 /* ---- reading ---- */
@@ -185,7 +195,92 @@ static inline bool take_child(struct bytes *rest, struct item *item)
     return take_part(rest, &item->child_part) && take_part(rest, &item->count);
 }
 
-struct page *page_decode(struct work *work, struct bytes bytes)
+static inline bool take_item(struct bytes *rest, bool leaf, struct item *item)
+{
+    item->encoded = false;
+    return take_key(rest, item) && (leaf ? take_value(rest, item) : take_child(rest, item));
+}
+
+/* Reads a varint of one or two bytes, of which both must be readable. Returns its size; 0: it is longer. */
+static inline size_t short_varint(const uint8_t *at, size_t *number_out)
+{
+    *number_out = at[0];
+    if (at[0] < 0x80) return 1;
+    *number_out = (at[0] & 0x7fu) | (size_t)at[1] << 7;
+    return at[1] < 0x80 ? 2 : 0;
+}
+
+/* The size of the item at the front, if it is of the usual kind; else 0. The caller checks it against rest.size. */
+static inline size_t usual_item_size(struct bytes rest, bool leaf)
+{
+    size_t head = 0, size = rest.size < 2 ? 0 : short_varint(rest.at, &head);
+    if (size == 0 || (head & FAR) != 0) return 0;
+    size += (head >> 2) + (head & NUMBERED) * (sizeof(double) / NUMBERED);
+    if (size + (leaf ? 2 : sizeof(uint64_t)) > rest.size) return 0;
+    if (leaf) {
+        size_t head_size = short_varint(rest.at + size, &head);
+        return head_size == 0 || (head & FAR) != 0 ? 0 : size + head_size + (head >> 1);
+    }
+    uint64_t varint_ends = ~load_u64(rest.at + size) & UINT64_C(0x8080808080808080);
+    varint_ends &= varint_ends - 1; /* the first is that of the part */
+    return varint_ends == 0 ? 0 : size + (size_t)__builtin_ctzll(varint_ends) / 8 + 1;
+}
+
+/* The size of any item at the front. 0: it is malformed. */
+static __attribute__((noinline)) size_t any_item_size(struct bytes rest, bool leaf)
+{
+    struct item item;
+    size_t before = rest.size;
+    return take_item(&rest, leaf, &item) ? before - rest.size : 0;
+}
+
+static void fail_items(struct work *work, struct page *page, uint32_t first, uint32_t end)
+{
+    work_fail(work, ERR_CORRUPT);
+    struct item empty = {.member = bytes_of("", 0), .count = page->height > 0, .whole = true};
+    for (uint32_t i = first; i < end; i++)
+        page->items[i] = empty;
+}
+
+static inline void locate(struct work *work, struct page *page, uint32_t count, bool leaf)
+{
+    struct bytes rest = page->rest;
+    struct item *item = page->items + page->located, *end = page->items + count;
+    for (; item < end; item++) {
+        size_t size = usual_item_size(rest, leaf);
+        if (size == 0 || size > rest.size) size = any_item_size(rest, leaf);
+        if (size == 0) break;
+        item->member = bytes_take(&rest, size);
+        item->encoded = true;
+    }
+    if (item < end || (count == page->count && rest.size > 0))
+        fail_items(work, page, (uint32_t)(item - page->items), count);
+    page->located = count;
+    page->rest = rest;
+}
+
+void page_locate(struct work *work, struct page *page, uint32_t count)
+{
+    if (count <= page->located) return;
+    ASSERT(count <= page->count);
+    if (page->height == 0) { /* the compiler makes a loop for each kind of page */
+        locate(work, page, count, true);
+    } else {
+        locate(work, page, count, false);
+    }
+}
+
+struct item *page_decode_item(struct work *work, struct page *page, uint32_t index)
+{
+    page_locate(work, page, index + 1);
+    struct item *item = &page->items[index];
+    struct bytes rest = item->member;
+    if (item->encoded && !take_item(&rest, page->height == 0, item))
+        fail_items(work, page, index, index + 1);
+    return item;
+}
+
+struct page *page_open(struct work *work, struct bytes bytes)
 {
     const uint8_t *height;
     uint64_t count;
@@ -196,26 +291,125 @@ struct page *page_decode(struct work *work, struct bytes bytes)
     bool sound = take_bytes(&bytes, 1, &height) && take_number(&bytes, &count) && count > 0 &&
         count <= COLLECTION_PLAIN_COUNT;
     if (sound) page = page_with(work, *height, (uint32_t)count + 1);
-    if (page != NULL) {
-        page->count = (uint32_t)count;
-        page->size = bytes.size + 2;
-        struct item *item = page->items, *end = item + count;
-        for (bool leaf = *height == 0; item < end && sound; item++) {
-            sound = take_key(&bytes, item) &&
-                (leaf ? take_value(&bytes, item) : take_child(&bytes, item));
-        }
+    if (page == NULL) {
+        work_fail(work, ERR_CORRUPT);
+        return NULL;
     }
-    if (page != NULL && sound && bytes.size == 0) return page;
+    page->count = (uint32_t)count;
+    page->size = bytes.size + 2;
+    page->rest = bytes;
+    return page;
+}
+
+struct page *page_decode(struct work *work, struct bytes bytes)
+{
+    struct page *page = page_open(work, bytes);
+    if (page == NULL) return NULL;
+    struct bytes rest = page->rest;
+    struct item *item = page->items, *end = item + page->count;
+    for (bool leaf = page->height == 0; item < end && take_item(&rest, leaf, item);)
+        item++;
+    page->located = page->count;
+    page->rest = rest;
+    if (item == end && rest.size == 0) return page;
     work_fail(work, ERR_CORRUPT);
     return NULL;
+}
+
+/* ---- searching ---- */
+
+/* As bytes_compare(), without a call: members are short. */
+static inline int compare_members(struct bytes a, struct bytes b)
+{
+    size_t shared = a.size < b.size ? a.size : b.size, word = sizeof(uint64_t);
+    for (size_t at = 0; shared >= word; at += word) {
+        size_t from = at + word < shared ? at : shared - word;
+        uint64_t a_word = load_u64_be(a.at + from), b_word = load_u64_be(b.at + from);
+        if (a_word != b_word) return a_word < b_word ? -1 : 1;
+        if (from + word == shared) return (a.size > b.size) - (a.size < b.size);
+    }
+    for (size_t at = 0; at < shared; at++) {
+        if (a.at[at] != b.at[at]) return a.at[at] < b.at[at] ? -1 : 1;
+    }
+    return (a.size > b.size) - (a.size < b.size);
+}
+
+void page_search(struct work *work, struct page *page, struct page_search *search)
+{
+    uint32_t low = search->low, high = search->high;
+    while (low < high) {
+        uint32_t middle = (low + high) / 2;
+        if (middle >= page->located) {
+            if (middle >= page->located + SEARCH_STRIDE) middle = page->located + SEARCH_STRIDE - 1;
+            page_locate(work, page, middle + 1);
+        }
+        const struct item *item = &page->items[middle];
+        struct item key = {.member = item->member};
+        struct bytes rest = item->member;
+        if (!item->encoded) {
+            key.number = item->number;
+            key.whole = item->whole;
+        } else if (!take_key(&rest, &key)) {
+            break;
+        }
+        bool by_number = search->ranked && key.number != search->number;
+        if (!by_number && !key.whole) break;
+        int order = by_number ? (key.number < search->number ? -1 : 1)
+                              : compare_members(key.member, search->member);
+        search->equal = order == 0;
+        if (order <= 0) low = order == 0 ? middle : middle + 1;
+        if (order >= 0) high = middle;
+    }
+    search->low = low;
+    search->high = high;
+}
+
+/* The count of a located child. It is the last varint of the item, and the last byte of another stands before it. */
+static inline uint64_t count_of(const struct item *item)
+{
+    if (!item->encoded) return item->count;
+    const uint8_t *at = item->member.at + item->member.size - 1;
+    uint64_t count = *at;
+    while (*--at >= 0x80)
+        count = count << 7 | (*at & 0x7fu);
+    return count;
+}
+
+uint32_t page_child_with(struct work *work, struct page *page, uint64_t *position)
+{
+    uint64_t left = *position;
+    uint32_t index = 0;
+    for (; index + 1 < page->count; index++) {
+        if (index == page->located) page_locate(work, page, left == 0 ? index + 1 : page->count);
+        uint64_t count = count_of(&page->items[index]);
+        if (left < count) break;
+        left -= count;
+    }
+    *position = left;
+    return index;
+}
+
+uint64_t page_sum(struct work *work, struct page *page, uint32_t count)
+{
+    if (page->height == 0) return count;
+    uint64_t sum = 0;
+    page_locate(work, page, count);
+    for (uint32_t i = 0; i < count; i++)
+        sum += count_of(&page->items[i]);
+    return sum;
+}
+
+uint64_t page_total(struct work *work, struct page *page)
+{
+    return page_sum(work, page, page->count);
 }
 
 /* ---- writing ---- */
 
 size_t page_size(const struct page *page)
 {
-    size_t size = 1 + varint_size(page->count);
-    for (uint32_t i = 0; i < page->count; i++)
+    size_t size = 1 + varint_size(page->count) + page->rest.size;
+    for (uint32_t i = 0; i < page->located; i++)
         size += item_size(page, &page->items[i]);
     return size;
 }
@@ -236,7 +430,15 @@ void page_encode(const struct page *page, uint8_t *at)
 {
     *at++ = page->height;
     at += varint_put(at, page->count);
-    for (const struct item *item = page->items; item < page->items + page->count; item++) {
+    const struct item *end = page->items + page->located;
+    for (const struct item *item = page->items; item < end; item++) {
+        if (item->encoded) {
+            struct bytes run = item->member;
+            while (item + 1 < end && item[1].encoded && item[1].member.at == run.at + run.size)
+                run.size += (++item)->member.size;
+            at = put_bytes(at, run.at, run.size);
+            continue;
+        }
         at += varint_put(at, key_head(item));
         if (item->numbered) at = put_bytes(at, &item->number, sizeof item->number);
         if (item->member_part != 0) at += varint_put(at, item->member_part);
@@ -254,4 +456,5 @@ void page_encode(const struct page *page, uint8_t *at)
             at = put_bytes(at, item->value.at, item->value.size);
         }
     }
+    (void)put_bytes(at, page->rest.at, page->rest.size);
 }

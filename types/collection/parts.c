@@ -34,7 +34,7 @@ static bool read_part(struct parts *parts, uint64_t part, struct bytes *bytes_ou
 struct page *parts_read_page(struct parts *parts, uint64_t part)
 {
     struct bytes bytes = {0};
-    struct page *page = read_part(parts, part, &bytes) ? page_decode(parts->work, bytes) : NULL;
+    struct page *page = read_part(parts, part, &bytes) ? page_open(parts->work, bytes) : NULL;
     if (page == NULL) return NULL;
     page->part = part;
     page->stored = true;

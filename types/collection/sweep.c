@@ -30,6 +30,9 @@ static uint32_t remove_page(struct parts *parts, struct stack *stack, uint64_t p
     struct work *work = parts->work;
     uint32_t removed = 1;
     struct page *page = parts_read_page(parts, part);
+    for (uint32_t i = 0; page != NULL && i < page->count; i++)
+        (void)page_item(work, page, i);
+    if (work->err != OK) page = NULL;
     if (work->err == ERR_CORRUPT || work->err == ERR_UNREADABLE) work->err = OK;
     for (uint32_t i = 0; page != NULL && i < page->count; i++) {
         const struct item *item = &page->items[i];

@@ -21,6 +21,22 @@ static struct work *work_of(const struct tree *tree)
     return tree->parts->work;
 }
 
+static struct item *item_at(const struct tree *tree, struct page *page, uint32_t index)
+{
+    return page_item(work_of(tree), page, index);
+}
+
+/* The item of the parent that names a page on the cursor's way. */
+static struct item *link_to(const struct tree *tree, const struct page *page)
+{
+    return item_at(tree, page->parent, page->parent->index);
+}
+
+static uint64_t total_of(const struct tree *tree, struct page *page)
+{
+    return page_total(work_of(tree), page);
+}
+
 static void touch(struct tree *tree, struct page *page)
 {
     if (!page->dirty) work_spend(work_of(tree), STEPS_TO_WRITE);
@@ -57,8 +73,10 @@ bool tree_decode_small(struct tree *tree, struct bytes leaf)
 static void shift_counts(const struct tree *tree, struct page *page, int64_t sign)
 {
     if (page->height == 0) return;
-    if (page->first) page->items[0].count += (uint64_t)(sign * tree->shifts[FRONT]);
-    if (page->last) page->items[page->count - 1].count += (uint64_t)(sign * tree->shifts[BACK]);
+    if (page->first && tree->shifts[FRONT] != 0)
+        item_at(tree, page, 0)->count += (uint64_t)(sign * tree->shifts[FRONT]);
+    if (page->last && tree->shifts[BACK] != 0)
+        item_at(tree, page, page->count - 1)->count += (uint64_t)(sign * tree->shifts[BACK]);
 }
 
 /* ---- the way down ---- */
@@ -80,7 +98,7 @@ static struct page *root_of(struct tree *tree)
 
 static struct page *child_at(struct tree *tree, struct page *page, uint32_t index)
 {
-    struct item *item = &page->items[index];
+    struct item *item = item_at(tree, page, index);
     bool reads = item->child == NULL;
     struct page *child = reads ? parts_read_page(tree->parts, item->child_part) : item->child;
     if (child == NULL) return NULL;
@@ -100,7 +118,7 @@ static struct page *child_at(struct tree *tree, struct page *page, uint32_t inde
  * may come back to them; of all further ones, one at a time. */
 static struct page *descend(struct tree *tree, struct page *page)
 {
-    struct item *item = &page->items[page->index], *lent = tree->lent;
+    struct item *item = item_at(tree, page, page->index), *lent = tree->lent;
     if (page->height == 1 && item->child == NULL && ++tree->leaves_read > tree->leaves_kept) {
         if (lent != NULL && lent->child != NULL && !lent->child->dirty) {
             page_recycle(work_of(tree), lent->child);
@@ -128,16 +146,23 @@ static int compare(struct tree *tree, struct item *item, double number, struct b
 static bool search(
     struct tree *tree, struct page *page, uint32_t low, double number, struct bytes member)
 {
-    uint32_t high = page->count;
-    bool equal = false;
-    while (low < high && !equal) {
+    struct page_search near = {.member = member,
+        .number = number,
+        .ranked = tree->ranked,
+        .low = low,
+        .high = page->count};
+    page_search(work_of(tree), page, &near);
+    uint32_t high = near.high;
+    bool equal = near.equal;
+    for (low = near.low; low < high && !equal;) { /* among long members */
         uint32_t middle = (low + high) / 2;
-        int order = compare(tree, &page->items[middle], number, member);
+        int order = compare(tree, item_at(tree, page, middle), number, member);
         equal = order == 0;
         if (order <= 0) low = equal ? middle : middle + 1;
         if (order > 0) high = middle;
     }
     page->index = low;
+    if (equal) (void)item_at(tree, page, low); /* callers take it from the array */
     return equal;
 }
 
@@ -158,10 +183,22 @@ bool tree_seek(struct tree *tree, double number, struct bytes member)
 bool tree_seek_near(struct tree *tree, struct bytes member)
 {
     struct page *leaf = tree->leaf;
-    if (leaf == NULL || (!leaf->first && compare(tree, &leaf->items[0], 0, member) > 0) ||
-        (!leaf->last && compare(tree, &leaf->items[leaf->count - 1], 0, member) < 0))
+    if (leaf == NULL || (!leaf->first && compare(tree, item_at(tree, leaf, 0), 0, member) > 0) ||
+        (!leaf->last && compare(tree, item_at(tree, leaf, leaf->count - 1), 0, member) < 0))
         return tree_seek(tree, 0, member);
     return search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
+}
+
+/* Spares a queue the sum over all children of a page in a ranked tree. False: the position is not in the last one. */
+static bool enter_last_child(struct tree *tree, struct page *page, uint64_t *position)
+{
+    uint64_t total = page->parent == NULL ? tree->count : link_to(tree, page)->count;
+    if (total - *position > LEAF_ITEMS) return false;
+    uint64_t last = item_at(tree, page, page->count - 1)->count;
+    if (last > total || *position < total - last) return false;
+    *position -= total - last;
+    page->index = page->count - 1;
+    return true;
 }
 
 /* The leaf that has the position, by what is said of the children. *position becomes one within it. */
@@ -169,9 +206,8 @@ static struct page *leaf_with(struct tree *tree, uint64_t *position)
 {
     struct page *page = root_of(tree);
     for (; page != NULL && page->height > 0; page = descend(tree, page)) {
-        page->index = 0;
-        while (page->index + 1 < page->count && *position >= page->items[page->index].count)
-            *position -= page->items[page->index++].count;
+        if (!tree->ranked || !enter_last_child(tree, page, position))
+            page->index = page_child_with(work_of(tree), page, position);
     }
     return page;
 }
@@ -195,13 +231,13 @@ void tree_seek_position(struct tree *tree, uint64_t position)
 void tree_seek_random(struct tree *tree)
 {
     struct collection_store *store = tree->parts->store;
-    const struct page *root;
+    struct page *root;
     while ((root = root_of(tree)) != NULL && work_spend(work_of(tree), STEPS_TO_FIND)) {
-        uint64_t position = store->random(store, page_total(root));
+        uint64_t position = store->random(store, total_of(tree, root));
         struct page *leaf = leaf_with(tree, &position);
         if (leaf == NULL) return;
         if (!tree->ranked && leaf->parent != NULL)
-            position = store->random(store, 2 * leaf->parent->items[leaf->parent->index].count);
+            position = store->random(store, 2 * link_to(tree, leaf)->count);
         if (position >= leaf->count) continue;
         leaf->index = (uint32_t)position;
         tree->leaf = leaf;
@@ -213,10 +249,8 @@ uint64_t tree_position(const struct tree *tree)
 {
     if (tree->leaf == NULL) return 0;
     uint64_t position = tree->leaf->index;
-    for (const struct page *page = tree->leaf->parent; page != NULL; page = page->parent) {
-        for (uint32_t i = 0; i < page->index; i++)
-            position += page->items[i].count;
-    }
+    for (struct page *page = tree->leaf->parent; page != NULL; page = page->parent)
+        position += page_sum(work_of(tree), page, page->index);
     return position;
 }
 
@@ -239,21 +273,24 @@ struct item *tree_next(struct tree *tree)
 {
     if (tree->leaf == NULL || (tree->leaf->index == tree->leaf->count && !cross(tree, BACK)))
         return NULL;
-    return &tree->leaf->items[tree->leaf->index++];
+    struct item *item = item_at(tree, tree->leaf, tree->leaf->index++);
+    return work_of(tree)->err == OK ? item : NULL;
 }
 
 struct item *tree_previous(struct tree *tree)
 {
     if (tree->leaf == NULL || (tree->leaf->index == 0 && !cross(tree, FRONT))) return NULL;
-    return &tree->leaf->items[--tree->leaf->index];
+    struct item *item = item_at(tree, tree->leaf, --tree->leaf->index);
+    return work_of(tree)->err == OK ? item : NULL;
 }
 
 /* ---- counts ---- */
 
 static void recount(struct tree *tree, struct page *page)
 {
+    uint64_t more = page->parent == NULL ? 0 : total_of(tree, page) - link_to(tree, page)->count;
     for (; page->parent != NULL; page = page->parent) {
-        page->parent->items[page->parent->index].count = page_total(page);
+        link_to(tree, page)->count += more;
         touch(tree, page->parent);
     }
 }
@@ -263,12 +300,12 @@ static void note_count(struct tree *tree, struct page *leaf, int64_t more)
 {
     if (leaf->parent == NULL || more == 0) return;
     if (!tree->ranked) {
-        uint64_t said = leaf->parent->items[leaf->parent->index].count;
+        uint64_t said = link_to(tree, leaf)->count;
         if (leaf->count > 2 * said || 2 * (uint64_t)leaf->count < said) recount(tree, leaf);
     } else if (leaf->first || leaf->last) {
         tree->shifts[leaf->first ? FRONT : BACK] += more;
-        for (struct page *page = leaf->parent; page != NULL; page = page->parent)
-            page->items[page->index].count += (uint64_t)more;
+        for (struct page *page = leaf; page->parent != NULL; page = page->parent)
+            link_to(tree, page)->count += (uint64_t)more;
     } else {
         recount(tree, leaf);
     }
@@ -342,9 +379,8 @@ static struct item separator_of(struct tree *tree, struct item *left, struct ite
 static bool add_root(struct tree *tree)
 {
     struct page *old = tree->root, *root = new_page(tree, (uint8_t)(old->height + 1));
-    if (root == NULL) return false;
-    root->items[root->count++] =
-        (struct item){.child = old, .child_part = old->part, .whole = true};
+    struct item link = {.child = old, .child_part = old->part, .whole = true};
+    if (root == NULL || !page_insert(work_of(tree), root, 0, &link)) return false;
     set_root(tree, root);
     old->parent = root;
     return true;
@@ -361,20 +397,25 @@ static bool split(struct tree *tree, struct page *page)
     uint32_t kept = at_back               ? page->count - 1
         : page->first && page->index == 0 ? 1
                                           : page->count / 2;
-    for (uint32_t i = kept; i < page->count; i++) {
-        if (!page_insert(work_of(tree), right, right->count, &page->items[i])) return false;
+    if (!page_move(work_of(tree), right, page, kept)) return false;
+    if (kept == 1 &&
+        right->count > 1) { /* the stored page keeps its bytes, and the new one is small */
+        uint64_t fresh = right->part;
+        right->part = page->part;
+        right->stored = page->stored;
+        link_to(tree, page)->child_part = page->part = fresh;
+        page->stored = false;
     }
-    page_remove(page, kept, page->count - kept);
     struct item item = {0};
     if (page->height == 0) {
-        item = separator_of(tree, &page->items[kept - 1], &right->items[0]);
+        item = separator_of(tree, item_at(tree, page, kept - 1), item_at(tree, right, 0));
     } else {
-        move_key(&item, &right->items[0]);
+        move_key(&item, item_at(tree, right, 0));
     }
     item.child = right;
     item.child_part = right->part;
-    item.count = page_total(right);
-    parent->items[parent->index].count = page_total(page);
+    item.count = total_of(tree, right);
+    link_to(tree, page)->count = total_of(tree, page);
     touch(tree, parent);
     if (!page_insert(work_of(tree), parent, parent->index + 1, &item)) return false;
     parent->index += at_back;
@@ -417,7 +458,7 @@ void tree_update(struct tree *tree, const struct item *item)
 {
     if (work_of(tree)->err != OK) return;
     ASSERT(tree->leaf->index < tree->leaf->count);
-    struct item *old = &tree->leaf->items[tree->leaf->index];
+    struct item *old = item_at(tree, tree->leaf, tree->leaf->index);
     old->number = item->number;
     old->numbered = item->numbered;
     if (old->value.at != item->value.at || old->value.size != item->value.size) {
@@ -451,9 +492,9 @@ static void drop_key(struct tree *tree, struct item *item)
 
 static void remove_child(struct tree *tree, struct page *page, uint32_t index)
 {
-    drop_key(tree, &page->items[index]);
-    page_remove(page, index, 1);
-    if (index == 0 && page->count > 0) drop_key(tree, &page->items[0]);
+    drop_key(tree, item_at(tree, page, index));
+    page_remove(work_of(tree), page, index, 1);
+    if (index == 0 && page->count > 0) drop_key(tree, item_at(tree, page, 0));
 }
 
 /* Makes one of the child at `index` and the next, if that leaves room. */
@@ -463,12 +504,10 @@ static void merge(struct tree *tree, struct page *parent, uint32_t index)
     if (left == NULL || right == NULL || left->count + right->count > items_max(left) * 3 / 4 ||
         page_size(left) + page_size(right) > bytes_max(tree, left) * 3 / 4)
         return;
-    if (right->height > 0) move_key(&right->items[0], &parent->items[index + 1]);
-    memcpy(left->items + left->count, right->items, right->count * sizeof *right->items);
-    left->count += right->count;
-    left->size = 0;
+    if (right->height > 0) move_key(item_at(tree, right, 0), item_at(tree, parent, index + 1));
+    if (!page_move(work_of(tree), left, right, 0)) return;
     touch(tree, left);
-    parent->items[index].count = page_total(left);
+    item_at(tree, parent, index)->count = total_of(tree, left);
     drop_page(tree, right);
     remove_child(tree, parent, index + 1);
 }
@@ -478,7 +517,7 @@ static void shrink(struct tree *tree, struct page *page)
 {
     for (struct page *parent; (parent = page->parent) != NULL; page = parent) {
         touch(tree, parent);
-        parent->items[parent->index].count = page_total(page);
+        link_to(tree, page)->count = total_of(tree, page);
         if (page->count == 0) {
             drop_page(tree, page);
             remove_child(tree, parent, parent->index);
@@ -498,10 +537,11 @@ static void remove_items(struct tree *tree, uint32_t count)
     struct page *leaf = tree->leaf;
     tree->leaf = NULL;
     for (uint32_t i = leaf->index; i < leaf->index + count; i++) {
-        parts_drop(tree->parts, leaf->items[i].member_part);
-        parts_drop(tree->parts, leaf->items[i].value_part);
+        const struct item *item = item_at(tree, leaf, i);
+        parts_drop(tree->parts, item->member_part);
+        parts_drop(tree->parts, item->value_part);
     }
-    page_remove(leaf, leaf->index, count);
+    page_remove(work_of(tree), leaf, leaf->index, count);
     touch(tree, leaf);
     tree->count -= count;
     if (leaf->count > 0 && !is_sparse(tree, leaf)) {
@@ -523,7 +563,7 @@ static void cut_off(struct tree *tree, struct page *branch)
     ASSERT(parent != NULL);
     tree->leaf = NULL;
     if (!settle(tree)) return;
-    tree->count -= page_total(branch);
+    tree->count -= total_of(tree, branch);
     branch->next = tree->cut_off;
     tree->cut_off = branch;
     remove_child(tree, parent, parent->index);
@@ -541,11 +581,11 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
         if (tree->leaf == NULL) return;
         struct page *branch = tree->leaf; /* the largest that begins here, and goes as a whole */
         for (struct page *page = tree->leaf;
-             page->parent != NULL && page->index == 0 && page_total(page) <= most;
+             page->parent != NULL && page->index == 0 && total_of(tree, page) <= most;
              page = page->parent)
             branch = page;
         uint32_t here = tree->leaf->count - tree->leaf->index;
-        if (page_total(branch) > tree->leaf->count) {
+        if (total_of(tree, branch) > tree->leaf->count) {
             cut_off(tree, branch);
         } else {
             remove_items(tree, most < here ? (uint32_t)most : here);
@@ -558,8 +598,8 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
 static void write_branch(struct tree *tree, struct page *page, bool first, bool last)
 {
-    for (uint32_t i = 0; page->height > 0 && i < page->count; i++) {
-        if (page->items[i].child != NULL)
+    for (uint32_t i = 0; page->height > 0 && i < page->located; i++) {
+        if (!page->items[i].encoded && page->items[i].child != NULL)
             write_branch(tree, page->items[i].child, first && i == 0, last && i + 1 == page->count);
     }
     if (!page->dirty) return;
