@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/decimal.h"
 #include "exec/call/refuse.h"
 
 bool float_of(struct bytes text, long double *number_out)
@@ -36,7 +37,7 @@ struct bytes increment_integer(
         reply_error(call, "increment or decrement would overflow");
         return (struct bytes){0};
     }
-    return bytes_of(text, (size_t)snprintf(text, INTEGER_TEXT_MAX, "%lld", (long long)*number));
+    return bytes_of(text, decimal_signed(*number, text));
 }
 
 /* 17 digits behind the point, without the zeros at their end, and never an exponent. */

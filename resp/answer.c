@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/codec.h"
+#include "base/decimal.h"
 #include "resp/reply.h"
 
 enum { ARRAY_HEADER_MAX = 24 };
@@ -140,9 +141,8 @@ void answer_error_as(struct answer *answer, const char *word, const char *format
 
 void answer_decimal(struct answer *answer, uint64_t number)
 {
-    char text[24];
-    snprintf(text, sizeof text, "%llu", (unsigned long long)number);
-    answer_text(answer, text);
+    char text[DECIMAL_MAX];
+    answer_bytes(answer, bytes_of(text, decimal_unsigned(number, text)));
 }
 
 void answer_real(struct answer *answer, struct bytes text)
@@ -169,15 +169,16 @@ size_t answer_array_begin(struct answer *answer)
 void answer_array_end(struct answer *answer, size_t place, uint64_t count)
 {
     struct buffer *out = answer->out;
-    char header[ARRAY_HEADER_MAX];
+    char header[ARRAY_HEADER_MAX] = "*";
     if (place == SIZE_MAX) return;
-    int size = snprintf(header, sizeof header, "*%llu\r\n", (unsigned long long)count);
-    ASSERT(size > 0 && size < ARRAY_HEADER_MAX);
+    size_t size = 1 + decimal_unsigned(count, header + 1);
+    header[size++] = '\r';
+    header[size++] = '\n';
     uint8_t *at = out->at + out->head + place;
     size_t body = out->size - out->head - place - ARRAY_HEADER_MAX;
-    memcpy(at, header, (size_t)size);
+    memcpy(at, header, size);
     memmove(at + size, at + ARRAY_HEADER_MAX, body);
-    out->size -= (size_t)(ARRAY_HEADER_MAX - size);
+    out->size -= ARRAY_HEADER_MAX - size;
 }
 
 void answer_back(struct answer *answer, size_t size)

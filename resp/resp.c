@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/decimal.h"
 
 /* The parser.
  *
@@ -436,51 +437,16 @@ enum resp_result resp_parse(struct resp_parser *parser, const struct resp_limits
     return result;
 }
 
-static const char digit_pairs[] =
-    "00010203040506070809101112131415161718192021222324252627282930313233"
-    "34353637383940414243444546474849505152535455565758596061626364656667"
-    "6869707172737475767778798081828384858687888990919293949596979899";
-
-enum { DIGITS_MAX = 20 };
-
-/* Writes value in decimal so that it ends before `end`; returns where it starts. */
-static uint8_t *digits_before(uint8_t *end, uint64_t value)
-{
-    while (value >= 100) {
-        end -= 2;
-        memcpy(end, digit_pairs + value % 100 * 2, 2);
-        value /= 100;
-    }
-    if (value >= 10) {
-        end -= 2;
-        memcpy(end, digit_pairs + value * 2, 2);
-    } else {
-        *--end = (uint8_t)('0' + value);
-    }
-    return end;
-}
-
 /* Appends type, number, CRLF; leaves room for `more` bytes behind them. NULL: no memory. */
 static inline uint8_t *header(
     struct buffer *out, char type, bool negative, uint64_t value, size_t more)
 {
-    uint8_t *at = buffer_reserve(out, DIGITS_MAX + 4 + more);
+    uint8_t *at = buffer_reserve(out, DECIMAL_MAX + 4 + more);
     if (at == NULL) return NULL;
     uint8_t *start = at;
     *at++ = (uint8_t)type;
     if (negative) *at++ = '-';
-    if (value < 10) {
-        *at++ = (uint8_t)('0' + value);
-    } else if (value < 100) {
-        memcpy(at, digit_pairs + value * 2, 2);
-        at += 2;
-    } else {
-        uint8_t digits[DIGITS_MAX];
-        uint8_t *first = digits_before(digits + sizeof digits, value);
-        size_t length = (size_t)(digits + sizeof digits - first);
-        memcpy(at, first, length);
-        at += length;
-    }
+    at += decimal_unsigned(value, (char *)at);
     memcpy(at, "\r\n", 2);
     at += 2;
     buffer_wrote(out, (size_t)(at - start));

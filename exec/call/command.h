@@ -116,6 +116,8 @@ struct command {
     /* Set by command_table_add(): */
     uint32_t only_key; /* the position of the key, if the command always has exactly one; else 0 */
     uint32_t subcommands; /* how many it has */
+    uint8_t name_size;
+    bool top_level; /* it is no subcommand */
 };
 
 /* Adds a family: rows up to one with a NULL name. `group` is for the rows that state none. Called before any other

@@ -103,6 +103,8 @@ struct op_host {
     struct buffer denials;
     uint32_t notifies; /* enum notify_class: the events that are published */
     uint32_t depth; /* so many calls run, each within the other */
+    /* While a front end runs commands back to back: when the last one ended, and so the next one begins. Else 0. */
+    uint64_t lap_ns;
     struct quotas *quotas; /* modules/quota/quota.h's; NULL: no bucket has one */
     char quota_refusal[200]; /* the text of the last ANSWER_OVER_QUOTA, which EXEC repeats */
     uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */

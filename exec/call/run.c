@@ -166,7 +166,8 @@ void call_run(struct call *call)
     struct op_host *host = call->host;
     ASSERT(call->command->run != NULL && !call->abort);
     size_t before = answer_size(&call->answer);
-    uint64_t start_ns = op_clock_ns(host);
+    bool laps = host->lap_ns != 0 && host->depth == 0;
+    uint64_t start_ns = laps ? host->lap_ns : op_clock_ns(host);
     call->answer.error = ANSWER_SOUND;
     call->effects_before = node_txn_effects(call->node);
     call->outbox_before = host->outbox.size;
@@ -181,6 +182,7 @@ void call_run(struct call *call)
     host->depth--;
     if (host->outbox.size != call->outbox_before) exec_hooks.published(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
+    if (laps) host->lap_ns = start_ns + spent_ns;
     bool answered = !call->retry && !call_waits(call);
     if (answered) {
         call->client->ran_ns += spent_ns;

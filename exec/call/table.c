@@ -22,12 +22,12 @@ struct command_index {
 
 static struct command_index command_index;
 
-static uint32_t slot_of(const char *name, size_t size)
+static uint32_t slot_of(struct bytes name)
 {
     /* FNV-1a: names are short, and nobody gains by choosing colliding ones */
     uint32_t hash = 2166136261u;
-    for (size_t i = 0; i < size; i++)
-        hash = (hash ^ (uint8_t)name[i]) * 16777619u;
+    for (size_t i = 0; i < name.size; i++)
+        hash = (hash ^ (name.at[i] | 0x20u)) * 16777619u;
     return (hash ^ (hash >> 16)) % SLOTS;
 }
 
@@ -87,8 +87,10 @@ void command_table_add(const struct command *family, const char *group)
         ASSERT(command_has(family, COMMAND_VERSIONED) == (family->permitted_as != NULL));
         struct command *command = &command_index.commands[command_index.count];
         *command = *family;
+        command->name_size = (uint8_t)size;
+        command->top_level = strchr(family->name, '|') == NULL;
         if (command->group == NULL) command->group = group;
-        if (!command_is_top_level(family) && !command_has(family, COMMAND_VERSIONED)) {
+        if (!command->top_level && !command_has(family, COMMAND_VERSIONED)) {
             struct bytes name = bytes_of(family->name, strcspn(family->name, "|"));
             struct command *container = &command_index.commands[command_place(command_find(name))];
             container->subcommands++;
@@ -99,7 +101,7 @@ void command_table_add(const struct command *family, const char *group)
             derive_categories(command, command_index.categories[command_index.count]);
             command->categories = command_index.categories[command_index.count];
         }
-        uint32_t slot = slot_of(family->name, size);
+        uint32_t slot = slot_of(bytes_of(family->name, size));
         while (command_index.slots[slot] != 0)
             slot = (slot + 1) % SLOTS;
         command_index.slots[slot] = (uint16_t)++command_index.count;
@@ -118,21 +120,22 @@ uint32_t command_place(const struct command *command)
     return (uint32_t)(command - command_index.commands);
 }
 
+static bool has_name(const struct command *command, struct bytes name)
+{
+    if (command->name_size != name.size) return false;
+    for (size_t i = 0; i < name.size; i++) {
+        uint8_t byte = name.at[i];
+        if ((byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte) != command->name[i]) return false;
+    }
+    return true;
+}
+
 const struct command *command_find(struct bytes name)
 {
-    char folded[COMMAND_NAME_MAX];
-    size_t size = name.size;
-    if (size == 0 || size > COMMAND_NAME_MAX) return NULL;
-    for (size_t i = 0; i < size; i++) {
-        uint8_t byte = name.at[i];
-        folded[i] = (char)(byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte);
-    }
-    if (memchr(folded, 0, size) != NULL) return NULL;
-    uint32_t slot = slot_of(folded, size);
-    while (command_index.slots[slot] != 0) {
+    if (name.size > COMMAND_NAME_MAX) return NULL;
+    for (uint32_t slot = slot_of(name); command_index.slots[slot] != 0; slot = (slot + 1) % SLOTS) {
         const struct command *command = &command_index.commands[command_index.slots[slot] - 1];
-        if (strncmp(command->name, folded, size) == 0 && command->name[size] == 0) return command;
-        slot = (slot + 1) % SLOTS;
+        if (has_name(command, name)) return command;
     }
     return NULL;
 }
@@ -149,7 +152,7 @@ static const struct command *find_subcommand(const struct command *container, st
 
 bool command_is_top_level(const struct command *command)
 {
-    return strchr(command->name, '|') == NULL;
+    return command->top_level;
 }
 
 bool command_is_subcommand_of(const struct command *command, const struct command *container)
