@@ -184,6 +184,12 @@ static enum err sim_get(
     return kv_value_decode(range, key, sim_map_value(node), value_out);
 }
 
+static void sim_get_batch(struct kv_read *read, struct kv_lookup *lookups, size_t count)
+{
+    for (struct kv_lookup *lookup = lookups; lookup < lookups + count; lookup++)
+        lookup->found = sim_get(read, lookup->range, lookup->key, &lookup->value) == OK;
+}
+
 static enum err sim_has(
     struct kv_read *read, uint16_t range, struct bytes key, int64_t *expires_ms_out)
 {
@@ -706,6 +712,7 @@ const struct kv_ops sim_kv = {
     .read_renew = sim_read_renew,
     .read_end = sim_read_end,
     .get = sim_get,
+    .get_batch = sim_get_batch,
     .has = sim_has,
     .count = sim_count,
     .counts = sim_counts,

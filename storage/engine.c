@@ -54,6 +54,11 @@ uint64_t engine_now_ns(const struct engine *engine)
     return clock->monotonic_ns(clock->ctx);
 }
 
+static uint64_t age_ms(const struct engine *engine, const struct layer *layer)
+{
+    return (engine_now_ns(engine) - layer->first_ns) / 1000000u;
+}
+
 /* Whether the store can take no more checkpoints, whatever thread has found that out. */
 bool engine_is_condemned(const struct engine *engine)
 {
@@ -165,8 +170,10 @@ void engine_publish(struct engine *engine)
     if (tally_add(&engine->stored, memtable_keys(engine->sealed.memtable)) != OK)
         log_warn("out of memory: key counts are wrong until the node is restarted", "%s", "");
     ASSERT(engine->spare == NULL);
+    /* if it was sealed for its age, writes are few, and the row cache has more use for the memory */
+    bool busy = age_ms(engine, &engine->sealed) < SEAL_AGE_MS;
     engine->spare = engine->sealed.memtable;
-    memtable_reset(engine->spare, engine->seal_bytes + engine->seal_bytes / 4);
+    memtable_reset(engine->spare, busy ? engine->seal_bytes + engine->seal_bytes / 4 : 0);
     engine->sealed.memtable = NULL;
     layer_close(&engine->sealed);
     engine_expiry_restart(engine);
@@ -230,8 +237,8 @@ static bool active_is_due(struct engine *engine)
     if (engine->seal_wanted || log_is_due(engine)) return true;
     if (!engine->active.used) return false;
     if (layer_bytes(&engine->active) >= engine->seal_bytes) return true;
-    uint64_t age_ms = (engine_now_ns(engine) - engine->active.first_ns) / 1000000u;
-    return age_ms >= SEAL_AGE_MS || (age_ms >= FULL_AGE_MS && lacks_room(engine, SMALL_WRITE));
+    uint64_t age = age_ms(engine, &engine->active);
+    return age >= SEAL_AGE_MS || (age >= FULL_AGE_MS && lacks_room(engine, SMALL_WRITE));
 }
 
 /* share of the active layer that is filled beyond what the checkpoint's progress allows */
@@ -247,6 +254,17 @@ bool engine_is_behind(const struct engine *engine)
     return engine->sealed.memtable != NULL && overfill(engine) > -THROTTLE_SLACK_PERCENT / 100.0;
 }
 
+/* The row cache gets what the memtables leave, less a sixth of the budget for Raft entries and the checkpoint. */
+static void fit_cache(struct engine *engine)
+{
+    const struct memtable *other = engine->spare != NULL ? engine->spare : engine->sealed.memtable;
+    size_t memory = engine->config.memory;
+    size_t used = memory / 6 + memtable_footprint(engine->active.memtable) +
+        (other != NULL ? memtable_footprint(other) : 0) + engine->active.expiry.bytes +
+        engine->sealed.expiry.bytes;
+    row_cache_fit(&engine->cache, used < memory ? memory - used : 0);
+}
+
 static void maintain(struct engine *engine)
 {
     if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
@@ -257,6 +275,7 @@ static void maintain(struct engine *engine)
                      "check free memory and disk space",
                 "error=%s", err_name(err));
     }
+    fit_cache(engine);
     /* the pause between steps leaves the disk to the log, unless writers are ahead */
     bool behind = overfill(engine) > -THROTTLE_SLACK_PERCENT / 200.0 || engine->waiter_count > 0;
     atomic_store(&engine->checkpoint.pause_us, behind ? 0 : CHECKPOINT_PAUSE_US);
@@ -393,6 +412,7 @@ static void install_ended(void *ctx, uint16_t range, enum err result, const stru
     engine->range_applied[range] = meta->index;
     engine->installing[range] = false;
     engine_read_done(engine);
+    row_cache_clear(&engine->cache);
     engine_load_counts(engine, range);
     engine_expiry_restart(engine);
 }
@@ -458,6 +478,19 @@ enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
     return expiry_heap_add(expiry, effect->expires_ms, effect->range, key);
 }
 
+/* The bottom store will change by this effect. */
+static void uncache(struct engine *engine, const struct effect *effect)
+{
+    uint8_t stored[KEY_SIZE_MAX_STORED];
+    if (row_cache_bytes(&engine->cache) == 0) return;
+    if (effect->kind == EFFECT_CLEAR_BUCKET) {
+        row_cache_clear(&engine->cache);
+        return;
+    }
+    struct bytes key = effect_stored_key(stored, effect->bucket, effect->key);
+    row_cache_drop(&engine->cache, key_index_hash(engine->config.io->seed, effect->range, key));
+}
+
 /* Whether older layers have a key is this node's own affair: replicas checkpoint at different moments. */
 static enum err apply(struct engine *engine, const struct effect *effect, uint64_t version)
 {
@@ -498,6 +531,7 @@ enum err engine_apply_entry(
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
         err = apply(engine, &effect, index);
         if (err != OK) break;
+        uncache(engine, &effect);
         if (effect.key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect.key.size;
         if (engine->image != NULL) image_on_effect(engine->image, &effect, index);
     }
@@ -614,6 +648,7 @@ void engine_stats(struct engine *engine, struct engine_stats *stats_out)
         .sealed_bytes = layer_bytes(&engine->sealed),
         .sealed_entries =
             engine->sealed.memtable == NULL ? 0 : memtable_count(engine->sealed.memtable),
+        .cache_bytes = row_cache_bytes(&engine->cache),
         .memory_limit = engine->config.memory,
         .checkpoints = atomic_load(&checkpoint->checkpoints),
         .checkpoint_puts = atomic_load(&checkpoint->puts),

@@ -14,7 +14,7 @@
  *
  *   append -> (durable) -> apply to the active memtable -> seal -> checkpoint, range by range -> trim the log
  *
- * Reads see the active memtable, then the sealed one, then the bottom store, which together always
+ * Reads see the active memtable, then the sealed one, then the bottom store behind its row cache, which together always
  * hold exactly what was applied. Recovery replays the log over the checkpointed state; a range's
  * applied index and its data are committed in one transaction, and effects are absolute, so nothing
  * is applied twice or left out.
@@ -36,7 +36,7 @@ struct engine_config {
     uint32_t ranges; /* data ranges, ids 1..ranges; range 0 is the system's */
     bool local; /* the last of them has what is this node's alone: it is not counted, and folders of
                    older versions get it */
-    size_t memory; /* budget of the memtables (both), checkpoint buffers included */
+    size_t memory; /* budget of both memtables, the row cache and the checkpoint's buffers */
     uint64_t slot_size; /* 0: default */
     uint64_t log_bytes_max;
     lsn_t accept_loss;
@@ -133,6 +133,13 @@ enum err engine_apply_entry(
  * clock. */
 enum err engine_get(
     struct engine *engine, uint16_t range, struct bytes key, struct value *value_out) MUST_CHECK;
+/* Prefetching makes the next reads and applies faster, and changes no result. engine_prefetch_add() notes a user's key
+ * that is about to be read, or else to be written; engine_prefetch() ends the batch. */
+void engine_prefetch_add(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads);
+/* Notes the first keys of effects that are about to be applied. */
+void engine_prefetch_effects(struct engine *engine, struct bytes effects);
+void engine_prefetch(struct engine *engine);
 /* Ends the read transaction, so that its pages can be reused; call once a loop turn. */
 void engine_read_done(struct engine *engine);
 
@@ -240,6 +247,7 @@ struct engine_stats {
     uint64_t memtable_entries;
     uint64_t sealed_bytes;
     uint64_t sealed_entries;
+    uint64_t cache_bytes;
     uint64_t memory_limit;
     uint64_t checkpoints;
     uint64_t checkpoint_puts;

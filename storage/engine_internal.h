@@ -5,6 +5,7 @@
 #include "storage/engine.h"
 #include "storage/expiry_heap.h"
 #include "storage/image.h"
+#include "storage/row_cache.h"
 #include "storage/scrub.h"
 #include "storage/snapshot.h"
 
@@ -53,6 +54,19 @@ struct compaction {
     uint64_t looked_ns;
 };
 
+/* Keys that wait for engine_prefetch(). A longer one is not prefetched. */
+enum { PREFETCH_KEY_MAX = 160 };
+struct prefetch {
+    size_t count;
+    struct prefetch_key {
+        struct bytes key; /* in `stored` */
+        uint32_t hash;
+        uint16_t range;
+        bool reads;
+        uint8_t stored[PREFETCH_KEY_MAX];
+    } keys[KV_BATCH_MAX];
+};
+
 struct engine {
     struct engine_config config;
     struct wal *wal;
@@ -62,6 +76,8 @@ struct engine {
     struct layer active, sealed;
     struct memtable
         *spare; /* emptied, with its pages: touching fresh ones costs more than an insert */
+    struct row_cache cache;
+    struct prefetch prefetch;
     struct checkpoint checkpoint;
     struct scrub scrub;
     struct compaction compaction;

@@ -299,6 +299,7 @@ static void engine_free(struct engine *engine)
     layer_close(&engine->active);
     layer_close(&engine->sealed);
     if (engine->spare != NULL) memtable_free(engine->spare);
+    row_cache_clear(&engine->cache);
     if (engine->read != NULL) engine->config.kv->read_end(engine->read);
     if (engine->kv != NULL) engine->config.kv->close(engine->kv);
     damage_free(engine->damage);
@@ -380,6 +381,7 @@ enum err engine_open(
      * slack and a little more */
     engine->seal_bytes = config->memory / 5 * 2;
     if (engine->seal_bytes < 64 * 1024) engine->seal_bytes = 64 * 1024;
+    row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
     if (err != OK && engine->kv != NULL && engine_is_condemned(engine)) err = ERR_UNREADABLE;
     if (err != OK) {

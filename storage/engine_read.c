@@ -79,8 +79,11 @@ enum err engine_get(
     enum memtable_found found = find_in_memory(engine, range, key, value_out);
     if (found == MEMTABLE_VALUE) return OK;
     if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
+    uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
+    if (row_cache_get(&engine->cache, hash, range, key, value_out)) return OK;
     TRY(engine_reading(engine));
     enum err err = engine->config.kv->get(engine->read, range, key, value_out);
+    if (err == OK) row_cache_put(&engine->cache, hash, range, key, value_out);
     if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
     return err;
 }

@@ -64,6 +64,15 @@ struct kv_clear {
     uint16_t bucket;
 };
 
+/* One key of kv_ops.get_batch(). */
+struct kv_lookup {
+    struct bytes key;
+    uint16_t range;
+    bool found; /* `value` has passed its checksum, and borrows as that of get() */
+    struct value value;
+};
+enum { KV_BATCH_MAX = 16 };
+
 struct kv_ops {
     const char *name;
     /* ERR_NOT_FOUND: there is none; ERR_GAP: it has all but the last range; ERR_MISMATCH: it is of a newer version */
@@ -84,6 +93,9 @@ struct kv_ops {
     /* ERR_NOT_FOUND, ERR_CORRUPT (checksum), or the value, which borrows until read_reset() or read_end(). */
     enum err (*get)(
         struct kv_read *read, uint16_t range, struct bytes key, struct value *value_out);
+    /* Searches for up to KV_BATCH_MAX keys together. It may miss any key, and reports no damage: only get() can say
+     * that a key is absent. */
+    void (*get_batch)(struct kv_read *read, struct kv_lookup *lookups, size_t count);
     /* Keys of a bucket in a range (expired ones not yet removed included). */
     enum err (*count)(struct kv_read *read, uint16_t range, uint16_t bucket, uint64_t *count_out);
     /* Calls each() for every bucket of the range whose count is not zero, in order of buckets. */

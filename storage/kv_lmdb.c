@@ -43,14 +43,6 @@
  * transaction, and keeps the first one, which holds the pages that were borrowed (read_again()). kv_lmdb_write.c
  * says what a write does. */
 
-struct kv_read {
-    struct kv *kv;
-    MDB_txn *txn;
-    MDB_txn *
-        spoiled; /* the first of this snapshot, if a bad page was met in it: holds what was borrowed */
-    bool active;
-};
-
 enum { AT_LONG_NAME = -1 }; /* no code of LMDB's or of the system's */
 
 struct cursor {
@@ -265,7 +257,7 @@ int lmdb_cursor_move(MDB_cursor *cursor, MDB_val *key, MDB_val *stored, MDB_curs
 
 static enum err lmdb_read_begin(struct kv *kv, struct kv_read **read_out)
 {
-    struct kv_read *read = calloc(1, sizeof *read);
+    struct kv_read *read = calloc(1, sizeof *read + kv->range_count * sizeof *read->roots);
     if (read == NULL) return ERR_NOMEM;
     read->kv = kv;
     snapshot_enter(kv);
@@ -1066,6 +1058,7 @@ const struct kv_ops kv_lmdb = {
     .read_renew = lmdb_read_renew,
     .read_end = lmdb_read_end,
     .get = lmdb_get,
+    .get_batch = lmdb_get_batch,
     .has = lmdb_has,
     .count = lmdb_count,
     .counts = lmdb_counts,

@@ -114,6 +114,20 @@ struct kv {
     pthread_cond_t changed;
 };
 
+/* The root page of a range's tree in the snapshot with the id `txn`. */
+struct lmdb_root {
+    uint64_t txn, page;
+};
+
+struct kv_read {
+    struct kv *kv;
+    MDB_txn *txn;
+    MDB_txn *
+        spoiled; /* the first of this snapshot, if a bad page was met in it: holds what was borrowed */
+    bool active;
+    struct lmdb_root roots[]; /* by range: as lmdb_get_batch() found them last */
+};
+
 /* The same bytes in LMDB's form and back; nothing is copied. */
 static inline MDB_val val_of(struct bytes bytes)
 {
@@ -165,6 +179,8 @@ struct lmdb_walk {
 /* In kv_lmdb_walk.c: asks the disk for the leaves after the one of `key`, which the walk has just come to. */
 void lmdb_walk_on(
     struct lmdb_walk *walk, MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key);
+/* kv_ops.get_batch */
+void lmdb_get_batch(struct kv_read *read, struct kv_lookup *lookups, size_t count);
 /* kv_ops.behind */
 int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key,
     uint8_t at[KEY_SIZE_MAX_STORED], size_t *size_out);

@@ -10,7 +10,9 @@
  * Reading ahead. The leaves of a range lie anywhere in the file, and LMDB meets each by a page fault. A backup, a check
  * or a new replica that reads what is not in memory would wait some 50 us for every 4 KiB. So a walk that had to wait
  * for the disk asks for the leaves that follow, at first for a few, then for more; until it finds them in memory. A
- * walk that never waits pays for one question to the kernel in 32 leaves. */
+ * walk that never waits pays for one question to the kernel in 32 leaves.
+ *
+ * LMDB has no call to search for several keys at once either, so a batch of lookups reads the pages in the same way. */
 
 enum {
     PAGE = 4096,
@@ -61,6 +63,40 @@ int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct b
     }
     fault_guard_end(&guard);
     return code;
+}
+
+/* Within a guarded section. */
+static void get_together(struct kv_read *read, struct kv_lookup *lookups, size_t count)
+{
+    struct lmdb_search searches[KV_BATCH_MAX];
+    struct lmdb_pages pages;
+    struct lmdb_tree tree;
+    uint64_t id = mdb_txn_id(read->txn);
+    for (size_t i = 0; i < count; i++) {
+        struct lmdb_root *root = &read->roots[lookups[i].range];
+        /* the first one also finds the map, which may have moved */
+        if (i == 0 || root->txn != id) {
+            if (tree_of(read->txn, read->kv, lookups[i].range, &pages, &tree) != MDB_SUCCESS)
+                return;
+            *root = (struct lmdb_root){.txn = id, .page = tree.root};
+        }
+        searches[i] = (struct lmdb_search){.key = lookups[i].key, .root = root->page};
+    }
+    lmdb_search_all(&pages, searches, count);
+    for (size_t i = 0; i < count; i++) {
+        struct kv_lookup *lookup = &lookups[i];
+        lookup->found =
+            kv_value_decode(lookup->range, lookup->key, searches[i].data, &lookup->value) == OK;
+    }
+}
+
+void lmdb_get_batch(struct kv_read *read, struct kv_lookup *lookups, size_t count)
+{
+    ASSERT(read->active && count > 0 && count <= KV_BATCH_MAX);
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return; /* get() will meet the damage, and report it */
+    get_together(read, lookups, count);
+    fault_guard_end(&guard);
 }
 
 static bool is_in_memory(const struct lmdb_pages *pages, uint64_t page)

@@ -6,6 +6,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/prefetch.h"
+
 /* page: u64 number | u16 | u16 kind | u16 end of the offsets | u16 start of the nodes | u16 offsets...
  * node: u16 u16 size of the data (leaf) | u16 flags | u16 size of the key | key | data, or the page that has it
  *       u48 child (branch)                          | u16 size of the key | key
@@ -353,6 +355,66 @@ size_t lmdb_tree_ahead(const struct lmdb_pages *pages, const struct lmdb_tree *t
         more = key.size > 0;
     }
     return count;
+}
+
+/* Moves a search to a page, without reading it yet. */
+static void enter_page(const struct lmdb_pages *pages, struct lmdb_search *search, uint64_t number)
+{
+    search->page = number >= 2 && number <= pages->last ? pages->map + number * PAGE : NULL;
+    if (search->page != NULL) prefetch_bytes(search->page, CACHE_LINE);
+}
+
+/* Narrows all searches down to one node of their pages. Each step asks for the node that the next one compares. */
+static void bisect_all(struct lmdb_search *searches, size_t count)
+{
+    unsigned widest = 0;
+    for (struct lmdb_search *search = searches; search < searches + count; search++) {
+        unsigned nodes = search->page == NULL ? 0 : node_count(search->page);
+        search->low = 0;
+        search->high = nodes <= PAGE / NODE_FRONT ? nodes : 0;
+        if (search->high == 0) search->page = NULL;
+        if (search->high > widest) widest = search->high;
+        if (search->page != NULL) __builtin_prefetch(node_at(search->page, nodes / 2) + NODE_FRONT);
+    }
+    for (; widest > 1; widest -= widest / 2) {
+        for (struct lmdb_search *search = searches; search < searches + count; search++) {
+            if (search->high - search->low <= 1) continue;
+            unsigned middle = (search->low + search->high) / 2;
+            bool behind = bytes_compare(node_key(node_at(search->page, middle)), search->key) <= 0;
+            search->low = behind ? middle : search->low;
+            search->high = behind ? search->high : middle;
+            const uint8_t *next = node_at(search->page, (search->low + search->high) / 2);
+            __builtin_prefetch(next);
+            __builtin_prefetch(next + NODE_FRONT + search->key.size);
+        }
+    }
+}
+
+void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searches, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        enter_page(pages, &searches[i], searches[i].root);
+    bool deeper = true;
+    for (unsigned level = 0; deeper && level < LMDB_DEPTH_MAX; level++) {
+        bisect_all(searches, count);
+        deeper = false;
+        for (struct lmdb_search *search = searches; search < searches + count; search++) {
+            if (search->page == NULL) continue;
+            const uint8_t *node = node_at(search->page, search->low);
+            unsigned kind = load_u16(search->page + PAGE_KIND);
+            if (kind == KIND_BRANCH) {
+                enter_page(pages, search, node_child(node));
+                deeper = true;
+                continue;
+            }
+            search->page = NULL;
+            if (kind != KIND_LEAF || load_u16(node + NODE_FLAGS) != 0 || load_u32(node) > PAGE ||
+                !bytes_equal(node_key(node), search->key))
+                continue;
+            search->data = bytes_of(node + NODE_FRONT + search->key.size, load_u32(node));
+            prefetch_bytes(search->data.at, search->data.size);
+        }
+    }
 }
 
 /* Checks the content of a leaf. Returns false to end the walk: the leaf is damaged, or *left has reached 0. */

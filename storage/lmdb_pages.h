@@ -71,6 +71,17 @@ struct bytes lmdb_tree_behind(
  * and it ends at a damaged one. */
 size_t lmdb_tree_ahead(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
     struct bytes key, uint64_t *leaves_out, size_t most);
+/* One search of lmdb_search_all(). */
+struct lmdb_search {
+    struct bytes key;
+    uint64_t root;
+    struct bytes data; /* the result, in the map; without bytes: not found */
+    const uint8_t *page; /* NULL: the search has ended */
+    unsigned low, high; /* the key is at or behind node `low`, and before `high` */
+};
+/* The same reader: runs the searches in lock step, so that their cache misses overlap. Pages are not checked, so the
+ * caller verifies the checksum of a result. Values on pages of their own are not found. */
+void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searches, size_t count);
 /* Checks every page that LMDB reads to free the whole tree. */
 enum err lmdb_tree_whole(const struct lmdb_pages *pages, const struct lmdb_tree *tree) MUST_CHECK;
 

@@ -6,7 +6,9 @@
 
 #include "base/array.h"
 #include "base/check.h"
-#include "base/hash.h"
+#include "base/prefetch.h"
+#include "storage/huge_pages.h"
+#include "storage/key_index.h"
 
 /* Three parts share one arena:
  *
@@ -18,8 +20,7 @@
  *             the skip the numbers would all be equal and every step of a search would have to
  *             fetch a record from memory.
  *   index     a hash table from key to record: finds hits, misses and the place to overwrite with
- *             one or two cache misses. It is cut into segments that grow one at a time, so
- *             no put ever waits for a rehash of the whole. It makes misses as fast as a Bloom filter in front
+ *             one or two cache misses (key_index.h). It makes misses as fast as a Bloom filter in front
  *             of the trees would, and hits and overwrites, too;
  *             docs/decisions/0004-memtable.md has the measurements.
  *
@@ -35,12 +36,10 @@
 enum {
     FANOUT = 64,
     SHARED_INLINE = 48,
-    CHUNK = 2 << 20,
+    CHUNK = HUGE_PAGE,
     CHUNK_UNITS = CHUNK / 8,
     CHUNKS_MAX = 1 << 14, /* 32-bit record numbers: 32 GiB */
     BIG = 128 << 10, /* values from here on have a mapping of their own */
-    SEGMENTS = 1024,
-    SEGMENT_BITS = 10,
     /* regrow a node's skip at a split only if that many bytes are won: it reads all its records */
     REGROW_LEAST = 4,
     UNSETTLED_LEAST = 64, /* the first capacities of these two arrays */
@@ -99,14 +98,6 @@ struct tree {
     uint64_t count;
 };
 
-/* Open addressing, linear probing. A slot is (low half of the hash) << 32 | record; the place follows
- * from the half in the slot alone, so growing touches no record. */
-struct segment {
-    uint64_t *slots;
-    uint32_t used;
-    uint32_t size;
-};
-
 struct cleared {
     uint16_t bucket;
     uint64_t *ranges; /* one bit a range */
@@ -118,13 +109,13 @@ struct memtable {
     uint32_t chunk_count; /* in use */
     ARRAY(uint8_t *) chunks; /* mapped: in use or kept for later */
     size_t chunk_used; /* of the last one */
-    size_t bytes;
+    size_t bytes; /* without those of the index */
     uint64_t count;
     struct big *bigs;
     ARRAY(struct cleared) cleared; /* ordered by bucket */
     struct tally keys;
     ARRAY(record_ref) unsettled; /* some of them may have been settled or dropped since */
-    struct segment segments[SEGMENTS];
+    struct key_index index;
     struct tree trees[];
 };
 
@@ -135,11 +126,8 @@ static bool arena_grow(struct memtable *memtable)
     if (memtable->chunk_count == CHUNKS_MAX) return false;
     if (memtable->chunk_count == memtable->chunks.count) {
         if (!ARRAY_ROOM(&memtable->chunks, 1)) return false;
-        /* no huge pages: zeroing one stops the caller for up to some milliseconds, and what they
-         * save on address translation did not show in the measurements */
-        uint8_t *chunk =
-            mmap(NULL, CHUNK, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-        if (chunk == MAP_FAILED) return false;
+        uint8_t *chunk = huge_pages_map(CHUNK, memtable->chunks.count * (size_t)CHUNK);
+        if (chunk == NULL) return false;
         memtable->chunks.at[memtable->chunks.count++] = chunk;
     }
     if (memtable->chunk_count > 0) memtable->bytes += CHUNK - memtable->chunk_used;
@@ -506,71 +494,14 @@ static void tree_replace(
 
 /* ---- index */
 
-static inline struct segment *segment_of(const struct memtable *memtable, uint64_t hash)
-{
-    return (struct segment *)&memtable->segments[hash >> (64 - SEGMENT_BITS)];
-}
-
-static inline uint32_t segment_start(const struct segment *segment, uint32_t tag)
-{
-    return (uint32_t)(((uint64_t)tag * segment->size) >> 32);
-}
-
-static inline uint64_t key_hash(const struct memtable *memtable, uint16_t range, struct bytes key)
-{
-    return hash64(memtable->seed + range * UINT64_C(0x9e3779b97f4a7c15), key);
-}
-
 /* The slot that names the key's record, or NULL. */
-static inline uint64_t *segment_find(
-    const struct memtable *memtable, const struct segment *segment, uint64_t hash, struct bytes key)
+static inline uint64_t *index_find(const struct memtable *memtable, uint32_t hash, struct bytes key)
 {
-    if (segment->used == 0) return NULL;
-    uint32_t tag = (uint32_t)hash;
-    uint32_t place = segment_start(segment, tag);
-    for (;;) {
-        uint64_t slot = segment->slots[place];
-        if (slot == 0) return NULL;
-        if ((uint32_t)(slot >> 32) == tag &&
-            bytes_equal(record_key(record_at(memtable, (record_ref)slot)), key))
-            return &segment->slots[place];
-        place = place + 1 == segment->size ? 0 : place + 1;
+    struct key_probe probe = key_index_probe(&memtable->index, hash);
+    for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;) {
+        if (bytes_equal(record_key(record_at(memtable, (record_ref)*slot)), key)) return slot;
     }
-}
-
-static void segment_add(struct segment *segment, uint32_t tag, record_ref ref)
-{
-    uint32_t place = segment_start(segment, tag);
-    while (segment->slots[place] != 0)
-        place = place + 1 == segment->size ? 0 : place + 1;
-    segment->slots[place] = (uint64_t)tag << 32 | ref;
-    segment->used++;
-}
-
-/* Makes sure that one more fits, with a quarter of the slots free. */
-static bool segment_reserve(struct memtable *memtable, struct segment *segment)
-{
-    if ((segment->used + 1) * 4ull <= segment->size * 3ull) return true;
-    struct segment grown = {.size = segment->size == 0 ? 8 : segment->size + segment->size / 2};
-    grown.slots = calloc(grown.size, sizeof *grown.slots);
-    if (grown.slots == NULL) return false;
-    for (uint32_t i = 0; i < segment->size; i++) {
-        uint64_t slot = segment->slots[i];
-        if (slot != 0) segment_add(&grown, (uint32_t)(slot >> 32), (record_ref)slot);
-    }
-    memtable->bytes += (grown.size - segment->size) * sizeof *grown.slots;
-    free(segment->slots);
-    *segment = grown;
-    return true;
-}
-
-static void index_free(struct memtable *memtable)
-{
-    for (unsigned i = 0; i < SEGMENTS; i++) {
-        memtable->bytes -= memtable->segments[i].size * sizeof(uint64_t);
-        free(memtable->segments[i].slots);
-        memtable->segments[i] = (struct segment){0};
-    }
+    return NULL;
 }
 
 /* ---- interface */
@@ -597,7 +528,7 @@ static void drop_all(struct memtable *memtable, size_t keep)
 {
     while (memtable->bigs != NULL)
         big_free(memtable, memtable->bigs);
-    index_free(memtable);
+    key_index_clear(&memtable->index);
     arena_reset(memtable, keep);
     tally_deinit(&memtable->keys);
     free(memtable->unsettled.at);
@@ -683,15 +614,14 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     ASSERT(key.size <= UINT16_MAX);
     struct tree *tree = &memtable->trees[range];
     size_t size = value->bytes.size;
-    uint64_t hash = key_hash(memtable, range, key);
-    struct segment *segment = segment_of(memtable, hash);
-    uint64_t *slot = segment_find(memtable, segment, hash, key);
+    uint32_t hash = key_index_hash(memtable->seed, range, key);
+    uint64_t *slot = index_find(memtable, hash, key);
     int64_t *keys = counted_at(memtable, range, key);
     if (keys == NULL) return ERR_NOMEM;
     enum below fresh = memtable_cleared(memtable, range, bucket_of(key)) ? BELOW_NO : BELOW_UNKNOWN;
     if (slot == NULL) {
         record_ref ref;
-        if (!segment_reserve(memtable, segment)) return ERR_NOMEM;
+        if (!key_index_reserve(&memtable->index, hash, 1)) return ERR_NOMEM;
         struct record *record = record_new(memtable, range, key, size, &ref);
         if (record == NULL) return ERR_NOMEM;
         record_fill(record, value, tombstone);
@@ -700,7 +630,7 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
             record_drop(memtable, record);
             return err;
         }
-        segment_add(segment, (uint32_t)hash, ref);
+        key_index_add(&memtable->index, hash, ref);
         note_below(memtable, record, ref, fresh);
         *keys += tombstone ? 0 : 1;
         return OK;
@@ -737,7 +667,7 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     note_below(memtable, record, ref, dead ? fresh : (enum below)old->below);
     *keys += more;
     record_drop(memtable, old);
-    *slot = (uint64_t)(uint32_t)hash << 32 | ref;
+    key_slot_set(slot, ref);
     return OK;
 }
 
@@ -877,8 +807,9 @@ enum memtable_found memtable_get(
     const struct memtable *memtable, uint16_t range, struct bytes key, struct value *value_out)
 {
     ASSERT(range < memtable->ranges);
-    uint64_t hash = key_hash(memtable, range, key);
-    uint64_t *slot = segment_find(memtable, segment_of(memtable, hash), hash, key);
+    uint64_t *slot = memtable->count == 0
+        ? NULL
+        : index_find(memtable, key_index_hash(memtable->seed, range, key), key);
     if (slot != NULL) {
         struct record *record = record_at(memtable, (record_ref)*slot);
         if ((record->state & (RECORD_TOMBSTONE | RECORD_DEAD)) == 0) {
@@ -893,9 +824,46 @@ enum memtable_found memtable_get(
     return MEMTABLE_MISS;
 }
 
+void memtable_prefetch_slot(const struct memtable *memtable, uint32_t hash)
+{
+    key_index_prefetch(&memtable->index, hash);
+}
+
+bool memtable_prefetch(const struct memtable *memtable, uint32_t hash)
+{
+    struct key_probe probe = key_index_probe(&memtable->index, hash);
+    const uint64_t *slot = key_probe_next(&probe);
+    if (slot != NULL) prefetch_bytes(record_at(memtable, (record_ref)*slot), PREFETCH_ROW);
+    return slot != NULL;
+}
+
+void memtable_prefetch_places(
+    const struct memtable *memtable, struct memtable_place *places, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        places[i].node = memtable->trees[places[i].range].root;
+    for (bool deeper = true; deeper;) {
+        deeper = false;
+        for (size_t i = 0; i < count; i++) {
+            struct node *node = places[i].node;
+            if (node == NULL || node->leaf) continue;
+            node = children_of(node)[node_search(memtable, node, places[i].key, true)];
+            node_prefetch(node);
+            places[i].node = node;
+            deeper = true;
+        }
+    }
+}
+
 size_t memtable_bytes(const struct memtable *memtable)
 {
-    return memtable->bytes;
+    return memtable->bytes + key_index_bytes(&memtable->index);
+}
+
+size_t memtable_footprint(const struct memtable *memtable)
+{
+    size_t kept = (memtable->chunks.count - memtable->chunk_count) * (size_t)CHUNK;
+    return memtable_bytes(memtable) + kept;
 }
 
 uint64_t memtable_count(const struct memtable *memtable)

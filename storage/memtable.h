@@ -68,6 +68,22 @@ bool memtable_range_cleared(const struct memtable *memtable, uint16_t range);
 void memtable_each_cleared(const struct memtable *memtable,
     void (*each)(void *ctx, uint16_t range, uint16_t bucket), void *ctx);
 
+/* Prefetching, in steps that are each taken for a whole batch of keys; none of them changes anything. `hash` is
+ * key_index_hash() with the memtable's seed. The first step asks the CPU for the key's slot in the index. */
+void memtable_prefetch_slot(const struct memtable *memtable, uint32_t hash);
+/* Asks for the key's record. False: the key has none. */
+bool memtable_prefetch(const struct memtable *memtable, uint32_t hash);
+/* Asks for the leaves into which these new keys will go. */
+struct memtable_place {
+    struct bytes key;
+    uint16_t range;
+    void *node; /* the memtable's own */
+};
+void memtable_prefetch_places(
+    const struct memtable *memtable, struct memtable_place *places, size_t count);
+
+/* memtable_bytes(), and the memory that memtable_reset() has kept for later. */
+size_t memtable_footprint(const struct memtable *memtable);
 /* Memory in use (records, also those that were replaced, nodes, index), and the number of entries in all and in a
  * range, tombstones included. */
 size_t memtable_bytes(const struct memtable *memtable);

@@ -2,6 +2,7 @@
 
 #include "cluster/map/map.h"
 #include "cluster/node/node_internal.h"
+#include "cluster/node/prefetch.h"
 
 /* Reading: the committed state of a range with, for the pending view, what is proposed but not committed over it. */
 
@@ -43,6 +44,19 @@ enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, 
     }
     uint8_t buffer[KEY_SIZE_MAX_STORED];
     return engine_get(node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
+}
+
+void node_prefetch_add(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    const struct group *group = group_of(&node->host, range);
+    if (group == NULL || !group->leading) return;
+    engine_prefetch_add(
+        node->host.engine, range, node_stored_bucket(node, range, bucket), key, true);
+}
+
+void node_prefetch(struct node *node)
+{
+    engine_prefetch(node->host.engine);
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */

@@ -166,22 +166,25 @@ static void log_hard(struct group *group)
     group->log_lsn = lsn;
 }
 
+/* A leader takes one step for all its entries that have become durable: at the last of their marks. */
 void groups_on_durable(struct replica_host *host, lsn_t lsn)
 {
     ASSERT(lsn >= host->log.durable);
     host->log.durable = lsn;
+    for (size_t i = 0; i < host->log.marks.count; i++) {
+        const struct durable_mark *mark = RING_AT(&host->log.marks, i);
+        if (mark->lsn > lsn) break;
+        if (host->groups[mark->group] != NULL) host->groups[mark->group]->durable_lsn = mark->lsn;
+    }
     while (host->log.marks.count > 0) {
         struct durable_mark mark = *RING_FIRST(&host->log.marks);
         if (mark.lsn > lsn) break;
         RING_DROP(&host->log.marks);
         struct group *group = host->groups[mark.group];
-        if (group == NULL) continue;
+        if (group == NULL || mark.lsn != group->durable_lsn) continue;
         if (group->raft.role != RAFT_LEADER) continue;
         raft_persisted(&group->raft, mark.index, mark.term);
-        const struct durable_mark *next = RING_FIRST(&host->log.marks);
-        bool more = next != NULL && next->lsn <= lsn && next->group == mark.group &&
-            group->raft.role == RAFT_LEADER;
-        if (!more) group_ready(group);
+        group_ready(group);
         if (host->failed) return;
     }
     while (host->log.awaiting.count > 0 && RING_FIRST(&host->log.awaiting)->lsn <= lsn) {
@@ -252,12 +255,27 @@ static void finish_reads(struct group *group)
     }
 }
 
+/* Prefetches the keys of the next entries to be applied. */
+static void prefetch_committed(const struct group *group)
+{
+    struct engine *engine = group->host->engine;
+    uint64_t last = group->applied + KV_BATCH_MAX;
+    for (uint64_t index = group->applied + 1; index <= last && index <= group->raft.commit;
+         index++) {
+        const struct entry *entry = entries_get(&group->entries, index);
+        if (entry != NULL && entry->kind == ENTRY_EFFECTS && entry->size > 8)
+            engine_prefetch_effects(engine, bytes_of(entry->data + 8, entry->size - 8));
+    }
+    engine_prefetch(engine);
+}
+
 static void apply(struct group *group)
 {
     struct replica_host *host = group->host;
     if (group->apply_paused || !health_trusts_data(group->health)) return;
     uint64_t before = group->applied;
     while (group->applied < group->raft.commit) {
+        if ((group->applied - before) % KV_BATCH_MAX == 0) prefetch_committed(group);
         const struct entry *entry = entries_get(&group->entries, group->applied + 1);
         enum err err;
         if (entry == NULL) {
@@ -449,7 +467,9 @@ bool group_propose(struct group *group, struct entry *entry)
     /* callers looked whether this node serves the range, and nothing happened since */
     ASSERT(entry->index != 0);
     if (!group_log(group, entry)) return false;
-    group_ready(group);
+    /* the core wants only to send the entry, which host_send_dirty() does for all of this turn */
+    group->host->at_rest[group->id] = false;
+    group_mark_dirty(group);
     return true;
 }
 

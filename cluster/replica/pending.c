@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 
-enum { FIRST_SLOTS = 1024 };
+enum { FIRST_SLOTS = 64 };
 
 enum err pending_init(struct pending *pending, uint64_t hash_seed)
 {

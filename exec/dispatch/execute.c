@@ -3,12 +3,14 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/node/prefetch.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/forward.h"
+#include "exec/dispatch/op.h"
 #include "exec/dispatch/transaction.h"
 #include "exec/wire/versioned_v1.h"
 
@@ -404,6 +406,21 @@ static void write_batches(struct context *context, struct batch *batch)
         admit(context, batch) == OK);
 }
 
+/* Prefetches the keys of the batch's first commands. */
+static void prefetch_batch(struct context *context, uint32_t count)
+{
+    enum { COMMANDS_MAX_AHEAD = 64 };
+    struct node *node = context->host->node;
+    struct codec_reader reader = context->reader;
+    struct forward_arguments *arguments = &context->arguments;
+    for (uint32_t i = 0; i < count && i < COMMANDS_MAX_AHEAD; i++) {
+        uint16_t bucket = codec_get_u16(&reader) % FORWARD_DIRECT;
+        if (!forward_get_arguments(&reader, arguments)) break;
+        op_prefetch_add(node, bucket, arguments->argc, arguments->argv);
+    }
+    node_prefetch(node);
+}
+
 static bool execute_batch(struct context *context)
 {
     struct node_execution *execution = context->execution;
@@ -425,6 +442,7 @@ static bool execute_batch(struct context *context)
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u32(reply, 0);
+    if (batch.count > 1) prefetch_batch(context, batch.count);
     if (batch.writes) {
         write_batches(context, &batch);
     } else {

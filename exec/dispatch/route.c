@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "cluster/node/prefetch.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
@@ -227,6 +228,19 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     if (done) client->bucket_checked = false;
     if (done) client_end_command(client);
     return done;
+}
+
+void op_prefetch_add(struct node *node, uint16_t bucket, uint32_t argc, const struct bytes *argv)
+{
+    enum { KEYS_MAX = 32 };
+    const struct command *command = command_resolve(argc, argv, NULL);
+    struct key_list keys;
+    if (command == NULL || !command_keys(command, argc, argv, &keys)) return;
+    for (uint32_t i = 0; i < keys.count && i < KEYS_MAX; i++) {
+        if (key_list_access(&keys, i) == ACCESS_OVERWRITE) continue;
+        struct bytes key = key_list_at(&keys, i);
+        node_prefetch_add(node, node_range_of(node, bucket, key), bucket, key);
+    }
 }
 
 void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error)

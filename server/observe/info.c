@@ -335,6 +335,7 @@ static void info_engine(struct buffer *out, struct server *server, const struct 
     FIELD("memtable_entries", "%llu", U(engine->memtable_entries));
     FIELD("memtable_sealed_bytes", "%llu", U(engine->sealed_bytes));
     FIELD("memtable_sealed_entries", "%llu", U(engine->sealed_entries));
+    FIELD("row_cache_bytes", "%llu", U(engine->cache_bytes));
     FIELD("memtable_limit", "%llu", U(engine->memory_limit));
     FIELD("checkpoints", "%llu", U(engine->checkpoints));
     FIELD("checkpoint_running", "%d", engine->checkpoint_running);

@@ -312,6 +312,7 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     sample_of(out, "memtable_entries", "state", "active", engine->memtable_entries);
     sample_of(out, "memtable_entries", "state", "sealed", engine->sealed_entries);
     gauge(out, "memtable_limit_bytes", "Memory budget of the memtables.", engine->memory_limit);
+    gauge(out, "row_cache_bytes", "Memory of the cache in front of LMDB.", engine->cache_bytes);
     counter(out, "checkpoints_total", "Checkpoints completed.", engine->checkpoints);
     counter(
         out, "checkpoint_puts_total", "Entries written by checkpoints.", engine->checkpoint_puts);

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/node/prefetch.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "modules/acl/users_requests.h"
@@ -416,6 +417,21 @@ static bool submit(struct session *session, uint32_t argc, const struct bytes *a
                                     : tracking_submit(session, argc, argv, size);
 }
 
+/* Prefetches the keys of a batch of commands that was just parsed. One key alone gains nothing. */
+static void prefetch_batch(struct session *session)
+{
+    const struct resp_queue *queue = &session->conn.queue;
+    const struct op_client *client = &session->client;
+    struct node *node = session->server->node;
+    if (!client->known || (queue->end == 1 && queue->commands[0].argc <= 3)) return;
+    for (uint32_t i = 0; i < queue->end; i++) {
+        const struct resp_command *command = &queue->commands[i];
+        if (command->result == RESP_COMMAND && command->argc > 0)
+            op_prefetch_add(node, client->bucket, command->argc, resp_queue_argv(queue, command));
+    }
+    node_prefetch(node);
+}
+
 /* Runs queued commands for about `most_ns`, and adds the estimated cost of their arguments to *weight_ns. */
 static void run_commands(struct session *session, uint64_t most_ns, uint64_t *weight_ns)
 {
@@ -437,9 +453,11 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
         }
         if (!session->client.known) session_log_in(session);
         if (session->pushes.size > 0) take_pushes(session);
+        bool parses = queue->next == queue->end;
         const struct resp_command *command =
             resp_queue_first(queue, &server->limits[session->client.known]);
         if (command == NULL) return;
+        if (parses) prefetch_batch(session);
         switch (command->result) {
         case RESP_COMMAND:
             *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
@@ -486,7 +504,9 @@ static void run_slice(struct session *session)
     uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
     session->client.ran_ns = 0;
     share_begin(server, &session->share);
+    server->op.lap_ns = op_clock_ns(&server->op);
     run_commands(session, left_ns, &weight_ns);
+    server->op.lap_ns = 0;
     share_end(server, &session->share, session->client.ran_ns + weight_ns, weight_ns);
     session->turn_ns += session->client.ran_ns + weight_ns;
 }

@@ -6,6 +6,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/past.h"
+#include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/survey.h"
 #include "cluster/node/usage.h"
@@ -102,6 +103,16 @@ uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key
 uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes key)
 {
     return map_slot_range(node_slot_of(node, bucket, key), FAKE_RANGES);
+}
+
+void node_prefetch_add(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    (void)node, (void)range, (void)bucket, (void)key;
+}
+
+void node_prefetch(struct node *node)
+{
+    (void)node;
 }
 
 static ticket_t new_ticket(struct node *node)

@@ -418,3 +418,60 @@ Test(kv_damage, random_damage_ends_no_call_but_with_an_answer, .timeout = 600)
     }
     destroy(&store);
 }
+
+/* Returns how many keys of a batch in both ranges were found. Each has the version of its key. */
+static unsigned get_batch(struct kv_read *read, unsigned first)
+{
+    struct kv_lookup lookups[KV_BATCH_MAX];
+    uint8_t keys[KV_BATCH_MAX][32];
+    unsigned numbers[KV_BATCH_MAX], found = 0;
+    for (unsigned i = 0; i < KV_BATCH_MAX; i++) {
+        numbers[i] = i == 1 ? first % 20 : (first + i * 311) % KEYS;
+        struct bytes key = key_of(numbers[i]);
+        memcpy(keys[i], key.at, key.size);
+        lookups[i] = (struct kv_lookup){.key = bytes_of(keys[i], key.size), .range = 1 + (i == 1)};
+    }
+    kv_lmdb.get_batch(read, lookups, KV_BATCH_MAX);
+    for (unsigned i = 0; i < KV_BATCH_MAX; i++) {
+        cr_assert(!lookups[i].found || lookups[i].value.version == numbers[i] + 1);
+        found += lookups[i].found;
+    }
+    return found;
+}
+
+Test(kv_damage, a_batch_finds_what_get_finds_in_each_snapshot)
+{
+    struct store store;
+    struct kv_read *read;
+    create(&store);
+    cr_assert_eq(kv_lmdb.read_begin(store.kv, &read), OK);
+    for (unsigned first = 0; first < KEYS; first += 7)
+        cr_assert_eq(get_batch(read, first), KV_BATCH_MAX - (first % 20 >= 10));
+    cr_assert_eq(put(&store, 2, 10, 20), OK);
+    cr_assert_eq(get_batch(read, 15), KV_BATCH_MAX - 1);
+    cr_assert_eq(kv_lmdb.read_renew(read), OK);
+    cr_assert_eq(get_batch(read, 15), KV_BATCH_MAX);
+    kv_lmdb.read_end(read);
+    destroy(&store);
+}
+
+Test(kv_damage, a_batch_survives_any_damage_and_finds_no_wrong_value)
+{
+    struct store store;
+    struct kv_read *read;
+    struct prng prng;
+    prng_init(&prng, 2);
+    create(&store);
+    cr_assert_eq(kv_lmdb.read_begin(store.kv, &read), OK);
+    uint64_t pages = (uint64_t)lseek(store.file, 0, SEEK_END) / PAGE;
+    unsigned found = KV_BATCH_MAX;
+    for (unsigned round = 0; round < 3000; round++) {
+        uint64_t offset = prng_below(&prng, round % 2 == 0 ? 64 : PAGE - 1);
+        off_t at = (off_t)((2 + prng_below(&prng, pages - 2)) * PAGE + offset);
+        poke_u16(&store, at, (unsigned)prng_below(&prng, 1 << 16));
+        found = get_batch(read, round);
+    }
+    cr_expect_lt(found, KV_BATCH_MAX - 1);
+    kv_lmdb.read_end(read);
+    destroy(&store);
+}

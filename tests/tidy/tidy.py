@@ -24,6 +24,7 @@ CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h "
 CALL = STORE + TYPES + "resp exec/wire cluster/node/node.h cluster/node/past.h cluster/node/chore.h " \
+    "cluster/node/prefetch.h " \
     "cluster/node/regroup.h cluster/node/usage.h cluster/node/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
 ACL = "modules/acl modules/acl/rules/acl.h "

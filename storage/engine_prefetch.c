@@ -1,0 +1,75 @@
+#include "storage/engine_internal.h"
+
+/* A lookup waits for one cache miss after another: the slot of the index, the record, and in the bottom store some
+ * twenty nodes. Here a batch of keys takes each of these steps together, so that the misses overlap. */
+
+void engine_prefetch_add(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads)
+{
+    struct prefetch *batch = &engine->prefetch;
+    if (key.size + 2 > PREFETCH_KEY_MAX) return;
+    if (batch->count == KV_BATCH_MAX) engine_prefetch(engine);
+    struct prefetch_key *added = &batch->keys[batch->count++];
+    added->key = effect_stored_key(added->stored, bucket, key);
+    added->hash = key_index_hash(engine->config.io->seed, range, added->key);
+    added->range = range;
+    added->reads = reads;
+    memtable_prefetch_slot(engine->active.memtable, added->hash);
+    if (reads && engine->sealed.memtable != NULL)
+        memtable_prefetch_slot(engine->sealed.memtable, added->hash);
+    key_index_prefetch(&engine->cache.index, added->hash);
+}
+
+void engine_prefetch_effects(struct engine *engine, struct bytes effects)
+{
+    struct effect effect;
+    for (int i = 0; i < KV_BATCH_MAX && effect_next(&effects, &effect) == OK; i++) {
+        if (effect.range <= engine->config.ranges)
+            engine_prefetch_add(engine, effect.range, effect.bucket, effect.key, false);
+    }
+}
+
+/* False only if the layer certainly does not know the key. */
+static bool prefetch_layer(const struct layer *layer, const struct prefetch_key *key)
+{
+    return layer->memtable != NULL &&
+        (memtable_prefetch(layer->memtable, key->hash) ||
+            memtable_cleared(layer->memtable, key->range, load_u16_be(key->stored)));
+}
+
+/* Copies the values of keys that only the bottom store can have into the row cache. */
+static void load_rows(struct engine *engine, const struct prefetch_key *const *keys, size_t count)
+{
+    struct kv_lookup lookups[KV_BATCH_MAX];
+    if (count < 2 || engine_reading(engine) != OK) return;
+    for (size_t i = 0; i < count; i++)
+        lookups[i] = (struct kv_lookup){.key = keys[i]->key, .range = keys[i]->range};
+    engine->config.kv->get_batch(engine->read, lookups, count);
+    for (size_t i = 0; i < count; i++) {
+        if (!lookups[i].found) continue;
+        row_cache_put(
+            &engine->cache, keys[i]->hash, keys[i]->range, keys[i]->key, &lookups[i].value);
+    }
+}
+
+void engine_prefetch(struct engine *engine)
+{
+    struct prefetch *batch = &engine->prefetch;
+    const struct prefetch_key *stored[KV_BATCH_MAX];
+    struct memtable_place places[KV_BATCH_MAX];
+    size_t stored_count = 0, place_count = 0;
+    size_t count = batch->count;
+    batch->count = 0;
+    if (count < 2) return; /* one key has nothing to overlap with */
+    for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
+        if (prefetch_layer(&engine->active, key)) continue;
+        if (!key->reads) {
+            places[place_count++] = (struct memtable_place){.key = key->key, .range = key->range};
+        } else if (!prefetch_layer(&engine->sealed, key) &&
+            !row_cache_prefetch(&engine->cache, key->hash)) {
+            stored[stored_count++] = key;
+        }
+    }
+    memtable_prefetch_places(engine->active.memtable, places, place_count);
+    load_rows(engine, stored, stored_count);
+}

@@ -1,0 +1,158 @@
+#include "storage/row_cache.h"
+
+#include <stdlib.h>
+#include <sys/mman.h>
+
+#include "base/prefetch.h"
+#include "storage/huge_pages.h"
+
+/* Rows are appended to a log of chunks, and the index refers to a row by its position in that log. Eviction unmaps the
+ * first chunk and touches no slot: a slot that points before the tail is dead, and goes when its segment is rebuilt. */
+
+enum {
+    UNIT = 8, /* of positions in the index */
+    CHUNK_BITS_LEAST = 12,
+    CHUNK_BITS_MOST = 21, /* one huge page */
+    CHUNKS_LEAST = 64, /* in the whole budget, so that one eviction drops few rows */
+    /* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. */
+    ROW_MAX = 8 << 10,
+    DROPPED = 1, /* a position before every tail */
+};
+/* Positions have 32 bits. When the head gets here, the cache starts empty again. */
+#define POSITION_END ((uint64_t)UINT32_MAX * UNIT)
+
+struct row {
+    uint64_t version;
+    int64_t expires_ms;
+    uint16_t value_size;
+    uint16_t key_size;
+    uint16_t range;
+    uint8_t flags;
+    uint8_t key[]; /* and then the value */
+};
+
+static size_t chunk_size(const struct row_cache *cache)
+{
+    return (size_t)1 << cache->chunk_bits;
+}
+
+static struct row *row_at(const struct row_cache *cache, uint64_t position)
+{
+    uint8_t *chunk = *RING_AT(&cache->chunks, (position - cache->tail) >> cache->chunk_bits);
+    return (struct row *)(void *)(chunk + (position & (chunk_size(cache) - 1)));
+}
+
+/* Returns the next row that the search finds, or NULL. */
+static const struct row *next_row(const struct row_cache *cache, struct key_probe *probe)
+{
+    for (const uint64_t *slot; (slot = key_probe_next(probe)) != NULL;) {
+        uint64_t position = (uint64_t)(uint32_t)*slot * UNIT;
+        if (position >= cache->tail) return row_at(cache, position);
+    }
+    return NULL;
+}
+
+static void evict_chunk(struct row_cache *cache)
+{
+    munmap(*RING_FIRST(&cache->chunks), chunk_size(cache));
+    RING_DROP(&cache->chunks);
+    cache->tail += chunk_size(cache);
+}
+
+/* Begins a new chunk at `position`, the end of the last one. */
+static bool add_chunk(struct row_cache *cache, uint64_t position)
+{
+    size_t size = chunk_size(cache);
+    if (row_cache_bytes(cache) + size > cache->limit || position + size > POSITION_END ||
+        !RING_ROOM(&cache->chunks, 1))
+        return false;
+    uint8_t *chunk = huge_pages_map(size, row_cache_bytes(cache));
+    if (chunk == NULL) return false;
+    *RING_ADD(&cache->chunks) = chunk;
+    cache->head = position;
+    return true;
+}
+
+void row_cache_init(struct row_cache *cache, size_t memory)
+{
+    *cache = (struct row_cache){.chunk_bits = CHUNK_BITS_MOST};
+    while (cache->chunk_bits > CHUNK_BITS_LEAST && chunk_size(cache) * CHUNKS_LEAST > memory)
+        cache->chunk_bits--;
+    cache->tail = cache->head = chunk_size(cache);
+}
+
+void row_cache_clear(struct row_cache *cache)
+{
+    while (cache->chunks.count > 0)
+        evict_chunk(cache);
+    free(cache->chunks.at);
+    memset(&cache->chunks, 0, sizeof cache->chunks);
+    key_index_clear(&cache->index);
+    cache->tail = cache->head = chunk_size(cache);
+}
+
+void row_cache_fit(struct row_cache *cache, size_t limit)
+{
+    cache->limit = limit;
+    while (cache->chunks.count > 1 && row_cache_bytes(cache) + chunk_size(cache) > limit)
+        evict_chunk(cache);
+    if (row_cache_bytes(cache) + chunk_size(cache) > limit ||
+        cache->head + 2 * chunk_size(cache) > POSITION_END)
+        row_cache_clear(cache);
+}
+
+size_t row_cache_bytes(const struct row_cache *cache)
+{
+    return key_index_bytes(&cache->index) + (cache->chunks.count << cache->chunk_bits);
+}
+
+bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    struct value *value_out)
+{
+    struct key_probe probe = key_index_probe(&cache->index, hash);
+    for (const struct row *row; (row = next_row(cache, &probe)) != NULL;) {
+        if (row->range != range || !bytes_equal(bytes_of(row->key, row->key_size), key)) continue;
+        *value_out = (struct value){.bytes = bytes_of(row->key + row->key_size, row->value_size),
+            .expires_ms = row->expires_ms,
+            .version = row->version,
+            .flags = row->flags};
+        return true;
+    }
+    return false;
+}
+
+void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *value)
+{
+    size_t size = round_up(offsetof(struct row, key) + key.size + value->bytes.size, UNIT);
+    uint64_t end = cache->tail + (cache->chunks.count << cache->chunk_bits);
+    if (size > ROW_MAX || size > chunk_size(cache)) return;
+    if (cache->head + size > end && !add_chunk(cache, end)) return;
+    if (!key_index_reserve(&cache->index, hash, (uint32_t)(cache->tail / UNIT))) return;
+    struct row *row = row_at(cache, cache->head);
+    *row = (struct row){.version = value->version,
+        .expires_ms = value->expires_ms,
+        .value_size = (uint16_t)value->bytes.size,
+        .key_size = (uint16_t)key.size,
+        .range = range,
+        .flags = value->flags};
+    memcpy(row->key, key.at, key.size);
+    if (value->bytes.size > 0) memcpy(row->key + key.size, value->bytes.at, value->bytes.size);
+    key_index_add(&cache->index, hash, (uint32_t)(cache->head / UNIT));
+    cache->head += size;
+}
+
+void row_cache_drop(struct row_cache *cache, uint32_t hash)
+{
+    struct key_probe probe = key_index_probe(&cache->index, hash);
+    for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;)
+        key_slot_set(slot, DROPPED);
+}
+
+bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash)
+{
+    struct key_probe probe = key_index_probe(&cache->index, hash);
+    const struct row *row = next_row(cache, &probe);
+    if (row != NULL) prefetch_bytes(row, PREFETCH_ROW);
+    return row != NULL;
+}

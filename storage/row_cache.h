@@ -1,0 +1,42 @@
+#ifndef STORAGE_ROW_CACHE_H
+#define STORAGE_ROW_CACHE_H
+
+#include "base/ring.h"
+#include "storage/key_index.h"
+#include "storage/memtable.h"
+
+/* Copies of values that were read from the bottom store and have passed their checksum. The cache takes the memory that
+ * the memtables leave, and evicts its oldest rows first (docs/decisions/0081-prefetch-and-the-row-cache.md).
+ *
+ * The owner keeps it from getting stale: it adds a row only if no memtable knows the key, and drops the row when it
+ * applies an effect on the key. Every `hash` is key_index_hash() of range and key, with one seed. */
+
+struct row_cache {
+    struct key_index index;
+    RING(uint8_t *) chunks; /* the rows in order of arrival */
+    unsigned chunk_bits; /* a chunk has 2^chunk_bits bytes */
+    uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */
+    size_t limit;
+};
+
+/* Makes an empty cache with a limit of 0. `memory`, the highest limit, decides the size of its chunks. */
+void row_cache_init(struct row_cache *cache, size_t memory);
+/* Drops all rows and frees all memory. The cache stays usable. */
+void row_cache_clear(struct row_cache *cache);
+/* Sets the limit, and evicts rows until a new chunk fits in it. */
+void row_cache_fit(struct row_cache *cache, size_t limit);
+/* Memory in use, with the index. */
+size_t row_cache_bytes(const struct row_cache *cache);
+
+/* False: the key is not cached. The value borrows until the next row_cache_fit() or row_cache_clear(). */
+bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    struct value *value_out);
+/* Copies key and value, unless they are large or the cache is at its limit. */
+void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *value);
+/* Drops the rows of all keys with this hash. */
+void row_cache_drop(struct row_cache *cache, uint32_t hash);
+/* Asks the CPU for the row, after key_index_prefetch() of cache->index. False: the key is not cached. */
+bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash);
+
+#endif

@@ -1,0 +1,173 @@
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "base/prng.h"
+#include "storage/row_cache.h"
+#include "tests/storage/harness.h"
+
+/* The row cache alone, and in the engine with prefetching. */
+
+enum { KEYS = 3000, TEXT = 32 };
+
+/* The stored form of a key of bucket 0. */
+static struct bytes key_of(unsigned number, char at[TEXT])
+{
+    at[0] = at[1] = 0;
+    return bytes_of(at, 2 + (size_t)snprintf(at + 2, TEXT - 2, "key:%u", number));
+}
+
+static void put(struct row_cache *cache, unsigned number)
+{
+    char at[TEXT];
+    struct bytes key = key_of(number, at);
+    struct value value = {.bytes = key, .version = number, .expires_ms = 7, .flags = TYPE_SET};
+    row_cache_put(cache, key_index_hash(0, 1, key), 1, key, &value);
+}
+
+static bool has(const struct row_cache *cache, unsigned number)
+{
+    char at[TEXT];
+    struct bytes key = key_of(number, at);
+    struct value value;
+    if (!row_cache_get(cache, key_index_hash(0, 1, key), 1, key, &value)) return false;
+    cr_assert(bytes_equal(value.bytes, key) && value.version == number);
+    cr_assert(value.expires_ms == 7 && value.flags == TYPE_SET);
+    return true;
+}
+
+Test(row_cache, keeps_the_newest_rows_within_its_limit)
+{
+    enum { LIMIT = 1 << 20, ROWS = 300000, RECENT = 8000, SEGMENT = KEY_SEGMENT_SLOTS * 8 };
+    struct row_cache cache;
+    row_cache_init(&cache, LIMIT);
+    for (unsigned i = 0; i < ROWS; i++) {
+        if (i % 100 == 0) row_cache_fit(&cache, LIMIT);
+        put(&cache, i);
+        if (row_cache_bytes(&cache) > LIMIT + 4 * SEGMENT) cr_assert_fail("too large at row %u", i);
+    }
+    unsigned recent = 0;
+    for (unsigned i = ROWS - RECENT; i < ROWS; i++)
+        recent += has(&cache, i);
+    cr_expect_gt(recent, RECENT * 9 / 10);
+    cr_expect_not(has(&cache, 0));
+    row_cache_fit(&cache, 0);
+    cr_expect_eq(row_cache_bytes(&cache), 0);
+    put(&cache, 1);
+    cr_expect_not(has(&cache, 1));
+    row_cache_clear(&cache);
+}
+
+Test(row_cache, tells_apart_keys_with_one_hash_and_drops_every_copy)
+{
+    struct row_cache cache;
+    struct value value = {.version = 1};
+    row_cache_init(&cache, 1 << 20);
+    row_cache_fit(&cache, 1 << 20);
+    for (int copy = 0; copy < 2; copy++)
+        row_cache_put(&cache, 5, 1, bytes_of_text("a"), &value);
+    cr_expect(row_cache_get(&cache, 5, 1, bytes_of_text("a"), &value));
+    cr_expect_not(row_cache_get(&cache, 5, 1, bytes_of_text("b"), &value));
+    cr_expect_not(row_cache_get(&cache, 5, 2, bytes_of_text("a"), &value));
+    row_cache_drop(&cache, 5);
+    cr_expect_not(row_cache_get(&cache, 5, 1, bytes_of_text("a"), &value));
+    row_cache_clear(&cache);
+}
+
+Test(row_cache, starts_again_when_its_positions_run_out)
+{
+    struct row_cache cache;
+    row_cache_init(&cache, 1 << 20);
+    cache.tail = cache.head = (UINT64_C(1) << 35) - ((uint64_t)4 << cache.chunk_bits);
+    for (unsigned i = 0; i < KEYS; i++) {
+        row_cache_fit(&cache, 1 << 20);
+        put(&cache, i);
+        cr_assert(has(&cache, i));
+    }
+    cr_expect_lt(cache.head, 1 << 20);
+    row_cache_clear(&cache);
+}
+
+/* ---- in the engine ---- */
+
+static size_t cached_bytes(struct harness *store)
+{
+    struct engine_stats stats;
+    engine_stats(store->engine, &stats);
+    return stats.cache_bytes;
+}
+
+/* Compares all keys with the model, in which 0 means absent. */
+static void read_all(struct harness *store, const uint64_t *model, unsigned count, bool prefetches)
+{
+    char at[TEXT];
+    for (unsigned i = 0; prefetches && i < count; i++)
+        engine_prefetch_add(store->engine, 1, 0, bytes_skip(key_of(i, at), 2), true);
+    engine_prefetch(store->engine);
+    for (unsigned i = 0; i < count; i++) {
+        struct value value;
+        enum err err = engine_get(store->engine, 1, key_of(i, at), &value);
+        cr_assert_eq(err, model[i] == 0 ? ERR_NOT_FOUND : OK, "key %u", i);
+        cr_assert(err != OK || load_u64(value.bytes.at) == model[i], "key %u", i);
+    }
+    engine_read_done(store->engine);
+}
+
+Test(row_cache, reads_follow_writes_deletions_clears_and_checkpoints)
+{
+    enum { FEW = 24, STEPS = 400 };
+    struct harness store = {0};
+    uint64_t model[FEW] = {0};
+    struct prng prng;
+    prng_init(&prng, 1);
+    bool was_used = false;
+    harness_create(&store, 1);
+    for (uint64_t step = 1; step <= STEPS; step++) {
+        char at[TEXT];
+        uint64_t number = prng_below(&prng, FEW), what = prng_below(&prng, 40);
+        const char *name = (const char *)key_of((unsigned)number, at).at + 2;
+        if (what == 0) {
+            harness_clear(&store, 0);
+            memset(model, 0, sizeof model);
+        } else if (what < 6) {
+            harness_checkpoint(&store);
+        } else if (what < 12) {
+            harness_delete(&store, 0, name);
+            model[number] = 0;
+        } else {
+            harness_put(&store, 0, name, bytes_of(&step, sizeof step), 0);
+            model[number] = step;
+        }
+        read_all(&store, model, FEW, step % 2 == 0);
+        was_used |= cached_bytes(&store) > 0;
+    }
+    cr_expect(was_used);
+    harness_destroy(&store);
+}
+
+static void on_installed(void *done, enum err result)
+{
+    cr_assert_eq(result, OK);
+    *(bool *)done = true;
+}
+
+Test(row_cache, an_installed_snapshot_replaces_cached_rows)
+{
+    struct harness store = {0};
+    struct install *install;
+    uint64_t model[] = {1};
+    bool done = false;
+    harness_create(&store, 1);
+    harness_put(&store, 0, "key:0", bytes_of(model, sizeof model), 0);
+    harness_checkpoint(&store);
+    read_all(&store, model, 1, false);
+    cr_assert_gt(cached_bytes(&store), 0);
+    cr_assert_eq(
+        install_begin(store.engine, 1, &store.metas[1], on_installed, &done, &install), OK);
+    install_finish(install, &store.metas[1]);
+    while (!done)
+        cr_assert_eq(engine_poll(store.engine), OK);
+    install_close(install);
+    model[0] = 0;
+    read_all(&store, model, 1, false);
+    harness_destroy(&store);
+}
