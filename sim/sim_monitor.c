@@ -156,11 +156,22 @@ static void check_level(struct machine *machine)
     machine->level = level;
 }
 
+/* A patch that does not find its base looks like damage. The replica would repair it before any client could notice. */
+static void check_patches(struct machine *machine)
+{
+    struct damage_place place;
+    if (!machine->silent_damage && engine_damaged(node_engine(machine->node), 0, &place))
+        sim_cluster_violation(machine->cluster,
+            "m%u has a damaged value in range %u although nothing has damaged its store",
+            machine->index, place.range);
+}
+
 void monitor_machine(struct machine *machine)
 {
     if (own_of(&machine->op) != NULL) own_check(own_of(&machine->op));
     if (leaderless_of(&machine->op) != NULL) leaderless_check(leaderless_of(&machine->op));
     check_level(machine);
+    check_patches(machine);
     for (uint16_t group = 0; group <= machine->cluster->ranges; group++)
         check_group(machine, group);
 }

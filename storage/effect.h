@@ -7,7 +7,8 @@
 /* Effects: what an entry of a range does to keys. Absolute, never relative: a
  * command (INCR, SET NX, EXEC) is evaluated once, by the node that leads the range, and what is
  * logged is its result. Applying a record twice therefore changes nothing, and replicas cannot
- * come to different results (docs/decisions/0001-effects-in-the-log.md).
+ * come to different results (docs/decisions/0001-effects-in-the-log.md). A patch keeps both
+ * properties, because it applies to only one version of its key.
  *
  * Payload: i64 wall_ms of the proposer, then effects, each at an 8-byte boundary of the payload:
  *   u8 kind | u8 flags | u16 range | u16 bucket | u16 key_size | u32 value_size | u32 zero | i64 expires_ms |
@@ -17,6 +18,7 @@ enum effect_kind {
     EFFECT_PUT = 1,
     EFFECT_DELETE = 2,
     EFFECT_CLEAR_BUCKET = 3, /* removes every key of `bucket` in `range` */
+    EFFECT_PATCH = 4, /* stands for puts of pages, and only in log entries: storage/patch.h */
 };
 
 /* A hint: many such keys come and go between two checkpoints, so it pays to find out that they need no tombstone. */
@@ -58,6 +60,8 @@ enum {
     TYPE_COUNT
 };
 enum { VALUE_LARGE = 0x80, VALUE_ID_SIZE = 18 };
+/* The flags of a value that a patch could not produce on this node. Readers get ERR_CORRUPT instead. */
+enum { VALUE_LOST = 0x7f };
 
 static inline uint8_t value_type(uint8_t flags)
 {

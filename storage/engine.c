@@ -505,6 +505,36 @@ static enum err apply(struct engine *engine, const struct effect *effect, uint64
     return layer_apply(engine->active.memtable, &engine->active.expiry, effect, version);
 }
 
+static enum err apply_effect(struct engine *engine, const struct effect *effect, uint64_t index)
+{
+    TRY(apply(engine, effect, index));
+    uncache(engine, effect);
+    if (effect->key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect->key.size;
+    if (engine->image != NULL) image_on_effect(engine->image, effect, index);
+    return OK;
+}
+
+static enum err apply_patches(struct engine *engine, const struct effect *effect, uint64_t index)
+{
+    uint8_t key[EFFECT_KEY_MAX], value[PATCH_VALUE_MAX];
+    bool was_reading = engine->reading;
+    struct bytes rest = effect->value;
+    struct patch patch;
+    enum err err;
+    while ((err = patch_next(&rest, &patch)) == OK) {
+        struct effect put = {.kind = EFFECT_PUT,
+            .range = effect->range,
+            .bucket = effect->bucket,
+            .key = patch_key(effect, &patch, key)};
+        err = engine_patched(engine, &patch, index, value, &put);
+        if (err == OK) err = apply_effect(engine, &put, index);
+        if (err != OK && err != ERR_NOT_FOUND) break;
+    }
+    /* during recovery no turn ends the read transaction, and checkpoints need it ended */
+    if (engine->reading && !was_reading) engine_read_done(engine);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
 static void note_use(struct engine *engine)
 {
     if (engine->active.used) return;
@@ -529,11 +559,8 @@ enum err engine_apply_entry(
     enum err err;
     while ((err = effect_next(&effects, &effect)) == OK) {
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
-        err = apply(engine, &effect, index);
+        err = (effect.kind == EFFECT_PATCH ? apply_patches : apply_effect)(engine, &effect, index);
         if (err != OK) break;
-        uncache(engine, &effect);
-        if (effect.key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect.key.size;
-        if (engine->image != NULL) image_on_effect(engine->image, &effect, index);
     }
     if (err == ERR_NOT_FOUND) return OK;
     return engine->failed = err;

@@ -5,6 +5,7 @@
 #include "storage/engine.h"
 #include "storage/expiry_heap.h"
 #include "storage/image.h"
+#include "storage/patch.h"
 #include "storage/row_cache.h"
 #include "storage/scrub.h"
 #include "storage/snapshot.h"
@@ -141,6 +142,13 @@ void engine_publish(struct engine *engine);
 void engine_compact_tick(struct engine *engine);
 /* Also while room is still to be reserved anew after it. */
 bool engine_is_compacting(const struct engine *engine);
+
+/* ---- engine_patch.c ---- */
+
+/* Completes `put`, which has the range, bucket and key of a patch of entry `index`, with the patched value in `at`, or
+ * with VALUE_LOST. ERR_NOT_FOUND: the patch is to be skipped. Else why the store cannot be read. */
+enum err engine_patched(struct engine *engine, const struct patch *patch, uint64_t index,
+    uint8_t at[PATCH_VALUE_MAX], struct effect *put) MUST_CHECK;
 
 /* ---- engine_read.c ---- */
 

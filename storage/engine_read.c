@@ -77,7 +77,7 @@ enum err engine_get(
     struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
 {
     enum memtable_found found = find_in_memory(engine, range, key, value_out);
-    if (found == MEMTABLE_VALUE) return OK;
+    if (found == MEMTABLE_VALUE) return value_out->flags == VALUE_LOST ? ERR_CORRUPT : OK;
     if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
     uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
     if (row_cache_get(&engine->cache, hash, range, key, value_out)) return OK;
@@ -97,14 +97,15 @@ enum err engine_damaged_look(struct engine *engine, const struct damage_place *p
 {
     struct bytes key = bytes_of(place->key, place->key_size);
     struct value value;
+    enum memtable_found found = find_in_memory(engine, place->range, key, &value);
+    if (found == MEMTABLE_VALUE && value.flags == VALUE_LOST) return ERR_CORRUPT;
     TRY(engine_reading(engine));
     enum err err = engine->config.kv->get(engine->read, place->range, key, &value);
     if (err == OK || err == ERR_NOT_FOUND) {
         damage_forget(engine->damage, place->range, key);
         return OK;
     }
-    bool newer = find_in_memory(engine, place->range, key, &value) != MEMTABLE_MISS;
-    return err == ERR_CORRUPT && newer ? ERR_AGAIN : err;
+    return err == ERR_CORRUPT && found != MEMTABLE_MISS ? ERR_AGAIN : err;
 }
 
 /* One sorted stream per layer; the newest layer that has the smallest key wins. */
@@ -251,7 +252,7 @@ enum err engine_cursor_next(
             return cursor->store_error;
         }
         *value_out = entry->value;
-        return OK;
+        return entry->value.flags == VALUE_LOST ? ERR_CORRUPT : OK;
     }
 }
 

@@ -155,6 +155,6 @@ enum err image_cursor_next(
         if (later.tombstone) continue;
         *key_out = later.key;
         *value_out = later.value;
-        return OK;
+        return later.value.flags == VALUE_LOST ? ERR_CORRUPT : OK;
     }
 }

@@ -48,7 +48,8 @@ void kv_value_encode(uint8_t *at, uint16_t range, struct bytes key, const struct
     store_u16(at + VERSION + 4, (uint16_t)(value->version >> 32));
     if (value->expires_ms != 0) store_u64(at + EXPIRES, (uint64_t)value->expires_ms);
     if (value->bytes.size > 0) memcpy(at + header, value->bytes.at, value->bytes.size);
-    store_u32(at + CRC, checksum(range, key, at + FLAGS, header - FLAGS + value->bytes.size));
+    uint32_t crc = checksum(range, key, at + FLAGS, header - FLAGS + value->bytes.size);
+    store_u32(at + CRC, value->flags == VALUE_LOST ? ~crc : crc);
 }
 
 int64_t kv_value_expires(struct bytes stored)

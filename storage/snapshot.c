@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/registry.h"
 #include "base/thread.h"
 #include "storage/damage.h"
 #include "storage/engine_meta.h"
@@ -14,7 +15,8 @@
  * from reusing pages. So the chunks of a snapshot may have different states of the data, later ones towards its
  * end; what was written meanwhile is in the log, and applying it over any of these states gives the same result.
  * For the same reason, values written after the snapshot's index are left out: the log brings them. So a snapshot is
- * never larger than its range was at the start, however fast the range grows.
+ * never larger than its range was at the start, however fast the range grows. Pages of collections are the exception:
+ * the log may bring only patches for them. They grow by no more than the log does.
  *
  * One thread makes chunks ahead, a few for each snapshot, taking turns. Chunks are in a ring: `made` counts what
  * the worker finished, `taken` what the owner has asked for; the last one taken stays in place until the next
@@ -97,6 +99,12 @@ static enum err begin_big(
     return OK;
 }
 
+static bool may_be_patched(struct bytes key)
+{
+    uint32_t bucket = load_u16_be(key.at) % (uint32_t)NODE_STAGED;
+    return bucket - bucket % NODE_BUCKETS_MAX == NODE_PART_BUCKETS;
+}
+
 /* ERR_NOT_FOUND: the range has no more. ERR_AGAIN: all values so far were left out.
  * *kind_out says what the chunk became. */
 static enum err fill_entries(
@@ -112,7 +120,7 @@ static enum err fill_entries(
     if ((err == OK || err == ERR_CORRUPT) && from.size > 0 && bytes_equal(key, from))
         err = ops->cursor_next(cursor, &key, &value);
     for (size_t skipped = 0; err == OK && skipped < SKIP_BYTES_MAX;) {
-        if (value.version > snapshot->index) {
+        if (value.version > snapshot->index && !may_be_patched(key)) {
             skipped += key.size + value.bytes.size;
         } else if (!range_chunk_add(chunk, key, &value)) {
             if (chunk->entries > 0) break;

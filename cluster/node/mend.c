@@ -88,8 +88,8 @@ static void hand_over(struct group *group, uint16_t asks)
     }
 }
 
-/* What is written is the key's last state in this leader's log: nothing is proposed for it, all that is committed is
- * applied, and no other command runs between the look and the proposal. */
+/* What is written is the key's last state in this leader's log: nothing newer is proposed for it, all that is
+ * committed is applied, and no other command runs between the look and the proposal. */
 static void write_again(struct group *group, uint16_t bucket, struct bytes key, struct value value)
 {
     struct node *node = node_of(group->host);
@@ -117,15 +117,19 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
         hand_over(group, from);
         return true;
     }
+    /* the later writes of a page may be patches, which mend nothing */
+    bool is_page = bucket - bucket % NODE_BUCKETS_MAX == NODE_PART_BUCKETS;
     /* what is on its way mends it; a staged copy has to wait for its switch, or a changefeed would report it */
-    if (bucket >= NODE_STAGED || read_is_changing(node, group->id, bucket, key)) return true;
+    if (bucket >= NODE_STAGED || (!is_page && read_is_changing(node, group->id, bucket, key)))
+        return true;
     struct value value;
-    enum err err = node_get_in(node, NODE_COMMITTED, group->id, bucket, key, &value);
+    enum node_view view = is_page ? NODE_PENDING : NODE_COMMITTED;
+    enum err err = node_get_in(node, view, group->id, bucket, key, &value);
     if (err == ERR_CORRUPT) hand_over(group, from);
     /* A key that is gone goes there as well. One that was written since is on its way there. */
     const struct bucket_layout *layout = layout_of(node, group->id, bucket);
     uint64_t version = load_u64(body.at) + (layout != NULL ? layout->version_base : 0);
-    if (err != OK || value.version > version) return true;
+    if (err != OK || (!is_page && value.version > version)) return true;
     write_again(group, bucket, key, value);
     return true;
 }

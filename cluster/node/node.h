@@ -432,6 +432,7 @@ enum {
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
     LEVEL_BULK =
         6, /* sorted sets may have stale members; a leader may extend the deadline of an RPC */
+    LEVEL_PATCHES = 6, /* log entries have patches of pages */
     LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
 };
 /* This node's own number. */
@@ -634,8 +635,12 @@ uint8_t *node_put(
 /* The same into a range that is not the key's own: for records that belong to other keys. */
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms);
-/* The same with the size, expiry and flags of `value`, whose bytes must be there only if it is large. One with the id
- * of what it replaces leaves no chore. */
+/* As node_put_in(), without expiry, for a page that probably exists and changes little: the log may get a patch. Only
+ * for buckets of parts, because readers of the log expect patches nowhere else. */
+uint8_t *node_rewrite_in(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, size_t value_size);
+/* As node_put_in(), with the size, expiry and flags of `value`, whose bytes must be there only if it is large. One
+ * with the id of what it replaces leaves no chore. */
 uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value);
 /* And copies its bytes. */

@@ -116,6 +116,9 @@ struct txn_effect {
     uint8_t *at;
     size_t size; /* 0: a later one has superseded it */
     size_t superseded, superseded_size; /* the place of the one that this has; size 0: none */
+    struct bytes
+        base; /* what the key had before the transaction, if the put may be logged as a patch; */
+    uint64_t base_age; /* as in struct patch; 0: it may not */
     uint16_t range;
 };
 
@@ -128,6 +131,7 @@ struct node_txn {
     struct scratch *scratch; /* of the others; the chunk in use is first */
     ARRAY(struct txn_effect) effects;
     size_t bytes, superseded_bytes;
+    bool has_bases; /* some effect may have one */
     size_t spare; /* bytes that admissions and transactions leave for a receipt */
     uint64_t author; /* node_txn_sign()'s */
     uint32_t buckets_before;
@@ -378,6 +382,9 @@ void txn_deinit(struct node *node);
 /* After a restart an entry is known to be committed by a later one: puts one behind the last change of the range, which
  * this node leads, if there is none. */
 void txn_seal(struct node *node, uint16_t range);
+/* txn_patch.c: writes the transaction's effects on a range, with patches in the place of puts that have a base. Returns
+ * their size, which is at most that without patches. */
+size_t txn_encode_patched(const struct node_txn *txn, uint16_t range, uint8_t *at);
 /* Something about the key is proposed and not yet applied. */
 bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
 /* Reads the key even if it has expired. Unlike read_with_expired(), it does not report a read error to the replica. */

@@ -70,6 +70,7 @@ void node_txn_begin(struct node *node)
     node->use.notes.count = 0;
     node->txn.bytes = TIME_BYTES;
     node->txn.superseded_bytes = 0;
+    node->txn.has_bases = false;
     node->txn.author = 0;
     node->txn.buckets_before = node->buckets.count;
     node->txn.bucket_reused = 0;
@@ -492,6 +493,25 @@ static void put_time(struct group *group, struct entry *entry)
     group->told.proposed_ms = node_of(group->host)->now_ms;
 }
 
+/* Returns the entry that is logged for `whole`, and owns it. That is `whole` itself if patches save nothing, or
+ * without memory for them. */
+static struct entry *with_patches(struct node *node, uint16_t range, struct entry *whole)
+{
+    uint8_t *at = effect_take(node, whole->size);
+    struct entry *entry = NULL;
+    if (at != NULL) {
+        memcpy(at, whole->data, TIME_BYTES);
+        size_t size = TIME_BYTES + txn_encode_patched(&node->txn, range, at + TIME_BYTES);
+        ASSERT(size <= whole->size);
+        if (size == whole->size) return whole;
+        entry = entry_copy(0, whole->term, ENTRY_EFFECTS, bytes_of(at, size));
+    }
+    if (entry == NULL) return whole;
+    entry->author = whole->author;
+    entry->whole = whole;
+    return entry;
+}
+
 /* the range's effects, in order, as its next entry; NULL: no memory */
 static struct entry *gather(struct node *node, struct group *group)
 {
@@ -517,7 +537,7 @@ static struct entry *gather(struct node *node, struct group *group)
         at += effect->size;
     }
     ASSERT(at == entry->data + entry->size);
-    return entry;
+    return txn->has_bases ? with_patches(node, group->id, entry) : entry;
 }
 
 /* The ticket waits for the range's next entry, which is proposed at once. False: no memory. */

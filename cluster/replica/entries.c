@@ -6,10 +6,22 @@
 
 enum { SAMPLE_EVERY = 64 };
 
+static size_t memory_of(const struct entry *entry)
+{
+    size_t whole = entry->whole == NULL ? 0 : sizeof *entry + entry->whole->size;
+    return sizeof *entry + entry->size + whole;
+}
+
+void entry_free(struct entry *entry)
+{
+    free(entry->whole);
+    free(entry);
+}
+
 static void free_all(struct entries *entries)
 {
     for (size_t i = 0; i < entries->ring.count; i++)
-        free(*RING_AT(&entries->ring, i));
+        entry_free(*RING_AT(&entries->ring, i));
     entries->ring.count = 0;
     entries->bytes = 0;
 }
@@ -51,7 +63,7 @@ enum err entries_add(struct entries *entries, struct entry *entry)
     struct entry **place = RING_ADD(&entries->ring);
     if (place == NULL) return ERR_NOMEM;
     *place = entry;
-    entries->bytes += sizeof *entry + entry->size;
+    entries->bytes += memory_of(entry);
     return OK;
 }
 
@@ -65,10 +77,10 @@ void entries_truncate(struct entries *entries, uint64_t index)
 {
     while (entries->ring.count > 0 && entries->first + entries->ring.count > index) {
         struct entry *entry = *RING_LAST(&entries->ring);
-        ASSERT(entries->bytes >= sizeof *entry + entry->size);
-        entries->bytes -= sizeof *entry + entry->size;
+        ASSERT(entries->bytes >= memory_of(entry));
+        entries->bytes -= memory_of(entry);
         entries->ring.count--;
-        free(entry);
+        entry_free(entry);
     }
     if (entries->ring.count == 0 && entries->first > index) entries->first = index;
     const struct entry_sample *sample;
@@ -76,15 +88,25 @@ void entries_truncate(struct entries *entries, uint64_t index)
         entries->samples.count--;
 }
 
+size_t entries_drop_whole(struct entries *entries, struct entry *entry)
+{
+    size_t size = sizeof *entry + entry->whole->size;
+    ASSERT(entries->bytes >= size);
+    entries->bytes -= size;
+    free(entry->whole);
+    entry->whole = NULL;
+    return size;
+}
+
 void entries_evict(struct entries *entries)
 {
     ASSERT(entries->ring.count > 0);
     struct entry *entry = *RING_FIRST(&entries->ring);
-    ASSERT(entries->bytes >= sizeof *entry + entry->size);
-    entries->bytes -= sizeof *entry + entry->size;
+    ASSERT(entries->bytes >= memory_of(entry));
+    entries->bytes -= memory_of(entry);
     entries->first++;
     RING_DROP(&entries->ring);
-    free(entry);
+    entry_free(entry);
 }
 
 void entries_logged(struct entries *entries, uint64_t index, lsn_t lsn)

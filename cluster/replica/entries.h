@@ -13,6 +13,9 @@ struct entry {
     uint64_t index, term;
     lsn_t lsn;
     uint64_t author; /* as past_entry has it */
+    /* The same effects with whole pages in the place of patches, or NULL. The leader that has proposed the entry keeps
+     * them until it has applied them, and its pending view points there. */
+    struct entry *whole;
     uint32_t size;
     uint8_t kind;
     uint8_t data[];
@@ -37,12 +40,16 @@ void entries_reset(struct entries *entries, uint64_t next);
 struct entry *entry_new(uint64_t index, uint64_t term, uint8_t kind, size_t size);
 /* The same, with a copy of `data`. */
 struct entry *entry_copy(uint64_t index, uint64_t term, uint8_t kind, struct bytes data);
+/* Frees `whole` too. */
+void entry_free(struct entry *entry);
 /* Takes ownership; index must be the next to come. ERR_NOMEM: the caller keeps it. */
 enum err entries_add(struct entries *entries, struct entry *entry) MUST_CHECK;
 /* NULL if not in memory. */
 struct entry *entries_get(const struct entries *entries, uint64_t index);
 /* Drops entries from `index` on (they are void). */
 void entries_truncate(struct entries *entries, uint64_t index);
+/* Frees the `whole` of an entry that is in memory. Returns by how much `bytes` has fallen. */
+size_t entries_drop_whole(struct entries *entries, struct entry *entry);
 /* Drops the oldest from memory. */
 void entries_evict(struct entries *entries);
 /* Notes that entry `index` is logged at lsn. */

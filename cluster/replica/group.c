@@ -141,7 +141,7 @@ bool group_log(struct group *group, struct entry *entry)
     uint8_t *at = wal_append(engine_wal(host->engine), WAL_RECORD_ENTRY, group->id,
         entry_record_size(entry->size), &entry->lsn);
     if (at == NULL) {
-        free(entry);
+        entry_free(entry);
         host_fail(host, "no memory for a log record");
         return false;
     }
@@ -210,7 +210,11 @@ static enum err apply_effects(struct group *group, uint64_t index, struct bytes 
     int64_t time_ms = (int64_t)load_u64(data.at);
     hybrid_clock_heard(&group->host->clock, time_ms);
     if (time_ms > group->told.applied_ms) group->told.applied_ms = time_ms;
-    TRY(engine_apply_entry(group->host->engine, group->id, index, effects));
+    struct entry *entry = entries_get(&group->entries, index);
+    const struct entry *whole = entry != NULL ? entry->whole : NULL;
+    TRY(engine_apply_entry(group->host->engine, group->id, index,
+        whole != NULL ? bytes_of(whole->data + 8, whole->size - 8) : effects));
+    if (whole != NULL) group->host->cache.bytes -= entries_drop_whole(&group->entries, entry);
     group->hash = hash64(group->hash + index, effects);
     if (group->id == META_RANGE) group->host->config.hooks->applied(group->host, effects);
     return OK;
@@ -263,6 +267,7 @@ static void prefetch_committed(const struct group *group)
     for (uint64_t index = group->applied + 1; index <= last && index <= group->raft.commit;
          index++) {
         const struct entry *entry = entries_get(&group->entries, index);
+        if (entry != NULL && entry->whole != NULL) entry = entry->whole;
         if (entry != NULL && entry->kind == ENTRY_EFFECTS && entry->size > 8)
             engine_prefetch_effects(engine, bytes_of(entry->data + 8, entry->size - 8));
     }

@@ -49,10 +49,16 @@ static bool put_chore(
 
 /* ---- the store ---- */
 
+static uint64_t number_of(struct bytes key)
+{
+    return load_u64_be(key.at + VALUE_ID_SIZE);
+}
+
 static enum err get(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
 {
-    const struct part_store *parts = (struct part_store *)store;
+    struct part_store *parts = (struct part_store *)store;
     struct value value;
+    if (number_of(key) > parts->highest_read) parts->highest_read = number_of(key);
     TRY(node_get_in(parts->host->node, parts->view, parts->range, part_bucket(parts), key, &value));
     *bytes_out = value.bytes;
     return OK;
@@ -62,6 +68,8 @@ static uint8_t *put(struct collection_store *store, struct bytes key, size_t siz
 {
     struct part_store *parts = (struct part_store *)store;
     parts->written += effect_size(key.size, size);
+    if (number_of(key) <= parts->highest_read)
+        return node_rewrite_in(parts->host->node, parts->range, part_bucket(parts), key, size);
     return node_put_in(parts->host->node, parts->range, part_bucket(parts), key, size, 0);
 }
 

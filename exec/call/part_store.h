@@ -13,6 +13,7 @@ struct part_store {
     enum node_view view;
     uint16_t range, bucket;
     struct bytes key; /* of the collection; its slot is that of new ids */
+    uint64_t highest_read; /* number of a part; those of new parts are higher */
     size_t written; /* bytes */
     struct purge *purge; /* the pass that a chore has continued; else NULL */
 };

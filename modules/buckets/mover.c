@@ -10,6 +10,7 @@
 #include "cluster/node/chore.h"
 #include "cluster/node/past.h"
 #include "exec/call/rpc.h"
+#include "storage/patch.h"
 
 /* A mover works in rounds, and begins the next one when all targets have committed the last. A round first takes the
  * effects that the range has applied since. Only if these are all does it read further records, so the targets get
@@ -216,6 +217,24 @@ static void add_part_or_chore(struct mover *mover, const struct effect *effect)
     if (key != NULL) node_move_id(key, adopted->slot);
 }
 
+/* The target's pages have other versions, so it gets whole ones, as they are now. If that is newer than the entry, or
+ * the page is gone, a later entry follows for it. */
+static void add_patched(struct mover *mover, const struct effect *effect)
+{
+    struct bytes rest = effect->value;
+    struct patch patch;
+    uint8_t at[EFFECT_KEY_MAX];
+    while (patch_next(&rest, &patch) == OK) {
+        struct bytes key = patch_key(effect, &patch, at);
+        struct value page = {0};
+        enum err err = node_get_in(
+            mover->host->node, NODE_COMMITTED, mover->range, effect->bucket, key, &page);
+        struct effect put = effect_of(effect->bucket, key, &page);
+        if (err == OK) add_part_or_chore(mover, &put);
+        if (err != OK && err != ERR_NOT_FOUND) fail(mover, RANGE_LOST, err_text(err));
+    }
+}
+
 static void add_reply(struct mover *mover, const struct effect *effect)
 {
     for (uint16_t i = 0; i < mover->target_count && effect->kind == EFFECT_PUT; i++) {
@@ -242,6 +261,8 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
             continue;
         if (effect.kind == EFFECT_CLEAR_BUCKET) {
             fail(mover, RANGE_LOST, "the bucket was flushed");
+        } else if (effect.kind == EFFECT_PATCH) {
+            add_patched(mover, &effect);
         } else if (is_hidden) {
             add_part_or_chore(mover, &effect);
         } else {

@@ -130,7 +130,7 @@ static enum err stage(const struct batch *batch, const struct effect *effect)
         .bytes = effect->value, .expires_ms = effect->expires_ms, .flags = effect->flags};
     if (effect->bucket == ONCE_BUCKET) return put_reply(batch, effect, &value) ? OK : ERR_NOMEM;
     if (effect->bucket >= NODE_STAGED || !node_is_regrouped(effect->bucket) ||
-        effect->bucket % NODE_BUCKETS_MAX != batch->bucket || effect->kind == EFFECT_CLEAR_BUCKET)
+        effect->bucket % NODE_BUCKETS_MAX != batch->bucket || effect->kind > EFFECT_DELETE)
         return ERR_INVALID;
     uint16_t staged = NODE_STAGED + effect->bucket;
     bool room = effect->kind == EFFECT_PUT

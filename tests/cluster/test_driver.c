@@ -1171,16 +1171,62 @@ Test(driver, a_replica_that_differs_is_found_by_its_hash)
 }
 
 /* A follower that has applied `applied` says that its value of the key is damaged. True: the leader writes it again. */
-static bool is_mended(const char *key, uint64_t applied)
+static bool is_mended_in(uint16_t bucket, const char *key, uint64_t applied)
 {
     uint8_t body[8 + KEY_SIZE_MAX_STORED];
     store_u64(body, applied);
-    struct bytes stored = effect_stored_key(body + 8, 0, bytes_of_text(key));
+    struct bytes stored = effect_stored_key(body + 8, bucket, bytes_of_text(key));
     uint64_t last = group()->raft.last;
     deliver(2, WIRE_MEND, bytes_of(body, 8 + stored.size), bytes_of(NULL, 0));
     bool mended = group()->raft.last > last;
     settle();
     return mended;
+}
+
+static bool is_mended(const char *key, uint64_t applied)
+{
+    return is_mended_in(0, key, applied);
+}
+
+/* Proposes a page of 1,000 bytes that differ from 0 only in the first, and returns the size of its entry. */
+static size_t rewrite_page(const char *key, uint8_t first)
+{
+    node_txn_begin(world.node);
+    uint8_t *page =
+        node_rewrite_in(world.node, group()->id, NODE_PART_BUCKETS, bytes_of_text(key), 1000);
+    cr_assert_not_null(page);
+    memset(page, 0, 1000);
+    page[0] = first;
+    (void)node_txn_commit(world.node);
+    return entries_get(&group()->entries, group()->raft.last)->size;
+}
+
+Test(driver, pages_are_patched_from_their_level_on)
+{
+    begin_as_leader(false);
+    world.node->membership.table.level = LEVEL_PATCHES - 1;
+    cr_assert_gt(rewrite_page("id+number", 1), 1000);
+    cr_assert_gt(rewrite_page("id+number", 2), 1000);
+    world.node->membership.table.level = LEVEL_PATCHES;
+    cr_assert_lt(rewrite_page("id+number", 3), 100);
+}
+
+Test(driver, a_damaged_page_is_written_again_although_newer_changes_are_under_way)
+{
+    struct value page;
+    begin_as_leader(false);
+    (void)rewrite_page("id+number", 1);
+    settle();
+    silence(true);
+    (void)rewrite_page("id+number", 2);
+    turn();
+    cr_assert(is_mended_in(NODE_PART_BUCKETS, "id+number", group()->applied));
+    silence(false);
+    run(500);
+    cr_assert_eq(node_get_in(world.node, NODE_COMMITTED, group()->id, NODE_PART_BUCKETS,
+                     bytes_of_text("id+number"), &page),
+        OK);
+    cr_assert_eq(page.bytes.at[0], 2);
 }
 
 Test(driver, a_damaged_value_is_written_again_as_it_is_now)

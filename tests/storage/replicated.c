@@ -186,6 +186,11 @@ static void append(
     } while (stats.durable < lsn);
 }
 
+void replica_append(struct replica *replica, const struct effect *effect)
+{
+    append(replica, WAL_RECORD_ENTRY, effect->range, effect);
+}
+
 void replica_put_value(struct replica *replica, uint16_t range, const char *key, struct bytes value,
     int64_t expires_ms)
 {

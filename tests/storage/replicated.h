@@ -54,6 +54,7 @@ void replica_destroy(struct replica *replica);
 void replica_put(struct replica *replica, uint16_t range, const char *key, const char *value);
 void replica_put_value(struct replica *replica, uint16_t range, const char *key, struct bytes value,
     int64_t expires_ms);
+void replica_append(struct replica *replica, const struct effect *effect);
 void replica_clear(struct replica *replica, uint16_t range, uint16_t bucket);
 /* An entry without effects. */
 void replica_nothing(struct replica *replica, uint16_t range);

@@ -1,6 +1,7 @@
 #ifndef TYPES_COLLECTION_INTERNAL_H
 #define TYPES_COLLECTION_INTERNAL_H
 
+#include "base/varint.h"
 #include "types/collection/stream.h"
 
 /* work.c has memory and steps; page.c the bytes of pages; parts.c reads and writes a collection's parts; tree.c makes
@@ -15,7 +16,6 @@ enum {
     LEAF_BYTES = 1024,
     INNER_ITEMS = 32,
     INNER_BYTES = 1900,
-    VARINT_MAX = 10,
     ITEM_BYTES = 8, /* about: an item's sizes, and its share of a part's key */
     BYTES_PER_COPY_STEP = 64,
 };
@@ -80,10 +80,6 @@ bool work_fail(struct work *work, enum err err);
 struct bytes work_copy(struct work *work, struct bytes string);
 
 /* ---- page.c ---- */
-
-size_t varint_put(uint8_t *at, uint64_t number);
-/* Takes a number off the front. False: there is none. */
-bool varint_take(struct bytes *rest, uint64_t *number_out);
 
 /* An empty one. NULL: the work has ended. */
 struct page *page_make(struct work *work, uint8_t height);

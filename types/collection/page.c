@@ -19,43 +19,6 @@ enum { FAR = 1, NUMBERED = 2, PAGE_CAPACITY = LEAF_ITEMS + 1, CACHE_LINE = 64 };
 /* A search locates at most so many further items for one comparison, which costs as much as locating three. */
 enum { SEARCH_STRIDE = 6 };
 
-size_t varint_put(uint8_t *at, uint64_t number)
-{
-    size_t size = 0;
-    for (; number >= 0x80; number >>= 7)
-        at[size++] = (uint8_t)(number | 0x80);
-    at[size++] = (uint8_t)number;
-    return size;
-}
-
-static size_t varint_size(uint64_t number)
-{
-    return number < 0x80 ? 1 : (size_t)(70 - __builtin_clzll(number)) / 7;
-}
-
-static inline bool take_number(struct bytes *rest, uint64_t *number_out)
-{
-    uint64_t number = 0;
-    if (rest->size > 0 && rest->at[0] < 0x80) { /* nearly all are */
-        *number_out = rest->at[0];
-        *rest = bytes_skip(*rest, 1);
-        return true;
-    }
-    for (size_t i = 0; i < rest->size && i < VARINT_MAX; i++) {
-        number |= (uint64_t)(rest->at[i] & 0x7f) << 7 * i;
-        if (rest->at[i] >= 0x80) continue;
-        *rest = bytes_skip(*rest, i + 1);
-        *number_out = number;
-        return true;
-    }
-    return false;
-}
-
-bool varint_take(struct bytes *rest, uint64_t *number_out)
-{
-    return take_number(rest, number_out);
-}
-
 static uint64_t key_head(const struct item *item)
 {
     return (uint64_t)item->member.size << 2 | (item->numbered ? NUMBERED : 0) |
@@ -156,14 +119,14 @@ static inline bool take_bytes(struct bytes *rest, size_t size, const uint8_t **a
 
 static inline bool take_part(struct bytes *rest, uint64_t *part_out)
 {
-    return take_number(rest, part_out) && *part_out != 0;
+    return varint_take(rest, part_out) && *part_out != 0;
 }
 
 static inline bool take_key(struct bytes *rest, struct item *item)
 {
     uint64_t head;
     const uint8_t *number;
-    if (!take_number(rest, &head)) return false;
+    if (!varint_take(rest, &head)) return false;
     item->member.size = head >> 2;
     item->member_part = 0;
     item->number = 0;
@@ -182,7 +145,7 @@ static inline bool take_key(struct bytes *rest, struct item *item)
 static inline bool take_value(struct bytes *rest, struct item *item)
 {
     uint64_t head;
-    if (!take_number(rest, &head)) return false;
+    if (!varint_take(rest, &head)) return false;
     item->value = bytes_of(NULL, head >> 1);
     item->value_part = 0;
     if ((head & FAR) != 0) return take_part(rest, &item->value_part);
@@ -288,7 +251,7 @@ struct page *page_open(struct work *work, struct bytes bytes)
     /* where an item begins is known only when the one before is read: each line would be waited for */
     for (size_t line = CACHE_LINE; line < bytes.size && line < INNER_BYTES; line += CACHE_LINE)
         __builtin_prefetch(bytes.at + line);
-    bool sound = take_bytes(&bytes, 1, &height) && take_number(&bytes, &count) && count > 0 &&
+    bool sound = take_bytes(&bytes, 1, &height) && varint_take(&bytes, &count) && count > 0 &&
         count <= COLLECTION_PLAIN_COUNT;
     if (sound) page = page_with(work, *height, (uint32_t)count + 1);
     if (page == NULL) {

@@ -398,8 +398,8 @@ static bool split(struct tree *tree, struct page *page)
         : page->first && page->index == 0 ? 1
                                           : page->count / 2;
     if (!page_move(work_of(tree), right, page, kept)) return false;
-    if (kept == 1 &&
-        right->count > 1) { /* the stored page keeps its bytes, and the new one is small */
+    if (page->index <
+        kept) { /* the changed half becomes the new part, so the stored one only loses items */
         uint64_t fresh = right->part;
         right->part = page->part;
         right->stored = page->stored;

@@ -1,0 +1,152 @@
+#include "storage/patch.h"
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/varint.h"
+
+/*   patch  varint number | varint age | u32 checksum | u16 size of the edits | edits
+ *   edit   varint bytes of the base to keep | varint bytes to drop | varint bytes to add | those bytes
+ *
+ * What is left of the base after the last edit is kept.
+ *
+ * The encoder looks for what a command does to a page: it overwrites a few bytes in some places, such as counts, and
+ * inserts or removes items in one place. Any other change gives a correct patch too, but a longer one. */
+
+enum { WORD = 8, BLOCK = 64, FIXED_SIZE = 6, EDIT_HEAD_MAX = 6 };
+
+static uint32_t checksum_of(struct bytes value)
+{
+    return (uint32_t)hash64(0, value);
+}
+
+/* ---- encoding ---- */
+
+/* The compiler makes vector instructions of this loop. */
+static inline bool same_block(const uint8_t *a, const uint8_t *b)
+{
+    uint64_t difference = 0;
+    for (size_t at = 0; at < BLOCK; at += WORD)
+        difference |= load_u64(a + at) ^ load_u64(b + at);
+    return difference == 0;
+}
+
+/* These two return how many of `most` bytes are equal: from `a` and `b` on, and in front of them. */
+
+static size_t same_after(const uint8_t *a, const uint8_t *b, size_t most)
+{
+    size_t same = 0;
+    while (same + BLOCK <= most && same_block(a + same, b + same))
+        same += BLOCK;
+    while (same + WORD <= most && load_u64(a + same) == load_u64(b + same))
+        same += WORD;
+    while (same < most && a[same] == b[same])
+        same++;
+    return same;
+}
+
+static size_t same_before(const uint8_t *a, const uint8_t *b, size_t most)
+{
+    size_t same = 0;
+    while (same + BLOCK <= most && same_block(a - same - BLOCK, b - same - BLOCK))
+        same += BLOCK;
+    while (same + WORD <= most && load_u64(a - same - WORD) == load_u64(b - same - WORD))
+        same += WORD;
+    while (same < most && *(a - same - 1) == *(b - same - 1))
+        same++;
+    return same;
+}
+
+/* Returns where a whole word is equal again, from `at` on; `end` if nowhere before that. */
+static size_t next_same_word(const uint8_t *a, const uint8_t *b, size_t at, size_t end)
+{
+    while (at + WORD <= end) {
+        uint64_t difference = load_u64(a + at) ^ load_u64(b + at);
+        if (difference == 0) return at;
+        at += WORD - (size_t)__builtin_clzll(difference) / 8;
+    }
+    return end;
+}
+
+size_t patch_encode(
+    uint8_t *at, size_t room, uint64_t number, uint64_t age, struct bytes base, struct bytes value)
+{
+    ASSERT(age > 0 && base.size <= PATCH_VALUE_MAX && value.size <= PATCH_VALUE_MAX);
+    if (room < varint_size(number) + varint_size(age) + FIXED_SIZE) return 0;
+    size_t fixed = varint_put(at, number);
+    fixed += varint_put(at + fixed, age);
+    size_t size = fixed + FIXED_SIZE, shared = base.size < value.size ? base.size : value.size;
+    size_t tail = same_before(base.at + base.size, value.at + value.size, shared);
+    shared -= tail;
+    for (size_t done = 0; done < base.size - tail || done < value.size - tail;) {
+        size_t first = done + same_after(base.at + done, value.at + done, shared - done);
+        size_t end = next_same_word(base.at, value.at, first, shared);
+        bool is_last = end == shared;
+        size_t dropped = (is_last ? base.size - tail : end) - first;
+        size_t added = (is_last ? value.size - tail : end) - first;
+        if (size + EDIT_HEAD_MAX + added > room) return 0;
+        size += varint_put(at + size, first - done);
+        size += varint_put(at + size, dropped);
+        size += varint_put(at + size, added);
+        memcpy(at + size, value.at + first, added);
+        size += added;
+        if (is_last) break;
+        done = end;
+    }
+    store_u32(at + fixed, checksum_of(value));
+    store_u16(at + fixed + sizeof(uint32_t), (uint16_t)(size - fixed - FIXED_SIZE));
+    return size;
+}
+
+/* ---- decoding ---- */
+
+enum err patch_next(struct bytes *rest, struct patch *patch_out)
+{
+    struct patch patch;
+    if (rest->size == 0) return ERR_NOT_FOUND;
+    if (!varint_take(rest, &patch.number) || !varint_take(rest, &patch.age) || patch.age == 0 ||
+        rest->size < FIXED_SIZE)
+        return ERR_CORRUPT;
+    const uint8_t *fixed = bytes_take(rest, FIXED_SIZE).at;
+    size_t size = load_u16(fixed + sizeof(uint32_t));
+    if (size > rest->size) return ERR_CORRUPT;
+    patch.checksum = load_u32(fixed);
+    patch.edits = bytes_take(rest, size);
+    *patch_out = patch;
+    return OK;
+}
+
+struct bytes patch_key(
+    const struct effect *effect, const struct patch *patch, uint8_t at[EFFECT_KEY_MAX])
+{
+    ASSERT(effect->key.size + PATCH_NUMBER_SIZE <= EFFECT_KEY_MAX);
+    memcpy(at, effect->key.at, effect->key.size);
+    store_u64_be(at + effect->key.size, patch->number);
+    return bytes_of(at, effect->key.size + PATCH_NUMBER_SIZE);
+}
+
+/* Moves bytes from the front of *from to the end of the result. False: they are not there, or do not fit. */
+static bool take_into(uint8_t *at, size_t *size, struct bytes *from, uint64_t count)
+{
+    if (count > from->size || count > PATCH_VALUE_MAX - *size) return false;
+    if (count > 0) memcpy(at + *size, bytes_take(from, count).at, count);
+    *size += count;
+    return true;
+}
+
+bool patch_apply(const struct patch *patch, struct bytes base, uint8_t at[PATCH_VALUE_MAX],
+    struct bytes *value_out)
+{
+    size_t size = 0;
+    for (struct bytes edits = patch->edits; edits.size > 0;) {
+        uint64_t kept, dropped, added;
+        if (!varint_take(&edits, &kept) || !varint_take(&edits, &dropped) ||
+            !varint_take(&edits, &added) || !take_into(at, &size, &base, kept) ||
+            dropped > base.size || !take_into(at, &size, &edits, added))
+            return false;
+        base = bytes_skip(base, dropped);
+    }
+    if (!take_into(at, &size, &base, base.size)) return false;
+    if (checksum_of(bytes_of(at, size)) != patch->checksum) return false;
+    *value_out = bytes_of(at, size);
+    return true;
+}

@@ -1,0 +1,263 @@
+#include <criterion/criterion.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/prng.h"
+#include "base/registry.h"
+#include "storage/image.h"
+#include "storage/patch.h"
+#include "tests/storage/replicated.h"
+
+/* ---- the codec ---- */
+
+static struct bytes patched(struct bytes encoded, struct bytes base, uint8_t at[PATCH_VALUE_MAX])
+{
+    struct patch patch;
+    struct bytes value = {0};
+    if (patch_next(&encoded, &patch) == OK) (void)patch_apply(&patch, base, at, &value);
+    return value;
+}
+
+/* Replaces some bytes in a few places. Few different bytes make runs that look alike. */
+static size_t edit_at_random(struct prng *prng, uint8_t *at, size_t size, uint64_t alphabet)
+{
+    for (uint64_t edits = prng_below(prng, 4); edits > 0; edits--) {
+        size_t first = prng_below(prng, size + 1),
+               dropped = prng_below(prng, size - first + 1) % 90;
+        size_t added = prng_below(prng, 2) == 0 ? dropped : prng_below(prng, 90);
+        memmove(at + first + added, at + first + dropped, size - first - dropped);
+        for (size_t i = 0; i < added; i++)
+            at[first + i] = (uint8_t)prng_below(prng, alphabet);
+        size += added - dropped;
+    }
+    return size;
+}
+
+Test(patch, gives_the_value_or_nothing)
+{
+    static uint8_t base[2000], value[2400], encoded[3000], result[PATCH_VALUE_MAX];
+    struct prng prng;
+    prng_init(&prng, 1);
+    for (uint32_t round = 0; round < 20000; round++) {
+        uint64_t alphabet = round % 2 == 0 ? 2 : 256;
+        size_t base_size = prng_below(&prng, round % 3 == 0 ? 30 : sizeof base);
+        for (size_t i = 0; i < base_size; i++)
+            value[i] = base[i] = (uint8_t)prng_below(&prng, alphabet);
+        struct bytes old = bytes_of(base, base_size);
+        struct bytes new = bytes_of(value, edit_at_random(&prng, value, base_size, alphabet));
+        size_t size = patch_encode(encoded, sizeof encoded, round, 1 + round, old, new);
+        struct bytes got = patched(bytes_of(encoded, size), old, result);
+        ASSERT(got.at != NULL && bytes_equal(got, new));
+
+        uint8_t *tight = malloc(size); /* for the sanitizer */
+        ASSERT(patch_encode(tight, size - 1, round, 1 + round, old, new) == 0);
+        memcpy(tight, encoded, size);
+        tight[prng_below(&prng, size)] ^= (uint8_t)(1 << prng_below(&prng, 8));
+        got = patched(bytes_of(tight, size), old, result);
+        ASSERT(got.at == NULL || bytes_equal(got, new));
+        free(tight);
+    }
+}
+
+Test(patch, has_little_more_than_the_changed_bytes)
+{
+    uint8_t base[1000], value[1100], encoded[1100];
+    for (size_t i = 0; i < sizeof base; i++)
+        base[i] = (uint8_t)(i * i / 7);
+    memcpy(value, base, 600);
+    memset(value + 600, 'x', 100);
+    memcpy(value + 700, base + 600, 400);
+    value[1]++;
+    value[300]++;
+    struct bytes small = bytes_of(base, sizeof base), large = bytes_of(value, sizeof value);
+    cr_expect_leq(patch_encode(encoded, sizeof encoded, 1, 1, small, large), 100 + 24);
+    cr_expect_leq(patch_encode(encoded, sizeof encoded, 1, 1, large, small), 24);
+    cr_expect_leq(patch_encode(encoded, sizeof encoded, 1, 1, large, large), 8);
+}
+
+/* ---- in the engine ---- */
+
+enum { RANGE = 1, PAGE_SIZE = 100, PAGES = 60 };
+
+struct page_key {
+    uint8_t at[2 + 2 + PATCH_NUMBER_SIZE];
+};
+
+/* As it is stored; the effect's key is behind the bucket. */
+static struct bytes key_of(struct page_key *key, uint64_t number)
+{
+    *key = (struct page_key){.at = {0, 0, 'i', 'd'}};
+    store_u16_be(key->at, NODE_PART_BUCKETS);
+    store_u64_be(key->at + 4, number);
+    return bytes_of(key->at, sizeof key->at);
+}
+
+/* Each state of a page is one byte longer than the one before, so a patch that is applied twice shows. */
+static struct bytes page_of(uint32_t state)
+{
+    static const uint8_t page[PAGE_SIZE + 10] = {1, 2, 3};
+    return bytes_of(page, PAGE_SIZE + state);
+}
+
+/* These return the index of their entry. */
+
+static uint64_t write_page(struct replica *replica, uint8_t kind, uint64_t number)
+{
+    struct page_key key;
+    struct effect effect = {.kind = kind,
+        .range = RANGE,
+        .bucket = NODE_PART_BUCKETS,
+        .key = bytes_skip(key_of(&key, number), 2),
+        .value = kind == EFFECT_PUT ? page_of(0) : bytes_of("", 0)};
+    replica_append(replica, &effect);
+    return replica->ranges[RANGE].proposed;
+}
+
+static uint64_t patch_page(struct replica *replica, uint64_t number, uint64_t base, uint32_t state)
+{
+    uint8_t at[PAGE_SIZE];
+    uint64_t index = replica->ranges[RANGE].proposed + 1;
+    size_t size =
+        patch_encode(at, sizeof at, number, index - base, page_of(state - 1), page_of(state));
+    struct effect effect = {.kind = EFFECT_PATCH,
+        .range = RANGE,
+        .bucket = NODE_PART_BUCKETS,
+        .key = bytes_of("id", 2),
+        .value = bytes_of(at, size)};
+    replica_append(replica, &effect);
+    return index;
+}
+
+static void expect_page(struct replica *replica, uint64_t number, enum err err, uint32_t state)
+{
+    struct page_key key;
+    struct value value;
+    cr_assert_eq(engine_get(replica->engine, RANGE, key_of(&key, number), &value), err);
+    if (err == OK) cr_assert(bytes_equal(value.bytes, page_of(state)));
+    engine_read_done(replica->engine);
+}
+
+static bool knows_damage(struct replica *replica)
+{
+    struct damage_place place;
+    bool known = engine_damaged(replica->engine, 0, &place) &&
+        engine_damaged_look(replica->engine, &place) == ERR_CORRUPT;
+    engine_read_done(replica->engine);
+    return known;
+}
+
+static void ignore(void *ctx, enum err err)
+{
+    (void)ctx, (void)err;
+}
+
+Test(patch, replay_over_any_part_of_a_checkpoint_gives_the_same_pages)
+{
+    for (uint32_t steps = 0; steps <= PAGES / 10; steps++) {
+        struct replica replica = {.chunk_puts = 10};
+        uint64_t versions[PAGES];
+        replica_create(&replica);
+        for (uint32_t i = 0; i < PAGES; i++)
+            versions[i] = write_page(&replica, EFFECT_PUT, i);
+        replica_checkpoint(&replica);
+        for (uint32_t i = 0; i < PAGES; i++) {
+            versions[i] = patch_page(&replica, i, patch_page(&replica, i, versions[i], 1), 2);
+            if (i % 3 == 0) (void)write_page(&replica, EFFECT_DELETE, i);
+        }
+        engine_checkpoint(replica.engine, ignore, NULL);
+        for (uint32_t step = 0; step < steps; step++)
+            (void)engine_checkpoint_step(replica.engine);
+        replica_crash(&replica);
+        replica_open(&replica);
+        for (uint32_t i = 0; i < PAGES; i++) {
+            if (i % 3 != 0) (void)patch_page(&replica, i, versions[i], 3);
+            expect_page(&replica, i, i % 3 == 0 ? ERR_NOT_FOUND : OK, 3);
+        }
+        struct engine_stats stats;
+        engine_stats(replica.engine, &stats);
+        cr_expect_eq(stats.damaged, 0, "after %u steps", steps);
+        replica_destroy(&replica);
+    }
+}
+
+static bool go_on(void *ctx, struct bytes key, const struct value *value)
+{
+    (void)ctx, (void)key, (void)value;
+    return true;
+}
+
+Test(patch, without_its_base_the_page_is_damaged_until_it_is_put_again)
+{
+    enum { OTHER_VERSION, OTHER_BYTES, MISSING, CASES };
+    for (int wrong = 0; wrong < CASES; wrong++) {
+        struct replica replica = {0};
+        replica_create(&replica);
+        uint64_t first = write_page(&replica, EFFECT_PUT, 7);
+        uint64_t base = write_page(&replica, wrong == MISSING ? EFFECT_DELETE : EFFECT_PUT, 7);
+        replica_checkpoint(&replica);
+        base = patch_page(
+            &replica, 7, wrong == OTHER_VERSION ? first : base, 1 + (wrong == OTHER_BYTES));
+        expect_page(&replica, 7, ERR_CORRUPT, 0);
+        cr_expect(knows_damage(&replica));
+        cr_expect_eq(
+            engine_scan(replica.engine, RANGE, bytes_of(NULL, 0), false, go_on, NULL), ERR_CORRUPT);
+        (void)patch_page(&replica, 7, base, 2);
+        replica_close(&replica, true);
+        replica_open(&replica);
+        expect_page(&replica, 7, ERR_CORRUPT, 0);
+        (void)patch_page(&replica, 7, write_page(&replica, EFFECT_PUT, 7), 1);
+        expect_page(&replica, 7, OK, 1);
+        cr_expect_not(knows_damage(&replica));
+        replica_destroy(&replica);
+    }
+}
+
+Test(patch, the_image_of_a_backup_has_the_patched_page_or_an_error)
+{
+    struct replica replica = {0};
+    struct image *image;
+    struct image_cursor cursor;
+    struct bytes key;
+    struct value value;
+    replica_create(&replica);
+    uint64_t base = write_page(&replica, EFFECT_PUT, 1);
+    (void)write_page(&replica, EFFECT_PUT, 2);
+    cr_assert_eq(image_open(replica.engine, &image), OK);
+    while (image_state(image) == ERR_AGAIN) {
+        (void)engine_checkpoint_step(replica.engine);
+        replica_poll(&replica);
+    }
+    (void)patch_page(&replica, 1, base, 1);
+    (void)patch_page(&replica, 2, base, 1);
+    image_fix(image);
+    cr_assert_eq(image_cursor_open(image, RANGE, bytes_of(NULL, 0), &cursor), OK);
+    cr_assert_eq(image_cursor_next(&cursor, &key, &value), OK);
+    cr_expect(bytes_equal(value.bytes, page_of(1)));
+    cr_expect_eq(image_cursor_next(&cursor, &key, &value), ERR_CORRUPT);
+    image_cursor_close(&cursor);
+    image_close(image);
+    replica_destroy(&replica);
+}
+
+Test(patch, a_snapshot_has_the_pages_that_were_patched_after_its_index)
+{
+    struct replica replica = {0};
+    struct range_meta meta;
+    struct snapshot *snapshot;
+    struct bytes chunk;
+    uint64_t entries, bytes;
+    replica_create(&replica);
+    uint64_t base = write_page(&replica, EFFECT_PUT, 1);
+    replica_checkpoint(&replica);
+    (void)patch_page(&replica, 1, base, 1);
+    engine_checkpoint(replica.engine, ignore, NULL);
+    cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
+    cr_assert_eq(meta.index, base);
+    (void)engine_checkpoint_step(replica.engine);
+    while (snapshot_next(snapshot, &chunk) != ERR_NOT_FOUND)
+        replica_poll(&replica);
+    snapshot_progress(snapshot, &entries, &bytes);
+    cr_expect_eq(entries, 1);
+    snapshot_close(snapshot);
+    replica_destroy(&replica);
+}
