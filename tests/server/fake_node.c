@@ -325,6 +325,12 @@ uint8_t *node_put_as(
     return at;
 }
 
+uint8_t *node_rewrite_in(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, size_t value_size)
+{
+    return node_put_in(node, range, bucket, key, value_size, 0);
+}
+
 bool node_put_value(
     struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
 {
