@@ -20,6 +20,7 @@ static const struct code {
     {ANSWER_FAILED, 0, 503, "no_memory"},
     {ANSWER_NO_ROOM, 0, 507, "full"},
     {ANSWER_UNAVAILABLE, 0, 503, "unavailable"},
+    {ANSWER_AGAIN, 0, 503, "unavailable"},
     {ANSWER_NUMBER_OLD, 0, 409, "sequence_old"},
     {ANSWER_CLIENT_EXPIRED, 0, 409, "session_expired"},
     {ANSWER_OWNED, 0, 409, "owned"},

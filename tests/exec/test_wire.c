@@ -107,6 +107,14 @@ Test(forward_wire, answers_that_the_first_release_has_stored_are_read)
     }
 }
 
+Test(forward_wire, a_temporary_refusal_does_not_become_a_bad_request)
+{
+    struct buffer out = {0};
+    versioned_v1_put_answer(&out, &(struct versioned_answer){.error = ANSWER_AGAIN});
+    cr_assert_eq(versioned_v1_get_answer(buffer_view(&out)).error, ANSWER_UNAVAILABLE);
+    buffer_deinit(&out);
+}
+
 /* Exactly once */
 
 static struct bytes next_record(struct buffer *record, uint64_t sequence, const char *reply)
