@@ -116,6 +116,14 @@ static inline bool bucket_set_has(const struct bucket_set *set, uint16_t bucket)
     return (set->bits[bucket / 8] >> bucket % 8 & 1) != 0;
 }
 
+static inline bool bucket_set_has_all(const struct bucket_set *set, const struct bucket_set *part)
+{
+    uint8_t missing = 0;
+    for (size_t i = 0; i < sizeof set->bits; i++)
+        missing |= (uint8_t)(part->bits[i] & ~set->bits[i]);
+    return missing == 0;
+}
+
 struct bucket_settings {
     uint8_t mode; /* enum bucket_mode */
     uint8_t policy, tree; /* of a directory; modules/directory/own/own.h has the values */

@@ -195,9 +195,9 @@ void regroup_announce(struct node *node)
 
 /* ---- a single node ---- */
 
-bool node_bucket_is_marked(const struct node *node, uint16_t bucket)
+const struct bucket_set *node_marked_buckets(const struct node *node)
 {
-    return bucket_set_has(&node->buckets.marked, bucket);
+    return &node->buckets.marked;
 }
 
 void node_mark_bucket(struct node *node, uint16_t bucket)
@@ -255,8 +255,8 @@ enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_M
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         const struct bucket_settings *settings = node_bucket_settings(node, id);
         const char *name = node_bucket_name(node, id);
-        if (!node_bucket_is_marked(node, id) || name == NULL || settings->mode != BUCKET_LEADER ||
-            settings->layout.wish == LAYOUT_SPREAD)
+        if (!bucket_set_has(node_marked_buckets(node), id) || name == NULL ||
+            settings->mode != BUCKET_LEADER || settings->layout.wish == LAYOUT_SPREAD)
             continue;
         uint16_t slot = id < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : node_gather_slot(node, id);
         if (node_bucket_range(node, id) == map_slot_range(slot, node->config.ranges)) continue;

@@ -66,7 +66,7 @@ static inline uint64_t regroup_weight(struct bytes key, const struct value *valu
 /* On a single node: a command of this bucket has used keys of several ranges. The bucket is gathered before a second
  * node joins. */
 void node_mark_bucket(struct node *node, uint16_t bucket);
-bool node_bucket_is_marked(const struct node *node, uint16_t bucket);
+const struct bucket_set *node_marked_buckets(const struct node *node);
 /* This node has not heard of a layout change that another node has: asks for the table, if it has only a copy. */
 void node_want_layouts(struct node *node);
 

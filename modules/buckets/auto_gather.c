@@ -13,8 +13,8 @@
  * the client's or the leader's, begins one gather at a time and remembers for each bucket how that has ended. */
 
 enum {
-    PATIENCE_MS = 20000, /* commands wait for a gather so long, and are refused from then on */
-    IDLE_MS = 5000, /* without a waiting command, after which the patience begins anew */
+    WAIT_MAX_MS = 20000, /* commands wait for a gather so long, and are refused from then on */
+    IDLE_MS = 5000, /* without a waiting command, after which that time begins anew */
     REFUSED_MS = 10000, /* until a bucket that was too large is measured again */
     FAILED_MS = 200, /* the same after another failure */
 };
@@ -77,47 +77,70 @@ static bool may_write(const struct call *call, uint16_t bucket)
     return false;
 }
 
-/* Passes if the bucket, which is not in the range of `slot`, may gather itself. Otherwise adds the cure to `refusal`.
- * TOGETHER is no cure for a command over `several` buckets, because it gives each a range of its own. */
-static struct plan check_bucket(
-    const struct call *call, uint16_t bucket, uint16_t slot, bool several, struct plan refusal)
+enum obstacle { NONE, NO_MAJORITY, IS_TOGETHER, IS_SPREAD, MAY_NOT_WRITE, TOO_LARGE, NO_ROOM };
+
+static bool is_limit_raised(const struct op_host *host, const struct bucket_wait *wait)
 {
-    struct gatherer *gatherer = *gatherer_of(call->host);
-    struct bucket_wait *wait = &gatherer->buckets[bucket];
+    return wait->limit != 0 && host->gather_limit > wait->limit;
+}
+
+/* Returns what keeps the bucket, which is not in the range of `slot`, from gathering itself there. */
+static enum obstacle find_obstacle(
+    const struct call *call, const struct bucket_wait *wait, uint16_t bucket, uint16_t slot)
+{
     const struct bucket_layout *layout = &node_bucket_settings(call->node, bucket)->layout;
-    uint64_t now_ns = call->host->turn_ns(call->host->ctx), limit = call->host->gather_limit;
-    bool is_raised = wait->limit != 0 && limit > wait->limit;
-    if (now_ns >= wait->error_until_ns || is_raised) wait->error = ANSWER_SOUND;
     enum regroup_failure failure = node_regroup_recent_failure(call->node, bucket);
-    const char *name = node_bucket_name(call->node, bucket), *why, *cure = NULL;
     if (!node_may_gather(call->node, bucket, slot)) {
-        if (layout->wish == LAYOUT_AUTO && layout->attempt != 0) return plan_of(PLAN_PASS);
-        why = layout->wish == LAYOUT_TOGETHER ? "is together in another range"
-                                              : "has the layout SPREAD";
-    } else if (!may_write(call, bucket)) {
-        why = "is not gathered, and this user may not write to it";
-        cure = several ? "let a user who may write send the command once" : NULL;
-    } else if (limit == 0 || wait->error == ANSWER_TOO_LARGE ||
-        (failure == REGROUP_TOO_LARGE && !is_raised)) {
-        wait->limit = limit;
-        why = "is too large to gather itself (--gather-limit)";
-        cure = several ? "raise gather-limit on all nodes" : NULL;
-    } else if (wait->error == ANSWER_NO_ROOM || failure == REGROUP_NO_ROOM) {
-        why = "cannot gather itself while a node lacks disk space";
-        cure = "free some";
-    } else {
-        if (wait->error != ANSWER_UNAVAILABLE) return plan_of(PLAN_PASS);
-        return plan_refuse(ANSWER_UNAVAILABLE, "no majority can be reached; nothing was changed");
+        if (layout->wish == LAYOUT_AUTO && layout->attempt != 0) return NONE;
+        return layout->wish == LAYOUT_TOGETHER ? IS_TOGETHER : IS_SPREAD;
     }
-    gatherer->refused_ns = now_ns;
-    gatherer->refused_clock = node_layout_clock(call->node);
-    gatherer->refused_bucket = bucket;
-    if (cure != NULL) {
+    if (!may_write(call, bucket)) return MAY_NOT_WRITE;
+    if (call->host->gather_limit == 0 || wait->error == ANSWER_TOO_LARGE ||
+        (failure == REGROUP_TOO_LARGE && !is_limit_raised(call->host, wait)))
+        return TOO_LARGE;
+    if (wait->error == ANSWER_NO_ROOM || failure == REGROUP_NO_ROOM) return NO_ROOM;
+    return wait->error == ANSWER_UNAVAILABLE ? NO_MAJORITY : NONE;
+}
+
+/* Adds the reason and some advice to `refusal`. TOGETHER does not help a command over `several` buckets, because it
+ * gives each a range of its own. */
+static struct plan explain(const struct call *call, uint16_t bucket, enum obstacle obstacle,
+    bool several, struct plan refusal)
+{
+    /* the reason; the advice for one bucket, and for several, unless it is to set a layout */
+    static const char *const texts[][3] = {[IS_TOGETHER] = {"is together in another range"},
+        [IS_SPREAD] = {"has the layout SPREAD"},
+        [MAY_NOT_WRITE] = {"is not gathered, and this user may not write to it", NULL,
+            "let a user who may write send the command once"},
+        [TOO_LARGE] = {"is too large to gather itself (--gather-limit)", NULL,
+            "raise gather-limit on all nodes"},
+        [NO_ROOM] = {
+            "cannot gather itself while a node lacks disk space", "free some", "free some"}};
+    const char *name = node_bucket_name(call->node, bucket);
+    const char *why = texts[obstacle][0], *advice = texts[obstacle][several ? 2 : 1];
+    if (advice != NULL) {
         return plan_refusef(
-            call, refusal.error, "%s: bucket %s %s; %s", refusal.text, name, why, cure);
+            call, refusal.error, "%s: bucket %s %s; %s", refusal.text, name, why, advice);
     }
     return plan_refusef(call, refusal.error, "%s: bucket %s %s; run BUCKET SET %s %s", refusal.text,
         name, why, name, several ? "AUTO" : "TOGETHER");
+}
+
+/* Returns find_obstacle() once an outdated error is forgotten, and remembers a CROSSSLOT for `duramen status`. */
+static enum obstacle check_bucket(const struct call *call, uint16_t bucket, uint16_t slot)
+{
+    struct gatherer *gatherer = *gatherer_of(call->host);
+    struct bucket_wait *wait = &gatherer->buckets[bucket];
+    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    if (now_ns >= wait->error_until_ns || is_limit_raised(call->host, wait))
+        wait->error = ANSWER_SOUND;
+    enum obstacle obstacle = find_obstacle(call, wait, bucket, slot);
+    if (obstacle == NONE || obstacle == NO_MAJORITY) return obstacle;
+    if (obstacle == TOO_LARGE) wait->limit = call->host->gather_limit;
+    gatherer->refused_ns = now_ns;
+    gatherer->refused_clock = node_layout_clock(call->node);
+    gatherer->refused_bucket = bucket;
+    return obstacle;
 }
 
 /* ---- gathering ---- */
@@ -157,11 +180,22 @@ static void ask(const struct call *call, const struct bucket_set *buckets, uint1
     call->host->wake(call->host->ctx);
 }
 
+/* Notes that a command waits for the bucket. False: commands have waited for too long. */
+static bool note_waiting(const struct call *call, uint16_t bucket)
+{
+    struct bucket_wait *wait = &(*gatherer_of(call->host))->buckets[bucket];
+    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    uint32_t switched = node_bucket_switched(call->node, bucket);
+    if (now_ns >= wait->idle_ns || wait->switched != switched) wait->first_ns = now_ns;
+    wait->switched = switched;
+    wait->idle_ns = now_ns + IDLE_MS * MILLISECOND;
+    return now_ns - wait->first_ns < WAIT_MAX_MS * MILLISECOND;
+}
+
 static struct plan gather(struct call *call, const struct bucket_set *buckets, struct plan refusal)
 {
     struct node *node = call->node;
-    struct gatherer *gatherer = *gatherer_of(call->host);
-    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    const struct gatherer *gatherer = *gatherer_of(call->host);
     uint16_t count = 0, only = 0;
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         count += bucket_set_has(buckets, id);
@@ -170,30 +204,30 @@ static struct plan gather(struct call *call, const struct bucket_set *buckets, s
     /* buckets that one command uses together go to the shared slot, so that none is moved back and forth */
     uint16_t slot = count != 1 ? SHARED_SLOT : node_gather_slot(node, only);
     uint16_t range = map_slot_range(slot, node_ranges(node));
-    bool waits = false, asks = false, is_patient = true;
+    bool waits = false, asks = false, may_wait = true;
     struct bucket_set to_ask = {0};
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         if (!bucket_set_has(buckets, id)) continue;
         if (node_bucket_name(node, id) == NULL || !bucket_has(node, id, MODE_TOGETHER))
             return refusal;
-        struct bucket_wait *wait = &gatherer->buckets[id];
         if (bucket_final_range(node, id) != range) {
-            PLAN_TRY(check_bucket(call, id, slot, count != 1, refusal));
+            enum obstacle obstacle = check_bucket(call, id, slot);
+            if (obstacle == NO_MAJORITY) {
+                return plan_refuse(
+                    ANSWER_UNAVAILABLE, "no majority can be reached; nothing was changed");
+            }
+            if (obstacle != NONE) return explain(call, id, obstacle, count != 1, refusal);
             bucket_set_add(&to_ask, id);
-            asks = asks || (wait->error == ANSWER_SOUND && node_may_gather(node, id, slot));
+            asks |= gatherer->buckets[id].error == ANSWER_SOUND && node_may_gather(node, id, slot);
         } else if (node_bucket_range(node, id) == range) {
             continue;
         }
-        uint32_t switched = node_bucket_switched(node, id);
-        if (now_ns >= wait->idle_ns || wait->switched != switched) wait->first_ns = now_ns;
-        wait->switched = switched;
-        wait->idle_ns = now_ns + IDLE_MS * MILLISECOND;
-        is_patient = is_patient && now_ns - wait->first_ns < PATIENCE_MS * MILLISECOND;
+        may_wait &= note_waiting(call, id);
         waits = true;
     }
     if (!waits) return refusal;
     if (asks && !gatherer->is_asking) ask(call, &to_ask, slot);
-    if (is_patient) return plan_await_layout(call);
+    if (may_wait) return plan_await_layout(call);
     return plan_refuse(
         ANSWER_AGAIN, "the bucket is still being gathered into one range; nothing was changed");
 }
@@ -202,9 +236,10 @@ struct plan auto_gather(struct call *call, const struct bucket_set *buckets, str
 {
     struct gatherer **gatherer = gatherer_of(call->host);
     if (node_alone(call->node)) {
-        for (uint16_t id = 0; !call->client->direct && id < node_bucket_count(call->node); id++) {
-            if (bucket_set_has(buckets, id) && !node_bucket_is_marked(call->node, id) &&
-                may_write(call, id))
+        const struct bucket_set *marked = node_marked_buckets(call->node);
+        if (call->client->direct || bucket_set_has_all(marked, buckets)) return plan_of(PLAN_PASS);
+        for (uint16_t id = 0; id < node_bucket_count(call->node); id++) {
+            if (bucket_set_has(buckets, id) && !bucket_set_has(marked, id) && may_write(call, id))
                 node_mark_bucket(call->node, id);
         }
         return plan_of(PLAN_PASS);

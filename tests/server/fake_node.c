@@ -1238,10 +1238,11 @@ uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, b
     return 0;
 }
 
-bool node_bucket_is_marked(const struct node *node, uint16_t bucket)
+const struct bucket_set *node_marked_buckets(const struct node *node)
 {
-    (void)node, (void)bucket;
-    return false;
+    static const struct bucket_set none;
+    (void)node;
+    return &none;
 }
 
 void node_mark_bucket(struct node *node, uint16_t bucket)
