@@ -19,8 +19,9 @@ enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads
 void node_keep_past(struct node *node, uint16_t range, uint64_t index)
 {
     struct group *group = group_of(&node->host, range);
-    if (group != NULL && (group->kept_from == 0 || index < group->kept_from))
-        group->kept_from = index;
+    if (group == NULL) return;
+    if (group->kept_from == 0 || index < group->kept_from) group->kept_from = index;
+    node->host.at_rest[range] = false; /* catchup_keep_after() skips groups at rest */
 }
 
 void node_hold_writes(struct node *node, uint16_t range, uint64_t progress_ns)

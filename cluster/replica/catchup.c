@@ -124,7 +124,7 @@ static lsn_t keep_entry(lsn_t keep, const struct group *group, uint64_t index)
 lsn_t catchup_keep_after(const struct replica_host *host)
 {
     lsn_t keep = feeds_keep_after(host);
-    for (uint32_t i = 0; i < host->group_slots; i++) {
+    for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
         const struct group *group = host->groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
         if (group->kept_from != 0) keep = keep_entry(keep, group, group->kept_from);

@@ -156,7 +156,7 @@ static bool tick_group(struct replica_host *host, uint32_t id)
         watch_disk(group, host_log_stalled_ms(host));
     else if (refuses_writes(host))
         watch_disk(group, SLOW_LOG_MS);
-    host->at_rest[id] = !host->failed && raft_is_at_rest(&group->raft);
+    host->at_rest[id] = !host->failed && group->kept_from == 0 && raft_is_at_rest(&group->raft);
     return !host->failed;
 }
 
