@@ -149,8 +149,8 @@ static uint64_t hold(struct replica_host *host, uint8_t *body, uint32_t count, u
         throttle->asked_ns = host->now_ns;
         if (throttle->logged_ns == 0 || ms_since(host, throttle->logged_ns) > LOG_EVERY_MS) {
             throttle->logged_ns = host->now_ns;
-            log_info("writes are slowed so that a replica can catch up; a higher `duramen move "
-                     "limit` or a larger --log-bytes slows them less",
+            log_info("writes are slowed so that a replica or a bucket's new copy can catch up; a "
+                     "replica slows them less with a higher `duramen move limit` or --log-bytes",
                 "node=%s", host->config.name);
         }
     }
@@ -165,15 +165,17 @@ bool throttle_is_active(const struct replica_host *host)
 
 /* ---- the lag rule ---- */
 
+static void hold_range(struct group *group)
+{
+    uint8_t body[HOLD_HEAD + 2];
+    if (group->host->now_ns < group->hold_renew_ns) return;
+    store_u16(body + HOLD_HEAD, group->id);
+    group->hold_renew_ns = hold(group->host, body, 1, LAG_HOLD_MS);
+}
+
 void throttle_hold_range(struct group *group, uint64_t progress_ns)
 {
-    struct replica_host *host = group->host;
-    uint8_t body[HOLD_HEAD + 2];
-    if (host->now_ns < group->hold_renew_ns ||
-        host->now_ns > progress_ns + (uint64_t)LAG_STALL_MS * 1000000)
-        return;
-    store_u16(body + HOLD_HEAD, group->id);
-    group->hold_renew_ns = hold(host, body, 1, LAG_HOLD_MS);
+    if (group->host->now_ns <= progress_ns + (uint64_t)LAG_STALL_MS * 1000000) hold_range(group);
 }
 
 /* Updates what is known of the replica and applies the lag rule. False: the replica needs no more help. */
@@ -205,7 +207,7 @@ static bool follow(struct replica_host *host, struct laggard *laggard)
     if (idle_ms > LAG_STALL_MS || ms_since(host, laggard->replay_ns) < GRACE_MS)
         return idle_ms < GIVE_UP_MS;
     laggard->credit += taken - 2 * added;
-    if (laggard->credit < 0) throttle_hold_range(group, laggard->progress_ns);
+    if (laggard->credit < 0) hold_range(group);
     return true;
 }
 

@@ -38,7 +38,7 @@ bool throttle_may_snapshot(struct group *group, uint64_t index);
 void throttle_follow(struct group *group, uint16_t peer);
 /* The peer is followed, so that the log will bring it up to date however many entries it lacks. */
 bool throttle_follows(const struct group *group, uint16_t peer);
-/* Leader: holds the range's writers for a moment, unless the one who lags has made no progress for long. */
+/* Leader: holds the range's writers for a moment, unless the log's reader has stalled since `progress_ns`. */
 void throttle_hold_range(struct group *group, uint64_t progress_ns);
 /* Sends the holds that are due; at the end of each turn. */
 void throttle_turn(struct replica_host *host);
