@@ -13,7 +13,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
 
 /* For those that evaluate: make an error the whole reply, one that starts with a result. All return true: done. */
 bool execution_fail(struct node_execution *execution, enum answer_error error, const char *text);
-/* What was not admitted: `err` is neither OK nor ERR_AGAIN. */
+/* What was not admitted. ERR_AGAIN is the exception: it returns false, so the request runs again later. */
 bool execution_refuse(struct node_execution *execution, enum err err);
 #define MALFORMED_TEXT "a request from another node cannot be understood"
 bool execution_malformed(struct node_execution *execution);

@@ -133,7 +133,6 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     enum { RECORD_SIZE = 4096 };
     ASSERT(bucket < NODE_BUCKETS_MAX || bucket == ALL_BUCKETS);
     enum err err = node_admit_removal(node, RECORD_SIZE);
-    if (err == ERR_AGAIN) return false;
     if (err != OK) return execution_refuse(execution, err);
     /* also buckets whose names this node has not heard of yet */
     uint32_t first = bucket == ALL_BUCKETS ? 0 : bucket;
@@ -245,7 +244,6 @@ static bool answer_bucket(
         return true;
     }
     err = (what == BUCKET_DROP ? node_admit_removal : node_admit)(node, RECORD_SIZE);
-    if (err == ERR_AGAIN) return false;
     if (err != OK) return execution_refuse(execution, err);
     node_txn_begin(node);
     if (what == BUCKET_DROP)

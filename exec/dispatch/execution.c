@@ -13,7 +13,8 @@ bool execution_fail(struct node_execution *execution, enum answer_error error, c
 bool execution_refuse(struct node_execution *execution, enum err err)
 {
     const char *text;
-    ASSERT(err != OK && err != ERR_AGAIN);
+    ASSERT(err != OK);
+    if (err == ERR_AGAIN) return false;
     enum answer_error error = command_refusal(err, &text);
     return execution_fail(execution, error, text);
 }

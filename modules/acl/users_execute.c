@@ -202,7 +202,6 @@ bool users_execute(
     /* a full disk must not keep anybody from taking a right away */
     enum err err = (what == USERS_RESTORE ? node_admit : node_admit_removal)(
         node, reader->rest.size + ROOM_EACH);
-    if (err == ERR_AGAIN) return false;
     if (err != OK) return execution_refuse(execution, err);
     node_txn_begin(node);
     err = apply(&work, what, reader);

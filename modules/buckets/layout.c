@@ -106,8 +106,10 @@ static void on_heard(struct bucket_op *op, const struct answer_failure *failure)
         changing->change.bytes == 0 && op->bucket != BUCKET_ABSENT &&
         node_bucket_settings(host->node, op->bucket)->layout.attempt != 0 &&
         host->turn_ns(host->ctx) < changing->until_ns;
-    if (waits) await_table(op);
-    if (!waits) op->done(op, NULL);
+    if (waits)
+        await_table(op);
+    else
+        op->done(op, NULL);
 }
 
 static void on_changed(void *ctx, struct rpc_reply *reply)
@@ -271,15 +273,16 @@ static bool execute_change(
     struct node *node, const struct change *change, struct node_execution *execution)
 {
     enum { RECORDS_ROOM = 4096 };
-    enum err err = node_level(node) < LEVEL_REGROUP ? ERR_AGAIN : OK;
-    if (err == OK) err = node_admit_removal(node, RECORDS_ROOM);
-    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
-    node_txn_begin(node);
-    err = change_records(node, change, execution->generation);
-    if (err != OK) node_txn_abort(node);
+    if (node_level(node) < LEVEL_REGROUP) return false;
+    enum err err = node_admit_removal(node, RECORDS_ROOM);
+    if (err == OK) {
+        node_txn_begin(node);
+        err = change_records(node, change, execution->generation);
+        if (err != OK) node_txn_abort(node);
+    }
     if (err == ERR_NOT_FOUND)
         return execution_fail(execution, ANSWER_WRONG, "the bucket was dropped just now");
-    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
+    if (err != OK) return execution_refuse(execution, err);
     codec_put_u8(execution->reply, FORWARD_DONE);
     node_remember(node, execution);
     (void)node_txn_commit(node);

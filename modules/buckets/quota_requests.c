@@ -134,7 +134,7 @@ static bool execute_change(
         return execution_fail(execution, ANSWER_WRONG, QUOTA_NEEDS_LEVEL);
     /* a lower quota is a way to get room */
     enum err err = node_admit_removal(node, RECORD_SIZE);
-    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
+    if (err != OK) return execution_refuse(execution, err);
     node_txn_begin(node);
     err = node_bucket_find(node, name, &bucket);
     if (err == OK) err = node_quota_change(node, bucket, &wish, &serial);

@@ -311,7 +311,7 @@ static bool execute_add(struct op_host *host, const struct sha *sha, struct byte
     struct node *node = host->node;
     if (is_there(node, sha, loaded)) return true;
     enum err err = node_admit(node, text.size + BESIDE_TEXT);
-    if (err != OK) return err != ERR_AGAIN && execution_refuse(execution, err);
+    if (err != OK) return execution_refuse(execution, err);
     node_txn_begin(node);
     err = catalog_add(host, sha, text, loaded);
     if (err == OK) {

@@ -416,7 +416,6 @@ static bool write(struct filling *filling, struct codec_reader *reader)
     struct node *node = filling->host->node;
     enum { RECORD_SIZE = 512 };
     enum err err = node_admit(node, execution->body.size + RECORD_SIZE);
-    if (err == ERR_AGAIN) return false;
     if (err != OK) return execution_refuse(execution, err);
     const char *why = refusal(filling);
     if (why != NULL) return execution_fail(execution, ANSWER_WRONG, why);
