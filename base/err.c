@@ -1,8 +1,8 @@
 #include "base/err.h"
 
 #include <errno.h>
-#include <stdarg.h>
-#include <stdio.h>
+
+#include "base/text.h"
 
 const char *err_text(enum err code)
 {
@@ -66,9 +66,6 @@ enum err err_from_errno(int number)
 
 enum err err_explain(enum err err, char *detail, size_t detail_size, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(detail, detail_size, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(detail, detail_size, format);
     return err;
 }

@@ -2,7 +2,6 @@
 
 #include <arpa/inet.h>
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -155,10 +154,7 @@ int option_find(const struct option_spec *specs, const char *name)
 __attribute__((format(printf, 2, 3))) static bool advise(
     struct option_value *value, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(value->advice, sizeof value->advice, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(value->advice, sizeof value->advice, format);
     return false;
 }
 

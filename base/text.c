@@ -1,6 +1,5 @@
 #include "base/text.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 
 /* Unicode's white space, then what has no width: marks of joining, of direction and of byte order. The last stand
@@ -177,20 +176,14 @@ void text_copy(char *target, size_t size, struct bytes text)
 
 bool text_refuse(char *target, size_t size, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(target, size, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(target, size, format);
     return false;
 }
 
 void text_append(char *text, size_t size, const char *format, ...)
 {
     size_t used = strlen(text);
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(text + used, size - used, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(text + used, size - used, format);
 }
 
 const char *text_password(struct bytes file, struct bytes *password_out)

@@ -1,6 +1,9 @@
 #ifndef BASE_TEXT_H
 #define BASE_TEXT_H
 
+#include <stdarg.h>
+#include <stdio.h>
+
 #include "base/bytes.h"
 
 /* Text that people give, whatever editor, shell or system has written it down. What is no part of what they see is no
@@ -35,6 +38,15 @@ bool text_cut(struct bytes *rest, uint8_t separator, struct bytes *before_out);
 bool text_take_prefix(struct bytes *rest, const char *prefix);
 /* Takes the next word off *rest. Runs of `separators` and zero bytes divide the words. False: no word is left. */
 bool text_next_word(struct bytes *rest, const char *separators, struct bytes *word_out);
+
+/* In a variadic function whose last named parameter is `format`: snprintf() with the arguments that follow it. */
+#define TEXT_FORMAT(target, size, format)                                                          \
+    do {                                                                                           \
+        va_list arguments_;                                                                        \
+        va_start(arguments_, format);                                                              \
+        vsnprintf(target, size, format, arguments_);                                               \
+        va_end(arguments_);                                                                        \
+    } while (0)
 
 /* Appends printf-formatted text to the C string in `text`, which has `size` bytes. What does not fit is cut off. */
 void text_append(char *text, size_t size, const char *format, ...)

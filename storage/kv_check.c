@@ -2,10 +2,10 @@
 #include "storage/kv_check.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/text.h"
 #include "storage/effect.h"
 
 /* The sum of a range shows that an entry is missing, old or there twice; it does not show that a search
@@ -37,10 +37,7 @@ __attribute__((format(printf, 3, 4))) static void found(
     struct kv_check *check, bool missing, const char *format, ...)
 {
     char sentence[1500];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, sizeof sentence, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, sizeof sentence, format);
     if (check->findings++ < KV_CHECK_FINDINGS_MAX) check->found(check->ctx, missing, sentence);
 }
 

@@ -1,7 +1,6 @@
 #include "tls/remote.h"
 
 #include <errno.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -15,10 +14,7 @@ enum { HOST_SIZE = 256, PROBE_S = 2 };
 /* Returns true. */
 __attribute__((format(printf, 2, 3))) static bool say(char *sentence, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, REMOTE_SENTENCE_SIZE, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, REMOTE_SENTENCE_SIZE, format);
     return true;
 }
 

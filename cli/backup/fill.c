@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/list.h"
+#include "base/text.h"
 #include "base/thread.h"
 #include "cli/backup/backup_key.h"
 #include "cli/backup/backup_structure.h"
@@ -142,10 +143,7 @@ __attribute__((format(printf, 3, 4))) static bool ask_step(
     struct fill_run *run, uint64_t *number_out, const char *format, ...)
 {
     char parameters[200];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(parameters, sizeof parameters, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(parameters, sizeof parameters, format);
     return ask_patiently(run, parameters, (struct bytes){0}, number_out, run->detail) == 200;
 }
 

@@ -102,10 +102,7 @@ static enum session_result print_failure(struct prompt_session *session)
 enum session_result prompt_session_fail(
     struct prompt_session *session, const char *code, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(session->error, sizeof session->error, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(session->error, sizeof session->error, format);
     snprintf(session->code, sizeof session->code, "%s", code);
     return print_failure(session);
 }

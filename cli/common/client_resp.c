@@ -25,11 +25,8 @@ static void set_code(struct client_resp *resp, const char *code)
 enum client_outcome client_resp_fail(
     struct client_resp *resp, enum client_outcome outcome, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
     size_t used = (size_t)snprintf(resp->detail, sizeof resp->detail, "%s ", resp->node);
-    vsnprintf(resp->detail + used, sizeof resp->detail - used, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(resp->detail + used, sizeof resp->detail - used, format);
     for (char *at = resp->detail; *at != '\0'; at++) {
         if ((unsigned char)*at < ' ' || *at == 0x7f) *at = ' ';
     }

@@ -1,8 +1,7 @@
 #include "cli/common/result.h"
 
-#include <stdarg.h>
-
 #include "base/escape.h"
+#include "base/text.h"
 #include "cli/common/cli.h"
 #include "storage/archive/backup.h"
 
@@ -56,10 +55,7 @@ int result_print(json_t *value)
 int result_done(const char *format, ...)
 {
     char sentence[1024];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, sizeof sentence, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, sizeof sentence, format);
     if (output_json()) return result_print(json_pack("{so}", "done", result_text(sentence)));
     puts(sentence);
     return CLI_DONE;

@@ -1,11 +1,11 @@
 #define _GNU_SOURCE
 #include "cluster/map/members.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/array.h"
 #include "base/check.h"
+#include "base/text.h"
 
 /* Decisions of range 0's leader about the member table. Each takes a table and returns records
  * to propose, or a sentence that says why not. It takes effect only when its
@@ -15,10 +15,7 @@ __attribute__((format(printf, 2, 3))) static bool refuse(
     struct members_decision *decision, const char *format, ...)
 {
     memset(decision, 0, sizeof *decision);
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(decision->detail, sizeof decision->detail, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(decision->detail, sizeof decision->detail, format);
     return false;
 }
 
@@ -27,10 +24,7 @@ __attribute__((format(printf, 3, 4))) static bool accept(
 {
     decision->accepted = true;
     decision->number = number;
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(decision->detail, sizeof decision->detail, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(decision->detail, sizeof decision->detail, format);
     return true;
 }
 

@@ -1,6 +1,6 @@
-#include <stdarg.h>
 #include <stdio.h>
 
+#include "base/text.h"
 #include "base/units.h"
 #include "cluster/node/join.h"
 #include "cluster/node/membership_internal.h"
@@ -162,10 +162,7 @@ void announce_refuse_self(struct node *node, const char *format, ...)
 {
     if (node->membership.refused) return;
     node->membership.refused = true;
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(node->membership.refusal, sizeof node->membership.refusal, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(node->membership.refusal, sizeof node->membership.refusal, format);
     log_error("the cluster refuses this node", "why=\"%s\"", node->membership.refusal);
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/codec.h"
 #include "base/hash.h"
+#include "base/text.h"
 #include "cluster/node/backup_internal.h"
 #include "storage/archive/backup.h"
 
@@ -117,10 +118,7 @@ static void release_sources(struct node_backup *backup)
 __attribute__((format(printf, 3, 4))) static void give_up(
     struct node_backup *backup, enum err err, const char *format, ...)
 {
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(backup->reason, sizeof backup->reason, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(backup->reason, sizeof backup->reason, format);
     log_warn("a backup was given up; run it again", "why=\"%s\"", backup->reason);
     struct buffer last = {0};
     /* who reads gets an error in any case; this says why */

@@ -1,17 +1,12 @@
 #include "exec/call/plan.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-
+#include "base/text.h"
 #include "exec/call/hooks.h"
 
 struct plan plan_refusef(const struct call *call, enum answer_error error, const char *format, ...)
 {
     char text[sizeof call->host->plan_text];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(text, sizeof text, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(text, sizeof text, format);
     return plan_refuse(error, memcpy(call->host->plan_text, text, sizeof text));
 }
 

@@ -53,15 +53,7 @@ static const char *protocol_of(uint32_t number)
 }
 
 /* Writes the reason for a refusal, and returns false. */
-static __attribute__((format(printf, 2, 3))) bool refuse(
-    char text_out[160], const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(text_out, 160, format, arguments);
-    va_end(arguments);
-    return false;
-}
+#define REFUSE(...) text_refuse(text_out, 160, __VA_ARGS__)
 
 /* Says which values there are. */
 static bool refuse_value(char text_out[160], const char *property, struct bytes value,
@@ -92,7 +84,7 @@ bool bucket_wish_take(
         uint32_t number = number_of(value, known[i].name_of);
         if (number == UINT32_MAX)
             return refuse_value(text_out, known[i].word, value, known[i].name_of);
-        if (*known[i].given) return refuse(text_out, "%s was given twice", known[i].word);
+        if (*known[i].given) return REFUSE("%s was given twice", known[i].word);
         *known[i].given = true;
         /* a policy says more than its protocol */
         if (known[i].given != &wish->protocol || !wish->policy) *known[i].place = (uint8_t)number;
@@ -100,15 +92,15 @@ bool bucket_wish_take(
         return true;
     }
     if (argument_is(property, "replicas")) {
-        if (wish->replicas != 0) return refuse(text_out, "replicas was given twice");
+        if (wish->replicas != 0) return REFUSE("replicas was given twice");
         if (bytes_integer(value, &wish->replicas) && wish->replicas > 0) return true;
-        return refuse(text_out, "replicas is a number from 1");
+        return REFUSE("replicas is a number from 1");
     }
     if (quota_is_property(property)) {
         const char *refusal = quota_wish_take(&wish->quota, property, value);
-        return refusal == NULL || refuse(text_out, "%s", refusal);
+        return refusal == NULL || REFUSE("%s", refusal);
     }
-    return refuse(text_out,
+    return REFUSE(
         "'%.*s' is no property of a bucket; write mode, protocol, policy, tree, replicas, "
         "together, maxkeys, maxbytes or eviction",
         (int)(property.size < 32 ? property.size : 32), (const char *)property.at);
@@ -122,29 +114,27 @@ bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char tex
     uint8_t policy = wish->settings.policy;
     ASSERT_IF(wish->settings.mode != BUCKET_LEADER, wish->mode);
     if (!wish->mode && wish->quota.given == 0) {
-        return refuse(
-            text_out, "say which MODE the bucket has: leader, directory, quorum or gossip");
+        return REFUSE("say which MODE the bucket has: leader, directory, quorum or gossip");
     }
     /* all buckets share the ranges, and so their replicas */
     if (wish->replicas > most) {
-        return refuse(text_out,
-            "this cluster keeps %u replicas of everything, not %lld (see --replicas)", most,
-            (long long)wish->replicas);
+        return REFUSE("this cluster keeps %u replicas of everything, not %lld (see --replicas)",
+            most, (long long)wish->replicas);
     }
     if (!directory && (wish->protocol || wish->policy || wish->tree))
-        return refuse(text_out, "protocol, policy and tree are for buckets of mode directory");
+        return REFUSE("protocol, policy and tree are for buckets of mode directory");
     bool leads = mode_has(mode, MODE_TOGETHER);
     if (wish->settings.together && (!leads || node_level(node) < LEVEL_COLLECTIONS))
-        return refuse(text_out, "%s", leads ? TOGETHER_NEEDS_LEVEL : TOGETHER_NEEDS_LEADER);
+        return REFUSE("%s", leads ? TOGETHER_NEEDS_LEVEL : TOGETHER_NEEDS_LEADER);
     wish->settings.quota = wish->quota.quota;
     bool has_quotas = mode_has(mode, MODE_QUOTAS);
     if (quota_is_set(&wish->settings.quota) && (!has_quotas || node_level(node) < LEVEL_USERS))
-        return refuse(text_out, "%s", has_quotas ? QUOTA_NEEDS_LEVEL : QUOTA_NEEDS_LEADER);
+        return REFUSE("%s", has_quotas ? QUOTA_NEEDS_LEVEL : QUOTA_NEEDS_LEADER);
     bool arvy = !wish->policy || policy >= DIRECTORY_RANDOM;
     if (wish->protocol && wish->policy &&
         (wish->protocol_number == 2 ? !arvy : wish->protocol_number != policy)) {
-        return refuse(text_out, "policy %s is not one of protocol %s",
-            directory_policy_name(policy), protocol_of(wish->protocol_number));
+        return REFUSE("policy %s is not one of protocol %s", directory_policy_name(policy),
+            protocol_of(wish->protocol_number));
     }
     return true;
 }

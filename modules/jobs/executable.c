@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/text.h"
 #include "exec/dispatch/op.h"
 #include "modules/jobs/child.h"
 #include "modules/jobs/job.h"
@@ -80,11 +81,8 @@ __attribute__((format(printf, 3, 4))) static void fail(
     struct run *run, enum answer_error error, const char *format, ...)
 {
     char text[CHILD_REASON_SIZE + 80];
-    va_list arguments;
-    va_start(arguments, format);
     int size = snprintf(text, sizeof text, "%s ", answer_word(error));
-    vsnprintf(text + size, sizeof text - (size_t)size, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(text + size, sizeof text - (size_t)size, format);
     end(run, RUN_FAILED, bytes_of_text(text));
 }
 

@@ -2,7 +2,6 @@
 #include "server/config/config.h"
 
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -181,10 +180,7 @@ void config_variable(const struct option_spec *setting, char *target, size_t cap
 void config_say(const struct config *config, const char *format, ...)
 {
     char sentence[1024];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, sizeof sentence, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, sizeof sentence, format);
     /* a line end in a value would hide what stands before it */
     for (char *at = sentence; *at != '\0'; at++) {
         if (iscntrl((unsigned char)*at)) *at = '?';

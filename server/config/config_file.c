@@ -1,5 +1,4 @@
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/suggest.h"
@@ -22,10 +21,7 @@ __attribute__((format(printf, 2, 3))) static void complain_line(
     struct file_reader *reader, const char *format, ...)
 {
     char sentence[700];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, sizeof sentence, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, sizeof sentence, format);
     config_say(reader->config, "%s:%u: %s", reader->file_name, reader->line, sentence);
     reader->errors++;
 }

@@ -1,11 +1,11 @@
 #include "server/observe/timeline.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/json_writer.h"
+#include "base/text.h"
 
 /* Times are kept by the monotonic clock, so that all of the past moves with a wall clock that is set. */
 
@@ -73,12 +73,9 @@ void timeline_close(struct timeline *timeline)
 void timeline_tell(struct timeline *timeline, enum timeline_level level, const char *format, ...)
 {
     struct event *event = &timeline->events[timeline->event_count++ % TIMELINE_EVENTS];
-    va_list arguments;
-    va_start(arguments, format);
     event->at_ms = timeline->now_ms;
     event->level = level;
-    vsnprintf(event->text, sizeof event->text, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(event->text, sizeof event->text, format);
 }
 
 static bool is_heard(const struct node_member *member)

@@ -15,6 +15,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/output.h"
+#include "base/text.h"
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
 #include "storage/archive/encryption.h"
@@ -67,10 +68,7 @@ __attribute__((format(printf, 3, 4))) static enum err explain(
     struct reader *reader, enum err err, const char *format, ...)
 {
     char sentence[400];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, sizeof sentence, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, sizeof sentence, format);
     snprintf(reader->detail, reader->detail_size, "%s: %s", reader->name, sentence);
     return err;
 }

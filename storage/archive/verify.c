@@ -16,6 +16,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/text.h"
 #include "storage/archive/backup.h"
 #include "storage/engine.h"
 #include "storage/engine_meta.h"
@@ -261,10 +262,7 @@ __attribute__((format(printf, 2, 3))) static void report(
     struct inspection *inspection, const char *format, ...)
 {
     char sentence[LINE_MAX_SIZE];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(sentence, sizeof sentence, format, arguments);
-    va_end(arguments);
+    TEXT_FORMAT(sentence, sizeof sentence, format);
     on_found(inspection, sentence);
 }
 
