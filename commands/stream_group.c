@@ -127,8 +127,7 @@ static void run_delconsumer(struct call *call)
 }
 
 const struct command commands_stream_group[] = {
-    {"xgroup", -2, 0, NO_KEYS, NULL, "", "5.0.0", "Depends on subcommand.",
-        "A container for commands on the groups of a stream"},
+    {CONTAINER_ROW("xgroup", "5.0.0", "A container for commands on the groups of a stream")},
     {"xgroup|create", -5, COMMAND_WRITE, SPECS(KEY_AT(2, INSERT)), run_create,
         "key group (id|$) [MKSTREAM] [ENTRIESREAD count]", "5.0.0", "O(log N)", "Create a group"},
     {"xgroup|createconsumer", 5, COMMAND_WRITE, SPECS(KEY_AT(2, INSERT)), run_createconsumer,
@@ -138,8 +137,7 @@ const struct command commands_stream_group[] = {
         "Remove a consumer from a group"},
     {"xgroup|destroy", 4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEY_AT(2, DELETE)), run_destroy,
         "key group", "5.0.0", "O(log N)", "Remove a group"},
-    {"xgroup|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {HELP_ROW("xgroup|help", "5.0.0")},
     {"xgroup|setid", -5, COMMAND_WRITE, SPECS(KEY_AT(2, WRITE)), run_setid,
         "key group (id|$) [ENTRIESREAD count]", "5.0.0", "O(log N)",
         "Set the last id that a group was given"},

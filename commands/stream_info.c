@@ -254,14 +254,12 @@ static void run_stream(struct call *call)
 }
 
 const struct command commands_stream_info[] = {
-    {"xinfo", -2, 0, NO_KEYS, NULL, "", "5.0.0", "Depends on subcommand.",
-        "A container for commands that describe a stream"},
+    {CONTAINER_ROW("xinfo", "5.0.0", "A container for commands that describe a stream")},
     {"xinfo|consumers", 4, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_consumers, "key group",
         "5.0.0", "O(log N) for each consumer", "Get the consumers of a group"},
     {"xinfo|groups", 3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_groups, "key", "5.0.0",
         "O(log N) for each group", "Get the groups of a stream"},
-    {"xinfo|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {HELP_ROW("xinfo|help", "5.0.0")},
     {"xinfo|stream", -3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_stream,
         "key [FULL [COUNT count]]", "5.0.0", "O(log N)", "Get information about a stream"},
     {.name = NULL},

@@ -120,6 +120,13 @@ struct command {
     bool top_level; /* it is no subcommand */
 };
 
+/* The required fields of a command that only has subcommands, and of its subcommand HELP. */
+#define CONTAINER_ROW(name, since, summary)                                                        \
+    name, -2, 0, NO_KEYS, NULL, "", since, "Depends on subcommand.", summary
+#define HELP_ROW(name, since)                                                                      \
+    name, 2, COMMAND_LOADING, NO_KEYS, reply_help, "", since, "O(1)",                              \
+        "Show helpful text about the different subcommands"
+
 /* Adds a family: rows up to one with a NULL name. `group` is for the rows that state none. Called before any other
  * thread looks at the table. */
 void command_table_add(const struct command *family, const char *group);

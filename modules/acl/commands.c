@@ -294,8 +294,7 @@ static void run_genpass(struct call *call)
 }
 
 const struct command commands_acl[] = {
-    {"acl", -2, 0, NO_KEYS, NULL, "", "6.0.0", "Depends on subcommand.",
-        "A container for Access List Control commands"},
+    {CONTAINER_ROW("acl", "6.0.0", "A container for Access List Control commands")},
     {"acl|cat", -2, COMMAND_LOADING, NO_KEYS, run_cat, "[category]", "6.0.0", "O(1)",
         "List the ACL categories or the commands inside a category"},
     {"acl|deluser", -3, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_MANY, NO_KEYS, users_run_delete,
@@ -308,8 +307,7 @@ const struct command commands_acl[] = {
         "Make a random password"},
     {"acl|getuser", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_getuser, "user", "6.0.0",
         "O(1)", "Get the rules of a user"},
-    {"acl|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.0.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {HELP_ROW("acl|help", "6.0.0")},
     {"acl|list", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_list, "", "6.0.0",
         "O(N) where N is the number of users", "List the rules of all users"},
     {"acl|load", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_without_file, "", "6.0.0", "O(1)",

@@ -516,8 +516,7 @@ static void run_help(struct call *call)
 const struct command commands_cluster[] = {
     {"asking", 1, COMMAND_FAST, NO_KEYS, run_asking, "", "3.0.0", "O(1)",
         "Sent by cluster clients after an -ASK redirect", .categories = "@fast @connection"},
-    {"cluster", -2, 0, NO_KEYS, NULL, "", "3.0.0", "Depends on subcommand.",
-        "A container for cluster commands"},
+    {CONTAINER_ROW("cluster", "3.0.0", "A container for cluster commands")},
     {"cluster|addslots", -3, COMMAND_ADMIN, NO_KEYS, run_change, "slot...", "3.0.0", "O(1)",
         NOT_HERE},
     {"cluster|addslotsrange", -4, COMMAND_ADMIN, NO_KEYS, run_change, "first last [first last]...",

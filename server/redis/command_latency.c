@@ -204,14 +204,12 @@ static void run_histogram(struct call *call)
 }
 
 const struct command commands_latency[] = {
-    {"latency", -2, 0, NO_KEYS, NULL, "", "2.8.13", "Depends on subcommand.",
-        "A container for latency diagnostics commands"},
+    {CONTAINER_ROW("latency", "2.8.13", "A container for latency diagnostics commands")},
     {"latency|doctor", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_doctor, "", "2.8.13",
         "O(1)", "Return a human readable latency analysis report"},
     {"latency|graph", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_graph, "event", "2.8.13",
         "O(1)", "Return a latency graph for the event"},
-    {"latency|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "2.8.13", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {HELP_ROW("latency|help", "2.8.13")},
     {"latency|histogram", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_histogram,
         "[command]...", "7.0.0", "O(N) where N is the number of commands",
         "Return the cumulative distribution of latencies of some commands or all"},

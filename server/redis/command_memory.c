@@ -104,8 +104,7 @@ static void run_memory_malloc_stats(struct call *call)
 }
 
 const struct command commands_memory[] = {
-    {"memory", -2, 0, NO_KEYS, NULL, "", "4.0.0", "Depends on subcommand.",
-        "A container for memory diagnostics commands"},
+    {CONTAINER_ROW("memory", "4.0.0", "A container for memory diagnostics commands")},
     {"memory|help", 2, 0, NO_KEYS, reply_help, "", "4.0.0", "O(1)",
         "Show helpful text about the different subcommands"},
     {"memory|usage", -3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_memory_usage,

@@ -228,8 +228,7 @@ static void run_myid(struct call *call)
 #define MEMBERS "O(N) where N is the number of nodes"
 
 const struct command commands_sentinel[] = {
-    {"sentinel", -2, 0, NO_KEYS, NULL, "", "2.8.4", "Depends on subcommand.",
-        "A container for what clients ask a Sentinel"},
+    {CONTAINER_ROW("sentinel", "2.8.4", "A container for what clients ask a Sentinel")},
     {"sentinel|ckquorum", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_ckquorum, "name",
         "2.8.4", MEMBERS, "Check that a majority of the nodes is reached"},
     {"sentinel|get-master-addr-by-name", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS,
@@ -238,8 +237,7 @@ const struct command commands_sentinel[] = {
     {"sentinel|get-primary-addr-by-name", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS,
         run_master_address, "name", "8.0.0", MEMBERS,
         "Get the address of a node that takes all commands"},
-    {"sentinel|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "6.2.0", "O(1)",
-        "Show helpful text about the different subcommands"},
+    {HELP_ROW("sentinel|help", "6.2.0")},
     {"sentinel|master", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_master, "name", "2.8.4",
         MEMBERS, "Get the state of a node that takes all commands"},
     {"sentinel|masters", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_masters, "", "2.8.4",
