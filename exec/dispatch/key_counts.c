@@ -179,16 +179,16 @@ static bool is_asked(const struct scatter *scatter, uint16_t range)
         (inquiry_of(scatter)->of_leaders || !node_has(node, range));
 }
 
-static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask(struct scatter_slot *slot, struct buffer *body)
 {
-    (void)scatter, (void)slot;
+    (void)slot;
     forward_put_head(body, FORWARD_COUNT);
     codec_put_u16(body, ALL_BUCKETS);
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct range_counts *counts = &scatter->host->key_counts[slot->range];
+    struct range_counts *counts = &slot->scatter->host->key_counts[slot->range];
     struct key_counts replied;
     bool scanned = codec_get_u8(reader) != 0;
     for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
@@ -197,7 +197,7 @@ static bool take(struct scatter *scatter, struct scatter_slot *slot, struct code
     }
     if (reader->failed) return true;
     counts->remote = replied;
-    counts->remote_ns = scatter->host->turn_ns(scatter->host->ctx);
+    counts->remote_ns = slot->scatter->host->turn_ns(slot->scatter->host->ctx);
     return scanned;
 }
 

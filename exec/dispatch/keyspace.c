@@ -126,9 +126,9 @@ static void ask_walk(struct keyspace_command *command, struct buffer *body, uint
     if (command->typed) codec_put_u8(body, command->type);
 }
 
-static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask(struct scatter_slot *slot, struct buffer *body)
 {
-    struct keyspace_command *command = command_of(scatter);
+    struct keyspace_command *command = command_of(slot->scatter);
     uint32_t limit;
     switch (command->work) {
     case WORK_COUNT:
@@ -240,9 +240,9 @@ static bool take_clear(struct scatter_slot *slot, struct codec_reader *reader)
     return how == 0;
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct keyspace_command *command = command_of(scatter);
+    struct keyspace_command *command = command_of(slot->scatter);
     struct answer found = found_answer(command);
     struct bytes after;
     switch (command->work) {

@@ -56,11 +56,10 @@ void page_free(struct page *page)
 
 /* ---- asking ---- */
 
-static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask(struct scatter_slot *slot, struct buffer *body)
 {
-    const struct page *page = page_of(scatter);
+    const struct page *page = page_of(slot->scatter);
     const struct page_request *request = &page->request;
-    (void)slot;
     ASSERT(page->range_limit > 0 && page->range_limit <= request->limit);
     forward_put_head(body, FORWARD_PAGE);
     codec_put_u16(body, request->bucket);
@@ -83,10 +82,10 @@ static void advance(struct source *source)
     if (source->reader.failed) source->has_next = false;
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct source *source = &page_of(scatter)->sources[slot->range - scatter->first];
-    ASSERT(slot->range <= scatter->last && source->entries.size == 0);
+    struct source *source = &page_of(slot->scatter)->sources[slot->range - slot->scatter->first];
+    ASSERT(slot->range <= slot->scatter->last && source->entries.size == 0);
     source->more = codec_get_u8(reader) != 0;
     source->left = codec_get_u32(reader);
     if (buffer_append(&source->entries, reader->rest.at, reader->rest.size) != OK)

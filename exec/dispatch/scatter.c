@@ -23,7 +23,7 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
     struct op_host *host = scatter->host;
     struct buffer body = {0};
     ASSERT(slot->range >= scatter->first && slot->range <= scatter->last);
-    scatter->ask(scatter, slot, &body);
+    scatter->ask(slot, &body);
     struct rpc_options options = {.range = slot->range,
         .retry = scatter->writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
         .done = on_reply,
@@ -84,7 +84,7 @@ static void take_reply(struct scatter *scatter, struct scatter_slot *slot, struc
         return;
     }
     scatter->may_have_run = true;
-    bool range_done = scatter->take(scatter, slot, &reader);
+    bool range_done = scatter->take(slot, &reader);
     if (reader.failed) {
         note_failure(scatter, ANSWER_WRONG, nonsense);
     } else if (!range_done && ask(scatter, slot) != OK) {

@@ -33,10 +33,10 @@ struct scatter {
     /* Whether a range is asked at all; NULL: each is. One at least. */
     bool (*wanted)(const struct scatter *scatter, uint16_t range);
     /* Appends the request to a range; `slot->place` is empty at its first one. */
-    void (*ask)(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body);
+    void (*ask)(struct scatter_slot *slot, struct buffer *body);
     /* Takes a reply whose result was FORWARD_DONE; false: the range is to be asked again. Sets reader->failed on what
      * does not make sense. */
-    bool (*take)(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader);
+    bool (*take)(struct scatter_slot *slot, struct codec_reader *reader);
     /* failure: NULL, or what to answer instead. */
     void (*done)(struct scatter *scatter, const struct answer_failure *failure);
     /* its own */

@@ -206,9 +206,8 @@ static void on_scattered(struct scatter *scatter, const struct answer_failure *f
 }
 
 bool bucket_op_scatter(struct bucket_op *op, struct range_run ranges,
-    void (*ask)(struct scatter *, struct scatter_slot *, struct buffer *),
-    bool (*take)(struct scatter *, struct scatter_slot *, struct codec_reader *),
-    bucket_callback *next)
+    void (*ask)(struct scatter_slot *, struct buffer *),
+    bool (*take)(struct scatter_slot *, struct codec_reader *), bucket_callback *next)
 {
     op->next = next;
     op->scatter = (struct scatter){.host = op->waiter.host,
@@ -285,17 +284,16 @@ struct bucket_op *bucket_find_all(struct op_client *client, bucket_callback *don
 
 /* ---- dropping: a directory bucket is first searched for a key that a client has a lease on ---- */
 
-static void ask_held(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask_held(struct scatter_slot *slot, struct buffer *body)
 {
-    const struct bucket_op *op = bucket_op_of(scatter);
+    const struct bucket_op *op = bucket_op_of(slot->scatter);
     ASSERT(op->bucket >= NODE_BUCKETS_NUMBERED);
     own_put_ask(body, OWN_FIND_HELD, &(struct own_object){op->bucket, buffer_view(&slot->place)});
 }
 
-static bool take_held(
-    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take_held(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct bucket_op *op = bucket_op_of(scatter);
+    struct bucket_op *op = bucket_op_of(slot->scatter);
     bool found = codec_get_u8(reader) != 0;
     bool done = codec_get_u8(reader) != 0;
     struct bytes key = codec_get_text(reader);

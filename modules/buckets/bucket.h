@@ -76,9 +76,8 @@ struct bucket_op *bucket_op_for_host(struct op_host *host, size_t size, bucket_c
 /* Each starts a step, whose result goes to `next`. False: no memory. */
 bool bucket_op_ask(struct bucket_op *op, enum bucket_ask what, bucket_callback *next);
 bool bucket_op_scatter(struct bucket_op *op, struct range_run ranges,
-    void (*ask)(struct scatter *, struct scatter_slot *, struct buffer *),
-    bool (*take)(struct scatter *, struct scatter_slot *, struct codec_reader *),
-    bucket_callback *next);
+    void (*ask)(struct scatter_slot *, struct buffer *),
+    bool (*take)(struct scatter_slot *, struct codec_reader *), bucket_callback *next);
 /* Starts the first step of a new operation, which may be NULL. Returns the operation, or ends it and returns NULL. */
 struct bucket_op *bucket_op_begin(
     struct bucket_op *op, enum bucket_ask what, bucket_callback *next);

@@ -115,10 +115,9 @@ struct count {
     int64_t bytes;
 };
 
-static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask_count(struct scatter_slot *slot, struct buffer *body)
 {
-    const struct count *count = bucket_op_of(scatter);
-    (void)slot;
+    const struct count *count = bucket_op_of(slot->scatter);
     if (count->limited) {
         quota_put_look(body, count->op.bucket, 0);
         return;
@@ -127,11 +126,9 @@ static void ask_count(struct scatter *scatter, struct scatter_slot *slot, struct
     codec_put_u16(body, count->op.bucket);
 }
 
-static bool take_count(
-    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take_count(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    (void)slot;
-    struct count *count = bucket_op_of(scatter);
+    struct count *count = bucket_op_of(slot->scatter);
     struct quota_amount use = {0};
     if (count->limited) use = quota_get_use(reader);
     count->keys += count->limited ? (uint64_t)use.of[QUOTA_KEYS] : codec_get_u64(reader);

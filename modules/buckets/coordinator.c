@@ -77,31 +77,31 @@ static void give_up(struct coordinator *coordinator, enum regroup_failure failur
 
 /* ---- a round ---- */
 
-static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask(struct scatter_slot *slot, struct buffer *body)
 {
-    const struct coordinator *coordinator = CONTAINER_OF(scatter, struct coordinator, scatter);
-    (void)slot;
+    const struct coordinator *coordinator =
+        CONTAINER_OF(slot->scatter, struct coordinator, scatter);
     forward_put_head(body, FORWARD_REGROUP);
     codec_put_u16(body, coordinator->bucket);
     codec_put_u32(body, coordinator->attempt);
     codec_put_u32(body, coordinator->closing);
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct coordinator *coordinator = CONTAINER_OF(scatter, struct coordinator, scatter);
+    struct coordinator *coordinator = CONTAINER_OF(slot->scatter, struct coordinator, scatter);
     enum range_state state = (enum range_state)codec_get_u8(reader);
     coordinator->copied += codec_get_u64(reader);
     uint64_t index = codec_get_u64(reader);
     /* a key that a source has reported as expired must be so at its target, too */
-    node_hear_time(scatter->host->node, (int64_t)codec_get_u64(reader));
+    node_hear_time(slot->scatter->host->node, (int64_t)codec_get_u64(reader));
     if (state > coordinator->worst) coordinator->worst = state;
     if (index > coordinator->last_index) coordinator->last_index = index;
     if (state == RANGE_READY && !coordinator->ready[slot->range]) {
         coordinator->ready[slot->range] = true;
         coordinator->ready_count++;
     }
-    scatter->host->wake(scatter->host->ctx); /* the next range may be led here */
+    slot->scatter->host->wake(slot->scatter->host->ctx); /* the next range may be led here */
     return true;
 }
 

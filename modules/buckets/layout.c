@@ -136,20 +136,17 @@ static void ask_range_0(struct layout_op *changing)
         bucket_op_fail(&changing->op, ANSWER_FAILED, "out of memory");
 }
 
-static void ask_measure(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask_measure(struct scatter_slot *slot, struct buffer *body)
 {
-    (void)slot;
-    put_change(body, STEP_MEASURE, &((struct layout_op *)bucket_op_of(scatter))->change);
+    put_change(body, STEP_MEASURE, &((struct layout_op *)bucket_op_of(slot->scatter))->change);
 }
 
-static bool take_measure(
-    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take_measure(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct layout_op *changing = bucket_op_of(scatter);
-    (void)slot;
+    struct layout_op *changing = bucket_op_of(slot->scatter);
     changing->change.bytes += codec_get_u64(reader);
     changing->shared_bytes += codec_get_u64(reader);
-    scatter->host->wake(scatter->host->ctx); /* the next range may be led here */
+    slot->scatter->host->wake(slot->scatter->host->ctx); /* the next range may be led here */
     return true;
 }
 

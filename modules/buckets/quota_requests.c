@@ -35,17 +35,15 @@ struct quota_amount quota_get_use(struct codec_reader *reader)
 
 /* ---- who asks ---- */
 
-static void ask_range(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask_range(struct scatter_slot *slot, struct buffer *body)
 {
-    const struct quota_change *change = bucket_op_of(scatter);
-    (void)slot;
+    const struct quota_change *change = bucket_op_of(slot->scatter);
     quota_put_look(body, change->bucket, change->serial);
 }
 
-static bool take_range(
-    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take_range(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    (void)scatter, (void)slot;
+    (void)slot;
     (void)quota_get_use(reader);
     return true;
 }

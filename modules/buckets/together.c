@@ -17,10 +17,9 @@ struct together {
     uint32_t generation, closing;
 };
 
-static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask(struct scatter_slot *slot, struct buffer *body)
 {
-    const struct together *together = bucket_op_of(scatter);
-    (void)slot;
+    const struct together *together = bucket_op_of(slot->scatter);
     forward_put_head(body, FORWARD_TOGETHER);
     codec_put_u8(body, (uint8_t)together->step);
     codec_put_u16(body, together->op.bucket);
@@ -28,10 +27,9 @@ static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffe
     codec_put_u32(body, together->closing);
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct together *together = bucket_op_of(scatter);
-    (void)slot;
+    struct together *together = bucket_op_of(slot->scatter);
     together->closing = codec_get_u32(reader);
     return true;
 }

@@ -113,26 +113,24 @@ static const char *misfit(const struct changefeed *feed)
     return NULL;
 }
 
-static void ask_now(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask_now(struct scatter_slot *slot, struct buffer *body)
 {
-    (void)scatter;
-    (void)slot;
+    (void)slot->scatter;
     changes_put_request(body, &(struct changes_request){.bucket = CHANGE_ALL_BUCKETS});
 }
 
-static bool take_now(
-    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take_now(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct changefeed *feed = CONTAINER_OF(scatter, struct changefeed, scatter);
+    struct changefeed *feed = CONTAINER_OF(slot->scatter, struct changefeed, scatter);
     struct changes_reply reply;
     reader->failed = !changes_get_reply(reader->rest, &reply);
     if (reader->failed) return true;
-    scatter->host->wake(scatter->host->ctx); /* the next range may be led here */
+    slot->scatter->host->wake(slot->scatter->host->ctx); /* the next range may be led here */
     if (reply.table > feed->table) feed->table = reply.table;
-    struct place *place = &feed->position.places[slot->range - scatter->first];
+    struct place *place = &feed->position.places[slot->range - slot->scatter->first];
     if (!feed->resumes) {
         *place = reply.to;
-    } else if (misfit(feed) == NULL && scatter->first == feed->position.first &&
+    } else if (misfit(feed) == NULL && slot->scatter->first == feed->position.first &&
         place_is_before(reply.to, *place)) {
         feed->reset = "the position is ahead of all that was written";
     }

@@ -142,19 +142,17 @@ struct job_list {
     uint64_t count;
 };
 
-static void ask_list(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask_list(struct scatter_slot *slot, struct buffer *body)
 {
-    (void)slot;
-    job_put_ask(body, CONTAINER_OF(scatter, struct job_list, scatter)->what, bytes_of_text(""));
+    job_put_ask(
+        body, CONTAINER_OF(slot->scatter, struct job_list, scatter)->what, bytes_of_text(""));
 }
 
-static bool take_list(
-    struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take_list(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct job_list *list = CONTAINER_OF(scatter, struct job_list, scatter);
+    struct job_list *list = CONTAINER_OF(slot->scatter, struct job_list, scatter);
     struct answer found = client_answer(list->waiter.client);
     found.out = &list->found;
-    (void)slot;
     while (reader->rest.size > 0 && !reader->failed) {
         struct bytes id = codec_get_text(reader);
         enum job_state state = (enum job_state)codec_get_u8(reader);

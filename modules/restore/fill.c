@@ -254,9 +254,9 @@ static bool wanted(const struct scatter *scatter, uint16_t range)
     return !has_entries(fill->step) || part->count > 0 || part->records;
 }
 
-static void ask(struct scatter *scatter, struct scatter_slot *slot, struct buffer *body)
+static void ask(struct scatter_slot *slot, struct buffer *body)
 {
-    struct fill *fill = fill_of(scatter);
+    struct fill *fill = fill_of(slot->scatter);
     struct part *part = &fill->parts[slot->range];
     forward_put_head(body, FORWARD_FILL);
     codec_put_u8(body, (uint8_t)fill->step);
@@ -310,9 +310,9 @@ static void take_fates(struct fill *fill, struct part *part, struct codec_reader
     }
 }
 
-static bool take(struct scatter *scatter, struct scatter_slot *slot, struct codec_reader *reader)
+static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct fill *fill = fill_of(scatter);
+    struct fill *fill = fill_of(slot->scatter);
     struct part *part = &fill->parts[slot->range];
     if (fill->step == FILL_LOOK) take_look(fill, reader);
     /* a node of an older version has nothing to say */
