@@ -119,6 +119,11 @@ struct op_host {
     struct timers timers;
 };
 
+/* Constant during one turn of the event loop, unlike op_clock_ns(). */
+static inline uint64_t op_turn_ns(const struct op_host *host)
+{
+    return host->turn_ns(host->ctx);
+}
 static inline uint64_t op_clock_ns(const struct op_host *host)
 {
     return host->clock->monotonic_ns(host->clock->ctx);

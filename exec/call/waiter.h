@@ -91,6 +91,12 @@ struct call waiter_call(struct waiter *waiter);
 void waiter_finish(struct waiter *waiter);
 /* Does both for an error; NULL: out of memory. */
 void waiter_fail(struct waiter *waiter, const struct answer_failure *failure);
+/* Calls waiter_fail() unless `failure` is NULL, and returns whether it did. */
+static inline bool waiter_fail_if(struct waiter *waiter, const struct answer_failure *failure)
+{
+    if (failure != NULL) waiter_fail(waiter, failure);
+    return failure != NULL;
+}
 /* For a waiter with a `command`: cancels its work now, and answers with the error in the next waiters_turn(). Unlike
  * waiter_fail(), this runs no further command of the client. */
 void waiter_abort(struct waiter *waiter, const struct answer_failure *failure);

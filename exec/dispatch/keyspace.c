@@ -391,10 +391,7 @@ static void done(struct scatter *scatter, const struct answer_failure *failure)
         if (!restart(command)) waiter_fail(&command->waiter, &kept);
         return;
     }
-    if (failure != NULL) {
-        waiter_fail(&command->waiter, failure);
-        return;
-    }
+    if (waiter_fail_if(&command->waiter, failure)) return;
     if (command->work == WORK_RANDOM && command->found_count == 0 && draw(command)) return;
     struct call call = waiter_call(&command->waiter);
     answer_done(command, &call);

@@ -246,10 +246,7 @@ bool bucket_op_found(struct bucket_op *op, const struct answer_failure *failure)
 
 void bucket_op_reply(struct bucket_op *op, const struct answer_failure *failure)
 {
-    if (failure != NULL) {
-        waiter_fail(&op->waiter, failure);
-        return;
-    }
+    if (waiter_fail_if(&op->waiter, failure)) return;
     struct call call = waiter_call(&op->waiter);
     reply_ok(&call);
     waiter_finish(&op->waiter);

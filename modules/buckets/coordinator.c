@@ -52,11 +52,6 @@ static const struct bucket_layout *layout_of(const struct coordinator *coordinat
     return &node_bucket_settings(coordinator->host->node, coordinator->bucket)->layout;
 }
 
-static uint64_t now_of(const struct coordinator *coordinator)
-{
-    return coordinator->host->turn_ns(coordinator->host->ctx);
-}
-
 static void decide(struct coordinator *coordinator, enum regroup_step step, uint64_t number)
 {
     scatter_cancel(&coordinator->scatter);
@@ -110,7 +105,7 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
     struct coordinator *coordinator = CONTAINER_OF(scatter, struct coordinator, scatter);
     struct node *node = scatter->host->node;
     const struct bucket_layout *layout = layout_of(coordinator);
-    uint64_t now_ns = now_of(coordinator);
+    uint64_t now_ns = op_turn_ns(coordinator->host);
     scatter->host->wake(scatter->host->ctx);
     if (layout->attempt != coordinator->attempt) return;
     if (coordinator->worst == RANGE_NO_ROOM) {
@@ -153,7 +148,7 @@ static void begin_phase(struct coordinator *coordinator, uint32_t attempt, uint3
     scatter_cancel(&coordinator->scatter);
     coordinator->attempt = attempt;
     coordinator->closing = closing;
-    coordinator->reopen_at_ns = now_of(coordinator) + coordinator->closed_ns;
+    coordinator->reopen_at_ns = op_turn_ns(coordinator->host) + coordinator->closed_ns;
     coordinator->worst = RANGE_BUSY;
     coordinator->last_index = coordinator->ready_count = 0;
     coordinator->has_decided = false;
@@ -165,7 +160,7 @@ static void drive(struct coordinator *coordinator)
     struct op_host *host = coordinator->host;
     uint32_t attempt = layout_of(coordinator)->attempt;
     uint32_t closing = node_bucket_closing(host->node, coordinator->bucket);
-    uint64_t now_ns = now_of(coordinator);
+    uint64_t now_ns = op_turn_ns(coordinator->host);
     if (attempt != coordinator->attempt || closing != coordinator->closing)
         begin_phase(coordinator, attempt, closing);
     if (closing != 0 && !coordinator->has_decided && now_ns >= coordinator->reopen_at_ns) {

@@ -43,11 +43,6 @@ static struct tail *tail_of(const struct op_host *host)
     return MODULE_STATE(host, changefeed_module, struct tail *);
 }
 
-static uint64_t now_of(const struct tail *tail)
-{
-    return tail->host->turn_ns(tail->host->ctx);
-}
-
 static uint16_t range_of(const struct tail *tail, const struct followed *followed)
 {
     return (uint16_t)(followed - tail->ranges + 1);
@@ -112,7 +107,7 @@ static void take(
         tail->unknown += !begins;
         return;
     }
-    if (!followed->needs_request) followed->heard_ns = now_of(tail);
+    if (!followed->needs_request) followed->heard_ns = op_turn_ns(tail->host);
     if (!advances) return;
     followed->next = reply->to;
     tail->unknown -= begins;
@@ -147,7 +142,7 @@ static void on_reply(void *ctx, struct rpc_reply *result)
     if (result->outcome != NODE_REPLIED || !changes_get_done(result->reader.rest, &reply) ||
         reply.table > node_table_version(host->node) ||
         (followed->next.index != 0 && place_is_before(followed->next, reply.from))) {
-        followed->paused_until_ns = now_of(tail) + PAUSE_NS;
+        followed->paused_until_ns = op_turn_ns(tail->host) + PAUSE_NS;
         return;
     }
     take(tail, followed, &reply, followed->with_values);
@@ -188,7 +183,7 @@ static void take_own(struct tail *tail, struct followed *followed)
         take(tail, followed, &reply, request.values);
         buffer_reset(&tail->reply, 2 * (size_t)CHANGES_REPLY_BYTES);
     }
-    followed->heard_ns = now_of(tail);
+    followed->heard_ns = op_turn_ns(tail->host);
 }
 
 /* Takes what has been applied in the ranges that are led here. */
@@ -225,7 +220,7 @@ static void tail_turn(struct op_host *host)
 {
     struct tail *tail = tail_of(host);
     if (tail == NULL) return;
-    uint64_t now_ns = now_of(tail);
+    uint64_t now_ns = op_turn_ns(tail->host);
     bool stalled = false;
     if (tail->readers.count == 0) {
         tail_close(host);
@@ -259,7 +254,7 @@ bool tail_join(struct op_host *host, struct tail_reader *reader)
         if (tail == NULL) return false;
         *tail = (struct tail){.host = host, .count = count, .unknown = count};
         for (uint32_t i = 0; i < count; i++)
-            tail->ranges[i].heard_ns = now_of(tail);
+            tail->ranges[i].heard_ns = op_turn_ns(tail->host);
         MODULE_STATE(host, changefeed_module, struct tail *) = tail;
         tail_take_own(host);
         host->wake(host->ctx);
@@ -298,7 +293,7 @@ struct tail_span tail_span(const struct op_host *host, uint16_t range)
     const struct followed *followed = &tail->ranges[range - 1];
     return (struct tail_span){.from = followed->kept,
         .to = followed->next.index != 0 ? followed->next : followed->kept,
-        .stalled = is_stalled(tail, followed, now_of(tail))};
+        .stalled = is_stalled(tail, followed, op_turn_ns(tail->host))};
 }
 
 static void tail_close(struct op_host *host)

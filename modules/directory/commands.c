@@ -51,10 +51,7 @@ static void on_done(
 {
     struct own_command *own = ctx;
     (void)left_ms;
-    if (failure != NULL) {
-        waiter_fail(&own->waiter, failure);
-        return;
-    }
+    if (waiter_fail_if(&own->waiter, failure)) return;
     struct call call = waiter_call(&own->waiter);
     enum own_ask what = own->operation.what;
     bool acquire = what == OWN_ACQUIRE;
@@ -190,10 +187,7 @@ static void on_viewed(void *ctx, const struct answer_failure *failure, const str
 {
     struct own_command *own = ctx;
     struct node *node = own->waiter.host->node;
-    if (failure != NULL) {
-        waiter_fail(&own->waiter, failure);
-        return;
-    }
+    if (waiter_fail_if(&own->waiter, failure)) return;
     struct call call = waiter_call(&own->waiter);
     const struct bucket_settings *settings = node_bucket_settings(node, view->object.bucket);
     uint16_t owner = view->owner == NULL ? 0 : view->owner->range;

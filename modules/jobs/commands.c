@@ -172,10 +172,7 @@ static bool take_list(struct scatter_slot *slot, struct codec_reader *reader)
 static void on_listed(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct job_list *list = CONTAINER_OF(scatter, struct job_list, scatter);
-    if (failure != NULL) {
-        waiter_fail(&list->waiter, failure);
-        return;
-    }
+    if (waiter_fail_if(&list->waiter, failure)) return;
     struct call call = waiter_call(&list->waiter);
     size_t before = answer_size(&call.answer);
     answer_array(&call.answer, list->count);

@@ -89,7 +89,7 @@ static uint64_t hash_of(const struct evictor *evictor, struct bytes key)
 static struct heat_use use_of(const struct evictor *evictor, uint16_t range, uint64_t hash)
 {
     uint64_t since_ns = ledger_range(evictor->ledger, range)->since_ns;
-    return heat_of(evictor->heat, hash, since_ns, quota_now_ns(evictor->host));
+    return heat_of(evictor->heat, hash, since_ns, op_turn_ns(evictor->host));
 }
 
 /* ---- the pool ---- */
@@ -247,9 +247,9 @@ void evictor_touch(struct evictor *evictor, struct bytes key, bool written)
     bool counts = policy_counts_uses(policy_of(evictor));
     /* a batch that was cut short is run twice */
     bool repeats = written && counts &&
-        heat_of(evictor->heat, hash, 0, quota_now_ns(evictor->host)).idle_ns == 0;
+        heat_of(evictor->heat, hash, 0, op_turn_ns(evictor->host)).idle_ns == 0;
     uint8_t risen =
-        repeats ? 0 : heat_touch(evictor->heat, hash, counts, quota_now_ns(evictor->host));
+        repeats ? 0 : heat_touch(evictor->heat, hash, counts, op_turn_ns(evictor->host));
     if (counts && risen != 0 && evictor->news.size < NEWS_MAX) {
         codec_put_u64(&evictor->news, hash);
         codec_put_u8(&evictor->news, risen);
@@ -276,7 +276,7 @@ void evictor_learn(struct evictor *evictor, struct codec_reader *news)
         uint64_t hash = codec_get_u64(news);
         uint8_t frequency = codec_get_u8(news);
         if (news->failed) return;
-        heat_learn(evictor->heat, hash, frequency, quota_now_ns(evictor->host));
+        heat_learn(evictor->heat, hash, frequency, op_turn_ns(evictor->host));
     }
 }
 

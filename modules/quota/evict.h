@@ -10,12 +10,6 @@
 
 struct evictor;
 
-/* Quotas and the access times of keys use this clock. It is constant during one turn of the event loop. */
-static inline uint64_t quota_now_ns(const struct op_host *host)
-{
-    return host->turn_ns(host->ctx);
-}
-
 /* It borrows all three. NULL: no memory. */
 struct evictor *evictor_new(
     struct op_host *host, struct heat *heat, const struct ledger *ledger, uint16_t bucket);

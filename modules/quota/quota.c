@@ -70,7 +70,7 @@ static bool has_to_wait(struct call *call, struct book *book, const struct node_
         book->hurried = true;
     }
     book->passed = write;
-    book->grown_ns = quota_now_ns(call->host);
+    book->grown_ns = op_turn_ns(call->host);
     return false;
 }
 

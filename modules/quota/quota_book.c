@@ -43,7 +43,7 @@ static void take_stock(struct book *book)
         uint64_t term = term_of(node, range);
         bool counted = term != 0 && node_use(node, (uint16_t)range, book->bucket, &use);
         struct ledger_range *known = ledger_range(ledger, (uint16_t)range);
-        if (term != 0 && term != known->term) known->since_ns = quota_now_ns(book->host);
+        if (term != 0 && term != known->term) known->since_ns = op_turn_ns(book->host);
         ledger_lead(ledger, (uint16_t)range, term, use, counted);
         book->counts = book->counts || (term != 0 && !counted);
     }
@@ -223,9 +223,9 @@ static uint16_t evict(struct book *book)
     if (!ledger->introduced || !is_positive(ledger_excess(ledger))) return 0;
     uint16_t other = ledger_coldest(ledger, &rival);
     /* who only hears of a small excess leaves it to the writers: all that it has may be hot */
-    bool writes = quota_now_ns(book->host) - book->grown_ns < RANKS_MS * MILLISECOND;
+    bool writes = op_turn_ns(book->host) - book->grown_ns < RANKS_MS * MILLISECOND;
     uint32_t quarters = writes || is_far_over(ledger) ? NEARLY_AS_COLD : MUCH_COLDER;
-    if (quota_now_ns(book->host) - ledger->ended_ns >= RANKS_MS * MILLISECOND) book->stale = true;
+    if (op_turn_ns(book->host) - ledger->ended_ns >= RANKS_MS * MILLISECOND) book->stale = true;
     while (ledger_may_evict(ledger) && has_time(book)) {
         if (!shrink(book, hurried ? 0 : rival, quarters)) return other;
     }
@@ -327,15 +327,15 @@ static void ask(struct book *book, uint16_t evictor)
     take_stock(book);
     find_addressees(book, ledger->asking, &all);
     if (all.count > 0) rank(book);
-    if (!ledger->asking) ledger_begin_round(ledger, all.count, quota_now_ns(book->host));
-    book->asked_ns = quota_now_ns(book->host);
+    if (!ledger->asking) ledger_begin_round(ledger, all.count, op_turn_ns(book->host));
+    book->asked_ns = op_turn_ns(book->host);
     book->stale = false;
     for (uint32_t i = 0; i < all.count; i++) {
         struct ledger_note note = {.asks = true, .round = ledger->round};
         if (all.at[i] == evictor) note.evict = ledger_portion(ledger);
         tell(book, all.at[i], note);
     }
-    ledger_settle(ledger, quota_now_ns(book->host));
+    ledger_settle(ledger, op_turn_ns(book->host));
     /* if nobody had to be asked, what has waited for the round goes on */
     if (!ledger->asking) list_move_last(&book->host->quotas->later, &book->link);
 }
@@ -379,11 +379,11 @@ static void tend(struct book *book)
     if (book->counts) count(book);
     if (book->counts) list_move_last(&host->quotas->later, &book->link);
     if (book->garbage_count > 0) collect_garbage(book);
-    ledger_settle(ledger, quota_now_ns(host));
+    ledger_settle(ledger, op_turn_ns(host));
     uint16_t evictor = book->evictor == NULL ? 0 : evict(book);
     if (!ledger->asking) {
         if (evictor != 0 || book->stale || ledger_wants_round(ledger)) ask(book, evictor);
-    } else if (quota_now_ns(host) - book->asked_ns >= ASK_AGAIN_MS * MILLISECOND) {
+    } else if (op_turn_ns(host) - book->asked_ns >= ASK_AGAIN_MS * MILLISECOND) {
         ask(book, 0);
     }
     if (!book->awaited || !book_admits(book, (struct quota_amount){0})) return;
@@ -510,14 +510,14 @@ static void quota_sweep(struct op_host *host)
     struct quotas *quotas = host->quotas;
     if (quotas == NULL) return;
     uint32_t buckets = node_bucket_count(host->node), first = quotas->sweep_at, begun = 0;
-    quotas->sweep_ns = quota_now_ns(host) + SWEEP_MS * MILLISECOND;
+    quotas->sweep_ns = op_turn_ns(host) + SWEEP_MS * MILLISECOND;
     for (uint32_t i = 1; i <= buckets; i++) {
         struct book *book = quotas->books[(first + i) % buckets];
         if (book == NULL) continue;
         if (book->evictor != NULL && evictor_news(book->evictor)->size > 0) tell_uses(book);
         uint64_t pause_ms = (uint64_t)book->ledger.leaders * ROUND_MS_EACH;
         bool due = !book->ledger.asking && begun < ROUNDS_AT_ONCE &&
-            quota_now_ns(host) - book->ledger.ended_ns >=
+            op_turn_ns(host) - book->ledger.ended_ns >=
                 (pause_ms > ROUND_MS ? pause_ms : ROUND_MS) * MILLISECOND;
         if (due) quotas->sweep_at = book->bucket;
         begun += due;
@@ -530,12 +530,12 @@ static void quota_sweep(struct op_host *host)
 void quota_turn(struct op_host *host)
 {
     follow_table(host);
-    if (quota_now_ns(host) >= quota_host(host)->tidy_ns) {
-        quota_host(host)->tidy_ns = quota_now_ns(host) + TIDY_MS * MILLISECOND;
+    if (op_turn_ns(host) >= quota_host(host)->tidy_ns) {
+        quota_host(host)->tidy_ns = op_turn_ns(host) + TIDY_MS * MILLISECOND;
         node_use_tidy(host->node);
     }
     if (host->quotas == NULL) return;
-    if (quota_now_ns(host) >= host->quotas->sweep_ns) quota_sweep(host);
+    if (op_turn_ns(host) >= host->quotas->sweep_ns) quota_sweep(host);
     tend_all(&host->quotas->later);
     quota_tend(host);
 }

@@ -71,10 +71,7 @@ static void answer_page(struct lister *lister, struct call *call)
 static void on_page(void *ctx, const struct answer_failure *failure)
 {
     struct lister *lister = ctx;
-    if (failure != NULL) {
-        waiter_fail(&lister->waiter, failure);
-        return;
-    }
+    if (waiter_fail_if(&lister->waiter, failure)) return;
     struct call call = waiter_call(&lister->waiter);
     if (has_bucket(&call)) answer_page(lister, &call);
     waiter_finish(&lister->waiter);
