@@ -79,6 +79,23 @@ bool bytes_from_hex(struct bytes text, uint8_t *bytes_out, size_t size);
 /* Returns the value of a hexadecimal digit in either case, or -1. */
 int bytes_hex_digit(uint8_t byte);
 
+/* Copies the bytes to `to`, and returns the place behind them. */
+static inline void *bytes_put(void *to, struct bytes bytes)
+{
+    if (bytes.size > 0) memcpy(to, bytes.at, bytes.size);
+    return (uint8_t *)to + bytes.size;
+}
+
+/* Writes the number's decimal digits, at most 20, so that they end at `end`. Returns where they begin. */
+static inline char *decimal_before(char *end, uint64_t number)
+{
+    do {
+        *--end = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    return end;
+}
+
 /* Little-endian scalars at any alignment: the byte order of every disk and wire format of ours. */
 static inline uint16_t load_u16(const void *at)
 {

@@ -107,11 +107,8 @@ void json_put_bool(struct json_writer *json, const char *name, bool value)
 /* Without printf, because /status has tens of thousands of numbers on a large cluster. */
 static void put_integer(struct json_writer *json, const char *name, bool minus, uint64_t magnitude)
 {
-    char digits[sizeof "18446744073709551615"], *end = digits + sizeof digits, *at = end;
-    do {
-        *--at = (char)('0' + magnitude % 10);
-        magnitude /= 10;
-    } while (magnitude > 0);
+    char digits[sizeof "18446744073709551615"], *end = digits + sizeof digits;
+    char *at = decimal_before(end, magnitude);
     if (minus) *--at = '-';
     json_put_raw(json, name, bytes_of(at, (size_t)(end - at)));
 }

@@ -19,20 +19,11 @@ bool stream_level_allows(struct call *call, const char *what)
 
 /* ---- ids ---- */
 
-static char *digits_before(char *end, uint64_t number)
-{
-    do {
-        *--end = (char)('0' + number % 10);
-        number /= 10;
-    } while (number > 0);
-    return end;
-}
-
 struct bytes id_text(struct stream_id id, char room[ID_TEXT_MAX])
 {
-    char *at = digits_before(room + ID_TEXT_MAX, id.sequence);
+    char *at = decimal_before(room + ID_TEXT_MAX, id.sequence);
     *--at = '-';
-    at = digits_before(at, id.ms);
+    at = decimal_before(at, id.ms);
     return bytes_of(at, (size_t)(room + ID_TEXT_MAX - at));
 }
 

@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "base/bytes.h"
-#include "base/check.h"
 
 /* Signal handlers and what a thread is guarded by belong to the process, so this is one of the few places with
  * variables of its own.
@@ -36,12 +35,7 @@ static void put(char **at, const char *end, const char *text)
 static void put_number(char **at, const char *end, uint64_t number)
 {
     char digits[21] = "";
-    size_t first = sizeof digits - 1;
-    do {
-        digits[--first] = (char)('0' + number % 10);
-        number /= 10;
-    } while (number > 0);
-    put(at, end, digits + first);
+    put(at, end, decimal_before(digits + 20, number));
 }
 
 static uint64_t hex(const char **at)

@@ -125,18 +125,8 @@ static struct decimal decimal_of(double number)
 /* Writes at the end of `room`. */
 static struct bytes digits_of(uint64_t number, char room[DIGITS_MAX])
 {
-    char *at = room + DIGITS_MAX;
-    do {
-        *--at = (char)('0' + number % 10);
-        number /= 10;
-    } while (number != 0);
+    const char *at = decimal_before(room + DIGITS_MAX, number);
     return bytes_of(at, (size_t)(room + DIGITS_MAX - at));
-}
-
-static char *put(char *at, struct bytes text)
-{
-    memcpy(at, text.at, text.size);
-    return at + text.size;
 }
 
 static char *put_zeros(char *at, int count)
@@ -148,9 +138,9 @@ static char *put_zeros(char *at, int count)
 /* With a point behind the first `before` digits, if there are more. */
 static char *put_with_point(char *at, struct bytes digits, int before)
 {
-    at = put(at, bytes_of(digits.at, (size_t)before));
+    at = bytes_put(at, bytes_of(digits.at, (size_t)before));
     if (digits.size > (size_t)before) *at++ = '.';
-    return put(at, bytes_skip(digits, (size_t)before));
+    return bytes_put(at, bytes_skip(digits, (size_t)before));
 }
 
 static char *put_decimal(char *at, struct decimal decimal)
@@ -159,13 +149,13 @@ static char *put_decimal(char *at, struct decimal decimal)
     struct bytes digits = digits_of(decimal.digits, room);
     int before = (int)digits.size + decimal.exponent, magnitude = abs(before - 1);
     if (decimal.exponent >= 0 && decimal.exponent < 8)
-        return put_zeros(put(at, digits), decimal.exponent);
+        return put_zeros(bytes_put(at, digits), decimal.exponent);
     if (decimal.exponent < 0 && (decimal.exponent > -7 || magnitude < 4)) {
         if (before > 0) return put_with_point(at, digits, before);
-        return put(put_zeros(put(at, bytes_of_text("0.")), -before), digits);
+        return bytes_put(put_zeros(bytes_put(at, bytes_of_text("0.")), -before), digits);
     }
-    at = put(put_with_point(at, digits, 1), bytes_of_text(before > 0 ? "e+" : "e-"));
-    return put(at, digits_of((uint64_t)magnitude, room));
+    at = bytes_put(put_with_point(at, digits, 1), bytes_of_text(before > 0 ? "e+" : "e-"));
+    return bytes_put(at, digits_of((uint64_t)magnitude, room));
 }
 
 struct bytes score_text(double score, char text_out[SCORE_TEXT_MAX])
@@ -174,9 +164,9 @@ struct bytes score_text(double score, char text_out[SCORE_TEXT_MAX])
     double size = fabs(score);
     if (signbit(score)) *at++ = '-';
     if (size <= 0x1p62 && size == (double)(int64_t)size) {
-        at = put(at, digits_of((uint64_t)size, room));
+        at = bytes_put(at, digits_of((uint64_t)size, room));
     } else if (isinf(size)) {
-        at = put(at, bytes_of_text("inf"));
+        at = bytes_put(at, bytes_of_text("inf"));
     } else {
         at = put_decimal(at, decimal_of(size));
     }

@@ -140,14 +140,6 @@ static uint16_t number_there(const struct source *source, uint16_t bucket)
     return bucket < NODE_BUCKETS_NUMBERED ? bucket : source->buckets[bucket].there;
 }
 
-static void set_key(
-    struct backup_entry *entry, uint16_t bucket, struct bytes key, struct source_room *room)
-{
-    store_u16_be(room->key, bucket);
-    if (key.size > 0) memcpy(room->key + 2, key.at, key.size);
-    entry->key = bytes_of(room->key, key.size + 2);
-}
-
 /* A range has sent the value of a directory bucket to another, which does not have it yet. */
 static enum err take_on_its_way(
     const struct source *source, struct backup_entry *entry, struct source_room *room)
@@ -164,7 +156,7 @@ static enum err take_on_its_way(
         if (lane->from == entry->range && lane->to == to && lane->number >= number)
             return ERR_NOT_FOUND;
     }
-    set_key(entry, number_there(source, message.bucket), message.name, room);
+    entry->key = effect_stored_key(room->key, number_there(source, message.bucket), message.name);
     entry->value = (struct value){
         .bytes = message.value, .expires_ms = message.expires_ms, .flags = message.type};
     return OK;
@@ -206,6 +198,7 @@ enum err source_take(const struct source *source, enum source_part part, struct 
         entry->value.flags == TYPE_RECORD ? UINT32_MAX : source->generations[entry->range];
     if (!exists(source, owner, generation)) return ERR_NOT_FOUND;
     if (source->buckets[owner].is_gathered) bucket += FILL_GATHERED;
-    set_key(entry, (uint16_t)(bucket - owner + number_there(source, owner)), key, room);
+    entry->key =
+        effect_stored_key(room->key, (uint16_t)(bucket - owner + number_there(source, owner)), key);
     return OK;
 }

@@ -59,12 +59,9 @@ static void put(struct buffer *out, const char *text)
 
 static void put_number(struct buffer *out, const char *before, uint64_t number, const char *behind)
 {
-    char digits[21] = "", *at = digits + 20;
-    do {
-        *--at = (char)('0' + number % 10);
-    } while ((number /= 10) != 0);
+    char digits[21] = "";
     put(out, before);
-    put(out, at);
+    put(out, decimal_before(digits + 20, number));
     put(out, behind);
 }
 

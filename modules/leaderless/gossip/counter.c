@@ -70,7 +70,7 @@ static uint8_t *merge_cell(const void *ctx, uint8_t *to, const uint8_t *row_a, c
 {
     (void)ctx;
     if (row_a == NULL || row_b == NULL) {
-        return put_bytes(to, bytes_of(row_a != NULL ? row_a : row_b, CELL_SIZE));
+        return bytes_put(to, bytes_of(row_a != NULL ? row_a : row_b, CELL_SIZE));
     }
     struct cell a = load_cell(row_a), b = load_cell(row_b);
     if (a.born != b.born) return put_cell(to, a.born > b.born ? &a : &b);

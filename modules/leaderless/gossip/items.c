@@ -33,7 +33,7 @@ bool rows_sound(struct rows rows, size_t size)
 uint8_t *rows_put(uint8_t *to, struct rows rows, size_t size)
 {
     store_u16(to, (uint16_t)rows.count);
-    return put_bytes(to + COUNT_SIZE, bytes_of(rows.at, rows.count * size));
+    return bytes_put(to + COUNT_SIZE, bytes_of(rows.at, rows.count * size));
 }
 
 uint8_t *rows_merge(

@@ -34,11 +34,6 @@ struct stamp items_newest(const struct items *items, struct stamp least);
 
 /* ---- pieces ---- */
 
-static inline uint8_t *put_bytes(uint8_t *to, struct bytes bytes)
-{
-    if (bytes.size > 0) memcpy(to, bytes.at, bytes.size);
-    return to + bytes.size;
-}
 uint8_t *put_stamp(uint8_t *to, const struct stamp *stamp);
 struct stamp load_stamp(const uint8_t *at);
 

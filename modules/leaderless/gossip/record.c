@@ -91,7 +91,7 @@ uint8_t *record_begin(struct buffer *out, const struct record *record, size_t si
     put_stamp(to + AT_STAMP, &record->stamp);
     store_u64(to + AT_EXPIRES, record->gone ? 0 : (uint64_t)record->expires_ms);
     store_u32(to + AT_VALUE_SIZE, (uint32_t)value.size);
-    return put_bytes(to + HEADER_SIZE, value);
+    return bytes_put(to + HEADER_SIZE, value);
 }
 
 void record_end(struct buffer *out, const uint8_t *end)
@@ -237,7 +237,7 @@ enum err record_trim(struct bytes stored, int64_t now_ms, struct buffer *out)
     record.gone = record.gone || has_expired(&record, now_ms);
     uint8_t *to = record_begin(out, &record, record.items.size);
     if (to == NULL) return ERR_NOMEM;
-    record_end(out, shows ? items_clear(to, &items) : put_bytes(to, record.items));
+    record_end(out, shows ? items_clear(to, &items) : bytes_put(to, record.items));
     return OK;
 }
 

@@ -26,7 +26,7 @@ static bool member_next(struct bytes *rest, struct member *member_out)
 static uint8_t *put_name(uint8_t *to, struct bytes name)
 {
     store_u32(to, (uint32_t)name.size);
-    return put_bytes(to + NAME_SIZE_SIZE, name);
+    return bytes_put(to + NAME_SIZE_SIZE, name);
 }
 
 /* The set has heard of this node up to: */
@@ -65,8 +65,8 @@ static uint8_t *merge_heard(
     const void *ctx, uint8_t *to, const uint8_t *row_a, const uint8_t *row_b)
 {
     (void)ctx;
-    if (row_a == NULL) return put_bytes(to, bytes_of(row_b, STAMP_SIZE));
-    if (row_b == NULL) return put_bytes(to, bytes_of(row_a, STAMP_SIZE));
+    if (row_a == NULL) return bytes_put(to, bytes_of(row_b, STAMP_SIZE));
+    if (row_b == NULL) return bytes_put(to, bytes_of(row_a, STAMP_SIZE));
     struct stamp a = load_stamp(row_a), b = load_stamp(row_b);
     return put_stamp(to, stamp_compare(&a, &b) >= 0 ? &a : &b);
 }
@@ -84,11 +84,11 @@ static uint8_t *merge_dot(const void *ctx, uint8_t *to, const uint8_t *dot_a, co
 {
     const struct both_heard *heard = ctx;
     struct bytes a = bytes_of(dot_a, DOT_SIZE), b = bytes_of(dot_b, DOT_SIZE);
-    if (dot_a != NULL && dot_b != NULL && bytes_equal(a, b)) return put_bytes(to, a);
+    if (dot_a != NULL && dot_b != NULL && bytes_equal(a, b)) return bytes_put(to, a);
     if (dot_a != NULL && row_time(dot_a) > heard_time(heard->b, row_node(dot_a)))
-        to = put_bytes(to, a);
+        to = bytes_put(to, a);
     if (dot_b != NULL && row_time(dot_b) > heard_time(heard->a, row_node(dot_b)))
-        to = put_bytes(to, b);
+        to = bytes_put(to, b);
     return to;
 }
 
@@ -170,9 +170,9 @@ enum err set_change(struct bytes stored, int64_t now_ms, const struct stamp *sta
     uint8_t *to =
         record_begin(out, &change.record, change.record.items.size + member.size + ITEMS_MORE);
     if (to == NULL) return ERR_NOMEM;
-    to = put_bytes(put_heard(to, &change), before);
+    to = bytes_put(put_heard(to, &change), before);
     if (kind == SET_ADDS) to = put_added(to, member, &change.stamp);
-    record_end(out, put_bytes(to, behind));
+    record_end(out, bytes_put(to, behind));
     *changed_out = !had || kind == SET_REMOVES;
     return OK;
 }

@@ -115,7 +115,7 @@ TestSuite(gossip_record, .init = begin, .fini = end);
 static void record_put(struct buffer *out, const struct record *record)
 {
     if (record->stamp.time == 0 && record->items.size == 0) return;
-    record_end(out, put_bytes(record_begin(out, record, record->items.size), record->items));
+    record_end(out, bytes_put(record_begin(out, record, record->items.size), record->items));
 }
 
 /* ---- bytes ---- */
