@@ -106,7 +106,7 @@ bool users_are_used(const struct op_host *host)
 enum users_state users_state(const struct op_host *host)
 {
     if (!host->users_unsure) return USERS_KNOWN;
-    return host->turn_ns(host->ctx) < host->users->patience_ns ? USERS_AWAITED : USERS_UNKNOWN;
+    return op_turn_ns(host) < host->users->patience_ns ? USERS_AWAITED : USERS_UNKNOWN;
 }
 
 /* Takes the user, which may be NULL. NULL: no memory. */

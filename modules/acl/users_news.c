@@ -42,7 +42,7 @@ static void begin_doubt(struct op_host *host, struct users_news *news)
 {
     rpc_cancel(&news->question);
     news->answered = news->confirmed = news->resigned = false;
-    news->doubt_ns = news->turn_ns = host->turn_ns(host->ctx);
+    news->doubt_ns = news->turn_ns = op_turn_ns(host);
     news->asked_ns = 0;
     host->users->patience_ns = news->doubt_ns + 2 * host->deadline_ns + AGAIN_NS;
     host->users_unsure = !host->users->heedless;
@@ -62,7 +62,7 @@ void users_turn_begins(struct op_host *host)
 {
     struct users_news *news = host->users->news;
     if (news == NULL) return;
-    uint64_t now_ns = host->turn_ns(host->ctx);
+    uint64_t now_ns = op_turn_ns(host);
     if (now_ns - news->turn_ns > USERS_SILENCE_NS / 2 && !node_alone(host->node))
         begin_doubt(host, news);
     news->turn_ns = now_ns;
@@ -184,7 +184,7 @@ enum err users_spread(struct op_host *host, struct users_spreading *spreading)
 {
     struct users_news *news = news_of(host);
     if (news == NULL) return ERR_NOMEM;
-    spreading->began_ns = host->turn_ns(host->ctx);
+    spreading->began_ns = op_turn_ns(host);
     list_append(&news->spreadings, &spreading->link);
     host->wake(host->ctx);
     return OK;
@@ -244,7 +244,7 @@ void users_turn(struct op_host *host)
 {
     struct users_news *news = host->users == NULL ? NULL : news_of(host);
     if (news == NULL) return;
-    uint64_t now_ns = host->turn_ns(host->ctx);
+    uint64_t now_ns = op_turn_ns(host);
     users_turn_begins(host);
     users_refresh(host);
     if (!news->confirmed) confirm(host, news, now_ns);

@@ -131,7 +131,7 @@ static enum obstacle check_bucket(const struct call *call, uint16_t bucket, uint
 {
     struct gatherer *gatherer = *gatherer_of(call->host);
     struct bucket_wait *wait = &gatherer->buckets[bucket];
-    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    uint64_t now_ns = op_turn_ns(call->host);
     if (now_ns >= wait->error_until_ns || is_limit_raised(call->host, wait))
         wait->error = ANSWER_SOUND;
     enum obstacle obstacle = find_obstacle(call, wait, bucket, slot);
@@ -157,7 +157,7 @@ static void on_asked(struct bucket_op *op, const struct answer_failure *failure)
         gatherer->buckets[id].limit = host->gather_limit;
         gatherer->buckets[id].error = error == ANSWER_UNKNOWN ? ANSWER_UNAVAILABLE : error;
         gatherer->buckets[id].error_until_ns =
-            host->turn_ns(host->ctx) + (uint64_t)(lasts ? REFUSED_MS : FAILED_MS) * MILLISECOND;
+            op_turn_ns(host) + (uint64_t)(lasts ? REFUSED_MS : FAILED_MS) * MILLISECOND;
         if (failure != NULL || bucket_final_range(host->node, id) == 0) continue;
         log_info("a bucket gathers itself into one range, because a command needs keys of several",
             "bucket=%s %s", name, gatherer->cause);
@@ -184,7 +184,7 @@ static void ask(const struct call *call, const struct bucket_set *buckets, uint1
 static bool note_waiting(const struct call *call, uint16_t bucket)
 {
     struct bucket_wait *wait = &(*gatherer_of(call->host))->buckets[bucket];
-    uint64_t now_ns = call->host->turn_ns(call->host->ctx);
+    uint64_t now_ns = op_turn_ns(call->host);
     uint32_t switched = node_bucket_switched(call->node, bucket);
     if (now_ns >= wait->idle_ns || wait->switched != switched) wait->first_ns = now_ns;
     wait->switched = switched;

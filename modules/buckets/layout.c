@@ -105,7 +105,7 @@ static void on_heard(struct bucket_op *op, const struct answer_failure *failure)
     bool waits = failure == NULL && changing->change.step != STEP_GATHER &&
         changing->change.bytes == 0 && op->bucket != BUCKET_ABSENT &&
         node_bucket_settings(host->node, op->bucket)->layout.attempt != 0 &&
-        host->turn_ns(host->ctx) < changing->until_ns;
+        op_turn_ns(host) < changing->until_ns;
     if (waits)
         await_table(op);
     else
@@ -118,7 +118,7 @@ static void on_changed(void *ctx, struct rpc_reply *reply)
     const struct op_host *host = changing->op.waiter.host;
     const struct answer_failure *failure = rpc_failure_saying(
         reply, "the layout may or may not have been set; repeat the command", BUCKETS_UNAVAILABLE);
-    changing->until_ns = host->turn_ns(host->ctx) + host->deadline_ns;
+    changing->until_ns = op_turn_ns(host) + host->deadline_ns;
     if (failure != NULL) bucket_op_fail(&changing->op, failure->error, failure->text);
     if (failure == NULL) await_table(&changing->op);
 }

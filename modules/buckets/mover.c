@@ -285,7 +285,7 @@ static void follow_log(struct mover *mover)
     if (err == ERR_AGAIN) host->wake(host->ctx);
     if (err != OK && err != ERR_AGAIN) fail(mover, RANGE_LOST, "the copy fell behind the WAL");
     mover->is_behind = mover->next <= applied;
-    if (mover->next != first) mover->taken_ns = host->turn_ns(host->ctx);
+    if (mover->next != first) mover->taken_ns = op_turn_ns(host);
 }
 
 /* ---- reading the store ---- */
@@ -542,7 +542,7 @@ static void movers_turn(struct op_host *host)
         if (mover->waiting == 0 && mover->failure == RANGE_BUSY) run_round(mover);
         node_keep_past(host->node, mover->range, mover->next);
         if (mover->is_behind) node_hold_writes(host->node, mover->range, mover->taken_ns);
-        report(mover, host->turn_ns(host->ctx));
+        report(mover, op_turn_ns(host));
     }
 }
 

@@ -77,10 +77,14 @@ const char *change_name(const struct change *change)
     return change->kind == CHANGE_PUT ? "put" : change->kind == CHANGE_DELETE ? "delete" : "clear";
 }
 
+static uint64_t now_of(const struct changefeed *feed)
+{
+    return op_turn_ns(feed->request.host);
+}
+
 static void sleep_for(struct changefeed *feed, uint64_t time_ms)
 {
-    waiter_sleep(
-        &feed->waiter, op_turn_ns(feed->request.host) + time_ms * MILLISECOND, AWAITS_NOTHING);
+    waiter_sleep(&feed->waiter, now_of(feed) + time_ms * MILLISECOND, AWAITS_NOTHING);
 }
 
 static uint32_t cluster_of(const struct node *node)
@@ -111,7 +115,7 @@ static const char *misfit(const struct changefeed *feed)
 
 static void ask_now(struct scatter_slot *slot, struct buffer *body)
 {
-    (void)slot->scatter;
+    (void)slot;
     changes_put_request(body, &(struct changes_request){.bucket = CHANGE_ALL_BUCKETS});
 }
 
@@ -159,7 +163,7 @@ static void on_now(struct scatter *scatter, const struct answer_failure *failure
     struct changefeed *feed = CONTAINER_OF(scatter, struct changefeed, scatter);
     const struct op_host *host = feed->request.host;
     bool behind = feed->table > node_table_version(host->node);
-    bool late = op_turn_ns(feed->request.host) - feed->told_ns > host->deadline_ns;
+    bool late = now_of(feed) - feed->told_ns > host->deadline_ns;
     if (!feed->told && (failure != NULL || (behind && late))) {
         feed->failure = answer_failure_of(ANSWER_UNAVAILABLE, "not every range can be reached");
         feed->stage = STAGE_OVER;
@@ -202,7 +206,7 @@ static void begin(struct changefeed *feed)
 
 static void note_failing(struct changefeed *feed)
 {
-    if (feed->failing_since_ns == 0) feed->failing_since_ns = op_turn_ns(feed->request.host);
+    if (feed->failing_since_ns == 0) feed->failing_since_ns = now_of(feed);
 }
 
 static void on_own_reply(void *ctx, struct rpc_reply *result)
@@ -218,7 +222,7 @@ static void on_own_reply(void *ctx, struct rpc_reply *result)
         place_is_before(feed->position.places[i], reply.from)) {
         buffer_deinit(&feed->reply);
         note_failing(feed);
-        feed->paused_until_ns = op_turn_ns(feed->request.host) + PAUSE_MS * MILLISECOND;
+        feed->paused_until_ns = now_of(feed) + PAUSE_MS * MILLISECOND;
         return;
     }
     if (!place_is_before(reply.from, reply.to)) {
@@ -309,7 +313,7 @@ static bool find_in(struct changefeed *feed, uint32_t which, struct bytes change
             feed->offset = changes.size - rest.size;
         } else if (found->change.kind == CHANGE_CLEAR) {
             range->behind_clear = change_behind(&found->change);
-            if (feed->held++ == 0) feed->held_since_ns = op_turn_ns(feed->request.host);
+            if (feed->held++ == 0) feed->held_since_ns = now_of(feed);
         } else {
             found->which = which;
             found->offset = changes.size - rest.size;
@@ -347,7 +351,7 @@ static bool find(struct changefeed *feed, struct found *found)
             return true;
         cancel_own(feed);
     }
-    while (!feed->own.active && op_turn_ns(feed->request.host) >= feed->paused_until_ns) {
+    while (!feed->own.active && now_of(feed) >= feed->paused_until_ns) {
         if (!feed->in_tail) {
             uint16_t range = feed->asks_copy ? feed->own_range : range_behind(feed);
             if (range != 0) {
@@ -369,8 +373,7 @@ static bool is_stalled(const struct changefeed *feed)
 {
     const struct op_host *host = feed->request.host;
     if (feed->stage != STAGE_RUNS) return true;
-    if (feed->failing_since_ns != 0 &&
-        op_turn_ns(feed->request.host) - feed->failing_since_ns > host->deadline_ns)
+    if (feed->failing_since_ns != 0 && now_of(feed) - feed->failing_since_ns > host->deadline_ns)
         return true;
     for (uint32_t i = 0; i < feed->position.count; i++) {
         if (tail_span(host, (uint16_t)(feed->position.first + i)).stalled) return true;
@@ -382,8 +385,7 @@ static bool is_stalled(const struct changefeed *feed)
 static bool waits_in_vain(const struct changefeed *feed)
 {
     return feed->held > 0 && feed->in_tail &&
-        op_turn_ns(feed->request.host) - feed->held_since_ns >
-        tail_patience_ns(feed->request.host) &&
+        now_of(feed) - feed->held_since_ns > tail_patience_ns(feed->request.host) &&
         !is_stalled(feed);
 }
 
@@ -415,7 +417,7 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
     }
     uint64_t quiet_ns =
         feed->stage == STAGE_RUNS ? QUIET_MS * MILLISECOND : tail_patience_ns(feed->request.host);
-    if (!feed->told || op_turn_ns(feed->request.host) - feed->told_ns < quiet_ns) return false;
+    if (!feed->told || now_of(feed) - feed->told_ns < quiet_ns) return false;
     *kind_out = is_stalled(feed) ? EVENT_STALLED : EVENT_PROGRESS;
     return true;
 }
@@ -473,7 +475,7 @@ bool changefeed_next(struct changefeed *feed, struct changefeed_event *event_out
     if (feed->stage == STAGE_RUNS) position_write(&feed->text, &feed->position);
     event.position = buffer_view(&feed->text);
     feed->told = true;
-    feed->told_ns = op_turn_ns(feed->request.host);
+    feed->told_ns = now_of(feed);
     *event_out = event;
     return true;
 }
@@ -565,7 +567,7 @@ struct changefeed *changefeed_open(
     feed->request.from = (struct bytes){0};
     feed->generation = node_bucket_generation(node);
     feed->awaited = true;
-    feed->told_ns = op_turn_ns(feed->request.host);
+    feed->told_ns = now_of(feed);
     feed->reader = (struct tail_reader){.reads_batches = true, .moved = on_moved};
     feed->position.places = calloc(node_ranges(node), sizeof *feed->position.places);
     feed->ranges = calloc(node_ranges(node), sizeof *feed->ranges);

@@ -46,7 +46,7 @@ static void push_event(struct op_client *client, const struct changefeed_event *
 static void look_in(struct watcher *watcher, uint64_t time_ns)
 {
     struct op_host *host = watcher->waiter.host;
-    waiter_sleep(&watcher->waiter, host->turn_ns(host->ctx) + time_ns, AWAITS_NOTHING);
+    waiter_sleep(&watcher->waiter, op_turn_ns(host) + time_ns, AWAITS_NOTHING);
     if (time_ns == 0) host->wake(host->ctx);
 }
 

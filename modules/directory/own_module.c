@@ -14,7 +14,7 @@ struct own *op_own(struct op_host *host)
 static void on_turn(struct op_host *host)
 {
     struct own *own = op_own(host);
-    if (own != NULL) own_turn(own, host->turn_ns(host->ctx));
+    if (own != NULL) own_turn(own, op_turn_ns(host));
 }
 
 static void on_close(struct op_host *host)

@@ -49,7 +49,7 @@ static bool acquire(struct own_request *own)
     uint64_t wait_ms = own->operation.wait_ms < LEAST_MS ? LEAST_MS : own->operation.wait_ms;
     own->range = own_vertex_of(op_own(host), &own->object);
     own->id = 1 + op_random(host, UINT64_MAX >> 1);
-    own->until_ns = host->turn_ns(host->ctx) + wait_ms * 1000000;
+    own->until_ns = op_turn_ns(host) + wait_ms * 1000000;
     own->queued = true;
     return ask(own, OWN_ACQUIRE);
 }
@@ -74,7 +74,7 @@ static void fail_no_memory(struct own_request *own)
 
 static bool is_late(const struct own_request *own)
 {
-    return own->waiter.host->turn_ns(own->waiter.host->ctx) >= own->until_ns;
+    return op_turn_ns(own->waiter.host) >= own->until_ns;
 }
 
 static void take(struct own_request *own, enum own_result result, uint64_t epoch, uint64_t left_ms)
@@ -154,6 +154,6 @@ void own_request_free(struct own_request *own)
     rpc_cancel(&own->rpc);
     own->orphan = true;
     uint64_t left_ms = (uint64_t)own->operation.ttl_ms + FORGOTTEN_MS;
-    own->until_ns = own->waiter.host->turn_ns(own->waiter.host->ctx) + left_ms * 1000000;
+    own->until_ns = op_turn_ns(own->waiter.host) + left_ms * 1000000;
     if (!own->queued || !ask(own, OWN_GIVE_UP)) waiter_end(&own->waiter);
 }

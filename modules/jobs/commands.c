@@ -103,7 +103,7 @@ static void on_end(void *ctx, struct rpc_reply *reply)
         struct call call = waiter_call(&wait->waiter);
         job_answer_end(&call, record);
         waiter_finish(&wait->waiter);
-    } else if (host->turn_ns(host->ctx) >= wait->waiter.deadline_ns) {
+    } else if (op_turn_ns(host) >= wait->waiter.deadline_ns) {
         on_deadline(&wait->waiter);
     } else if (!job_start_ask(&wait->waiter, &wait->rpc, JOB_ASK_END, id, on_end)) {
         waiter_fail(&wait->waiter, NULL);
@@ -125,7 +125,7 @@ static void run_wait(struct call *call)
         return;
     }
     struct job_wait *wait = waiter_new(&waits, sizeof *wait, call->host, call->client);
-    uint64_t deadline_ns = call->host->turn_ns(call->host->ctx) + (uint64_t)ms * 1000000;
+    uint64_t deadline_ns = op_turn_ns(call->host) + (uint64_t)ms * 1000000;
     if (wait != NULL) waiter_sleep(&wait->waiter, deadline_ns, AWAITS_NOTHING);
     /* the first RPC is answered at once, so the client learns the state however short its timeout is */
     waiter_block(call, wait,

@@ -124,9 +124,8 @@ static void finish(struct errand *errand, enum answer_error error, struct bytes 
 static void choose(struct op_host *host, struct errand *errand)
 {
     errand->node = schedule_choose(errand->nodes, errand->count);
-    errand->heard_ns = host->turn_ns(host->ctx);
-    waiter_sleep(
-        &errand->waiter, host->turn_ns(host->ctx) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
+    errand->heard_ns = op_turn_ns(host);
+    waiter_sleep(&errand->waiter, op_turn_ns(host) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
     if (errand->node != SCHEDULE_NOBODY)
         tell(host, runner_of(errand), ERRAND_RUN, errand->id, buffer_view(&errand->order));
     else if (errand->was_full)
@@ -143,7 +142,7 @@ static void on_news(
     struct op_host *host, struct errand *errand, enum errand_word word, struct bytes text)
 {
     struct bytes rest;
-    errand->heard_ns = host->turn_ns(host->ctx);
+    errand->heard_ns = op_turn_ns(host);
     switch (word) {
     case ERRAND_FULL:
         errand->nodes[errand->node].full = errand->was_full = true;
@@ -224,13 +223,13 @@ static void on_time(struct waiter *waiter)
 {
     struct errand *errand = (struct errand *)waiter;
     struct op_host *host = waiter->host;
-    if (host->turn_ns(host->ctx) - errand->heard_ns >= SILENCE_MS * MILLISECOND) {
+    if (op_turn_ns(host) - errand->heard_ns >= SILENCE_MS * MILLISECOND) {
         finish(errand, ANSWER_UNKNOWN,
             bytes_of_text("the node that runs the job cannot be reached: it may or may not end"));
         return;
     }
     tell(host, runner_of(errand), ERRAND_ASK, errand->id, (struct bytes){0});
-    waiter_sleep(waiter, host->turn_ns(host->ctx) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
+    waiter_sleep(waiter, op_turn_ns(host) + ASK_EVERY_MS * MILLISECOND, AWAITS_NOTHING);
 }
 
 bool errand_start(struct call *call)
@@ -306,22 +305,22 @@ static void take_guest(struct op_host *host, uint16_t from, uint64_t id, struct 
     *guest = (struct guest){.run = run,
         .from = from,
         .id = id,
-        .since_ns = host->turn_ns(host->ctx),
-        .heard_ns = host->turn_ns(host->ctx)};
+        .since_ns = op_turn_ns(host),
+        .heard_ns = op_turn_ns(host)};
     list_prepend(&errands->guests, &guest->link);
 }
 
 static void guest_turn(struct op_host *host, struct guest *guest)
 {
     struct errands *errands = errands_of(host);
-    if (host->turn_ns(host->ctx) - guest->heard_ns >= SILENCE_MS * MILLISECOND) {
+    if (op_turn_ns(host) - guest->heard_ns >= SILENCE_MS * MILLISECOND) {
         guest_free(errands, guest);
         return;
     }
     if (guest->ended) return;
     if (run_is_new(guest->run)) {
         if (errands->running >= RUNS_MAX) {
-            if (host->turn_ns(host->ctx) - guest->since_ns < FULL_WAIT_MS * MILLISECOND) return;
+            if (op_turn_ns(host) - guest->since_ns < FULL_WAIT_MS * MILLISECOND) return;
             tell(host, guest->from, ERRAND_FULL, guest->id, (struct bytes){0});
             guest_free(errands, guest);
             return;
@@ -341,7 +340,7 @@ static void on_asked(struct op_host *host, uint16_t from, enum errand_word word,
         if (word == ERRAND_DROP) {
             guest_free(errands_of(host), guest);
         } else {
-            guest->heard_ns = host->turn_ns(host->ctx);
+            guest->heard_ns = op_turn_ns(host);
             tell_state(host, guest);
         }
         return;

@@ -209,7 +209,7 @@ bool execution_clear(struct op_host *host, struct node_execution *execution, uin
     if (begun && (clearing == NULL || !clearing->begun)) return fail(execution, NODE_UNKNOWN);
     if (clearing == NULL) clearing = clearing_new(host, execution, id, first, last);
     if (clearing == NULL) return !execution_fail(execution, ANSWER_FAILED, "out of memory");
-    clearing->wanted_ns = host->turn_ns(host->ctx);
+    clearing->wanted_ns = op_turn_ns(host);
     bool fetched = clearing->stage == FETCHED;
     if (fetched) clearing->stage = DELETES;
     if (clearing->stage == DELETES) go_on(clearing);
@@ -242,7 +242,7 @@ void execution_cleared(struct op_host *host, const struct node_execution *execut
 static void clearings_turn(struct op_host *host)
 {
     if (clearings_of(host)->count == 0) return;
-    uint64_t now_ns = host->turn_ns(host->ctx);
+    uint64_t now_ns = op_turn_ns(host);
     LIST_EACH (clearings_of(host), struct clearing, link, clearing) {
         if (now_ns - clearing->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
             clearing_free(clearing);

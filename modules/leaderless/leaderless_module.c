@@ -15,7 +15,7 @@ struct leaderless *op_leaderless(struct op_host *host)
 
 static void on_turn(struct op_host *host)
 {
-    if (op_leaderless(host) != NULL) leaderless_turn(leaderless_of(host), host->turn_ns(host->ctx));
+    if (op_leaderless(host) != NULL) leaderless_turn(leaderless_of(host), op_turn_ns(host));
 }
 
 static void on_tickets(struct op_host *host)

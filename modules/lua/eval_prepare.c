@@ -102,7 +102,7 @@ static struct held *hold(struct call *call, uint64_t since_ns, uint64_t due_ns)
 static struct plan await(struct call *call, uint64_t since_ns, uint64_t for_ns)
 {
     struct scripts *scripts = scripts_of(call->host);
-    uint64_t due_ns = call->host->turn_ns(call->host->ctx) + for_ns;
+    uint64_t due_ns = op_turn_ns(call->host) + for_ns;
     if (call->execution == NULL) {
         struct held *held = hold(call, since_ns, due_ns);
         if (held != NULL) list_append(&scripts->waiting, &held->waiting);

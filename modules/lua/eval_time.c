@@ -131,7 +131,7 @@ static void begin_rest(const struct stopwatch *stopwatch, struct script_time *ti
 
 static void follow_turn(const struct op_host *host, struct script_time *time)
 {
-    uint64_t turn_ns = host->turn_ns(host->ctx);
+    uint64_t turn_ns = op_turn_ns(host);
     if (time->turn_ns == turn_ns) return;
     time->turn_ns = turn_ns;
     time->turn_spent_ns = 0;

@@ -27,7 +27,7 @@ struct listener {
 static uint64_t on_now(void *ctx)
 {
     const struct op_host *host = ctx;
-    return host->turn_ns(host->ctx);
+    return op_turn_ns(host);
 }
 
 static uint16_t on_peers(void *ctx)
