@@ -1,6 +1,5 @@
 #include "base/hybrid_clock.h"
 
-#include "base/check.h"
 #include "base/units.h"
 
 enum { SLOWER = 100 /* by a hundredth, while ahead of the wall clock */ };

@@ -1,8 +1,6 @@
 #ifndef BASE_IO_H
 #define BASE_IO_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 

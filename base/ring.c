@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/check.h"
 
 void *ring_grow(void *at, size_t first, size_t *capacity, size_t more, size_t size)
 {

@@ -1,7 +1,6 @@
 #ifndef BASE_RING_H
 #define BASE_RING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/check.h"

@@ -1,7 +1,6 @@
 #ifndef BASE_SUGGEST_H
 #define BASE_SUGGEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* "Did you mean": finds, among names offered one by one, the one a mistyped word is closest to. */

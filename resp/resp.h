@@ -3,7 +3,6 @@
 
 #include "base/buffer.h"
 #include "base/bytes.h"
-#include "base/err.h"
 
 /* RESP2 and RESP3: a pure parser of requests and writers of replies. Base only, no I/O.
  * Errors and limits are Redis 7's, word for word, where Redis has them. Nothing is allocated by an

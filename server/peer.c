@@ -1,13 +1,11 @@
 #define _GNU_SOURCE
 #include "server/peer.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/check.h"
 #include "base/input.h"
 #include "base/logger.h"
 #include "base/output.h"

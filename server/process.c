@@ -16,7 +16,6 @@
 
 #include "base/file.h"
 #include "base/logger.h"
-#include "base/option.h"
 #include "server/peer.h"
 #include "server/seccomp.h"
 

@@ -1,6 +1,5 @@
 #include "storage/checkpoint.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"

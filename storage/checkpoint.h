@@ -1,14 +1,11 @@
 #ifndef STORAGE_CHECKPOINT_H
 #define STORAGE_CHECKPOINT_H
 
-#include <stdatomic.h>
-
 #include "base/array.h"
 #include "base/io.h"
 #include "base/thread.h"
 #include "storage/effect.h"
 #include "storage/kv.h"
-#include "storage/memtable.h"
 #include "storage/range_table.h"
 #include "wal/wal.h"
 

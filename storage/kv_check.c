@@ -1,10 +1,8 @@
-#define _POSIX_C_SOURCE 200809L
 #include "storage/kv_check.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/check.h"
 #include "base/text.h"
 #include "storage/effect.h"
 

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "base/logger.h"
 #include "storage/engine_meta.h"
 

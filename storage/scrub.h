@@ -1,8 +1,6 @@
 #ifndef STORAGE_SCRUB_H
 #define STORAGE_SCRUB_H
 
-#include <stdatomic.h>
-
 #include "base/thread.h"
 #include "storage/damage.h"
 #include "storage/effect.h"

@@ -1,7 +1,6 @@
 #ifndef STORAGE_TALLY_H
 #define STORAGE_TALLY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

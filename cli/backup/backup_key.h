@@ -1,7 +1,6 @@
 #ifndef CLI_BACKUP_BACKUP_KEY_H
 #define CLI_BACKUP_BACKUP_KEY_H
 
-#include "storage/archive/backup.h"
 #include "storage/archive/encryption.h"
 
 /* The key file of encrypted backups, for the commands that write and read them. */

@@ -13,7 +13,6 @@
 #include "base/io.h"
 #include "cli/backup/backup.h"
 #include "cli/backup/backup_folder.h"
-#include "cli/common/guard.h"
 
 /* Backups in a folder (docs/decisions/0076-backups-are-removed-only-on-proof.md). A round, with the folder locked:
  *

@@ -2,7 +2,6 @@
 #define CLI_BACKUP_BACKUP_STRUCTURE_H
 
 #include "storage/archive/backup.h"
-#include "storage/range_check.h"
 
 /* Checks the collections of a backup while the file is read. Each finding is a line on standard error. */
 

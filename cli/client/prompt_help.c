@@ -1,7 +1,6 @@
 #include "cli/client/prompt_help.h"
 
 #include <ctype.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/text.h"

@@ -2,7 +2,6 @@
 #define CLI_COMMON_CLIENT_RESP_H
 
 #include "cli/common/client_http.h"
-#include "resp/answer.h"
 #include "resp/reply.h"
 
 /* A command's connection to an address that may be a node's RESP door. Blocks.

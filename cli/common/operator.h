@@ -3,7 +3,6 @@
 
 #include <jansson.h>
 
-#include "cli/common/cli.h"
 #include "cli/common/client_resp.h"
 #include "storage/effect.h"
 

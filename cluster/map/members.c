@@ -1,4 +1,3 @@
-#define _GNU_SOURCE
 #include "cluster/map/members.h"
 
 #include <stdio.h>

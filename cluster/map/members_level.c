@@ -1,7 +1,6 @@
 #include <stdio.h>
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/text.h"
 #include "cluster/map/members.h"
 

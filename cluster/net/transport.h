@@ -8,7 +8,6 @@
 #include <nng/nng.h>
 
 #include "base/buffer.h"
-#include "base/check.h"
 #include "base/list.h"
 #include "base/ring.h"
 #include "cluster/net/envelope.h"

@@ -5,9 +5,7 @@
 #include "base/check.h"
 #include "base/codec.h"
 #include "base/hash.h"
-#include "cluster/map/place.h"
 #include "cluster/net/message.h"
-#include "cluster/node/node_internal.h"
 
 enum { ASK_SOON_MS = 20, ASK_EVERY_MS = 300, SEED_NUMBER = 0xff00 };
 enum { ROUND_MAX = 16 }; /* attempts after which every seed has been asked */

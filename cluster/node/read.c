@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "cluster/map/map.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/node/prefetch.h"
 

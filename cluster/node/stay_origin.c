@@ -1,4 +1,3 @@
-#include <stdlib.h>
 
 #include "cluster/node/request_internal.h"
 

@@ -2,7 +2,6 @@
 #define CLUSTER_REPLICA_REPLICA_H
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/hybrid_clock.h"
 #include "base/list.h"
 #include "base/logger.h"

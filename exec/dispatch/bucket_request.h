@@ -2,7 +2,6 @@
 #define EXEC_DISPATCH_BUCKET_REQUEST_H
 
 #include "exec/call/waiter.h"
-#include "exec/wire/wire.h"
 
 /* Requests to range 0, which has the names of buckets. */
 

@@ -3,7 +3,6 @@
 
 #include "exec/call/mode.h"
 #include "exec/call/rpc.h"
-#include "exec/wire/wire.h"
 
 /* What concerns all ranges of a cluster: each is asked where it is led, a number of them at a time, and the
  * answers are put together. Nothing is ever answered from a part of them: if one range cannot say, the whole is an

@@ -2,7 +2,6 @@
 #define MODULES_ACL_RIGHTS_H
 
 #include "exec/call/hooks.h"
-#include "exec/wire/wire.h"
 #include "modules/acl/sight.h"
 
 /* The one place where it is decided whether a user may do something, and the one where that is refused.

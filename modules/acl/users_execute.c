@@ -1,4 +1,3 @@
-#include "base/check.h"
 #include "cluster/node/users.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/user_record.h"

@@ -7,7 +7,6 @@
 #include "base/text.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/together.h"
-#include "modules/directory/own.h"
 #include "modules/directory/own_view.h"
 #include "modules/quota/syntax.h"
 

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/units.h"
 #include "exec/call/mode.h"

@@ -1,7 +1,6 @@
 #ifndef MODULES_DIRECTORY_OWN_VIEW_H
 #define MODULES_DIRECTORY_OWN_VIEW_H
 
-#include "exec/call/call.h"
 #include "exec/call/rpc.h"
 #include "modules/directory/own/own.h"
 #include "modules/directory/own/record.h"

@@ -23,7 +23,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/check.h"
 #include "base/text.h"
 
 enum { PIPE_SIZE = 64 << 10, READS_MAX = 16 };

@@ -6,7 +6,6 @@
 #include "exec/call/module.h"
 #include "exec/call/score.h"
 #include "exec/call/waiter.h"
-#include "exec/wire/wire.h"
 #include "modules/acl/rules/acl.h"
 #include "modules/jobs/language/program.h"
 

@@ -1,5 +1,3 @@
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/hash.h"
@@ -9,7 +7,6 @@
 #include "exec/call/mode.h"
 #include "exec/dispatch/once.h"
 #include "modules/acl/rights.h"
-#include "modules/directory/own.h"
 #include "modules/jobs/job.h"
 #include "modules/quota/quota.h"
 #include "resp/reply.h"

@@ -2,7 +2,6 @@
 
 #include "base/check.h"
 #include "exec/call/waiter.h"
-#include "exec/dispatch/forward.h"
 #include "exec/dispatch/pipeline.h"
 #include "modules/leaderless/staged.h"
 

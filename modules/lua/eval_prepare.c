@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 #include "modules/lua/eval_internal.h"

@@ -2,7 +2,6 @@
 
 #include "base/check.h"
 #include "exec/call/part_store.h"
-#include "exec/wire/wire.h"
 #include "modules/pubsub/messages.h"
 
 /* What a transaction says leaves when it is committed, and not otherwise.

@@ -1,7 +1,6 @@
 #ifndef MODULES_QUOTA_QUOTA_BOOK_H
 #define MODULES_QUOTA_QUOTA_BOOK_H
 
-#include "base/check.h"
 #include "cluster/node/chore.h"
 #include "modules/quota/evict.h"
 #include "modules/quota/quota.h"

@@ -4,7 +4,6 @@
 #include "exec/dispatch/once.h"
 #include "exec/dispatch/scatter.h"
 #include "modules/jobs/job.h"
-#include "modules/lua/catalog.h"
 
 /* Filling an empty cluster with the keys of a backup, through any node, whatever ranges there are.
  *

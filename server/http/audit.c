@@ -6,7 +6,6 @@
 #include <stdio.h>
 
 #include "modules/acl/rights.h"
-#include "modules/acl/users.h"
 #include "server/http/internal.h"
 
 static bool is_audited(const struct request *request)

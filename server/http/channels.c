@@ -1,6 +1,5 @@
 /* GET /subscribe: messages of channels as server-sent events. POST /publish/{channel}: the body as a message. */
 
-#include "base/check.h"
 #include "modules/pubsub/messages.h"
 #include "resp/reply.h"
 #include "server/http/internal.h"

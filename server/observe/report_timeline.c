@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "cluster/node/backup.h"
-#include "server/observe/report_internal.h"
 #include "server/observe/timeline.h"
 #include "server/observe/verdict.h"
 

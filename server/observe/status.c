@@ -1,4 +1,3 @@
-#define _GNU_SOURCE
 #include <stdio.h>
 
 #include "base/json_writer.h"

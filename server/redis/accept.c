@@ -1,6 +1,5 @@
 #define _GNU_SOURCE
 #include <netinet/tcp.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 

@@ -1,4 +1,3 @@
-#include <stdio.h>
 
 #include "base/escape.h"
 #include "exec/call/waiter.h"

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/check.h"
 #include "exec/call/mode.h"
 #include "modules/acl/rights.h"
 #include "modules/acl/users.h"

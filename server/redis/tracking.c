@@ -7,7 +7,6 @@
 #include "exec/call/mode.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/scatter.h"
-#include "exec/wire/wire.h"
 #include "modules/acl/sight.h"
 #include "modules/changefeed/tail.h"
 

@@ -1,4 +1,3 @@
-#include "base/check.h"
 #include "base/hash.h"
 #include "types/collection/stream_internal.h"
 

@@ -1,5 +1,4 @@
 #include "base/check.h"
-#include "base/hash.h"
 #include "modules/directory/own/internal.h"
 
 /* Which vertices are near each other: by the members that shall lead them. What a message takes within a machine, a

@@ -4,7 +4,6 @@
 
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "modules/jobs/language/lexer.h"
 #include "modules/jobs/language/program_internal.h"
 

@@ -1,7 +1,5 @@
 #include "modules/jobs/language/schedule.h"
 
-#include "base/check.h"
-
 /* In the unit of a key that the node leads. */
 static const double STALE_KEY = 0.6, QUEUED_JOB = 0.1, SUSPICION = 0.3;
 

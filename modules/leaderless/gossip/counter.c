@@ -1,4 +1,3 @@
-#include "base/check.h"
 #include "modules/leaderless/gossip/items_internal.h"
 
 /* A counter has a cell for each node that has added something. Only that node changes the sum, so the newer of two

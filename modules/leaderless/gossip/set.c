@@ -1,4 +1,3 @@
-#include "base/check.h"
 #include "modules/leaderless/gossip/items_internal.h"
 
 /* Each member has the stamps of the additions that nobody has removed, its dots: mostly one, and more if nodes have

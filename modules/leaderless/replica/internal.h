@@ -2,7 +2,6 @@
 #define MODULES_LEADERLESS_REPLICA_INTERNAL_H
 
 #include "base/array.h"
-#include "base/check.h"
 #include "base/list.h"
 #include "base/ring.h"
 #include "base/table.h"

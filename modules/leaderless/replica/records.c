@@ -1,4 +1,3 @@
-#include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/hash.h"
