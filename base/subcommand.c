@@ -8,7 +8,6 @@
 
 #include "base/check.h"
 #include "base/input.h"
-#include "base/output.h"
 #include "base/suggest.h"
 #include "base/text.h"
 

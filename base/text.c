@@ -1,7 +1,5 @@
 #include "base/text.h"
 
-#include <stdio.h>
-
 /* Unicode's white space, then what has no width: marks of joining, of direction and of byte order. The last stand
  * within texts, too, where files were put together. */
 static const char *const blanks[] = {" ", "\t", "\r", "\n", "\v", "\f", "\xc2\x85", "\u00a0",

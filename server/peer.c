@@ -8,7 +8,6 @@
 
 #include "base/input.h"
 #include "base/logger.h"
-#include "base/output.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"

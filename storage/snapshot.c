@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/registry.h"
-#include "base/thread.h"
 #include "storage/damage.h"
 #include "storage/engine_meta.h"
 #include "storage/range_chunk.h"

@@ -1,7 +1,6 @@
 #include "cluster/map/bucket_record.h"
 
 #include "base/codec.h"
-#include "base/registry.h"
 #include "cluster/map/map.h"
 
 enum { ID_SIZE = 2, MODE_SIZE = 5, TOGETHER_SIZE = 12 };

@@ -69,7 +69,6 @@ void raft_on_heartbeat_reply(struct raft *raft, const struct raft_message *messa
 
 uint64_t raft_read_round(struct raft *raft)
 {
-    if (raft->role != RAFT_LEADER) return 0;
     if (!raft_serving(raft)) return 0;
     if (raft->round_eager > raft->round_confirmed) {
         raft->round_wanted = true;

@@ -208,15 +208,14 @@ static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint6
     outgoing_place_free(host);
 }
 
-/* Sends what there is room for. False: it is gone. */
-static bool outgoing_go_on(struct replica_host *host, struct outgoing *out)
+/* Sends what there is room for. May free `out`. */
+static void outgoing_go_on(struct replica_host *host, struct outgoing *out)
 {
-    if (!outgoing_pump(host, out)) return false;
-    if (out->source == NULL || !out->ended || out->acked < out->made) return true;
+    if (!outgoing_pump(host, out)) return;
+    if (out->source == NULL || !out->ended || out->acked < out->made) return;
     outgoing_close(host, out);
     out->taken = true;
     outgoing_place_free(host);
-    return true;
 }
 
 /* The peer could not get the entries that follow the snapshot, so the rest of it would be sent in vain. */
@@ -286,7 +285,7 @@ void outgoing_on_ack(struct replica_host *host, uint16_t from, const struct mess
     out->accepted = true;
     if (taken > out->acked) out->progress_ns = host->now_ns;
     out->acked = taken;
-    (void)outgoing_go_on(host, out);
+    outgoing_go_on(host, out);
 }
 
 void outgoing_on_done(struct replica_host *host, uint16_t from, const struct message *message)
@@ -337,7 +336,7 @@ void outgoing_on_wanted(struct replica_host *host, uint16_t from, const struct m
 void outgoing_turn(struct replica_host *host)
 {
     LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out) {
-        (void)outgoing_go_on(host, out);
+        outgoing_go_on(host, out);
     }
 }
 

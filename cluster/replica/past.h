@@ -7,7 +7,6 @@
  * behind checkpoints and restarts (wal_past_read()), and costs nothing until somebody asks for it. */
 
 struct group;
-struct past;
 struct replica_host;
 
 /* Shows applied entries from `index` on, in order, until each() says false or the next one is not at hand: at least

@@ -50,7 +50,8 @@ struct chord_message *chord_send(
     return message;
 }
 
-bool chord_owns(const struct chord *chord, uint64_t key)
+/* This node owns the key, as far as it knows. */
+static bool chord_owns(const struct chord *chord, uint64_t key)
 {
     if (!chord->joined || chord->left) return false;
     if (chord->predecessor.node == 0) return chord->successor_count == 0;

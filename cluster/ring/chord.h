@@ -132,7 +132,4 @@ void chord_tick(struct chord *chord, uint64_t now_ms, struct chord_output *out);
 void chord_find(struct chord *chord, uint64_t key, uint32_t request, uint32_t attempt,
     uint64_t now_ms, struct chord_output *out);
 
-/* This node owns the key, as far as it knows. */
-bool chord_owns(const struct chord *chord, uint64_t key);
-
 #endif

@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "exec/call/mode.h"
-#include "exec/call/waiter.h"
 #include "exec/dispatch/scatter.h"
 #include "modules/acl/sight.h"
 #include "modules/changefeed/tail.h"

@@ -1,7 +1,6 @@
 #include "storage/archive/backup.h"
 
 #include "base/check.h"
-#include "storage/archive/backup_format.h"
 
 /* Writing a backup's file from its begin to its end; who has the blocks decides their order. */
 
