@@ -55,4 +55,10 @@ static inline struct bytes buffer_view(const struct buffer *buffer)
     return bytes_of(buffer->at + buffer->head, buffer->size - buffer->head);
 }
 
+/* Appends the text without its NUL. The caller finds a lack of memory in `failed`. */
+static inline void buffer_puts(struct buffer *buffer, const char *text)
+{
+    (void)!buffer_append(buffer, text, strlen(text));
+}
+
 #endif

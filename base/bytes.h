@@ -79,6 +79,17 @@ bool bytes_from_hex(struct bytes text, uint8_t *bytes_out, size_t size);
 /* Returns the value of a hexadecimal digit in either case, or -1. */
 int bytes_hex_digit(uint8_t byte);
 
+/* Returns the key's hash tag as in Redis Cluster, or the whole key if it has none. */
+static inline struct bytes bytes_hash_tag(struct bytes key)
+{
+    const uint8_t *open = key.size == 0 ? NULL : memchr(key.at, '{', key.size);
+    if (open == NULL) return key;
+    size_t left = key.size - (size_t)(open + 1 - key.at);
+    const uint8_t *close = left == 0 ? NULL : memchr(open + 1, '}', left);
+    if (close == NULL || close == open + 1) return key;
+    return bytes_of(open + 1, (size_t)(close - open - 1));
+}
+
 /* Copies the bytes to `to`, and returns the place behind them. */
 static inline void *bytes_put(void *to, struct bytes bytes)
 {

@@ -10,17 +10,12 @@
 
 enum { DEPTH_MAX = 64 };
 
-static void append(struct json_writer *json, const char *text)
-{
-    (void)!buffer_append(json->out, text, strlen(text)); /* out->failed */
-}
-
 void json_put_name(struct json_writer *json, struct bytes name)
 {
     ASSERT((json->objects & 1) != 0 && !json->has_name);
-    if (json->needs_comma) append(json, ",");
+    if (json->needs_comma) buffer_puts(json->out, ",");
     escape_quoted(json->out, name);
-    append(json, ":");
+    buffer_puts(json->out, ":");
     json->has_name = true;
 }
 
@@ -29,7 +24,7 @@ static void begin_value(struct json_writer *json, const char *name)
 {
     if (name != NULL) json_put_name(json, bytes_of_text(name));
     ASSERT(json->has_name == ((json->objects & 1) != 0));
-    if (json->needs_comma && !json->has_name) append(json, ",");
+    if (json->needs_comma && !json->has_name) buffer_puts(json->out, ",");
     json->has_name = false;
     json->needs_comma = true;
 }
@@ -38,7 +33,7 @@ static void begin_container(struct json_writer *json, const char *name, bool obj
 {
     ASSERT(json->depth < DEPTH_MAX);
     begin_value(json, name);
-    append(json, object ? "{" : "[");
+    buffer_puts(json->out, object ? "{" : "[");
     json->objects = json->objects << 1 | object;
     json->depth++;
     json->needs_comma = false;
@@ -57,7 +52,7 @@ void json_begin_array(struct json_writer *json, const char *name)
 void json_end(struct json_writer *json)
 {
     ASSERT(json->depth > 0 && !json->has_name);
-    append(json, (json->objects & 1) != 0 ? "}" : "]");
+    buffer_puts(json->out, (json->objects & 1) != 0 ? "}" : "]");
     json->objects >>= 1;
     json->depth--;
     json->needs_comma = true;
@@ -74,7 +69,7 @@ enum err json_end_document(struct json_writer *json)
 {
     ASSERT(json->depth == 1);
     json_end(json);
-    append(json, "\n");
+    buffer_puts(json->out, "\n");
     return json->out->failed ? ERR_NOMEM : OK;
 }
 
@@ -150,9 +145,9 @@ void json_put_text(struct json_writer *json, const char *name, const char *text)
 void json_put_base64(struct json_writer *json, const char *name, struct bytes bytes)
 {
     begin_value(json, name);
-    append(json, "\"");
+    buffer_puts(json->out, "\"");
     (void)!base64_append(json->out, bytes, false); /* out->failed */
-    append(json, "\"");
+    buffer_puts(json->out, "\"");
 }
 
 void json_put_bytes(struct json_writer *json, const char *name, struct bytes bytes)

@@ -41,19 +41,9 @@ static uint16_t crc16(struct bytes bytes)
     return (uint16_t)crc;
 }
 
-static struct bytes hash_tag(struct bytes key)
-{
-    const uint8_t *open = key.size == 0 ? NULL : memchr(key.at, '{', key.size);
-    if (open == NULL) return key;
-    size_t left = key.size - (size_t)(open + 1 - key.at);
-    const uint8_t *close = left == 0 ? NULL : memchr(open + 1, '}', left);
-    if (close == NULL || close == open + 1) return key;
-    return bytes_of(open + 1, (size_t)(close - open - 1));
-}
-
 uint16_t map_slot(struct bytes key)
 {
-    return crc16(hash_tag(key)) & (MAP_SLOTS - 1);
+    return crc16(bytes_hash_tag(key)) & (MAP_SLOTS - 1);
 }
 
 int map_ranges_valid(uint32_t ranges)

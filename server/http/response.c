@@ -52,26 +52,21 @@ static const struct status *status_of(unsigned status)
 }
 
 /* The connection looks at out->failed before it sends. */
-static void put(struct buffer *out, const char *text)
-{
-    (void)!buffer_append(out, text, strlen(text));
-}
-
 static void put_number(struct buffer *out, const char *before, uint64_t number, const char *behind)
 {
     char digits[21] = "";
-    put(out, before);
-    put(out, decimal_before(digits + 20, number));
-    put(out, behind);
+    buffer_puts(out, before);
+    buffer_puts(out, decimal_before(digits + 20, number));
+    buffer_puts(out, behind);
 }
 
 /* Nothing if `value` is NULL. */
 static void put_field(struct buffer *out, const char *name, const char *value)
 {
     if (value == NULL) return;
-    put(out, name);
-    put(out, value);
-    put(out, "\r\n");
+    buffer_puts(out, name);
+    buffer_puts(out, value);
+    buffer_puts(out, "\r\n");
 }
 
 /* The clock is read once a turn, and the text is made once a second. */
@@ -138,7 +133,7 @@ static struct buffer *begin_head(struct request *request, unsigned status, uint6
     connection->last |= request->head->close || (old && request->read != NULL) ||
         http->server->hand_over_by_ns != 0;
     put_number(out, "HTTP/1.1 ", status, " ");
-    put(out, status_of(status)->phrase);
+    buffer_puts(out, status_of(status)->phrase);
     put_field(out, "\r\nDate: ", date_of(http));
     put_field(out, "Connection: ", connection->last ? "close" : old ? "Keep-Alive" : NULL);
     if (version != 0) put_number(out, "ETag: \"", version, "\"\r\n");
@@ -151,13 +146,13 @@ static void end_head(struct request *request, unsigned status, const char *type,
     struct connection *connection = connection_of(request);
     struct buffer *out = &connection->out;
     put_field(out, "Content-Type: ", status == 304 ? NULL : type);
-    put(out, "X-Content-Type-Options: nosniff\r\n");
+    buffer_puts(out, "X-Content-Type-Options: nosniff\r\n");
     bool unknown = status == 304 && request->outcome.value_type != TYPE_STRING;
     if (request->read == NULL && status != 204 && !unknown)
         put_number(out, "Content-Length: ", body.size, "\r\n");
     if (request->read != NULL && request->head->minor > 0)
-        put(out, "Transfer-Encoding: chunked\r\n");
-    put(out, "\r\n");
+        buffer_puts(out, "Transfer-Encoding: chunked\r\n");
+    buffer_puts(out, "\r\n");
     if (request->method == METHOD_HEAD || status == 204 || status == 304) body.size = 0;
     if (body.size > COPIED_MAX) {
         connection->body = body;
@@ -172,8 +167,8 @@ void request_answer_cached(
     struct request *request, const char *fields, const char *type, struct bytes body)
 {
     struct buffer *out = begin_head(request, request->outcome.status, request->outcome.version);
-    put(out, "Cache-Control: no-cache\r\n");
-    put(out, fields);
+    buffer_puts(out, "Cache-Control: no-cache\r\n");
+    buffer_puts(out, fields);
     end_head(request, request->outcome.status, type, body);
 }
 
@@ -192,7 +187,7 @@ static void answer_plain(struct request *request)
     put_field(out, "WWW-Authenticate: ", outcome->challenge);
     if (outcome->status == 415) put_field(out, "Accept-Encoding: ", "identity");
     if (outcome->retry_s != 0) put_number(out, "Retry-After: ", outcome->retry_s, "\r\n");
-    put(out, NO_STORE);
+    buffer_puts(out, NO_STORE);
     end_head(request, outcome->status, body->size > 0 ? type : NULL, buffer_view(body));
 }
 
@@ -226,7 +221,7 @@ void request_stream(
     struct request *request, const char *fields, const char *type, stream_read_fn *read)
 {
     request->read = read;
-    put(begin_head(request, 200, 0), fields);
+    buffer_puts(begin_head(request, 200, 0), fields);
     end_head(request, 200, type, (struct bytes){0});
 }
 

@@ -10,14 +10,8 @@
 
 bool own_object_of(uint16_t bucket, struct bytes key, struct own_object *object_out)
 {
-    *object_out = (struct own_object){.bucket = bucket, .tag = key};
-    const uint8_t *open = key.size == 0 ? NULL : memchr(key.at, '{', key.size);
-    if (open == NULL) return true;
-    size_t left = key.size - (size_t)(open + 1 - key.at);
-    const uint8_t *close = left == 0 ? NULL : memchr(open + 1, '}', left);
-    if (close == NULL || close == open + 1) return true;
-    object_out->tag = bytes_of(open + 1, (size_t)(close - open - 1));
-    return open == key.at;
+    *object_out = (struct own_object){.bucket = bucket, .tag = bytes_hash_tag(key)};
+    return object_out->tag.at == key.at || object_out->tag.at == key.at + 1;
 }
 
 /* The ranges that this node shall lead, anew whenever the placement has changed. */
