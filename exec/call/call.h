@@ -165,6 +165,12 @@ void reply_unreadable(struct call *call, enum err err);
 void reply_no_room(struct call *call);
 /* Refuses the arguments of a subcommand, and refers to the HELP of its container. */
 void reply_wrong_subcommand(struct call *call);
+/* Does that and returns false if the call has more than `most` arguments, counting the two names. */
+static inline bool subcommand_has_at_most(struct call *call, uint32_t most)
+{
+    if (call->argc > most) reply_wrong_subcommand(call);
+    return call->argc <= most;
+}
 /* Lists the subcommands beside this one, from their rows. The row of a HELP subcommand has this as its `run`. */
 void reply_help(struct call *call);
 /* The answer since `mark` is too long. A command that may find much stops then. */

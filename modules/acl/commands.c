@@ -244,10 +244,7 @@ static void run_log(struct call *call)
 {
     struct denials *denials = &call->host->users->denials;
     int64_t wanted = 10;
-    if (call->argc > 3) {
-        reply_wrong_subcommand(call);
-        return;
-    }
+    if (!subcommand_has_at_most(call, 3)) return;
     if (call->argc == 3 && argument_is(call->argv[2], "reset")) {
         denials_trim(denials, 0);
         reply_ok(call);
@@ -270,10 +267,7 @@ enum { GENPASS_BITS = 256, GENPASS_BITS_MAX = 4096 };
 static void run_genpass(struct call *call)
 {
     int64_t bits = GENPASS_BITS;
-    if (call->argc > 3) {
-        reply_wrong_subcommand(call);
-        return;
-    }
+    if (!subcommand_has_at_most(call, 3)) return;
     if (call->argc == 3 && !integer_argument(call, call->argv[2], &bits)) return;
     if (bits <= 0 || bits > GENPASS_BITS_MAX) {
         reply_error(call,

@@ -218,10 +218,7 @@ static void run_restore(struct call *call)
         [POLICY_APPEND] = "append", [POLICY_REPLACE] = "replace", [POLICY_FLUSH] = "flush", NULL};
     struct buffer added = {0};
     int policy = call->argc == 4 ? argument_index(call->argv[3], words) : POLICY_APPEND;
-    if (call->argc > 4) {
-        reply_wrong_subcommand(call);
-        return;
-    }
+    if (!subcommand_has_at_most(call, 4)) return;
     if (policy < 0) {
         reply_error(
             call, "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");

@@ -233,10 +233,7 @@ static bool list_topic(void *ctx, struct bytes name)
 static void run_channels(struct call *call)
 {
     struct listing listing = {.call = call, .mark = answer_size(&call->answer)};
-    if (call->argc > 3) {
-        reply_wrong_subcommand(call);
-        return;
-    }
+    if (!subcommand_has_at_most(call, 3)) return;
     const struct messages *messages = call_messages(call);
     if (messages == NULL) return;
     if (call->argc == 3) listing.pattern = &call->argv[2];
