@@ -106,10 +106,11 @@ static void on_heard(struct bucket_op *op, const struct answer_failure *failure)
         changing->change.bytes == 0 && op->bucket != BUCKET_ABSENT &&
         node_bucket_settings(host->node, op->bucket)->layout.attempt != 0 &&
         op_turn_ns(host) < changing->until_ns;
-    if (waits)
+    if (waits) {
         await_table(op);
-    else
+    } else {
         op->done(op, NULL);
+    }
 }
 
 static void on_changed(void *ctx, struct rpc_reply *reply)
