@@ -1,8 +1,7 @@
 #ifndef BASE_DECIMAL_H
 #define BASE_DECIMAL_H
 
-#include <stddef.h>
-#include <stdint.h>
+#include "base/bytes.h"
 
 /* Integers as decimal text, for paths on which printf() costs too much. No NUL is written. */
 
@@ -14,8 +13,7 @@ static inline size_t decimal_unsigned(uint64_t value, char *at)
     size_t size = 1;
     for (uint64_t rest = value; rest >= 10; rest /= 10)
         size++;
-    for (size_t i = size; i-- > 0; value /= 10)
-        at[i] = (char)('0' + value % 10);
+    (void)decimal_before(at + size, value);
     return size;
 }
 
