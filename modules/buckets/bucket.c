@@ -317,9 +317,10 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
     const struct node *node = op->waiter.host->node;
     struct range_run all = {1, (uint16_t)node_ranges(node)};
     if (!bucket_op_found(op, failure)) return;
-    if (!bucket_has(node, op->bucket, MODE_LEASES) ||
-        !bucket_op_scatter(op, all, ask_held, take_held, on_searched))
+    if (!bucket_has(node, op->bucket, MODE_LEASES))
         on_searched(op, NULL);
+    else if (!bucket_op_scatter(op, all, ask_held, take_held, on_searched))
+        bucket_op_fail(op, ANSWER_FAILED, "out of memory");
 }
 
 struct bucket_op *bucket_drop(struct op_client *client, struct bytes name, bucket_callback *done)
