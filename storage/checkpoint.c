@@ -9,6 +9,8 @@
 enum {
     RETRY_MS = 500,
     ROOM_AHEAD = 32 << 20,
+    ROOM_AHEAD_FIRST = 256 << 10, /* of a store that starts small; later as much as it has data */
+    ROOM_WAIT_MS = 300,
     ROOM_AGAIN_MS = 100, /* between looks for room on a disk that has no more */
     /* as many times smaller are transactions then: the copies of what they touch need room, too */
     SHORT_OF_ROOM = 16,
@@ -40,6 +42,7 @@ static void room_look(struct checkpoint *checkpoint)
     thread_lock(&checkpoint->thread);
     if (atomic_load(&checkpoint->room_wanted) == wanted)
         atomic_store(&checkpoint->room_asked, false);
+    thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
 }
 
@@ -48,11 +51,18 @@ static bool is_short_of_room(const struct checkpoint *checkpoint)
     return atomic_load(&checkpoint->room_short);
 }
 
+/* The reserve grows with `bytes` of data, and never shrinks. */
+static void room_follow(struct checkpoint *checkpoint, uint64_t bytes)
+{
+    uint64_t ahead = bytes < ROOM_AHEAD ? bytes : ROOM_AHEAD;
+    if (ahead > checkpoint->room_ahead) checkpoint->room_ahead = ahead;
+}
+
 /* The look is the thread's if there is one; true: it will come. */
 static bool room_ask(struct checkpoint *checkpoint, uint64_t size)
 {
     thread_lock(&checkpoint->thread);
-    atomic_store(&checkpoint->room_wanted, size + 2 * (uint64_t)ROOM_AHEAD);
+    atomic_store(&checkpoint->room_wanted, size + 2 * checkpoint->room_ahead);
     atomic_store(&checkpoint->room_asked, true);
     thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
@@ -75,14 +85,35 @@ void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size)
     if (checkpoint->config.ops->reserve != NULL) (void)room_ask(checkpoint, size);
 }
 
+/* A write must not fail just because the reserve has started small, and one inside a transaction cannot be retried. So
+ * the owner waits for the thread's look, which is one fallocate(). Returns whether a look is still due. */
+static bool room_await(struct checkpoint *checkpoint, uint64_t size)
+{
+    uint64_t until_ns = now_ns(checkpoint) + ROOM_WAIT_MS * UINT64_C(1000000);
+    bool asked = room_ask(checkpoint, size);
+    thread_lock(&checkpoint->thread);
+    while (asked && now_ns(checkpoint) < until_ns) {
+        thread_wait_for(&checkpoint->thread, 1000000);
+        asked = atomic_load(&checkpoint->room_asked);
+    }
+    thread_unlock(&checkpoint->thread);
+    if (asked) checkpoint->room_waits = false; /* the disk is too slow for that */
+    return asked;
+}
+
 enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size)
 {
     if (checkpoint->config.ops->reserve == NULL) return OK;
-    if (size + ROOM_AHEAD <= atomic_load(&checkpoint->room)) return OK;
+    if (size > checkpoint->growth_min) room_follow(checkpoint, size - checkpoint->growth_min);
+    if (size + checkpoint->room_ahead <= atomic_load(&checkpoint->room)) return OK;
     bool asked = atomic_load(&checkpoint->room_asked);
     if (!asked &&
         (!is_short_of_room(checkpoint) || checkpoint_room_age_ms(checkpoint) >= ROOM_AGAIN_MS))
         asked = room_ask(checkpoint, size);
+    uint64_t room = atomic_load(&checkpoint->room);
+    if (room >= 2 * (uint64_t)ROOM_AHEAD) checkpoint->room_waits = false;
+    if (size > room && checkpoint->room_waits && !is_short_of_room(checkpoint))
+        asked = room_await(checkpoint, size);
     if (size <= atomic_load(&checkpoint->room)) return OK;
     return asked ? ERR_AGAIN : ERR_FULL;
 }
@@ -93,7 +124,16 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
 {
     *checkpoint = (struct checkpoint){.config = *config};
     ASSERT(config->chunk_puts > 0);
-    atomic_store(&checkpoint->room_wanted, 2 * (uint64_t)ROOM_AHEAD);
+    checkpoint->room_ahead = ROOM_AHEAD;
+    if (config->starts_small && config->ops->reserve != NULL) {
+        struct kv_stats stats;
+        config->ops->stats(config->kv, &stats);
+        checkpoint->growth_min = config->ops->growth(config->kv, 0, 0);
+        checkpoint->room_ahead = ROOM_AHEAD_FIRST;
+        checkpoint->room_waits = true;
+        room_follow(checkpoint, stats.file_bytes);
+    }
+    atomic_store(&checkpoint->room_wanted, checkpoint->growth_min + 2 * checkpoint->room_ahead);
     room_look(checkpoint);
     if (!config->background) return OK;
     /* behind the log and the loop wherever they want the processor */

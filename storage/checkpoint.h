@@ -30,6 +30,7 @@ struct checkpoint_config {
     struct range_table *table;
     uint32_t chunk_puts;
     bool background;
+    bool starts_small; /* reserves little disk space while the store has little data */
     void *wake_ctx;
     void (*wake)(void *ctx); /* from the thread, after a step; may be NULL */
 };
@@ -63,7 +64,12 @@ struct checkpoint {
 
     _Atomic uint64_t room; /* bytes by which the store can surely grow, as of the last look */
     _Atomic uint64_t room_wanted;
-    _Atomic bool room_short; /* the last look got less than it wanted; an open request is no shortage */
+    uint64_t room_ahead; /* more is reserved when less than this is left; the owner's alone */
+    uint64_t growth_min; /* what the store wants reserved without any writes; likewise */
+    bool
+        room_waits; /* the reserve is still small, so admission blocks while it is enlarged; likewise */
+    _Atomic bool
+        room_short; /* the last look got less than it wanted; an open request is no shortage */
     _Atomic uint64_t room_looked_ns;
     _Atomic bool room_asked; /* for another look */
 

@@ -638,7 +638,7 @@ static enum err hand_over(struct recovery *r, struct wal *wal, const struct reco
     for (size_t i = 0; i < r->count; i++) {
         struct slot *slot = r->segments[i].slot;
         if (slot == NULL) continue;
-        if (slot->size == wal->config.slot_size) {
+        if (slot_size_is_made(&wal->config, slot->size)) {
             slot_list_push(&wal->spare, slot);
             r->segments[i].slot = NULL;
             continue;

@@ -7,9 +7,29 @@
 
 /* The log's files. A slot is made once, filled with zeros, and then goes round: spare, used for a segment, spare again.
  * It becomes spare when all its records are trimmed, nobody reads it, and a later segment has reached the disk: at any
- * moment the newest durable segment is intact, whatever happens to the first write of the next. */
+ * moment the newest durable segment is intact, whatever happens to the first write of the next.
+ *
+ * A log that `starts_small` begins with three small slots, so that a node without data takes little disk space. They go
+ * round like any others, also on a full disk. The first one has room for a quarter of a slot, which is the largest
+ * value of a client. The filler starts on full-size slots as soon as writes have eaten into that room, so a burst has
+ * the rest as a head start. A small slot is removed when its turn comes and a full-size one is spare, but not before
+ * three more segments have begun: wal_past_read() needs them. The log never goes back to small slots. */
 
 static const uint64_t RETRY_NS = 1000000000;
+
+enum { SMALL_SLOTS = 3, FIRST_SLOT_TIMES = 9, SMALL_SLOT_SHARE = 32 };
+
+uint64_t slot_size_min(const struct wal_config *config)
+{
+    return config->starts_small ? config->slot_size / SMALL_SLOT_SHARE : config->slot_size;
+}
+
+bool slot_size_is_made(const struct wal_config *config, uint64_t size)
+{
+    uint64_t least = slot_size_min(config);
+    return size == config->slot_size || size == least ||
+        (config->starts_small && size == FIRST_SLOT_TIMES * least);
+}
 
 void slot_name(uint32_t number, char name[SLOT_NAME])
 {
@@ -86,13 +106,64 @@ uint32_t slot_count(const struct wal *wal)
     return wal->used.count + wal->spare.count;
 }
 
+uint32_t slots_full_size(const struct wal *wal, const struct slot_list *list)
+{
+    uint32_t count = 0;
+    for (const struct slot *slot = list->first; slot != NULL; slot = slot->next) {
+        count += slot->size == wal->config.slot_size;
+    }
+    return count;
+}
+
+const struct slot *slot_choose(const struct wal *wal, const struct slot *first, uint64_t span)
+{
+    const struct slot *small = NULL;
+    for (const struct slot *slot = first; slot != NULL; slot = slot->next) {
+        if (slot->size == wal->config.slot_size) return slot;
+        if (small == NULL && DISK_BLOCK + span <= slot->size) small = slot;
+    }
+    return small;
+}
+
+static void slot_remove(struct wal *wal, struct slot *slot)
+{
+    char name[SLOT_NAME];
+    slot_name(slot->number, name);
+    /* A file that stays is found again at open. */
+    (void)!wal->io.disk.remove(wal->io.disk.ctx, name);
+    slot_free(wal, slot);
+}
+
+struct slot *slot_take(struct wal *wal, uint64_t span)
+{
+    const struct slot *chosen = slot_choose(wal, wal->spare.first, span);
+    if (chosen == NULL) return NULL;
+    bool grown = chosen->size == wal->config.slot_size;
+    struct slot *taken = NULL;
+    for (uint32_t left = wal->spare.count; left > 0; left--) {
+        struct slot *slot = slot_list_pop(&wal->spare);
+        bool old = slot->sequence == 0 || slot->sequence + SMALL_SLOTS <= wal->sequence;
+        if (slot == chosen) {
+            taken = slot;
+        } else if (grown && old && taken == NULL) {
+            slot_remove(wal, slot);
+        } else {
+            slot_list_push(&wal->spare, slot);
+        }
+    }
+    return taken;
+}
+
 void slots_changed(struct wal *wal)
 {
     uint64_t bytes = 0;
     for (struct slot *slot = wal->used.first; slot != NULL; slot = slot->next) {
         bytes += slot->size;
     }
-    bytes += wal->spare.count * wal->config.slot_size;
+    for (struct slot *slot = wal->spare.first; slot != NULL; slot = slot->next) {
+        bytes += slot->size;
+    }
+    plan_reset(wal);
     counter_set(&wal->bytes, bytes);
     atomic_store_explicit(&wal->slots_spare, wal->spare.count, memory_order_relaxed);
 }
@@ -146,6 +217,7 @@ static bool filler_step(void *ctx)
     filler->slot = slot;
     filler->result = err;
     atomic_store(&filler->ready, true);
+    thread_wake(&filler->thread);
     if (err == OK) thread_notify(&filler->thread, wal->config.wake, wal->config.ctx);
     return true;
 }
@@ -184,9 +256,19 @@ void slot_made(struct wal *wal, struct slot *slot, enum err err)
 
 static bool slot_wanted(const struct wal *wal)
 {
-    if (wal->spare.count >= wal->config.spare_slots) return false;
     uint64_t bytes = counter_get(&wal->bytes) + wal->config.slot_size;
-    return bytes <= wal->config.bytes_max;
+    if (wal->small || bytes > wal->config.bytes_max) return false;
+    return slots_full_size(wal, &wal->spare) < wal->config.spare_slots;
+}
+
+/* What a start writes does not count as use. */
+static bool outgrows_small_slots(const struct wal *wal)
+{
+    uint64_t slot_size = wal->config.slot_size;
+    bool in_use = counter_get(&wal->written_bytes) > slot_size_min(&wal->config) / 4;
+    uint64_t value_max = slot_size / 4 + slot_size / 256;
+    return wal->spare.count == 0 || wal->plan.overflows ||
+        (in_use && wal->plan.offset + value_max > wal->plan.size);
 }
 
 /* Gives slots back that are trimmed, read by nobody and followed by a durable segment, oldest first. Any of the
@@ -203,16 +285,12 @@ static void recycle(struct wal *wal)
         if (slot->next->base > counter_get(&wal->durable)) break;
         (void)slot_list_pop(&wal->used);
         any = true;
-        if (slot->size == wal->config.slot_size) {
+        if (slot_size_is_made(&wal->config, slot->size)) {
             memset(slot->marks, 0, sizeof slot->marks);
             slot_list_push(&wal->spare, slot);
             continue;
         }
-        char name[SLOT_NAME];
-        slot_name(slot->number, name);
-        /* The size was changed by configuration. A file that stays is found again at open. */
-        (void)!wal->io.disk.remove(wal->io.disk.ctx, name);
-        slot_free(wal, slot);
+        slot_remove(wal, slot); /* the size was changed by configuration */
     }
     if (any) {
         slots_changed(wal);
@@ -235,6 +313,7 @@ void slots_maintain(struct wal *wal)
         wal->next_number -= err != OK;
         slot_made(wal, slot, err);
     }
+    if (wal->small && outgrows_small_slots(wal)) wal->small = false;
     if (wal->poisoned || !slot_wanted(wal)) return;
     if (wal->retry_ns != 0 && wal_now_ns(wal) < wal->retry_ns) return;
     if (!filler->thread.started) {
@@ -263,16 +342,42 @@ bool slots_coming(const struct wal *wal)
     return wal->filler.thread.started && wal->filler.wanted && wal->retry_ns == 0;
 }
 
+void slots_await(struct wal *wal)
+{
+    struct filler *filler = &wal->filler;
+    ASSERT(slots_coming(wal));
+    thread_lock(&filler->thread);
+    while (!atomic_load(&filler->ready)) {
+        thread_wait(&filler->thread);
+    }
+    thread_unlock(&filler->thread);
+}
+
+static enum err slot_add(struct wal *wal, uint64_t size)
+{
+    struct slot *slot = NULL;
+    TRY(slot_create(&wal->io.disk, wal->next_number, size, &slot));
+    wal->next_number++;
+    slot_list_push(&wal->spare, slot);
+    return OK;
+}
+
 /* The segment of this run needs a slot, and the log never has fewer than two: on a full disk, what is in the older
  * one can be checkpointed, which gives it back. */
 enum err slots_first(struct wal *wal)
 {
     enum { SLOTS_MIN = 2 };
-    while (wal->spare.count == 0 || wal->used.count + wal->spare.count < SLOTS_MIN) {
-        struct slot *slot = NULL;
-        TRY(slot_create(&wal->io.disk, wal->next_number, wal->config.slot_size, &slot));
-        wal->next_number++;
-        slot_list_push(&wal->spare, slot);
+    uint64_t least = slot_size_min(&wal->config);
+    bool small = wal->config.starts_small &&
+        slots_full_size(wal, &wal->used) + slots_full_size(wal, &wal->spare) == 0;
+    /* an interrupted first start may have made some of them */
+    while (small && wal->used.count == 0 && wal->spare.count < SMALL_SLOTS) {
+        TRY(slot_add(wal, wal->spare.count == 0 ? FIRST_SLOT_TIMES * least : least));
     }
+    while (wal->spare.count == 0 || wal->used.count + wal->spare.count < SLOTS_MIN) {
+        TRY(slot_add(wal, wal->config.slot_size));
+        small = false;
+    }
+    wal->small = small;
     return OK;
 }

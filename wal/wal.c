@@ -21,7 +21,7 @@
  *
  * Placement is decided when a batch is sent, not when its records arrive, so the promise in it is as
  * fresh as can be and a batch may wait for a slot. The rule of placement is so simple (it fits into
- * the current slot or goes to the start of the next) that `plan` can run it ahead: admission refuses
+ * the current slot or goes to the start of the next, slot_choose()) that `plan` can run it ahead: admission refuses
  * what the slots at hand cannot take, and what was admitted never fails for lack of space.
  *
  * The part of a checksum that covers the payload is computed at flush even if the batch must wait,
@@ -71,21 +71,35 @@ static void chunk_drop(struct wal *wal, struct chunk *chunk)
     wal->pooled++;
 }
 
-static void plan_place(struct wal_plan *plan, uint64_t slot_size, size_t batch)
+static void plan_place(const struct wal *wal, struct wal_plan *plan, size_t batch)
 {
     uint64_t span = round_up(batch, DISK_BLOCK);
-    if (plan->offset + span > slot_size) {
-        plan->slots++;
-        plan->offset = DISK_BLOCK;
+    if (plan->overflows) return;
+    if (plan->offset + span > plan->size) {
+        const struct slot *slot = slot_choose(wal, plan->spare, span);
+        *plan = slot == NULL ? (struct wal_plan){.overflows = true}
+                             : (struct wal_plan){DISK_BLOCK, slot->size, slot->next, false};
     }
     plan->offset += span;
+}
+
+void plan_reset(struct wal *wal)
+{
+    wal->plan = (struct wal_plan){.spare = wal->spare.first};
+    if (!wal->starting) {
+        wal->plan.offset = wal->used.last->end_offset;
+        wal->plan.size = wal->used.last->size;
+    }
+    for (const struct chunk *chunk = wal->unsent; chunk != NULL; chunk = chunk->next) {
+        if (chunk != wal->open) plan_place(wal, &wal->plan, chunk->size);
+    }
 }
 
 static void chunk_close(struct wal *wal)
 {
     struct chunk *chunk = wal->open;
     if (chunk == NULL) return;
-    plan_place(&wal->plan, wal->config.slot_size, chunk->size);
+    plan_place(wal, &wal->plan, chunk->size);
     wal->open = NULL;
 }
 
@@ -130,9 +144,9 @@ static void chunk_sum(struct chunk *chunk)
 
 /* Starts a segment in the next spare slot. The header goes into the block in front of the batch
  * that opens it, and with it to the disk. */
-static bool segment_start(struct wal *wal, lsn_t base, uint8_t *block)
+static bool segment_start(struct wal *wal, lsn_t base, size_t span, uint8_t *block)
 {
-    struct slot *slot = slot_list_pop(&wal->spare);
+    struct slot *slot = slot_take(wal, span);
     if (slot == NULL) return false;
     struct slot *before = wal->used.last;
     struct segment_header header = {
@@ -173,12 +187,10 @@ static bool chunk_place(struct wal *wal, struct chunk *chunk)
     struct slot *slot = wal->used.last;
     bool fresh = wal->starting || slot->end_offset + span > slot->size;
     if (fresh) {
-        if (!segment_start(wal, chunk->first, chunk->memory)) return false;
+        if (!segment_start(wal, chunk->first, span, chunk->memory)) return false;
         slot = wal->used.last;
-        if (wal->plan.slots > 0) {
-            wal->plan.slots--;
-        }
     }
+    ASSERT(slot->end_offset + span <= slot->size);
     ASSERT(chunk->summed == chunk->size);
     ASSERT(slot->end + 1 == chunk->first);
     memset(batch + chunk->size, 0, span - chunk->size);
@@ -316,7 +328,6 @@ static void mark_flushed(struct wal *wal)
 
 static bool slots_suffice(const struct wal *wal, size_t size)
 {
-    uint64_t slot_size = wal->config.slot_size;
     struct wal_plan plan = wal->plan;
     size_t span = record_span(size);
     size_t batch = BATCH_HEADER + span;
@@ -324,13 +335,13 @@ static bool slots_suffice(const struct wal *wal, size_t size)
         if (wal->open->capacity - wal->open->size >= span) {
             batch = wal->open->size + span;
         } else {
-            plan_place(&plan, slot_size, wal->open->size);
+            plan_place(wal, &plan, wal->open->size);
         }
     }
-    plan_place(&plan, slot_size, batch);
+    plan_place(wal, &plan, batch);
     /* Room for one MARK, which nobody asks admission for. */
-    plan_place(&plan, slot_size, DISK_BLOCK);
-    return plan.slots <= wal->spare.count;
+    plan_place(wal, &plan, DISK_BLOCK);
+    return !plan.overflows;
 }
 
 enum err wal_admit(struct wal *wal, size_t size)
@@ -340,9 +351,10 @@ enum err wal_admit(struct wal *wal, size_t size)
     bool refused = atomic_load_explicit(&wal->full, memory_order_relaxed);
     size_t open = wal->open == NULL ? 0 : wal->open->size;
     uint64_t most = wal->plan.offset + open + record_span(size) + 4 * (uint64_t)DISK_BLOCK;
-    if (wal->plan.slots == 0 && most <= wal->config.slot_size && !refused) return OK;
+    if (most <= wal->plan.size && !refused) return OK;
     bool fits = slots_suffice(wal, size);
     if (!fits) {
+        wal->small = false;
         slots_maintain(wal);
         fits = slots_suffice(wal, size);
         /* to refuse for want of space that is on its way would be a lie */
@@ -359,6 +371,28 @@ enum err wal_admit(struct wal *wal, size_t size)
         }
     }
     return fits ? OK : ERR_FULL;
+}
+
+/* With two full-size slots, a checkpoint can make room for any record. */
+static bool depends_on_small_slots(const struct wal *wal)
+{
+    return wal->config.starts_small &&
+        slots_full_size(wal, &wal->used) + slots_full_size(wal, &wal->spare) < 2;
+}
+
+bool wal_needs_full_slot(const struct wal *wal, size_t size)
+{
+    return size > wal->chunk_size && depends_on_small_slots(wal);
+}
+
+enum err wal_admit_now(struct wal *wal, size_t size)
+{
+    enum err err = wal_admit(wal, size);
+    while (err == ERR_AGAIN && depends_on_small_slots(wal)) {
+        slots_await(wal);
+        err = wal_admit(wal, size);
+    }
+    return err;
 }
 
 size_t wal_record_size_max(const struct wal *wal)
@@ -459,6 +493,11 @@ bool wal_waiting(const struct wal *wal)
     return wal->unsent != NULL;
 }
 
+bool wal_is_quiet(const struct wal *wal)
+{
+    return wal->undurable == NULL && !mark_due(wal) && wal->witness.since_ns == 0;
+}
+
 bool wal_in_flight(const struct wal *wal)
 {
     return wal->in_flight > 0;
@@ -549,7 +588,6 @@ static enum err segment_first(struct wal *wal)
     if (err == ERR_FULL && wal->used.count > 0) {
         slot_made(wal, NULL, err);
         slots_changed(wal);
-        wal->plan = (struct wal_plan){.offset = wal->config.slot_size};
         return OK;
     }
     TRY(err);
@@ -567,7 +605,7 @@ static enum err segment_first(struct wal *wal)
     advance(wal);
     wal->flushed = mark.lsn;
     wal->reported = mark.lsn;
-    wal->plan = (struct wal_plan){.offset = wal->used.last->end_offset};
+    plan_reset(wal);
     if (wal->config.on_replay == NULL) return OK;
     return wal->config.on_replay(wal->config.ctx, &mark);
 }
@@ -633,7 +671,9 @@ enum err wal_open(
             (unsigned long long)slot_size, DISK_BLOCK);
     }
     wal->seed = batch_seed(config->store_id);
-    wal->chunk_size = slot_size / 2 < CHUNK_SIZE ? (size_t)slot_size / 2 : CHUNK_SIZE;
+    uint64_t least = slot_size_min(&wal->config);
+    ASSERT(!config->starts_small || least % (4 * DISK_BLOCK) == 0);
+    wal->chunk_size = least / 2 < CHUNK_SIZE ? (size_t)least / 2 : CHUNK_SIZE;
     wal->chunk_size -= wal->chunk_size % DISK_BLOCK;
     enum err err = recovery_run(wal, report, &wal->recovered);
     if (err != OK) goto out;

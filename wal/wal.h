@@ -12,7 +12,7 @@
  * block-aligned durable write; a batch is never rewritten, and is valid as a whole or not at
  * all. Everything that arrives while one write is in flight goes into the next batch (group
  * commit). Files are fixed-size slots, zero-filled ahead of need and recycled, so that a commit
- * touches no metadata. Format and recovery rules: docs/formats/wal.md.
+ * touches no metadata; a new log may begin with smaller ones. Format and recovery rules: docs/formats/wal.md.
  *
  * Guarantees: on_durable(lsn) is called only after every byte of every record up to lsn is on
  * stable storage, in order of LSN. wal_open() returns every record that was ever reported
@@ -51,6 +51,9 @@ struct wal_config {
     uint8_t store_id[16]; /* refuses another store's slots */
     uint64_t slot_size; /* default 64 MiB; a multiple of DISK_BLOCK */
     uint32_t spare_slots; /* filled ahead; default 2 */
+    /* A new log has three small slots, a third of one full-size slot in all, until it is used. Needs a slot size
+     * that is a multiple of 512 KiB. */
+    bool starts_small;
     uint64_t bytes_max; /* budget of all slots; at it wal_admit() says ERR_FULL; default 4 GiB */
     uint32_t depth; /* writes in flight at most; default 1 */
     uint64_t segment_floor; /* from kv meta: newest segment at the last checkpoint; 0 if none */
@@ -112,6 +115,11 @@ void wal_close(struct wal *wal);
  * none can be made; this ends by itself when there is room), ERR_AGAIN (a slot is being filled), ERR_TOO_LARGE (over
  * wal_record_size_max()), ERR_POISONED. After OK, appending that much does not fail for lack of room on the disk. */
 enum err wal_admit(struct wal *wal, size_t size) MUST_CHECK;
+/* As wal_admit(), for a writer that cannot retry. While the log depends on small slots this never says ERR_AGAIN: it
+ * blocks until the filler has made a slot or has failed. */
+enum err wal_admit_now(struct wal *wal, size_t size) MUST_CHECK;
+/* A record of this size may be too large for the slots that a checkpoint can free, which are still small ones. */
+bool wal_needs_full_slot(const struct wal *wal, size_t size);
 /* There is no spare slot, and the disk has no room for another: a write must wait until a slot becomes free. */
 bool wal_is_starved(const struct wal *wal);
 /* Largest payload of one record: about half a slot. */
@@ -135,6 +143,8 @@ void wal_idle(struct wal *wal);
 bool wal_in_flight(const struct wal *wal);
 /* There are records whose write has not been started. */
 bool wal_waiting(const struct wal *wal);
+/* All records are durable, and neither a MARK nor a note of the witness is due. */
+bool wal_is_quiet(const struct wal *wal);
 
 /* Records up to lsn, which is durable, are checkpointed and not needed: their slots may be reused. */
 void wal_trim(struct wal *wal, lsn_t lsn);

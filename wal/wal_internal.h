@@ -84,8 +84,9 @@ static inline uint8_t *chunk_batch(const struct chunk *chunk)
 /* Where batches will go, computed ahead by the rule that places them, so that admission knows
  * whether everything admitted fits into the slots that exist. */
 struct wal_plan {
-    uint64_t offset;
-    uint32_t slots; /* spares it needs */
+    uint64_t offset, size; /* where the next batch goes, and the size of that slot */
+    const struct slot *spare; /* the first one that no batch is planned for */
+    bool overflows; /* some batch has no slot yet */
 };
 
 /* Fills slots with zeros in a thread of its own, one at a time. */
@@ -174,6 +175,7 @@ struct wal {
     uint64_t sequence; /* newest ever seen */
     uint32_t previous_crc; /* of the last batch placed in the current segment */
     struct wal_plan plan;
+    bool small; /* all slots are small ones, and no full-size slot is wanted yet */
     struct recovered recovered; /* what the first segment of this run records of the one before */
     bool starting; /* that segment is not there yet */
     uint64_t retry_ns; /* no new slot before; 0: none failed */
@@ -220,7 +222,24 @@ static inline void counter_set(_Atomic uint64_t *counter, uint64_t value)
     atomic_store_explicit(counter, value, memory_order_relaxed);
 }
 
+/* Computes wal->plan from the slots and the closed batches that have no place yet. */
+void plan_reset(struct wal *wal);
+
 /* ---- slots.c: the log's files ---- */
+
+/* The size of the smallest slot that this configuration makes. */
+uint64_t slot_size_min(const struct wal_config *config);
+/* This configuration makes slots of that size. Others are removed when they become spare. */
+bool slot_size_is_made(const struct wal_config *config, uint64_t size);
+/* Returns the spare slot, from `first` on, for a segment that opens with a batch of `span` bytes: the first full-size
+ * one, or else the first small one that is large enough. NULL: there is none. */
+const struct slot *slot_choose(const struct wal *wal, const struct slot *first, uint64_t span);
+/* Takes that slot out of the spare ones, and removes the small slots before it that are no longer needed. */
+struct slot *slot_take(struct wal *wal, uint64_t span);
+/* How many slots of the list have the full size. */
+uint32_t slots_full_size(const struct wal *wal, const struct slot_list *list);
+/* Blocks until the filler has finished its slot. Call only if slots_coming(). */
+void slots_await(struct wal *wal);
 
 /* Gives slots back that nobody needs any more, takes over what the filler made, and has more made while there are too
  * few spare ones; without a filler it makes them here. Call often: it is cheap when there is nothing to do. */
@@ -231,7 +250,7 @@ enum err slots_first(struct wal *wal) MUST_CHECK;
 void slot_made(struct wal *wal, struct slot *slot, enum err err);
 /* A slot is being made and nothing has gone wrong with it: room comes by itself, in milliseconds. */
 bool slots_coming(const struct wal *wal);
-/* Call after `used` or `spare` changed: updates the counters that others read. */
+/* Call after `used` or `spare` changed: updates the plan, and the counters that others read. */
 void slots_changed(struct wal *wal);
 /* Used and spare ones. */
 uint32_t slot_count(const struct wal *wal);

@@ -29,10 +29,25 @@ static bool is_held(const struct node *node)
         (node->stays.tries == STAY_TRIES_MAX && node->stays.queues.ready.count > 0);
 }
 
+/* A transaction is not admitted as a whole: what outgrows the WAL's free room waits there for a checkpoint. But no
+ * checkpoint makes room for a record that is larger than the small slots of a new WAL. */
+static bool fits_log(struct node *node, size_t size)
+{
+    struct wal *wal = engine_wal(node->host.engine);
+    size_t heads = node->host.group_slots * (size_t)TXN_PART_HEAD;
+    size_t total = logged_size(node, node->txn.bytes + size) + heads;
+    return !wal_needs_full_slot(wal, total) || wal_admit_now(wal, total) != ERR_FULL;
+}
+
 enum err node_admit(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
+    if (node->host.drafting) {
+        if (!fits_log(node, size)) return ERR_FULL;
+        /* EXEC cannot be retried once it runs; the result comes again below */
+        (void)!wal_admit_now(engine_wal(node->host.engine), logged_size(node, size));
+    }
     enum err err = engine_admit(node->host.engine, logged_size(node, size));
     /* who waits for a log that the disk has no room for is refused as well, only later; and a node whose
      * writers have waited for long hands its ranges over, too */
@@ -133,6 +148,7 @@ static bool reserve_effect(struct node *node, struct group *group, size_t size)
     size_t heads = (node->txn.touched_count + 1) * (size_t)TXN_PART_HEAD;
     size_t most = wal_record_size_max(engine_wal(node->host.engine));
     if (node->txn.bytes + node->txn.spare + size + heads > most) return false;
+    if (!fits_log(node, size)) return false;
     return ARRAY_ROOM(&node->txn.effects, 1) && pending_reserve(&group->pending) == OK;
 }
 

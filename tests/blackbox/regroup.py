@@ -373,6 +373,7 @@ def test_without_disk_space_nothing_is_gathered_and_nobody_joins() -> None:
         client = first.client()
         client.pipeline([("SET", i, os.urandom(200000)) for i in range(20)])
         client.must("MSETNX", A, 1, B, 2)
+        eventually(lambda: first.status()["wal"]["bytes"] > 128 << 20, what="the log has grown")
         with open(f"{folder}/ballast", "wb") as ballast:
             os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(folder).free - (2 << 20))
         eventually(lambda: first.status()["members"][0].get("load", {}).get("disk_free", 1 << 30) < 4 << 20, what="the report of the disk")

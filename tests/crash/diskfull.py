@@ -2,6 +2,7 @@
 """A full disk: new writes are refused with a clear error, reads go on, and writes come back by themselves
 once there is space again. Nothing acknowledged is lost on the way. Needs root for a small file system of its own."""
 
+import glob
 import json
 import os
 import subprocess
@@ -97,6 +98,24 @@ def test_full_disk_refuses_and_recovers():
         subprocess.run(["umount", "-l", folder])
 
 
+def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
+    folder = temp_folder("duramen-full-")
+    if not mount_tmpfs(folder, 90):
+        print("skipped: cannot mount")
+        sys.exit(77)
+    try:
+        with Node(data=os.path.join(folder, "data")) as node:
+            client = node.client()
+            replies = client.pipeline([("MULTI",), *(("SETRANGE", i, 5 << 20, "v") for i in range(4)), ("EXEC",)])
+            check(isinstance(replies[-1], RespError) and "no room" in str(replies[-1]), replies)
+            for i in range(600):
+                eventually(lambda: client.cmd("SET", "key", b"%d" % i * 20000) == "OK", 20, "the small files are reused")
+            node.kill9()
+            check(node.start().client().cmd("GET", "key") == b"599" * 20000)
+    finally:
+        subprocess.run(["umount", "-l", folder])
+
+
 def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 420):
@@ -110,12 +129,17 @@ def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
             while client.cmd("SET", "k%d" % stored, value) == "OK":
                 stored += 1
                 check(stored < 40000, "the disk did not fill")
+            # the log's small first files are spare by now, and would make room when it removes them
+            node.kill9()
+            for path in glob.glob(node.data + "/wal/slot-000[012]") + glob.glob(node.data + "/wal/*.new"):
+                os.unlink(path)
             # whoever else writes there takes the last byte, too
             fill(os.path.join(folder, "rest"), 0)
             check(os.statvfs(folder).f_bavail == 0, "the disk is not full")
             left = set(range(stored))
             for run in range(6):
-                node.kill9()
+                if run > 0:
+                    node.kill9()
                 node.start()
                 client = node.client()
                 for i in list(left)[:: 53]:

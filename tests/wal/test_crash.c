@@ -90,11 +90,22 @@ static void recover(struct world *world, uint64_t seed, uint64_t at)
     expect_sound(world, "in the next life", seed, at);
 }
 
+/* The seeds from here on have a log that starts small. */
+enum { SMALL_SEEDS = 1000, FULL_SLOT = 512 << 10 };
+
+static void prepare(struct world *world, uint64_t seed, uint32_t depth, uint64_t capacity)
+{
+    world_init(world, seed, depth);
+    sim_disk_set_capacity(world->sim, capacity);
+    if (seed < SMALL_SEEDS) return;
+    world->config.slot_size = FULL_SLOT;
+    world->config.starts_small = true;
+}
+
 static uint64_t count_operations(uint64_t seed, uint32_t depth, uint64_t capacity)
 {
     struct world world;
-    world_init(&world, seed, depth);
-    sim_disk_set_capacity(world.sim, capacity);
+    prepare(&world, seed, depth, capacity);
     cr_assert_eq(script(&world, STEPS), OK);
     expect_sound(&world, "without a crash", seed, 0);
     uint64_t operations = sim_disk_operations(world.sim);
@@ -108,8 +119,7 @@ static void crash_everywhere(uint64_t seed, uint32_t depth, uint64_t capacity)
     cr_assert_gt(operations, 30);
     for (uint64_t at = 1; at <= operations; at++) {
         struct world world;
-        world_init(&world, seed, depth);
-        sim_disk_set_capacity(world.sim, capacity);
+        prepare(&world, seed, depth, capacity);
         sim_disk_cut_at(world.sim, at);
         (void)!script(&world, STEPS);
         if (sim_disk_is_cut(world.sim)) {
@@ -138,6 +148,15 @@ Test(crash, power_cut_at_every_operation_on_a_full_disk)
 {
     for (uint64_t seed = 151; seed <= 162; seed++) {
         crash_everywhere(seed, 1 + (uint32_t)(seed % 2), (uint64_t)3 * WORLD_SLOT + 5000);
+    }
+}
+
+/* The disk has room for no full-size slot, for one, or for all. */
+Test(crash, power_cut_at_every_operation_while_a_small_log_grows)
+{
+    const uint64_t capacities[] = {FULL_SLOT, (uint64_t)FULL_SLOT / 2 * 3, 0};
+    for (uint64_t seed = SMALL_SEEDS; seed < SMALL_SEEDS + 6; seed++) {
+        crash_everywhere(seed, 1 + (uint32_t)(seed % 2), capacities[seed % 3]);
     }
 }
 

@@ -272,6 +272,97 @@ Test(wal, a_full_disk_does_not_prevent_opening)
     cr_assert_str_empty(world.fault);
 }
 
+enum { FULL_SLOT = 1 << 20, SMALL_SLOTS = FULL_SLOT / 32 * 11 };
+
+static void open_small(void)
+{
+    world.config.slot_size = FULL_SLOT;
+    world.config.bytes_max = 8 * (uint64_t)FULL_SLOT;
+    world.config.starts_small = true;
+    open_fresh();
+}
+
+static void reopen(void)
+{
+    world_close(&world);
+    open_fresh();
+}
+
+Test(wal, an_unused_log_stays_small_through_restarts)
+{
+    open_small();
+    for (int i = 0; i < 7; i++) {
+        cr_assert_eq(stats().bytes, SMALL_SLOTS);
+        world_checkpoint(&world);
+        reopen();
+    }
+}
+
+Test(wal, a_small_log_grows_before_a_large_value_would_not_fit)
+{
+    open_small();
+    sim_disk_set_capacity(world.sim, SMALL_SLOTS + FULL_SLOT + FULL_SLOT / 2);
+    while (stats().bytes == SMALL_SLOTS) {
+        cr_assert_leq(stats().written_bytes, FULL_SLOT / 32, "a quarter of a slot still fits");
+        append(700);
+        cr_assert_eq(world_commit(&world), OK);
+    }
+    cr_assert_eq(stats().bytes, SMALL_SLOTS + FULL_SLOT);
+}
+
+Test(wal, small_slots_are_removed_when_the_log_has_grown)
+{
+    open_small();
+    for (int i = 0; i < 40; i++) {
+        append(wal_record_size_max(world.wal) / (size_t)(1 + i % 4));
+        cr_assert_eq(world_commit(&world), OK);
+        world_checkpoint(&world);
+    }
+    cr_assert_eq(stats().bytes % FULL_SLOT, 0);
+    reopen();
+    cr_assert_eq(stats().bytes % FULL_SLOT, 0);
+    cr_assert_geq(stats().slots_spare, 2);
+}
+
+Test(wal, growing_keeps_the_segments_of_the_last_two_runs)
+{
+    open_small();
+    for (int i = 0; i < 2; i++) {
+        world_checkpoint(&world);
+        reopen();
+    }
+    while (stats().written_bytes < FULL_SLOT / 2) {
+        world_checkpoint(&world);
+        append(700);
+        cr_assert_eq(world_commit(&world), OK);
+    }
+    cr_assert_eq(wal_past_begin(world.wal).lsn, 1);
+}
+
+Test(wal, small_slots_go_round_on_a_full_disk)
+{
+    open_small();
+    sim_disk_set_capacity(world.sim, SMALL_SLOTS + FULL_SLOT / 2);
+    append(FULL_SLOT / 4);
+    cr_assert_eq(wal_admit(world.wal, FULL_SLOT / 4), ERR_FULL);
+    cr_assert(wal_needs_full_slot(world.wal, FULL_SLOT / 4), "waiting for a checkpoint is no use");
+    cr_assert_not(wal_needs_full_slot(world.wal, 3000));
+    for (int round = 0; round < 9; round++) {
+        lsn_t before = world.last;
+        while (world_append(&world, 3000)) {
+            if (world.last % 7 == 0) wal_flush(world.wal, 0);
+        }
+        cr_assert_gt(world.last, before);
+        cr_assert_eq(world_commit(&world), OK);
+        cr_assert_eq(world.durable, world.last, "all that was admitted has its place");
+        world_checkpoint(&world);
+        if (round % 4 == 3) reopen();
+        world_checkpoint(&world);
+        cr_assert_eq(stats().bytes, SMALL_SLOTS);
+    }
+    cr_assert_str_empty(world.fault);
+}
+
 Test(wal, an_idle_log_leaves_one_promise)
 {
     open_fresh();
