@@ -59,10 +59,10 @@
 
 enum {
     TICK_MS = 10, /* elections, heartbeats, deadlines; the log's idle marks */
-    TICKS_PER_ROUND = 10, /* everything else that is periodic */
-    TICKS_PER_SECOND = 100,
-    IDLE_AFTER_MS =
-        500, /* without a request or a write: a single node leaves every other tick out */
+    ROUND_MS = 100, /* everything else that is periodic */
+    IDLE_AFTER_MS = 500, /* without an event; from then on a single node ticks less often: */
+    IDLE_TICK_MS = 20, /* while some timer is near */
+    SLEEP_TICK_MS = 250, /* while none is */
     EXIT_AGAIN = 1000, /* no exit: the folder was renewed, start again */
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
     ALONE_AFTER_MS = 10,
@@ -165,6 +165,7 @@ static void hand_over(struct server *server)
 static void on_wake(void *ctx)
 {
     struct server *server = ctx;
+    server->busy_ns = server->now_ns;
     poll_node(server);
     auth_poll(server);
     tls_ports_poll(server);
@@ -189,6 +190,12 @@ static void end_process(struct server *server)
         loop_stop(server->loop);
 }
 
+static void set_tick(struct server *server, uint32_t tick_ms)
+{
+    server->tick_ms = tick_ms;
+    loop_set_tick(server->loop, tick_ms);
+}
+
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
@@ -197,6 +204,8 @@ static bool on_turn_end(void *ctx)
     monitors_update(server);
     node_turn_end(server->node, is_alone(server));
     sessions_turn_end(server);
+    /* the event may have set a timer, or have made the node a member of a cluster */
+    if (server->tick_ms != TICK_MS && server->busy_ns == server->now_ns) set_tick(server, TICK_MS);
     if (server->stopping) {
         sessions_end(server, server->now_ns >= server->rest_by_ns);
         sessions_turn_end(server);
@@ -232,15 +241,25 @@ static void leave_if_removed(struct server *server)
     begin_to_stop(server);
 }
 
-/* Waking up is most of what an idle node does. Returns how many ticks the next one stands for: what is counted in
- * ticks comes at even numbers. */
-static uint32_t set_next_tick(struct server *server)
+/* Waking up is most of what an idle node does. A member of a cluster has heartbeats to send, and never slows down.
+ * The long tick is taken only if no timer ends before the round after it, so none fires later for it. */
+static uint32_t next_tick_ms(struct server *server)
 {
-    bool idle =
-        node_alone(server->node) && server->now_ns - server->busy_ns > IDLE_AFTER_MS * 1000000ull;
-    uint32_t ticks = idle && server->ticks % 2 == 0 ? 2 : 1;
-    loop_set_tick(server->loop, ticks * TICK_MS);
-    return ticks;
+    if (!node_alone(server->node) || server->now_ns - server->busy_ns <= IDLE_AFTER_MS * 1000000ull)
+        return TICK_MS;
+    bool may_sleep = server->paused.count == 0 && server->hand_over_by_ns == 0 &&
+        auth_is_idle(server) && http_is_idle(server) &&
+        op_may_sleep(&server->op, SLEEP_TICK_MS + ROUND_MS);
+    return may_sleep ? SLEEP_TICK_MS : IDLE_TICK_MS;
+}
+
+/* True once in each period. Periods that were missed are not made up for. */
+static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t period_ms)
+{
+    uint64_t period_ns = period_ms * 1000000ull;
+    if (server->now_ns < *due_ns) return false;
+    *due_ns = (server->now_ns - *due_ns < period_ns / 2 ? *due_ns : server->now_ns) + period_ns;
+    return true;
 }
 
 static void on_tick(void *ctx)
@@ -252,24 +271,25 @@ static void on_tick(void *ctx)
     node_idle(server->node);
     sessions_retry(server);
     hand_over(server);
-    if (server->ticks % TICKS_PER_SECOND == 0) {
+    if (is_due(server, &server->second_ns, 1000)) {
         report_tick(server);
         report_note_timeline(server);
         activity_tick(server);
         audit_tick(server);
     }
     /* often: a member may be damaged in its first second, and needs them then */
-    if (server->ticks % TICKS_PER_ROUND == 0) {
+    if (is_due(server, &server->round_ns, ROUND_MS)) {
         rejoin_note_peers(server, server->folder);
         secret_tick(server);
         leave_if_removed(server);
         verdict_tick(server);
         login_tick(server);
         errands_collect_others(&server->op);
-        sessions_tick(server);
+        for (uint32_t ms = 0; ms < server->tick_ms; ms += ROUND_MS)
+            sessions_tick(server);
         tls_ports_tick(server);
     }
-    server->ticks += set_next_tick(server);
+    set_tick(server, next_tick_ms(server));
 }
 
 static void end_at_once(int number)
@@ -282,6 +302,7 @@ static void on_signal(void *ctx)
     struct server *server = ctx;
     struct signalfd_siginfo info;
     if (read(server->signal_fd, &info, sizeof info) != (ssize_t)sizeof info) return;
+    server->busy_ns = server->now_ns;
     if (info.ssi_signo == SIGHUP) {
         struct buffer said = {0};
         log_info("reloading", "signal=SIGHUP from_pid=%u", info.ssi_pid);
@@ -429,6 +450,7 @@ static int open_the_loop(struct server *server)
         .on_wake = on_wake,
         .on_tick = on_tick,
     };
+    server->tick_ms = TICK_MS;
     enum err err = loop_open(&config, &server->loop);
     if (err == ERR_UNSUPPORTED && strcmp(wanted, "uring") == 0)
         return SERVER_FAIL(EXIT_FAILED,

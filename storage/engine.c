@@ -322,7 +322,7 @@ static enum err look_for_room(struct engine *engine, size_t size, bool removal)
 {
     enum err err = wal_admit(engine->wal, size);
     /* a checkpoint gives slots back */
-    if (err == ERR_FULL) err = ERR_AGAIN;
+    if (err == ERR_FULL && !wal_needs_full_slot(engine->wal, size)) err = ERR_AGAIN;
     if (err == OK && engine->sealed.memtable != NULL &&
         layer_bytes(&engine->active) + size > engine->seal_bytes + engine->seal_bytes / 4)
         err = ERR_AGAIN;
@@ -454,6 +454,27 @@ void engine_tick(struct engine *engine)
     engine_compact_tick(engine);
     trim_log(engine);
     if (!wal_in_flight(engine->wal)) wal_idle(engine->wal);
+}
+
+static bool note_expiring(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
+{
+    (void)range, (void)key, (void)expires_ms;
+    *(bool *)ctx = true;
+    return false;
+}
+
+bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until_ms)
+{
+    uint64_t age_ms = (engine_now_ns(engine) - engine->active.first_ns) / 1000000u;
+    bool seals = engine->sealed.memtable != NULL || engine->seal_wanted ||
+        (engine->active.used && age_ms + duration_ms >= SEAL_AGE_MS);
+    bool expires = expiry_heap_is_due(&engine->active.expiry, until_ms);
+    if (seals || expires || engine->full || !wal_is_quiet(engine->wal) ||
+        atomic_load(&engine->compaction.state) != COMPACTION_IDLE || engine_reading(engine) != OK)
+        return false;
+    enum err err =
+        engine->config.kv->expired(engine->read, engine->expiry, until_ms, note_expiring, &expires);
+    return err == OK && !expires;
 }
 
 enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,

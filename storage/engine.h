@@ -119,6 +119,8 @@ void engine_flush(struct engine *engine, bool alone);
 enum err engine_poll(struct engine *engine) MUST_CHECK;
 /* Periodic work (10 ms to 1 s): promise marks, sealing by age, map and disk checks. */
 void engine_tick(struct engine *engine);
+/* Nothing is under way, no checkpoint is due within `duration_ms`, and no key expires by `until_ms` (since 1970). */
+bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until_ms);
 
 /* Applies the effects (without the 8 bytes of time) of a range's committed entry `index` to the active memtable; the
  * index becomes the version of every value it writes. In order of index within a range, each once. All effects must be

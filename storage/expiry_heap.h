@@ -32,6 +32,11 @@ void expiry_heap_deinit(struct expiry_heap *heap);
 /* Copies the key. ERR_NOMEM leaves the heap as it was. */
 enum err expiry_heap_add(
     struct expiry_heap *heap, int64_t expires_ms, uint16_t range, struct bytes key) MUST_CHECK;
+/* Some entry expires at or before `until` (ms since 1970). */
+static inline bool expiry_heap_is_due(const struct expiry_heap *heap, int64_t until)
+{
+    return heap->entries.count > 0 && heap->entries.at[0].expires_ms <= until;
+}
 /* Takes out the earliest entry if it expires at or before `until` (ms since 1970); else false. Its key stays valid
  * until expiry_heap_deinit(). */
 bool expiry_heap_take(struct expiry_heap *heap, int64_t until, struct expiry_entry *entry_out);

@@ -14,6 +14,7 @@
 
 enum {
     STEPS_PER_S = 10,
+    STEPS_AT_ONCE = 5, /* between two sleeps, so that an idle node seldom wakes up */
     STEP_BYTES = SCRUB_BYTES_PER_S / STEPS_PER_S,
     VALUE_BYTES = 1024, /* what a value costs beside its bytes */
     RANGE_BYTES = 16 << 10, /* and a range beside its values, or a page that is skipped */
@@ -195,8 +196,11 @@ static bool work(void *ctx)
 {
     struct scrub *scrub = ctx;
     thread_unlock(&scrub->thread);
-    size_t bytes = scrub_step(scrub);
-    if (bytes < STEP_BYTES) bytes = STEP_BYTES;
+    size_t bytes = 0;
+    while (bytes < STEPS_AT_ONCE * (size_t)STEP_BYTES) {
+        size_t read = scrub_step(scrub);
+        bytes += read < STEP_BYTES ? STEP_BYTES : read;
+    }
     thread_lock(&scrub->thread);
     (void)thread_rest(&scrub->thread, bytes * UINT64_C(1000000000) / SCRUB_BYTES_PER_S);
     return true;

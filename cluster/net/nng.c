@@ -262,6 +262,7 @@ static enum err transport_set_peer(void *ctx, uint16_t node, const char *address
     transport->peers[node] = fresh;
     lane_open(fresh->lanes[NET_CONTROL]);
     lane_open(fresh->lanes[NET_DATA]);
+    tick_by(transport, now_ms() + TICK_MS);
     return OK;
 }
 
@@ -571,7 +572,6 @@ static void close_replaced(struct transport *transport)
 static void tick(struct transport *transport)
 {
     transport->due_ms = UINT64_MAX;
-    tick_by(transport, now_ms() + TICK_MS);
     LIST_EACH (&transport->all_peers, struct peer, link, peer) {
         for (int i = 0; i < NET_LANES; i++) {
             lane_watch(peer->lanes[i]);
@@ -629,6 +629,10 @@ static int transport_poll_frames(void *ctx, int limit)
     }
     if (transport->current.memory != NULL || inbox->packets > 0 || inbox->ended.count > 0)
         notices_call(notices);
+    /* a node without peers is not woken */
+    if (transport->all_peers.count > 0 || transport->inbound.count > 0 ||
+        atomic_load(&notices->deaf))
+        tick_by(transport, now_ms() + TICK_MS);
     transport->polling = false;
     return delivered;
 }
@@ -646,7 +650,6 @@ static void transport_start(void *ctx, const struct net_identity *self, void *re
     if (transport->started) return; /* a node that has just joined takes over */
     transport->started = true;
     accept_next(transport);
-    tick_by(transport, now_ms() + TICK_MS);
 }
 
 /* ---- open and close ---- */

@@ -296,6 +296,15 @@ void node_idle(struct node *node)
     if (!node->host.failed && !wal_waiting(wal) && !wal_in_flight(wal)) wal_idle(wal);
 }
 
+bool node_may_sleep(struct node *node, uint32_t duration_ms)
+{
+    bool works = node->requests.all.count > 0 || node->requests.executions.count > 0 ||
+        node->requests.replies.count > 0 || node->backups.asked != NULL ||
+        node->backups.share != NULL || node->expiry.more;
+    return node_alone(node) && !works && node->stays.queues.timed.count == 0 &&
+        engine_may_sleep(node->host.engine, duration_ms, node->now_ms + duration_ms);
+}
+
 void node_tick(struct node *node)
 {
     if (node->host.failed) return;

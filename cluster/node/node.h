@@ -186,11 +186,13 @@ void node_turn_end(struct node *node, bool alone);
 enum err node_poll(struct node *node) MUST_CHECK;
 /* ERR_PERMISSION from node_poll(): the cluster does not want this process. One sentence says why. */
 const char *node_refusal(const struct node *node);
-/* Periodic, every 10 to 20 ms: elections, heartbeats, expiry, deadlines, membership. */
+/* Periodic, every 10 to 20 ms unless node_may_sleep(): elections, heartbeats, expiry, deadlines, membership. */
 void node_tick(struct node *node);
 /* Once nothing is under way, the log notes that what was acknowledged is durable, so
  * that damage to the very last batch cannot pass for an unfinished write. */
 void node_idle(struct node *node);
+/* The node is alone, and node_tick() has nothing to do in the next `duration_ms`, unless an event comes. */
+bool node_may_sleep(struct node *node, uint32_t duration_ms);
 
 /* ---- who serves what ---- */
 

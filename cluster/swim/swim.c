@@ -214,7 +214,8 @@ static void begin(struct swim *swim, uint64_t now_ms)
     uint64_t passed = now_ms - swim->host_ms;
     uint64_t awake = 2 * (uint64_t)swim->settings.tick_ms;
     swim->host_ms = now_ms;
-    if (swim->settings.lifeguard && passed > awake) {
+    /* a node without peers ticks seldom on purpose */
+    if (swim->settings.lifeguard && passed > awake && swim->peer_count > 0) {
         swim->counters.stalls++;
         health_worsen(swim, 1);
         passed = awake;

@@ -86,6 +86,24 @@ void op_turn(struct op_host *host)
     call_all(table.turn, host);
 }
 
+/* Quotas, regroupings and the modes other than the leader's have periodic work without a waiter. A waiter that may have
+ * written stands for a running job, which is polled. */
+bool op_may_sleep(struct op_host *host, uint32_t duration_ms)
+{
+    if (host->quotas != NULL || host->users_unsure) return false;
+    for (uint16_t id = 0; id < node_bucket_count(host->node); id++) {
+        const struct bucket_settings *bucket = node_bucket_settings(host->node, id);
+        if (bucket != NULL && (bucket->mode != BUCKET_LEADER || bucket->layout.attempt != 0))
+            return false;
+    }
+    uint64_t until_ns = host->turn_ns(host->ctx) + duration_ms * UINT64_C(1000000);
+    LIST_EACH (&host->waiters, struct waiter, of_host, waiter) {
+        bool due = list_is_linked(&waiter->asleep) && waiter->deadline_ns <= until_ns;
+        if (due || waiter->kind->may_have_written) return false;
+    }
+    return node_may_sleep(host->node, duration_ms);
+}
+
 void op_tickets(struct op_host *host)
 {
     call_all(table.tickets, host);

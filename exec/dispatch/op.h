@@ -36,6 +36,8 @@ void op_client_close(struct op_client *client);
 void op_close(struct op_host *host);
 /* Goes on with what waits for the node, or for time to pass: in every turn, after node_poll(). */
 void op_turn(struct op_host *host);
+/* Neither the node nor a module has work that needs a turn within the next `duration_ms`, unless an event comes. */
+bool op_may_sleep(struct op_host *host, uint32_t duration_ms);
 /* All that was written here without a leader is known to others, as far as these can be reached. */
 bool op_has_spread(const struct op_host *host);
 /* For node_config.on_tickets. */

@@ -316,11 +316,16 @@ static void serve(struct auth *auth, struct source *source, uint64_t now)
     if (attempt == NULL) list_remove(&source->link);
 }
 
+bool auth_is_idle(const struct server *server)
+{
+    const struct auth *auth = server->auth;
+    return auth == NULL || (auth->waiting.count == 0 && auth->held.count == 0 && !auth->checked);
+}
+
 void auth_poll(struct server *server)
 {
     struct auth *auth = server->auth;
-    if (auth == NULL || (auth->waiting.count == 0 && auth->held.count == 0 && !auth->checked))
-        return;
+    if (auth_is_idle(server)) return;
     uint64_t now = server_clock_ns(server);
     if (auth->checked != NULL) take_job(auth, now);
     if (now < auth->poll_ns) return;

@@ -57,5 +57,7 @@ void auth_hurry(struct server *server, struct auth_client *client);
 void auth_cancel(struct auth_client *client);
 /* From on_wake and on_tick: tells the verdicts that are due. */
 void auth_poll(struct server *server);
+/* No client waits for a verdict. */
+bool auth_is_idle(const struct server *server);
 
 #endif

@@ -277,8 +277,10 @@ struct server {
     int64_t latency_threshold_ms; /* 0: nothing is noted in: */
     struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */
-    uint32_t ticks;
-    uint64_t busy_ns; /* when a client last sent something, or a ticket was done */
+    uint32_t tick_ms; /* the present period of the loop's tick */
+    uint64_t round_ns, second_ns; /* when the periodic work of each kind is due */
+    uint64_t
+        busy_ns; /* when a client last sent something, a ticket was done, or the loop was woken */
     bool stopping;
     bool leaving; /* the cluster has removed this member */
     uint64_t peers_hash; /* of what the folder's file `peers` has */

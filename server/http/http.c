@@ -53,6 +53,12 @@ void http_turn(struct server *server)
     }
 }
 
+bool http_is_idle(const struct server *server)
+{
+    const struct http *http = server->http;
+    return http == NULL || (http->deferred.count == 0 && http->live == NULL);
+}
+
 bool http_has_work(const struct server *server)
 {
     return server->http != NULL && server->http->ready.count > 0;

@@ -24,5 +24,7 @@ bool http_disconnect(struct server *server);
 void http_turn(struct server *server);
 /* The loop must not sleep before the next http_turn(). */
 bool http_has_work(const struct server *server);
+/* No request waits to be retried, and no client follows the status. */
+bool http_is_idle(const struct server *server);
 
 #endif

@@ -71,7 +71,7 @@ void loop_stop(struct loop *loop);
 void loop_wake(struct loop *loop);
 /* "uring" or "posix" */
 const char *loop_name(const struct loop *loop);
-/* Changes the period of a loop that has ticks, from the next one on. */
+/* Changes the period of a loop that has ticks, at once: the next tick is a whole period from now. */
 void loop_set_tick(struct loop *loop, uint32_t tick_ms);
 /* Streams that had data in this turn so far: 1 means that one client is alone. */
 uint32_t loop_turn_streams(const struct loop *loop);

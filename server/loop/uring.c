@@ -366,8 +366,13 @@ static void uring_close(struct loop *loop)
 static void uring_set_tick(struct loop *loop)
 {
     uint32_t tick_ms = loop->config.tick_ms;
-    uring_of(loop)->tick = (struct __kernel_timespec){
+    struct loop_uring *self = uring_of(loop);
+    self->tick = (struct __kernel_timespec){
         .tv_sec = tick_ms / 1000, .tv_nsec = (long long)(tick_ms % 1000) * 1000000};
+    /* This fails if no timer is armed, or if it has just fired: the next one then has the new period. */
+    struct io_uring_sqe *entry = new_entry(self);
+    io_uring_prep_timeout_update(entry, &self->tick, user_data(NULL, TAG_TIMER), 0);
+    entry->user_data = user_data(NULL, TAG_NONE);
 }
 
 static const struct loop_ops loop_uring_ops = {

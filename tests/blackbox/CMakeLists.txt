@@ -44,6 +44,9 @@ script_test(dashboard_keys.py LABELS "cluster;once;long")
 script_test(dashboard_truth.py ARGS test_the_reports_agree LABELS "cluster;once")
 script_test(dashboard_truth.py NAME dashboard_truth_page ARGS test_the_page_agrees_with_them LABELS "cluster;once;long")
 script_test(process.py LABELS quick)
+script_test(idle.py ARGS test_an_empty_node_takes_little_disk_space test_an_idle_node_seldom_wakes_up
+  test_a_short_command_may_write_more_than_a_small_slot_takes LABELS once)
+script_test(idle.py NAME idle_long LABELS "long;epoll")
 script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_commands_on test_each_route_needs_its_rights
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys
   test_a_monitor_ends_with_its_right test_jobs_and_backups_end_with_their_permissions test_job_wait_ends_with_its_permission
