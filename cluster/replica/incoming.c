@@ -85,13 +85,14 @@ static void store_emptied(struct group *group)
     group_set_health(group, faulty ? HEALTH_REPLACING : HEALTH_INSTALLING);
 }
 
-/* Stops applying entries. False: the memtables still have data of the range, which a checkpoint would write over the
- * snapshot later; that checkpoint is started now. */
-static bool pause_for_install(struct group *group)
+/* Stops applying entries, for a snapshot at `index`. False: the memtables still have data of the range, which a
+ * checkpoint would write over the snapshot later; that checkpoint is started now. */
+static bool pause_for_install(struct group *group, uint64_t index)
 {
     struct replica_host *host = group->host;
     group->apply_paused = true;
     group->paused_ns = host->now_ns;
+    group->paused_for = index;
     if (!engine_range_in_memory(host->engine, group->id)) return true;
     host_want_checkpoint(host);
     return false;
@@ -277,7 +278,7 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
         return;
     }
     if (in != NULL) incoming_give_up(group);
-    if (!has_place(host) || !pause_for_install(group)) {
+    if (!has_place(host) || !pause_for_install(group, meta.index)) {
         send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
@@ -414,7 +415,7 @@ void catchup_drop_data(struct group *group)
 {
     struct replica_host *host = group->host;
     ASSERT(group->id != META_RANGE && group->raft.role != RAFT_LEADER);
-    if (group->incoming != NULL || !pause_for_install(group)) return;
+    if (group->incoming != NULL || !pause_for_install(group, UINT64_MAX)) return;
     struct incoming *in = calloc(1, sizeof *in);
     if (in == NULL) return;
     /* Without its log it would vote for one that a majority has left behind: so it votes no more
@@ -459,8 +460,10 @@ void incoming_tick(struct group *group)
 {
     const struct replica_host *host = group->host;
     bool idle = group->incoming == NULL;
+    /* if the entries have come after all, the leader does not offer the snapshot again */
+    bool needless = !health_is_faulty(group->health) && group->raft.commit >= group->paused_for;
     if (idle && group->apply_paused &&
-        host->now_ns - group->paused_ns > (uint64_t)HOLD_MS * 1000000) {
+        (needless || host->now_ns - group->paused_ns > (uint64_t)HOLD_MS * 1000000)) {
         group_resume(group);
     }
     if (group->incoming != NULL && !group->incoming->finishing &&

@@ -94,7 +94,7 @@ struct group {
     /* What it had acknowledged is not all in its log: no vote before `whole_from` is applied. */
     bool vote_suspended;
     bool apply_paused; /* a snapshot is about to be installed */
-    uint64_t paused_ns;
+    uint64_t paused_ns, paused_for; /* since when; the index of that snapshot */
     struct entries entries;
     struct pending pending;
     uint64_t applied, applied_term;

@@ -844,6 +844,24 @@ static void snapshot_ends(uint64_t id, uint64_t whole_from)
     cr_assert_null(group()->incoming);
 }
 
+Test(driver, a_replica_applies_again_when_the_log_has_overtaken_an_offered_snapshot)
+{
+    struct run entries = {0};
+    begin_with_data();
+    run_add_put(&entries, 8);
+    run_send(&entries, HAD, 1);
+    buffer_deinit(&entries.bytes);
+    say(1, (struct raft_message){.type = RAFT_HEARTBEAT, .commit = HAD + 1});
+    snapshot_offered(77, HAD + 2, 1, 1);
+    cr_assert(group()->apply_paused && group()->incoming == NULL, "it awaits a checkpoint");
+    run(550);
+    cr_assert(group()->apply_paused);
+    append_after(HAD + 1);
+    say(1, (struct raft_message){.type = RAFT_HEARTBEAT, .commit = HAD + 2});
+    run(550);
+    cr_assert_eq(group()->applied, HAD + 2);
+}
+
 Test(driver, a_damaged_replica_serves_no_reads)
 {
     begin_as_leader(false);
