@@ -1,6 +1,7 @@
 #include "cluster/replica/replica.h"
 
 #include "base/check.h"
+#include "base/prefetch.h"
 
 /* Entries in memory, of all ranges together: the oldest that are applied and durable make room, as the log has them. */
 
@@ -20,12 +21,23 @@ static bool cached_push(struct replica_host *host, uint16_t id)
     return cached != NULL;
 }
 
+/* An old entry has left the CPU's caches, and malloc() will give its memory to the next new one. */
+static void prefetch_victim(const struct replica_host *host)
+{
+    enum { AHEAD = 4 };
+    if (host->cache.order.count <= AHEAD) return;
+    const struct group *group = host->groups[*RING_AT(&host->cache.order, AHEAD)];
+    if (group != NULL && group->entries.ring.count > 0)
+        prefetch_bytes(*RING_FIRST(&group->entries.ring), PREFETCH_ROW);
+}
+
 static void evict(struct replica_host *host)
 {
     for (int tries = 0; tries < CACHE_TRIES; tries++) {
         if (host->cache.bytes <= host->cache.max || host->cache.order.count == 0) return;
         uint16_t id = *RING_FIRST(&host->cache.order);
         RING_DROP(&host->cache.order);
+        prefetch_victim(host);
         struct group *group = host->groups[id];
         if (group == NULL || group->entries.ring.count == 0) continue;
         if (evictable(host, group)) {
