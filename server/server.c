@@ -36,6 +36,7 @@
 #include "server/observe/verdict.h"
 #include "server/opening.h"
 #include "server/peer.h"
+#include "server/redis/batch.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
 #include "server/reload.h"
@@ -200,6 +201,7 @@ static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
     if (loop_turn_streams(server->loop) > 0) server->busy_ns = server->now_ns;
+    batch_run(server);
     http_turn(server);
     monitors_update(server);
     node_turn_end(server->node, is_alone(server));

@@ -45,10 +45,11 @@ enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, 
     return engine_get(node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
 }
 
-void node_prefetch_add(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
 {
+    uint16_t range = node_range_of(node, bucket, key);
     const struct group *group = group_of(&node->host, range);
-    if (group == NULL || !group->leading) return;
+    if (!node->membership.alone && (group == NULL || !group->leading)) return;
     engine_prefetch_add(
         node->host.engine, range, node_stored_bucket(node, range, bucket), key, true);
 }

@@ -1,3 +1,5 @@
+#include <stdlib.h>
+
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/hooks.h"
@@ -233,13 +235,20 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
 void op_prefetch_add(struct node *node, uint16_t bucket, uint32_t argc, const struct bytes *argv)
 {
     enum { KEYS_MAX = 32 };
-    const struct command *command = command_resolve(argc, argv, NULL);
+    const struct command *command = command_find(argv[0]);
+    if (command == NULL || argc < (uint32_t)abs(command->arity)) return;
+    if (command->only_key != 0) {
+        /* a command such as SET reads its key only if it has options */
+        bool reads = command->find_keys != NULL ? argc > (uint32_t)abs(command->arity)
+                                                : command->specs[0].access != ACCESS_OVERWRITE;
+        if (reads) node_prefetch_add(node, bucket, argv[command->only_key]);
+        return;
+    }
     struct key_list keys;
-    if (command == NULL || !command_keys(command, argc, argv, &keys)) return;
+    if (!command_keys(command, argc, argv, &keys)) return;
     for (uint32_t i = 0; i < keys.count && i < KEYS_MAX; i++) {
-        if (key_list_access(&keys, i) == ACCESS_OVERWRITE) continue;
-        struct bytes key = key_list_at(&keys, i);
-        node_prefetch_add(node, node_range_of(node, bucket, key), bucket, key);
+        if (key_list_access(&keys, i) != ACCESS_OVERWRITE)
+            node_prefetch_add(node, bucket, key_list_at(&keys, i));
     }
 }
 

@@ -216,6 +216,7 @@ struct server {
     struct list held; /* with replies that wait for a ticket */
     struct list dirty; /* with something for the end of the turn: output, or to be closed */
     struct list paused; /* to be tried again */
+    struct list batch; /* their input runs before this turn ends: server/redis/batch.h */
     struct list strangers; /* have not given the password; newest first */
     struct list visited; /* by sessions_tick(), the next one first */
     uint64_t next_session_id;

@@ -39,9 +39,13 @@ static void on_sent(struct loop_stream *stream)
 static void on_closed(struct loop_stream *stream)
 {
     struct conn *conn = conn_of(stream);
+    conn->ops->on_closed(conn);
+}
+
+void conn_deinit(struct conn *conn)
+{
     resp_queue_deinit(&conn->queue);
     buffer_deinit(&conn->sending);
-    conn->ops->on_closed(conn);
 }
 
 void conn_start(

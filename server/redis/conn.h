@@ -38,6 +38,8 @@ enum { CONN_BUFFER_KEEP = 16 << 10 };
 /* Takes the socket and begins to receive. `conn` is zeroed; `tls` may be NULL. */
 void conn_start(
     struct conn *conn, const struct conn_ops *ops, struct loop *loop, int fd, struct loop_tls *tls);
+/* Frees its memory; the owner calls this from on_closed. */
+void conn_deinit(struct conn *conn);
 /* Takes the first `size` bytes of `replies` and sends them; no send may be under way. False: out of memory. */
 bool conn_send(struct conn *conn, struct buffer *replies, size_t size) MUST_CHECK;
 /* Back-pressure: while the client `waits`, the socket is read only until 64 KiB of input are pending. */

@@ -2,11 +2,11 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "cluster/node/prefetch.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "modules/acl/users_requests.h"
 #include "modules/changefeed/changefeed.h"
+#include "server/redis/batch.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
 #include "server/security/audit_commands.h"
@@ -417,21 +417,6 @@ static bool submit(struct session *session, uint32_t argc, const struct bytes *a
                                     : tracking_submit(session, argc, argv, size);
 }
 
-/* Prefetches the keys of a batch of commands that was just parsed. One key alone gains nothing. */
-static void prefetch_batch(struct session *session)
-{
-    const struct resp_queue *queue = &session->conn.queue;
-    const struct op_client *client = &session->client;
-    struct node *node = session->server->node;
-    if (!client->known || (queue->end == 1 && queue->commands[0].argc <= 3)) return;
-    for (uint32_t i = 0; i < queue->end; i++) {
-        const struct resp_command *command = &queue->commands[i];
-        if (command->result == RESP_COMMAND && command->argc > 0)
-            op_prefetch_add(node, client->bucket, command->argc, resp_queue_argv(queue, command));
-    }
-    node_prefetch(node);
-}
-
 /* Runs queued commands for about `most_ns`, and adds the estimated cost of their arguments to *weight_ns. */
 static void run_commands(struct session *session, uint64_t most_ns, uint64_t *weight_ns)
 {
@@ -457,7 +442,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
         const struct resp_command *command =
             resp_queue_first(queue, &server->limits[session->client.known]);
         if (command == NULL) return;
-        if (parses) prefetch_batch(session);
+        if (parses) batch_prefetch_own(session);
         switch (command->result) {
         case RESP_COMMAND:
             *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
@@ -511,6 +496,16 @@ static void run_slice(struct session *session)
     session->turn_ns += session->client.ran_ns + weight_ns;
 }
 
+bool session_save_input(struct session *session)
+{
+    if (resp_queue_save(&session->conn.queue)) return true;
+    log_error("no memory for a client's command, so it was disconnected; check the machine's "
+              "free memory",
+        "client=%s", session->address);
+    session_close(session);
+    return false;
+}
+
 /* Runs what can run now, and saves the rest of the input for later. */
 static void run_input(struct session *session)
 {
@@ -520,11 +515,7 @@ static void run_input(struct session *session)
     session->flags |= SESSION_RUNNING;
     if (queue->input.size > 0 && !stopped(session)) run_slice(session);
     session->flags &= ~(uint32_t)SESSION_RUNNING;
-    if (resp_queue_save(queue)) return;
-    log_error("no memory for a client's command, so it was disconnected; check the machine's "
-              "free memory",
-        "client=%s", session->address);
-    session_close(session);
+    (void)session_save_input(session);
 }
 
 static void note_activity(struct session *session)
@@ -549,6 +540,13 @@ static void settle(struct session *session)
     if (!session->client.known) limit_strangers(session);
 }
 
+void session_take_input(struct session *session)
+{
+    run_input(session);
+    settle(session);
+    if (has_answered(session)) session->asked_ns = 0; /* a part of a command: the rest is awaited */
+}
+
 static void on_input(struct conn *conn, size_t size, bool probed)
 {
     struct session *session = session_of(conn);
@@ -569,9 +567,9 @@ static void on_input(struct conn *conn, size_t size, bool probed)
     if (client_over_budget(&session->client, conn->queue.input.size) && !stopped(session) &&
         resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
         server->op.throttled++;
-    run_input(session);
-    settle(session);
-    if (has_answered(session)) session->asked_ns = 0; /* a part of a command: the rest is awaited */
+    if (!stopped(session) && batch_join(session)) return;
+    batch_run(server); /* those came first */
+    session_take_input(session);
 }
 
 /* If it waits for keys, nothing more is popped for it, and what it has sent behind that command is not run. Neither is
@@ -587,6 +585,7 @@ static void abandon_wait(struct session *session)
 static void on_end(struct conn *conn)
 {
     struct session *session = session_of(conn);
+    batch_run(session->server);
     session->flags |= SESSION_ENDED;
     auth_hurry(session->server, &session->auth);
     abandon_wait(session);
@@ -625,6 +624,8 @@ void sessions_retry(struct server *server)
 static void on_closed(struct conn *conn)
 {
     struct session *session = session_of(conn);
+    batch_run(session->server);
+    conn_deinit(conn);
     session->flags |= SESSION_CLOSING;
     session->client.closing = true; /* after an error the loop has closed it, not session_close() */
     seat_leave(&session->seat);

@@ -39,6 +39,7 @@ struct session {
     struct op_client client;
     struct server *server;
     struct list_link link, in_held, in_dirty, in_paused, in_strangers; /* the server's lists */
+    struct list_link in_batch;
     struct list_link in_monitors, in_visited;
     uint32_t flags;
     struct user_seat seat;
@@ -101,6 +102,10 @@ void session_log_in(struct session *session);
 void sessions_drop_user(struct server *server, const struct user *user);
 /* Closes at once: output that has not left is dropped. */
 void session_close(struct session *session);
+/* Runs the input that has come in this turn. */
+void session_take_input(struct session *session);
+/* Copies the input that has not run. False: the session was closed for lack of memory. */
+bool session_save_input(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick, for a millisecond. */
 void sessions_retry(struct server *server);
 /* Some ticket is done, or came to nothing. */

@@ -105,9 +105,9 @@ uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes ke
     return map_slot_range(node_slot_of(node, bucket, key), FAKE_RANGES);
 }
 
-void node_prefetch_add(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
 {
-    (void)node, (void)range, (void)bucket, (void)key;
+    (void)node, (void)bucket, (void)key;
 }
 
 void node_prefetch(struct node *node)

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
+#include "server/redis/batch.h"
+
 struct fixture *fixture;
 
 static void on_turn_begin(void *ctx)
@@ -16,6 +18,7 @@ static void on_turn_begin(void *ctx)
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
+    batch_run(server);
     if (fixture->ends_turns) sessions_turn_end(server);
     loop_stop(server->loop);
     return false;

@@ -12,6 +12,7 @@
 #include "exec/dispatch/forward.h"
 #include "server/observe/slowlog.h"
 #include "server/observe/verdict.h"
+#include "server/redis/batch.h"
 #include "server/redis/command.h"
 #include "tests/temp_folder.h"
 
@@ -98,6 +99,7 @@ static void on_wake(void *ctx)
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
+    batch_run(server);
     node_turn_end(server->node, false);
     sessions_turn_end(server);
     loop_stop(server->loop);
@@ -415,6 +417,32 @@ Test(session, a_client_that_sends_no_more_gets_its_replies_and_is_closed)
     expect(fd, "+OK\r\n$1\r\nv\r\n");
     cr_assert(is_closed(fd));
     close(fd);
+}
+
+Test(session, commands_that_wait_for_a_batch_run_once_also_if_their_clients_leave)
+{
+    enum { CLIENTS = 40 };
+    fixture->server.config.connections_max = CLIENTS + 1;
+    int fds[CLIENTS], reader = dial();
+    for (int i = 0; i < CLIENTS; i++) {
+        fds[i] = dial();
+        say(fds[i], "PING\r\n");
+    }
+    for (int i = 0; i < 3; i++)
+        turn();
+    /* with the PONG unread, close() resets the connection */
+    for (int i = 0; i < CLIENTS; i++) {
+        say(fds[i], i % 2 == 0 ? "INCR n\r\n" : "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n");
+        if (i % 4 < 2) close(fds[i]);
+    }
+    for (int i = 0; i < 3; i++)
+        turn();
+    say(reader, "INCRBY n 0\r\n");
+    expect(reader, ":40\r\n");
+    for (int i = 0; i < CLIENTS; i++) {
+        if (i % 4 >= 2) close(fds[i]);
+    }
+    close(reader);
 }
 
 Test(session, quit_answers_what_came_before_it_and_nothing_after)
