@@ -1,6 +1,5 @@
 #include "commands/families.h"
 #include "exec/call/collections.h"
-#include "exec/call/large_copy.h"
 #include "exec/call/mode.h"
 #include "modules/acl/rights.h"
 #include "modules/quota/quota.h"
@@ -73,22 +72,6 @@ static void run_rename(struct call *call)
     } else {
         reply_ok(call);
     }
-}
-
-/* Within one hash slot a large collection keeps its pages, and is not copied. */
-static bool prepare_rename(struct op_client *client, const struct queued_command *queued)
-{
-    const struct node *node = client->host->node;
-    struct bytes from = queued->argv[1], to = queued->argv[2];
-    return node_slot_of(node, queued->bucket, from) != node_slot_of(node, queued->bucket, to) &&
-        large_copy_prepare(client, queued->bucket, from, to);
-}
-
-/* A copy with the option DB is not begun ahead of its EXEC. */
-static bool prepare_copy(struct op_client *client, const struct queued_command *queued)
-{
-    return queued->argc <= 4 &&
-        large_copy_prepare(client, queued->bucket, queued->argv[1], queued->argv[2]);
 }
 
 static void run_copy(struct call *call)
@@ -204,7 +187,7 @@ static bool check_copy(const struct permission_check *check)
 const struct command commands_key[] = {
     {"copy", -3, COMMAND_WRITE, SPECS(KEY_AT(1, READ), KEY_AT(2, OVERWRITE)), run_copy,
         "source target [DB bucket] [REPLACE]", "6.2.0", "O(size of the value)", "Copy a key",
-        .prepare_queued = prepare_copy, .check_permissions = check_copy},
+        .check_permissions = check_copy},
     {"del", -2, COMMAND_WRITE | COMMAND_SPREADS | COMMAND_REMOVES | COMMAND_DELETES,
         SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "1.0.0", PER_KEY, "Delete a key"},
     {"exists", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
@@ -220,12 +203,10 @@ const struct command commands_key[] = {
     {"object|refcount", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "2.2.3",
         "O(1)", "Get the number of references to the value of the key", .variant = OBJECT_REFCOUNT},
     {"rename", 3, COMMAND_WRITE, SPECS(KEY_AT(1, READ_DELETE), KEY_AT(2, OVERWRITE)), run_rename,
-        "source target", "1.0.0", "O(size of the value)", "Rename a key",
-        .prepare_queued = prepare_rename},
+        "source target", "1.0.0", "O(size of the value)", "Rename a key"},
     {"renamenx", 3, COMMAND_WRITE | COMMAND_FAST, SPECS(KEY_AT(1, READ_DELETE), KEY_AT(2, CREATE)),
         run_rename, "source target", "1.0.0", "O(size of the value)",
-        "Rename a key, only if the new key does not exist", .prepare_queued = prepare_rename,
-        .variant = ONLY_NEW},
+        "Rename a key, only if the new key does not exist", .variant = ONLY_NEW},
     {"touch", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
         run_exists, "key...", "3.2.1", PER_KEY,
         "Return the number of those of the given keys that exist"},

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
-#include "commands/elements.h"
 #include "commands/families.h"
+#include "commands/sliced.h"
 #include "modules/leaderless/commands.h"
 
 /* Sets. Those of a gossip bucket are another thing, with five of these commands: modules/leaderless/commands.c. */
@@ -148,13 +148,17 @@ static struct members combine(struct call *call, struct sets sets)
 static void run_combine(struct call *call)
 {
     struct sets sets;
-    if (open_sets(call, 1, call->argc - 1, &sets)) reply_members(call, combine(call, sets));
+    if (open_sets(call, 1, call->argc - 1, &sets) &&
+        !combine_sets_in_slices(call, sets.at, sets.count, ANSWERED, 0))
+        reply_members(call, combine(call, sets));
 }
 
 static void run_combine_store(struct call *call)
 {
     struct sets sets;
-    if (!open_sets(call, 2, call->argc - 2, &sets)) return;
+    if (!open_sets(call, 2, call->argc - 2, &sets) ||
+        combine_sets_in_slices(call, sets.at, sets.count, STORED, 0))
+        return;
     struct members members = combine(call, sets);
     struct collection *target = call_create(call, call->argv[1], TYPE_SET, 0);
     if (target == NULL) return;
@@ -184,7 +188,9 @@ static void run_sintercard(struct call *call)
                 call, call->argv[i + 1], 0, INT64_MAX, "LIMIT can't be negative", &limit))
             return;
     }
-    if (!open_sets(call, 2, (uint32_t)keys, &sets)) return;
+    if (!open_sets(call, 2, (uint32_t)keys, &sets) ||
+        combine_sets_in_slices(call, sets.at, sets.count, COUNTED, limit))
+        return;
     uint64_t most = limit == 0 ? UINT64_MAX : (uint64_t)limit;
     answer_integer(&call->answer, (int64_t)common(call, sets, most).count);
 }
@@ -263,6 +269,38 @@ static void run_smembers(struct call *call)
     if (set != NULL) reply_all(call, set);
 }
 
+/* One walk, which pops each member with the chance that those still wanted have among those left. The others are the
+ * result of the build. True: a build does the work. */
+static bool pop_in_slices(struct call *call, struct collection *set, uint64_t count)
+{
+    struct element element;
+    struct progress *progress = call_build(call);
+    if (progress == NULL)
+        return call_build_if_long(call, count * (2 * STEPS_TO_FIND + STEPS_TO_READ));
+    if (call->build == NULL) {
+        size_t mark = answer_size(&call->answer);
+        call_store_build(call, call->argv[1], set);
+        if (call->answer.error != ANSWER_SOUND) return true;
+        answer_set(&call->answer, progress->count);
+        for (uint64_t i = 0; i < progress->count && !call_too_long(call, mark); i++)
+            answer_bytes(&call->answer, progress->rows[i].member);
+        return true;
+    }
+    struct collection *kept = build_target(call, call->argv[1], TYPE_SET);
+    progress_walk(progress, set);
+    while (kept != NULL && progress_next(call, progress, set, &element)) {
+        uint64_t left = collection_count(set) - progress->position + 1;
+        if (op_random(call->host, left) >= count - progress->count) {
+            (void)add(kept, element.member);
+        } else if (!progress_add(
+                       call, progress, count, (struct scored){.member = element.member})) {
+            return true;
+        }
+    }
+    if (!progress->paused) build_finish(call, true);
+    return true;
+}
+
 static void run_spop(struct call *call)
 {
     struct element element;
@@ -283,6 +321,7 @@ static void run_spop(struct call *call)
         collection_clear(set);
         return;
     }
+    if (count > 1 && pop_in_slices(call, set, (uint64_t)count)) return;
     if (counted) answer_set(&call->answer, (uint64_t)count);
     if (collection_count(set) == 0) answer_null(&call->answer);
     for (; count > 0 && !call_too_long(call, mark) && collection_random(set, &element); count--) {

@@ -13,7 +13,7 @@ enum { FROM_LOWEST, FROM_HIGHEST };
 
 /* ---- sorting and storing ---- */
 
-static int compare_scored(const void *left, const void *right)
+int compare_scored(const void *left, const void *right)
 {
     const struct scored *a = left, *b = right;
     if (a->score != b->score) return a->score < b->score ? -1 : 1;

@@ -37,6 +37,8 @@ bool zset_put(struct collection *zset, struct bytes member, double score);
 
 /* ---- sorting ---- */
 
+/* Compares two struct scored, in the order of a sorted set. */
+int compare_scored(const void *left, const void *right);
 /* Brings the members into the order of a sorted set. False: the work has ended. */
 bool sort_scored(struct work *work, struct scored *members, size_t count);
 

@@ -1,15 +1,17 @@
 #include <math.h>
 
 #include "commands/families.h"
-#include "commands/zset.h"
+#include "commands/sliced.h"
 #include "exec/call/refuse.h"
 
 /* Unions, intersections and differences of sorted sets, and of sets, whose members count as having the score 1. The
  * result is gathered in the work's memory and sorted there. Inputs are taken from the smallest to the largest: an
  * intersection then walks over the fewest members, and scores are added in the order, and so with the rounding, of
- * Redis. */
+ * Redis.
+ *
+ * A result that is too large for that is made by a build, also for the commands of sets. It gathers rows, sorts them by
+ * member, merges those of one member, and sorts them by score. So both trees of the result are written in order. */
 
-enum outcome { ANSWERED, STORED, COUNTED };
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
 
 struct input {
@@ -24,6 +26,7 @@ struct combination {
     enum set_operation operation;
     enum outcome outcome;
     enum aggregate aggregate;
+    bool of_sets; /* the result has no scores */
     bool with_scores;
     int64_t limit; /* of a count; 0: none */
     struct input *inputs;
@@ -186,12 +189,154 @@ static void answer_result(struct call *call, const struct combination *all)
 {
     uint32_t shown = all->with_scores ? SHOW_SCORED : SHOW_MEMBER;
     size_t mark = answer_size(&call->answer);
-    reply_elements(call, all->count, shown);
+    if (all->of_sets) answer_set(&call->answer, all->count);
+    if (!all->of_sets) reply_elements(call, all->count, shown);
     for (size_t i = 0; i < all->count; i++) {
         struct element element = {.member = all->members[i].member, .score = all->members[i].score};
         if (!reply_element(call, mark, &element, shown)) return;
     }
 }
+
+/* ---- in slices; each stage returns whether it has ended ---- */
+
+enum stage { GATHER, SORT_MEMBERS, MERGE, STORE_MEMBERS, SORT_SCORES, STORE_SCORES, STAGES };
+
+static uint64_t count_walked(const struct combination *all)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < (all->operation == UNION ? all->input_count : 1); i++)
+        count += all->inputs[i].count;
+    return count;
+}
+
+static bool gather_rows(struct call *call, const struct combination *all, struct progress *progress)
+{
+    struct element element;
+    uint64_t most = count_walked(all);
+    for (; progress->input < (all->operation == UNION ? all->input_count : 1); progress->input++) {
+        const struct input *input = &all->inputs[progress->input];
+        if (!build_goes_on(call, 0)) return false;
+        progress_walk(progress, input->collection);
+        while (progress_next(call, progress, input->collection, &element)) {
+            struct scored row = {element.member, zero_if_nan(weighted(all, input, &element))};
+            if (all->operation != UNION && !remains(all, row.member, &row.score)) continue;
+            if (all->outcome == COUNTED && ++progress->count == (uint64_t)all->limit) return true;
+            if (all->outcome != COUNTED && !progress_add(call, progress, most, row)) return false;
+        }
+        if (progress->paused) return false;
+        progress->next = bytes_of(NULL, 0);
+    }
+    return true;
+}
+
+static int compare_members(const void *left, const void *right)
+{
+    return bytes_compare(
+        ((const struct scored *)left)->member, ((const struct scored *)right)->member);
+}
+
+/* The sort was stable, so the scores of a member are aggregated in the order of the inputs. */
+static bool merge_rows(struct call *call, const struct combination *all, struct progress *progress)
+{
+    for (; progress->position < progress->count; progress->position++) {
+        struct scored row = progress->rows[progress->position],
+                      *end = progress->rows + progress->taken;
+        if (!build_goes_on(call, 1)) return false;
+        if (progress->taken > 0 && bytes_equal(end[-1].member, row.member)) {
+            end[-1].score = aggregated(all->aggregate, end[-1].score, row.score);
+        } else {
+            progress->rows[progress->taken++] = row;
+        }
+    }
+    progress->count = progress->taken;
+    return true;
+}
+
+static bool store_rows(struct call *call, const struct combination *all, struct progress *progress)
+{
+    struct collection *result =
+        build_target(call, call->argv[1], all->of_sets ? TYPE_SET : TYPE_ZSET);
+    for (; progress->position < progress->count; progress->position++) {
+        struct scored row = progress->rows[progress->position];
+        struct element element = {.member = row.member, .score = row.score == 0 ? 0 : row.score};
+        if (result == NULL || !build_goes_on(call, 0)) return false;
+        if (all->of_sets) {
+            (void)collection_put(result, &element);
+        } else {
+            collection_load(result, &element, progress->stage == STORE_SCORES);
+        }
+    }
+    return true;
+}
+
+static void run_stage(struct call *call, const struct combination *all, struct progress *progress)
+{
+    uint32_t stage = progress->stage;
+    uint32_t end = all->outcome == COUNTED ? SORT_MEMBERS : all->of_sets ? SORT_SCORES : STAGES;
+    bool ended = stage == GATHER ? gather_rows(call, all, progress)
+        : stage == SORT_MEMBERS  ? progress_sort(call, progress, compare_members)
+        : stage == MERGE         ? merge_rows(call, all, progress)
+        : stage == SORT_SCORES   ? progress_sort(call, progress, compare_scored)
+                                 : all->outcome != STORED || store_rows(call, all, progress);
+    if (ended) progress_advance(progress);
+    if (progress->stage == end) build_finish(call, all->outcome == ANSWERED);
+}
+
+void store_rows_in_slices(struct call *call, struct progress *progress)
+{
+    run_stage(call, &(struct combination){.outcome = STORED}, progress);
+}
+
+void take_stored_rows(struct call *call, const struct progress *progress, uint32_t class)
+{
+    if (progress->count > 0) call_notify(call, class, call->command->name, call->argv[1]);
+    call_store_build(call, call->argv[1], NULL);
+    if (call->answer.error == ANSWER_SOUND) answer_integer(&call->answer, (int64_t)progress->count);
+}
+
+/* True: a build does the work, or the work has ended. */
+static bool combine_in_slices(struct call *call, struct combination *all)
+{
+    if (all->operation != DIFFERENCE &&
+        !sort_within(
+            all->work, all->inputs, all->input_count, sizeof *all->inputs, 0, compare_inputs))
+        return true;
+    struct progress *progress = call_build(call);
+    if (progress == NULL) {
+        bool twice = all->operation == UNION && (all->outcome == STORED || !all->of_sets);
+        return all->limit == 0 &&
+            call_build_if_long(call, count_walked(all) * (STEPS_TO_FIND + 1) << twice);
+    }
+    all->members = progress->rows;
+    all->count = progress->count;
+    if (call->build != NULL) {
+        run_stage(call, all, progress);
+    } else if (all->outcome == STORED) {
+        take_stored_rows(call, progress, all->of_sets ? NOTIFY_SET : NOTIFY_ZSET);
+    } else if (all->outcome == COUNTED) {
+        answer_integer(&call->answer, (int64_t)all->count);
+    } else {
+        answer_result(call, all);
+    }
+    return true;
+}
+
+bool combine_sets_in_slices(struct call *call, struct collection **sets, uint32_t count,
+    enum outcome outcome, int64_t limit)
+{
+    struct combination all = {.work = call_work(call),
+        .operation = outcome == COUNTED ? INTERSECTION : call->command->variant,
+        .outcome = outcome,
+        .of_sets = true,
+        .limit = limit,
+        .input_count = count};
+    all.inputs = work_take(all.work, count * sizeof *all.inputs);
+    for (uint32_t i = 0; all.inputs != NULL && i < count; i++)
+        all.inputs[i] = (struct input){sets[i], collection_count(sets[i]), 1, i};
+    return all.inputs == NULL || combine_in_slices(call, &all);
+}
+
+/* ---- the commands ---- */
 
 static void combine(struct call *call, enum outcome outcome)
 {
@@ -199,9 +344,7 @@ static void combine(struct call *call, enum outcome outcome)
     struct combination all = {.operation = operation, .outcome = outcome};
     uint32_t next = outcome == STORED ? 2 : 1;
     if (!open_inputs(call, &all, &next) || !read_options(call, &all, next)) return;
-    if (operation != DIFFERENCE &&
-        !sort_within(all.work, all.inputs, all.input_count, sizeof *all.inputs, 0, compare_inputs))
-        return;
+    if (combine_in_slices(call, &all)) return;
     if (operation == UNION) {
         unite(call, &all);
     } else {

@@ -1,5 +1,5 @@
 #include "commands/families.h"
-#include "commands/zset.h"
+#include "commands/sliced.h"
 #include "exec/call/refuse.h"
 
 /* Ranges of sorted sets. However a range is given, it first becomes a span of positions. So counting it, and skipping
@@ -218,9 +218,32 @@ static struct span limited(struct span span, const struct query *query)
         span.first + (query->interval.reverse ? span.count - offset - count : offset), count};
 }
 
+static void gather_span(
+    struct call *call, struct collection *zset, struct span span, struct progress *progress)
+{
+    struct element element;
+    collection_walk(zset, span.first + progress->position, 0);
+    while (progress->count < span.count) {
+        if (!progress_next(call, progress, zset, &element) ||
+            !progress_add(
+                call, progress, span.count, (struct scored){element.member, element.score}))
+            return;
+    }
+    progress_advance(progress);
+}
+
 static void store_span(struct call *call, struct collection *zset, struct span span)
 {
     struct element element;
+    struct progress *progress = call_build(call);
+    if (progress != NULL && call->build == NULL) {
+        take_stored_rows(call, progress, NOTIFY_ZSET);
+    } else if (progress != NULL && progress->stage == 0) {
+        gather_span(call, zset, span, progress);
+    } else if (progress != NULL) {
+        store_rows_in_slices(call, progress);
+    }
+    if (progress != NULL || call_build_if_long(call, span.count * 3 * STEPS_TO_FIND)) return;
     struct collection *result = zset_create(call, call->argv[1], span.count);
     if (result == NULL) return;
     collection_walk(zset, span.first, 0);

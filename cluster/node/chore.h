@@ -8,6 +8,9 @@
 
 enum { DELETED_KEY_SIZE = VALUE_ID_SIZE + 8, FIELD_EXPIRY_KEY_SIZE = 2 + 16 };
 
+/* The flags of the chore for a sorted set with stale members. Releases before LEVEL_BULK would misread that set. */
+enum { CHORE_PURGES = TYPE_ZSET };
+
 /* Of the chore that removes the parts of a deleted collection. */
 static inline struct bytes chore_deleted_key(
     const uint8_t id[VALUE_ID_SIZE], uint8_t at[DELETED_KEY_SIZE])

@@ -142,6 +142,7 @@ struct node_receipt {
 struct node_execution {
     uint16_t range;
     uint16_t origin; /* where it started; 0: here */
+    uint64_t id; /* among the requests of its origin; all attempts have the same */
     bool again; /* it has awaited something */
     bool copy; /* this node need not lead the range: node_request has it */
     uint64_t came_ns; /* by the monotonic clock */
@@ -594,6 +595,8 @@ enum node_access {
     NODE_ACCESS_OVERDUE, /* closed for longer than a request waits */
 };
 enum { NODE_AWAITS_OPENING = 1 };
+/* An execution that awaits this has its deadline extended, also at its origin. From LEVEL_BULK on. */
+enum { NODE_AWAITS_BUILD = 2 };
 /* NODE_ALL_BUCKETS: the worst of all. */
 enum node_access node_bucket_access(const struct node *node, uint16_t bucket);
 /* Within a txn, of range 0: closes it, unless it is closed. *closing_out: under which number; 0: it is together.

@@ -245,6 +245,10 @@ static void settle(
         finish(node, request, NODE_REPLIED, reply);
         return;
     }
+    if (how == REPLY_WORKING) {
+        request->deadline_ns = request_deadline_ns(node);
+        return;
+    }
     if (how == REPLY_STAYS) {
         request_rest(node, request, reply);
         return;
@@ -355,7 +359,7 @@ void item_answer(struct node *node, struct execution_item *item, enum reply_how 
 static uint64_t late_ns(const struct node *node, const struct execution_item *item)
 {
     /* one that awaits a layout is only sent again, so it leaves most of its time for the reply */
-    uint64_t quarters = item->awaits_layout ? 3 : 1;
+    uint64_t quarters = item->awaits_layout || item->awaits_build ? 3 : 1;
     return item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000 / 4 * quarters;
 }
 
@@ -365,6 +369,7 @@ static bool await(struct node *node, struct execution_item *item, uint64_t await
     if (!table_insert(&node->requests.by_awaits, &item->by_awaits, awaits)) return false;
     item->awaits = item->again = true;
     item->awaits_layout = awaits == NODE_AWAITS_OPENING && node_level(node) >= LEVEL_REGROUP;
+    item->awaits_build = awaits == NODE_AWAITS_BUILD;
     list_prepend(&node->requests.awaiting, &item->link);
     return true;
 }
@@ -478,8 +483,10 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         bool done = membership_execute(node, body, &item->reply, &item->ticket);
         return done ? EVALUATION_DONE : EVALUATION_LATER;
     }
+    item->awaits_build = false; /* it is not late for anything else */
     struct node_execution execution = {.range = item->range,
         .origin = item->origin,
+        .id = item->id,
         .again = item->again,
         .copy = item->copy,
         .came_ns = item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000,
@@ -499,7 +506,8 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
                                           : execute(node, item, &execution);
     node->requests.evaluating = NULL;
     if (done) item->ticket = execution.ticket;
-    if (!done && !execution.late) *awaits_out = execution.awaits;
+    if (!done && (!execution.late || execution.awaits == NODE_AWAITS_BUILD))
+        *awaits_out = execution.awaits;
     ASSERT_IF(execution.stays, done);
     item->stay = execution.stay;
     if (!done) return EVALUATION_LATER;
@@ -513,6 +521,10 @@ static bool run_execution(struct node *node, struct execution_item *item)
     enum evaluation evaluation = item_evaluate(node, item, &awaits);
     if (evaluation == EVALUATION_LATER) {
         buffer_reset(&item->reply, 0);
+        if (awaits == NODE_AWAITS_BUILD) {
+            item->deadline_ns = request_deadline_ns(node);
+            item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
+        }
         return awaits != 0 && await(node, item, awaits);
     }
     node->host.stats.executed++;
@@ -722,7 +734,7 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
         wire_dropped(&node->host, NODE_DROP_LATE);
         return true;
     }
-    if (how < REPLY_DONE || how > REPLY_STAYS) return false;
+    if (how < REPLY_DONE || how > REPLY_WORKING) return false;
     if (how == REPLY_NOT_LEADER) routing_denied(node, request->range, from, load_u16(at + 12));
     settle(node, request, (enum reply_how)how, body);
     return true;

@@ -23,6 +23,7 @@ enum reply_how {
     REPLY_REFUSED,
     REPLY_FORGOTTEN, /* not known, and no further attempt will find out */
     REPLY_STAYS, /* not the last: with the body that the request has from now on */
+    REPLY_WORKING, /* not the last: the request awaits a build, and its deadline begins anew. From LEVEL_BULK on */
 };
 
 struct execution_item {
@@ -30,7 +31,7 @@ struct execution_item {
     struct table_link by_awaits, by_id;
     struct stay *stay; /* NULL: it does not stay */
     bool findable; /* by_id is in stays.by_id */
-    bool awaits, awaits_layout, again;
+    bool awaits, awaits_layout, awaits_build, again;
     bool copy; /* this node need not lead the range */
     uint64_t id;
     uint16_t origin; /* 0: here */

@@ -366,8 +366,9 @@ uint8_t *node_put_as(
     bool is_new = value->flags != TYPE_STRING || key.size > front + KEY_SIZE_SHORT;
     bool may_claim =
         value_type(value->flags) == TYPE_STREAM && node_level(node) >= LEVEL_STREAM_CLAIMS;
-    if (is_new && !level_note_use(node, range, may_claim ? LEVEL_STREAM_CLAIMS : LEVEL_COLLECTIONS))
-        return NULL;
+    bool purges = value->flags == CHORE_PURGES && node_is_of_collections(bucket);
+    uint16_t level = may_claim ? LEVEL_STREAM_CLAIMS : LEVEL_COLLECTIONS;
+    if (is_new && !level_note_use(node, range, purges ? LEVEL_BULK : level)) return NULL;
     return replace(node, &effect, value->bytes);
 }
 

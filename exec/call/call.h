@@ -9,6 +9,7 @@
  * for COMMAND_WRITE. The command reads through call_get(), writes through call_put() and call_delete(), and gives
  * exactly one answer. It never begins or commits. Inside EXEC all queued commands share one transaction. */
 
+struct build_slice; /* exec/call/build.c */
 struct call_collections; /* exec/call/collections.c */
 struct call_wait; /* exec/call/wait.h */
 struct staged_keys; /* modules/leaderless/staged.h */
@@ -31,6 +32,7 @@ struct call {
     uint16_t place; /* in a directory bucket: the range that has the keys and their right; else 0 */
     struct staged_keys *staged; /* in a bucket without leaders: its keys; else NULL */
     struct call_collections *collections; /* that it has opened; NULL: none */
+    struct build_slice *build; /* it is a slice of a build (exec/call/build.h); else NULL */
     struct call_wait *wait; /* NULL: it cannot wait for keys */
     size_t effects_before; /* that its transaction had when it began to run */
     size_t outbox_before; /* likewise, bytes of op_host.outbox */

@@ -87,6 +87,7 @@ struct op_client {
     bool comes_again; /* op_submit() has not taken its last command */
     bool bucket_checked; /* for that command: together_check() */
     bool awaits_layout; /* plan_await_layout() was called; EXEC clears this before it runs */
+    bool awaits_build; /* the same for a command that waits for a build (exec/call/build.h) */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */

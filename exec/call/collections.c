@@ -2,8 +2,8 @@
 
 #include "base/check.h"
 #include "cluster/node/chore.h"
+#include "exec/call/build.h"
 #include "exec/call/hooks.h"
-#include "exec/call/large_copy.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"
 #include "types/collection/stream.h"
@@ -23,6 +23,8 @@ struct opened {
 struct call_collections {
     struct work *work;
     struct opened *first, **end;
+    bool may_build; /* the command can run in slices */
+    const struct answer_failure *failure; /* of its build */
 };
 
 struct work *call_work(struct call *call)
@@ -161,15 +163,61 @@ static bool put_whole(struct call *call, struct bytes key, const struct value *v
     return call_put_value(call, key, value);
 }
 
+static bool put_built(
+    struct call *call, const struct build *build, struct bytes key, int64_t expires_ms)
+{
+    struct value value;
+    if (!build_take(build, &value)) {
+        call_refuse_no_room(call, ERR_TOO_LARGE);
+        return false;
+    }
+    value.expires_ms = expires_ms;
+    return value.bytes.size > 0 ? put_whole(call, key, &value)
+                                : call_create(call, key, TYPE_SET, 0) != NULL;
+}
+
+/* The parts of a large value are more than a command copies by itself. */
+static bool is_long_copy(
+    struct call *call, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    enum { STEPS_PER_BYTE = 4 };
+    struct part_store parts =
+        part_store_of(call->host, call->view, node_range_of(call->node, bucket, key), bucket, key);
+    struct work *work = work_begin(node_now_ms(call->node), &call->host->spare_work);
+    if (work == NULL) return false;
+    struct bytes left = collection_copy_parts(work, &parts.store, value->bytes.at, NULL, NULL,
+        collection_roots(work, value), direct_steps(call->host) / STEPS_PER_BYTE);
+    bool is_long = left.size > 0 && work_error(work) == OK;
+    work_end(work, &call->host->spare_work);
+    return is_long;
+}
+
+/* Frees the sources. True: the call is aborted, and will run again. */
+static bool begin_build(struct call *call, struct build_request request, struct buffer *sources,
+    const struct answer_failure **failure_out)
+{
+    bool begun = call_has(call, MODE_PAGES) && build_begin(call, request, sources, failure_out);
+    buffer_deinit(sources);
+    if (begun) call_refuse_no_room(call, ERR_AGAIN);
+    return begun;
+}
+
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to)
 {
     uint8_t type = value_type(value->flags);
     if (!call_has(call, MODE_COLLECTIONS) || type == TYPE_STRING)
         return call_put_value(call, to, value);
-    struct value copy;
-    enum large_copy_state state = large_copy_take(call, from_bucket, from, value, to, &copy);
-    if (state != LARGE_COPY_NONE) return state == LARGE_COPY_TAKEN && put_whole(call, to, &copy);
+    const struct bytes names[] = {to, from, bytes_of(&from_bucket, sizeof from_bucket)};
+    const struct build_request request = {.argc = 3, .argv = names};
+    const struct build *build = build_find(call, request);
+    if (build != NULL) return put_built(call, build, to, value->expires_ms);
+    if ((value->flags & VALUE_LARGE) != 0 && is_long_copy(call, from_bucket, from, value)) {
+        struct buffer sources = {0};
+        build_add_source(&sources, from_bucket, from);
+        if (begin_build(call, request, &sources, &(const struct answer_failure *){NULL}))
+            return false;
+    }
     uint16_t to_bucket = call->bucket;
     call->bucket = from_bucket;
     struct collection *source = call_open_value(call, from, value);
@@ -191,6 +239,46 @@ bool call_move(struct call *call, struct bytes from, const struct value *value, 
     if (node_forget_in(call->node, call_range_of(call, from), call->bucket, from)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
+}
+
+/* ---- builds ---- */
+
+static struct build_request request_of(const struct call *call)
+{
+    return (struct build_request){call->command, call->argc, call->argv};
+}
+
+void *call_build(struct call *call)
+{
+    if (work_error(call->collections->work) != OK) return NULL;
+    struct build *build = build_find(call, request_of(call));
+    call->collections->may_build = build == NULL;
+    return build == NULL ? NULL : build_state(build);
+}
+
+/* The sources are the collections that the command has opened and not created. */
+static bool begin_own_build(struct call *call)
+{
+    struct buffer sources = {0};
+    call->collections->may_build = false;
+    for (const struct opened *opened = call->collections->first; opened != NULL;
+         opened = opened->next) {
+        if (!opened->replaces) build_add_source(&sources, opened->parts.bucket, opened->parts.key);
+    }
+    return begin_build(call, request_of(call), &sources, &call->collections->failure);
+}
+
+bool call_build_if_long(struct call *call, uint64_t steps)
+{
+    return steps > direct_steps(call->host) && call->collections->may_build &&
+        work_error(call->collections->work) == OK && begin_own_build(call);
+}
+
+void call_store_build(struct call *call, struct bytes key, const struct collection *old)
+{
+    const struct build *build = build_find(call, request_of(call));
+    ASSERT(build != NULL && call->build == NULL);
+    (void)put_built(call, build, key, old == NULL ? 0 : (*link_to(call, old))->expires_ms);
 }
 
 /* ---- closing ---- */
@@ -256,7 +344,8 @@ static bool store(struct call *call, struct opened *opened)
     if (call->host->notifies != 0 && !opened->moved) report_expired_fields(call, opened);
     int64_t due_ms = collection_next_expiry(opened->collection);
     if (due_ms != 0 && !allows_expiring_fields(call)) return false;
-    if (collection_has_stale(opened->collection)) due_ms = node_now_ms(call->node) + 1;
+    uint8_t flags = collection_has_stale(opened->collection) ? CHORE_PURGES : 0;
+    if (flags != 0) due_ms = node_now_ms(call->node) + 1;
     if (!opened->moved) {
         if (!collection_save(opened->collection, &value))
             return work_error(call->collections->work) == OK && remove_key(call, parts->key);
@@ -265,7 +354,7 @@ static bool store(struct call *call, struct opened *opened)
     }
     bool may_have_chore = collection_type(opened->collection) == TYPE_HASH &&
         call_has(call, MODE_PAGES) && (opened->had_expiries || opened->replaces || opened->moved);
-    if ((due_ms == 0 && !may_have_chore) || chore_expire_fields(parts, due_ms)) return true;
+    if ((due_ms == 0 && !may_have_chore) || chore_expire_fields(parts, due_ms, flags)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
 }
@@ -307,8 +396,15 @@ void call_close_collections(struct call *call, size_t before)
         command_has(call->command, COMMAND_WRITE) && !call_too_long(call, before))
         store_all(call, before);
     if (work_error(all->work) != OK) {
+        enum err err = work_error(all->work);
         answer_back(&call->answer, before);
-        refuse(call, work_error(all->work));
+        bool builds =
+            (err == ERR_FULL || err == ERR_AGAIN) && all->may_build && begin_own_build(call);
+        if (err == ERR_FULL && all->failure != NULL) {
+            answer_error(&call->answer, all->failure->error, "%s", all->failure->text);
+        } else if (!builds) {
+            refuse(call, err);
+        }
     }
     /* half a command must not stay in a transaction that goes on */
     if (call->answer.error != ANSWER_SOUND && command_has(call->command, COMMAND_WRITE) &&

@@ -38,6 +38,15 @@ bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
 /* The same within the call's bucket, and deletes `from`. A large collection keeps its parts if both have one slot. */
 bool call_move(struct call *call, struct bytes from, const struct value *value, struct bytes to);
 
+/* For a command that can run in slices (exec/call/build.h), once it has opened its sources. Returns the state of its
+ * build: within a slice, or when the build is finished. NULL: the command works in one piece; a build begins if that
+ * takes too many steps or too much of the log. */
+void *call_build(struct call *call);
+/* After that NULL, for work of at least `steps`. True: a build has begun, and the command returns. */
+bool call_build_if_long(struct call *call, uint64_t steps);
+/* Stores the result of the finished build under `key`, with the expiry of the open collection `old`, or none. */
+void call_store_build(struct call *call, struct bytes key, const struct collection *old);
+
 /* Stores and ends what was opened; the answer begins at `before`. call_run() does this, and a command that runs others
  * as its parts may. */
 void call_close_collections(struct call *call, size_t before);

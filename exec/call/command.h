@@ -104,8 +104,6 @@ struct command {
     bool (*find_keys)(const struct command *command, struct key_list *keys);
     /* For a COMMAND_BLOCKS that blocks only with a certain option: whether the arguments have it. */
     bool (*may_block)(uint32_t argc, const struct bytes *argv);
-    /* Called before the EXEC of a command that may copy a large collection; returns as large_copy_prepare(). */
-    bool (*prepare_queued)(struct op_client *client, const struct queued_command *queued);
     /* Replaces rights_check_specs() for a command whose options reach further keys or buckets. */
     bool (*check_permissions)(const struct permission_check *check);
     /* ACL rules cannot name a COMMAND_VERSIONED: it is allowed if this command is. */

@@ -108,7 +108,6 @@ struct op_host {
     struct quotas *quotas; /* modules/quota/quota.h's; NULL: no bucket has one */
     char quota_refusal[200]; /* the text of the last ANSWER_OVER_QUOTA, which EXEC repeats */
     uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
-    struct list large_copies; /* exec/call/large_copy.c's */
     struct range_counts *key_counts; /* by range; exec/dispatch/key_counts.c's */
     struct split_writes {
         uint64_t count;

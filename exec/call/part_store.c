@@ -1,6 +1,7 @@
 #include "exec/call/part_store.h"
 
 #include "cluster/node/chore.h"
+#include "exec/call/build.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
@@ -24,8 +25,8 @@ enum {
     SLICE = 128,
     SLICE_LATE = 2,
     SLICE_BYTES = 256 << 10,
-    CUT_SLICES =
-        16, /* a command removes as many members of a range as take the steps of so many slices */
+    CUT_SHARE = 8, /* of its steps, with which a command removes members of a range one by one */
+    HELD_MS = 100, /* a chore waits so long for a build that reads its collection */
 };
 _Static_assert(
     (int)FIELD_EXPIRY_KEY_SIZE != (int)PART_KEY_SIZE, "chores differ by the sizes of their keys");
@@ -40,10 +41,10 @@ static uint16_t chore_bucket(const struct part_store *parts)
     return (uint16_t)(NODE_CHORE_BUCKETS + parts->bucket);
 }
 
-static bool put_chore(
-    const struct part_store *parts, struct bytes key, struct bytes chore, int64_t due_ms)
+static bool put_chore(const struct part_store *parts, struct bytes key, struct bytes chore,
+    int64_t due_ms, uint8_t flags)
 {
-    struct value value = {.bytes = chore, .expires_ms = due_ms};
+    struct value value = {.bytes = chore, .expires_ms = due_ms, .flags = flags};
     return node_put_value(parts->host->node, parts->range, chore_bucket(parts), key, &value);
 }
 
@@ -84,7 +85,7 @@ static bool sweep_later(struct collection_store *store, struct bytes key, struct
     const struct part_store *parts = (struct part_store *)store;
     if (parts->host->quotas != NULL)
         exec_hooks.quota_note_garbage(parts->host, parts->bucket, parts->range, key);
-    return put_chore(parts, key, chore, node_now_ms(parts->host->node));
+    return put_chore(parts, key, chore, node_now_ms(parts->host->node), 0);
 }
 
 static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE])
@@ -102,7 +103,7 @@ static uint64_t random_below(struct collection_store *store, uint64_t most)
 struct part_store part_store_of(
     struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key)
 {
-    uint64_t cut_steps = node_level(host->node) >= LEVEL_BULK ? CUT_SLICES * slice_steps(host) : 0;
+    uint64_t cut_steps = node_level(host->node) >= LEVEL_BULK ? direct_steps(host) / CUT_SHARE : 0;
     return (struct part_store){
         .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = cut_steps},
         .host = host,
@@ -127,7 +128,7 @@ bool hash_has_expired(struct part_store *parts, const struct value *value)
 
 /* ---- chores ---- */
 
-bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)
+bool chore_expire_fields(const struct part_store *parts, int64_t due_ms, uint8_t flags)
 {
     struct node *node = parts->host->node;
     uint8_t at[FIELD_EXPIRY_KEY_SIZE];
@@ -136,7 +137,8 @@ bool chore_expire_fields(const struct part_store *parts, int64_t due_ms)
     enum err err = node_get_in(node, NODE_PENDING, parts->range, chore_bucket(parts), key, &chore);
     if (due_ms == 0)
         return err == ERR_NOT_FOUND || node_delete_in(node, parts->range, chore_bucket(parts), key);
-    return (err == OK && chore.expires_ms <= due_ms) || put_chore(parts, key, parts->key, due_ms);
+    return (err == OK && chore.expires_ms <= due_ms) ||
+        put_chore(parts, key, parts->key, due_ms, flags);
 }
 
 /* The pass of collection_purge() over one sorted set. */
@@ -214,6 +216,8 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     struct node *node = parts->host->node;
     struct value value;
     if (parts->key.size > KEY_SIZE_MAX) return 0;
+    /* a purge changes pages without a new version, so a build would not notice it */
+    if (builds_hold(parts->host, parts->bucket, parts->key)) return node_now_ms(node) + HELD_MS;
     enum err err = node_get_in(node, NODE_PENDING, parts->range, parts->bucket, parts->key, &value);
     if (err != OK) return err == ERR_NOT_FOUND ? 0 : -1;
     if (value_type(value.flags) == TYPE_ZSET) return purge_members(parts, work, &value, most);
@@ -253,7 +257,8 @@ void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct byt
     node_txn_begin(node);
     int64_t due_ms = key.size == FIELD_EXPIRY_KEY_SIZE ? expire_fields(&parts, work, most)
                                                        : sweep(&parts, work, key, &chore, most);
-    bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms)
+    uint8_t flags = chore.flags == CHORE_PURGES ? CHORE_PURGES : 0;
+    bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms, flags)
                            : due_ms == 0 && node_delete_in(node, range, bucket, key);
     (void)node_txn_end(node, done);
     /* the cursor must not pass members whose removal was aborted */

@@ -25,10 +25,16 @@ static inline uint64_t slice_steps(const struct op_host *host)
 {
     return host->slice_steps != 0 ? host->slice_steps : 1 << 15;
 }
+/* Returns the steps above which a command does not even try to do its work in one piece. */
+static inline uint64_t direct_steps(const struct op_host *host)
+{
+    return host->slice_steps != 0 ? 4 * host->slice_steps : WORK_STEPS_MAX;
+}
 /* All fields of the hash have expired, so its key counts as absent. False also if they cannot be read. */
 bool hash_has_expired(struct part_store *parts, const struct value *value);
-/* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. False: no room. */
-bool chore_expire_fields(const struct part_store *parts, int64_t due_ms);
+/* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. `flags`: CHORE_PURGES or
+ * 0. False: no room. */
+bool chore_expire_fields(const struct part_store *parts, int64_t due_ms, uint8_t flags);
 
 extern struct module chore_module;
 

@@ -274,6 +274,12 @@ bool watched_changed(const struct op_client *client)
     return false;
 }
 
+void watched_restore(struct op_client *client)
+{
+    for (struct watched_key *key = client->watched; key != NULL; key = key->next)
+        watch_of(key)->touched = false;
+}
+
 /* ---- for clients of other nodes ---- */
 
 uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key)
@@ -305,6 +311,13 @@ bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, stru
     ASSERT_IF(watch->base.token == token, watch->entered);
     return watch->base.token == token && !watch->touched && watch_is(watch, bucket, key) &&
         watch->term == term_of(host->node, bucket, key);
+}
+
+void watch_restore(struct op_host *host, uint64_t token)
+{
+    struct watch *watch = &host->watches->remote[token % REMOTE_WATCHES];
+    ASSERT(watch->base.token == token);
+    watch->touched = false;
 }
 
 struct module watch_module = {.turn = watches_turn, .close = watches_close};

@@ -18,11 +18,15 @@ void watch_forget_all(struct op_client *client);
 void watch_spoil(struct op_client *client);
 /* One of the client's keys was written since. */
 bool watched_changed(const struct op_client *client);
+/* The client's EXEC found its keys unchanged, and was aborted to run again: its own writes do not count as changes. */
+void watched_restore(struct op_client *client);
 
 /* Watches an absent key for a client of another node, and returns a token; 0: no memory. */
 uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key);
 /* The key of that token was not written since. */
 bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, struct bytes key);
+/* As watched_restore(), for one key. */
+void watch_restore(struct op_host *host, uint64_t token);
 
 /* Returns the version of a key as a transaction sees it; 0: absent. A damaged value counts as a version of its own, so
  * that the commands of the transaction meet it and answer. */

@@ -1,8 +1,8 @@
 #include "exec/dispatch/dispatch.h"
 
 #include "base/check.h"
+#include "exec/call/build.h"
 #include "exec/call/hooks.h"
-#include "exec/call/large_copy.h"
 #include "exec/dispatch/op.h"
 #include "exec/dispatch/transaction.h"
 
@@ -326,6 +326,7 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
     if (action != PLAN_COORDINATE && call_awaits_cursor(call)) return plan_of(PLAN_WAIT);
     if (action == PLAN_QUEUE) return plan_of(PLAN_PASS);
     if (runs) {
+        PLAN_TRY(plan_wait_if(builds_of(call->host)->all.count > 0 && !builds_allow(call)));
         if (call->command->hooks != NULL ||
             command_has(call->command, COMMAND_WRAPS | COMMAND_EXEC))
             PLAN_TRY(dispatch_prepare(call));
@@ -338,9 +339,8 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
     if (needs->writer != NULL && !(origin->kind == FROM_PEER && call->in_exec))
         PLAN_TRY(check_room(call, origin, needs->writer));
     if (!runs || origin->kind != FROM_CLIENT) return plan_of(PLAN_PASS);
-    if (command_has(call->command, COMMAND_EXEC) && !transaction_prepare(call->client))
-        return plan_of(PLAN_WAIT);
-    return plan_wait_if(call->host->large_copies.count > 0 && !large_copies_allow(call));
+    return plan_wait_if(
+        command_has(call->command, COMMAND_EXEC) && !transaction_prepare(call->client));
 }
 
 /* ---- the decision ---- */

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
+#include "exec/call/build.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/watch.h"
@@ -197,9 +198,10 @@ static bool execute_watch(struct context *context)
 
 enum watched { WATCHED_SAME, WATCHED_CHANGED, WATCHED_UNKNOWN_YET };
 
-static enum watched check_watched(struct context *context)
+/* With `restores`, first takes back what the transaction itself has done to keys that were unchanged. */
+static enum watched check_watched(
+    struct context *context, struct codec_reader *reader, bool restores)
 {
-    struct codec_reader *reader = &context->reader;
     bool same = true;
     uint32_t count = codec_get_u32(reader);
     for (uint32_t i = 0; i < count; i++) {
@@ -209,6 +211,7 @@ static enum watched check_watched(struct context *context)
         struct bytes key = codec_get_text(reader);
         if (key.size > KEY_SIZE_MAX) reader->failed = true;
         if (reader->failed) break;
+        if (restores && version == 0) watch_restore(context->host, token);
         enum plan_action action = check_bucket(context, bucket).action;
         if (action == PLAN_WAIT) return WATCHED_UNKNOWN_YET;
         if (action == PLAN_REFUSE || watch_version(context->host->node, bucket, key) != version ||
@@ -272,7 +275,8 @@ static bool execute_exec(struct context *context)
 {
     struct node_execution *execution = context->execution;
     context->client.dialect = codec_get_u8(&context->reader);
-    enum watched watched = check_watched(context);
+    struct codec_reader watches = context->reader;
+    enum watched watched = check_watched(context, &context->reader, false);
     if (watched == WATCHED_UNKNOWN_YET) return false;
     if (watched == WATCHED_CHANGED) {
         codec_put_u8(execution->reply, FORWARD_CHANGED);
@@ -281,6 +285,8 @@ static bool execute_exec(struct context *context)
     }
     struct plan plan = run_transaction(context);
     transaction_discard(&context->client);
+    if (plan.action == PLAN_WAIT && !context->reader.failed)
+        (void)check_watched(context, &watches, true);
     if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
     return plan.action == PLAN_RUN;
 }
@@ -514,6 +520,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
     host_end_transaction(host);
+    if (done && builds_of(host)->all.count > 0) builds_end(host, execution);
     if (!done) execution->reply->size = execution->reply->head;
     return done;
 }

@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "exec/call/hooks.h"
-#include "exec/call/large_copy.h"
 #include "exec/call/mode.h"
 #include "exec/call/slices.h"
 #include "exec/call/watch.h"
@@ -248,11 +247,8 @@ void transaction_resolve_buckets(struct op_client *client)
 bool transaction_prepare(struct op_client *client)
 {
     struct op_host *host = client->host;
-    uint32_t copies = client->spoiled ? 0 : LARGE_COPIES_MAX;
     QUEUE_EACH (client, queued) {
         if (host->quotas != NULL && !exec_hooks.quota_is_open(host, queued)) return false;
-        if (copies > 0 && queued->command->prepare_queued != NULL)
-            copies -= queued->command->prepare_queued(client, queued);
     }
     return true;
 }
@@ -320,7 +316,8 @@ uint16_t transaction_probe(struct op_client *client)
 static struct plan check_goes_on(const struct call *call, size_t mark)
 {
     const char *text = NULL;
-    if (call->retry && call->client->awaits_layout) return plan_of(PLAN_WAIT);
+    if (call->retry && (call->client->awaits_layout || call->client->awaits_build))
+        return plan_of(PLAN_WAIT);
     if (call->abort && call->retry) {
         return plan_refuse(
             ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
@@ -352,7 +349,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
 {
     bool forwarded = exec->execution != NULL;
     uint64_t steps = 0, scripts_ns = 0;
-    exec->client->awaits_layout = false;
+    exec->client->awaits_layout = exec->client->awaits_build = false;
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         /* SELECT and HELLO may be among the commands, but they are not forwarded */
         struct call one = queued_call(exec->client, queued, &scripts_ns);
@@ -412,7 +409,7 @@ static void run_exec(struct call *call)
     client->queue = queue;
     client->in_multi = true;
     call->retry = result.action == PLAN_WAIT;
-    if (!call->retry) transaction_discard(client);
+    (call->retry ? watched_restore : transaction_discard)(client);
     if (result.action == PLAN_RUN) return;
     /* half a transaction is none: what the others did is dropped */
     call->abort = true;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/chore.h"
 #include "cluster/node/users.h"
 #include "exec/dispatch/once.h"
 #include "modules/directory/own/record.h"
@@ -111,7 +112,8 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     if (fill_is_of_collections(bucket, entry->value.flags) || bucket == LIBRARY_BUCKET ||
         user_key(entry).size > KEY_SIZE_SHORT)
         source->collections = true;
-    if (bucket < NODE_BUCKETS_MAX && value_type(entry->value.flags) == TYPE_STREAM)
+    if ((bucket < NODE_BUCKETS_MAX && value_type(entry->value.flags) == TYPE_STREAM) ||
+        (node_is_of_collections(bucket) && entry->value.flags == CHORE_PURGES))
         source->streams = true;
     if (bucket >= NODE_VERTEX_BUCKETS && bucket < NODE_HOME_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;

@@ -41,7 +41,7 @@ struct source {
     struct bucket_set marked; /* that a single node would gather before it grows */
     uint64_t fence, lead; /* the highest of any key, and of any range */
     bool collections; /* it has something that needs LEVEL_COLLECTIONS */
-    bool streams;
+    bool streams; /* or sorted sets with stale members: both may need level 6 */
     struct buffer users; /* as users_restore() takes them */
     uint64_t parts[SOURCE_PARTS]; /* entries of each */
     ARRAY(struct source_lane) lanes;

@@ -66,16 +66,16 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
     ASSERT(!commands->submitted);
     buffer_reset(&commands->reply, SIZE_MAX);
     commands->writes = writes;
-    commands->answered = client->awaits_layout = false;
+    commands->answered = client->awaits_layout = client->awaits_build = false;
     commands->submitted = commands->submitting = true; /* the reply may come at once */
     commands->submitted = op_submit(client, argc, argv, arguments_size(argc, argv));
     if (commands->submitted) {
         request->http->server->counters.asked++;
         op_client_flush(client);
         request->throttled = false;
-    } else if (client->awaits_layout) {
+    } else if (client->awaits_layout || client->awaits_build) {
         request->throttled = false;
-        request_defer(request); /* the dispatcher limits this wait */
+        request_defer(request); /* the dispatcher limits this wait, or a build ends it */
     } else {
         request_wait_for_room(request);
     }

@@ -394,6 +394,15 @@ def test_a_stream_needs_format_7() -> None:
             check(format_of(back_up(node)) == wanted, command)
 
 
+def test_a_sorted_set_with_stale_members_needs_format_7() -> None:
+    """0.7.0 would find the members of a range that was removed."""
+    with Node(args=["--ranges", "1"]) as node:
+        node.client().must("ZADD", "z", *(word for i in range(20000) for word in (i, i)))
+        for last, wanted in ((100, 5), (-2, 7)):
+            node.client().must("ZREMRANGEBYRANK", "z", 0, last)
+            check(format_of(back_up(node)) == wanted, last)
+
+
 def test_a_regrouping_is_no_sharp_drop() -> None:
     with Node(args=ARGS) as node:
         client, folder = node.client(), temp_folder()

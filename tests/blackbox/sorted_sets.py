@@ -120,8 +120,7 @@ def test_what_goes_through_too_many_members_is_refused():
         for first in range(0, count, 20000):
             client.must("ZADD", "z", *[word for number in range(first, first + 20000) for word in (number, "%07d" % number)])
         client.must("SET", "d", "kept")
-        for command in ("ZUNION 2 z z", "ZUNIONSTORE d 1 z", "ZINTERSTORE d 2 z z", "SORT z STORE d", "SORT z BY w:*",
-                        "GEORADIUS z -180 -85 99 km ASC STORE d", "ZRANDMEMBER z -9223372036854775807", "ZREMRANGEBYRANK z 1 -1"):
+        for command in ("SORT z BY w:*", "GEORADIUS z -180 -85 99 km ASC STORE d", "ZRANDMEMBER z -9223372036854775807"):
             refused(client.cmd(*words(command)), "the command is over the limit of 4194304 steps")
         same(client.pipeline([words("GET d"), words("ZCOUNT z (0 inf"), words("ZRANGE z 7 inf BYSCORE LIMIT 500000 1"),
                               words("ZREVRANK z 0000009"), words("SORT z BY nosort DESC LIMIT 1 1")]),

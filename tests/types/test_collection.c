@@ -271,8 +271,10 @@ static void fill(struct shelf *shelf, uint8_t type, uint32_t count, uint32_t lon
         struct bytes name = name_of(&text, i, long_every);
         if (i % 1000 == 0) shelf_open(shelf);
         if (type == TYPE_LIST) collection_insert(shelf->collection, i, name);
-        if (type != TYPE_LIST)
-            collection_put(shelf->collection, &(struct element){name, name, i, 0});
+        if (type != TYPE_LIST) {
+            collection_put(
+                shelf->collection, &(struct element){.member = name, .value = name, .score = i});
+        }
         if (i % 1000 == 999 || i + 1 == count) close_well(shelf);
     }
 }
@@ -509,5 +511,62 @@ Test(collection_cost, pages_that_are_thinned_out_are_merged)
     }
     close_well(&shelf);
     cr_expect_leq(shelf.part_count, parts / 5);
+    shelf_deinit(&shelf);
+}
+
+/* ---- stale members ---- */
+
+enum { STALE_STEPS = 400 };
+
+static void expect_members(struct collection *zset, const bool *present)
+{
+    struct text text;
+    for (uint32_t i = 0; i < NAMES; i++)
+        ASSERT(collection_find(zset, name_of(&text, i, 7), NULL) == present[i]);
+}
+
+/* Removes the members with the ranks from `first` on. The score of member i is NAMES - i. */
+static void cut_members(struct shelf *shelf, bool *present, uint32_t first, uint32_t count)
+{
+    collection_cut(shelf_open(shelf), first, count);
+    cr_assert(collection_has_stale(shelf->collection));
+    close_well(shelf);
+    for (uint32_t i = NAMES, rank = 0; i-- > 0;) {
+        if (present[i] && rank++ - first < count) present[i] = false;
+    }
+}
+
+Test(collection, stale_members_never_come_back)
+{
+    static bool present[NAMES];
+    struct shelf shelf;
+    struct text text, next;
+    struct purge_pass pass = {0};
+    shelf_init(&shelf, TYPE_ZSET, 1);
+    shelf.store.cut_steps = STALE_STEPS;
+    shelf_open(&shelf);
+    for (uint32_t i = 0; i < NAMES; i++) {
+        present[i] = collection_put(shelf.collection,
+            &(struct element){.member = name_of(&text, i, 7), .score = NAMES - i});
+    }
+    close_well(&shelf);
+    cut_members(&shelf, present, 10, 2000);
+    expect_members(shelf_open(&shelf), present);
+    cr_assert_not(collection_remove(shelf.collection, name_of(&text, 5001, 7)));
+    present[5000] = collection_put(shelf.collection,
+        &(struct element){.member = name_of(&text, 5000, 7), .score = NAMES - 5000});
+    cr_assert(present[5000]);
+    close_well(&shelf);
+    uint32_t slices = 0;
+    for (; collection_has_stale(shelf_open(&shelf)); slices++) {
+        collection_purge(shelf.collection, &pass, UINT64_C(10) * STALE_STEPS);
+        pass.next.at = memcpy(next.at, pass.next.at, pass.next.size);
+        close_well(&shelf);
+        /* behind the cursor of the first pass */
+        if (slices == 5) cut_members(&shelf, present, NAMES - 2000 - 500, 499);
+    }
+    cr_assert_gt(slices, 5);
+    expect_members(shelf.collection, present);
+    close_well(&shelf);
     shelf_deinit(&shelf);
 }

@@ -1,0 +1,76 @@
+#ifndef EXEC_CALL_BUILD_H
+#define EXEC_CALL_BUILD_H
+
+#include "exec/call/module.h"
+#include "exec/call/part_store.h"
+#include "exec/call/plan.h"
+
+/* Builds: how a command on collections does more work than fits one turn or one transaction, and stays atomic.
+ *
+ * The command's transaction is aborted, and its client waits. The leader then prepares the result in *slices*, one in
+ * each turn: a new collection that no key refers to yet, or a reply in memory. Writes that name a source wait, and
+ * reads go on. Then the command runs again, with its EXEC or script, and only stores the header of the result.
+ *
+ * A slice calls the command's own function, with call->build set. The function opens the same sources, continues from
+ * its state, and does not reply. Commands begin and take builds through exec/call/collections.h. */
+
+enum { BUILD_STATE_SIZE = 96 };
+
+/* ---- within a slice ---- */
+
+/* Spends `steps`. False: the slice is over. True at least twice in a slice, and always outside of one. */
+bool build_goes_on(struct call *call, uint64_t steps);
+/* Returns memory that lasts as long as the build. NULL: the slice has failed. */
+void *build_allocate(struct call *call, size_t size);
+/* Opens the result, which begins empty and is meant for `key`. The slice saves it. NULL: the slice has failed. */
+struct collection *build_target(struct call *call, struct bytes key, uint8_t type);
+/* The same for a result that begins as a copy of the first source. NULL also while that is being copied. */
+struct collection *build_target_copy(struct call *call, struct bytes key);
+/* This slice is the last. The memory of build_allocate() is freed, unless the reply needs it. */
+void build_finish(struct call *call, bool keeps_memory);
+
+/* ---- for exec/call/collections.c ---- */
+
+/* What a build is for. */
+struct build_request {
+    const struct command *command; /* NULL: a copy of the source, for the key in argv[0] */
+    uint32_t argc;
+    const struct bytes *argv;
+};
+
+/* Returns the finished build for the request, if its sources are unchanged in the call's view; else NULL. */
+struct build *build_find(const struct call *call, struct build_request request);
+/* Returns the command's state, which begins zeroed. A slice that finds no room is repeated with the state that it began
+ * with, so a slice that writes must leave the memory of build_allocate() as it needs it. */
+void *build_state(struct build *build);
+/* Gives the result to the open transaction, which must store it. It has no bytes if it is empty. False: no room. */
+bool build_take(const struct build *build, struct value *value_out);
+/* Appends a key to the sources of build_begin(). */
+void build_add_source(struct buffer *sources, uint16_t bucket, struct bytes key);
+/* Begins a build, or has the call wait for its turn. True: the caller aborts the call, and it is run again. False: the
+ * call cannot have one; *failure_out is set if its build has failed. */
+bool build_begin(const struct call *call, struct build_request request,
+    const struct buffer *sources, const struct answer_failure **failure_out);
+
+/* ---- for the dispatcher and the chores ---- */
+
+extern struct module build_module;
+
+struct builds {
+    struct list all; /* of one client or RPC at a time */
+    uint32_t memory; /* bytes of build_allocate() */
+    uint32_t rest_turns; /* until another build may begin */
+};
+
+static inline struct builds *builds_of(const struct op_host *host)
+{
+    return &MODULE_STATE(host, build_module, struct builds);
+}
+/* The key is a source of a build, so neither it nor its parts should change. */
+bool builds_hold(const struct op_host *host, uint16_t bucket, struct bytes key);
+/* For a command that is about to run while there are builds. False: it waits, for its own or for a source. */
+bool builds_allow(const struct call *call);
+/* The RPC has its reply. A client's builds end with its command. */
+void builds_end(struct op_host *host, const struct node_execution *execution);
+
+#endif
