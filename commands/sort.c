@@ -1,5 +1,5 @@
-#include "commands/elements.h"
 #include "commands/families.h"
+#include "commands/sliced.h"
 #include "exec/call/score.h"
 #include "modules/acl/rights.h"
 
@@ -260,14 +260,98 @@ static bool names_keys(const struct pattern *pattern)
     return pattern->kind == PATTERN_STRING || pattern->kind == PATTERN_FIELD;
 }
 
-/* SORT counts as a write, so its own key is not tracked by name. If its derived keys are tracked, that one must be. */
-static void note_source(const struct sort *sort)
+static bool derives_keys(const struct sort *sort)
 {
     bool derives = names_keys(&sort->by);
     for (uint32_t i = 0; i < sort->get_count; i++)
         derives = derives || names_keys(&sort->gets[i]);
-    if (derives && sort->destination == NULL && command_has(sort->call->command, COMMAND_WRITE))
+    return derives;
+}
+
+/* SORT counts as a write, so its own key is not tracked by name. If its derived keys are tracked, that one must be. */
+static void note_source(const struct sort *sort)
+{
+    if (derives_keys(sort) && sort->destination == NULL &&
+        command_has(sort->call->command, COMMAND_WRITE))
         call_note_derived(sort->call, sort->call->argv[1]);
+}
+
+/* ---- in slices: only without patterns that name keys, since a build must know all its sources ---- */
+
+enum stage { GATHER, SORT_ROWS, STORE_ROWS, STAGES };
+
+static bool gather_rows(
+    const struct sort *sort, struct collection *source, struct progress *progress)
+{
+    struct element element;
+    uint8_t type = collection_type(source);
+    if (type == TYPE_ZSET) collection_walk(source, progress->position, 0);
+    if (type != TYPE_ZSET) progress_walk(progress, source);
+    while (progress_next(sort->call, progress, source, &element)) {
+        struct row row = {.element = type == TYPE_LIST ? element.value : element.member};
+        if (!sort->unsorted) weigh(sort, &row);
+        if (has_failed(sort) ||
+            !progress_add(sort->call, progress, collection_count(source),
+                (struct scored){row.element, row.number}))
+            return false;
+    }
+    return !progress->paused;
+}
+
+/* Returns a value of the result, which begins with row `first`. Rows are ascending, and equal ones are identical. */
+static struct bytes value_at(
+    const struct sort *sort, const struct progress *progress, uint64_t first, uint64_t index)
+{
+    uint64_t row = first + index / sort->get_count;
+    if (sort->gets[index % sort->get_count].kind == PATTERN_NOTHING) return bytes_of(NULL, 0);
+    return progress->rows[sort->descending ? progress->count - 1 - row : row].member;
+}
+
+static void run_stage(const struct sort *sort, struct collection *source, struct progress *progress,
+    uint64_t first, uint64_t count)
+{
+    struct call *call = sort->call;
+    bool ended = true;
+    if (progress->stage == GATHER) {
+        ended = gather_rows(sort, source, progress);
+    } else if (progress->stage == SORT_ROWS) {
+        ended = sort->unsorted || progress_sort(call, progress, compare_scored);
+    } else if (sort->destination != NULL) {
+        struct collection *list = build_target(call, *sort->destination, TYPE_LIST);
+        for (; list != NULL && progress->position < count && build_goes_on(call, 0);
+             progress->position++) {
+            collection_insert(
+                list, progress->position, value_at(sort, progress, first, progress->position));
+        }
+        ended = progress->position == count;
+    }
+    if (ended) progress_advance(progress);
+    if (progress->stage == STAGES) build_finish(call, sort->destination == NULL);
+}
+
+/* For `count` values from row `first` on. True: a build does the work. */
+static bool sort_in_slices(
+    const struct sort *sort, struct collection *source, uint64_t first, uint64_t count)
+{
+    struct call *call = sort->call;
+    struct progress *progress = call_build(call);
+    if (progress == NULL) {
+        return !sort->unsorted &&
+            call_build_if_long(call, collection_count(source) * 2 * STEPS_TO_FIND);
+    }
+    if (call->build != NULL) {
+        run_stage(sort, source, progress, first, count);
+    } else if (sort->destination != NULL) {
+        if (count > 0) call_notify(call, NOTIFY_LIST, "sortstore", *sort->destination);
+        call_store_build(call, *sort->destination, NULL);
+        if (!has_failed(sort)) answer_integer(&call->answer, (int64_t)count);
+    } else {
+        struct bytes *values = work_take(sort->work, count * sizeof *values);
+        for (uint64_t i = 0; values != NULL && i < count; i++)
+            values[i] = value_at(sort, progress, first, i);
+        if (values != NULL) answer_values(sort, values, count);
+    }
+    return true;
 }
 
 static void run_sort(struct call *call)
@@ -289,6 +373,9 @@ static void run_sort(struct call *call)
     uint64_t all = collection_count(source), first = sort.offset < 0 ? 0 : (uint64_t)sort.offset;
     if (first > all) first = all;
     uint64_t count = (uint64_t)sort.limit < all - first ? (uint64_t)sort.limit : all - first;
+    if (sort.unsorted && collection_type(source) == TYPE_SET) sort.descending = false;
+    if (!derives_keys(&sort) && sort_in_slices(&sort, source, first, count * sort.get_count))
+        return;
     struct row *rows = result_rows(&sort, source, first, count);
     struct bytes *values = rows == NULL ? NULL : result_values(&sort, rows, count);
     if (values != NULL) {
