@@ -1,5 +1,5 @@
-#include "commands/elements.h"
 #include "commands/families.h"
+#include "commands/sliced.h"
 #include "exec/call/refuse.h"
 
 /* Lists. */
@@ -299,15 +299,45 @@ struct run {
     struct run *found_before;
 };
 
+/* The result of the build is the elements that stay. */
+static void remove_in_slices(struct call *call, struct collection *list, enum side from,
+    uint64_t most, struct progress *progress)
+{
+    struct element element;
+    if (call->build == NULL) {
+        if (progress->count > 0) call_notify(call, NOTIFY_LIST, "lrem", call->argv[1]);
+        if (progress->count > 0) call_store_build(call, call->argv[1], list);
+        if (call->answer.error == ANSWER_SOUND)
+            answer_integer(&call->answer, (int64_t)progress->count);
+        return;
+    }
+    struct collection *kept = build_target(call, call->argv[1], TYPE_LIST);
+    uint64_t passed = progress->position;
+    collection_walk(list, from == LEFT ? passed : collection_count(list) - 1 - passed,
+        from == LEFT ? 0 : WALK_BACK);
+    while (kept != NULL && progress_next(call, progress, list, &element)) {
+        bool removes = progress->count < most && bytes_equal(element.value, call->argv[3]);
+        progress->count += removes;
+        if (!removes) push(kept, from == LEFT ? RIGHT : LEFT, element.value);
+    }
+    if (!progress->paused) build_finish(call, false);
+}
+
 static void run_lrem(struct call *call)
 {
     int64_t amount;
     if (!bounded_argument(call, call->argv[2], -INT64_MAX, INT64_MAX, NULL, &amount)) return;
     struct collection *list = open_list(call);
     if (list == NULL) return;
-    struct search search = search_begin(list, amount < 0 ? RIGHT : LEFT, call->argv[3]);
+    enum side from = amount < 0 ? RIGHT : LEFT;
     uint64_t most = amount == 0 ? UINT64_MAX : (uint64_t)(amount < 0 ? -amount : amount);
-    uint64_t position, removed = 0;
+    struct progress *progress = call_build(call);
+    if (progress != NULL) {
+        remove_in_slices(call, list, from, most, progress);
+        return;
+    }
+    struct search search = search_begin(list, from, call->argv[3]);
+    uint64_t position, removed = 0, runs = 0;
     struct run *run = NULL;
     for (; most > 0 && search_next(&search, &position); most--) {
         if (run == NULL || (position != run->first + run->count && position + 1 != run->first)) {
@@ -315,10 +345,12 @@ static void run_lrem(struct call *call)
             if (next == NULL) return;
             *next = (struct run){.first = position, .found_before = run};
             run = next;
+            runs++;
         }
         if (position < run->first) run->first = position;
         run->count++;
     }
+    if (call_build_if_long(call, work_steps(call_work(call)) + runs * STEPS_TO_FIND)) return;
     for (; run != NULL; run = run->found_before) {
         collection_cut(list, run->first - (search.from == RIGHT ? removed : 0), run->count);
         removed += run->count;
