@@ -1,5 +1,6 @@
 #include "commands/families.h"
 #include "commands/stream.h"
+#include "exec/call/build.h"
 
 /* XGROUP: the groups of a stream, and their consumers. The key is argument 2, and the group's name argument 3. */
 
@@ -111,6 +112,22 @@ static void run_createconsumer(struct call *call)
     answer_integer(&call->answer, collection_is_changed(stream));
 }
 
+/* A slice of XGROUP DELCONSUMER, which changes a copy of the stream. */
+static void remove_consumer_in_slices(
+    struct call *call, uint64_t group, const struct stream_consumer *consumer)
+{
+    struct collection *copy = build_target_copy(call, call->argv[2]);
+    struct stream_span span = STREAM_ALL;
+    struct stream_pending pending;
+    if (copy == NULL) return;
+    while (stream_pending_take(copy, group, consumer->number, &span, 0, &pending)) {
+        if (!build_goes_on(call, 0)) return;
+        (void)stream_pending_remove(copy, group, pending.id);
+    }
+    stream_consumer_remove(copy, group, consumer);
+    build_finish(call, false);
+}
+
 static void run_delconsumer(struct call *call)
 {
     struct stream_group group;
@@ -120,7 +137,16 @@ static void run_delconsumer(struct call *call)
     if (stream == NULL) return;
     if (stream_consumer_find(stream, group.number, call->argv[4], &consumer)) {
         pending = stream_pending_count(stream, group.number, consumer.number);
-        stream_consumer_remove(stream, group.number, &consumer);
+        if (call_build(call) == NULL) {
+            if (call_build_if_long(call, pending * 2 * STEPS_TO_FIND)) return;
+            stream_consumer_remove(stream, group.number, &consumer);
+        } else if (call->build != NULL) {
+            remove_consumer_in_slices(call, group.number, &consumer);
+            return;
+        } else {
+            call_store_build(call, call->argv[2], stream);
+            if (call->answer.error != ANSWER_SOUND) return;
+        }
         call_notify(call, NOTIFY_STREAM, "xgroup-delconsumer", call->argv[2]);
     }
     answer_integer(&call->answer, (int64_t)pending);

@@ -1,5 +1,6 @@
 #include "commands/families.h"
 #include "commands/stream.h"
+#include "exec/call/build.h"
 #include "exec/call/refuse.h"
 
 /* Adding entries to a stream, and removing them. */
@@ -171,14 +172,22 @@ static uint64_t whole_batches(
     return count > begun ? count - begun : 0;
 }
 
+/* How far a trim has come. It begins zeroed, and only a slice of a build ends before the trim does. */
+struct trimming {
+    bool begun;
+    uint64_t wanted, removed, passed, older;
+    struct stream_id old_first, next;
+};
+_Static_assert(sizeof(struct trimming) <= BUILD_STATE_SIZE, "it is the state of a build");
+
 /* Entries that have to stay are passed over, but not for ever: every XADD would pay for them. */
-static uint64_t trim_acknowledged(struct collection *stream, const struct trim *trim, uint64_t most)
+static bool trim_acknowledged(
+    struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
 {
     enum { PASSED_MAX = 10000 };
-    struct stream_span span = STREAM_ALL;
+    struct stream_span span = {done->next, STREAM_ID_MAX};
     struct stream_group group = {0};
     struct stream_entry entry;
-    uint64_t removed = 0, passed = 0;
     if (trim->by == TRIM_BY_ID) {
         span.last = trim->id_min;
         (void)stream_id_decrement(&span.last); /* some entry is below it */
@@ -186,61 +195,76 @@ static uint64_t trim_acknowledged(struct collection *stream, const struct trim *
     while (stream_group_next(stream, &group)) {
         if (stream_id_compare(group.last, span.last) < 0) span.last = group.last;
     }
-    while (removed < most && passed < PASSED_MAX &&
+    while (done->removed < done->wanted && done->passed < PASSED_MAX &&
         stream_take(stream, &span, WALK_NO_VALUES, &entry)) {
+        done->next = entry.id;
+        if (!build_goes_on(call, 0)) return false;
         if (release(stream, entry.id, REFERENCES_NONE)) {
-            removed += stream_remove(stream, entry.id, false);
+            done->removed += stream_remove(stream, entry.id, false);
         } else {
-            passed++;
+            done->passed++;
         }
     }
-    return removed;
+    return true;
 }
 
 /* After trimming: removes the pending entries below the first entry that is left, also those of entries that were
  * deleted earlier. Those below `old_first` can be any number, so one command removes only some of them. */
-static void delete_references(
-    struct collection *stream, const struct trim *trim, struct stream_id old_first)
+static bool delete_references(
+    struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
 {
     enum { OLDER_MAX = 10000 };
     struct stream_id end = stream_state(stream)->first;
     bool empty = collection_count(stream) == 0;
     if (trim->by == TRIM_BY_ID && (empty || stream_id_compare(trim->id_min, end) < 0)) {
         end = trim->id_min;
-        if (stream_id_is_zero(end)) return;
+        if (stream_id_is_zero(end)) return true;
     }
     (void)stream_id_decrement(&end); /* of an empty stream: wraps around to the highest id */
     struct stream_group group = {0};
     struct stream_pending pending;
-    uint64_t older = 0;
     while (stream_group_next(stream, &group)) {
         struct stream_span span = {STREAM_ID_MIN, end};
         while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending)) {
-            if (stream_id_compare(pending.id, old_first) < 0 && ++older > OLDER_MAX) {
-                span.first = old_first;
+            if (stream_id_compare(pending.id, done->old_first) < 0 && ++done->older > OLDER_MAX) {
+                span.first = done->old_first;
             } else {
                 (void)stream_pending_remove(stream, group.number, pending.id);
+                if (!build_goes_on(call, 0)) return false;
             }
         }
     }
+    return true;
+}
+
+/* Returns whether the trim has ended. */
+static bool continue_trim(
+    struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
+{
+    bool by_entry = trim->references == REFERENCES_NONE && stream_group_count(stream) > 0;
+    if (!done->begun) {
+        done->begun = true;
+        done->old_first =
+            collection_count(stream) > 0 ? stream_state(stream)->first : STREAM_ID_MAX;
+        done->wanted = trim->by == TRIM_NOT ? 0 : surplus(stream, trim);
+        if (done->wanted > 0 && trim->about)
+            done->wanted = whole_batches(call, stream, trim, done->wanted);
+        done->removed = by_entry ? 0 : done->wanted;
+        stream_cut(stream, done->removed);
+    }
+    if (by_entry) return done->wanted == 0 || trim_acknowledged(call, stream, trim, done);
+    return trim->references != REFERENCES_DELETED ||
+        (done->removed == 0 && trim->by != TRIM_BY_ID) ||
+        delete_references(call, stream, trim, done);
 }
 
 /* Returns how many entries have gone. */
 static uint64_t trim_stream(struct call *call, struct collection *stream, const struct trim *trim)
 {
-    struct stream_id first =
-        collection_count(stream) > 0 ? stream_state(stream)->first : STREAM_ID_MAX;
-    uint64_t count = trim->by == TRIM_NOT ? 0 : surplus(stream, trim);
-    if (count > 0 && trim->about) count = whole_batches(call, stream, trim, count);
-    if (count > 0 && trim->references == REFERENCES_NONE && stream_group_count(stream) > 0) {
-        count = trim_acknowledged(stream, trim, count);
-    } else {
-        stream_cut(stream, count);
-    }
-    if (trim->references == REFERENCES_DELETED && (count > 0 || trim->by == TRIM_BY_ID))
-        delete_references(stream, trim, first);
-    if (count > 0) call_notify(call, NOTIFY_STREAM, "xtrim", call->argv[1]);
-    return count;
+    struct trimming done = {0};
+    (void)continue_trim(call, stream, trim, &done);
+    if (done.removed > 0) call_notify(call, NOTIFY_STREAM, "xtrim", call->argv[1]);
+    return done.removed;
 }
 
 static void run_xtrim(struct call *call)
@@ -254,7 +278,20 @@ static void run_xtrim(struct call *call)
     }
     if (!is_sound(call, &trim, true)) return;
     struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
-    if (stream != NULL) answer_integer(&call->answer, (int64_t)trim_stream(call, stream, &trim));
+    if (stream == NULL) return;
+    /* only the pending entries of groups cost steps for each entry; a build removes them from a copy of the stream */
+    struct trimming *done = trim.references > REFERENCES_KEPT ? call_build(call) : NULL;
+    if (done == NULL) {
+        answer_integer(&call->answer, (int64_t)trim_stream(call, stream, &trim));
+    } else if (call->build != NULL) {
+        struct collection *copy = build_target_copy(call, call->argv[1]);
+        if (copy != NULL && continue_trim(call, copy, &trim, done)) build_finish(call, false);
+    } else {
+        if (done->removed > 0) call_notify(call, NOTIFY_STREAM, "xtrim", call->argv[1]);
+        call_store_build(call, call->argv[1], stream);
+        if (call->answer.error == ANSWER_SOUND)
+            answer_integer(&call->answer, (int64_t)done->removed);
+    }
 }
 
 /* ---- adding ---- */
