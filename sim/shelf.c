@@ -450,7 +450,8 @@ static void draw_move(const struct draw *draw)
 {
     struct shelf_key *key = draw->key, *other = draw->other;
     const struct shelf_key *last = &draw->shelf->keys[SHELF_KEYS - 1];
-    bool few = key->elements.count <= COPIED_MAX, copies = few && below(draw, 2) == 0;
+    bool few = key->elements.count <= COPIED_MAX || draw->shelf->is_bulky,
+         copies = few && below(draw, 2) == 0;
     if (!is_there_for_sure(key) || (!few && (key == last || other == last))) {
         draw_delete(draw);
         return;
@@ -469,6 +470,102 @@ static void draw_move(const struct draw *draw)
     resp_simple(&draw->command->answer, "OK");
     memcpy(other->id, key->id, sizeof key->id);
     clear(key);
+}
+
+/* ---- commands that a build may run ---- */
+
+static void draw_list_remove(const struct draw *draw)
+{
+    struct shelf_key *key = draw->key;
+    uint32_t value = key->elements.at[below(draw, key->elements.count)].value;
+    int64_t amount = (int64_t)below(draw, 5) - 2, removed = 0;
+    begin(draw->command, "LREM", key, true);
+    say_number(draw->command, amount);
+    say_text(draw->command, value);
+    for (size_t kept = 0; kept < key->elements.count && (amount == 0 || removed < llabs(amount));) {
+        size_t index = amount < 0 ? key->elements.count - 1 - kept : kept;
+        bool matches = key->elements.at[index].value == value;
+        if (matches) cut(key, index, 1);
+        removed += matches;
+        kept += !matches;
+    }
+    resp_integer(&draw->command->answer, removed);
+}
+
+/* Replies with the count of the result, and gives it to `target`. */
+static void store_result(
+    const struct draw *draw, struct shelf_key *target, struct shelf_key *result)
+{
+    resp_integer(&draw->command->answer, (int64_t)result->elements.count);
+    clear(target);
+    free(target->elements.at);
+    target->type = result->type;
+    target->elements = result->elements;
+}
+
+static void draw_range_store(const struct draw *draw)
+{
+    struct shelf_key result = {.type = TYPE_ZSET};
+    uint32_t count, first = draw_span(draw, COUNT_MAX, &count);
+    begin(draw->command, "ZRANGESTORE", draw->other, true);
+    say(draw->command, draw->key->name);
+    say_number(draw->command, first);
+    say_number(draw->command, first + count - 1);
+    for (uint32_t i = 0; i < count; i++)
+        insert(&result, i, draw->key->elements.at[first + i]);
+    store_result(draw, draw->other, &result);
+}
+
+static int descending_values(const void *left, const void *right)
+{
+    return ((const struct shelf_element *)right)->value -
+        ((const struct shelf_element *)left)->value;
+}
+
+static void draw_sort_store(const struct draw *draw)
+{
+    struct shelf_key result = {.type = TYPE_LIST};
+    begin(draw->command, "SORT", draw->key, true);
+    say(draw->command, "ALPHA");
+    say(draw->command, "DESC");
+    say(draw->command, "STORE");
+    say(draw->command, draw->other->name);
+    for (size_t i = 0; i < draw->key->elements.count; i++)
+        insert(&result, i, draw->key->elements.at[i]);
+    qsort(result.elements.at, result.elements.count, sizeof *result.elements.at, descending_values);
+    store_result(draw, draw->other, &result);
+}
+
+/* Combines the key with the other, or with itself, and stores the result in either. Scores aggregate by MAX. */
+static void draw_combine(const struct draw *draw)
+{
+    enum { UNION, INTER, DIFF };
+    static const char *const names[][3] = {
+        {"SUNIONSTORE", "SINTERSTORE", "SDIFFSTORE"}, {"ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"}};
+    struct shelf_key *key = draw->key, *other = draw->other, result = {.type = key->type};
+    struct shelf_key *target = below(draw, 2) == 0 ? key : other;
+    bool scored = key->type == TYPE_ZSET;
+    uint32_t operation = below(draw, 3);
+    if (other->doomed || other->type != key->type) other = key;
+    begin(draw->command, names[scored][operation], target, true);
+    if (scored) say_number(draw->command, 2);
+    say(draw->command, key->name);
+    say(draw->command, other->name);
+    if (scored && operation != DIFF) {
+        say(draw->command, "AGGREGATE");
+        say(draw->command, "MAX");
+    }
+    for (size_t i = 0; operation == UNION && i < other->elements.count; i++)
+        insert(&result, i, other->elements.at[i]);
+    for (size_t i = 0; i < key->elements.count; i++) {
+        struct shelf_element element = key->elements.at[i];
+        size_t index = find(other, element.member);
+        bool shared = index < other->elements.count;
+        if (shared && other->elements.at[index].value > element.value)
+            element = other->elements.at[index];
+        if (operation == UNION || shared == (operation == INTER)) (void)put(&result, element);
+    }
+    store_result(draw, target, &result);
 }
 
 typedef void draw_fn(const struct draw *draw);
@@ -497,6 +594,10 @@ static draw_fn *choose(const struct draw *draw)
     if (key->doomed) return below(draw, 2) == 0 ? draw_delete : draw_overwrite;
     if (key->type == TYPE_STRING) return draw_delete;
     if (below(draw, WHOLE) == 0) return whole[below(draw, sizeof whole / sizeof *whole)];
+    if (draw->shelf->is_bulky && key->type != TYPE_HASH && below(draw, WHOLE) == 0) {
+        if (key->type == TYPE_LIST) return below(draw, 2) == 0 ? draw_list_remove : draw_sort_store;
+        return key->type == TYPE_ZSET && below(draw, 3) == 0 ? draw_range_store : draw_combine;
+    }
     if (key->elements.count < COUNT_MAX && below(draw, 2) == 0) return draw_add;
     return by_type[key->type][below(draw, KINDS)];
 }

@@ -156,7 +156,9 @@ static void draw_command(struct collector *collector, struct shelf_command *comm
     if (collector->stream != NULL) {
         stream_model_draw(collector->stream, &collector->all->prng, command);
     } else {
-        collector->shelf.is_bulky = machines_have_level(collector->all->cluster, LEVEL_BULK);
+        /* a build cannot read what its own transaction has written */
+        collector->shelf.is_bulky = command == collector->commands &&
+            machines_have_level(collector->all->cluster, LEVEL_BULK);
         shelf_draw(&collector->shelf, &collector->all->prng, command);
     }
 }

@@ -97,7 +97,7 @@ void door_open(struct machine *machine)
         .script_memory = 1 << 20,
         .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
         .regroup_slice = 64u << machine->io.seed % 12,
-        .slice_steps = 16u << machine->io.seed / 12 % 7,
+        .slice_steps = 64u << machine->io.seed / 12 % 6,
         .deadline_ns = (uint64_t)NODE_DEADLINE_MS * MILLISECOND,
         .wake = on_wake,
         .answer_max = on_answer_max,

@@ -79,6 +79,10 @@ script_test(any_node.py LABELS "cluster;once")
 script_test(large_arguments.py ARGS test_each_type_is_copied_whole test_a_collection_larger_than_a_log_record_is_renamed
   test_a_quota_counts_the_renamed_collection_once test_a_long_pattern_is_not_copied_for_each_range LABELS once)
 script_test(large_arguments.py NAME large_arguments_crash ARGS test_a_crash_during_the_copy_leaves_nothing_behind LABELS "once;long")
+script_test(bulk.py ARGS test_removed_members_are_gone_at_once_and_purged_later
+  test_a_build_notices_a_new_source_and_holds_writers LABELS once)
+script_test(bulk.py NAME bulk_million ARGS test_on_one_node test_through_three_nodes test_the_leader_dies_during_a_union
+  LABELS "cluster;once;long")
 script_test(refusals.py LABELS "cluster;once")
 script_test(differential.py LABELS quick)
 script_test(sorted_sets.py ARGS test_what_recorded_replies_leave_open test_keys_are_described_as_valkey_does test_keys_through_three_nodes LABELS "cluster;once")
