@@ -1,5 +1,6 @@
 #include "commands/families.h"
 #include "exec/call/build.h"
+#include "exec/call/leaf_hints.h"
 #include "exec/call/module.h"
 #include "exec/call/part_store.h"
 #include "exec/call/waiter.h"
@@ -30,13 +31,14 @@ static struct module *const in_turn_order[] = {&users_module, &quota_module, &ti
     &watch_module, &pubsub_module, &directory_module, &leaderless_module, &clear_module,
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
     &build_module, &restore_module, &together_module, &quota_request_module, &layout_module,
-    &auto_gather_module, &coordinator_module, &mover_module, &regroup_range_module};
+    &auto_gather_module, &coordinator_module, &mover_module, &regroup_range_module,
+    &leaf_hints_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
     &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
     &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module,
-    &auto_gather_module, &coordinator_module, &mover_module, NULL};
+    &auto_gather_module, &coordinator_module, &mover_module, &leaf_hints_module, NULL};
 
 void modules_register(void)
 {

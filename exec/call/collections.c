@@ -4,6 +4,7 @@
 #include "cluster/node/chore.h"
 #include "exec/call/build.h"
 #include "exec/call/hooks.h"
+#include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"
 #include "types/collection/stream.h"
@@ -69,6 +70,7 @@ static struct opened *open_value(struct call *call, struct bytes key, const stru
         .parts = part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key),
         .expires_ms = value->expires_ms,
     };
+    leaf_hints_attach(&opened->parts);
     /* parts would not travel with the right to the key */
     if (!call_has(call, MODE_PAGES)) opened->parts.store.new_id = NULL;
     opened->collection = collection_open(work, &opened->parts.store, value);

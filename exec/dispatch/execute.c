@@ -422,7 +422,7 @@ static void prefetch_batch(struct context *context, uint32_t count)
     for (uint32_t i = 0; i < count && i < COMMANDS_MAX_AHEAD; i++) {
         uint16_t bucket = codec_get_u16(&reader) % FORWARD_DIRECT;
         if (!forward_get_arguments(&reader, arguments)) break;
-        op_prefetch_add(node, bucket, arguments->argc, arguments->argv);
+        op_prefetch_add(context->host, bucket, arguments->argc, arguments->argv);
     }
     node_prefetch(node);
 }

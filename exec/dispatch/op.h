@@ -13,7 +13,8 @@
  * comes again in a later turn, or, if the client is `blocked`, after door->resume(). */
 bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size);
 /* Notes the keys that a coming command will read here. node_prefetch() ends a batch of such calls. */
-void op_prefetch_add(struct node *node, uint16_t bucket, uint32_t argc, const struct bytes *argv);
+void op_prefetch_add(
+    struct op_host *host, uint16_t bucket, uint32_t argc, const struct bytes *argv);
 /* Answers with an error in the place of the client's next command. `argc` 0: the command could not be read. */
 void op_refuse(
     struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/hooks.h"
+#include "exec/call/leaf_hints.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
@@ -232,16 +233,18 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
     return done;
 }
 
-void op_prefetch_add(struct node *node, uint16_t bucket, uint32_t argc, const struct bytes *argv)
+void op_prefetch_add(struct op_host *host, uint16_t bucket, uint32_t argc, const struct bytes *argv)
 {
     enum { KEYS_MAX = 32 };
+    struct node *node = host->node;
     const struct command *command = command_find(argv[0]);
     if (command == NULL || argc < (uint32_t)abs(command->arity)) return;
     if (command->only_key != 0) {
         /* a command such as SET reads its key only if it has options */
         bool reads = command->find_keys != NULL ? argc > (uint32_t)abs(command->arity)
                                                 : command->specs[0].access != ACCESS_OVERWRITE;
-        if (reads) node_prefetch_add(node, bucket, argv[command->only_key]);
+        if (reads && !leaf_hints_prefetch(host, bucket, command, argc, argv))
+            node_prefetch_add(node, bucket, argv[command->only_key]);
         return;
     }
     struct key_list keys;

@@ -13,7 +13,7 @@ static void note_keys(const struct session *session)
     for (uint32_t i = 0; i < queue->end; i++) {
         const struct resp_command *command = &queue->commands[i];
         if (command->result != RESP_COMMAND || command->argc == 0) continue;
-        op_prefetch_add(session->server->node, session->client.bucket, command->argc,
+        op_prefetch_add(&session->server->op, session->client.bucket, command->argc,
             resp_queue_argv(queue, command));
     }
 }

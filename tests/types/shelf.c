@@ -88,12 +88,20 @@ static uint64_t random_below(struct collection_store *store, uint64_t most)
     return most == 0 ? 0 : prng_below(&((struct shelf *)store)->random, most);
 }
 
+static struct hints *hints_of(struct collection_store *store, uint64_t *scope_out)
+{
+    *scope_out = 0;
+    return ((struct shelf *)store)->hints;
+}
+
 void shelf_init(struct shelf *shelf, uint8_t type, uint64_t seed)
 {
     *shelf = (struct shelf){
         .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = 0},
         .value.flags = type,
         .now_ms = 1000};
+    shelf->store.hints = hints_of;
+    shelf->store.get_committed = get; /* only work that ends well stores anything */
     prng_init(&shelf->random, seed);
 }
 
@@ -169,4 +177,5 @@ void shelf_deinit(struct shelf *shelf)
     free(shelf->chores.at);
     free(shelf->old.at);
     free(shelf->spare);
+    free(shelf->hints);
 }

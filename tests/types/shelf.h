@@ -25,6 +25,7 @@ struct shelf {
     struct work *work;
     struct collection *collection;
     void *spare;
+    struct hints *hints; /* NULL unless a test makes them */
 };
 
 void shelf_init(struct shelf *shelf, uint8_t type, uint64_t seed);

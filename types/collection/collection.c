@@ -140,6 +140,8 @@ static void make_empty(
     collection->parts = (struct parts){.work = work, .store = store};
     collection->trees[BY_MEMBER] = (struct tree){.parts = &collection->parts};
     collection->trees[BY_RANK] = (struct tree){.parts = &collection->parts, .ranked = true};
+    collection->trees[BY_MEMBER].wide = collection->type != TYPE_STREAM;
+    collection->trees[BY_RANK].wide = collection->type == TYPE_ZSET;
     collection->walked = NULL;
     if (collection->type == TYPE_STREAM) stream_make_empty(collection);
 }
@@ -344,7 +346,7 @@ static struct item *seek_member(struct collection *collection, struct bytes memb
     struct tree *tree = member_tree(collection);
     if (!work_spend(work_of(collection), STEPS_TO_FIND)) return NULL;
     if (collection->parts.large)
-        return tree_seek(tree, 0, member) ? &tree->leaf->items[tree->leaf->index] : NULL;
+        return tree_find(tree, member) ? &tree->leaf->items[tree->leaf->index] : NULL;
     struct page *leaf = tree->leaf = tree->root;
     if (leaf == NULL || !work_spend(work_of(collection), leaf->count / 16)) return NULL;
     uint32_t i = 0;

@@ -3,6 +3,7 @@
 
 #include "storage/effect.h"
 #include "storage/memtable.h"
+#include "types/collection/hints.h"
 
 /* How hashes, sets, lists, sorted sets and streams lie in a store of keys. Pure: all that is read and written goes
  * through a struct collection_store. Why so: docs/decisions/0053-collections-are-trees-of-pages.md.
@@ -48,6 +49,12 @@ struct collection_store {
     uint64_t (*random)(struct collection_store *store, uint64_t most);
     /* collection_cut() leaves stale members where the work would exceed so many steps. 0: never. */
     uint64_t cut_steps;
+    /* The cache of types/collection/hints.h, and a number that tells this store's entries there from those of others.
+     * The function or its result may be NULL. */
+    struct hints *(*hints)(struct collection_store *store, uint64_t *scope_out);
+    /* For filling that cache: as get(), but without writes that may still be undone. */
+    enum err (*get_committed)(
+        struct collection_store *store, struct bytes key, struct bytes *bytes_out);
 };
 
 /* ---- work ---- */

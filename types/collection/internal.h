@@ -14,7 +14,8 @@ enum {
     /* A page with more is split. */
     LEAF_ITEMS = 64,
     LEAF_BYTES = 1024,
-    INNER_ITEMS = 32,
+    INNER_ITEMS = 32, /* in lists and streams, whose last child is found by parsing all others */
+    INNER_ITEMS_WIDE = 64,
     INNER_BYTES = 1900,
     ITEM_BYTES = 8, /* about: an item's sizes, and its share of a part's key */
     BYTES_PER_COPY_STEP = 64,
@@ -49,6 +50,8 @@ struct page {
     uint32_t count, capacity;
     uint32_t located; /* the array has the first so many items; */
     struct bytes rest; /* these are the stored bytes of the others */
+    uint32_t
+        intact; /* so many at the front are still encoded and where they were, whether located or not */
     uint64_t part; /* 0: the only page of a small collection */
     size_t size; /* of a leaf: about page_size(), for page_weight(); 0: not known */
     uint8_t height; /* 0: a leaf */
@@ -143,6 +146,8 @@ struct parts {
 struct bytes parts_key(const struct parts *parts, uint64_t part, uint8_t at[PART_KEY_SIZE]);
 /* NULL, false: the work has ended. */
 struct page *parts_read_page(struct parts *parts, uint64_t part);
+/* The same for a part that need not exist. NULL also if it cannot be read, and then the work goes on. */
+struct page *parts_try_page(struct parts *parts, uint64_t part);
 bool parts_read_member(struct parts *parts, struct item *item);
 bool parts_read_value(struct parts *parts, struct item *item);
 /* Give a string that is too long for its page a part. */
@@ -154,6 +159,13 @@ void parts_drop(struct parts *parts, uint64_t part);
 void parts_write_page(struct parts *parts, const struct page *page);
 void parts_write_changes(struct parts *parts);
 
+/* ---- hints.c ---- */
+
+/* The number of the leaf that has probably the member's place, in the tree by member with this root; 0: unknown. */
+uint64_t hints_guess_leaf(struct parts *parts, uint64_t root, struct bytes member);
+/* A search from the root has led to `leaf`, not to the guessed one. Drops the cached pages that are out of date. */
+void hints_correct(struct parts *parts, const struct page *leaf, struct bytes member);
+
 /* ---- tree.c ---- */
 
 enum { FRONT, BACK };
@@ -161,6 +173,7 @@ enum { FRONT, BACK };
 struct tree {
     struct parts *parts;
     bool ranked; /* counts are exact, and the order is by number, then member; else by member */
+    bool wide; /* inner pages have up to INNER_ITEMS_WIDE children */
     uint32_t leaf_bytes; /* in the place of LEAF_BYTES, unless 0 */
     uint32_t leaves_kept, leaves_read; /* see descend() */
     uint64_t root_part; /* 0: it is empty, or small */
@@ -168,6 +181,9 @@ struct tree {
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
     struct page *root; /* NULL: not read yet, or empty */
     struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
+    struct page *
+        guessed; /* a leaf that tree_find() has read without its parents, until they are read too */
+    struct bytes guessed_for; /* a member that belongs there */
     uint64_t searched; /* part of the leaf that a key was last searched in */
     struct item *lent; /* has the leaf that was read last, which makes room for the next */
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
@@ -179,6 +195,9 @@ bool tree_decode_small(struct tree *tree, struct bytes leaf);
 /* These set the cursor. To the first item that is not below the key, or behind the last of its leaf; true: it is
  * equal. */
 bool tree_seek(struct tree *tree, double number, struct bytes member);
+/* The same in a tree that is not ranked, for an item that is only read, updated, inserted or removed: the cursor must
+ * not move. Often that reads only the leaf. */
+bool tree_find(struct tree *tree, struct bytes member);
 /* The same in a tree without numbers; cheaper if the key belongs to the leaf that the cursor is in. */
 bool tree_seek_near(struct tree *tree, struct bytes member);
 /* To a position up to the count; in a tree that is not ranked only to 0. */

@@ -1,6 +1,7 @@
 #include <math.h>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "types/collection/internal.h"
 
 /* Pages, as bytes and as arrays of items:
@@ -15,7 +16,7 @@
  * those before are *located* (only their sizes are read), and those that page_item() has returned are decoded. Keys
  * are compared where they are stored, and page_encode() copies runs of items that were never decoded. */
 
-enum { FAR = 1, NUMBERED = 2, PAGE_CAPACITY = LEAF_ITEMS + 1, CACHE_LINE = 64 };
+enum { FAR = 1, NUMBERED = 2, PAGE_CAPACITY = LEAF_ITEMS + 1 };
 /* A search locates at most so many further items for one comparison, which costs as much as locating three. */
 enum { SEARCH_STRIDE = 6 };
 
@@ -81,6 +82,7 @@ bool page_insert(struct work *work, struct page *page, uint32_t index, const str
     }
     memmove(page->items + index + 1, page->items + index, (page->located - index) * sizeof *item);
     page->items[index] = *item;
+    if (page->intact > index) page->intact = index;
     page->count++;
     page->located++;
     if (page->size != 0) page->size += item_size(page, item);
@@ -92,6 +94,7 @@ void page_remove(struct work *work, struct page *page, uint32_t index, uint32_t 
     page_locate(work, page, index + count);
     page->count -= count;
     page->located -= count;
+    if (page->intact > index) page->intact = index;
     page->size = 0;
     memmove(page->items + index, page->items + index + count,
         (page->located - index) * sizeof *page->items);
@@ -173,20 +176,27 @@ static inline size_t short_varint(const uint8_t *at, size_t *number_out)
     return at[1] < 0x80 ? 2 : 0;
 }
 
-/* The size of the item at the front, if it is of the usual kind; else 0. The caller checks it against rest.size. */
-static inline size_t usual_item_size(struct bytes rest, bool leaf)
+/* These two return where the item at `at` ends, if it is of the usual kind and ends before `end`; else NULL. */
+
+static inline const uint8_t *skip_element(const uint8_t *at, const uint8_t *end)
 {
-    size_t head = 0, size = rest.size < 2 ? 0 : short_varint(rest.at, &head);
-    if (size == 0 || (head & FAR) != 0) return 0;
+    size_t left = (size_t)(end - at), head = 0, size = left < 2 ? 0 : short_varint(at, &head);
+    if (size == 0 || (head & FAR) != 0) return NULL;
     size += (head >> 2) + (head & NUMBERED) * (sizeof(double) / NUMBERED);
-    if (size + (leaf ? 2 : sizeof(uint64_t)) > rest.size) return 0;
-    if (leaf) {
-        size_t head_size = short_varint(rest.at + size, &head);
-        return head_size == 0 || (head & FAR) != 0 ? 0 : size + head_size + (head >> 1);
-    }
-    uint64_t varint_ends = ~load_u64(rest.at + size) & UINT64_C(0x8080808080808080);
+    size_t head_size = size + 2 > left ? 0 : short_varint(at + size, &head);
+    if (head_size == 0 || (head & FAR) != 0) return NULL;
+    size += head_size + (head >> 1);
+    return size > left ? NULL : at + size;
+}
+
+static inline const uint8_t *skip_child(const uint8_t *at, const uint8_t *end)
+{
+    if (at == end || (*at & (0x80 | FAR)) != 0) return NULL;
+    size_t size = 1 + (size_t)(*at >> 2) + (*at & NUMBERED) * (sizeof(double) / NUMBERED);
+    if (size + sizeof(uint64_t) > (size_t)(end - at)) return NULL;
+    uint64_t varint_ends = ~load_u64(at + size) & UINT64_C(0x8080808080808080);
     varint_ends &= varint_ends - 1; /* the first is that of the part */
-    return varint_ends == 0 ? 0 : size + (size_t)__builtin_ctzll(varint_ends) / 8 + 1;
+    return varint_ends == 0 ? NULL : at + size + (size_t)__builtin_ctzll(varint_ends) / 8 + 1;
 }
 
 /* The size of any item at the front. 0: it is malformed. */
@@ -200,37 +210,40 @@ static __attribute__((noinline)) size_t any_item_size(struct bytes rest, bool le
 static void fail_items(struct work *work, struct page *page, uint32_t first, uint32_t end)
 {
     work_fail(work, ERR_CORRUPT);
+    page->intact = 0;
     struct item empty = {.member = bytes_of("", 0), .count = page->height > 0, .whole = true};
     for (uint32_t i = first; i < end; i++)
         page->items[i] = empty;
 }
 
-static inline void locate(struct work *work, struct page *page, uint32_t count, bool leaf)
+static inline void set_encoded(struct item *item, const uint8_t *at, const uint8_t *end)
 {
-    struct bytes rest = page->rest;
-    struct item *item = page->items + page->located, *end = page->items + count;
-    for (; item < end; item++) {
-        size_t size = usual_item_size(rest, leaf);
-        if (size == 0 || size > rest.size) size = any_item_size(rest, leaf);
-        if (size == 0) break;
-        item->member = bytes_take(&rest, size);
-        item->encoded = true;
-    }
-    if (item < end || (count == page->count && rest.size > 0))
-        fail_items(work, page, (uint32_t)(item - page->items), count);
-    page->located = count;
-    page->rest = rest;
+    item->member = bytes_of(at, (size_t)(end - at));
+    item->encoded = true;
 }
 
 void page_locate(struct work *work, struct page *page, uint32_t count)
 {
     if (count <= page->located) return;
     ASSERT(count <= page->count);
-    if (page->height == 0) { /* the compiler makes a loop for each kind of page */
-        locate(work, page, count, true);
-    } else {
-        locate(work, page, count, false);
+    const uint8_t *at = page->rest.at, *end = at + page->rest.size, *next;
+    struct item *item = page->items + page->located, *stop = page->items + count;
+    bool leaf = page->height == 0;
+    while (item < stop) {
+        /* the loops without a call keep all in registers */
+        for (; leaf && item < stop && (next = skip_element(at, end)) != NULL; at = next)
+            set_encoded(item++, at, next);
+        for (; !leaf && item < stop && (next = skip_child(at, end)) != NULL; at = next)
+            set_encoded(item++, at, next);
+        size_t size = item < stop ? any_item_size(bytes_of(at, (size_t)(end - at)), leaf) : 0;
+        if (size == 0) break;
+        set_encoded(item++, at, at + size);
+        at += size;
     }
+    if (item < stop || (count == page->count && at != end))
+        fail_items(work, page, (uint32_t)(item - page->items), count);
+    page->located = count;
+    page->rest = bytes_of(at, (size_t)(end - at));
 }
 
 struct item *page_decode_item(struct work *work, struct page *page, uint32_t index)
@@ -238,6 +251,7 @@ struct item *page_decode_item(struct work *work, struct page *page, uint32_t ind
     page_locate(work, page, index + 1);
     struct item *item = &page->items[index];
     struct bytes rest = item->member;
+    if (page->intact > index) page->intact = index;
     if (item->encoded && !take_item(&rest, page->height == 0, item))
         fail_items(work, page, index, index + 1);
     return item;
@@ -249,8 +263,7 @@ struct page *page_open(struct work *work, struct bytes bytes)
     uint64_t count;
     struct page *page = NULL;
     /* where an item begins is known only when the one before is read: each line would be waited for */
-    for (size_t line = CACHE_LINE; line < bytes.size && line < INNER_BYTES; line += CACHE_LINE)
-        __builtin_prefetch(bytes.at + line);
+    prefetch_bytes(bytes.at, bytes.size < INNER_BYTES ? bytes.size : INNER_BYTES);
     bool sound = take_bytes(&bytes, 1, &height) && varint_take(&bytes, &count) && count > 0 &&
         count <= COLLECTION_PLAIN_COUNT;
     if (sound) page = page_with(work, *height, (uint32_t)count + 1);
@@ -261,6 +274,7 @@ struct page *page_open(struct work *work, struct bytes bytes)
     page->count = (uint32_t)count;
     page->size = bytes.size + 2;
     page->rest = bytes;
+    page->intact = page->count;
     return page;
 }
 
@@ -273,6 +287,7 @@ struct page *page_decode(struct work *work, struct bytes bytes)
     for (bool leaf = page->height == 0; item < end && take_item(&rest, leaf, item);)
         item++;
     page->located = page->count;
+    page->intact = 0;
     page->rest = rest;
     if (item == end && rest.size == 0) return page;
     work_fail(work, ERR_CORRUPT);
@@ -369,10 +384,20 @@ uint64_t page_total(struct work *work, struct page *page)
 
 /* ---- writing ---- */
 
+/* The bytes of the intact items that are located. *count_out: how many they are. */
+static struct bytes intact_front(const struct page *page, uint32_t *count_out)
+{
+    *count_out = page->intact < page->located ? page->intact : page->located;
+    if (*count_out == 0) return bytes_of("", 0);
+    struct bytes first = page->items[0].member, last = page->items[*count_out - 1].member;
+    return bytes_of(first.at, (size_t)(last.at - first.at) + last.size);
+}
+
 size_t page_size(const struct page *page)
 {
-    size_t size = 1 + varint_size(page->count) + page->rest.size;
-    for (uint32_t i = 0; i < page->located; i++)
+    uint32_t intact;
+    size_t size = 1 + varint_size(page->count) + intact_front(page, &intact).size + page->rest.size;
+    for (uint32_t i = intact; i < page->located; i++)
         size += item_size(page, &page->items[i]);
     return size;
 }
@@ -393,8 +418,11 @@ void page_encode(const struct page *page, uint8_t *at)
 {
     *at++ = page->height;
     at += varint_put(at, page->count);
+    uint32_t intact;
+    struct bytes front = intact_front(page, &intact);
+    at = put_bytes(at, front.at, front.size);
     const struct item *end = page->items + page->located;
-    for (const struct item *item = page->items; item < end; item++) {
+    for (const struct item *item = page->items + intact; item < end; item++) {
         if (item->encoded) {
             struct bytes run = item->member;
             while (item + 1 < end && item[1].encoded && item[1].member.at == run.at + run.size)

@@ -31,14 +31,28 @@ static bool read_part(struct parts *parts, uint64_t part, struct bytes *bytes_ou
     return work_fail(parts->work, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
 }
 
-struct page *parts_read_page(struct parts *parts, uint64_t part)
+static struct page *open_stored(struct parts *parts, uint64_t part, struct bytes bytes)
 {
-    struct bytes bytes = {0};
-    struct page *page = read_part(parts, part, &bytes) ? page_open(parts->work, bytes) : NULL;
+    struct page *page = page_open(parts->work, bytes);
     if (page == NULL) return NULL;
     page->part = part;
     page->stored = true;
     return page;
+}
+
+struct page *parts_read_page(struct parts *parts, uint64_t part)
+{
+    struct bytes bytes = {0};
+    return read_part(parts, part, &bytes) ? open_stored(parts, part, bytes) : NULL;
+}
+
+struct page *parts_try_page(struct parts *parts, uint64_t part)
+{
+    uint8_t key[PART_KEY_SIZE];
+    struct bytes bytes = {0};
+    bool found = work_spend(parts->work, STEPS_TO_READ) &&
+        parts->store->get(parts->store, parts_key(parts, part, key), &bytes) == OK;
+    return found ? open_stored(parts, part, bytes) : NULL;
 }
 
 static bool read_string(struct parts *parts, uint64_t part, struct bytes *string)

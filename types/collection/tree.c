@@ -99,6 +99,10 @@ static struct page *root_of(struct tree *tree)
 static struct page *child_at(struct tree *tree, struct page *page, uint32_t index)
 {
     struct item *item = item_at(tree, page, index);
+    if (tree->guessed != NULL && tree->guessed->part == item->child_part) {
+        item->child = tree->guessed;
+        tree->guessed = NULL;
+    }
     bool reads = item->child == NULL;
     struct page *child = reads ? parts_read_page(tree->parts, item->child_part) : item->child;
     if (child == NULL) return NULL;
@@ -178,6 +182,49 @@ bool tree_seek(struct tree *tree, double number, struct bytes member)
     if (page->part != tree->searched) work_spend(work_of(tree), STEPS_TO_READ);
     tree->searched = page->part;
     return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
+}
+
+/* Sets the cursor in the guessed leaf. False: its keys do not prove that the member belongs there. */
+static bool seek_guessed(struct tree *tree, struct bytes member, bool *equal_out)
+{
+    struct page *leaf = tree->guessed;
+    *equal_out = search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
+    if (!*equal_out && (leaf->index == 0 || leaf->index == leaf->count)) return false;
+    tree->leaf = leaf;
+    tree->guessed_for = work_copy(work_of(tree), member);
+    return true;
+}
+
+/* Only the first search of a command guesses. After that the pages above the leaves are in memory anyway. */
+bool tree_find(struct tree *tree, struct bytes member)
+{
+    ASSERT(!tree->ranked);
+    uint64_t guess = 0;
+    bool equal;
+    if (tree->root == NULL && tree->guessed == NULL && tree->count > LEAF_ITEMS) {
+        guess = hints_guess_leaf(tree->parts, tree->root_part, member);
+        tree->guessed = guess != 0 ? parts_try_page(tree->parts, guess) : NULL;
+        if (tree->guessed != NULL && tree->guessed->height > 0) tree->guessed = NULL;
+    }
+    if (tree->root == NULL && tree->guessed != NULL && seek_guessed(tree, member, &equal))
+        return equal;
+    equal = tree_seek(tree, 0, member);
+    if (guess != 0 && tree->leaf != NULL && tree->leaf->part != guess)
+        hints_correct(tree->parts, tree->leaf, member);
+    return equal;
+}
+
+/* Reads the parents of the cursor's leaf, if it was guessed. False: the work has ended. */
+static bool attach(struct tree *tree)
+{
+    struct page *leaf = tree->leaf;
+    if (leaf != NULL && leaf == tree->guessed) {
+        uint32_t index = leaf->index;
+        (void)tree_seek(tree, 0, tree->guessed_for);
+        if (tree->leaf != leaf) work_fail(work_of(tree), ERR_CORRUPT);
+        leaf->index = index;
+    }
+    return work_of(tree)->err == OK;
 }
 
 bool tree_seek_near(struct tree *tree, struct bytes member)
@@ -329,9 +376,10 @@ static bool settle(struct tree *tree)
 
 /* ---- growing ---- */
 
-static uint32_t items_max(const struct page *page)
+static uint32_t items_max(const struct tree *tree, const struct page *page)
 {
-    return page->height == 0 ? LEAF_ITEMS : INNER_ITEMS;
+    if (page->height == 0) return LEAF_ITEMS;
+    return tree->wide ? INNER_ITEMS_WIDE : INNER_ITEMS;
 }
 
 static size_t bytes_max(const struct tree *tree, const struct page *page)
@@ -342,7 +390,7 @@ static size_t bytes_max(const struct tree *tree, const struct page *page)
 
 static bool is_overfull(const struct tree *tree, struct page *page)
 {
-    return page->count > items_max(page) ||
+    return page->count > items_max(tree, page) ||
         (page->count > 1 && page_weight(page) > bytes_max(tree, page));
 }
 
@@ -426,10 +474,12 @@ static bool split(struct tree *tree, struct page *page)
 static void grown(struct tree *tree, int64_t more)
 {
     struct page *page = tree->leaf;
+    bool splits = tree->parts->large && is_overfull(tree, page);
+    touch(tree, page);
+    if (splits && !attach(tree)) return;
     tree->leaf = NULL;
     tree->count += (uint64_t)more;
-    touch(tree, page);
-    if (!tree->parts->large || !is_overfull(tree, page)) {
+    if (!splits) {
         note_count(tree, page, more);
         return;
     }
@@ -443,7 +493,7 @@ static void grown(struct tree *tree, int64_t more)
 
 void tree_insert(struct tree *tree, struct item item)
 {
-    if (work_of(tree)->err != OK) return;
+    if (!attach(tree)) return;
     if (tree->root == NULL) {
         tree->leaf = new_page(tree, 0);
         if (tree->leaf == NULL) return;
@@ -475,7 +525,7 @@ void tree_update(struct tree *tree, const struct item *item)
 static bool is_sparse(const struct tree *tree, const struct page *page)
 {
     return page->parent != NULL && !page->first && !page->last &&
-        page->count < items_max(page) / 4 && page_size(page) < bytes_max(tree, page) / 4;
+        page->count < items_max(tree, page) / 4 && page_size(page) < bytes_max(tree, page) / 4;
 }
 
 static void drop_page(struct tree *tree, const struct page *page)
@@ -501,7 +551,8 @@ static void remove_child(struct tree *tree, struct page *page, uint32_t index)
 static void merge(struct tree *tree, struct page *parent, uint32_t index)
 {
     struct page *left = child_at(tree, parent, index), *right = child_at(tree, parent, index + 1);
-    if (left == NULL || right == NULL || left->count + right->count > items_max(left) * 3 / 4 ||
+    if (left == NULL || right == NULL ||
+        left->count + right->count > items_max(tree, left) * 3 / 4 ||
         page_size(left) + page_size(right) > bytes_max(tree, left) * 3 / 4)
         return;
     if (right->height > 0) move_key(item_at(tree, right, 0), item_at(tree, parent, index + 1));
@@ -553,7 +604,7 @@ static void remove_items(struct tree *tree, uint32_t count)
 
 void tree_remove(struct tree *tree)
 {
-    if (work_of(tree)->err == OK) remove_items(tree, 1);
+    if (attach(tree)) remove_items(tree, 1);
 }
 
 /* Takes a branch on the cursor's way out of the tree. */
@@ -598,7 +649,7 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
 static void write_branch(struct tree *tree, struct page *page, bool first, bool last)
 {
-    for (uint32_t i = 0; page->height > 0 && i < page->located; i++) {
+    for (uint32_t i = page->intact; page->height > 0 && i < page->located; i++) {
         if (!page->items[i].encoded && page->items[i].child != NULL)
             write_branch(tree, page->items[i].child, first && i == 0, last && i + 1 == page->count);
     }
@@ -633,5 +684,6 @@ void tree_write(struct tree *tree)
 {
     if (work_of(tree)->err != OK) return;
     if (tree->root != NULL) write_branch(tree, tree->root, true, true);
+    if (tree->guessed != NULL) write_branch(tree, tree->guessed, false, false);
     if (tree->cut_off != NULL) write_cut_off(tree);
 }

@@ -1,0 +1,75 @@
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "base/check.h"
+#include "tests/types/shelf.h"
+
+enum { NAMES = 6000, NAME_MAX = 300, VALUE_MAX = 180 };
+
+/* Style 0: short names. 1: groups that begin alike for longer than a head. 2: the same with long members. */
+static struct bytes name_of(char at[NAME_MAX], int style, uint32_t number)
+{
+    int size = style == 0
+        ? snprintf(at, NAME_MAX, "e:%u", number)
+        : snprintf(at, NAME_MAX, "%03u%0*u", number / 100, style == 1 ? 20 : 250, number);
+    return bytes_of(at, (size_t)size);
+}
+
+static void put_field(struct collection *hash, struct bytes name, size_t size)
+{
+    static const uint8_t value[VALUE_MAX];
+    (void)collection_put(hash, &(struct element){.member = name, .value = bytes_of(value, size)});
+}
+
+/* Each command is a work of its own, so it guesses, and finds the cache as earlier splits and merges have left it. */
+Test(hints, a_stale_guess_changes_no_result)
+{
+    for (int style = 0; style < 3; style++) {
+        struct shelf shelf;
+        uint8_t sizes[NAMES] = {0}; /* of the values; 0: the field is absent */
+        char at[NAME_MAX];
+        shelf_init(&shelf, TYPE_HASH, 1);
+        shelf.hints = hints_new(64 << 10);
+        for (uint32_t round = 0; round < 60000; round++) {
+            struct collection *hash = shelf_open(&shelf);
+            uint32_t number = (uint32_t)prng_below(&shelf.random, NAMES);
+            do { /* some commands go on with a field nearby */
+                struct bytes name = name_of(at, style, number);
+                struct element element;
+                bool grows = round / 15000 % 2 == 0, found = collection_find(hash, name, &element);
+                ASSERT((found ? element.value.size : 0) == sizes[number]);
+                bool puts = prng_below(&shelf.random, 10) < (grows ? 9 : 1);
+                sizes[number] = puts ? (uint8_t)(1 + prng_below(&shelf.random, VALUE_MAX)) : 0;
+                if (puts) put_field(hash, name, sizes[number]);
+                if (!puts) ASSERT(collection_remove(hash, name) == found);
+                number = (number + (uint32_t)prng_below(&shelf.random, 20)) % NAMES;
+            } while (prng_below(&shelf.random, 3) == 0);
+            ASSERT(shelf_close(&shelf) == OK);
+        }
+        shelf_deinit(&shelf);
+    }
+}
+
+Test(hints, a_search_reads_about_one_page_also_after_the_tree_has_grown)
+{
+    struct shelf shelf;
+    char at[NAME_MAX];
+    uint64_t reads = 0, predicted = 0;
+    shelf_init(&shelf, TYPE_HASH, 1);
+    shelf.hints = hints_new(64 << 10);
+    for (uint32_t i = 0; i < NAMES; i++) {
+        put_field(shelf_open(&shelf), name_of(at, 0, i * 7 % NAMES), 100);
+        ASSERT(shelf_close(&shelf) == OK);
+    }
+    for (uint32_t i = 0; i < NAMES; i++) {
+        uint8_t leaf[PART_KEY_SIZE];
+        struct bytes name = name_of(at, 0, i * 11 % NAMES);
+        predicted += hints_predict(shelf.hints, 0, name, leaf);
+        put_field(shelf_open(&shelf), name, 99);
+        reads += shelf.reads;
+        ASSERT(shelf_close(&shelf) == OK);
+    }
+    cr_expect_leq(reads, NAMES + NAMES / 20);
+    cr_expect_geq(predicted, NAMES - NAMES / 20);
+    shelf_deinit(&shelf);
+}
