@@ -5,7 +5,11 @@
 
 /* Entries in memory, of all ranges together: the oldest that are applied and durable make room, as the log has them. */
 
-enum { CACHE_TRIES = 64 }; /* looked at for each new entry */
+enum {
+    CACHE_TRIES = 64, /* looked at for each new entry */
+    ALONE_SHARE =
+        4, /* without followers only changefeeds read old entries, and a quarter will do */
+};
 
 static bool evictable(const struct replica_host *host, const struct group *group)
 {
@@ -34,11 +38,13 @@ static void prefetch_victim(const struct replica_host *host)
 static void evict(struct replica_host *host)
 {
     for (int tries = 0; tries < CACHE_TRIES; tries++) {
-        if (host->cache.bytes <= host->cache.max || host->cache.order.count == 0) return;
+        if (host->cache.order.count == 0) return;
         uint16_t id = *RING_FIRST(&host->cache.order);
+        struct group *group = host->groups[id];
+        bool alone = group != NULL && group->leading && group->raft.progress_count == 0;
+        if (host->cache.bytes <= host->cache.max / (alone ? ALONE_SHARE : 1)) return;
         RING_DROP(&host->cache.order);
         prefetch_victim(host);
-        struct group *group = host->groups[id];
         if (group == NULL || group->entries.ring.count == 0) continue;
         if (evictable(host, group)) {
             size_t before = group->entries.bytes;
