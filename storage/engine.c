@@ -54,9 +54,10 @@ uint64_t engine_now_ns(const struct engine *engine)
     return clock->monotonic_ns(clock->ctx);
 }
 
-static uint64_t age_ms(const struct engine *engine, const struct layer *layer)
+/* Of the active layer. */
+static uint64_t age_ms(const struct engine *engine)
 {
-    return (engine_now_ns(engine) - layer->first_ns) / 1000000u;
+    return (engine_now_ns(engine) - engine->active.first_ns) / 1000000u;
 }
 
 /* Whether the store can take no more checkpoints, whatever thread has found that out. */
@@ -170,10 +171,8 @@ void engine_publish(struct engine *engine)
     if (tally_add(&engine->stored, memtable_keys(engine->sealed.memtable)) != OK)
         log_warn("out of memory: key counts are wrong until the node is restarted", "%s", "");
     ASSERT(engine->spare == NULL);
-    /* if it was sealed for its age, writes are few, and the row cache has more use for the memory */
-    bool busy = age_ms(engine, &engine->sealed) < SEAL_AGE_MS;
     engine->spare = engine->sealed.memtable;
-    memtable_reset(engine->spare, busy ? engine->seal_bytes + engine->seal_bytes / 4 : 0);
+    memtable_reset(engine->spare, engine->seal_bytes);
     engine->sealed.memtable = NULL;
     layer_close(&engine->sealed);
     engine_expiry_restart(engine);
@@ -237,7 +236,7 @@ static bool active_is_due(struct engine *engine)
     if (engine->seal_wanted || log_is_due(engine)) return true;
     if (!engine->active.used) return false;
     if (layer_bytes(&engine->active) >= engine->seal_bytes) return true;
-    uint64_t age = age_ms(engine, &engine->active);
+    uint64_t age = age_ms(engine);
     return age >= SEAL_AGE_MS || (age >= FULL_AGE_MS && lacks_room(engine, SMALL_WRITE));
 }
 
@@ -254,15 +253,16 @@ bool engine_is_behind(const struct engine *engine)
     return engine->sealed.memtable != NULL && overfill(engine) > -THROTTLE_SLACK_PERCENT / 100.0;
 }
 
-/* The row cache gets what the memtables leave, less a sixth of the budget for Raft entries and the checkpoint. */
+/* The row cache gets what the memtables leave, less a quarter of the budget for Raft entries and the checkpoint. */
 static void fit_cache(struct engine *engine)
 {
     const struct memtable *other = engine->spare != NULL ? engine->spare : engine->sealed.memtable;
     size_t memory = engine->config.memory;
-    size_t used = memory / 6 + memtable_footprint(engine->active.memtable) +
+    size_t used = memory / 4 + memtable_footprint(engine->active.memtable) +
         (other != NULL ? memtable_footprint(other) : 0) + engine->active.expiry.bytes +
         engine->sealed.expiry.bytes;
-    row_cache_fit(&engine->cache, used < memory ? memory - used : 0);
+    size_t least = memory / 32; /* for the hottest rows, also under heavy writes */
+    row_cache_fit(&engine->cache, used + least < memory ? memory - used : least);
 }
 
 static void maintain(struct engine *engine)
@@ -446,9 +446,27 @@ enum err engine_poll(struct engine *engine)
     return OK;
 }
 
+/* Memtables keep their memory from one checkpoint to the next. Once they grow so slowly that the next seal will be for
+ * age, the row cache has more use for it. */
+static void release_memory(struct engine *engine)
+{
+    enum { LOOK_MS = 1000, RELEASE_BYTES = 64 << 20 };
+    uint64_t now_ns = engine_now_ns(engine);
+    size_t bytes = layer_bytes(&engine->active);
+    if (now_ns - engine->growth_seen_ns < (uint64_t)LOOK_MS * 1000000u) return;
+    if (engine->spare != NULL &&
+        bytes - engine->growth_seen_bytes < engine->seal_bytes / (SEAL_AGE_MS / LOOK_MS)) {
+        memtable_release(engine->spare, RELEASE_BYTES);
+        memtable_release(engine->active.memtable, RELEASE_BYTES);
+    }
+    engine->growth_seen_ns = now_ns;
+    engine->growth_seen_bytes = bytes;
+}
+
 void engine_tick(struct engine *engine)
 {
     if (engine->failed != OK) return;
+    release_memory(engine);
     maintain(engine);
     look_again(engine);
     engine_compact_tick(engine);
@@ -465,9 +483,8 @@ static bool note_expiring(void *ctx, uint16_t range, struct bytes key, int64_t e
 
 bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until_ms)
 {
-    uint64_t age_ms = (engine_now_ns(engine) - engine->active.first_ns) / 1000000u;
     bool seals = engine->sealed.memtable != NULL || engine->seal_wanted ||
-        (engine->active.used && age_ms + duration_ms >= SEAL_AGE_MS);
+        (engine->active.used && age_ms(engine) + duration_ms >= SEAL_AGE_MS);
     bool expires = expiry_heap_is_due(&engine->active.expiry, until_ms);
     if (seals || expires || engine->full || !wal_is_quiet(engine->wal) ||
         atomic_load(&engine->compaction.state) != COMPACTION_IDLE || engine_reading(engine) != OK)

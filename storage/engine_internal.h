@@ -77,6 +77,8 @@ struct engine {
     struct layer active, sealed;
     struct memtable
         *spare; /* emptied, with its pages: touching fresh ones costs more than an insert */
+    uint64_t growth_seen_ns; /* when release_memory() last looked at the active layer, */
+    size_t growth_seen_bytes; /* and its size then */
     struct row_cache cache;
     struct prefetch prefetch;
     struct checkpoint checkpoint;

@@ -155,10 +155,17 @@ static uint8_t *arena_take(
 /* Empties the arena; up to `keep` bytes stay mapped for what comes. */
 static void arena_reset(struct memtable *memtable, size_t keep)
 {
-    while (memtable->chunks.count * (size_t)CHUNK > keep)
-        munmap(memtable->chunks.at[--memtable->chunks.count], CHUNK);
+    size_t mapped = memtable->chunks.count * (size_t)CHUNK;
     memtable->chunk_count = 0;
     memtable->chunk_used = 0;
+    if (mapped > keep) memtable_release(memtable, mapped - keep);
+}
+
+void memtable_release(struct memtable *memtable, size_t most)
+{
+    for (size_t done = 0; done < most && memtable->chunks.count > memtable->chunk_count;
+         done += CHUNK)
+        munmap(memtable->chunks.at[--memtable->chunks.count], CHUNK);
 }
 
 static inline struct record *record_at(const struct memtable *memtable, record_ref ref)

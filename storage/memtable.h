@@ -82,6 +82,8 @@ struct memtable_place {
 void memtable_prefetch_places(
     const struct memtable *memtable, struct memtable_place *places, size_t count);
 
+/* Gives up to `most` bytes of the memory that memtable_reset() has kept back to the system. */
+void memtable_release(struct memtable *memtable, size_t most);
 /* memtable_bytes(), and the memory that memtable_reset() has kept for later. */
 size_t memtable_footprint(const struct memtable *memtable);
 /* Memory in use (records, also those that were replaced, nodes, index), and the number of entries in all and in a

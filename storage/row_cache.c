@@ -13,7 +13,7 @@ enum {
     UNIT = 8, /* of positions in the index */
     CHUNK_BITS_LEAST = 12,
     CHUNK_BITS_MOST = 21, /* one huge page */
-    CHUNKS_LEAST = 64, /* in the whole budget, so that one eviction drops few rows */
+    CHUNKS_LEAST = 256, /* in the whole budget, so that a small share of it has several */
     /* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. */
     ROW_MAX = 8 << 10,
     DROPPED = 1, /* a position before every tail */

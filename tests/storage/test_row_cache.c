@@ -41,7 +41,7 @@ Test(row_cache, keeps_the_newest_rows_within_its_limit)
     struct row_cache cache;
     row_cache_init(&cache, LIMIT);
     for (unsigned i = 0; i < ROWS; i++) {
-        if (i % 100 == 0) row_cache_fit(&cache, LIMIT);
+        if (i % 50 == 0) row_cache_fit(&cache, LIMIT);
         put(&cache, i);
         if (row_cache_bytes(&cache) > LIMIT + 4 * SEGMENT) cr_assert_fail("too large at row %u", i);
     }
@@ -170,4 +170,23 @@ Test(row_cache, an_installed_snapshot_replaces_cached_rows)
     model[0] = 0;
     read_all(&store, model, 1, false);
     harness_destroy(&store);
+}
+
+Test(row_cache, a_memtable_releases_only_what_it_has_kept)
+{
+    enum { MIB = 1 << 20 };
+    static const uint8_t large[100000];
+    struct memtable *memtable = memtable_new(1, 0);
+    struct value value = {.bytes = bytes_of(large, sizeof large)};
+    char at[TEXT];
+    for (unsigned i = 0; i < 100; i++)
+        cr_assert_eq(memtable_put(memtable, 0, key_of(i, at), &value), OK);
+    memtable_reset(memtable, 8 * (size_t)MIB);
+    cr_assert_eq(memtable_put(memtable, 0, key_of(1, at), &value), OK);
+    cr_expect_eq(memtable_footprint(memtable) - memtable_bytes(memtable), 6 * (size_t)MIB);
+    memtable_release(memtable, SIZE_MAX / 2);
+    cr_expect_eq(memtable_footprint(memtable), memtable_bytes(memtable));
+    cr_assert_eq(memtable_get(memtable, 0, key_of(1, at), &value), MEMTABLE_VALUE);
+    cr_expect(bytes_equal(value.bytes, bytes_of(large, sizeof large)));
+    memtable_free(memtable);
 }
