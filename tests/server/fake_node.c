@@ -59,6 +59,12 @@ bool node_alone(const struct node *node)
     return node->alone;
 }
 
+bool node_may_sleep(struct node *node, uint32_t duration_ms)
+{
+    (void)duration_ms;
+    return node->alone;
+}
+
 uint32_t node_bucket_layout(const struct node *node, uint16_t bucket)
 {
     return (uint32_t)node_alone(node) << 16 | node_bucket_range(node, bucket);
