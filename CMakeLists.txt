@@ -7,6 +7,7 @@ option(DURAMEN_FUZZ "Build the libFuzzer targets (needs clang)" OFF)
 option(DURAMEN_COVERAGE "Instrument for gcov" OFF)
 option(DURAMEN_BENCH_ROCKSDB "Let the bench drive RocksDB in process, if librocksdb is there" ON)
 option(DURAMEN_LTO "Optimise the program across its sources when it is linked (gcc)" OFF)
+set(DURAMEN_PROFILE "" CACHE STRING "With DURAMEN_LTO: generate or use a profile, as scripts/optimize does")
 set(DURAMEN_SANITIZE "" CACHE STRING "Sanitizers, as for -fsanitize=")
 # -DDURAMEN_TESTS=OFF leaves all tests out, as does the lack of Criterion unless it is ON
 if(NOT CMAKE_BUILD_TYPE)
@@ -89,5 +90,21 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set_property(SOURCE ${way} DIRECTORY base storage cluster resp exec modules commands server
     APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
   target_link_options(flags INTERFACE $<IF:$<STREQUAL:$<TARGET_PROPERTY:NAME>,duramen>,-flto=auto,-fno-lto>)
+
+  # A profile covers these too. A function that the training did not reach, or that has changed since, is optimised as usual.
+  set(profiled base/crc32c wal/record wal/wal storage/engine_patch storage/engine_prefetch storage/key_index storage/kv_lmdb
+    storage/kv_value storage/patch storage/row_cache types/collection/collection types/collection/page types/collection/parts
+    types/collection/stream types/collection/tree types/collection/work cluster/raft/raft exec/call/collections
+    exec/call/part_store commands/hash commands/increment commands/list commands/zset server/redis/conn)
+  list(TRANSFORM profiled APPEND .c)
+  set(profile_generate -fprofile-generate)
+  set(profile_use -fprofile-use -fprofile-correction -fprofile-partial-training -Wno-missing-profile -Wno-coverage-mismatch)
+  if(DURAMEN_PROFILE)
+    set_property(SOURCE ${way} ${profiled} DIRECTORY base wal storage cluster types resp exec modules commands server
+      APPEND PROPERTY COMPILE_OPTIONS ${profile_${DURAMEN_PROFILE}} -Wno-error)
+  endif()
+  if(DURAMEN_PROFILE STREQUAL "generate")
+    target_link_options(flags INTERFACE -fprofile-generate)
+  endif()
 endif()
 include(cmake/package.cmake)

@@ -1,10 +1,11 @@
 # For those who expect make; CMake does the work. docs/operations/setup.md says what is needed.
 #
 #   make                  builds the program, without the tests
+#   make optimize         builds it again with a profile of a short load: it then runs a tenth fewer instructions
 #   make install          installs it under PREFIX, and that under DESTDIR if there is one
 #   make uninstall        removes what that has installed, except settings in /etc
 #   make dist             a tarball of the sources, in BUILD
-#   make tarball          a tarball of the program, in BUILD
+#   make tarball          a tarball of the optimised program, in BUILD
 #   make clean            removes what was compiled
 #
 # BUILD may be a folder that CMake has configured already, such as build/release.
@@ -15,7 +16,7 @@ CMAKE = cmake
 CMAKE_FLAGS =
 JOBS = $(shell getconf _NPROCESSORS_ONLN)
 
-.PHONY: all install uninstall dist tarball clean
+.PHONY: all optimize install uninstall dist tarball clean
 .NOTPARALLEL:
 
 all:
@@ -23,6 +24,9 @@ all:
 	@test -f "$(BUILD)/cmake_install.cmake" || $(CMAKE) -S . -B "$(BUILD)" -G "Unix Makefiles" \
 	    -DDURAMEN_TESTS=OFF -DDURAMEN_LTO=ON $(CMAKE_FLAGS)
 	+@$(CMAKE) --build "$(BUILD)" --target installed $(if $(filter -j%,$(MAKEFLAGS)),,--parallel $(JOBS))
+
+optimize: all
+	@CMAKE="$(CMAKE)" scripts/optimize "$(BUILD)"
 
 install: all
 	DESTDIR="$(DESTDIR)" $(CMAKE) --install "$(BUILD)" --prefix "$(PREFIX)"
@@ -33,7 +37,7 @@ uninstall:
 dist:
 	@scripts/package sources "$(BUILD)"
 
-tarball: all
+tarball: optimize
 	@CMAKE="$(CMAKE)" scripts/package program "$(BUILD)" "$(BUILD)"
 
 clean:

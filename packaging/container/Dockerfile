@@ -8,6 +8,7 @@ COPY scripts/install-deps scripts/
 RUN scripts/install-deps build docs
 COPY . .
 RUN cmake --preset release -DDURAMEN_BENCH_ROCKSDB=OFF \
+    && scripts/optimize build/release \
     && cmake --build --preset release --target installed \
     && cpack --config build/release/CPackConfig.cmake -G DEB -B /packages
 

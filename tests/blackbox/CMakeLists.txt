@@ -47,6 +47,7 @@ script_test(process.py LABELS quick)
 script_test(idle.py ARGS test_an_empty_node_takes_little_disk_space test_an_idle_node_seldom_wakes_up
   test_a_short_command_may_write_more_than_a_small_slot_takes LABELS once)
 script_test(idle.py NAME idle_long LABELS "long;epoll")
+script_test(optimize.py LABELS long)
 script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_commands_on test_each_route_needs_its_rights
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys
   test_a_monitor_ends_with_its_right test_jobs_and_backups_end_with_their_permissions test_job_wait_ends_with_its_permission

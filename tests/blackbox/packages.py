@@ -51,7 +51,7 @@ def files_in(folder):
 
 def make(*words):
     """On the build that is there. `-o all`: it is not built again under the other tests."""
-    return call("make", "-C", SOURCE, "-s", "-o", "all", "BUILD=" + BUILD, *words)
+    return call("make", "-C", SOURCE, "-s", "-o", "all", "-o", "optimize", "BUILD=" + BUILD, *words)
 
 
 def build_manual():
