@@ -537,8 +537,11 @@ static struct entry *gather(struct node *node, struct group *group)
     for (size_t i = 0; i < txn->effects.count; i++) {
         if (txn->effects.at[i].range == group->id) size += txn->effects.at[i].size;
     }
-    bool in_place = txn->touched_count == 1 && first > 0 && size <= txn->only->size;
-    struct entry *entry = in_place ? txn->only : entry_new(0, 0, ENTRY_EFFECTS, size);
+    bool in_place =
+        txn->touched_count == 1 && first > 0 && size <= txn->only->size && !txn->has_bases;
+    struct entry *entry = in_place ? txn->only
+        : txn->has_bases           ? cache_new_whole(&node->host.cache, size)
+                                   : entry_new(0, 0, ENTRY_EFFECTS, size);
     if (entry == NULL) return NULL;
     if (in_place) txn->only = NULL;
     entry->term = group->raft.term;

@@ -1,5 +1,7 @@
 #include "cluster/replica/replica.h"
 
+#include <stdlib.h>
+
 #include "base/check.h"
 #include "base/prefetch.h"
 
@@ -87,4 +89,50 @@ void group_forget(struct group *group, uint64_t next)
     ASSERT(group->host->cache.bytes >= group->entries.bytes);
     group->host->cache.bytes -= group->entries.bytes;
     entries_reset(&group->entries, next);
+}
+
+/* Whole pages live for one commit, and the entries that are allocated between them live long. With malloc() those would
+ * split each freed block, and new pages would always go to memory that no CPU cache has. So some blocks are kept. */
+
+enum { SPARE_SHARE = 8 }; /* of cache.max */
+
+static size_t units_of(size_t size)
+{
+    return (size + WHOLE_UNIT - 1) / WHOLE_UNIT;
+}
+
+struct entry *cache_new_whole(struct host_cache *cache, size_t size)
+{
+    size_t units = units_of(size);
+    struct entry *whole = units < WHOLE_SIZES ? cache->spare_wholes[units] : NULL;
+    if (whole == NULL) return entry_new(0, 0, ENTRY_EFFECTS, units * WHOLE_UNIT);
+    cache->spare_wholes[units] = whole->whole;
+    cache->spare_bytes -= units * WHOLE_UNIT;
+    *whole = (struct entry){.kind = ENTRY_EFFECTS};
+    return whole;
+}
+
+void group_drop_whole(struct group *group, struct entry *entry)
+{
+    struct host_cache *cache = &group->host->cache;
+    size_t before = group->entries.bytes;
+    struct entry *whole = entries_take_whole(&group->entries, entry);
+    size_t units = units_of(whole->size);
+    cache->bytes -= before - group->entries.bytes;
+    if (units >= WHOLE_SIZES || cache->spare_bytes > cache->max / SPARE_SHARE) {
+        free(whole);
+        return;
+    }
+    whole->whole = cache->spare_wholes[units];
+    cache->spare_wholes[units] = whole;
+    cache->spare_bytes += units * WHOLE_UNIT;
+}
+
+void cache_deinit(struct host_cache *cache)
+{
+    for (size_t units = 0; units < WHOLE_SIZES; units++) {
+        while (cache->spare_wholes[units] != NULL)
+            free(cache_new_whole(cache, units * WHOLE_UNIT));
+    }
+    free(cache->order.at);
 }

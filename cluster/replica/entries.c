@@ -88,14 +88,13 @@ void entries_truncate(struct entries *entries, uint64_t index)
         entries->samples.count--;
 }
 
-size_t entries_drop_whole(struct entries *entries, struct entry *entry)
+struct entry *entries_take_whole(struct entries *entries, struct entry *entry)
 {
-    size_t size = sizeof *entry + entry->whole->size;
-    ASSERT(entries->bytes >= size);
-    entries->bytes -= size;
-    free(entry->whole);
+    struct entry *whole = entry->whole;
+    ASSERT(entries->bytes >= sizeof *whole + whole->size);
+    entries->bytes -= sizeof *whole + whole->size;
     entry->whole = NULL;
-    return size;
+    return whole;
 }
 
 void entries_evict(struct entries *entries)

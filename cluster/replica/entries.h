@@ -48,8 +48,8 @@ enum err entries_add(struct entries *entries, struct entry *entry) MUST_CHECK;
 struct entry *entries_get(const struct entries *entries, uint64_t index);
 /* Drops entries from `index` on (they are void). */
 void entries_truncate(struct entries *entries, uint64_t index);
-/* Frees the `whole` of an entry that is in memory. Returns by how much `bytes` has fallen. */
-size_t entries_drop_whole(struct entries *entries, struct entry *entry);
+/* Takes the `whole` from an entry that is in memory, and gives it to the caller. */
+struct entry *entries_take_whole(struct entries *entries, struct entry *entry);
 /* Drops the oldest from memory. */
 void entries_evict(struct entries *entries);
 /* Notes that entry `index` is logged at lsn. */

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/prefetch.h"
 #include "cluster/replica/replica.h"
 
 /* One range's Raft group on this node: the core decides, this file does: log, then send, then apply. The order is
@@ -12,6 +13,7 @@
 
 enum {
     APPEND_BYTES = 128 * 1024, /* of entries in one message, but always at least one */
+    PREFETCH_WHOLE = 8 * 1024,
 };
 
 static void group_ready(struct group *group);
@@ -214,7 +216,7 @@ static enum err apply_effects(struct group *group, uint64_t index, struct bytes 
     const struct entry *whole = entry != NULL ? entry->whole : NULL;
     TRY(engine_apply_entry(group->host->engine, group->id, index,
         whole != NULL ? bytes_of(whole->data + 8, whole->size - 8) : effects));
-    if (whole != NULL) group->host->cache.bytes -= entries_drop_whole(&group->entries, entry);
+    if (whole != NULL) group_drop_whole(group, entry);
     group->hash = hash64(group->hash + index, effects);
     if (group->id == META_RANGE) group->host->config.hooks->applied(group->host, effects);
     return OK;
@@ -267,7 +269,10 @@ static void prefetch_committed(const struct group *group)
     for (uint64_t index = group->applied + 1; index <= last && index <= group->raft.commit;
          index++) {
         const struct entry *entry = entries_get(&group->entries, index);
-        if (entry != NULL && entry->whole != NULL) entry = entry->whole;
+        if (entry != NULL && entry->whole != NULL) {
+            entry = entry->whole;
+            prefetch_bytes(entry, entry->size < PREFETCH_WHOLE ? entry->size : PREFETCH_WHOLE);
+        }
         if (entry != NULL && entry->kind == ENTRY_EFFECTS && entry->size > 8)
             engine_prefetch_effects(engine, bytes_of(entry->data + 8, entry->size - 8));
     }

@@ -44,7 +44,7 @@ void host_deinit(struct replica_host *host)
     free(host->catchup.throttle.held_until_ns);
     free(host->log.marks.at);
     free(host->log.awaiting.at);
-    free(host->cache.order.at);
+    cache_deinit(&host->cache);
     free(host->tickets.ring.at);
     free(host->tickets.lost.at);
 }

@@ -207,9 +207,12 @@ struct host_log {
 };
 
 /* cache.c: entries in memory */
+enum { WHOLE_UNIT = 512, WHOLE_SIZES = 32 };
 struct host_cache {
     RING(uint16_t) order; /* group ids, one per entry, oldest first */
     size_t bytes, max;
+    struct entry *spare_wholes[WHOLE_SIZES]; /* by their room in WHOLE_UNITs; linked by `whole` */
+    size_t spare_bytes;
 };
 
 /* ticket.c */
@@ -340,6 +343,11 @@ void group_truncate(struct group *group, uint64_t index);
 void group_forget(struct group *group, uint64_t next);
 /* Keeps an entry in memory, evicting old ones. */
 void group_keep(struct group *group, struct entry *entry);
+/* An entry of effects that is to become the `whole` of another. NULL: no memory. */
+struct entry *cache_new_whole(struct host_cache *cache, size_t size);
+/* Takes the `whole` from an entry that is applied. */
+void group_drop_whole(struct group *group, struct entry *entry);
+void cache_deinit(struct host_cache *cache);
 void group_on_message(struct replica_host *host, uint16_t from, const struct message *message);
 void group_on_append(struct replica_host *host, uint16_t from, const struct message *message);
 void group_mark_dirty(struct group *group);
