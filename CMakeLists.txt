@@ -77,31 +77,29 @@ endif()
 # A command passes through small functions of many files. Only those on its way are optimised together, since that takes
 # long. Tests link the plain code of the same objects, which lets them put functions of their own in front.
 if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
-  set(way base/buffer base/bytes base/hash base/histogram base/list base/table storage/effect storage/engine storage/engine_read
-    storage/memtable resp/answer resp/resp resp/resp_answer exec/wire/wire cluster/map/map
-    cluster/raft/raft_log cluster/replica/copies cluster/replica/entries cluster/replica/group cluster/replica/group_check
-    cluster/replica/health cluster/replica/host cluster/replica/pending cluster/replica/ticket cluster/node/bucket
-    cluster/node/numbers cluster/node/queue cluster/node/read cluster/node/serves cluster/node/slots cluster/node/together
-    cluster/node/txn cluster/node/view exec/call/call exec/call/host exec/call/mode exec/call/reply exec/call/run
-    exec/call/table exec/call/cursor exec/call/waiter exec/dispatch/dispatch exec/dispatch/execute exec/dispatch/locate
-    exec/dispatch/pipeline exec/dispatch/route
-    commands/string server/observe/buckets server/core/clients server/core/share server/redis/operations server/redis/session)
+  set(way base/buffer base/bytes base/crc32c base/hash base/histogram base/list base/table wal/record wal/wal storage/effect
+    storage/engine storage/engine_patch storage/engine_prefetch storage/engine_read storage/key_index storage/kv_lmdb
+    storage/kv_value storage/memtable storage/patch storage/row_cache types/collection/collection types/collection/hints
+    types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
+    resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
+    cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
+    cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies cluster/replica/entries
+    cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host cluster/replica/pending
+    cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor exec/call/host exec/call/leaf_hints
+    exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/table exec/call/waiter exec/dispatch/dispatch
+    exec/dispatch/execute exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/wire/wire commands/hash
+    commands/increment commands/list commands/string commands/zset server/core/clients server/core/share server/observe/buckets
+    server/redis/batch server/redis/conn server/redis/operations server/redis/session)
   list(TRANSFORM way APPEND .c)
-  set_property(SOURCE ${way} DIRECTORY base storage cluster resp exec modules commands server
-    APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
+  set(folders base wal storage types resp cluster exec commands server)
+  set_property(SOURCE ${way} DIRECTORY ${folders} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
   target_link_options(flags INTERFACE $<IF:$<STREQUAL:$<TARGET_PROPERTY:NAME>,duramen>,-flto=auto,-fno-lto>)
 
-  # A profile covers these too. A function that the training did not reach, or that has changed since, is optimised as usual.
-  set(profiled base/crc32c wal/record wal/wal storage/engine_patch storage/engine_prefetch storage/key_index storage/kv_lmdb
-    storage/kv_value storage/patch storage/row_cache types/collection/collection types/collection/page types/collection/parts
-    types/collection/stream types/collection/tree types/collection/work cluster/raft/raft exec/call/collections
-    exec/call/part_store commands/hash commands/increment commands/list commands/zset server/redis/conn)
-  list(TRANSFORM profiled APPEND .c)
+  # A function that the training did not reach, or that has changed since, is optimised as usual.
   set(profile_generate -fprofile-generate)
   set(profile_use -fprofile-use -fprofile-correction -fprofile-partial-training -Wno-missing-profile -Wno-coverage-mismatch)
   if(DURAMEN_PROFILE)
-    set_property(SOURCE ${way} ${profiled} DIRECTORY base wal storage cluster types resp exec modules commands server
-      APPEND PROPERTY COMPILE_OPTIONS ${profile_${DURAMEN_PROFILE}} -Wno-error)
+    set_property(SOURCE ${way} DIRECTORY ${folders} APPEND PROPERTY COMPILE_OPTIONS ${profile_${DURAMEN_PROFILE}} -Wno-error)
   endif()
   if(DURAMEN_PROFILE STREQUAL "generate")
     target_link_options(flags INTERFACE -fprofile-generate)
