@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "cluster/node/chore.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
@@ -159,18 +160,42 @@ static struct bytes chore_key(const uint8_t id[VALUE_ID_SIZE], uint8_t at[PART_K
     return bytes_of(at, PART_KEY_SIZE);
 }
 
-/* The sources are unchanged, the chore has not begun to remove parts, and no flush or command has taken it. */
-static bool is_current(const struct build *build, enum node_view view)
+/* The chore has not begun to remove parts, and no flush or command has taken it. */
+static bool has_chore(const struct build *build)
 {
     struct node *node = build->waiter.host->node;
     uint8_t key[PART_KEY_SIZE];
     struct value chore;
-    if (stamp_of(node, view, &build->sources) != build->stamp) return false;
-    return build->due_ms == 0 ||
-        (node_bucket_access(node, build->bucket) == NODE_ACCESS_OPEN &&
-            node_get_in(node, NODE_PENDING, build->position.range, chore_bucket(build),
-                chore_key(build->value.at, key), &chore) == OK &&
-            chore.expires_ms == build->due_ms);
+    return build->due_ms != 0 && node_serves(node, build->position.range) &&
+        node_bucket_access(node, build->bucket) == NODE_ACCESS_OPEN &&
+        node_get_in(node, NODE_PENDING, build->position.range, chore_bucket(build),
+            chore_key(build->value.at, key), &chore) == OK &&
+        chore.expires_ms == build->due_ms;
+}
+
+static bool is_current(const struct build *build, enum node_view view)
+{
+    if (stamp_of(build->waiter.host->node, view, &build->sources) != build->stamp) return false;
+    return build->due_ms == 0 || has_chore(build);
+}
+
+/* Deletes a result that will not be taken, so that it stops counting against a quota. Else its chore will. */
+static void discard_result(const struct build *build)
+{
+    struct node *node = build->waiter.host->node;
+    uint16_t range = build->position.range;
+    uint8_t key[PART_KEY_SIZE];
+    struct value chore = {.bytes = buffer_view(&build->value),
+        .flags = build->flags,
+        .expires_ms = node_now_ms(node)};
+    if (!has_chore(build) ||
+        node_admit_removal(node, 2 * effect_size(sizeof key, chore.bytes.size)) != OK)
+        return;
+    node_txn_begin(node);
+    (void)node_txn_end(node,
+        node_delete_in(node, range, chore_bucket(build), chore_key(build->value.at, key)) &&
+            node_put_value(
+                node, range, chore_bucket(build), chore_deleted_key(build->value.at, key), &chore));
 }
 
 /* ---- within a slice ---- */
@@ -400,6 +425,7 @@ static void on_turn(struct op_host *host)
         }
         if (build->stage == before || build->stage < STAGE_READY) continue;
         if (build->stage != STAGE_READY || !build->position.keeps_memory) free_memory(build);
+        if (build->stage != STAGE_READY) discard_result(build);
         wakes = true;
     }
     if (wakes) node_wake(host->node, NODE_AWAITS_BUILD);

@@ -110,6 +110,20 @@ def test_a_build_notices_a_new_source_and_holds_writers():
         check(client.read() == count + 2 and client.must("SMISMEMBER", "u", 2, "x") == [0, 1])
 
 
+def test_a_result_without_room_stops_counting_at_once():
+    def used():
+        return int(client.must("INFO", "memory").split(b"used_memory:")[1].split()[0]) >> 20
+
+    with Node() as node, node.client() as client:
+        client.must("CONFIG", "SET", "maxmemory", 48 << 20)
+        for _ in range(40):
+            client.must("RPUSH", "a", "x" * (1 << 20))
+        check(isinstance(client.cmd("COPY", "a", "b"), RespError) and client.must("EXISTS", "b") == 0)
+        refused_at = time.monotonic()
+        eventually(lambda: used() == 40, 10, "only the source counts")
+        in_time(time.monotonic() - refused_at < 15, "the result has counted until its chore was due")
+
+
 def use_sorted_sets(client, beside):
     fill(client, "zadd", "{t}z")
     with Writer(beside, "ZINCRBY", "{t}z", 1, member(COUNT - 1)):
