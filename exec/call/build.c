@@ -22,7 +22,7 @@ enum {
     BUILDS_MAX = 16, /* for one command or transaction, including outdated ones */
     MEMORY_MAX = 256 << 20, /* of all builds */
     BYTES_PER_STEP = 8, /* that a slice copies */
-    KEEP_MS = 30000,
+    KEEP_MS = 15000, /* for which a slice postpones the chore */
     REST_TURNS = 3, /* in which the writes that have waited run */
 };
 

@@ -26,6 +26,7 @@ enum {
     SLICE_LATE = 2,
     SLICE_BYTES = 256 << 10,
     CUT_SHARE = 8, /* of its steps, with which a command removes members of a range one by one */
+    PURGE_STEPS_MIN = 1024, /* for each time, beside its share of a slice */
     HELD_MS = 100, /* a chore waits so long for a build that reads its collection */
 };
 _Static_assert(
@@ -196,7 +197,7 @@ static int64_t purge_members(
     if (purge == NULL) return -1;
     struct purge_pass pass = {purge->surplus, buffer_view(&purge->next)};
     struct value value = *stored;
-    collection_purge(zset, &pass, slice_steps(host) * most / SLICE);
+    collection_purge(zset, &pass, PURGE_STEPS_MIN + slice_steps(host) * most / SLICE);
     bool has_stale = collection_has_stale(zset);
     if (!collection_save(zset, &value)) return -1;
     if (!bytes_equal(value.bytes, stored->bytes) &&

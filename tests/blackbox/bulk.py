@@ -99,7 +99,8 @@ def test_a_build_notices_a_new_source_and_holds_writers():
         fill(client, "sadd", "a", end=count)
         with Writer(node, "EVAL", "redis.call('sadd', 'b', 1) redis.call('srem', 'b', 1) redis.call('sadd', 'b', 2)", 0):
             eventually(lambda: client.must("EXISTS", "b") == 1)
-            check(client.must("SUNIONSTORE", "u", "a", "a", "b") == count + 1)
+            replies = client.pipeline([("WATCH", "n"), ("MULTI",), ("INCR", "n"), ("SUNIONSTORE", "u", "a", "a", "b"), ("EXEC",)])
+            check(replies[-1] == [1, count + 1], replies)
         other.must("SELECT", 1)
         other.must("SADD", "b", "x", "y")
         client.send("SUNIONSTORE", "u", "a", "a", "b")
@@ -121,7 +122,7 @@ def test_a_result_without_room_stops_counting_at_once():
         check(isinstance(client.cmd("COPY", "a", "b"), RespError) and client.must("EXISTS", "b") == 0)
         refused_at = time.monotonic()
         eventually(lambda: used() == 40, 10, "only the source counts")
-        in_time(time.monotonic() - refused_at < 15, "the result has counted until its chore was due")
+        in_time(time.monotonic() - refused_at < 10, "the result has counted until its chore was due")
 
 
 def use_sorted_sets(client, beside):
