@@ -10,7 +10,7 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, answered, number  # noqa: E402
+from cluster import Cluster, answered, number, range_of  # noqa: E402
 from lib import DURAMEN, ConnectionLost, Node, RespError, check, eventually, main, take_seed  # noqa: E402
 
 ELEMENTS = int(number("ELEMENTS", 10000))
@@ -141,6 +141,29 @@ def test_a_rolling_upgrade_under_load():
                 client.must("READONLY")
                 model.compare(client, "on " + node.name)
             check("damaged" not in node.stderr() and "differs" not in node.stderr(), node.stderr())
+
+
+def test_older_members_go_on_with_the_pages_of_a_newer_leader():
+    model = Model()
+    Node.program = OLDER
+    with Cluster(3) as cluster:
+        newer = cluster[0]
+        check(newer.term() == 0)
+        newer.program = DURAMEN
+        newer.start()
+        cluster.settle()
+        for key in ("hash", "zset"):
+            def leads(range_id=range_of(key, 16)):
+                cluster[1].run("leader", "transfer", newer.name, "--range", range_id)
+                return cluster.status()["ranges"][range_id - 1]["leader"] == newer.name
+
+            eventually(leads, what="the newer member leads")
+        model.fill(newer.client(), model.hset, model.zadd)
+        newer.kill9()
+        for _ in range(10):
+            commands = [draw() for draw in (model.hset, model.zadd) * 500]
+            eventually(lambda commands=commands: ran_through(cluster[1], commands), what="the others take the writes")
+        model.compare(cluster.client(2), "on the older members")
 
 
 def ran_through(node, commands):
