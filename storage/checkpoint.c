@@ -10,7 +10,6 @@ enum {
     RETRY_MS = 500,
     ROOM_AHEAD = 32 << 20,
     ROOM_AHEAD_FIRST = 256 << 10, /* of a store that starts small; later as much as it has data */
-    ROOM_WAIT_MS = 300,
     ROOM_AGAIN_MS = 100, /* between looks for room on a disk that has no more */
     /* as many times smaller are transactions then: the copies of what they touch need room, too */
     SHORT_OF_ROOM = 16,
@@ -42,7 +41,6 @@ static void room_look(struct checkpoint *checkpoint)
     thread_lock(&checkpoint->thread);
     if (atomic_load(&checkpoint->room_wanted) == wanted)
         atomic_store(&checkpoint->room_asked, false);
-    thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
 }
 
@@ -85,22 +83,6 @@ void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size)
     if (checkpoint->config.ops->reserve != NULL) (void)room_ask(checkpoint, size);
 }
 
-/* A write must not fail just because the reserve has started small, and one inside a transaction cannot be retried. So
- * the owner waits for the thread's look, which is one fallocate(). Returns whether a look is still due. */
-static bool room_await(struct checkpoint *checkpoint, uint64_t size)
-{
-    uint64_t until_ns = now_ns(checkpoint) + ROOM_WAIT_MS * UINT64_C(1000000);
-    bool asked = room_ask(checkpoint, size);
-    thread_lock(&checkpoint->thread);
-    while (asked && now_ns(checkpoint) < until_ns) {
-        thread_wait_for(&checkpoint->thread, 1000000);
-        asked = atomic_load(&checkpoint->room_asked);
-    }
-    thread_unlock(&checkpoint->thread);
-    if (asked) checkpoint->room_waits = false; /* the disk is too slow for that */
-    return asked;
-}
-
 enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size)
 {
     if (checkpoint->config.ops->reserve == NULL) return OK;
@@ -112,8 +94,13 @@ enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size)
         asked = room_ask(checkpoint, size);
     uint64_t room = atomic_load(&checkpoint->room);
     if (room >= 2 * (uint64_t)ROOM_AHEAD) checkpoint->room_waits = false;
-    if (size > room && checkpoint->room_waits && !is_short_of_room(checkpoint))
-        asked = room_await(checkpoint, size);
+    /* A write must not fail just because the reserve has started small, and one inside a transaction cannot be retried.
+     * So the owner makes the look itself, which is one fallocate(). */
+    if (size > room && checkpoint->room_waits && !is_short_of_room(checkpoint)) {
+        if (room_ask(checkpoint, size)) room_look(checkpoint);
+        asked =
+            !is_short_of_room(checkpoint); /* an older look of the thread may have ended later */
+    }
     if (size <= atomic_load(&checkpoint->room)) return OK;
     return asked ? ERR_AGAIN : ERR_FULL;
 }

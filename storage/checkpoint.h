@@ -66,10 +66,9 @@ struct checkpoint {
     _Atomic uint64_t room_wanted;
     uint64_t room_ahead; /* more is reserved when less than this is left; the owner's alone */
     uint64_t growth_min; /* what the store wants reserved without any writes; likewise */
-    bool
-        room_waits; /* the reserve is still small, so admission blocks while it is enlarged; likewise */
-    _Atomic bool
-        room_short; /* the last look got less than it wanted; an open request is no shortage */
+    bool room_waits; /* the reserve is still small, so admission enlarges it at once; likewise */
+    /* the last look got less than it wanted; an open request is no shortage */
+    _Atomic bool room_short;
     _Atomic uint64_t room_looked_ns;
     _Atomic bool room_asked; /* for another look */
 
