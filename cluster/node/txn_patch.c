@@ -67,7 +67,9 @@ static bool add_patch(struct encoder *encoder, const struct txn_effect *effect)
     enum err err = effect_next(&encoded, &put);
     ASSERT(err == OK && put.kind == EFFECT_PUT);
     struct bytes prefix = bytes_of(put.key.at, put.key.size - PATCH_NUMBER_SIZE);
-    if (put.bucket != open->bucket || !bytes_equal(prefix, open->key)) close_patches(encoder);
+    bool has_room = open->value.size + put.value.size <= VALUE_SIZE_MAX;
+    if (!has_room || put.bucket != open->bucket || !bytes_equal(prefix, open->key))
+        close_patches(encoder);
     if (open->value.size == 0) {
         *open = (struct effect){
             .kind = EFFECT_PATCH, .range = put.range, .bucket = put.bucket, .key = prefix};

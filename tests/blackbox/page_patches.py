@@ -166,6 +166,20 @@ def test_older_members_go_on_with_the_pages_of_a_newer_leader():
         model.compare(cluster.client(2), "on the older members")
 
 
+def test_the_patches_of_one_command_may_be_larger_than_a_value():
+    def fields(first, end):
+        return [word for i in range(first, end) for word in (b"field:%024d" % i, os.urandom(200))]
+
+    with Node() as node:
+        client = node.client()
+        for first in range(0, 90000, 10000):
+            client.must("HSET", "hash", *fields(first, first + 10000))
+        new = fields(0, 90000)
+        check(client.cmd("HSET", "hash", *new) == 0)
+        node.kill9()
+        check(node.start().client().cmd("HMGET", "hash", new[0], new[-2]) == [new[1], new[-1]])
+
+
 def ran_through(node, commands):
     try:
         with node.client() as client:
