@@ -502,11 +502,13 @@ static void tree_replace(
 /* ---- index */
 
 /* The slot that names the key's record, or NULL. */
-static inline uint64_t *index_find(const struct memtable *memtable, uint32_t hash, struct bytes key)
+static inline uint64_t *index_find(
+    const struct memtable *memtable, uint32_t hash, uint16_t range, struct bytes key)
 {
     struct key_probe probe = key_index_probe(&memtable->index, hash);
     for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;) {
-        if (bytes_equal(record_key(record_at(memtable, (record_ref)*slot)), key)) return slot;
+        const struct record *record = record_at(memtable, (record_ref)*slot);
+        if (record->range == range && bytes_equal(record_key(record), key)) return slot;
     }
     return NULL;
 }
@@ -622,7 +624,7 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     struct tree *tree = &memtable->trees[range];
     size_t size = value->bytes.size;
     uint32_t hash = key_index_hash(memtable->seed, range, key);
-    uint64_t *slot = index_find(memtable, hash, key);
+    uint64_t *slot = index_find(memtable, hash, range, key);
     int64_t *keys = counted_at(memtable, range, key);
     if (keys == NULL) return ERR_NOMEM;
     enum below fresh = memtable_cleared(memtable, range, bucket_of(key)) ? BELOW_NO : BELOW_UNKNOWN;
@@ -816,7 +818,7 @@ enum memtable_found memtable_get(
     ASSERT(range < memtable->ranges);
     uint64_t *slot = memtable->count == 0
         ? NULL
-        : index_find(memtable, key_index_hash(memtable->seed, range, key), key);
+        : index_find(memtable, key_index_hash(memtable->seed, range, key), range, key);
     if (slot != NULL) {
         struct record *record = record_at(memtable, (record_ref)*slot);
         if ((record->state & (RECORD_TOMBSTONE | RECORD_DEAD)) == 0) {

@@ -190,3 +190,20 @@ Test(row_cache, a_memtable_releases_only_what_it_has_kept)
     cr_expect(bytes_equal(value.bytes, bytes_of(large, sizeof large)));
     memtable_free(memtable);
 }
+
+Test(row_cache, a_memtable_tells_apart_ranges_in_which_a_key_has_one_hash)
+{
+    /* 65,536 ranges have a collision with every third seed or so */
+    enum { RANGES = 1 << 16, SEEDS = 8 };
+    struct bytes key = bytes_of("\0\0level", 7);
+    for (uint64_t seed = 0; seed < SEEDS; seed++) {
+        struct memtable *memtable = memtable_new(RANGES, seed);
+        for (uint32_t range = 0; range < RANGES; range++) {
+            struct value value = {0};
+            if (memtable_get(memtable, (uint16_t)range, key, &value) != MEMTABLE_MISS ||
+                memtable_put(memtable, (uint16_t)range, key, &value) != OK)
+                cr_assert_fail("range %u has the key of another", range);
+        }
+        memtable_free(memtable);
+    }
+}
