@@ -21,7 +21,7 @@ enum err engine_patched(struct engine *engine, const struct patch *patch, uint64
     uint8_t stored[KEY_SIZE_MAX_STORED];
     struct bytes key = effect_stored_key(stored, put->bucket, put->key);
     struct value base = {0};
-    enum err err = engine_get(engine, put->range, key, &base);
+    enum err err = engine_look_up(engine, put->range, key, false, &base);
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT) return err;
     if (err == OK && base.version == index - patch->age &&
         patch_apply(patch, base.bytes, at, &put->value))

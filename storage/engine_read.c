@@ -73,8 +73,8 @@ static enum memtable_found find_in_memory(
     return found;
 }
 
-enum err engine_get(
-    struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
+enum err engine_look_up(
+    struct engine *engine, uint16_t range, struct bytes key, bool caches, struct value *value_out)
 {
     enum memtable_found found = find_in_memory(engine, range, key, value_out);
     if (found == MEMTABLE_VALUE) return value_out->flags == VALUE_LOST ? ERR_CORRUPT : OK;
@@ -83,9 +83,15 @@ enum err engine_get(
     if (row_cache_get(&engine->cache, hash, range, key, value_out)) return OK;
     TRY(engine_reading(engine));
     enum err err = engine->config.kv->get(engine->read, range, key, value_out);
-    if (err == OK) row_cache_put(&engine->cache, hash, range, key, value_out);
+    if (err == OK && caches) row_cache_put(&engine->cache, hash, range, key, value_out);
     if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
     return err;
+}
+
+enum err engine_get(
+    struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
+{
+    return engine_look_up(engine, range, key, true, value_out);
 }
 
 bool engine_damaged(const struct engine *engine, size_t index, struct damage_place *place_out)

@@ -311,7 +311,8 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     about(out, "memtable_entries", "gauge", "Keys not checkpointed yet, removed ones included.");
     sample_of(out, "memtable_entries", "state", "active", engine->memtable_entries);
     sample_of(out, "memtable_entries", "state", "sealed", engine->sealed_entries);
-    gauge(out, "memtable_limit_bytes", "Memory budget of the memtables.", engine->memory_limit);
+    gauge(out, "memtable_limit_bytes", "Memory budget of memtables and row cache.",
+        engine->memory_limit);
     gauge(out, "row_cache_bytes", "Memory of the cache in front of LMDB.", engine->cache_bytes);
     counter(out, "checkpoints_total", "Checkpoints completed.", engine->checkpoints);
     counter(
