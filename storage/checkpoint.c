@@ -83,6 +83,13 @@ void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size)
     if (checkpoint->config.ops->reserve != NULL) (void)room_ask(checkpoint, size);
 }
 
+void checkpoint_room_grow(struct checkpoint *checkpoint)
+{
+    if (checkpoint->room_ahead == ROOM_AHEAD) return;
+    checkpoint->room_ahead = ROOM_AHEAD;
+    (void)room_ask(checkpoint, atomic_load(&checkpoint->room));
+}
+
 enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size)
 {
     if (checkpoint->config.ops->reserve == NULL) return OK;

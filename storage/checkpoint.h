@@ -104,6 +104,8 @@ enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size) MUST_CHEC
 /* As of the last look the store cannot grow by `size` bytes. How long ago that was. */
 bool checkpoint_lacks_room(const struct checkpoint *checkpoint, uint64_t size);
 uint64_t checkpoint_room_age_ms(const struct checkpoint *checkpoint);
+/* A reserve that has started small is enlarged to its full size, in the background. */
+void checkpoint_room_grow(struct checkpoint *checkpoint);
 /* Looks anew how much is reserved, and reserves for `size` bytes: what there was before may have been given up. */
 void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size);
 /* Share of the running job that is done, 0..1; 1 when idle. */

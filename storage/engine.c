@@ -474,6 +474,12 @@ void engine_tick(struct engine *engine)
     if (!wal_in_flight(engine->wal)) wal_idle(engine->wal);
 }
 
+void engine_grow(struct engine *engine)
+{
+    wal_grow(engine->wal);
+    checkpoint_room_grow(&engine->checkpoint);
+}
+
 static bool note_expiring(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
 {
     (void)range, (void)key, (void)expires_ms;

@@ -119,6 +119,8 @@ void engine_flush(struct engine *engine, bool alone);
 enum err engine_poll(struct engine *engine) MUST_CHECK;
 /* Periodic work (10 ms to 1 s): promise marks, sealing by age, map and disk checks. */
 void engine_tick(struct engine *engine);
+/* A new log and reserve take their full disk space now, so that no large write has to wait for that later. */
+void engine_grow(struct engine *engine);
 /* Nothing is under way, no checkpoint is due within `duration_ms`, and no key expires by `until_ms` (since 1970). */
 bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until_ms);
 

@@ -385,6 +385,13 @@ bool wal_needs_full_slot(const struct wal *wal, size_t size)
     return size > wal->chunk_size && depends_on_small_slots(wal);
 }
 
+void wal_grow(struct wal *wal)
+{
+    if (!wal->small) return;
+    wal->small = false;
+    slots_maintain(wal);
+}
+
 enum err wal_admit_now(struct wal *wal, size_t size)
 {
     enum err err = wal_admit(wal, size);

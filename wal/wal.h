@@ -115,6 +115,8 @@ void wal_close(struct wal *wal);
  * none can be made; this ends by itself when there is room), ERR_AGAIN (a slot is being filled), ERR_TOO_LARGE (over
  * wal_record_size_max()), ERR_POISONED. After OK, appending that much does not fail for lack of room on the disk. */
 enum err wal_admit(struct wal *wal, size_t size) MUST_CHECK;
+/* A log that has started small begins to make full-size slots now. */
+void wal_grow(struct wal *wal);
 /* As wal_admit(), for a writer that cannot retry. While the log depends on small slots this never says ERR_AGAIN: it
  * blocks until the filler has made a slot or has failed. */
 enum err wal_admit_now(struct wal *wal, size_t size) MUST_CHECK;

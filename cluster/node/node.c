@@ -316,7 +316,10 @@ void node_tick(struct node *node)
     requests_tick(node);
     membership_tick(node);
     routing_tick(node);
-    if (!node->membership.alone) moves_tick(&node->host);
+    if (!node->membership.alone) {
+        engine_grow(node->host.engine); /* a loop that waits for the disk causes elections */
+        moves_tick(&node->host);
+    }
     catchup_tick(&node->host);
     backup_tick(node);
     if (node->host.now_ns >= node->mend.due_ns) {

@@ -6,6 +6,7 @@ import os
 import re
 import time
 
+from cluster import Cluster
 from lib import Node, check, eventually, in_time, main
 
 MIB = 1 << 20
@@ -73,6 +74,11 @@ def test_the_log_grows_ahead_of_the_writes():
         for i in range(30):
             node.client().must("SET", i, b"v" * 100_000)
         eventually(lambda: full_slots(node) == 2, 60, "two spare slots, long before the first small one is full")
+
+
+def test_a_member_of_a_cluster_does_not_stay_small():
+    with Cluster(2) as cluster:
+        eventually(lambda: all(full_slots(node) == 2 for node in cluster.nodes), 60, "two spare slots without a write")
 
 
 def test_a_short_command_may_write_more_than_a_small_slot_takes():
