@@ -116,8 +116,8 @@ struct txn_effect {
     uint8_t *at;
     size_t size; /* 0: a later one has superseded it */
     size_t superseded, superseded_size; /* the place of the one that this has; size 0: none */
-    struct bytes
-        base; /* what the key had before the transaction, if the put may be logged as a patch; */
+    /* what the key had before the transaction, if the put may be logged as a patch */
+    struct bytes base;
     uint64_t base_age; /* as in struct patch; 0: it may not */
     uint16_t range;
 };

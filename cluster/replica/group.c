@@ -9,7 +9,8 @@
  * the gate until that part of the log is durable.
  *
  * Whatever happens to a range goes into its core through a function of this file, and each brings out what the core
- * wants done before it returns. tests/tidy sees to it that nobody else steps a core. */
+ * wants done before it returns, or leaves the sending of entries to the end of the turn. tests/tidy
+ * sees to it that nobody else steps a core. */
 
 enum {
     APPEND_BYTES = 128 * 1024, /* of entries in one message, but always at least one */
@@ -470,6 +471,13 @@ bool group_tick(struct group *group)
     return wants;
 }
 
+/* The core wants only to send the new entry, which host_send_dirty() does for all of this turn. */
+static void proposed(struct group *group)
+{
+    group->host->at_rest[group->id] = false;
+    group_mark_dirty(group);
+}
+
 bool group_propose(struct group *group, struct entry *entry)
 {
     ASSERT(entry->term == group->raft.term && entry->kind == ENTRY_EFFECTS);
@@ -477,9 +485,7 @@ bool group_propose(struct group *group, struct entry *entry)
     /* callers looked whether this node serves the range, and nothing happened since */
     ASSERT(entry->index != 0);
     if (!group_log(group, entry)) return false;
-    /* the core wants only to send the entry, which host_send_dirty() does for all of this turn */
-    group->host->at_rest[group->id] = false;
-    group_mark_dirty(group);
+    proposed(group);
     return true;
 }
 
@@ -502,9 +508,8 @@ bool groups_propose(
         entry->lsn = lsn;
         at = group_put_part(group, entry, at);
         if (!keep_logged(group, entry)) return false;
+        proposed(group);
     }
-    for (uint32_t i = 0; i < count; i++)
-        group_ready(host->groups[ranges[i]]);
     return true;
 }
 

@@ -103,8 +103,8 @@ struct group {
     lsn_t log_lsn; /* of the newest record of this group */
     lsn_t durable_lsn; /* of its newest entry that is durable */
     uint64_t logged_bytes; /* of its recent entries; throttle.c ages the sum */
-    uint64_t
-        kept_from; /* a reader on this node still needs the entries from here on; 0: none does */
+    /* a reader on this node still needs the entries from here on; 0: none does */
+    uint64_t kept_from;
     uint64_t hold_renew_ns; /* when the lag rule's hold has to be sent again */
     lsn_t carried_lsn; /* entries up to carried_last were logged once more there; 0: that is done */
     uint64_t carried_last;

@@ -280,8 +280,8 @@ struct server {
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t tick_ms; /* the present period of the loop's tick */
     uint64_t round_ns, second_ns; /* when the periodic work of each kind is due */
-    uint64_t
-        busy_ns; /* when a client last sent something, a ticket was done, or the loop was woken */
+    /* when a client last sent something, a ticket was done, or the loop was woken */
+    uint64_t busy_ns;
     bool stopping;
     bool leaving; /* the cluster has removed this member */
     uint64_t peers_hash; /* of what the folder's file `peers` has */
