@@ -73,7 +73,7 @@ static inline void key_index_prefetch(const struct key_index *index, uint32_t ha
     struct key_probe probe = key_index_probe(index, hash);
     if (probe.slots == NULL) return;
     __builtin_prefetch(&probe.slots[probe.place]);
-    __builtin_prefetch(&probe.slots[(probe.place + 4) % KEY_SEGMENT_SLOTS]);
+    __builtin_prefetch(&probe.slots[(probe.place + 8) % KEY_SEGMENT_SLOTS]);
 }
 
 /* Makes a slot refer to another record, which is not 0. */
