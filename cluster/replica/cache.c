@@ -7,11 +7,7 @@
 
 /* Entries in memory, of all ranges together: the oldest that are applied and durable make room, as the log has them. */
 
-enum {
-    CACHE_TRIES = 64, /* looked at for each new entry */
-    ALONE_SHARE =
-        4, /* without followers only changefeeds read old entries, and a quarter will do */
-};
+enum { CACHE_TRIES = 64 }; /* looked at for each new entry */
 
 static bool evictable(const struct replica_host *host, const struct group *group)
 {
@@ -37,14 +33,21 @@ static void prefetch_victim(const struct replica_host *host)
         prefetch_bytes(*RING_FIRST(&group->entries.ring), PREFETCH_ROW);
 }
 
+/* Without followers only changefeeds read old entries, so a large budget is not used up for them. */
+static size_t limit_for(const struct replica_host *host, const struct group *group)
+{
+    enum { ALONE_SHARE = 4, LARGE = 1 << 20 };
+    bool alone = group != NULL && group->leading && group->raft.progress_count == 0;
+    return alone && host->cache.max > LARGE ? host->cache.max / ALONE_SHARE : host->cache.max;
+}
+
 static void evict(struct replica_host *host)
 {
     for (int tries = 0; tries < CACHE_TRIES; tries++) {
         if (host->cache.order.count == 0) return;
         uint16_t id = *RING_FIRST(&host->cache.order);
         struct group *group = host->groups[id];
-        bool alone = group != NULL && group->leading && group->raft.progress_count == 0;
-        if (host->cache.bytes <= host->cache.max / (alone ? ALONE_SHARE : 1)) return;
+        if (host->cache.bytes <= limit_for(host, group)) return;
         RING_DROP(&host->cache.order);
         prefetch_victim(host);
         if (group == NULL || group->entries.ring.count == 0) continue;
