@@ -138,7 +138,7 @@ bool chore_expire_fields(const struct part_store *parts, int64_t due_ms, uint8_t
     enum err err = node_get_in(node, NODE_PENDING, parts->range, chore_bucket(parts), key, &chore);
     if (due_ms == 0)
         return err == ERR_NOT_FOUND || node_delete_in(node, parts->range, chore_bucket(parts), key);
-    return (err == OK && chore.expires_ms <= due_ms) ||
+    return (err == OK && chore.expires_ms <= due_ms && chore.flags == flags) ||
         put_chore(parts, key, parts->key, due_ms, flags);
 }
 
@@ -155,6 +155,12 @@ static void purge_end(struct waiter *waiter)
 {
     list_remove(&((struct purge *)waiter)->link);
     buffer_deinit(&((struct purge *)waiter)->next);
+}
+
+void chore_forget_purges(struct op_host *host)
+{
+    LIST_EACH (&MODULE_STATE(host, chore_module, struct list), struct purge, link, purge)
+        waiter_end(&purge->waiter);
 }
 
 /* Returns the set's pass, or a new one. No other leader has had the set since it began. NULL: no memory. */

@@ -35,6 +35,8 @@ bool hash_has_expired(struct part_store *parts, const struct value *value);
 /* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. `flags`: CHORE_PURGES or
  * 0. False: no room. */
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms, uint8_t flags);
+/* Makes every purge begin anew: a restore brings back older pages under the same ids. */
+void chore_forget_purges(struct op_host *host);
 
 extern struct module chore_module;
 

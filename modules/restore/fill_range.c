@@ -3,6 +3,7 @@
 #include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
+#include "exec/call/part_store.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/once.h"
@@ -202,7 +203,10 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     ASSERT(filling->own && !filling->ended);
     if (is_known(host, bucket, entry, &value)) return true;
     watch_touch(host, bucket, entry->key);
-    if (node_is_of_collections(bucket)) leaf_hints_clear(host);
+    if (node_is_of_collections(bucket)) {
+        leaf_hints_clear(host);
+        chore_forget_purges(host);
+    }
     value = fill_value_of(entry);
     return node_put_value(host->node, filling->execution->range, bucket, entry->key, &value);
 }
