@@ -20,7 +20,8 @@
 
 enum {
     BUILDS_MAX = 16, /* for one command or transaction, including outdated ones */
-    MEMORY_MAX = 256 << 20, /* of all builds */
+    MEMORY_LEAST = 16 << 20, /* all builds may use half of --memory, within these bounds */
+    MEMORY_MOST = 256 << 20,
     BYTES_PER_STEP = 8, /* that a slice copies */
     KEEP_MS = 15000, /* for which a slice postpones the chore */
     REST_TURNS = 3, /* in which the writes that have waited run */
@@ -29,7 +30,7 @@ enum {
 #define OVER_LIMIT                                                                                 \
     "the command is over the limit of steps of work, and cannot run in the background: "
 
-enum stage { STAGE_NEW, STAGE_RUNNING, STAGE_READY, STAGE_OUTDATED, STAGE_FAILED };
+enum stage { STAGE_NEW, STAGE_RUNNING, STAGE_READY, STAGE_OUTDATED, STAGE_FAILED, STAGE_QUEUED };
 
 /* What a slice changes; it is restored if the slice is aborted. */
 struct position {
@@ -48,12 +49,13 @@ struct build {
     struct build_request request;
     uint16_t bucket;
     bool in_script;
+    bool found; /* by a run of its command, once it was ready */
     bool follows_writes; /* of its own transaction */
     struct buffer sources; /* u16 bucket and key, for each */
     uint64_t stamp; /* stamp_of() when the command asked */
     ticket_t ticket; /* of the last slice */
     struct work *memory;
-    uint32_t memory_size;
+    uint32_t memory_size, memory_max; /* the limit is for all builds together */
     struct position position;
     /* The result, as the last slice has left it: */
     struct buffer value;
@@ -86,7 +88,11 @@ static void free_memory(struct build *build)
 static void on_end(struct waiter *waiter)
 {
     struct build *build = (struct build *)waiter;
-    builds_of(waiter->host)->rest_turns = REST_TURNS;
+    struct builds *builds = builds_of(waiter->host);
+    if (build->stage != STAGE_QUEUED) {
+        builds->count--;
+        builds->rest_turns = REST_TURNS;
+    }
     waiter->host->wake(waiter->host->ctx);
     list_remove(&build->link);
     free_memory(build);
@@ -215,12 +221,12 @@ void *build_allocate(struct call *call, size_t size)
     struct build *build = call->build->build;
     struct builds *builds = builds_of(call->host);
     if (build->memory == NULL) build->memory = work_begin(0, &(void *){NULL});
-    bool fits = build->memory != NULL && size < MEMORY_MAX - builds->memory;
+    bool fits = build->memory != NULL && size < build->memory_max - builds->memory;
     void *at = fits ? work_take(build->memory, size) : NULL;
     if (at == NULL && call->answer.error == ANSWER_SOUND) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            OVER_LIMIT "it needs more than %d MiB of memory; nothing was changed",
-            MEMORY_MAX >> 20);
+            OVER_LIMIT "it needs more than %u MiB of memory; nothing was changed",
+            build->memory_max >> 20);
     }
     if (at == NULL) return NULL;
     build->memory_size += (uint32_t)size;
@@ -408,8 +414,8 @@ static bool has_room(const struct build *build)
 static void on_turn(struct op_host *host)
 {
     struct builds *builds = builds_of(host);
-    if (builds->all.count == 0 && builds->rest_turns == 0) return;
-    bool wakes = builds->all.count == 0;
+    if (builds->count == 0 && builds->rest_turns == 0) return;
+    bool wakes = builds->count == 0;
     if (wakes) builds->rest_turns--;
     LIST_EACH (&builds->all, struct build, link, build) {
         enum stage before = build->stage;
@@ -457,6 +463,31 @@ static void keep_alive(struct build *build)
     waiter_sleep(&build->waiter, host->turn_ns(host->ctx) + 2 * host->deadline_ns, AWAITS_NOTHING);
 }
 
+/* Appends a build of the call's client or RPC. NULL: no memory. */
+static struct build *append(const struct call *call, enum stage stage, size_t size)
+{
+    const struct node_execution *execution = call->execution;
+    struct build *build =
+        waiter_new(&kind, size, call->host, execution == NULL ? call->client : NULL);
+    if (build == NULL) return NULL;
+    list_append(&builds_of(call->host)->all, &build->link);
+    if (stage != STAGE_QUEUED) builds_of(call->host)->count++;
+    build->stage = stage;
+    build->origin = execution != NULL ? execution->origin : 0;
+    build->id = execution != NULL ? execution->id : 0;
+    keep_alive(build);
+    return build;
+}
+
+/* The call needs a build, and may not begin one now. */
+static bool is_out_of_turn(const struct call *call)
+{
+    LIST_EACH (&builds_of(call->host)->all, struct build, link, build) {
+        if (build->stage != STAGE_QUEUED) return !is_of(build, call->client, call->execution);
+    }
+    return builds_of(call->host)->rest_turns > 0;
+}
+
 static bool writes_source(const struct op_host *host, uint16_t bucket,
     const struct command *command, uint32_t argc, const struct bytes *argv)
 {
@@ -473,9 +504,13 @@ bool builds_allow(const struct call *call)
 {
     bool waits = false, is_owner = false;
     LIST_EACH (&builds_of(call->host)->all, struct build, link, build) {
-        if (!(is_owner = is_of(build, call->client, call->execution))) break;
+        if (!is_of(build, call->client, call->execution)) continue;
         keep_alive(build);
+        is_owner = build->stage != STAGE_QUEUED;
         waits = waits || build->stage < STAGE_READY;
+        /* a queued command might work for long before it finds again that it needs a build */
+        if (!is_owner && is_out_of_turn(call)) return !has_to_wait(call);
+        if (!is_owner) waiter_end(&build->waiter);
     }
     if (!is_owner) {
         waits = writes_source(call->host, call->bucket, call->command, call->argc, call->argv);
@@ -511,9 +546,11 @@ struct build *build_find(const struct call *call, struct build_request request)
 {
     if (call->build != NULL) return call->build->build;
     LIST_EACH (&builds_of(call->host)->all, struct build, link, build) {
-        if (build->stage == STAGE_READY && is_for(build, call, request) &&
-            is_current(build, call->view))
-            return build;
+        if (build->stage != STAGE_READY || !is_for(build, call, request) ||
+            !is_current(build, call->view))
+            continue;
+        build->found = true;
+        return build;
     }
     return NULL;
 }
@@ -536,44 +573,47 @@ bool build_take(const struct build *build, struct value *value_out)
 bool build_begin(const struct call *call, struct build_request request,
     const struct buffer *sources, const struct answer_failure **failure_out)
 {
+    static const struct answer_failure unstable = {ANSWER_TOO_LARGE,
+        OVER_LIMIT "its script gives it other arguments on each run; pass them to the script"};
     struct builds *builds = builds_of(call->host);
-    const struct node_execution *execution = call->execution;
     if (sources->failed || node_level(call->node) < LEVEL_BULK ||
-        (execution == NULL && call->client->door == NULL))
+        (call->execution == NULL && call->client->door == NULL))
         return false;
     uint64_t stamp = stamp_of(call->node, NODE_PENDING, sources);
     if (stamp == 0) return false;
+    if (is_out_of_turn(call))
+        return append(call, STAGE_QUEUED, sizeof(struct build)) != NULL && has_to_wait(call);
     LIST_EACH (&builds->all, struct build, link, build) {
-        if (!is_of(build, call->client, execution) || build->stage < STAGE_READY)
-            return has_to_wait(call);
-        if (!is_for(build, call, request)) continue;
-        if (build->stage == STAGE_FAILED) *failure_out = &build->failure;
-        if (build->stage == STAGE_FAILED) return false;
+        if (build->stage < STAGE_READY) return has_to_wait(call);
+        bool same = is_for(build, call, request);
+        bool passed_over = !same && build->stage == STAGE_READY && !build->found &&
+            build->in_script && call->in_script && build->request.command == request.command;
+        if (passed_over || (same && build->stage == STAGE_FAILED)) {
+            *failure_out = same ? &build->failure : &unstable;
+            return false;
+        }
         /* a read of committed state waits until that is what the build has read */
-        if (build->stage == STAGE_READY && is_current(build, NODE_PENDING))
+        if (same && build->stage == STAGE_READY && is_current(build, NODE_PENDING))
             return has_to_wait(call);
     }
-    if (builds->all.count == 0 && builds->rest_turns > 0) return has_to_wait(call);
     size_t size = sizeof(struct build) + request.argc * sizeof(struct bytes) +
         arguments_size(request.argc, request.argv);
-    struct build *build = builds->all.count == BUILDS_MAX
-        ? NULL
-        : waiter_new(&kind, size, call->host, execution == NULL ? call->client : NULL);
+    struct build *build = builds->count == BUILDS_MAX ? NULL : append(call, STAGE_NEW, size);
     if (build == NULL) return false;
-    list_append(&builds->all, &build->link);
     if (!assign(&build->sources, buffer_view(sources))) {
         waiter_end(&build->waiter);
         return false;
     }
     arguments_copy(build->argv, request.argc, request.argv);
     build->request = (struct build_request){request.command, request.argc, build->argv};
-    build->origin = execution != NULL ? execution->origin : 0;
-    build->id = execution != NULL ? execution->id : 0;
     build->bucket = call->bucket;
     build->in_script = call->in_script;
     build->follows_writes = call->in_exec;
     build->stamp = stamp;
-    keep_alive(build);
+    struct engine_stats stats;
+    engine_stats(node_engine(call->node), &stats);
+    uint64_t half = stats.memory_limit / 2 > MEMORY_LEAST ? stats.memory_limit / 2 : MEMORY_LEAST;
+    build->memory_max = half < MEMORY_MOST ? (uint32_t)half : MEMORY_MOST;
     call->host->wake(call->host->ctx);
     return has_to_wait(call);
 }

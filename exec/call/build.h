@@ -57,9 +57,11 @@ bool build_begin(const struct call *call, struct build_request request,
 extern struct module build_module;
 
 struct builds {
-    struct list all; /* of one client or RPC at a time */
+    /* the builds of one client or RPC, and a placeholder for each other that awaits its turn */
+    struct list all;
     uint32_t memory; /* bytes of build_allocate() */
-    uint32_t rest_turns; /* until another build may begin */
+    uint8_t count; /* without placeholders */
+    uint8_t rest_turns; /* until another build may begin */
 };
 
 static inline struct builds *builds_of(const struct op_host *host)
@@ -68,7 +70,7 @@ static inline struct builds *builds_of(const struct op_host *host)
 }
 /* The key is a source of a build, so neither it nor its parts should change. */
 bool builds_hold(const struct op_host *host, uint16_t bucket, struct bytes key);
-/* For a command that is about to run while there are builds. False: it waits, for its own or for a source. */
+/* For a command that is about to run while there are builds. False: it waits for its own, a source or its turn. */
 bool builds_allow(const struct call *call);
 /* The RPC has its reply. A client's builds end with its command. */
 void builds_end(struct op_host *host, const struct node_execution *execution);

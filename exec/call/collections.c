@@ -195,10 +195,10 @@ static bool is_long_copy(
 }
 
 /* Frees the sources. True: the call is aborted, and will run again. */
-static bool begin_build(struct call *call, struct build_request request, struct buffer *sources,
-    const struct answer_failure **failure_out)
+static bool begin_build(struct call *call, struct build_request request, struct buffer *sources)
 {
-    bool begun = call_has(call, MODE_PAGES) && build_begin(call, request, sources, failure_out);
+    bool begun = call_has(call, MODE_PAGES) &&
+        build_begin(call, request, sources, &call->collections->failure);
     buffer_deinit(sources);
     if (begun) call_refuse_no_room(call, ERR_AGAIN);
     return begun;
@@ -216,9 +216,9 @@ bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     if (build != NULL) return put_built(call, build, to, value->expires_ms);
     if ((value->flags & VALUE_LARGE) != 0 && is_long_copy(call, from_bucket, from, value)) {
         struct buffer sources = {0};
+        if (call_work(call) == NULL) return false;
         build_add_source(&sources, from_bucket, from);
-        if (begin_build(call, request, &sources, &(const struct answer_failure *){NULL}))
-            return false;
+        if (begin_build(call, request, &sources)) return false;
     }
     uint16_t to_bucket = call->bucket;
     call->bucket = from_bucket;
@@ -267,7 +267,7 @@ static bool begin_own_build(struct call *call)
          opened = opened->next) {
         if (!opened->replaces) build_add_source(&sources, opened->parts.bucket, opened->parts.key);
     }
-    return begin_build(call, request_of(call), &sources, &call->collections->failure);
+    return begin_build(call, request_of(call), &sources);
 }
 
 bool call_build_if_long(struct call *call, uint64_t steps)
