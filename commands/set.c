@@ -1,5 +1,3 @@
-#include <stdlib.h>
-
 #include "commands/families.h"
 #include "commands/sliced.h"
 #include "modules/leaderless/commands.h"
@@ -16,161 +14,20 @@ static bool add(struct collection *set, struct bytes member)
     return collection_put(set, &(struct element){.member = member});
 }
 
-/* ---- answering members ---- */
-
-/* Redis has sets of up to so many integers sorted, and programs have come to rely on it. */
-enum { SORTED_INTEGERS_MAX = 512 };
-
-struct members {
-    struct bytes *at;
-    uint64_t count;
-};
-
-static int compare_integers(const void *left, const void *right)
-{
-    int64_t first = 0, second = 0;
-    (void)bytes_integer(*(const struct bytes *)left, &first);
-    (void)bytes_integer(*(const struct bytes *)right, &second);
-    return (first > second) - (first < second);
-}
-
-static void reply_members(struct call *call, struct members members)
-{
-    size_t mark = answer_size(&call->answer);
-    int64_t number;
-    bool sorted = members.count > 1 && members.count <= SORTED_INTEGERS_MAX;
-    for (uint64_t i = 0; i < members.count && sorted; i++)
-        sorted = bytes_integer(members.at[i], &number);
-    if (sorted) qsort(members.at, members.count, sizeof *members.at, compare_integers);
-    answer_set(&call->answer, members.count);
-    for (uint64_t i = 0; i < members.count && !call_too_long(call, mark); i++)
-        answer_bytes(&call->answer, members.at[i]);
-}
-
 /* ---- several sets ---- */
-
-struct sets {
-    struct collection **at;
-    uint32_t count;
-};
-
-static bool open_sets(struct call *call, uint32_t first, uint32_t count, struct sets *sets_out)
-{
-    struct work *work = call_work(call);
-    struct collection **at = work == NULL ? NULL : work_take(work, count * sizeof *at);
-    if (at == NULL) return false;
-    for (uint32_t i = 0; i < count; i++) {
-        at[i] = call_open(call, call->argv[first + i], TYPE_SET);
-        if (at[i] == NULL) return false;
-    }
-    *sets_out = (struct sets){at, count};
-    return true;
-}
-
-static uint64_t count_all(struct sets sets)
-{
-    uint64_t count = 0;
-    for (uint32_t i = 0; i < sets.count; i++)
-        count += collection_count(sets.at[i]);
-    return count;
-}
-
-/* Up to `most` members of the first set that are in all others, or with `in` false in none. Like the three that
- * follow, it returns anything if the work has ended. */
-static struct members filter(struct call *call, struct sets sets, bool in, uint64_t most)
-{
-    struct element element;
-    struct members kept = {0};
-    if (most > collection_count(sets.at[0])) most = collection_count(sets.at[0]);
-    if (most > WORK_STEPS_MAX) most = WORK_STEPS_MAX;
-    kept.at = work_take(call_work(call), most * sizeof *kept.at);
-    collection_walk(sets.at[0], 0, 0);
-    while (kept.count < most && collection_next(sets.at[0], &element)) {
-        uint32_t i = 1;
-        while (i < sets.count && collection_find(sets.at[i], element.member, NULL) == in)
-            i++;
-        if (i == sets.count) kept.at[kept.count++] = element.member;
-    }
-    return kept;
-}
-
-static struct members common(struct call *call, struct sets sets, uint64_t most)
-{
-    for (uint32_t i = 1; i < sets.count; i++) {
-        struct collection *first = sets.at[0];
-        if (collection_count(sets.at[i]) >= collection_count(first)) continue;
-        sets.at[0] = sets.at[i];
-        sets.at[i] = first;
-    }
-    return filter(call, sets, true, most);
-}
-
-static void add_all(struct distinct *all, struct collection *set)
-{
-    struct element element;
-    uint64_t left = collection_count(set);
-    collection_walk(set, 0, 0);
-    for (; left > 0 && collection_next(set, &element); left--)
-        (void)distinct_add(all, element.member);
-}
-
-static struct members union_of(struct call *call, struct sets sets)
-{
-    struct distinct all;
-    if (!distinct_init(&all, call, count_all(sets))) return (struct members){0};
-    for (uint32_t i = 0; i < sets.count; i++)
-        add_all(&all, sets.at[i]);
-    return (struct members){all.members, all.count};
-}
-
-/* Looks for each member in every other set; if that is more work, takes what the first adds to their union. */
-static struct members difference_of(struct call *call, struct sets sets)
-{
-    struct distinct all;
-    uint64_t count = count_all(sets);
-    if (collection_count(sets.at[0]) * (sets.count - 1) <= count)
-        return filter(call, sets, false, UINT64_MAX);
-    if (!distinct_init(&all, call, count)) return (struct members){0};
-    for (uint32_t i = 1; i < sets.count; i++)
-        add_all(&all, sets.at[i]);
-    uint32_t others = all.count;
-    add_all(&all, sets.at[0]);
-    return (struct members){all.members + others, all.count - others};
-}
-
-static struct members combine(struct call *call, struct sets sets)
-{
-    enum set_operation operation = call->command->variant;
-    if (operation == INTERSECTION) return common(call, sets, UINT64_MAX);
-    return operation == UNION ? union_of(call, sets) : difference_of(call, sets);
-}
 
 static void run_combine(struct call *call)
 {
-    struct sets sets;
-    if (open_sets(call, 1, call->argc - 1, &sets) &&
-        !combine_sets_in_slices(call, sets.at, sets.count, ANSWERED, 0))
-        reply_members(call, combine(call, sets));
+    combine_sets(call, 1, call->argc - 1, ANSWERED, 0);
 }
 
 static void run_combine_store(struct call *call)
 {
-    struct sets sets;
-    if (!open_sets(call, 2, call->argc - 2, &sets) ||
-        combine_sets_in_slices(call, sets.at, sets.count, STORED, 0))
-        return;
-    struct members members = combine(call, sets);
-    struct collection *target = call_create(call, call->argv[1], TYPE_SET, 0);
-    if (target == NULL) return;
-    for (uint64_t i = 0; i < members.count; i++)
-        (void)add(target, members.at[i]);
-    call_notify_changed(call, target, NOTIFY_SET, call->command->name);
-    answer_integer(&call->answer, (int64_t)members.count);
+    combine_sets(call, 2, call->argc - 2, STORED, 0);
 }
 
 static void run_sintercard(struct call *call)
 {
-    struct sets sets;
     int64_t keys, limit = 0;
     if (!bounded_argument(
             call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0", &keys))
@@ -188,11 +45,7 @@ static void run_sintercard(struct call *call)
                 call, call->argv[i + 1], 0, INT64_MAX, "LIMIT can't be negative", &limit))
             return;
     }
-    if (!open_sets(call, 2, (uint32_t)keys, &sets) ||
-        combine_sets_in_slices(call, sets.at, sets.count, COUNTED, limit))
-        return;
-    uint64_t most = limit == 0 ? UINT64_MAX : (uint64_t)limit;
-    answer_integer(&call->answer, (int64_t)common(call, sets, most).count);
+    combine_sets(call, 2, (uint32_t)keys, COUNTED, limit);
 }
 
 static void run_smove(struct call *call)
@@ -254,12 +107,17 @@ static void run_smismember(struct call *call)
 static void reply_all(struct call *call, struct collection *set)
 {
     uint64_t count = collection_count(set);
+    collection_walk(set, 0, 0);
     if (!collection_is_small(set) && count <= SORTED_INTEGERS_MAX) {
-        reply_members(call, common(call, (struct sets){&set, 1}, UINT64_MAX));
+        struct element element;
+        struct scored *members = work_take(call_work(call), count * sizeof *members);
+        uint64_t found = 0;
+        while (members != NULL && found < count && collection_next(set, &element))
+            members[found++].member = element.member;
+        reply_members(call, members, found);
         return;
     }
     answer_set(&call->answer, count);
-    collection_walk(set, 0, 0);
     reply_walk(call, set, count, SHOW_MEMBER);
 }
 

@@ -16,6 +16,7 @@ struct progress {
     struct scored *rows, *spare;
     uint64_t count; /* of rows, or of what the command counts */
     uint64_t width, taken; /* of the runs that are merged; rows taken from the left one */
+    struct combination *combination; /* what the first slice has found out about its inputs */
 };
 _Static_assert(sizeof(struct progress) <= BUILD_STATE_SIZE, "it is the state of a build");
 
@@ -35,10 +36,14 @@ void progress_advance(struct progress *progress);
 /* ---- in commands/zset_combine.c ---- */
 
 enum outcome { ANSWERED, STORED, COUNTED };
+/* Redis has sets of up to so many integers sorted, and programs have come to rely on it. */
+enum { SORTED_INTEGERS_MAX = 512 };
 
-/* For SUNION and its kin, whose sets are open. True: a build does the work, and the command returns. */
-bool combine_sets_in_slices(struct call *call, struct collection **sets, uint32_t count,
-    enum outcome outcome, int64_t limit);
+/* Runs SUNION or its kin on the `count` sets from argument `first` on. `limit` is that of a count; 0: none. */
+void combine_sets(
+    struct call *call, uint32_t first, uint32_t count, enum outcome outcome, int64_t limit);
+/* Replies with the members as a set. It may reorder them. */
+void reply_members(struct call *call, struct scored *members, uint64_t count);
 /* The stages from 1 on, which store rows of distinct members as a sorted set under argument 1. */
 void store_rows_in_slices(struct call *call, struct progress *progress);
 /* Stores the finished result under argument 1, and replies with its count. */

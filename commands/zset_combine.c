@@ -1,4 +1,5 @@
 #include <math.h>
+#include <stdlib.h>
 
 #include "commands/families.h"
 #include "commands/sliced.h"
@@ -9,7 +10,7 @@
  * intersection then walks over the fewest members, and scores are added in the order, and so with the rounding, of
  * Redis.
  *
- * A result that is too large for that is made by a build, also for the commands of sets. It gathers rows, sorts them by
+ * A result that is too large for that is made by a build. It gathers rows, sorts them by
  * member, merges those of one member, and sorts them by score. So both trees of the result are written in order. */
 
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
@@ -18,7 +19,8 @@ struct input {
     struct collection *collection;
     uint64_t count;
     double weight;
-    uint32_t index; /* among the keys */
+    uint32_t index; /* of its key among the arguments */
+    uint32_t slice; /* that has opened the collection */
 };
 
 struct combination {
@@ -28,36 +30,47 @@ struct combination {
     enum aggregate aggregate;
     bool of_sets; /* the result has no scores */
     bool with_scores;
+    bool
+        drops; /* a difference that walks over its other inputs, since searching them is more work */
     int64_t limit; /* of a count; 0: none */
     struct input *inputs;
     uint32_t input_count;
+    uint32_t slice; /* of its build; counts from 0 */
+    uint64_t total; /* members of all inputs */
     struct scored *members; /* of the result, unless it is only counted */
     size_t count;
 };
 
 /* ---- arguments; false: an error is answered, or the work has ended ---- */
 
-/* The number of keys is argument *next, which is moved behind them. */
-static bool open_inputs(struct call *call, struct combination *all, uint32_t *next)
+static struct collection *open_input(
+    struct call *call, const struct combination *all, uint32_t index)
 {
-    int64_t count;
-    if (!integer_argument(call, call->argv[(*next)++], &count)) return false;
-    if (count < 1) {
-        return reply_error(
-            call, "at least 1 input key is needed for '%s' command", call->command->name);
-    }
-    if (count > call->argc - *next) return refuse_syntax(call);
-    all->input_count = (uint32_t)count;
+    return call_open_among(call, call->argv[index], 1 << TYPE_SET | !all->of_sets << TYPE_ZSET);
+}
+
+static bool open_inputs(struct call *call, struct combination *all, uint32_t first, uint32_t count)
+{
+    all->input_count = count;
     all->work = call_work(call);
-    if (all->work != NULL) all->inputs = work_take(all->work, (size_t)count * sizeof *all->inputs);
+    if (all->work != NULL) all->inputs = work_take(all->work, count * sizeof *all->inputs);
     if (all->inputs == NULL) return false;
-    for (uint32_t i = 0; i < all->input_count; i++) {
-        struct collection *collection =
-            call_open_among(call, call->argv[(*next)++], 1 << TYPE_SET | 1 << TYPE_ZSET);
+    for (uint32_t i = 0; i < count; i++) {
+        struct collection *collection = open_input(call, all, first + i);
         if (collection == NULL) return false;
-        all->inputs[i] = (struct input){collection, collection_count(collection), 1, i};
+        all->inputs[i] = (struct input){collection, collection_count(collection), 1, first + i, 0};
+        all->total += all->inputs[i].count;
     }
+    all->drops = all->operation == DIFFERENCE && all->inputs[0].count * (count - 1) > all->total;
     return true;
+}
+
+/* A slice after the first opens only the inputs that it reads. */
+static bool reopen(struct call *call, const struct combination *all, struct input *input)
+{
+    if (input->slice != all->slice) input->collection = open_input(call, all, input->index);
+    input->slice = all->slice;
+    return input->collection != NULL;
 }
 
 static bool weight_arguments(struct call *call, struct combination *all, const struct bytes *given)
@@ -128,15 +141,16 @@ static bool make_room(struct combination *all, uint64_t most)
     return all->members != NULL;
 }
 
+/* A union; or a difference that drops, which is what the first input adds to the union of the others. */
 static void unite(struct call *call, struct combination *all)
 {
     struct distinct seen;
     struct element element;
-    uint64_t most = 0;
-    for (uint32_t i = 0; i < all->input_count; i++)
-        most += all->inputs[i].count;
-    if (!distinct_init(&seen, call, most) || !make_room(all, most)) return;
-    for (const struct input *input = all->inputs; input < all->inputs + all->input_count; input++) {
+    size_t dropped = 0;
+    if (!distinct_init(&seen, call, all->total) || !make_room(all, all->total)) return;
+    for (uint32_t k = 0; k < all->input_count; k++) {
+        const struct input *input = &all->inputs[(k + all->drops) % all->input_count];
+        if (all->drops) dropped = all->count;
         collection_walk(input->collection, 0, 0);
         for (uint64_t i = 0; i < input->count && collection_next(input->collection, &element);
              i++) {
@@ -147,14 +161,17 @@ static void unite(struct call *call, struct combination *all)
             all->count = seen.count;
         }
     }
+    all->members += dropped;
+    all->count -= dropped;
 }
 
 /* A member of the first input is in the result, with *score. */
-static bool remains(const struct combination *all, struct bytes member, double *score)
+static bool remains(
+    struct call *call, const struct combination *all, struct bytes member, double *score)
 {
     struct element element;
-    for (const struct input *input = all->inputs + 1; input < all->inputs + all->input_count;
-         input++) {
+    for (struct input *input = all->inputs + 1; input < all->inputs + all->input_count; input++) {
+        if (!reopen(call, all, input)) return false;
         bool found = collection_find(input->collection, member, &element);
         if (found != (all->operation == INTERSECTION) || work_error(all->work) != OK) return false;
         if (found) *score = aggregated(all->aggregate, *score, weighted(all, input, &element));
@@ -163,7 +180,7 @@ static bool remains(const struct combination *all, struct bytes member, double *
 }
 
 /* An intersection or a difference. */
-static void sift(struct combination *all)
+static void sift(struct call *call, struct combination *all)
 {
     struct element element;
     const struct input *first = &all->inputs[0];
@@ -171,7 +188,7 @@ static void sift(struct combination *all)
     collection_walk(first->collection, 0, 0);
     for (uint64_t i = 0; i < first->count && collection_next(first->collection, &element); i++) {
         double score = zero_if_nan(weighted(all, first, &element));
-        if (!remains(all, element.member, &score)) continue;
+        if (!remains(call, all, element.member, &score)) continue;
         if (all->outcome != COUNTED)
             all->members[all->count] = (struct scored){element.member, score};
         if (++all->count == (uint64_t)all->limit) return;
@@ -185,12 +202,32 @@ static int compare_inputs(const void *left, const void *right)
     return (a->index > b->index) - (a->index < b->index);
 }
 
-static void answer_result(struct call *call, const struct combination *all)
+static int compare_integers(const void *left, const void *right)
+{
+    int64_t first = 0, second = 0;
+    (void)bytes_integer(((const struct scored *)left)->member, &first);
+    (void)bytes_integer(((const struct scored *)right)->member, &second);
+    return (first > second) - (first < second);
+}
+
+void reply_members(struct call *call, struct scored *members, uint64_t count)
+{
+    size_t mark = answer_size(&call->answer);
+    int64_t number;
+    bool sorted = count > 1 && count <= SORTED_INTEGERS_MAX;
+    for (uint64_t i = 0; i < count && sorted; i++)
+        sorted = bytes_integer(members[i].member, &number);
+    if (sorted) qsort(members, count, sizeof *members, compare_integers);
+    answer_set(&call->answer, count);
+    for (uint64_t i = 0; i < count && !call_too_long(call, mark); i++)
+        answer_bytes(&call->answer, members[i].member);
+}
+
+static void reply_scored(struct call *call, const struct combination *all)
 {
     uint32_t shown = all->with_scores ? SHOW_SCORED : SHOW_MEMBER;
     size_t mark = answer_size(&call->answer);
-    if (all->of_sets) answer_set(&call->answer, all->count);
-    if (!all->of_sets) reply_elements(call, all->count, shown);
+    reply_elements(call, all->count, shown);
     for (size_t i = 0; i < all->count; i++) {
         struct element element = {.member = all->members[i].member, .score = all->members[i].score};
         if (!reply_element(call, mark, &element, shown)) return;
@@ -199,40 +236,47 @@ static void answer_result(struct call *call, const struct combination *all)
 
 /* ---- in slices; each stage returns whether it has ended ---- */
 
-enum stage { GATHER, SORT_MEMBERS, MERGE, STORE_MEMBERS, SORT_SCORES, STORE_SCORES, STAGES };
+enum stage { GATHER, SORT_MEMBERS, DROP, MERGE, STORE_MEMBERS, SORT_SCORES, STORE_SCORES, STAGES };
 
-static uint64_t count_walked(const struct combination *all)
+static uint64_t count_gathered(const struct combination *all)
 {
-    uint64_t count = 0;
-    for (uint32_t i = 0; i < (all->operation == UNION ? all->input_count : 1); i++)
-        count += all->inputs[i].count;
-    return count;
-}
-
-static bool gather_rows(struct call *call, const struct combination *all, struct progress *progress)
-{
-    struct element element;
-    uint64_t most = count_walked(all);
-    for (; progress->input < (all->operation == UNION ? all->input_count : 1); progress->input++) {
-        const struct input *input = &all->inputs[progress->input];
-        if (!build_goes_on(call, 0)) return false;
-        progress_walk(progress, input->collection);
-        while (progress_next(call, progress, input->collection, &element)) {
-            struct scored row = {element.member, zero_if_nan(weighted(all, input, &element))};
-            if (all->operation != UNION && !remains(all, row.member, &row.score)) continue;
-            if (all->outcome == COUNTED && ++progress->count == (uint64_t)all->limit) return true;
-            if (all->outcome != COUNTED && !progress_add(call, progress, most, row)) return false;
-        }
-        if (progress->paused) return false;
-        progress->next = bytes_of(NULL, 0);
-    }
-    return true;
+    return all->operation == UNION ? all->total : all->inputs[0].count;
 }
 
 static int compare_members(const void *left, const void *right)
 {
     return bytes_compare(
         ((const struct scored *)left)->member, ((const struct scored *)right)->member);
+}
+
+/* GATHER makes rows of the first input, or for a union of all. DROP marks the rows that the others have with NaN. */
+static bool walk_inputs(struct call *call, const struct combination *all, struct progress *progress)
+{
+    struct element element;
+    bool gathers = progress->stage == GATHER, searches = all->operation != UNION && !all->drops;
+    uint32_t end = (gathers ? all->operation == UNION : all->drops) ? all->input_count : gathers;
+    for (; progress->input < end; progress->input++) {
+        struct input *input = &all->inputs[progress->input];
+        if (!build_goes_on(call, STEPS_TO_READ) || !reopen(call, all, input)) return false;
+        progress_walk(progress, input->collection);
+        while (progress_next(call, progress, input->collection, &element)) {
+            struct scored row = {element.member, zero_if_nan(weighted(all, input, &element))};
+            if (!gathers) {
+                struct scored *same =
+                    bsearch(&row, progress->rows, progress->count, sizeof row, compare_members);
+                if (work_spend(all->work, STEPS_TO_FIND) && same != NULL) same->score = NAN;
+            } else if (searches && !remains(call, all, row.member, &row.score)) {
+                if (call->answer.error != ANSWER_SOUND) return false;
+            } else if (all->outcome == COUNTED) {
+                if (++progress->count == (uint64_t)all->limit) return true;
+            } else if (!progress_add(call, progress, count_gathered(all), row)) {
+                return false;
+            }
+        }
+        if (progress->paused || work_error(all->work) != OK) return false;
+        progress->next = bytes_of(NULL, 0);
+    }
+    return true;
 }
 
 /* The sort was stable, so the scores of a member are aggregated in the order of the inputs. */
@@ -244,7 +288,7 @@ static bool merge_rows(struct call *call, const struct combination *all, struct 
         if (!build_goes_on(call, 1)) return false;
         if (progress->taken > 0 && bytes_equal(end[-1].member, row.member)) {
             end[-1].score = aggregated(all->aggregate, end[-1].score, row.score);
-        } else {
+        } else if (!isnan(row.score)) {
             progress->rows[progress->taken++] = row;
         }
     }
@@ -273,11 +317,11 @@ static void run_stage(struct call *call, const struct combination *all, struct p
 {
     uint32_t stage = progress->stage;
     uint32_t end = all->outcome == COUNTED ? SORT_MEMBERS : all->of_sets ? SORT_SCORES : STAGES;
-    bool ended = stage == GATHER ? gather_rows(call, all, progress)
-        : stage == SORT_MEMBERS  ? progress_sort(call, progress, compare_members)
-        : stage == MERGE         ? merge_rows(call, all, progress)
-        : stage == SORT_SCORES   ? progress_sort(call, progress, compare_scored)
-                                 : all->outcome != STORED || store_rows(call, all, progress);
+    bool ended = stage == GATHER || stage == DROP ? walk_inputs(call, all, progress)
+        : stage == SORT_MEMBERS                   ? progress_sort(call, progress, compare_members)
+        : stage == MERGE                          ? merge_rows(call, all, progress)
+        : stage == SORT_SCORES                    ? progress_sort(call, progress, compare_scored)
+                               : all->outcome != STORED || store_rows(call, all, progress);
     if (ended) progress_advance(progress);
     if (progress->stage == end) build_finish(call, all->outcome == ANSWERED);
 }
@@ -294,81 +338,116 @@ void take_stored_rows(struct call *call, const struct progress *progress, uint32
     if (call->answer.error == ANSWER_SOUND) answer_integer(&call->answer, (int64_t)progress->count);
 }
 
-/* True: a build does the work, or the work has ended. */
-static bool combine_in_slices(struct call *call, struct combination *all)
+/* True: the call is a slice after the first, which needs neither the arguments nor all inputs. It is over. */
+static bool run_later_slice(struct call *call)
 {
-    if (all->operation != DIFFERENCE &&
-        !sort_within(
-            all->work, all->inputs, all->input_count, sizeof *all->inputs, 0, compare_inputs))
-        return true;
-    struct progress *progress = call_build(call);
-    if (progress == NULL) {
-        bool twice = all->operation == UNION && (all->outcome == STORED || !all->of_sets);
-        return all->limit == 0 &&
-            call_build_if_long(call, count_walked(all) * (STEPS_TO_FIND + 1) << twice);
-    }
-    all->members = progress->rows;
-    all->count = progress->count;
-    if (call->build != NULL) {
-        run_stage(call, all, progress);
-    } else if (all->outcome == STORED) {
-        take_stored_rows(call, progress, all->of_sets ? NOTIFY_SET : NOTIFY_ZSET);
-    } else if (all->outcome == COUNTED) {
-        answer_integer(&call->answer, (int64_t)all->count);
-    } else {
-        answer_result(call, all);
-    }
+    if (call->build == NULL) return false;
+    struct progress *progress = call_work(call) == NULL ? NULL : call_build(call);
+    if (progress == NULL || progress->combination == NULL) return progress == NULL;
+    progress->combination->work = call_work(call);
+    progress->combination->slice++;
+    run_stage(call, progress->combination, progress);
     return true;
 }
 
-bool combine_sets_in_slices(struct call *call, struct collection **sets, uint32_t count,
-    enum outcome outcome, int64_t limit)
+static void run_first_slice(
+    struct call *call, const struct combination *all, struct progress *progress)
 {
-    struct combination all = {.work = call_work(call),
-        .operation = outcome == COUNTED ? INTERSECTION : call->command->variant,
-        .outcome = outcome,
-        .of_sets = true,
-        .limit = limit,
-        .input_count = count};
-    all.inputs = work_take(all.work, count * sizeof *all.inputs);
-    for (uint32_t i = 0; all.inputs != NULL && i < count; i++)
-        all.inputs[i] = (struct input){sets[i], collection_count(sets[i]), 1, i};
-    return all.inputs == NULL || combine_in_slices(call, &all);
+    size_t size = all->input_count * sizeof *all->inputs;
+    struct combination *kept = progress->combination = build_allocate(call, sizeof *kept + size);
+    if (kept == NULL) return;
+    *kept = *all;
+    kept->inputs = memcpy(kept + 1, all->inputs, size);
 }
 
 /* ---- the commands ---- */
 
-static void combine(struct call *call, enum outcome outcome)
+static void store_result(struct call *call, const struct combination *all)
 {
-    enum set_operation operation = call->command->variant;
-    struct combination all = {.operation = operation, .outcome = outcome};
-    uint32_t next = outcome == STORED ? 2 : 1;
-    if (!open_inputs(call, &all, &next) || !read_options(call, &all, next)) return;
-    if (combine_in_slices(call, &all)) return;
-    if (operation == UNION) {
-        unite(call, &all);
-    } else {
-        sift(&all);
+    struct collection *result = all->of_sets ? call_create(call, call->argv[1], TYPE_SET, 0)
+                                             : zset_create(call, call->argv[1], all->count);
+    for (size_t i = 0; result != NULL && i < all->count; i++) {
+        if (all->of_sets) {
+            (void)collection_put(result, &(struct element){.member = all->members[i].member});
+        } else {
+            zset_put(result, all->members[i].member, all->members[i].score);
+        }
     }
-    if (outcome == COUNTED) {
-        answer_integer(&call->answer, (int64_t)all.count);
-    } else if (outcome == STORED) {
-        struct collection *result = zset_create(call, call->argv[1], all.count);
-        for (size_t i = 0; result != NULL && i < all.count; i++)
-            zset_put(result, all.members[i].member, all.members[i].score);
-    } else if (sort_scored(all.work, all.members, all.count)) {
-        answer_result(call, &all);
+    if (result == NULL || !all->of_sets) return;
+    call_notify_changed(call, result, NOTIFY_SET, call->command->name);
+    answer_integer(&call->answer, (int64_t)all->count);
+}
+
+static void combine(struct call *call, struct combination *all)
+{
+    bool sorts = all->operation == INTERSECTION || (all->operation == UNION && !all->of_sets);
+    if (sorts &&
+        !sort_within(
+            all->work, all->inputs, all->input_count, sizeof *all->inputs, 0, compare_inputs))
+        return;
+    struct progress *built = call_build(call);
+    bool twice = all->operation == UNION && (all->outcome == STORED || !all->of_sets);
+    if (built != NULL && call->build != NULL) {
+        run_first_slice(call, all, built);
+        return;
+    }
+    if (built != NULL) {
+        all->members = built->rows;
+        all->count = built->count;
+    } else if (all->limit == 0 &&
+        call_build_if_long(call, count_gathered(all) * (STEPS_TO_FIND + 1) << twice)) {
+        return;
+    } else {
+        (all->operation == UNION || all->drops ? unite : sift)(call, all);
+    }
+    if (all->outcome == COUNTED) {
+        answer_integer(&call->answer, (int64_t)all->count);
+    } else if (all->outcome == STORED && built != NULL) {
+        take_stored_rows(call, built, all->of_sets ? NOTIFY_SET : NOTIFY_ZSET);
+    } else if (all->outcome == STORED) {
+        store_result(call, all);
+    } else if (all->of_sets) {
+        reply_members(call, all->members, all->count);
+    } else if (built != NULL || sort_scored(all->work, all->members, all->count)) {
+        reply_scored(call, all);
+    }
+}
+
+void combine_sets(
+    struct call *call, uint32_t first, uint32_t count, enum outcome outcome, int64_t limit)
+{
+    struct combination all = {
+        .operation = outcome == COUNTED ? INTERSECTION : call->command->variant,
+        .outcome = outcome,
+        .of_sets = true,
+        .limit = limit};
+    if (!run_later_slice(call) && open_inputs(call, &all, first, count)) combine(call, &all);
+}
+
+static void combine_sorted_sets(struct call *call, enum outcome outcome)
+{
+    struct combination all = {.operation = call->command->variant, .outcome = outcome};
+    uint32_t first = outcome == STORED ? 3 : 2;
+    int64_t count;
+    if (run_later_slice(call) || !integer_argument(call, call->argv[first - 1], &count)) return;
+    if (count < 1) {
+        reply_error(call, "at least 1 input key is needed for '%s' command", call->command->name);
+    } else if (count > call->argc - first) {
+        reply_syntax_error(call);
+    } else if (open_inputs(call, &all, first, (uint32_t)count) &&
+        read_options(call, &all, first + all.input_count)) {
+        combine(call, &all);
     }
 }
 
 static void run_combine(struct call *call)
 {
-    combine(call, command_has(call->command, COMMAND_WRITE) ? STORED : ANSWERED);
+    combine_sorted_sets(call, command_has(call->command, COMMAND_WRITE) ? STORED : ANSWERED);
 }
 
 static void run_zintercard(struct call *call)
 {
-    combine(call, COUNTED);
+    combine_sorted_sets(call, COUNTED);
 }
 
 #define OF_ALL "O(N*log(N)) where N is the number of members of all inputs"
