@@ -84,6 +84,8 @@ script_test(bulk.py ARGS test_removed_members_are_gone_at_once_and_purged_later
   test_a_build_notices_a_new_source_and_holds_writers LABELS once)
 script_test(bulk.py NAME bulk_million ARGS test_on_one_node test_through_three_nodes test_the_leader_dies_during_a_union
   test_a_result_without_room_stops_counting_at_once LABELS "cluster;once;long")
+script_test(bulk.py NAME bulk_together ARGS test_a_restore_restarts_a_purge test_long_commands_wait_for_their_turn_without_working
+  test_many_inputs test_refusals_give_their_reason LABELS "cluster;once;long")
 script_test(refusals.py LABELS "cluster;once")
 script_test(differential.py LABELS quick)
 script_test(sorted_sets.py ARGS test_what_recorded_replies_leave_open test_keys_are_described_as_valkey_does test_keys_through_three_nodes LABELS "cluster;once")

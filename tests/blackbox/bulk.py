@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, answered, range_of  # noqa: E402
-from lib import Node, RespError, check, eventually, in_time, main, run  # noqa: E402
+from lib import Node, RespError, check, eventually, in_time, main, run, temp_folder  # noqa: E402
 
 COUNT = 1000000
 HALF = COUNT // 2
@@ -42,7 +42,7 @@ def stored(node):
 def timed(client, *command):
     began = time.monotonic()
     reply = client.must(*command)
-    print("%5.1f s %s" % (time.monotonic() - began, " ".join(map(str, command))), flush=True)
+    print("%5.1f s %s" % (time.monotonic() - began, " ".join(map(str, command[:8]))), flush=True)
     return reply
 
 
@@ -160,6 +160,8 @@ def use_sets(client, beside):
     check(not any(client.must("SMISMEMBER", "{t}a", *popped[::100])))
     replies = client.pipeline([("MULTI",), ("SADD", "{t}b", "new"), ("SUNIONSTORE", "{t}s", "{t}b"), ("EXEC",)])
     check("has written a key that it reads" in str(replies[-1][1]) and client.must("SCARD", "{t}s") == HALF, replies)
+    replies = client.pipeline([("MULTI",), ("SUNIONSTORE", "{t}new", "{t}b"), ("RENAME", "{t}new", "{t}s"), ("EXEC",)])
+    check(replies[-1] == [COUNT + 1, "OK"] and client.must("SCARD", "{t}s") == COUNT + 1, replies)
     client.must("DEL", "{t}b", "{t}s")
 
 
@@ -226,6 +228,70 @@ def test_the_leader_dies_during_a_union():
         leader.start()
         client.must("DEL", "{t}a", "{t}s")
         eventually(lambda: all(stored(node) == [0, 0] for node in cluster), 120, "the first result is removed")
+
+
+def restore_during_a_purge(leader, entry):
+    file = os.path.join(temp_folder(), "backup")
+    with entry.client(SECONDS) as client:
+        fill(client, "zadd", "{t}z")
+        client.must("ZREMRANGEBYRANK", "{t}z", 0, -1001)
+        check(entry.run("backup", "--node", entry.http_address, "--out", file, timeout=SECONDS).code == 0)
+        parts = stored(leader)[0]
+        eventually(lambda: stored(leader)[0] < parts - 100 or stored(leader)[1] == 0)
+        in_time(stored(leader)[1] > 0, "the purge has ended before the flush")
+        client.must("FLUSHALL")
+        check(entry.run("restore", "--in", file, "--node", entry.http_address, timeout=SECONDS).code == 0)
+        eventually(lambda: stored(leader)[1] == 0, SECONDS, "the purge ends")
+        scores = client.must("ZMSCORE", "{t}z", *map(member, range(0, COUNT - 1000, 100)))
+        check(not any(scores) and client.must("ZCARD", "{t}z") == 1000, "removed members are back")
+    verify(leader)
+
+
+def test_a_restore_restarts_a_purge():
+    for count in (1, 3):
+        with Cluster(count) as cluster:
+            nodes = roles(cluster)
+            restore_during_a_purge(nodes[0], nodes[-1])
+
+
+def test_long_commands_wait_for_their_turn_without_working():
+    for count in (1, 3):
+        with Cluster(count) as cluster:
+            leader, entry = roles(cluster)[0], roles(cluster)[-1]
+            union, removal, other = leader.client(SECONDS), entry.client(SECONDS), leader.client(SECONDS)
+            fill(union, "zadd", "{t}z")
+            fill(union, "rpush", "{t}l")
+            union.send("ZUNIONSTORE", "{t}u", 1, "{t}z")
+            other.must("PING")
+            removal.send("LREM", "{t}l", 0, -1)
+            turns = []
+            while len(turns) < 100:  # the union takes more turns, and a direct attempt of LREM many times as long as a slice
+                began = time.monotonic()
+                other.must("PING")
+                turns.append(time.monotonic() - began)
+            in_time(sorted(turns)[50] < 0.05, "LREM runs again in each turn", sorted(turns)[50])
+            check(union.read() == COUNT and removal.read() == HALF)
+
+
+def test_many_inputs():
+    keys = ["s%d" % i for i in range(10000)]
+    script = "local a = {} for i = 1, 100 do a[i] = 'm' .. 10000000 + ARGV[1] + i - 1 end redis.call('sadd', KEYS[1], unpack(a))"
+    with Node() as node, node.client(60) as client:
+        client.pipeline([("EVAL", script, 1, key, 100 * i) for i, key in enumerate(keys)])
+        check(timed(client, "SUNIONSTORE", "u", *keys) == COUNT)
+        check(timed(client, "SDIFFSTORE", "d", "u", *keys[1:5001], "absent") == HALF)
+        check(client.must("SMISMEMBER", "d", "m10000099", "m10000100", "m10500099", "m10500100") == [1, 0, 0, 1])
+        check(timed(client, "ZDIFF", len(keys), "u", *keys[1:], "WITHSCORES")[-2:] == [b"m10000099", b"1"])
+
+
+def test_refusals_give_their_reason():
+    script = "local t = redis.call('time') return redis.call('zrangestore', 'o', 'z', '-inf', t[1] .. t[2], 'byscore')"
+    with Node(args=("--memory", "64MiB")) as node, node.client(SECONDS) as client:
+        fill(client, "zadd", "z", end=HALF)
+        replies = client.pipeline([("MULTI",), ("ZUNIONSTORE", "new", 1, "z"), ("RENAME", "new", "live"), ("EXEC",)])[-1]
+        check(replies[0] == HALF and "has written a key that it reads" in str(replies[1]), replies)
+        check("other arguments on each run" in str(client.cmd("EVAL", script, 0)))
+        check("more than 32 MiB of memory" in str(client.cmd("ZUNIONSTORE", "o", 2, "z", "new")))
 
 
 if __name__ == "__main__":
