@@ -433,8 +433,8 @@ enum {
     LEVEL_ANY_NODE = 6, /* cursors of scans, INFO keyspace and MONITOR cover all nodes */
     LEVEL_REGROUP = 6, /* buckets with keys are gathered and spread */
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
-    LEVEL_BULK =
-        6, /* sorted sets may have stale members; a leader may extend the deadline of an RPC */
+    /* sorted sets may have stale members; a leader may extend the deadline of an RPC */
+    LEVEL_BULK = 6,
     LEVEL_PATCHES = 6, /* log entries have patches of pages */
     LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
 };

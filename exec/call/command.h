@@ -145,7 +145,6 @@ const struct command *command_lookup(
 const struct command *command_refuse_unknown(
     uint32_t argc, const struct bytes *argv, struct answer *answer);
 bool command_is_subcommand_of(const struct command *command, const struct command *container);
-bool command_is_top_level(const struct command *command);
 
 static inline bool command_has(const struct command *command, uint32_t flags)
 {

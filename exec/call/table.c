@@ -150,11 +150,6 @@ static const struct command *find_subcommand(const struct command *container, st
     return command_find(buffer_view(&name));
 }
 
-bool command_is_top_level(const struct command *command)
-{
-    return command->top_level;
-}
-
 bool command_is_subcommand_of(const struct command *command, const struct command *container)
 {
     size_t size = strlen(container->name);
@@ -201,8 +196,7 @@ const struct command *command_lookup(
     ASSERT(argc > 0);
     *why_out = LOOKUP_UNKNOWN;
     const struct command *command = command_find(argv[0]);
-    if (command == NULL ||
-        !(command_is_top_level(command) || command_has(command, COMMAND_VERSIONED)))
+    if (command == NULL || !(command->top_level || command_has(command, COMMAND_VERSIONED)))
         return command_refuse_unknown(argc, argv, answer);
     if (command->subcommands > 0 && argc > 1) {
         const struct command *sub = find_subcommand(command, argv[1]);

@@ -338,9 +338,12 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
     /* the room for a forwarded batch was checked as a whole */
     if (needs->writer != NULL && !(origin->kind == FROM_PEER && call->in_exec))
         PLAN_TRY(check_room(call, origin, needs->writer));
-    if (!runs || origin->kind != FROM_CLIENT) return plan_of(PLAN_PASS);
-    return plan_wait_if(
-        command_has(call->command, COMMAND_EXEC) && !transaction_prepare(call->client));
+    if (runs && origin->kind == FROM_CLIENT && command_has(call->command, COMMAND_EXEC) &&
+        call->host->quotas != NULL) {
+        QUEUE_EACH (call->client, queued)
+            PLAN_TRY(plan_wait_if(!exec_hooks.quota_is_open(call->host, queued)));
+    }
+    return plan_of(PLAN_PASS);
 }
 
 /* ---- the decision ---- */

@@ -244,15 +244,6 @@ void transaction_resolve_buckets(struct op_client *client)
     }
 }
 
-bool transaction_prepare(struct op_client *client)
-{
-    struct op_host *host = client->host;
-    QUEUE_EACH (client, queued) {
-        if (host->quotas != NULL && !exec_hooks.quota_is_open(host, queued)) return false;
-    }
-    return true;
-}
-
 uint16_t transaction_keyspace_range(
     const struct node *node, uint16_t bucket, const struct command *command)
 {

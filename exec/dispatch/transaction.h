@@ -40,8 +40,6 @@ uint16_t transaction_bucket_behind(
     struct node *node, const struct queued_command *queued, uint16_t bucket);
 /* Sets queued_command.bucket, which the functions below use. */
 void transaction_resolve_buckets(struct op_client *client);
-/* False: the transaction must wait for the quota of one of its buckets. */
-bool transaction_prepare(struct op_client *client);
 /* Finds the one range of all queued commands and watched keys, 0 if there are no keys; or returns a refusal. */
 struct plan transaction_range(const struct op_client *client, uint16_t *range_out);
 /* Returns the range of the first key that a queued script touches; 0: none does. Changes nothing. */

@@ -202,7 +202,7 @@ static void run_dryrun(struct call *call)
         reply_error(call, "User '%.*s' not found", QUOTED(call->argv[2]));
         return;
     }
-    if (named == NULL || !command_is_top_level(named)) {
+    if (named == NULL || !named->top_level) {
         reply_error(call, "Command '%.*s' not found", QUOTED(call->argv[3]));
         return;
     }

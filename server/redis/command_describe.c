@@ -180,8 +180,8 @@ static uint64_t each_below(struct call *call, const struct command *container,
     uint64_t found = 0;
     const struct command *table = command_table(&count);
     for (const struct command *command = table; command < table + count; command++) {
-        bool below = container == NULL ? command_is_top_level(command)
-                                       : command_is_subcommand_of(command, container);
+        bool below =
+            container == NULL ? command->top_level : command_is_subcommand_of(command, container);
         found += below;
         if (below && show != NULL) show(call, command);
     }

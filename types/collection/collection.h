@@ -85,8 +85,8 @@ struct element {
     struct bytes value; /* of a field; a list's element */
     double score; /* never NaN */
     int64_t expires_ms; /* of a field; 0: never */
-    bool
-        stale; /* only from collection_walk_from(): the member is removed, and just marks the walk's progress */
+    /* only from collection_walk_from(): the member is removed, and just marks the walk's progress */
+    bool stale;
 };
 
 /* Opens a stored value, or with no bytes a new collection of the type in its flags. NULL: the work has ended. */
@@ -161,8 +161,8 @@ uint32_t collection_expire(struct collection *collection, uint32_t most);
 bool collection_has_stale(const struct collection *collection);
 /* One pass over the members of such a set. It begins zeroed. */
 struct purge_pass {
-    uint64_t
-        surplus; /* of the header's count of members when the pass began; 0: it has not begun */
+    /* of the header's count of members when the pass began; 0: it has not begun */
+    uint64_t surplus;
     struct bytes next;
 };
 /* Continues the pass for about `steps`, and removes the stale members that it meets. The header stays as it is until
