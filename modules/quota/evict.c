@@ -208,7 +208,8 @@ static bool is_usual(const struct evictor *evictor, const struct candidate *cand
 
 uint64_t evictor_search(struct evictor *evictor)
 {
-    int64_t own = evictor->ledger->own.of[QUOTA_KEYS];
+    /* the ledger counts a range's writes at once, but a range that was just won only in the next turn */
+    int64_t own = evictor->ledger->own_count > 0 ? evictor->ledger->own.of[QUOTA_KEYS] : 0;
     uint64_t keys = own > 0 ? (uint64_t)own : 0;
     bool barren = evictor->fruitless >= (keys < FRUITLESS_MAX ? keys : FRUITLESS_MAX);
     uint64_t most = barren ? SAMPLES : keys < SEARCH_MAX ? keys : SEARCH_MAX;
