@@ -40,6 +40,12 @@ static uint64_t on_work(void *ctx)
     return machine->io.clock.monotonic_ns(machine->io.clock.ctx) + machine->worked_ns;
 }
 
+/* As in the server, a script's limit counts CPU time, and a frozen machine uses none. */
+static uint64_t on_processor(void)
+{
+    return 0;
+}
+
 static uint64_t on_answer_max(void *ctx)
 {
     (void)ctx;
@@ -92,6 +98,7 @@ void door_open(struct machine *machine)
         .seed = machine->io.seed,
         .ctx = machine,
         .clock = jobs ? &machine->work : &machine->io.clock,
+        .processor_ns = on_processor,
         .turn_ns = on_turn,
         .script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS,
         .script_memory = 1 << 20,
