@@ -185,8 +185,10 @@ void actors_process_ends(struct machine *machine)
 bool actors_finish(struct sim_cluster *cluster)
 {
     bool done = true;
-    for (struct actors *all = cluster->actors; all != NULL; all = all->next)
+    for (struct actors *all = cluster->actors; all != NULL; all = all->next) {
+        all->allowed = true; /* a first member may have been removed before it knew the level */
         done = all->kind->finish(cluster, all->state) && done;
+    }
     return done;
 }
 
