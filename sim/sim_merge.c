@@ -46,6 +46,7 @@ struct attempt {
     unsigned machine;
     uint64_t began_ns, ended_ns; /* UINT64_MAX: it may take effect at any time */
     int64_t least_ns, most_ns; /* its stamp is between these */
+    uint64_t returned_ns; /* machine.stamps_returned_ns when it ended */
     bool counts; /* it was acknowledged, */
     bool fails; /* or has done nothing */
 };
@@ -313,6 +314,7 @@ static void attempt_ends(struct caller *caller, struct merged *merged, enum hist
     attempt->fails = outcome == HISTORY_FAILED || (asked->deletes && asked->found == 0);
     attempt->counts = !attempt->fails;
     attempt->ended_ns = now_ns;
+    attempt->returned_ns = caller->workload->cluster->machines[attempt->machine].stamps_returned_ns;
     if (then_ns < attempt->least_ns) attempt->least_ns = then_ns;
     /* the clock may have been set meanwhile */
     attempt->most_ns = (int64_t)now_ns;
@@ -717,7 +719,9 @@ static bool is_overwritten(const struct merged *merged, const struct attempt *at
     for (size_t i = 0; i < merged->attempts.count; i++) {
         const struct attempt *later = &merged->attempts.at[i];
         bool is_later = later->counts && later->began_ns > attempt->ended_ns;
-        bool was_ahead = attempt->most_ns > (int64_t)attempt->ended_ns;
+        /* a right clock is ahead, too, if most others are late */
+        bool was_ahead =
+            attempt->most_ns > (int64_t)attempt->ended_ns || later->returned_ns > attempt->ended_ns;
         if (is_later &&
             ((later->least_ns > attempt->most_ns && later->least_ns > merged->ahead_ns) ||
                 (later->machine == attempt->machine && !was_ahead)))

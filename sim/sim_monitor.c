@@ -169,7 +169,12 @@ static void check_patches(struct machine *machine)
 void monitor_machine(struct machine *machine)
 {
     if (own_of(&machine->op) != NULL) own_check(own_of(&machine->op));
-    if (leaderless_of(&machine->op) != NULL) leaderless_check(leaderless_of(&machine->op));
+    if (leaderless_of(&machine->op) != NULL) {
+        struct leaderless_stats stats;
+        leaderless_check(leaderless_of(&machine->op));
+        leaderless_stats(leaderless_of(&machine->op), &stats);
+        if (stats.stamps_returned) machine->stamps_returned_ns = machine->cluster->now_ns;
+    }
     check_level(machine);
     check_patches(machine);
     for (uint16_t group = 0; group <= machine->cluster->ranges; group++)
