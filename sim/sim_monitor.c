@@ -306,6 +306,17 @@ bool monitor_whole(struct sim_cluster *cluster, char *why, size_t why_size)
     return true;
 }
 
+/* A frozen machine still takes itself for the leader, with the voters of long ago. */
+static bool is_deposed(const struct machine *leader, uint16_t group)
+{
+    const struct sim_cluster *cluster = leader->cluster;
+    for (unsigned i = 0; leader->frozen && i < cluster->machine_count; i++) {
+        const struct node *node = cluster->machines[i].node;
+        if (node != NULL && node_term(node, group) > node_term(leader->node, group)) return true;
+    }
+    return false;
+}
+
 bool monitor_can_spare(struct sim_cluster *cluster, const struct machine *without)
 {
     for (uint16_t group = 0; group <= cluster->ranges; group++) {
@@ -313,7 +324,8 @@ bool monitor_can_spare(struct sim_cluster *cluster, const struct machine *withou
         char why[200];
         uint32_t voters = 0, whole = 0;
         /* what is proposed already cannot be taken back, and the next voters may be those that are damaged */
-        if (cluster_leader(cluster, group, &range) == NULL || range.changing) return false;
+        const struct machine *leader = cluster_leader(cluster, group, &range);
+        if (leader == NULL || range.changing || is_deposed(leader, group)) return false;
         for (uint32_t i = 0; i < range.replica_count; i++) {
             const struct node_replica *replica = &range.replicas[i];
             const struct machine *machine = monitor_machine_of(cluster, replica->number);
