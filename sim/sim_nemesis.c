@@ -86,6 +86,14 @@ static bool is_spare_and_busy(const struct machine *machine)
         cluster->monitor.made && monitor_can_spare(cluster, machine);
 }
 
+static unsigned member_count(const struct sim_cluster *cluster)
+{
+    unsigned members = 0;
+    for (unsigned i = 0; i < cluster->machine_count; i++)
+        members += cluster->machines[i].number != 0;
+    return members;
+}
+
 /* Who plans waits until the last one that he has stopped is back, and stops none before all copies are whole. */
 static bool is_time(struct sim_cluster *cluster, bool stops)
 {
@@ -95,7 +103,8 @@ static bool is_time(struct sim_cluster *cluster, bool stops)
         const struct machine *machine = &cluster->machines[i];
         if (machine->number != 0 && !machine->removing && !is_running(machine)) return false;
     }
-    return !stops || monitor_whole(cluster, why, sizeof why);
+    /* one of two members is no majority */
+    return !stops || (member_count(cluster) != 2 && monitor_whole(cluster, why, sizeof why));
 }
 
 static bool is_empty(const struct machine *machine)
@@ -605,14 +614,6 @@ static bool anybody_tainted(const struct sim_cluster *cluster)
         if (machine->tainted || machine->removing || machine->state == MACHINE_DAMAGED) return true;
     }
     return false;
-}
-
-static unsigned member_count(const struct sim_cluster *cluster)
-{
-    unsigned members = 0;
-    for (unsigned i = 0; i < cluster->machine_count; i++)
-        members += cluster->machines[i].number != 0;
-    return members;
 }
 
 static void membership(struct sim_cluster *cluster)
