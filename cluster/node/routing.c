@@ -93,6 +93,23 @@ static bool may_lead(const struct node *node, uint16_t number)
     return peer->up && !peer->stopping;
 }
 
+/* A node without a replica of range 0 hears of a new leader late. But it knows who shall have the range: each of those
+ * can say who leads. They are asked in turn. */
+static uint16_t somebody_with(const struct node *node, uint16_t range)
+{
+    enum { TURN_MS = 100 };
+    const struct place_range *wanted = &node->membership.placement[range];
+    const struct group *group = group_of(&node->host, range);
+    bool told =
+        (group != NULL && group->stale_ns == 0) || membership_informed(node, node->config.number);
+    if (told) return 0;
+    for (uint32_t i = 0; i < wanted->count; i++) {
+        uint16_t number = wanted->nodes[(node->host.now_mono_ms / TURN_MS + i) % wanted->count];
+        if (may_lead(node, number)) return number;
+    }
+    return 0;
+}
+
 /* The ring has answered. */
 static void take_answer(struct node *node)
 {
@@ -101,7 +118,10 @@ static void take_answer(struct node *node)
     if (!routing->out.found || answer->request >= node->host.group_slots) return;
     struct range_hint *hint = &routing->hints[answer->request];
     uint16_t range = (uint16_t)answer->request, leader = (uint16_t)answer->value;
-    if (answer->from == node->config.number) leader = node_range_leader(node, range);
+    /* the ring's owner may be a node that hears of a new leader late */
+    if (answer->from == node->config.number || !may_lead(node, leader))
+        leader = node_range_leader(node, range);
+    if (!may_lead(node, leader)) leader = somebody_with(node, range);
     hint->attempt = 0;
     hint->heard_ms = node->host.now_mono_ms;
     hint->hops = answer->count;
@@ -207,22 +227,6 @@ uint16_t routing_known(const struct node *node, uint16_t range)
 {
     uint16_t leader = believed(node, range);
     return leader == node->config.number || may_lead(node, leader) ? leader : 0;
-}
-
-/* A node without a replica of range 0 hears of a new leader late. But it knows who shall have the range: each of those
- * can say who leads. They are asked in turn. */
-static uint16_t somebody_with(const struct node *node, uint16_t range)
-{
-    enum { TURN_MS = 100 };
-    const struct place_range *wanted = &node->membership.placement[range];
-    bool told =
-        group_of(&node->host, range) != NULL || membership_informed(node, node->config.number);
-    if (told) return 0;
-    for (uint32_t i = 0; i < wanted->count; i++) {
-        uint16_t number = wanted->nodes[(node->host.now_mono_ms / TURN_MS + i) % wanted->count];
-        if (may_lead(node, number)) return number;
-    }
-    return 0;
 }
 
 uint16_t routing_leader(struct node *node, uint16_t range)
