@@ -72,7 +72,8 @@ struct machine {
     struct node *node;
     const struct release *release; /* its program's */
     uint16_t level; /* of the cluster, as it knows */
-    uint64_t stamps_returned_ns; /* the last turn of a process that has set its stamps back */
+    uint64_t stamps_returned_ns; /* when its process last set its stamps back, */
+    uint64_t stamp_returns; /* and how often it has */
     struct op_host op;
     struct clock work; /* of operations, where they take time: */
     uint64_t worked_ns;

@@ -322,6 +322,17 @@ static void attempt_ends(struct caller *caller, struct merged *merged, enum hist
     if (attempt->least_ns > attempt->most_ns) attempt->most_ns = attempt->least_ns;
 }
 
+/* A machine that goes by the clocks of others is late by the way of a message. A real client needs longer than that
+ * from one node to the next, but a simulated one needs no time: its SET may get an older stamp than the one before. */
+static bool outruns_clock(const struct caller *caller, const struct merged *merged)
+{
+    enum { MESSAGE_MS = 10 };
+    const struct asked_merge *asked = &caller->merge;
+    int64_t since_ns = (int64_t)(caller->workload->cluster->now_ns - merged->ended_ns);
+    return type_of(asked->key) == REGISTER && !asked->deletes &&
+        since_ns < MESSAGE_MS * (int64_t)MILLISECOND && since_ns + error_ns(caller) < 0;
+}
+
 static void write_begins(struct caller *caller, struct merged *merged)
 {
     const struct asked_merge *asked = &caller->merge;
@@ -329,8 +340,9 @@ static void write_begins(struct caller *caller, struct merged *merged)
     bool behind = merged->under_way == 0 &&
         (merged->writes == 0 || merged->ended_ns < caller->workload->cluster->now_ns);
     bool settled = all_know_replicas(caller);
-    bool sees_all =
-        behind && (is_at_home(caller, merged) || (merged->ended > 0 && merged->settled && settled));
+    bool follows =
+        merged->ended > 0 && merged->settled && settled && !outruns_clock(caller, merged);
+    bool sees_all = behind && (is_at_home(caller, merged) || follows);
     merged->settled = settled;
     caller->merge.sees_all = sees_all;
     merged->known = merged->known && sees_all;

@@ -173,7 +173,9 @@ void monitor_machine(struct machine *machine)
         struct leaderless_stats stats;
         leaderless_check(leaderless_of(&machine->op));
         leaderless_stats(leaderless_of(&machine->op), &stats);
-        if (stats.stamps_returned) machine->stamps_returned_ns = machine->cluster->now_ns;
+        if (stats.stamp_returns > machine->stamp_returns)
+            machine->stamps_returned_ns = machine->cluster->now_ns;
+        machine->stamp_returns = stats.stamp_returns;
     }
     check_level(machine);
     check_patches(machine);

@@ -149,7 +149,7 @@ static void return_stamps(struct leaderless *leaderless)
     /* behind a promise that is far ahead the same stamps would be given again and again */
     if (leaderless->stamped <= bound || leaderless->promised > bound) return;
     leaderless->stamped = now > leaderless->promised ? now : leaderless->promised;
-    leaderless->stats.stamps_returned = true;
+    leaderless->stats.stamp_returns++;
     (void)clock_keep(leaderless);
 }
 

@@ -111,7 +111,7 @@ struct leaderless_stats {
     bool knows_time; /* it may write in buckets of mode gossip */
     int64_t correction_ns; /* all that is added: others' clocks may be ahead by less than that */
     uint64_t stamps_ahead; /* records that came with stamps further ahead than clocks may differ */
-    bool stamps_returned; /* its stamps were set back, as most clocks were behind them */
+    uint64_t stamp_returns; /* times its stamps were set back, as most clocks were behind them */
 };
 void leaderless_stats(const struct leaderless *leaderless, struct leaderless_stats *out);
 
