@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/prefetch.h"
 #include "storage/engine_internal.h"
 
 /* Two layers in memory over the bottom store. `active` takes what is applied; when it is big enough it
@@ -13,12 +14,13 @@
 enum {
     CHECKPOINT_PAUSE_US = 5000,
     SEAL_AGE_MS = 60000,
-    THROTTLE_SLACK_PERCENT = 30,
+    THROTTLE_SLACK_PERCENT = 20,
     THROTTLE_US_MAX = 4000,
     ADMIT_WAIT_MS = 10000,
     FULL_AGE_MS = 200, /* of what is applied on a full disk: removals make room only in the store */
     FULL_LOOK_MS = 1000, /* and others may have made some */
     SMALL_WRITE = 4096,
+    READ_AHEAD = 12 << 10, /* of an entry that is applied: more than a batch of pages */
     REFUSED_MS = 5000, /* so long it is full for a larger one, which may not come again */
     ROOM_AT_LAST =
         1 << 20, /* when a full disk counts as full no more: not after each write that still fits */
@@ -253,12 +255,12 @@ bool engine_is_behind(const struct engine *engine)
     return engine->sealed.memtable != NULL && overfill(engine) > -THROTTLE_SLACK_PERCENT / 100.0;
 }
 
-/* The row cache gets what the memtables leave, less a quarter of the budget for Raft entries and the checkpoint. */
-static void fit_cache(struct engine *engine)
+/* The row cache gets what the two memtables leave of their budget. */
+void engine_fit_cache(struct engine *engine)
 {
     const struct memtable *other = engine->spare != NULL ? engine->spare : engine->sealed.memtable;
-    size_t memory = engine->config.memory;
-    size_t used = memory / 4 + memtable_footprint(engine->active.memtable) +
+    size_t memory = 2 * engine->seal_bytes;
+    size_t used = memtable_footprint(engine->active.memtable) +
         (other != NULL ? memtable_footprint(other) : 0) + engine->active.expiry.bytes +
         engine->sealed.expiry.bytes;
     size_t least = memory / 32; /* for the hottest rows, also under heavy writes */
@@ -275,7 +277,7 @@ static void maintain(struct engine *engine)
                      "check free memory and disk space",
                 "error=%s", err_name(err));
     }
-    fit_cache(engine);
+    engine_fit_cache(engine);
     /* the pause between steps leaves the disk to the log, unless writers are ahead */
     bool behind = overfill(engine) > -THROTTLE_SLACK_PERCENT / 200.0 || engine->waiter_count > 0;
     atomic_store(&engine->checkpoint.pause_us, behind ? 0 : CHECKPOINT_PAUSE_US);
@@ -324,7 +326,7 @@ static enum err look_for_room(struct engine *engine, size_t size, bool removal)
     /* a checkpoint gives slots back */
     if (err == ERR_FULL && !wal_needs_full_slot(engine->wal, size)) err = ERR_AGAIN;
     if (err == OK && engine->sealed.memtable != NULL &&
-        layer_bytes(&engine->active) + size > engine->seal_bytes + engine->seal_bytes / 4)
+        layer_bytes(&engine->active) + size > engine->seal_bytes)
         err = ERR_AGAIN;
     if (err == OK && !removal) err = admit_growth(engine, size);
     /* also for one who is refused: what held the log may have gone since, and nobody else looks */
@@ -601,7 +603,14 @@ enum err engine_apply_entry(
     engine->range_applied[range] = index;
     struct effect effect;
     enum err err;
-    while ((err = effect_next(&effects, &effect)) == OK) {
+    for (size_t count = 1; (err = effect_next(&effects, &effect)) == OK; count++) {
+        /* the caller has prefetched the first keys; a long entry has left the CPU's caches itself */
+        if (effects.size > READ_AHEAD)
+            prefetch_bytes(effects.at + READ_AHEAD, effect.value.size % READ_AHEAD + CACHE_LINE);
+        if (count % KV_BATCH_MAX == 0) {
+            engine_prefetch_effects(engine, effects);
+            engine_prefetch(engine);
+        }
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
         err = (effect.kind == EFFECT_PATCH ? apply_patches : apply_effect)(engine, &effect, index);
         if (err != OK) break;

@@ -135,6 +135,7 @@ void engine_reserve_anew(struct engine *engine);
 /* The active layer becomes the sealed one, of which there must be none, and its checkpoint starts. ERR_NOMEM leaves
  * everything as it was. */
 enum err engine_seal(struct engine *engine) MUST_CHECK;
+void engine_fit_cache(struct engine *engine);
 /* Takes over a checkpoint that has finished (checkpoint_collect()): the sealed layer is in the store and goes. */
 void engine_publish(struct engine *engine);
 

@@ -182,14 +182,12 @@ static bool has_time(void *ctx, uint16_t range, uint64_t values)
     return engine_now_ns(start->engine) < start->until_ns;
 }
 
-/* Checks as much of the store as START_CHECK_MS allow. A store that has lost keys would answer that they never existed,
+/* Checks as much of the store as the time allows. A store that has lost keys would answer that they never existed,
  * so it is not served: ERR_CORRUPT. A damaged value is only noted: reading it returns an error. */
-static enum err check_store(struct engine *engine, struct engine_report *report)
+static enum err check_store(struct engine *engine, struct engine_report *report, uint64_t until_ns)
 {
     if (engine->config.kv->sum == NULL) return OK;
-    struct start_check start = {.engine = engine,
-        .report = report,
-        .until_ns = engine_now_ns(engine) + (uint64_t)START_CHECK_MS * 1000000u};
+    struct start_check start = {.engine = engine, .report = report, .until_ns = until_ns};
     struct kv_check check = {
         .ops = engine->config.kv,
         .read = engine->read,
@@ -205,6 +203,42 @@ static enum err check_store(struct engine *engine, struct engine_report *report)
         log_info("only a part of the store was checked, to keep the start short", "values=%llu",
             (unsigned long long)check.values);
     return err == ERR_CORRUPT && !start.missing ? OK : err;
+}
+
+/* Copies a range's small values into the row cache. False: the cache is full, or the time is over. */
+static bool warm_range(struct engine *engine, uint16_t range, uint64_t until_ns)
+{
+    enum { CLOCK_EVERY = 256 };
+    const struct kv_ops *ops = engine->config.kv;
+    struct bytes key;
+    struct value value;
+    void *cursor;
+    if (ops->cursor_open(engine->read, range, &cursor) != OK) return false;
+    if (ops->cursor_skim != NULL) ops->cursor_skim(cursor, ROW_CACHE_ROW_MAX);
+    enum err err = ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value);
+    for (uint64_t count = 0; err == OK; count++) {
+        if (count % CLOCK_EVERY == 0 &&
+            (row_cache_is_full(&engine->cache) || engine_now_ns(engine) >= until_ns))
+            break;
+        uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
+        /* a skimmed value has no bytes */
+        if (value.bytes.size > 0) row_cache_put(&engine->cache, hash, range, key, &value);
+        err = ops->cursor_next(cursor, &key, &value);
+    }
+    ops->cursor_close(cursor);
+    return err != OK;
+}
+
+/* The row cache gets the time that the check leaves. The replay then drops the rows that it changes. */
+static enum err check_and_warm(struct engine *engine, struct engine_report *report)
+{
+    uint64_t until_ns = engine_now_ns(engine) + (uint64_t)START_CHECK_MS * 1000000u;
+    TRY(check_store(engine, report, until_ns));
+    engine_fit_cache(engine);
+    for (uint32_t range = 0; range <= engine->config.ranges; range++) {
+        if (!warm_range(engine, (uint16_t)range, until_ns)) break;
+    }
+    return OK;
 }
 
 /* The same roles as while serving, only that this thread waits for the checkpoint. If that has no room the active layer
@@ -225,6 +259,7 @@ static enum err on_replay(void *ctx, const struct wal_record *record)
 {
     struct engine *engine = ctx;
     if (layer_bytes(&engine->active) >= engine->seal_bytes) TRY(seal_in_replay(engine));
+    engine_fit_cache(engine);
     return engine->config.on_replay(engine->config.ctx, engine, record);
 }
 
@@ -324,6 +359,13 @@ static struct streams_config streams_config_of(const struct engine *engine)
     };
 }
 
+/* Each put of a checkpoint's transaction may keep a page of the store in memory. */
+static uint32_t chunk_puts_of(size_t memory)
+{
+    size_t puts = memory / 16 / DISK_BLOCK;
+    return puts > CHUNK_PUTS ? CHUNK_PUTS : puts > CHUNK_PUTS / 5 ? (uint32_t)puts : CHUNK_PUTS / 5;
+}
+
 static enum err open_parts(struct engine *engine, struct engine_report *report)
 {
     const struct engine_config *config = &engine->config;
@@ -341,7 +383,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     TRY(ops->read_begin(engine->kv, &engine->read));
     bool fresh = false;
     TRY(meta_load(engine, report, &fresh));
-    TRY(check_store(engine, report));
+    TRY(check_and_warm(engine, report));
     ops->read_reset(engine->read);
     for (uint32_t range = 0; range <= config->ranges; range++)
         engine_load_counts(engine, (uint16_t)range);
@@ -353,7 +395,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
         .kv = engine->kv,
         .clock = &config->io->clock,
         .table = engine->table,
-        .chunk_puts = config->chunk_puts == 0 ? CHUNK_PUTS : config->chunk_puts,
+        .chunk_puts = config->chunk_puts == 0 ? chunk_puts_of(config->memory) : config->chunk_puts,
         .starts_small = config->slot_size == 0,
         .background = config->background,
         .wake_ctx = config->wake_ctx,
@@ -368,6 +410,17 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     return scrub_set_running(&engine->scrub, config->scrub && config->background);
 }
 
+/* Two memtables and the row cache get what the budget leaves beside Raft entries, the WAL's buffers, the checkpoint's
+ * dirty pages and the program itself. A budget too small for those is exceeded. */
+static size_t seal_bytes_of(size_t memory)
+{
+    enum { OTHERS_BYTES = 32 << 20, OTHERS_SHARE = 8, SMALL_BYTES = 12 << 20, LEAST = 64 << 10 };
+    size_t others = OTHERS_BYTES + memory / OTHERS_SHARE;
+    if (memory > others + 2 * (size_t)SMALL_BYTES) return (memory - others) / 2;
+    size_t share = memory / 5 * 2;
+    return share > SMALL_BYTES ? SMALL_BYTES : share > LEAST ? share : LEAST;
+}
+
 enum err engine_open(
     const struct engine_config *config, struct engine_report *report, struct engine **engine_out)
 {
@@ -378,10 +431,7 @@ enum err engine_open(
     struct engine *engine = calloc(1, sizeof *engine);
     if (engine == NULL) return ERR_NOMEM;
     engine->config = *config;
-    /* active and sealed together stay within the budget even when the active one overfills by the
-     * slack and a little more */
-    engine->seal_bytes = config->memory / 5 * 2;
-    if (engine->seal_bytes < 64 * 1024) engine->seal_bytes = 64 * 1024;
+    engine->seal_bytes = seal_bytes_of(config->memory);
     row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
     if (err != OK && engine->kv != NULL && engine_is_condemned(engine)) err = ERR_UNREADABLE;

@@ -14,8 +14,6 @@ enum {
     CHUNK_BITS_LEAST = 12,
     CHUNK_BITS_MOST = 21, /* one huge page */
     CHUNKS_LEAST = 256, /* in the whole budget, so that a small share of it has several */
-    /* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. */
-    ROW_MAX = 8 << 10,
     DROPPED = 1, /* a position before every tail */
 };
 /* Positions have 32 bits. When the head gets here, the cache starts empty again. */
@@ -63,8 +61,7 @@ static void evict_chunk(struct row_cache *cache)
 static bool add_chunk(struct row_cache *cache, uint64_t position)
 {
     size_t size = chunk_size(cache);
-    if (row_cache_bytes(cache) + size > cache->limit || position + size > POSITION_END ||
-        !RING_ROOM(&cache->chunks, 1))
+    if (row_cache_is_full(cache) || position + size > POSITION_END || !RING_ROOM(&cache->chunks, 1))
         return false;
     uint8_t *chunk = huge_pages_map(size, row_cache_bytes(cache));
     if (chunk == NULL) return false;
@@ -94,16 +91,20 @@ void row_cache_clear(struct row_cache *cache)
 void row_cache_fit(struct row_cache *cache, size_t limit)
 {
     cache->limit = limit;
-    while (cache->chunks.count > 1 && row_cache_bytes(cache) + chunk_size(cache) > limit)
+    while (cache->chunks.count > 1 && row_cache_is_full(cache))
         evict_chunk(cache);
-    if (row_cache_bytes(cache) + chunk_size(cache) > limit ||
-        cache->head + 2 * chunk_size(cache) > POSITION_END)
+    if (row_cache_is_full(cache) || cache->head + 2 * chunk_size(cache) > POSITION_END)
         row_cache_clear(cache);
 }
 
 size_t row_cache_bytes(const struct row_cache *cache)
 {
     return key_index_bytes(&cache->index) + (cache->chunks.count << cache->chunk_bits);
+}
+
+bool row_cache_is_full(const struct row_cache *cache)
+{
+    return row_cache_bytes(cache) + chunk_size(cache) > cache->limit;
 }
 
 bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
@@ -126,7 +127,7 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
 {
     size_t size = round_up(offsetof(struct row, key) + key.size + value->bytes.size, UNIT);
     uint64_t end = cache->tail + (cache->chunks.count << cache->chunk_bits);
-    if (size > ROW_MAX || size > chunk_size(cache)) return;
+    if (size > ROW_CACHE_ROW_MAX || size > chunk_size(cache)) return;
     if (cache->head + size > end && !add_chunk(cache, end)) return;
     if (!key_index_reserve(&cache->index, hash, (uint32_t)(cache->tail / UNIT))) return;
     struct row *row = row_at(cache, cache->head);

@@ -11,6 +11,9 @@
  * The owner keeps it from getting stale: it adds a row only if no memtable knows the key, and drops the row when it
  * applies an effect on the key. Every `hash` is key_index_hash() of range and key, with one seed. */
 
+/* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. */
+enum { ROW_CACHE_ROW_MAX = 8 << 10 };
+
 struct row_cache {
     struct key_index index;
     RING(uint8_t *) chunks; /* the rows in order of arrival */
@@ -27,6 +30,8 @@ void row_cache_clear(struct row_cache *cache);
 void row_cache_fit(struct row_cache *cache, size_t limit);
 /* Memory in use, with the index. */
 size_t row_cache_bytes(const struct row_cache *cache);
+/* It cannot grow until row_cache_fit() has evicted rows. */
+bool row_cache_is_full(const struct row_cache *cache);
 
 /* False: the key is not cached. The value borrows until the next row_cache_fit() or row_cache_clear(). */
 bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,

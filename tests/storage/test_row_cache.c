@@ -144,6 +144,30 @@ Test(row_cache, reads_follow_writes_deletions_clears_and_checkpoints)
     harness_destroy(&store);
 }
 
+Test(row_cache, a_start_fills_it_and_the_replay_drops_what_has_changed)
+{
+    static const uint64_t large[ROW_CACHE_ROW_MAX] = {4};
+    uint64_t model[] = {1, 2, 3, 4};
+    struct harness store = {0};
+    char path[sizeof store.root + TEXT];
+    harness_create(&store, 1);
+    harness_put(&store, 0, "key:0", bytes_of(&model[0], sizeof *model), 0);
+    harness_put(&store, 0, "key:1", bytes_of(&model[1], sizeof *model), 0);
+    harness_put(&store, 0, "key:2", bytes_of(&model[2], sizeof *model), 0);
+    harness_put(&store, 0, "key:3", bytes_of(large, sizeof large), 0);
+    harness_checkpoint(&store);
+    model[1] = 9;
+    model[2] = 0;
+    harness_put(&store, 0, "key:1", bytes_of(&model[1], sizeof *model), 0);
+    harness_delete(&store, 0, "key:2");
+    harness_close(&store, false);
+    snprintf(path, sizeof path, "%s/data", store.root);
+    harness_open(&store, path);
+    cr_expect_gt(cached_bytes(&store), 0);
+    read_all(&store, model, 4, false);
+    harness_destroy(&store);
+}
+
 static void on_installed(void *done, enum err result)
 {
     cr_assert_eq(result, OK);
