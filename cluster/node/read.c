@@ -50,8 +50,9 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
     uint16_t range = node_range_of(node, bucket, key);
     const struct group *group = group_of(&node->host, range);
     if (!node->membership.alone && (group == NULL || !group->leading)) return;
-    engine_prefetch_add(
-        node->host.engine, range, node_stored_bucket(node, range, bucket), key, true);
+    bucket = node_stored_bucket(node, range, bucket);
+    if (group != NULL) pending_prefetch(&group->pending, bucket, key);
+    engine_prefetch_add(node->host.engine, range, bucket, key, true);
 }
 
 void node_prefetch(struct node *node)

@@ -4,8 +4,10 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/prefetch.h"
 
-enum { FIRST_SLOTS = 64 };
+/* Most searches find nothing, and an entry in their slot would cost a cache miss. */
+enum { FIRST_SLOTS = 64, SLOTS_PER_ENTRY = 4 };
 
 enum err pending_init(struct pending *pending, uint64_t hash_seed)
 {
@@ -81,6 +83,12 @@ enum pending_found pending_find(const struct pending *pending, uint16_t range, u
     return cleared != 0 ? PENDING_GONE : PENDING_MISS;
 }
 
+void pending_prefetch(const struct pending *pending, uint16_t bucket, struct bytes key)
+{
+    if (pending->count < FIRST_SLOTS) return;
+    __builtin_prefetch(&pending->slots[hash_key(pending, bucket, key) & (pending->slot_count - 1)]);
+}
+
 static enum err grow_slots(struct pending *pending)
 {
     size_t slot_count = pending->slot_count * 2;
@@ -103,7 +111,7 @@ static enum err grow_slots(struct pending *pending)
 
 enum err pending_reserve(struct pending *pending)
 {
-    if (pending->count == pending->slot_count) TRY(grow_slots(pending));
+    if (pending->count * SLOTS_PER_ENTRY >= pending->slot_count) TRY(grow_slots(pending));
     /* the open transaction's entries are queued too, when it is kept */
     if (!RING_ROOM(&pending->queue, pending->undo.count + 1) || !ARRAY_ROOM(&pending->undo, 1) ||
         !ARRAY_ROOM(&pending->clears, 1))
@@ -125,6 +133,7 @@ struct pending_entry *pending_add(struct pending *pending, const struct effect *
         entry = pending->free;
         ASSERT(entry != NULL);
         pending->free = entry->chain;
+        prefetch_bytes(pending->free, sizeof *entry);
         struct pending_entry **slot = &pending->slots[hash & (pending->slot_count - 1)];
         entry->chain = *slot;
         *slot = entry;

@@ -63,6 +63,7 @@ enum pending_found { PENDING_MISS, PENDING_VALUE, PENDING_GONE };
 /* *entry_out only for PENDING_VALUE. */
 enum pending_found pending_find(const struct pending *pending, uint16_t range, uint16_t bucket,
     struct bytes key, const struct pending_entry **entry_out);
+void pending_prefetch(const struct pending *pending, uint16_t bucket, struct bytes key);
 /* True if a pending clear hides the committed keys of the bucket. */
 bool pending_cleared(const struct pending *pending, uint16_t bucket);
 
