@@ -1,6 +1,7 @@
 #include "exec/call/part_store.h"
 
 #include "cluster/node/chore.h"
+#include "cluster/node/prefetch.h"
 #include "exec/call/build.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
@@ -101,12 +102,21 @@ static uint64_t random_below(struct collection_store *store, uint64_t most)
     return op_random(((struct part_store *)store)->host, most);
 }
 
+static void prefetch(struct collection_store *store, const uint8_t *keys, size_t count)
+{
+    const struct part_store *parts = (struct part_store *)store;
+    for (; count > 0; count--, keys += PART_KEY_SIZE)
+        node_prefetch_add(parts->host->node, part_bucket(parts), bytes_of(keys, PART_KEY_SIZE));
+    node_prefetch(parts->host->node);
+}
+
 struct part_store part_store_of(
     struct op_host *host, enum node_view view, uint16_t range, uint16_t bucket, struct bytes key)
 {
     uint64_t cut_steps = node_level(host->node) >= LEVEL_BULK ? direct_steps(host) / CUT_SHARE : 0;
     return (struct part_store){
-        .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = cut_steps},
+        .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = cut_steps,
+            .prefetch = prefetch},
         .host = host,
         .view = view,
         .range = range,

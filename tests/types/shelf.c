@@ -94,6 +94,11 @@ static struct hints *hints_of(struct collection_store *store, uint64_t *scope_ou
     return ((struct shelf *)store)->hints;
 }
 
+static void prefetch(struct collection_store *store, const uint8_t *keys, size_t count)
+{
+    (void)store, (void)keys, (void)count;
+}
+
 void shelf_init(struct shelf *shelf, uint8_t type, uint64_t seed)
 {
     *shelf = (struct shelf){
@@ -101,6 +106,7 @@ void shelf_init(struct shelf *shelf, uint8_t type, uint64_t seed)
         .value.flags = type,
         .now_ms = 1000};
     shelf->store.hints = hints_of;
+    shelf->store.prefetch = prefetch;
     shelf->store.get_committed = get; /* only work that ends well stores anything */
     prng_init(&shelf->random, seed);
 }

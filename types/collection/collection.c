@@ -142,6 +142,7 @@ static void make_empty(
     collection->trees[BY_RANK] = (struct tree){.parts = &collection->parts, .ranked = true};
     collection->trees[BY_MEMBER].wide = collection->type != TYPE_STREAM;
     collection->trees[BY_RANK].wide = collection->type == TYPE_ZSET;
+    if (collection->type == TYPE_ZSET) collection->trees[BY_MEMBER].leaf_bytes = MEMBER_LEAF_BYTES;
     collection->walked = NULL;
     if (collection->type == TYPE_STREAM) stream_make_empty(collection);
 }
@@ -386,21 +387,11 @@ uint64_t collection_rank_of_score(struct collection *collection, double score, b
 /* ---- changing ---- */
 
 /* In a large collection a member with a number is in both trees. */
-static void add_rank(struct collection *collection, const struct item *item)
+static void change_rank(
+    struct collection *collection, const struct item *item, struct bytes member, bool removes)
 {
-    struct tree *tree = &collection->trees[BY_RANK];
-    if (!item->numbered) return;
-    if (tree_seek(tree, item->number, item->member)) work_fail(work_of(collection), ERR_CORRUPT);
-    tree_insert(
-        tree, (struct item){.member = item->member, .number = item->number, .numbered = true});
-}
-
-static void remove_rank(struct collection *collection, const struct item *item, struct bytes member)
-{
-    struct tree *tree = &collection->trees[BY_RANK];
-    if (!item->numbered) return;
-    if (!tree_seek(tree, item->number, member)) work_fail(work_of(collection), ERR_CORRUPT);
-    tree_remove(tree);
+    if (item->numbered)
+        tree_defer(&collection->trees[BY_RANK], (struct deferred){member, item->number, removes});
 }
 
 static void become_large(struct collection *collection)
@@ -420,7 +411,7 @@ static void become_large(struct collection *collection)
         }
         tree_insert(tree, *item);
         if (work_of(collection)->err != OK) return;
-        add_rank(collection, item);
+        change_rank(collection, item, item->member, false);
     }
 }
 
@@ -460,7 +451,8 @@ static void put_small(struct collection *collection, struct item *old, const str
     struct tree *tree = main_tree(collection);
     if (collection->type == TYPE_ZSET) {
         if (old != NULL) tree_remove(tree);
-        add_rank(collection, item);
+        (void)tree_seek(tree, item->number, item->member);
+        tree_insert(tree, *item);
     } else if (old != NULL) {
         tree_update(tree, item);
     } else {
@@ -474,8 +466,8 @@ static void put_large(struct collection *collection, struct item *old, const str
 {
     struct tree *tree = &collection->trees[BY_MEMBER];
     if (old == NULL || old->numbered != item->numbered || old->number != item->number) {
-        if (old != NULL) remove_rank(collection, old, item->member);
-        add_rank(collection, item);
+        if (old != NULL) change_rank(collection, old, item->member, true);
+        change_rank(collection, item, item->member, false);
     }
     if (old != NULL) {
         tree_update(tree, item);
@@ -537,7 +529,8 @@ bool collection_remove(struct collection *collection, struct bytes member)
     struct item *item = seek_member(collection, member);
     if (item == NULL || is_stale(collection, item, member)) return false;
     bool expired = has_expired(collection, item);
-    if (collection->parts.large) remove_rank(collection, item, member);
+    if (collection->parts.large && item->numbered)
+        change_rank(collection, item, work_copy(work_of(collection), member), true);
     tree_remove(member_tree(collection));
     collection->changed = true;
     return !expired && work_of(collection)->err == OK;

@@ -55,6 +55,8 @@ struct collection_store {
     /* For filling that cache: as get(), but without writes that may still be undone. */
     enum err (*get_committed)(
         struct collection_store *store, struct bytes key, struct bytes *bytes_out);
+    /* These parts will be read soon: `count` keys in a row. May be NULL. */
+    void (*prefetch)(struct collection_store *store, const uint8_t *keys, size_t count);
 };
 
 /* ---- work ---- */

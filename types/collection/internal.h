@@ -14,6 +14,7 @@ enum {
     /* A page with more is split. */
     LEAF_ITEMS = 64,
     LEAF_BYTES = 1024,
+    MEMBER_LEAF_BYTES = 512, /* of a sorted set's tree by member, which is seldom walked */
     INNER_ITEMS = 32, /* in lists and streams, whose last child is found by parsing all others */
     INNER_ITEMS_WIDE = 64,
     INNER_BYTES = 1900,
@@ -170,6 +171,21 @@ void hints_correct(struct parts *parts, const struct page *leaf, struct bytes me
 
 enum { FRONT, BACK };
 
+/* A leaf that has been read. Each is noted, so that a guess never reads a second copy. */
+struct known_leaf {
+    uint64_t part;
+    struct page *guessed; /* read without its parents; NULL: it is under the root now */
+};
+enum { KNOWN_MAX = 32 }; /* with so many, tree_find() guesses no more */
+
+/* An insertion into a ranked tree, or a removal, that has not reached the pages yet. */
+struct deferred {
+    struct bytes member;
+    double number;
+    bool removes;
+};
+enum { DEFERRED_MAX = 32 };
+
 struct tree {
     struct parts *parts;
     bool ranked; /* counts are exact, and the order is by number, then member; else by member */
@@ -181,9 +197,11 @@ struct tree {
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
     struct page *root; /* NULL: not read yet, or empty */
     struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
-    struct page *
-        guessed; /* a leaf that tree_find() has read without its parents, until they are read too */
-    struct bytes guessed_for; /* a member that belongs there */
+    struct known_leaf *known; /* room for KNOWN_MAX, from the first guess of tree_find() on */
+    uint32_t known_count;
+    struct bytes guessed_for; /* a member that belongs to the cursor's leaf, if that was guessed */
+    struct deferred *deferred; /* room for DEFERRED_MAX, from the first on; `count` includes them */
+    uint32_t deferred_count;
     uint64_t searched; /* part of the leaf that a key was last searched in */
     struct item *lent; /* has the leaf that was read last, which makes room for the next */
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
@@ -214,6 +232,9 @@ void tree_insert(struct tree *tree, struct item item);
 /* Gives the item there the value and number of this one; the order must stay. */
 void tree_update(struct tree *tree, const struct item *item);
 void tree_remove(struct tree *tree);
+/* Inserts a key that a ranked tree lacks, or removes one that it has; else the work ends with ERR_CORRUPT. That happens
+ * before the tree is next used, together with other such changes, whose pages are prefetched. The member must last. */
+void tree_defer(struct tree *tree, struct deferred change);
 /* Removes items of a ranked tree, without reading whole branches. */
 void tree_cut(struct tree *tree, uint64_t first, uint64_t count);
 /* Writes the pages that have changed. */

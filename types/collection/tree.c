@@ -81,9 +81,12 @@ static void shift_counts(const struct tree *tree, struct page *page, int64_t sig
 
 /* ---- the way down ---- */
 
+static void run_deferred(struct tree *tree);
+
 /* NULL, here and below: there is none, or the work has ended. */
 static struct page *root_of(struct tree *tree)
 {
+    if (tree->deferred_count > 0) run_deferred(tree);
     tree->leaf = NULL;
     if (work_of(tree)->err != OK) return NULL;
     if (tree->root == NULL && tree->root_part != 0) {
@@ -96,13 +99,29 @@ static struct page *root_of(struct tree *tree)
     return tree->root;
 }
 
+static struct known_leaf *find_known(const struct tree *tree, uint64_t part)
+{
+    for (uint32_t i = 0; i < tree->known_count; i++) {
+        if (tree->known[i].part == part) return &tree->known[i];
+    }
+    return NULL;
+}
+
+/* The leaf comes under the root. Returns it if a guess has read it already. */
+static struct page *adopt(struct tree *tree, uint64_t part)
+{
+    struct known_leaf *known = find_known(tree, part);
+    struct page *guessed = known != NULL ? known->guessed : NULL;
+    if (known == NULL && tree->known_count < KNOWN_MAX) known = &tree->known[tree->known_count++];
+    if (known != NULL) *known = (struct known_leaf){.part = part};
+    return guessed;
+}
+
 static struct page *child_at(struct tree *tree, struct page *page, uint32_t index)
 {
     struct item *item = item_at(tree, page, index);
-    if (tree->guessed != NULL && tree->guessed->part == item->child_part) {
-        item->child = tree->guessed;
-        tree->guessed = NULL;
-    }
+    if (tree->known != NULL && page->height == 1 && item->child == NULL)
+        item->child = adopt(tree, item->child_part);
     bool reads = item->child == NULL;
     struct page *child = reads ? parts_read_page(tree->parts, item->child_part) : item->child;
     if (child == NULL) return NULL;
@@ -184,30 +203,34 @@ bool tree_seek(struct tree *tree, double number, struct bytes member)
     return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
 }
 
-/* Sets the cursor in the guessed leaf. False: its keys do not prove that the member belongs there. */
-static bool seek_guessed(struct tree *tree, struct bytes member, bool *equal_out)
+/* Returns the leaf that has probably the member's place, unless it is under the root already. */
+static struct page *guess_leaf(struct tree *tree, struct bytes member, uint64_t *part_out)
 {
-    struct page *leaf = tree->guessed;
-    *equal_out = search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
-    if (!*equal_out && (leaf->index == 0 || leaf->index == leaf->count)) return false;
-    tree->leaf = leaf;
-    tree->guessed_for = work_copy(work_of(tree), member);
-    return true;
+    /* leaves that were read before the first guess are not known */
+    if (tree->known == NULL && tree->root == NULL && tree->count > LEAF_ITEMS)
+        tree->known = work_take(work_of(tree), KNOWN_MAX * sizeof *tree->known);
+    if (tree->known == NULL || tree->known_count == KNOWN_MAX) return NULL;
+    *part_out = hints_guess_leaf(tree->parts, tree->root_part, member);
+    const struct known_leaf *known = find_known(tree, *part_out);
+    if (known != NULL) return known->guessed;
+    struct page *leaf = *part_out != 0 ? parts_try_page(tree->parts, *part_out) : NULL;
+    if (leaf == NULL || leaf->height > 0) return NULL;
+    tree->known[tree->known_count++] = (struct known_leaf){.part = *part_out, .guessed = leaf};
+    return leaf;
 }
 
-/* Only the first search of a command guesses. After that the pages above the leaves are in memory anyway. */
 bool tree_find(struct tree *tree, struct bytes member)
 {
     ASSERT(!tree->ranked);
     uint64_t guess = 0;
-    bool equal;
-    if (tree->root == NULL && tree->guessed == NULL && tree->count > LEAF_ITEMS) {
-        guess = hints_guess_leaf(tree->parts, tree->root_part, member);
-        tree->guessed = guess != 0 ? parts_try_page(tree->parts, guess) : NULL;
-        if (tree->guessed != NULL && tree->guessed->height > 0) tree->guessed = NULL;
-    }
-    if (tree->root == NULL && tree->guessed != NULL && seek_guessed(tree, member, &equal))
+    struct page *leaf = guess_leaf(tree, member, &guess);
+    bool equal = leaf != NULL && search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
+    /* only the leaf's own keys prove that the member belongs there */
+    if (equal || (leaf != NULL && leaf->index > 0 && leaf->index < leaf->count)) {
+        tree->leaf = leaf;
+        tree->guessed_for = work_copy(work_of(tree), member);
         return equal;
+    }
     equal = tree_seek(tree, 0, member);
     if (guess != 0 && tree->leaf != NULL && tree->leaf->part != guess)
         hints_correct(tree->parts, tree->leaf, member);
@@ -218,7 +241,7 @@ bool tree_find(struct tree *tree, struct bytes member)
 static bool attach(struct tree *tree)
 {
     struct page *leaf = tree->leaf;
-    if (leaf != NULL && leaf == tree->guessed) {
+    if (leaf != NULL && leaf->parent == NULL && leaf != tree->root) {
         uint32_t index = leaf->index;
         (void)tree_seek(tree, 0, tree->guessed_for);
         if (tree->leaf != leaf) work_fail(work_of(tree), ERR_CORRUPT);
@@ -644,6 +667,66 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
     }
 }
 
+/* ---- deferred changes ---- */
+
+/* Reads the pages on the ways to the keys, one level at a time, so that the cache misses of a level overlap. */
+static void read_ways(struct tree *tree, const struct deferred *changes, uint32_t count)
+{
+    struct collection_store *store = tree->parts->store;
+    struct page *pages[DEFERRED_MAX], *root = root_of(tree);
+    uint32_t indexes[DEFERRED_MAX];
+    uint8_t keys[DEFERRED_MAX][PART_KEY_SIZE];
+    if (root == NULL || count < 2 || store->prefetch == NULL) return;
+    for (uint32_t i = 0; i < count; i++)
+        pages[i] = root;
+    while (work_of(tree)->err == OK && pages[0]->height > 0) {
+        size_t missing = 0;
+        for (uint32_t i = 0; i < count; i++) {
+            bool equal = search(tree, pages[i], 1, changes[i].number, changes[i].member);
+            indexes[i] = pages[i]->index - !equal;
+            const struct item *link = item_at(tree, pages[i], indexes[i]);
+            if (link->child == NULL)
+                (void)parts_key(tree->parts, link->child_part, keys[missing++]);
+        }
+        store->prefetch(store, keys[0], missing);
+        for (uint32_t i = 0; i < count; i++)
+            pages[i] = child_at(tree, pages[i], indexes[i]);
+    }
+}
+
+static void run_deferred(struct tree *tree)
+{
+    const struct deferred *end = tree->deferred + tree->deferred_count;
+    uint64_t count = tree->count;
+    tree->deferred_count = 0;
+    read_ways(tree, tree->deferred, (uint32_t)(end - tree->deferred));
+    for (const struct deferred *change = tree->deferred; change < end; change++) {
+        if (tree_seek(tree, change->number, change->member) != change->removes)
+            work_fail(work_of(tree), ERR_CORRUPT);
+        if (change->removes) {
+            tree_remove(tree);
+        } else {
+            tree_insert(tree,
+                (struct item){
+                    .member = change->member, .number = change->number, .numbered = true});
+        }
+    }
+    tree->count = count;
+}
+
+void tree_defer(struct tree *tree, struct deferred change)
+{
+    ASSERT(tree->ranked);
+    if (tree->deferred_count == DEFERRED_MAX) run_deferred(tree);
+    if (tree->deferred == NULL)
+        tree->deferred = work_take(work_of(tree), DEFERRED_MAX * sizeof *tree->deferred);
+    if (change.removes && tree->count == 0) work_fail(work_of(tree), ERR_CORRUPT);
+    if (work_of(tree)->err != OK) return;
+    tree->deferred[tree->deferred_count++] = change;
+    tree->count = change.removes ? tree->count - 1 : tree->count + 1;
+    tree->leaf = NULL;
+}
+
 /* ---- writing ---- */
 
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
@@ -682,8 +765,12 @@ static void write_cut_off(struct tree *tree)
 
 void tree_write(struct tree *tree)
 {
+    if (tree->deferred_count > 0) run_deferred(tree);
     if (work_of(tree)->err != OK) return;
     if (tree->root != NULL) write_branch(tree, tree->root, true, true);
-    if (tree->guessed != NULL) write_branch(tree, tree->guessed, false, false);
+    for (uint32_t i = 0; i < tree->known_count; i++) {
+        if (tree->known[i].guessed != NULL)
+            write_branch(tree, tree->known[i].guessed, false, false);
+    }
     if (tree->cut_off != NULL) write_cut_off(tree);
 }

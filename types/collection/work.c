@@ -6,7 +6,7 @@
 /* The memory of a piece of work is taken from chunks and freed as a whole. The first chunk is enough for nearly every
  * command, and is kept for the next, so that those allocate nothing. */
 
-enum { CHUNK_BYTES = 96 << 10, WORK_BYTES_MAX = 256 << 20 };
+enum { CHUNK_BYTES = 512 << 10, WORK_BYTES_MAX = 256 << 20 };
 
 struct chunk {
     struct chunk *older;
