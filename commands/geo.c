@@ -468,7 +468,7 @@ static void run_search(struct call *call)
 const struct command commands_geo[] = {
     {"geoadd", -5, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(WRITE), run_geoadd,
         "key [NX|XX] [CH] longitude latitude member [longitude latitude member]...", "3.2.0",
-        OF_EACH, "Add places to a sorted set"},
+        OF_EACH, "Add places to a sorted set", .kind = KIND_EDIT},
     {"geodist", -4, COMMAND_READ, ONE_KEY(READ), run_geodist, "key member member [M|KM|FT|MI]",
         "3.2.0", "O(log(N))", "Get the distance between two places"},
     {"geohash", -2, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geohash, "key [member]...",

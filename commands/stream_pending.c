@@ -372,7 +372,7 @@ static void run_xautoclaim(struct call *call)
 const struct command commands_stream_pending[] = {
     {"xack", -4, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES, ONE_KEY(WRITE),
         run_xack, "key group id...", "5.0.0", "O(log N) for each id",
-        "Acknowledge entries, so that they are no longer pending"},
+        "Acknowledge entries, so that they are no longer pending", .kind = KIND_EDIT},
     {"xautoclaim", -6, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_xautoclaim,
         "key group consumer idle-ms first [COUNT count] [JUSTID]", "6.2.0",
         "O(log N) for each entry", "Give a consumer entries that have been pending for long"},

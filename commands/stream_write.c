@@ -563,7 +563,7 @@ const struct command commands_stream_write[] = {
     {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
         "key [NOMKSTREAM] [IDMPAUTO producer|IDMP producer iid] "
         "[(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field value]...",
-        "5.0.0", "O(log N)", "Append an entry to a stream"},
+        "5.0.0", "O(log N)", "Append an entry to a stream", .kind = KIND_EDIT},
     {"xcfgset", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xcfgset,
         "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "8.6.0", "O(log N)",
         "Set how long, and how many, idempotent ids of producers a stream remembers"},

@@ -125,6 +125,7 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(COLLECTED, "commands about collections whose answers were known")                            \
     X(LARGE, "collections that became large")                                                      \
     X(WOKEN, "elements given to workers that had waited")                                          \
+    X(SHARED, "series of pipelined commands in one transaction")                                   \
     X(SERIALIZED, "list-append transactions that committed")                                       \
     X(EVICTED, "keys that were evicted")                                                           \
     X(REGROUPINGS, "attempts to regroup a bucket")                                                 \

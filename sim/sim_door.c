@@ -199,22 +199,20 @@ static void go_on(struct connection *connection)
         .inline_max = RESP_INLINE_MAX,
         .command_max = COMMAND_SIZE_MAX};
     struct op_client *client = &connection->client;
-    while (connection->in.size > connection->in.head && !client->blocked &&
-        !connection->waits_for_room) {
-        size_t consumed;
-        uint32_t argc;
-        const struct bytes *argv;
-        const char *error;
-        enum resp_result result = resp_parse(&connection->parser, &limits,
-            buffer_view(&connection->in), &consumed, &argc, &argv, &error);
-        ASSERT(result == RESP_COMMAND);
-        if (op_submit(client, argc, argv, connection->parser.total)) {
-            buffer_consume(&connection->in, consumed);
-        } else if (!client->blocked) {
+    struct resp_queue *queue = &connection->in;
+    while (queue->input.size > 0 && !client->blocked && !connection->waits_for_room) {
+        const struct resp_command *first = resp_queue_first(queue, &limits);
+        ASSERT(first != NULL && first->result == RESP_COMMAND);
+        uint32_t taken = op_submit_queued(client, queue);
+        connection->machine->cluster->result->seen[SIM_SEEN_SHARED] += taken > 1;
+        if (taken == 0 && !client->blocked) {
             connection->waits_for_room = true;
             connection->machine->lacks_room = true;
         }
+        for (; taken > 0; taken--)
+            resp_queue_pop(queue);
     }
+    ASSERT(resp_queue_save(queue));
     op_client_flush(client);
 }
 
@@ -227,8 +225,7 @@ void connection_retry(struct connection *connection)
 
 void connection_send(struct connection *connection, struct bytes commands)
 {
-    enum err err = buffer_append(&connection->in, commands.at, commands.size);
-    ASSERT(err == OK);
+    resp_queue_feed(&connection->in, commands);
     go_on(connection);
 }
 
@@ -281,7 +278,7 @@ struct connection *connection_new(struct machine *machine, uint64_t id)
         .address = "simulated",
         .name = "simulated",
         .known = true};
-    resp_parser_init(&connection->parser);
+    resp_queue_init(&connection->in);
     return connection;
 }
 
@@ -298,8 +295,7 @@ void door_sweep(struct machine *machine)
         struct connection *connection = machine->gone;
         machine->gone = connection->next_gone;
         op_client_close(&connection->client);
-        resp_parser_deinit(&connection->parser);
-        buffer_deinit(&connection->in);
+        resp_queue_deinit(&connection->in);
         buffer_deinit(&connection->out);
         buffer_deinit(&connection->pushes);
         buffer_deinit(&connection->taken);

@@ -3,7 +3,6 @@
 
 #include "base/ring.h"
 #include "exec/dispatch/op.h"
-#include "resp/resp.h"
 
 /* The door through which simulated clients reach a machine: what server/redis/session.c is for real ones, without a
  * socket. Commands go in as RESP, and answers come out when they may be told. */
@@ -21,8 +20,8 @@ struct connection {
     struct op_client client; /* first */
     struct machine *machine;
     struct connection *next_gone;
-    struct resp_parser parser;
-    struct buffer in, out;
+    struct resp_queue in;
+    struct buffer out;
     RING(struct held) held;
     size_t released; /* so many of them may be told */
     struct buffer pushes; /* not taken yet; their order among the answers is not simulated */

@@ -59,6 +59,8 @@ struct workers {
     enum workers_stage stage;
     bool allowed; /* the cluster has been seen at the level that this needs */
     bool drained;
+    bool corked; /* the next command waits in `unsent`, to arrive with the one behind it */
+    struct buffer unsent;
     uint64_t connections, lull_ns;
     uint64_t line_term; /* of the range, when they began to line up */
     uint32_t lined,
@@ -129,7 +131,6 @@ static uint64_t term_of_list(const struct workers *all)
 
 static void send(struct workers *all, struct worker *worker, const char *const *words)
 {
-    struct buffer command = {0};
     if (worker->connection == NULL) { /* even numbers speak RESP2 */
         worker->connection = connection_new(
             &all->cluster->machines[worker->machine], (UINT64_C(1) << 44) + 2 * ++all->connections);
@@ -140,9 +141,10 @@ static void send(struct workers *all, struct worker *worker, const char *const *
     worker->asks = true;
     worker->unblocked = worker->connection->has_waited = false;
     worker->asked_ns = all->cluster->now_ns;
-    command_write_words(&command, words);
-    connection_send(worker->connection, buffer_view(&command));
-    buffer_deinit(&command);
+    command_write_words(&all->unsent, words);
+    if (all->corked) return;
+    connection_send(worker->connection, buffer_view(&all->unsent));
+    buffer_deinit(&all->unsent);
 }
 
 static void push(struct workers *all, struct worker *worker, uint32_t count)
@@ -161,11 +163,14 @@ static void push(struct workers *all, struct worker *worker, uint32_t count)
     send(all, worker, words);
 }
 
-/* Through another machine these are one request, within which the leader serves workers. */
+/* Through another machine these are one request, within which the leader serves workers. At the leader they are a
+ * series, unless a worker waits. */
 static void push_pipelined(struct workers *all, struct worker *worker, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
+        all->corked = i + 1 < count;
         push(all, worker, 1);
+    }
     worker->first -= count - 1;
     worker->pipelined = count - 1;
 }

@@ -321,6 +321,7 @@ enum err node_stay(struct node *node, struct node_execution *execution,
 /* Evaluates those whose keys were written, as far as there is room and the turn has time. The node does so around
  * requests; who runs a command by other ways does so before. No done() is called from within. */
 void node_serve_stays(struct node *node);
+bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes key);
 /* Some request waits for a key that the open transaction writes, in its effects from `first` on. */
 bool node_txn_wakes(const struct node *node, size_t first);
 /* As node_serve_stays(), during an evaluation that has just committed a transaction with its receipt. True: the

@@ -237,14 +237,18 @@ void node_serve_stays(struct node *node)
     }
 }
 
+bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    return node->stays.count > 0 && queues_have_key(&node->stays.queues, bucket, key);
+}
+
 bool node_txn_wakes(const struct node *node, size_t first)
 {
     for (size_t i = first; node->stays.count > 0 && i < node->txn.effects.count; i++) {
         const struct pending_entry *entry = node->txn.effects.at[i].entry;
         if (entry == NULL) continue;
         uint16_t bucket = node_stored_bucket(node, entry->effect.range, entry->effect.bucket);
-        if (!node_is_of_collections(bucket) &&
-            queues_have_key(&node->stays.queues, bucket, entry->effect.key))
+        if (!node_is_of_collections(bucket) && node_key_is_awaited(node, bucket, entry->effect.key))
             return true;
     }
     return false;

@@ -9,7 +9,7 @@
  * they may touch several ranges: then the entries share one log record, which is there as a whole or not at all. */
 
 enum {
-    SCRATCH_BYTES = 64 * 1024,
+    SCRATCH_BYTES = 256 * 1024,
     TIME_BYTES = 8,
     USUAL_RECEIPT = 64, /* bytes of its effect */
     SUPERSEDED_BYTES_MAX = 128 << 20,

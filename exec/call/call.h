@@ -42,6 +42,7 @@ struct call {
     enum node_view view;
     bool in_exec;
     bool in_script; /* then in_exec as well */
+    bool in_series; /* the next command will find its collection open: exec/dispatch/series.h */
     bool overtaken; /* FORWARD_OVERTAKEN */
     bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
     bool read_pending; /* a pending record may have been read: the answer waits for its ticket */

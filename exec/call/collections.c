@@ -94,6 +94,8 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
 struct collection *call_open_among(struct call *call, struct bytes key, uint32_t types)
 {
     struct value value;
+    if (call->in_series && call->collections != NULL && call->collections->first != NULL)
+        return call->collections->first->collection;
     if (!has_collections(call)) return NULL;
     enum err found = (types == 1u << TYPE_HASH ? call_get_stored : call_get_any)(call, key, &value);
     if (found == ERR_REPLIED) return NULL;
@@ -284,6 +286,19 @@ void call_store_build(struct call *call, struct bytes key, const struct collecti
 }
 
 /* ---- closing ---- */
+
+bool call_has_failed(const struct call *call)
+{
+    return call->answer.error != ANSWER_SOUND ||
+        (call->collections != NULL && work_error(call->collections->work) != OK);
+}
+
+bool call_may_stay_open(const struct call *call)
+{
+    const struct call_collections *all = call->collections;
+    /* one that has become empty loses its key, and with it the expiry */
+    return all != NULL && all->first != NULL && collection_exists(all->first->collection);
+}
 
 static void refuse(struct call *call, enum err err)
 {

@@ -47,6 +47,10 @@ bool call_build_if_long(struct call *call, uint64_t steps);
 /* Stores the result of the finished build under `key`, with the expiry of the open collection `old`, or none. */
 void call_store_build(struct call *call, struct bytes key, const struct collection *old);
 
+/* The call has answered an error, or its work has ended with one that call_close_collections() will answer. */
+bool call_has_failed(const struct call *call);
+/* The next command of a series may go on with the open collection. */
+bool call_may_stay_open(const struct call *call);
 /* Stores and ends what was opened; the answer begins at `before`. call_run() does this, and a command that runs others
  * as its parts may. */
 void call_close_collections(struct call *call, size_t before);

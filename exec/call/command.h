@@ -53,6 +53,7 @@ enum command_flags {
 /* Properties that only a few commands have, and that exclude each other. */
 enum command_kind {
     KIND_PLAIN,
+    KIND_EDIT, /* uses its only key through call_open() alone, and may run in a series */
     KIND_SCAN, /* takes a cursor: after its key, if it has one */
     KIND_SORT, /* may read keys that it derives from patterns */
     KIND_STREAM_READ, /* reads streams, and at most notes which entries are pending */
@@ -65,6 +66,8 @@ enum command_kind {
     KIND_CLIENT, /* manages connections, and leaves a preceding CLIENT CACHING in force */
     KIND_CLIENT_CACHING, /* the same, and decides whether the next command is tracked */
 };
+
+enum { MEMBER_LAST = 1 }; /* for command.member_at: options come first */
 
 enum { CATALOG_RANGE = 1 }; /* where a COMMAND_CATALOG runs */
 
@@ -95,6 +98,8 @@ struct command {
     /* The following fields are optional; a row sets them by name. */
     enum command_kind kind; /* a subcommand that sets none has that of its container */
     uint32_t variant; /* tells a shared `run` which command it runs, such as LEFT for LPOP */
+    /* For prefetching: the argument that it searches in its only key, or MEMBER_LAST. */
+    uint32_t member_at;
     uint32_t inner_at; /* see COMMAND_WRAPS */
     const char *group; /* for COMMAND DOCS, such as "generic"; NULL: that of its family */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */

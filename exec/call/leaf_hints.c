@@ -49,20 +49,35 @@ void leaf_hints_attach(struct part_store *parts)
     parts->store.get_committed = get_committed;
 }
 
-/* A wrong guess of the member costs only time. Commands on sorted sets have it last, the others after the key. */
-bool leaf_hints_prefetch(struct op_host *host, uint16_t bucket, const struct command *command,
-    uint32_t argc, const struct bytes *argv)
+bool leaf_hints_add(struct op_host *host, struct leaf_batch *batch, uint16_t bucket,
+    struct bytes key, struct bytes member)
+{
+    struct hints *hints = *hints_in(host);
+    if (hints == NULL) return false;
+    if (batch->count == LEAF_BATCH_MAX) leaf_hints_flush(host, batch);
+    struct leaf_search *search = &batch->at[batch->count];
+    bool repeats =
+        batch->count > 0 && search[-1].bucket == bucket && bytes_equal(search[-1].key, key);
+    uint64_t scope = repeats ? search[-1].scope
+                             : scope_of(host, node_range_of(host->node, bucket, key), bucket, key);
+    *search = (struct leaf_search){.key = key,
+        .member = member,
+        .scope = scope,
+        .node = hints_approach(hints, scope, member),
+        .bucket = bucket};
+    batch->count += search->node != NULL;
+    return search->node != NULL;
+}
+
+void leaf_hints_flush(struct op_host *host, struct leaf_batch *batch)
 {
     uint8_t leaf[PART_KEY_SIZE];
-    struct hints *hints = *hints_in(host);
-    bool may_search = command->name[0] == 'h' || command->name[0] == 's' || command->name[0] == 'z';
-    if (hints == NULL || !may_search || command->only_key != 1 || argc < 3) return false;
-    struct bytes member = argv[command->name[0] == 'z' ? argc - 1 : 2];
-    uint64_t scope = scope_of(host, node_range_of(host->node, bucket, argv[1]), bucket, argv[1]);
-    if (!hints_predict(hints, scope, member, leaf)) return false;
-    node_prefetch_add(
-        host->node, (uint16_t)(NODE_PART_BUCKETS + bucket), bytes_of(leaf, sizeof leaf));
-    return true;
+    for (const struct leaf_search *at = batch->at; at < batch->at + batch->count; at++) {
+        if (!hints_predict(*hints_in(host), at->scope, at->node, at->member, leaf)) continue;
+        node_prefetch_add(
+            host->node, (uint16_t)(NODE_PART_BUCKETS + at->bucket), bytes_of(leaf, sizeof leaf));
+    }
+    batch->count = 0;
 }
 
 void leaf_hints_clear(struct op_host *host)

@@ -75,6 +75,7 @@ static void derive_keys(struct command *command)
         specs[1].target == SPEC_NONE)
         command->only_key = specs[0].first;
     ASSERT(command->only_key < (uint32_t)abs(command->arity));
+    ASSERT(command->member_at < (uint32_t)abs(command->arity));
 }
 
 void command_table_add(const struct command *family, const char *group)

@@ -419,11 +419,14 @@ static void prefetch_batch(struct context *context, uint32_t count)
     struct node *node = context->host->node;
     struct codec_reader reader = context->reader;
     struct forward_arguments *arguments = &context->arguments;
+    struct leaf_batch leaves;
+    leaves.count = 0;
     for (uint32_t i = 0; i < count && i < COMMANDS_MAX_AHEAD; i++) {
         uint16_t bucket = codec_get_u16(&reader) % FORWARD_DIRECT;
         if (!forward_get_arguments(&reader, arguments)) break;
-        op_prefetch_add(context->host, bucket, arguments->argc, arguments->argv);
+        op_prefetch_add(context->host, &leaves, bucket, arguments->argc, arguments->argv);
     }
+    leaf_hints_flush(context->host, &leaves);
     node_prefetch(node);
 }
 

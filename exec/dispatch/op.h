@@ -2,6 +2,8 @@
 #define EXEC_DISPATCH_OP_H
 
 #include "exec/call/call.h"
+#include "exec/call/leaf_hints.h"
+#include "resp/resp_queue.h"
 
 /* Operations: how a command reaches its keys, and what its answer waits for. A door gives its clients' commands to
  * op_submit(); the process lets the node's events through to the rest. */
@@ -12,9 +14,13 @@
  * later through door->answered(). `size`: bytes of all arguments. False: not now; the caller keeps the command and
  * comes again in a later turn, or, if the client is `blocked`, after door->resume(). */
 bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size);
-/* Notes the keys that a coming command will read here. node_prefetch() ends a batch of such calls. */
-void op_prefetch_add(
-    struct op_host *host, uint16_t bucket, uint32_t argc, const struct bytes *argv);
+/* As op_submit(), for the first command of a queue. Those behind it may run with it (exec/dispatch/series.h). Returns
+ * how many commands were taken; the caller pops them. */
+uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *queue);
+/* Notes the keys that a coming command will read here. leaf_hints_flush() and node_prefetch() end a batch of
+ * such calls. */
+void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
+    uint32_t argc, const struct bytes *argv);
 /* Answers with an error in the place of the client's next command. `argc` 0: the command could not be read. */
 void op_refuse(
     struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error);

@@ -10,6 +10,7 @@
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/op.h"
 #include "exec/dispatch/pipeline.h"
+#include "exec/dispatch/series.h"
 #include "exec/dispatch/transaction.h"
 
 /* From a client's command to its reply: op_submit() resolves the command, gets a plan from dispatch(), and carries the
@@ -41,7 +42,7 @@ static void refuse(struct call *call, struct plan refusal)
     refused(call, before);
 }
 
-static void queue(struct call *call)
+static void enqueue(struct call *call)
 {
     size_t before = answer_size(&call->answer);
     if (!transaction_queue(call)) {
@@ -133,7 +134,7 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
     case PLAN_RUN_OR_BLOCK:
         return run_or_block(call);
     case PLAN_QUEUE:
-        queue(call);
+        enqueue(call);
         return true;
     case PLAN_SCATTER:
         scatter(call);
@@ -184,7 +185,8 @@ static inline bool resolve(struct call *call, struct answer *answer)
     return call->command != NULL;
 }
 
-static bool submit(struct call *call)
+/* Returns how many commands were taken. `queue` may be NULL. */
+static uint32_t submit(struct call *call, const struct resp_queue *queue)
 {
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
@@ -193,15 +195,19 @@ static bool submit(struct call *call)
         const struct command *named = command_find(call->argv[0]);
         if (named != NULL && command_has(named, COMMAND_EXEC)) transaction_discard(client);
         refused(call, before);
-        return true;
+        return 1;
     }
     if (command_is_watch(call->command) && client->known)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
+    if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
+        uint32_t count = series_run(call, queue);
+        if (count > 0) return count;
+    }
     for (;;) {
         bool stale = plan.action == PLAN_RUN_STALE, may_move = stale || call->range == 0;
-        if (carry_out(call, plan)) return true;
-        if (!call->retry || !may_move || call->range == 0 || client->blocked) return false;
+        if (carry_out(call, plan)) return 1;
+        if (!call->retry || !may_move || call->range == 0 || client->blocked) return 0;
         /* a script has found its range, or has tried to write on a replica: it starts again at once */
         call->retry = call->abort = false;
         call->steps = 0;
@@ -219,21 +225,34 @@ static bool join_flight(struct call *call)
     return false;
 }
 
-bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size)
+static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size,
+    const struct resp_queue *queue)
 {
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
-    if (client->blocked) return false; /* not every door waits to be told */
+    if (client->blocked) return 0; /* not every door waits to be told */
     if (call.host->blocks.used) node_serve_stays(call.node);
     if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
-    bool done = client->in_flight ? join_flight(&call) : submit(&call);
-    client->comes_again = !done;
-    if (done) client->bucket_checked = false;
-    if (done) client_end_command(client);
-    return done;
+    uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);
+    client->comes_again = taken == 0;
+    if (taken > 0) client->bucket_checked = false;
+    if (taken > 0) client_end_command(client);
+    return taken;
 }
 
-void op_prefetch_add(struct op_host *host, uint16_t bucket, uint32_t argc, const struct bytes *argv)
+bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size)
+{
+    return take(client, argc, argv, size, NULL) > 0;
+}
+
+uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *queue)
+{
+    const struct resp_command *first = &queue->commands[queue->next];
+    return take(client, first->argc, resp_queue_argv(queue, first), first->size, queue);
+}
+
+void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
+    uint32_t argc, const struct bytes *argv)
 {
     enum { KEYS_MAX = 32 };
     struct node *node = host->node;
@@ -243,8 +262,10 @@ void op_prefetch_add(struct op_host *host, uint16_t bucket, uint32_t argc, const
         /* a command such as SET reads its key only if it has options */
         bool reads = command->find_keys != NULL ? argc > (uint32_t)abs(command->arity)
                                                 : command->specs[0].access != ACCESS_OVERWRITE;
-        if (reads && !leaf_hints_prefetch(host, bucket, command, argc, argv))
-            node_prefetch_add(node, bucket, argv[command->only_key]);
+        struct bytes key = argv[command->only_key];
+        uint32_t member_at = command->member_at == MEMBER_LAST ? argc - 1 : command->member_at;
+        if (member_at != 0 && leaf_hints_add(host, leaves, bucket, key, argv[member_at])) return;
+        if (reads) node_prefetch_add(node, bucket, key);
         return;
     }
     struct key_list keys;

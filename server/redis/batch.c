@@ -10,12 +10,15 @@ enum {
 static void note_keys(const struct session *session)
 {
     const struct resp_queue *queue = &session->conn.queue;
+    struct leaf_batch leaves;
+    leaves.count = 0;
     for (uint32_t i = 0; i < queue->end; i++) {
         const struct resp_command *command = &queue->commands[i];
         if (command->result != RESP_COMMAND || command->argc == 0) continue;
-        op_prefetch_add(&session->server->op, session->client.bucket, command->argc,
+        op_prefetch_add(&session->server->op, &leaves, session->client.bucket, command->argc,
             resp_queue_argv(queue, command));
     }
+    leaf_hints_flush(&session->server->op, &leaves);
 }
 
 void batch_prefetch_own(const struct session *session)

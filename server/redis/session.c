@@ -402,19 +402,22 @@ static bool stopped(const struct session *session)
     return session->client.blocked || (session->flags & STOP) != 0;
 }
 
-static bool submit(struct session *session, uint32_t argc, const struct bytes *argv, size_t size)
+/* Submits the first command of the queue. Returns how many commands were taken. */
+static uint32_t submit(struct session *session, const struct resp_command *command)
 {
+    const struct bytes *argv = resp_queue_argv(&session->conn.queue, command);
+    uint32_t argc = command->argc;
     if (session->server->op.users_unsure && !op_sets_state(&session->client, argc, argv)) {
         session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
-        return true;
+        return 1;
     }
     const struct user *user = session->client.user;
-    bool done;
-    if (user != NULL && (user != session->seat.user || user->acl->rate_max != 0) &&
-        !session->client.comes_again && !session_admit(session, argc, argv, &done))
+    bool done, limited = user != NULL && (user != session->seat.user || user->acl->rate_max != 0);
+    if (limited && !session->client.comes_again && !session_admit(session, argc, argv, &done))
         return done;
-    return session->tracker == NULL ? op_submit(&session->client, argc, argv, size)
-                                    : tracking_submit(session, argc, argv, size);
+    if (session->tracker != NULL) return tracking_submit(session, argc, argv, command->size);
+    return limited ? op_submit(&session->client, argc, argv, command->size)
+                   : op_submit_queued(&session->client, &session->conn.queue);
 }
 
 /* Runs queued commands for about `most_ns`, and adds the estimated cost of their arguments to *weight_ns. */
@@ -447,12 +450,15 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
         case RESP_COMMAND:
             *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
             if (command->argc == 0) break;
-            if (!submit(session, command->argc, resp_queue_argv(queue, command), command->size)) {
+            uint32_t taken = submit(session, command);
+            if (taken == 0) {
                 wait_for_retry(session);
                 return;
             }
-            server->counters.asked++;
-            session->commands++;
+            server->counters.asked += taken;
+            session->commands += taken;
+            for (; taken > 1; taken--)
+                resp_queue_pop(queue);
             if (!session->client.known) resp_queue_rewind(queue); /* it may have logged out */
             break;
         case RESP_REFUSED:

@@ -206,6 +206,7 @@ script_test(runbooks.py LABELS long)
 script_test(cluster_figures.py LABELS "cluster;long" SERIAL)
 script_test(cluster_disk.py LABELS "cluster;long")
 script_test(cluster_backup.py LABELS "cluster;long")
+script_test(series.py)
 script_test(page_patches.py ARGS test_a_small_change_logs_few_bytes_and_survives_a_kill
   test_the_patches_of_one_command_may_be_larger_than_a_value LABELS once)
 script_test(page_patches.py NAME page_patches_upgrade ARGS test_a_rolling_upgrade_under_load

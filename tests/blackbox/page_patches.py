@@ -84,7 +84,7 @@ def logged_for(client, commands):
         return int(client.must("INFO", "everything").split(b"log_payload_bytes:")[1].split()[0])
 
     before = so_far()
-    run(client, commands)
+    run(client, [each for command in commands for each in (command, ("PING",))])  # so they are no series
     return 32 + (so_far() - before) // len(commands)
 
 

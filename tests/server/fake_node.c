@@ -634,6 +634,12 @@ void node_serve_stays(struct node *node)
     (void)node;
 }
 
+bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    (void)node, (void)bucket, (void)key;
+    return false;
+}
+
 bool node_txn_wakes(const struct node *node, size_t first)
 {
     (void)node, (void)first;

@@ -30,20 +30,21 @@ Test(hints, a_stale_guess_changes_no_result)
         char at[NAME_MAX];
         shelf_init(&shelf, TYPE_HASH, 1);
         shelf.hints = hints_new(64 << 10);
-        for (uint32_t round = 0; round < 60000; round++) {
+        for (uint32_t round = 0; round < 30000; round++) {
             struct collection *hash = shelf_open(&shelf);
             uint32_t number = (uint32_t)prng_below(&shelf.random, NAMES);
+            uint64_t ends = round % 100 == 0 ? 100 : 2; /* a few read more leaves than are noted */
             do { /* some commands go on with a field nearby */
                 struct bytes name = name_of(at, style, number);
                 struct element element;
-                bool grows = round / 15000 % 2 == 0, found = collection_find(hash, name, &element);
+                bool grows = round / 7500 % 2 == 0, found = collection_find(hash, name, &element);
                 ASSERT((found ? element.value.size : 0) == sizes[number]);
                 bool puts = prng_below(&shelf.random, 10) < (grows ? 9 : 1);
                 sizes[number] = puts ? (uint8_t)(1 + prng_below(&shelf.random, VALUE_MAX)) : 0;
                 if (puts) put_field(hash, name, sizes[number]);
                 if (!puts) ASSERT(collection_remove(hash, name) == found);
                 number = (number + (uint32_t)prng_below(&shelf.random, 20)) % NAMES;
-            } while (prng_below(&shelf.random, 3) == 0);
+            } while (prng_below(&shelf.random, ends) != 0);
             ASSERT(shelf_close(&shelf) == OK);
         }
         shelf_deinit(&shelf);
@@ -64,7 +65,8 @@ Test(hints, a_search_reads_about_one_page_also_after_the_tree_has_grown)
     for (uint32_t i = 0; i < NAMES; i++) {
         uint8_t leaf[PART_KEY_SIZE];
         struct bytes name = name_of(at, 0, i * 11 % NAMES);
-        predicted += hints_predict(shelf.hints, 0, name, leaf);
+        predicted +=
+            hints_predict(shelf.hints, 0, hints_approach(shelf.hints, 0, name), name, leaf);
         put_field(shelf_open(&shelf), name, 99);
         reads += shelf.reads;
         ASSERT(shelf_close(&shelf) == OK);

@@ -123,8 +123,9 @@ static bool fill_node(struct hint_node *node, const struct page *page)
     return true;
 }
 
-/* Returns the place of the new node's tag; NULL: none was made. */
-static uint64_t *make_node(struct hints *hints, struct parts *parts, uint64_t part, uint64_t tag)
+/* NULL: none was made. */
+static const struct hint_node *make_node(
+    struct hints *hints, struct parts *parts, uint64_t part, uint64_t tag)
 {
     uint8_t key[PART_KEY_SIZE];
     struct bytes bytes;
@@ -136,9 +137,10 @@ static uint64_t *make_node(struct hints *hints, struct parts *parts, uint64_t pa
     if (page == NULL) return NULL;
     uint64_t *set = set_of(hints, tag), *way = find_tag(set, 0);
     if (way == NULL) way = set + hints->made++ % WAYS;
-    *way = fill_node(&hints->nodes[way - hints->tags], page) ? tag : 0;
+    struct hint_node *node = &hints->nodes[way - hints->tags];
+    *way = fill_node(node, page) ? tag : 0;
     page_recycle(parts->work, page);
-    return *way == tag ? way : NULL;
+    return *way == tag ? node : NULL;
 }
 
 /* NULL: the store has no cache. */
@@ -152,23 +154,34 @@ static uint64_t seed_of(const struct parts *parts, uint64_t scope)
     return hash64(scope, bytes_of(parts->id, VALUE_ID_SIZE));
 }
 
-/* Goes down from the root, and with `parts` makes the nodes that are missing. Returns 0 for no guess. */
-static uint64_t descend(
+/* NULL: the cache lacks it. */
+static const struct hint_node *find_node(const struct hints *hints, uint64_t tag)
+{
+    const uint64_t *way = find_tag(set_of(hints, tag), tag);
+    return way != NULL ? &hints->nodes[way - hints->tags] : NULL;
+}
+
+/* Goes down from the root to a node above the leaves, of which it reads nothing if there is a level above that. With
+ * `parts` it makes the nodes that are missing. NULL: there is no guess. */
+static const struct hint_node *descend(
     struct hints *hints, const struct recent *tree, struct bytes member, struct parts *parts)
 {
     uint64_t part = tree->root;
-    for (uint32_t above = UINT32_MAX; part != 0 && above > 1;) {
-        uint64_t tag = tag_of(tree->seed, part), *way = find_tag(set_of(hints, tag), tag);
-        if (way == NULL && parts != NULL) way = make_node(hints, parts, part, tag);
-        if (way == NULL) return 0;
-        const struct hint_node *node = &hints->nodes[way - hints->tags];
-        /* the lowest nodes are too many for the CPU's cache, and a prediction comes before the search */
-        if (above == 2 && parts == NULL) prefetch_bytes(node, sizeof *node);
-        if (node->height >= above) return 0;
+    for (uint32_t above = UINT32_MAX; part != 0;) {
+        uint64_t tag = tag_of(tree->seed, part);
+        const struct hint_node *node = find_node(hints, tag);
+        if (node == NULL && parts != NULL) node = make_node(hints, parts, part, tag);
+        if (node == NULL || above == 2 || node->height == 1) return node;
+        if (node->height >= above) return NULL;
         above = node->height;
         part = child_for(node, member);
     }
-    return part;
+    return NULL;
+}
+
+static uint64_t leaf_for(const struct hint_node *node, struct bytes member)
+{
+    return node != NULL && node->height == 1 ? child_for(node, member) : 0;
 }
 
 uint64_t hints_guess_leaf(struct parts *parts, uint64_t root, struct bytes member)
@@ -184,13 +197,22 @@ uint64_t hints_guess_leaf(struct parts *parts, uint64_t root, struct bytes membe
     }
     tree->root = root;
     if (hints->credit < CREDIT_MAX) hints->credit++;
-    return descend(hints, tree, member, parts);
+    return leaf_for(descend(hints, tree, member, parts), member);
 }
 
-bool hints_predict(struct hints *hints, uint64_t scope, struct bytes member, uint8_t *key_out)
+const struct hint_node *hints_approach(struct hints *hints, uint64_t scope, struct bytes member)
 {
     const struct recent *tree = &hints->recent[scope % RECENT];
-    uint64_t leaf = tree->scope == scope ? descend(hints, tree, member, NULL) : 0;
+    const struct hint_node *node = tree->scope == scope ? descend(hints, tree, member, NULL) : NULL;
+    if (node != NULL) prefetch_bytes(node, sizeof *node);
+    return node;
+}
+
+bool hints_predict(const struct hints *hints, uint64_t scope, const struct hint_node *node,
+    struct bytes member, uint8_t *key_out)
+{
+    const struct recent *tree = &hints->recent[scope % RECENT];
+    uint64_t leaf = leaf_for(node, member);
     if (leaf == 0) return false;
     memcpy(key_out, tree->id, VALUE_ID_SIZE);
     store_u64_be(key_out + VALUE_ID_SIZE, leaf);

@@ -12,12 +12,19 @@
  * committed parts are never used again, so the cache is filled from committed pages only. The owner must free it, or
  * change its scope (collection_store.hints), if an id may come back with another history, as by a restore. */
 
+struct hint_node;
 struct hints;
 
 /* Takes at most about `memory` bytes. NULL: that is too little, or there is no memory. free() frees it. */
 struct hints *hints_new(size_t memory);
-/* For prefetching: writes the key (PART_KEY_SIZE bytes) of the leaf that the member is probably in, if the collection
- * that was last searched under this scope is still there. Reads no part. False: there is no guess. */
-bool hints_predict(struct hints *hints, uint64_t scope, struct bytes member, uint8_t *key_out);
+
+/* Prefetching takes two steps, so that the cache misses of several members overlap. Neither reads a part. */
+
+/* Prefetches and returns the cached page above the member's leaf, if the collection that was last searched under this
+ * scope is still there. NULL: there is no guess. The next search may replace the page. */
+const struct hint_node *hints_approach(struct hints *hints, uint64_t scope, struct bytes member);
+/* Writes the key (PART_KEY_SIZE bytes) of the leaf that the member is probably in. False: there is no guess. */
+bool hints_predict(const struct hints *hints, uint64_t scope, const struct hint_node *node,
+    struct bytes member, uint8_t *key_out);
 
 #endif
