@@ -177,7 +177,10 @@ void groups_on_durable(struct replica_host *host, lsn_t lsn)
     for (size_t i = 0; i < host->log.marks.count; i++) {
         const struct durable_mark *mark = RING_AT(&host->log.marks, i);
         if (mark->lsn > lsn) break;
-        if (host->groups[mark->group] != NULL) host->groups[mark->group]->durable_lsn = mark->lsn;
+        struct group *group = host->groups[mark->group];
+        if (group == NULL) continue;
+        group->durable_lsn = mark->lsn;
+        prefetch_bytes(entries_get(&group->entries, mark->index), 2 * CACHE_LINE);
     }
     while (host->log.marks.count > 0) {
         struct durable_mark mark = *RING_FIRST(&host->log.marks);
