@@ -127,7 +127,13 @@ void membership_first_peers(struct node *node)
  * is in the table before it is in any group. */
 void membership_note_alone(struct node *node)
 {
+    const struct member *self = members_by_number(&node->membership.table, node->config.number);
     bool alone = members_present(&node->membership.table) <= 1;
+    if (!alone || self == NULL || self->state == MEMBER_REMOVED) {
+        node->membership.last_member_ns = 0;
+    } else if (node->membership.last_member_ns == 0) {
+        node->membership.last_member_ns = node->host.now_ns;
+    }
     uint32_t last = node->membership.alone ? META_RANGE : node->config.ranges;
     for (uint32_t range = 0; range <= last && alone; range++) {
         const struct group *group = node->host.groups[range];

@@ -199,6 +199,8 @@ bool node_may_sleep(struct node *node, uint32_t duration_ms);
 
 /* The cluster has one member, this one: commands may touch several ranges at once. */
 bool node_alone(const struct node *node);
+/* The last other member has been removed, and is leaving the Raft groups. True for at most --deadline-ms. */
+bool node_is_soon_alone(const struct node *node);
 enum { NODE_ALL_RANGES = 0xffff }; /* in the place of a range, for such a command */
 /* Identifies which keys of the bucket one command may use together. Work that spans turns starts over if it changes. */
 uint32_t node_bucket_layout(const struct node *node, uint16_t bucket);

@@ -246,6 +246,7 @@ struct node_backups {
 
 struct node_membership {
     /* membership.c */
+    uint64_t last_member_ns; /* since when the table has no other member; 0: it has */
     struct members table;
     uint64_t epoch, placed_epoch; /* counts changes seen here; and those that were acted on */
     uint64_t version; /* the newest entry of range 0 known here that changed members or buckets */

@@ -1,5 +1,7 @@
 #include "cluster/node/node_internal.h"
 
+#include "base/units.h"
+
 /* Who serves what: asked before anything is evaluated. */
 
 #define MISTAKEN_NS UINT64_C(5000000000)
@@ -14,6 +16,13 @@ static bool is_mistaken(const struct node *node)
 bool node_alone(const struct node *node)
 {
     return node->membership.alone && !is_mistaken(node);
+}
+
+bool node_is_soon_alone(const struct node *node)
+{
+    uint64_t since_ns = node->membership.last_member_ns;
+    return !node->membership.alone && since_ns != 0 &&
+        node->host.now_ns - since_ns < node->config.deadline_ms * MILLISECOND;
 }
 
 uint32_t node_bucket_layout(const struct node *node, uint16_t bucket)

@@ -320,6 +320,19 @@ def test_growing_changes_nothing() -> None:
         check(info(client, 11)["layout"] == b"together")
 
 
+def test_the_last_member_behaves_as_one_node_at_once() -> None:
+    with ready_cluster(2) as cluster:
+        client = cluster.client(0)
+        set_layout(client, "SPREAD")
+        refusal(client)
+        client.must("SET", A, 1)
+        eventually(lambda: cluster[0].run("member", "remove", cluster[1].name).code == 0, what="the removal")
+        deadline = time.monotonic() + 60
+        while len(client.must("CLUSTER", "NODES").splitlines()) > 1:  # no sleep: the groups change right after the table
+            check(time.monotonic() < deadline, "the other member stays")
+        client.must("RENAME", A, B)
+
+
 def test_nobody_joins_an_old_folder_before_its_upgrade() -> None:
     root = temp_folder()
     subprocess.run(["tar", "-C", root, "-xJf", f"{SOURCE}/tests/golden/folder/0.7.0-stopped.tar.xz"], check=True)

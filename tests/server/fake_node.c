@@ -59,6 +59,12 @@ bool node_alone(const struct node *node)
     return node->alone;
 }
 
+bool node_is_soon_alone(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
 bool node_may_sleep(struct node *node, uint32_t duration_ms)
 {
     (void)duration_ms;
