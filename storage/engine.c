@@ -325,8 +325,10 @@ static enum err look_for_room(struct engine *engine, size_t size, bool removal)
     enum err err = wal_admit(engine->wal, size);
     /* a checkpoint gives slots back */
     if (err == ERR_FULL && !wal_needs_full_slot(engine->wal, size)) err = ERR_AGAIN;
+    /* steady small writes leave no moment without a sealed layer, so a huge write may overfill a half empty one */
+    size_t counted = size < engine->seal_bytes / 2 ? size : engine->seal_bytes / 2;
     if (err == OK && engine->sealed.memtable != NULL &&
-        layer_bytes(&engine->active) + size > engine->seal_bytes)
+        layer_bytes(&engine->active) + counted > engine->seal_bytes)
         err = ERR_AGAIN;
     if (err == OK && !removal) err = admit_growth(engine, size);
     /* also for one who is refused: what held the log may have gone since, and nobody else looks */

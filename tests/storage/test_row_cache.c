@@ -174,6 +174,24 @@ static void on_installed(void *done, enum err result)
     *(bool *)done = true;
 }
 
+static void ignore_result(void *ctx, enum err err)
+{
+    (void)ctx, (void)err;
+}
+
+Test(row_cache, a_write_larger_than_a_memtable_is_admitted_during_a_checkpoint)
+{
+    struct harness store = {0};
+    struct engine_stats stats;
+    harness_create(&store, 1);
+    harness_put(&store, 0, "small", bytes_of_text("value"), 0);
+    engine_checkpoint(store.engine, ignore_result, NULL);
+    engine_stats(store.engine, &stats);
+    cr_assert(stats.checkpoint_running);
+    cr_expect_eq(engine_admit(store.engine, VALUE_SIZE_MAX), OK);
+    harness_destroy(&store);
+}
+
 Test(row_cache, an_installed_snapshot_replaces_cached_rows)
 {
     struct harness store = {0};
