@@ -842,8 +842,11 @@ bool memtable_prefetch(const struct memtable *memtable, uint32_t hash)
 {
     struct key_probe probe = key_index_probe(&memtable->index, hash);
     const uint64_t *slot = key_probe_next(&probe);
-    if (slot != NULL) prefetch_bytes(record_at(memtable, (record_ref)*slot), PREFETCH_ROW);
-    return slot != NULL;
+    if (slot == NULL) return false;
+    /* among small records, such as counters, further lines would only push others out of the CPU's caches */
+    bool small = memtable->bytes < memtable->count * (PREFETCH_ROW / 2);
+    prefetch_bytes(record_at(memtable, (record_ref)*slot), small ? CACHE_LINE : PREFETCH_ROW);
+    return true;
 }
 
 void memtable_prefetch_places(
