@@ -282,7 +282,7 @@ value may stand in quotes.
 	parts of the key space, a power of two; fixed at the first start
 
 *--memory* SIZE, DURAMEN_MEMORY, default 512MiB
-	memory for writes that no checkpoint has stored yet, and for a cache of what is read
+	memory for new writes, Raft entries, checkpoints and a cache of what is read
 
 *--log-bytes* SIZE, DURAMEN_LOG_BYTES, default 4GiB
 	disk space the log may take; writes wait when it is full

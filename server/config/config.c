@@ -79,7 +79,7 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "parts of the key space, a power of two; fixed at the first start", .least = 1,
         .most = MAP_RANGES_MAX},
     {"memory", "SIZE", OPTION_SIZE, FIELD(server.memory), "512MiB",
-        "memory for writes that no checkpoint has stored yet, and for a cache of what is read",
+        "memory for new writes, Raft entries, checkpoints and a cache of what is read",
         .least = CONFIG_MEMORY_LEAST, .most = (uint64_t)1 << 46},
     {"log-bytes", "SIZE", OPTION_SIZE, FIELD(server.log_bytes), "4GiB",
         "disk space the log may take; writes wait when it is full", .least = 256 << 20,
