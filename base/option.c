@@ -227,7 +227,9 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
         return parse_switch(text, number) || advise(value, "write yes or no");
     case OPTION_NUMBER:
         if (bytes_decimal(bytes_of_text(text), UINT64_MAX, number)) break;
-        return advise(value, "write a whole number");
+        *number = UINT64_MAX;
+        return (spec->or_auto && strcmp(text, "auto") == 0) ||
+            advise(value, "write a whole number%s", spec->or_auto ? ", or auto" : "");
     case OPTION_LITERAL:
         *number = strtoull(text, &end, 0);
         if (text[0] != '\0' && text[0] != '-' && *end == '\0') break;

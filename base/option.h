@@ -40,6 +40,7 @@ struct option_spec {
     enum option_kind kind;
     char letter; /* of a short flag */
     bool or_off; /* OPTION_SECONDS: "off" is legal whatever `least` is */
+    bool or_auto; /* OPTION_NUMBER: "auto" is UINT64_MAX */
     bool not_in_file, only_flag; /* of settings: no line of a file; nor a variable */
     size_t offset, size; /* of the field: OPTION_FIELD() */
     const char *fallback; /* the default, as it would be typed; "": none */

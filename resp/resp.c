@@ -387,6 +387,60 @@ static enum resp_result parse_arguments(struct resp_parser *parser,
     return RESP_COMMAND;
 }
 
+/* Reads a header line that begins with `type`, and whose number is at most the size of the input. */
+static bool scan_header(struct bytes input, uint8_t type, size_t *position, uint32_t *number_out)
+{
+    int64_t number;
+    if (*position >= input.size || input.at[*position] != type ||
+        header_number(input, *position, &number, position) != LINE_OK)
+        return false;
+    *number_out = (uint32_t)number;
+    return (uint64_t)number <= input.size;
+}
+
+size_t resp_scan(struct bytes input, uint32_t *scan_out, size_t capacity)
+{
+    for (size_t count = 0;;) {
+        size_t position = 0;
+        uint32_t argc, *command = scan_out + count;
+        if (!scan_header(input, '*', &position, &argc) || 2 + 2 * (size_t)argc > capacity - count)
+            return count;
+        for (uint32_t *argument = command + 2; argument < command + 2 + 2 * (size_t)argc;
+             argument += 2) {
+            if (!scan_header(input, '$', &position, &argument[1])) return count;
+            argument[0] = (uint32_t)position;
+            position += (size_t)argument[1] + 2;
+            if (position > input.size || memcmp(input.at + position - 2, "\r\n", 2) != 0)
+                return count;
+        }
+        command[0] = argc;
+        command[1] = (uint32_t)position;
+        count += 2 + 2 * (size_t)argc;
+        input = bytes_skip(input, position);
+    }
+}
+
+bool resp_take_scanned(struct resp_parser *parser, const struct resp_limits *limits,
+    struct resp_scanned *scanned, const uint8_t *at, size_t *consumed_out, uint32_t *argc_out)
+{
+    if (scanned->count == 0 || scanned->command != at || parser->arguments_left >= 0) return false;
+    uint32_t argc = scanned->at[0], wire_size = scanned->at[1];
+    if (argc > limits->arguments_max || wire_size > limits->bulk_max ||
+        wire_size > limits->command_max || argc > parser->capacity - parser->retained)
+        return false;
+    const uint32_t *argument = scanned->at + 2;
+    parser->total = 0;
+    for (parser->argc = 0; parser->argc < argc; parser->argc++, argument += 2) {
+        parser->argv[parser->retained + parser->argc] = bytes_of(at + argument[0], argument[1]);
+        parser->total += argument[1];
+    }
+    *consumed_out = wire_size;
+    *argc_out = argc;
+    *scanned = (struct resp_scanned){
+        .command = at + wire_size, .at = argument, .count = scanned->count - 2 - 2 * (size_t)argc};
+    return true;
+}
+
 enum resp_result resp_parse(struct resp_parser *parser, const struct resp_limits *limits,
     struct bytes input, size_t *consumed_out, uint32_t *argc_out, const struct bytes **argv_out,
     const char **error_out)

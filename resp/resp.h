@@ -67,6 +67,22 @@ enum resp_result resp_parse(struct resp_parser *parser, const struct resp_limits
     struct bytes input, size_t *consumed_out, uint32_t *argc_out, const struct bytes **argv_out,
     const char **error_out);
 
+/* Parsing ahead, without state, for a thread that does not know where the connection's last command has ended. It
+ * assumes that `input` begins with a command, and describes the complete, valid multibulk commands from there on: for
+ * each its argc and its size on the wire, then offset and size of each argument. Returns the count of numbers. */
+size_t resp_scan(struct bytes input, uint32_t *scan_out, size_t capacity);
+
+/* What is left of the result of resp_scan(). */
+struct resp_scanned {
+    const uint8_t *command; /* the one that is described next */
+    const uint32_t *at;
+    size_t count;
+};
+/* Does what resp_parse() does for RESP_COMMAND, if the input at `at` is the command that `scanned` describes next.
+ * False: nothing has changed, and the caller must parse. */
+bool resp_take_scanned(struct resp_parser *parser, const struct resp_limits *limits,
+    struct resp_scanned *scanned, const uint8_t *at, size_t *consumed_out, uint32_t *argc_out);
+
 /* Reply writers append to `out`. `version` is 2 or 3 where the two differ. Without memory the reply
  * is cut and out->failed is set: the connection cannot go on and its owner closes it. */
 void resp_simple(struct buffer *out, const char *text);

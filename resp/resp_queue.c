@@ -48,6 +48,7 @@ void resp_queue_feed(struct resp_queue *queue, struct bytes bytes)
 bool resp_queue_save(struct resp_queue *queue)
 {
     struct buffer *saved = &queue->saved;
+    queue->scanned.count = 0;
     if (saved->size > 0) {
         buffer_consume(saved, saved->size - saved->head - queue->input.size);
         if (saved->size == 0 && !saved->failed) buffer_reset(saved, SAVED_KEEP);
@@ -77,8 +78,12 @@ bool resp_queue_fill(struct resp_queue *queue, const struct resp_limits *limits)
         struct resp_command *command = &queue->commands[queue->end];
         const struct bytes *argv;
         command->first_argument = parser->retained;
-        command->result = resp_parse(
-            parser, limits, rest, &command->wire_size, &command->argc, &argv, &queue->error);
+        bool is_scanned = queue->scanned.count > 0 &&
+            resp_take_scanned(
+                parser, limits, &queue->scanned, rest.at, &command->wire_size, &command->argc);
+        command->result = is_scanned ? RESP_COMMAND
+                                     : resp_parse(parser, limits, rest, &command->wire_size,
+                                           &command->argc, &argv, &queue->error);
         if (command->result == RESP_MORE) {
             queue->skipped = command->wire_size;
             if (queue->end == 0) drop_skipped(queue);

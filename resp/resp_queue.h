@@ -23,6 +23,7 @@ struct resp_queue {
     struct bytes input; /* all that is not popped: in `saved`, or borrowed if that is empty */
     struct buffer saved;
     struct resp_parser parser;
+    struct resp_scanned scanned; /* of borrowed input; the caller may set it after a feed */
     size_t skipped; /* bytes of an incomplete, refused command behind the queued ones */
     const char *error; /* the reply to a queued RESP_REFUSED or RESP_ERROR, which ends a batch */
     uint32_t next, end; /* commands[next .. end) are queued; a prefetcher may read them all */

@@ -28,6 +28,7 @@
 #include "modules/pubsub/messages.h"
 #include "modules/restore/structure.h"
 #include "server/address.h"
+#include "server/config/machine.h"
 #include "server/http/http.h"
 #include "server/observe/activity.h"
 #include "server/observe/settings.h"
@@ -366,6 +367,15 @@ static int start_listening(struct server *server)
 
 /* ---- the process ---- */
 
+/* `auto` leaves half of the CPUs to the main thread, the WAL and checkpoints. */
+static uint32_t io_threads_wanted(const struct server_config *config)
+{
+    enum { AUTO_MAX = 8 }; /* with more, the main thread is the limit */
+    if (config->io_threads != UINT64_MAX) return (uint32_t)config->io_threads;
+    uint32_t count = (machine_cpus("") - 1) / 2;
+    return count < AUTO_MAX ? count : AUTO_MAX;
+}
+
 /* Shares the descriptors out, so that the node's own work (log, store, peers) and the operator's door (health,
  * metrics) have some left when clients have taken all of theirs. Exit code. */
 static int share_descriptors(struct server *server)
@@ -383,7 +393,8 @@ static int share_descriptors(struct server *server)
             "the limit of open files is %llu; a node needs %d at least (ulimit -n, or LimitNOFILE "
             "in systemd)",
             (unsigned long long)files.rlim_cur, LEAST);
-    uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN);
+    uint64_t own = OWN + io_threads_wanted(&server->config) * IO_THREAD_DESCRIPTORS;
+    uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < own ? files.rlim_cur / 2 : own);
     server->handshakes_max = tls_ports_visitors(&server->config, left);
     left -= server->handshakes_max;
     uint64_t wanted = server->config.connections_max;
@@ -462,6 +473,7 @@ static int open_the_loop(struct server *server)
         config.uring = false;
         err = loop_open(&config, &server->loop);
     }
+    if (err == OK) err = io_threads_start(server->loop, io_threads_wanted(&server->config));
     if (err == OK) err = loop_watch(server->loop, server->signal_fd, on_signal, server);
     if (err == OK && server->io.net.ctx != NULL)
         err = loop_watch(server->loop, server->io.net.ready, on_wake, server);

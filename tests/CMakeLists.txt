@@ -9,6 +9,8 @@
 #   long      only in the long run
 #   quick     in the quick run, too
 #   epoll     in the default run once more, with io_uring forbidden; in the long run all are, but for those with `once`
+#   threads   the same, with 4 I/O threads
+#   races     in the long run also under ThreadSanitizer, with 4 I/O threads
 #   search    computes much: under the sanitizers only in the long run, as those with `sim`
 
 # seconds after which a test hangs, on however busy a machine

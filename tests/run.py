@@ -65,6 +65,8 @@ class Part(NamedTuple):
 
 
 POSIX = {"DURAMEN_NO_URING": "1"}
+THREADS = {"DURAMEN_IO_THREADS": "4"}
+RACES = {**THREADS, "TSAN_OPTIONS": "halt_on_error=1"}
 LONG = {"DURAMEN_LONG": "1"}  # larger sizes and fresh seeds
 BANK = Part("bugs", "bank")
 PARTS = {
@@ -72,6 +74,7 @@ PARTS = {
     "default": [
         Part("release", "blackbox", "long"),
         Part("release", "epoll", "long", POSIX),
+        Part("release", "threads", "long", THREADS),
         Part("bugs", "search|sim", "long"),
         Part("dev", "unit|fuzz", "long|search"),
         Part("stress", "stress", "long"),
@@ -81,6 +84,8 @@ PARTS = {
         Part("release", "", environment={**LONG, "CONFINE_NODES": "1"}, on_disk=True),
         # the posix back ends of log and loop serve what io_uring serves; tests of what is far from both run once
         Part("release", "blackbox", "crash|once", POSIX),
+        Part("release", "blackbox", "crash|once", THREADS),
+        Part("stress", "races", environment=RACES),
         Part("dev", "unit|fuzz|sim", environment=LONG),
         Part("stress", "stress"),
         BANK,
@@ -106,7 +111,9 @@ class Test:
         self.seconds = self.processor_seconds = 0.0
 
     def __str__(self):
-        return "%s %s%s" % (self.part.build, self.name, " without io_uring" if self.part.environment == POSIX else "")
+        how = " without io_uring" if self.part.environment == POSIX else ""
+        how += " with I/O threads" if self.part.environment in (THREADS, RACES) else ""
+        return "%s %s%s" % (self.part.build, self.name, how)
 
     def is_in(self, part):
         return any(re.search(part.only, label) for label in self.labels) and \

@@ -33,7 +33,7 @@ struct tls_link {
     uint32_t key_updates;
     bool inside_record, ended;
     const char *failure; /* NULL: it is not broken */
-    char *peer_name;
+    char *peer_name, *requested_name;
 };
 
 /* ---- the transport ---- */
@@ -171,7 +171,7 @@ bool tls_context_has_name(const struct tls_context *context, struct bytes name)
 
 const char *tls_requested_name(const struct tls_link *link)
 {
-    return SSL_get_servername(link->ssl, TLSEXT_NAMETYPE_host_name);
+    return link->requested_name;
 }
 
 /* ---- life ---- */
@@ -205,6 +205,7 @@ void tls_link_close(struct tls_link *link)
     tls_context_close(link->context);
     buffer_deinit(&link->output);
     free(link->peer_name);
+    free(link->requested_name);
     free(link);
 }
 
@@ -232,7 +233,10 @@ const char *tls_failure(const struct tls_link *link)
 static void note_peer(struct tls_link *link)
 {
     const X509 *certificate = SSL_get0_peer_certificate(link->ssl);
+    const char *requested = SSL_get_servername(link->ssl, TLSEXT_NAMETYPE_host_name);
     char name[TLS_NAME_MAX];
+    if (requested != NULL && (link->requested_name = strdup(requested)) == NULL)
+        link->failure = err_text(ERR_NOMEM);
     if (certificate == NULL) return;
     if (tls_certificate_name(certificate, name)) {
         link->peer_name = strdup(name);

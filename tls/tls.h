@@ -92,6 +92,7 @@ void tls_end(struct tls_link *link);
 /* What is to be sent. The caller consumes it, or swaps it for an empty buffer. */
 struct buffer *tls_output(struct tls_link *link);
 
+/* Any thread may call the next three, also while another one reads or writes. */
 /* The name in the peer's verified certificate: its common name, else its first DNS name. NULL: there is none. */
 const char *tls_peer_name(const struct tls_link *link);
 /* The link's own certificate is for this name or address. */

@@ -316,6 +316,19 @@ static const char *put_client(struct drawing *drawing, size_t index)
     return NULL;
 }
 
+static const char *put_thread(struct drawing *drawing, size_t index)
+{
+    const json_t *thread = json_array_get(list_in(drawing, "threads"), index);
+    put_nodes(drawing, thread);
+    if (index == HEAD) {
+        buffer_printf(&drawing->line, "%-8s  %s", "THREAD", "BUSY");
+    } else {
+        put_text(drawing, text_of(thread, "name"), 8);
+        buffer_printf(&drawing->line, "%3.0f%%", 100 * real_of(thread, "busy"));
+    }
+    return NULL;
+}
+
 struct table_kind {
     const char *list, *beside; /* of the frame; the second may be NULL */
     /* Returns the row's style, or NULL. */
@@ -327,6 +340,7 @@ struct table_kind {
 
 static const struct table_kind tables[] = {
     {"nodes", NULL, put_node, NULL, false, 5},
+    {"threads", NULL, put_thread, NULL, false, 1},
     {"moves", NULL, put_move, NULL, false, 1},
     {"slow", NULL, put_slow, "(not shown: needs the right to SLOWLOG GET)", false, 1},
     {"commands", NULL, put_command, NULL, true, 1},

@@ -23,6 +23,7 @@ static const struct kind kinds[] = {
     {"ranges", "per_second", {"range"}},
     {"keys", "per_second", {"bucket", "key", "key_base64"}},
     {"clients", "per_second", {"protocol", "address", "user", "name"}},
+    {"threads", "busy", {NULL}},
 };
 
 /* A new reference to the field; null if there is none. */

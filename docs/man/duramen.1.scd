@@ -293,6 +293,9 @@ value may stand in quotes.
 *--io* HOW, DURAMEN_IO, default auto
 	how connections are served: auto, uring or posix (epoll)
 
+*--io-threads* N|auto, DURAMEN_IO_THREADS, default auto
+	threads that receive, parse and send for clients; auto takes none on up to 2 cores
+
 *--requirepass* SECRET, DURAMEN_REQUIREPASS
 	password of all clients, plain or as `duramen passwd` prints it; other users of the machine can see flags, so prefer password-file
 

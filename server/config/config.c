@@ -89,6 +89,9 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         .words = "auto|dsync|ring-dsync|ring-link|posix"},
     {"io", "HOW", OPTION_WORD, FIELD(server.io), "auto",
         "how connections are served: auto, uring or posix (epoll)", .words = "auto|uring|posix"},
+    {"io-threads", "N|auto", OPTION_NUMBER, FIELD(server.io_threads), "auto",
+        "threads that receive, parse and send for clients; auto takes none on up to 2 cores",
+        .most = IO_THREADS_MAX, .or_auto = true},
     {"requirepass", "SECRET", OPTION_SECRET, FIELD(password), "",
         "password of all clients, plain or as `duramen passwd` prints it; other users of the "
         "machine can see flags, so prefer password-file"},

@@ -10,6 +10,7 @@
 #include "resp/resp.h"
 #include "server/core/auth.h"
 #include "server/core/share.h"
+#include "server/loop/io_threads.h"
 #include "server/loop/tls.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
@@ -49,6 +50,7 @@ struct server_config {
     uint64_t log_bytes;
     enum log_io log_io;
     char *io; /* "auto", "uring" or "posix": of the loop */
+    uint64_t io_threads; /* UINT64_MAX: by the number of CPUs */
     char *cluster_secret_file; /* shared by all nodes; needed where --peer is not loopback */
     uint32_t join_timeout_s;
     uint32_t deadline_ms; /* of a request that needs other nodes */
@@ -153,6 +155,10 @@ struct report_cache {
     double commands_per_s, asked_per_s, in_per_s, out_per_s; /* in the second before */
     uint64_t loop_cpu_us; /* that the event loop has run or waited for a core, at rated_ns */
     double loop_share; /* of a core, averaged over the last seconds */
+    struct thread_load {
+        uint64_t cpu_ns; /* at rated_ns */
+        double busy; /* share of a core in the second before */
+    } threads[1 + IO_THREADS_MAX];
     uint32_t unseen_switch; /* regroupings from this layout clock on are new events; 0: none are */
     struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
 };

@@ -173,6 +173,14 @@ static void epoll_start_stream(struct loop_stream *stream)
         loop_close_stream(stream);
 }
 
+static void epoll_close_stream(struct loop_stream *stream)
+{
+    /* closing a socket takes it out of the set, but a borrowed one stays open for a while */
+    if (stream->loop->borrows_sockets)
+        epoll_ctl(epoll_of(stream->loop)->fd, EPOLL_CTL_DEL, stream->fd, NULL);
+    loop_queue_closed(stream);
+}
+
 static void epoll_set_tick(struct loop *loop)
 {
     uint32_t tick_ms = loop->config.tick_ms;
@@ -191,10 +199,7 @@ static const struct loop_ops loop_epoll_ops = {
     .arm = epoll_arm,
     .disarm = epoll_disarm,
     .start_stream = epoll_start_stream,
-    .pause = watch_stream,
-    .resume = watch_stream,
-    .send = epoll_send,
-    .close_stream = loop_queue_closed,
+    .carrier = {watch_stream, watch_stream, epoll_send, loop_shut_down, epoll_close_stream},
     .set_tick = epoll_set_tick,
 };
 

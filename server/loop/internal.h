@@ -20,6 +20,15 @@ struct loop_source {
     struct list_link link;
 };
 
+/* What carries a stream's bytes: a back end, TLS or an I/O thread. */
+struct loop_carrier {
+    void (*pause)(struct loop_stream *stream);
+    void (*resume)(struct loop_stream *stream);
+    bool (*send)(struct loop_stream *stream);
+    void (*end_sending)(struct loop_stream *stream);
+    void (*close)(struct loop_stream *stream);
+};
+
 struct loop_ops {
     const char *name;
     void (*close)(struct loop *loop);
@@ -32,10 +41,7 @@ struct loop_ops {
     /* Stops it (source->gone is set); clears armed, now or later. */
     void (*disarm)(struct loop *loop, struct loop_source *source);
     void (*start_stream)(struct loop_stream *stream);
-    void (*pause)(struct loop_stream *stream);
-    void (*resume)(struct loop_stream *stream);
-    bool (*send)(struct loop_stream *stream);
-    void (*close_stream)(struct loop_stream *stream);
+    struct loop_carrier carrier;
     /* config.tick_ms has changed. */
     void (*set_tick)(struct loop *loop);
 };
@@ -64,6 +70,9 @@ struct loop {
     uint32_t turn_streams;
     struct list sources;
     struct loop_stream *closed; /* nothing in flight any more: on_closed is due */
+    struct io_thread *io_threads;
+    uint32_t io_thread_count;
+    bool borrows_sockets; /* an I/O thread's loop: the main thread frees sockets and TLS state */
 };
 
 enum err loop_uring_open(const struct loop_config *config, struct loop **loop_out) MUST_CHECK;
@@ -81,11 +90,22 @@ void loop_deliver_end(struct loop_stream *stream);
 void loop_queue_closed(struct loop_stream *stream);
 /* Takes who waits at a listener. For want of descriptors or memory it is disarmed until the next tick. */
 void loop_accept(struct loop *loop, struct loop_source *source);
+/* The back ends' end_sending. */
+void loop_shut_down(struct loop_stream *stream);
+/* Closes the socket and calls on_closed. */
+void loop_finish_stream(struct loop_stream *stream);
 
-/* server/loop/tls.c: what stands for the back end to an encrypted stream. */
-void loop_tls_follow_pause(struct loop_stream *stream);
-bool loop_tls_send(struct loop_stream *stream);
-void loop_tls_end_sending(struct loop_stream *stream);
-void loop_tls_close(struct loop_stream *stream);
+/* server/loop/tls.c: frees the link too. */
+void loop_tls_free(struct loop_tls *tls);
+
+/* server/loop/io_threads.c */
+/* Starts the stream on the I/O thread that has fewest. False: there is none, or no memory; the loop serves it. */
+bool io_threads_adopt(struct loop *loop, struct loop_stream *stream,
+    const struct loop_stream_ops *ops, int fd, struct loop_tls *tls);
+/* Calls the owners for what the threads have received, sent and closed. */
+void io_threads_deliver(struct loop *loop);
+/* Gives the threads what the owners have asked for in this turn. */
+void io_threads_flush(struct loop *loop);
+void io_threads_stop(struct loop *loop);
 
 #endif

@@ -42,6 +42,7 @@ enum err loop_open(const struct loop_config *config, struct loop **loop_out)
 
 void loop_close(struct loop *loop)
 {
+    io_threads_stop(loop);
     loop->ops->close(loop);
 }
 
@@ -106,15 +107,20 @@ void loop_queue_closed(struct loop_stream *stream)
     stream->loop->closed = stream;
 }
 
+void loop_finish_stream(struct loop_stream *stream)
+{
+    if (!stream->loop->borrows_sockets) close(stream->fd);
+    stream->fd = -1;
+    stream->flags &= ~(uint32_t)LOOP_SENDING;
+    stream->ops->on_closed(stream);
+}
+
 static void finish_closed(struct loop *loop)
 {
     while (loop->closed != NULL) {
         struct loop_stream *stream = loop->closed;
         loop->closed = stream->next;
-        close(stream->fd);
-        stream->fd = -1;
-        stream->flags &= ~(uint32_t)LOOP_SENDING;
-        stream->ops->on_closed(stream);
+        loop_finish_stream(stream);
     }
 }
 
@@ -132,6 +138,7 @@ void loop_run(struct loop *loop)
     bool again = false;
     loop->stopping = false;
     while (!loop->stopping) {
+        io_threads_flush(loop);
         if (again || loop->closed != NULL) {
             loop->ops->wait(loop, false);
         } else {
@@ -147,6 +154,7 @@ void loop_run(struct loop *loop)
             if (config->on_wake != NULL) config->on_wake(config->ctx);
         }
         loop->ops->handle(loop);
+        io_threads_deliver(loop);
         finish_closed(loop);
         if (loop->sweep) sweep(loop);
         if (loop->tick_due) {
@@ -231,7 +239,9 @@ void loop_deliver_end(struct loop_stream *stream)
 void loop_start_stream(
     struct loop *loop, struct loop_stream *stream, const struct loop_stream_ops *ops, int fd)
 {
-    *stream = (struct loop_stream){.loop = loop, .ops = ops, .fd = fd};
+    if (io_threads_adopt(loop, stream, ops, fd, NULL)) return;
+    *stream =
+        (struct loop_stream){.loop = loop, .ops = ops, .carrier = &loop->ops->carrier, .fd = fd};
     loop->ops->start_stream(stream);
 }
 
@@ -239,7 +249,7 @@ void loop_pause(struct loop_stream *stream)
 {
     if ((stream->flags & (LOOP_PAUSED | LOOP_CLOSING)) != 0) return;
     stream->flags |= LOOP_PAUSED;
-    (stream->tls == NULL ? stream->loop->ops->pause : loop_tls_follow_pause)(stream);
+    stream->carrier->pause(stream);
 }
 
 void loop_resume(struct loop_stream *stream)
@@ -247,7 +257,7 @@ void loop_resume(struct loop_stream *stream)
     if ((stream->flags & LOOP_PAUSED) == 0) return;
     stream->flags &= ~(uint32_t)LOOP_PAUSED;
     if ((stream->flags & LOOP_CLOSING) != 0) return;
-    (stream->tls == NULL ? stream->loop->ops->resume : loop_tls_follow_pause)(stream);
+    stream->carrier->resume(stream);
 }
 
 bool loop_send(struct loop_stream *stream, const void *at, size_t size)
@@ -256,7 +266,7 @@ bool loop_send(struct loop_stream *stream, const void *at, size_t size)
     if ((stream->flags & LOOP_CLOSING) != 0 || size == 0) return true;
     stream->send_at = at;
     stream->send_left = size;
-    return stream->tls == NULL ? stream->loop->ops->send(stream) : loop_tls_send(stream);
+    return stream->carrier->send(stream);
 }
 
 bool loop_sending(const struct loop_stream *stream)
@@ -268,16 +278,17 @@ void loop_end_sending(struct loop_stream *stream)
 {
     if ((stream->flags & LOOP_CLOSING) != 0) return;
     ASSERT(!loop_sending(stream));
-    if (stream->tls != NULL) {
-        loop_tls_end_sending(stream);
-    } else if (shutdown(stream->fd, SHUT_WR) != 0) {
-        loop_close_stream(stream);
-    }
+    stream->carrier->end_sending(stream);
+}
+
+void loop_shut_down(struct loop_stream *stream)
+{
+    if (shutdown(stream->fd, SHUT_WR) != 0) loop_close_stream(stream);
 }
 
 void loop_close_stream(struct loop_stream *stream)
 {
     if ((stream->flags & LOOP_CLOSING) != 0) return;
     stream->flags |= LOOP_CLOSING;
-    (stream->tls == NULL ? stream->loop->ops->close_stream : loop_tls_close)(stream);
+    stream->carrier->close(stream);
 }

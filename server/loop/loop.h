@@ -15,6 +15,8 @@
  * calls but loop_wake() belong to the thread that called loop_open(), which also runs the loop. */
 
 struct loop;
+struct loop_carrier;
+struct loop_remote;
 struct loop_stream;
 struct loop_tls;
 
@@ -31,11 +33,15 @@ struct loop_stream_ops {
     void (*on_closed)(struct loop_stream *stream);
     /* One receive at a time: slower for much data, but no more than one piece comes after a pause. */
     bool paced;
+    /* May be NULL. An I/O thread calls this with the bytes of a later on_data, to do work that needs no state. It writes
+     * at most `capacity` numbers and returns their count; on_data finds them in stream->scan. */
+    size_t (*scan)(struct bytes bytes, uint32_t *scan_out, size_t capacity);
 };
 
 struct loop_stream {
     struct loop *loop;
     const struct loop_stream_ops *ops;
+    const struct loop_carrier *carrier; /* the loop's */
     int fd;
     uint32_t flags; /* the loop's */
     uint32_t in_flight; /* operations the kernel still holds */
@@ -44,6 +50,10 @@ struct loop_stream {
     size_t send_left;
     struct loop_stream *next; /* the loop's */
     struct loop_tls *tls; /* NULL: it is not encrypted (server/loop/tls.h) */
+    struct loop_remote *remote; /* NULL: no I/O thread serves it (server/loop/io_threads.h) */
+    uint32_t remote_tls_bytes; /* as that thread has last reported */
+    uint32_t scanned; /* during on_data: the count of `scan`, or 0 */
+    const uint32_t *scan;
 };
 
 struct loop_config {

@@ -44,7 +44,7 @@ static bool is_closing(const struct loop_tls *tls)
     return (tls->wire.flags & LOOP_CLOSING) != 0;
 }
 
-static void tls_free(struct loop_tls *tls)
+void loop_tls_free(struct loop_tls *tls)
 {
     tls_link_close(tls->link);
     buffer_deinit(&tls->sending);
@@ -93,7 +93,7 @@ static bool send_pieces(struct loop_tls *tls)
     return false;
 }
 
-bool loop_tls_send(struct loop_stream *stream)
+static bool send_plain(struct loop_stream *stream)
 {
     if (send_pieces(stream->tls)) return true;
     stream->flags |= LOOP_SENDING;
@@ -110,7 +110,7 @@ static void on_sent(struct loop_stream *wire)
     stream->ops->on_sent(stream);
 }
 
-void loop_tls_end_sending(struct loop_stream *stream)
+static void end_sending(struct loop_stream *stream)
 {
     tls_end(stream->tls->link);
     stream->tls->shuts = true;
@@ -125,7 +125,7 @@ static void send_last_words(int fd, struct tls_link *link)
     if (words.size > 0) (void)!send(fd, words.at, words.size, MSG_DONTWAIT | MSG_NOSIGNAL);
 }
 
-void loop_tls_close(struct loop_stream *stream)
+static void close_stream(struct loop_stream *stream)
 {
     struct loop_tls *tls = stream->tls;
     /* who is cut off in the middle of something is not told that this was all */
@@ -135,7 +135,7 @@ void loop_tls_close(struct loop_stream *stream)
 
 /* ---- input ---- */
 
-void loop_tls_follow_pause(struct loop_stream *stream)
+static void follow_pause(struct loop_stream *stream)
 {
     if ((stream->flags & (LOOP_PAUSED | LOOP_ENDED)) != 0) {
         loop_pause(&stream->tls->wire);
@@ -150,7 +150,7 @@ static void pace(struct loop_tls *tls)
     if (tls->wire_ops.paced) return;
     tls->wire_ops.paced = true;
     loop_pause(&tls->wire);
-    loop_tls_follow_pause(tls->stream);
+    follow_pause(tls->stream);
 }
 
 static void on_data(struct loop_stream *wire, struct bytes received)
@@ -175,7 +175,7 @@ static void on_data(struct loop_stream *wire, struct bytes received)
     if (alerts > 0) (void)send_pieces(tls); /* else when the wire has sent */
     if (err == ERR_CLOSED) {
         loop_deliver_end(stream);
-        loop_tls_follow_pause(stream);
+        follow_pause(stream);
     } else if (tls_records(tls->link) - records > RECORDS_MANY) {
         pace(tls);
     }
@@ -195,8 +195,9 @@ static void on_closed(struct loop_stream *wire)
     struct loop_stream *stream = tls->stream;
     stream->fd = -1;
     stream->flags = (stream->flags | LOOP_CLOSING) & ~(uint32_t)LOOP_SENDING;
+    bool is_borrowed = wire->loop->borrows_sockets;
     stream->ops->on_closed(stream);
-    tls_free(tls);
+    if (!is_borrowed) loop_tls_free(tls);
 }
 
 struct loop_tls *loop_tls_open(struct tls_link *link)
@@ -209,14 +210,18 @@ struct loop_tls *loop_tls_open(struct tls_link *link)
 void loop_start_tls(struct loop *loop, struct loop_stream *stream,
     const struct loop_stream_ops *ops, int fd, struct loop_tls *tls)
 {
+    static const struct loop_carrier carrier = {
+        follow_pause, follow_pause, send_plain, end_sending, close_stream};
     if (tls == NULL) {
         loop_start_stream(loop, stream, ops, fd);
         return;
     }
     ASSERT(tls->stream == NULL);
-    *stream = (struct loop_stream){.loop = loop, .ops = ops, .fd = fd, .tls = tls};
+    if (io_threads_adopt(loop, stream, ops, fd, tls)) return;
+    *stream =
+        (struct loop_stream){.loop = loop, .ops = ops, .carrier = &carrier, .fd = fd, .tls = tls};
     tls->stream = stream;
-    tls->wire_ops = (struct loop_stream_ops){on_data, on_end, on_sent, on_closed, ops->paced};
+    tls->wire_ops = (struct loop_stream_ops){on_data, on_end, on_sent, on_closed, ops->paced, NULL};
     loop_start_stream(loop, &tls->wire, &tls->wire_ops, fd);
 }
 
@@ -226,7 +231,7 @@ void loop_turn_away(int fd, struct loop_tls *tls, const char *text)
         (void)!send(fd, text, strlen(text), MSG_DONTWAIT | MSG_NOSIGNAL);
     } else {
         if (tls_write(tls->link, bytes_of_text(text)) == OK) send_last_words(fd, tls->link);
-        tls_free(tls);
+        loop_tls_free(tls);
     }
     close(fd);
 }

@@ -33,7 +33,8 @@ size_t loop_tls_bytes(const struct loop_tls *tls);
 /* Memory that is held for it beside its owner's. */
 static inline size_t loop_stream_bytes(const struct loop_stream *stream)
 {
-    return stream->tls == NULL ? 0 : loop_tls_bytes(stream->tls);
+    if (stream->tls == NULL) return 0;
+    return stream->remote != NULL ? stream->remote_tls_bytes : loop_tls_bytes(stream->tls);
 }
 
 #endif

@@ -383,10 +383,7 @@ static const struct loop_ops loop_uring_ops = {
     .arm = uring_arm,
     .disarm = uring_disarm,
     .start_stream = uring_start_stream,
-    .pause = uring_pause,
-    .resume = uring_resume,
-    .send = uring_send,
-    .close_stream = uring_close_stream,
+    .carrier = {uring_pause, uring_resume, uring_send, loop_shut_down, uring_close_stream},
     .set_tick = uring_set_tick,
 };
 

@@ -176,6 +176,18 @@ static void list_slow(const struct report *report)
     free(rows);
 }
 
+static void list_threads(const struct report *report)
+{
+    const struct server *server = report->server;
+    uint32_t count = io_threads_count(server->loop);
+    for (uint32_t i = 0; count > 0 && i <= count; i++) {
+        json_begin_object(report->json, NULL);
+        json_put_text(report->json, "name", io_threads_name(server->loop, i));
+        json_put_real(report->json, "busy", server->report.threads[i].busy, 2);
+        json_end(report->json);
+    }
+}
+
 /* Without a word to ACL LOG: the client has not asked for what it may not see. */
 static bool may_run(const struct op_client *client, const char *name)
 {
@@ -197,7 +209,7 @@ enum err report_activity(struct server *server, const struct op_client *client, 
         void (*list)(const struct report *report);
     } lists[] = {{"slow", "slowlog|get", list_slow}, {"commands", NULL, list_commands},
         {"ranges", NULL, list_ranges}, {"keys", "monitor", list_keys},
-        {"clients", "client|list", list_clients}};
+        {"clients", "client|list", list_clients}, {"threads", NULL, list_threads}};
     TRY(activity_open(server));
     const struct activity *activity = server->activity;
     uint64_t began_ns = activity->asked_ns, commands = 0;

@@ -74,6 +74,7 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     FIELD("uptime_in_seconds", "%llu", U(sample->uptime_s));
     FIELD("uptime_in_days", "%llu", U(sample->uptime_s / 86400));
     FIELD("io", "%s", loop_name(server->loop));
+    FIELD("io_threads", "%u", io_threads_count(server->loop));
 }
 
 static void info_clients(struct buffer *out, struct server *server, const struct sample *sample)

@@ -109,6 +109,12 @@ static void metrics_process(struct buffer *out, struct server *server, const str
         out, "duramen_cpu_seconds_total{mode=\"user\"} %.6f\n", (double)sample->cpu_user_us / 1e6);
     buffer_printf(out, "duramen_cpu_seconds_total{mode=\"system\"} %.6f\n",
         (double)sample->cpu_system_us / 1e6);
+    about(out, "thread_cpu_seconds_total", "counter",
+        "CPU time of the main thread and of each I/O thread.");
+    for (uint32_t i = 0; i <= io_threads_count(server->loop); i++) {
+        buffer_printf(out, "duramen_thread_cpu_seconds_total{thread=\"%s\"} %.6f\n",
+            io_threads_name(server->loop, i), (double)io_threads_cpu_ns(server->loop, i) / 1e9);
+    }
     gauge(out, "disk_free_bytes", "Free space on the file system of the data folder.",
         sample->disk_free);
     gauge(

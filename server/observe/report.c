@@ -137,6 +137,13 @@ void report_tick(struct server *server)
         cache->out_per_s = rate_of(now->net_out, then->net_out, seconds);
         buckets_tell(server, seconds);
     }
+    for (uint32_t i = 0; i <= io_threads_count(server->loop); i++) {
+        struct thread_load *load = &cache->threads[i];
+        uint64_t cpu_ns = io_threads_cpu_ns(server->loop, i);
+        if (cache->rated_ns != 0 && seconds > 0)
+            load->busy = rate_of(cpu_ns, load->cpu_ns, seconds) / 1e9;
+        load->cpu_ns = cpu_ns;
+    }
     cache->rated_ns = at;
     cache->rated = *now;
     cache->loop_cpu_us = cpu_us;

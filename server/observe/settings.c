@@ -113,6 +113,7 @@ const char *setting_text(
     if (spec->kind == OPTION_CHOICE) return word_at(spec->words, number, room);
     if (spec->kind == OPTION_SECONDS && number == 0) return "off";
     if (spec->kind == OPTION_MICROS && number == UINT64_MAX) return "off";
+    if (spec->or_auto && number == UINT64_MAX) return "auto";
     if (spec->kind == OPTION_HUNDREDTHS) {
         snprintf(room, SETTING_ROOM, "%g", (double)number / 100);
     } else {

@@ -18,6 +18,8 @@ static void on_data(struct loop_stream *stream, struct bytes bytes)
     bool probed = !conn->has_received && bytes_have_prefix(bytes, bytes_of_text(PROBE_REQUEST));
     conn->has_received = true;
     resp_queue_feed(&conn->queue, probed ? bytes_skip(bytes, strlen(PROBE_REQUEST)) : bytes);
+    conn->queue.scanned =
+        (struct resp_scanned){.command = bytes.at, .at = stream->scan, .count = stream->scanned};
     conn->ops->on_input(conn, bytes.size, probed);
     ASSERT(conn->queue.input.size == 0 || conn->queue.saved.size > 0); /* nothing stays borrowed */
 }
@@ -51,8 +53,11 @@ void conn_deinit(struct conn *conn)
 void conn_start(
     struct conn *conn, const struct conn_ops *ops, struct loop *loop, int fd, struct loop_tls *tls)
 {
-    static const struct loop_stream_ops stream_ops = {
-        .on_data = on_data, .on_end = on_end, .on_sent = on_sent, .on_closed = on_closed};
+    static const struct loop_stream_ops stream_ops = {.on_data = on_data,
+        .on_end = on_end,
+        .on_sent = on_sent,
+        .on_closed = on_closed,
+        .scan = resp_scan};
     conn->ops = ops;
     resp_queue_init(&conn->queue);
     loop_start_tls(loop, &conn->stream, &stream_ops, fd, tls);

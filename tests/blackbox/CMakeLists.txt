@@ -17,7 +17,7 @@ script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_
 script_test(long_keys.py NAME long_keys_all LABELS "cluster;long")
 script_test(typed.py LABELS quick)
 script_test(collection_doors.py LABELS "cluster;once")
-script_test(http_table.py LABELS "quick;epoll")
+script_test(http_table.py LABELS "quick;epoll;threads;races")
 script_test(http_api.py LABELS quick)
 script_test(status.py ARGS test_it_fits_a_terminal
   test_one_node test_three_nodes_die_one_by_one test_a_removal_that_leaves_two_warns
@@ -133,7 +133,8 @@ script_test(compact.py LABELS long)
 script_test(parts.py LABELS long)
 script_test(corruption.py ARGS --trials 5 LABELS long)
 script_test(front.py LABELS long)
-script_test(bounds.py LABELS "quick;epoll")
+script_test(bounds.py LABELS "quick;epoll;threads")
+script_test(io_threads.py LABELS "once;races")
 script_test(abuse/folders.py NAME abuse_folders LABELS "quick;once")
 script_test(abuse/guards.py NAME abuse ARGS test_strangers test_slow_clients_without_a_password test_heavy_commands
   test_the_first_right_password_gets_in_among_guesses test_sliced_commands_mean_the_same LABELS once)

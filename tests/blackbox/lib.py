@@ -143,7 +143,7 @@ def take_seed(name="SEED"):
 
 def own_environment():
     """Without the settings of the caller's node."""
-    meant = ("DURAMEN_BUG", "DURAMEN_NO_URING")
+    meant = ("DURAMEN_BUG", "DURAMEN_NO_URING", "DURAMEN_IO_THREADS")
     return {name: value for name, value in os.environ.items() if name in meant or not name.startswith("DURAMEN_")}
 
 

@@ -80,6 +80,12 @@ static void parse_pieces(
         memcpy(copy, input.at, size);
         input = bytes_skip(input, size);
         resp_queue_feed(&queue, bytes_of(copy, size));
+        uint32_t scan[64];
+        if (piece % 5 != 4) {
+            queue.scanned = (struct resp_scanned){.command = copy,
+                .at = scan,
+                .count = resp_scan(bytes_of(copy, size), scan, sizeof scan / sizeof *scan)};
+        }
         open = pop_some(&queue, limits, input.size == 0 ? SIZE_MAX : piece % 3, outcome);
         ASSERT(resp_queue_save(&queue));
         free(copy);

@@ -52,6 +52,24 @@ Test(resp_queue, later_commands_are_visible_and_arguments_are_not_copied)
     cr_assert_eq(queue.saved.capacity, 0);
 }
 
+Test(resp_queue, scanned_commands_are_not_parsed_again)
+{
+    char text[] = GET("a") GET("b") "*2\r\n$3\r\nGET\r\n$1\r\nc\r";
+    uint32_t scan[32];
+    receive(GET("x"));
+    pop_key("x");
+    cr_assert_eq(resp_scan(bytes_of_text(text), scan, 11), 6, "only whole commands");
+    cr_assert_eq(resp_scan(bytes_of_text(text), scan, 32), 12);
+    text[4] = '?'; /* a parse would fail */
+    limits.bulk_max = 100;
+    resp_queue_feed(&queue, bytes_of_text(text));
+    queue.scanned = (struct resp_scanned){(const uint8_t *)text, scan, 12};
+    pop_key("a");
+    pop_key("b");
+    receive("\n");
+    pop_key("c");
+}
+
 Test(resp_queue, a_waiting_command_is_not_parsed_again_when_its_bytes_move)
 {
     receive(GET("a") GET("b") "GET c\r\n");

@@ -49,6 +49,19 @@ Test(machine, the_least_limit_of_all_groups_counts)
     cr_assert_eq(nftw(root, remove_one, 16, FTW_DEPTH | FTW_PHYS), 0);
 }
 
+Test(machine, a_quota_limits_the_cpus)
+{
+    char root[256];
+    cr_assert(temp_folder(root, sizeof root, "machine"));
+    uint32_t all = machine_cpus(root);
+    write_file(root, "/proc/self/cgroup", "0::/pod\n");
+    write_file(root, "/sys/fs/cgroup/pod/cpu.max", "max 100000\n");
+    cr_assert_eq(machine_cpus(root), all);
+    write_file(root, "/sys/fs/cgroup/pod/cpu.max", "50000 100000\n");
+    cr_assert_eq(machine_cpus(root), 1);
+    cr_assert_eq(nftw(root, remove_one, 16, FTW_DEPTH | FTW_PHYS), 0);
+}
+
 Test(machine, the_first_version_of_groups_has_limits_too)
 {
     char root[256];

@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "server/loop/loop.h"
+#include "server/loop/io_threads.h"
 
 /* The contract of server/loop/loop.h, held against both back ends. A test is a server in the loop (this
  * thread) and a client in a thread of its own, which ends the test. */
@@ -227,6 +227,8 @@ static void *client_thread(void *ctx)
     return NULL;
 }
 
+static uint32_t io_threads;
+
 static void run_world(struct world *world, bool uring, uint32_t tick_ms)
 {
     struct loop_config config = {
@@ -241,6 +243,7 @@ static void run_world(struct world *world, bool uring, uint32_t tick_ms)
     if (uring && err == ERR_UNSUPPORTED) cr_skip_test("io_uring is not allowed here");
     cr_assert_eq(err, OK);
     cr_assert_str_eq(loop_name(world->loop), uring ? "uring" : "posix");
+    cr_assert_eq(io_threads_start(world->loop, io_threads), OK);
     listen_on_loopback(world);
     cr_assert_eq(loop_listen(world->loop, world->listen_fd, on_accept, world), OK);
     pthread_t thread;
@@ -279,6 +282,20 @@ static struct world *new_world(void (*client)(struct world *world))
     }                                                                                              \
     static void name(bool uring)
 
+#define WITH_THREADS_TOO(name)                                                                     \
+    static void name(bool uring);                                                                  \
+    Test(loop_threads, name##_by_epoll)                                                            \
+    {                                                                                              \
+        io_threads = 2;                                                                            \
+        name(false);                                                                               \
+    }                                                                                              \
+    Test(loop_threads, name##_by_uring)                                                            \
+    {                                                                                              \
+        io_threads = 2;                                                                            \
+        name(true);                                                                                \
+    }                                                                                              \
+    ON_BOTH(name)
+
 static void fill(uint8_t *at, size_t size, uint32_t seed)
 {
     for (size_t i = 0; i < size; i++) {
@@ -300,7 +317,7 @@ static void echo_client(struct world *world)
     close(fd);
 }
 
-ON_BOTH(what_is_sent_comes_back)
+WITH_THREADS_TOO(what_is_sent_comes_back)
 {
     struct world *world = new_world(echo_client);
     world->echo = true;
@@ -337,7 +354,7 @@ static void bulk_client(struct world *world)
     free(got);
 }
 
-ON_BOTH(bulk_data_keeps_its_order_through_a_full_socket)
+WITH_THREADS_TOO(bulk_data_keeps_its_order_through_a_full_socket)
 {
     struct world *world = new_world(bulk_client);
     world->echo = true;
@@ -365,7 +382,7 @@ static void many_client(struct world *world)
         close(fds[i]);
 }
 
-ON_BOTH(many_connections_do_not_mix)
+WITH_THREADS_TOO(many_connections_do_not_mix)
 {
     struct world *world = new_world(many_client);
     world->echo = true;
@@ -418,7 +435,7 @@ static void pausing_client(struct world *world)
     free(sent);
 }
 
-ON_BOTH(a_paused_connection_pushes_back_and_loses_nothing)
+WITH_THREADS_TOO(a_paused_connection_pushes_back_and_loses_nothing)
 {
     struct world *world = new_world(pausing_client);
     world->on_data = pause_at_first;
@@ -445,7 +462,7 @@ static void half_closing_client(struct world *world)
     free(got);
 }
 
-ON_BOTH(a_peer_that_shut_down_its_side_still_gets_its_replies)
+WITH_THREADS_TOO(a_peer_that_shut_down_its_side_still_gets_its_replies)
 {
     struct world *world = new_world(half_closing_client);
     world->echo = true;
@@ -468,11 +485,13 @@ static void closed_client(struct world *world)
         cr_assert_leq(recv(fd, &none, 1, 0), 0);
         close(fd);
     }
-    sync_with_loop(world);
+    do {
+        sync_with_loop(world);
+    } while (io_threads > 0 && world->closed < 100);
     cr_assert_eq(world->closed, 100);
 }
 
-ON_BOTH(closing_inside_on_data_ends_the_connection_once)
+WITH_THREADS_TOO(closing_inside_on_data_ends_the_connection_once)
 {
     struct world *world = new_world(closed_client);
     world->on_data = close_at_once;
@@ -495,7 +514,7 @@ static void resetting_client(struct world *world)
     }
 }
 
-ON_BOTH(a_reset_by_the_peer_closes)
+WITH_THREADS_TOO(a_reset_by_the_peer_closes)
 {
     struct world *world = new_world(resetting_client);
     world->echo = true;
@@ -622,7 +641,7 @@ static void flooding_client(struct world *world)
     }
 }
 
-ON_BOTH(more_data_than_buffers_is_all_delivered)
+WITH_THREADS_TOO(more_data_than_buffers_is_all_delivered)
 {
     struct world *world = new_world(flooding_client);
     world->echo = true;
