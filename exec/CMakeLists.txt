@@ -6,6 +6,6 @@ layer(exec_call SOURCES call/build.c call/call.c call/collections.c call/cursor.
 layer(exec_dispatch SOURCES dispatch/block.c dispatch/bucket_request.c dispatch/dispatch.c dispatch/execute.c
   dispatch/execute_range.c dispatch/execution.c dispatch/forward.c dispatch/gather.c dispatch/key_counts.c
   dispatch/keyspace.c dispatch/locate.c dispatch/modules.c dispatch/once.c dispatch/page.c dispatch/pipeline.c
-  dispatch/redirect.c dispatch/route.c dispatch/scatter.c dispatch/series.c dispatch/transaction.c
+  dispatch/prefetch.c dispatch/redirect.c dispatch/route.c dispatch/scatter.c dispatch/series.c dispatch/transaction.c
   dispatch/watch_slices.c
   USES exec_call)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "sim/sim_map.h"
 
 /* All databases of a store are one ordered map (sim_map.h); a key there starts with the number of its database. A
@@ -63,7 +64,7 @@ struct store {
     uint64_t commits;
     uint64_t fail_after;
     enum err fail_with;
-    bool full;
+    bool full, is_cold;
     uint64_t taken; /* its room on the disk; what it once took it keeps */
     uint64_t moves; /* of room to where a transaction wanted it */
 };
@@ -184,10 +185,31 @@ static enum err sim_get(
     return kv_value_decode(range, key, sim_map_value(node), value_out);
 }
 
-static void sim_get_batch(struct kv_read *read, struct kv_lookup *lookups, size_t count)
+/* For a gate each key has a page of its own, which every commit moves, and no page is in memory. */
+static void sim_get_batch(
+    struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate)
 {
-    for (struct kv_lookup *lookup = lookups; lookup < lookups + count; lookup++)
-        lookup->found = sim_get(read, lookup->range, lookup->key, &lookup->value) == OK;
+    for (struct kv_lookup *lookup = lookups; lookup < lookups + count; lookup++) {
+        struct kv_extent page = {hash64(read->kv->store->commits, lookup->key) << 12, 1 << 12};
+        lookup->found = (gate == NULL || gate->admits(gate->ctx, page, NULL)) &&
+            sim_get(read, lookup->range, lookup->key, &lookup->value) == OK;
+    }
+}
+
+static bool sim_is_in_memory(const void *at)
+{
+    (void)at;
+    return false;
+}
+
+static void sim_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
+{
+    (void)kv, (void)extent, (void)waits;
+}
+
+static bool sim_has_waited(struct kv_read *read)
+{
+    return read->kv->store->is_cold;
 }
 
 static enum err sim_has(
@@ -639,6 +661,11 @@ void sim_kv_set_full(struct sim_kv_world *world, const char *name, bool full)
     store_find(world, name)->full = full;
 }
 
+void sim_kv_set_cold(struct sim_kv_world *world, const char *name)
+{
+    store_find(world, name)->is_cold = true;
+}
+
 /* Beside the values: entries of the expiry index, counts, marks of progress. */
 static uint64_t sim_growth(const struct kv *kv, uint64_t entries, uint64_t bytes)
 {
@@ -713,6 +740,9 @@ const struct kv_ops sim_kv = {
     .read_end = sim_read_end,
     .get = sim_get,
     .get_batch = sim_get_batch,
+    .is_in_memory = sim_is_in_memory,
+    .fetch = sim_fetch,
+    .has_waited = sim_has_waited,
     .has = sim_has,
     .count = sim_count,
     .counts = sim_counts,

@@ -17,6 +17,7 @@ enum {
     LOG_BYTES = 8 * 1024 * 1024,
     COLLECTING_SLOT_SIZE = 9 * SLOT_SIZE, /* a chore asks for room for a record of 256 KiB */
     CHUNK_PUTS = 16,
+    COLD_ONE_IN = 7, /* of the seeds, in which commands wait for the disk */
     REFUSED_RETRY_MS = 1000,
     POWER_OFF_WALL_MS = 1700000000,
     REPLACE_AFTER_S = 3, /* within a run; that many nodes are seldom down at once */
@@ -50,6 +51,8 @@ void machine_init(struct sim_cluster *cluster, unsigned index)
     snprintf(machine->store, sizeof machine->store, "store%u", index);
     snprintf(machine->copy.store, sizeof machine->copy.store, "copy%u", index);
     sim_kv_folder(cluster->stores, machine->store, machine->folder);
+    if (cluster->options->seed % COLD_ONE_IN == COLD_ONE_IN - 1)
+        sim_kv_set_cold(cluster->stores, machine->store);
     sim_net_address(index, machine->peer_address);
     snprintf(machine->resp_address, sizeof machine->resp_address, "10.0.0.%u:7379", index);
     snprintf(machine->http_address, sizeof machine->http_address, "10.0.0.%u:7380", index);

@@ -445,6 +445,7 @@ enum err engine_poll(struct engine *engine)
     if (err != OK) engine->failed = err;
     if (engine_is_condemned(engine)) engine->failed = ERR_UNREADABLE;
     if (engine->failed != OK) return engine->failed;
+    disk_reader_poll(&engine->disk_reader);
     poll_streams(engine);
     maintain(engine);
     return OK;
@@ -730,6 +731,7 @@ void engine_stats(struct engine *engine, struct engine_stats *stats_out)
         .sealed_bytes = layer_bytes(&engine->sealed),
         .sealed_entries =
             engine->sealed.memtable == NULL ? 0 : memtable_count(engine->sealed.memtable),
+        .disk_reads = engine->disk_reader.added,
         .cache_bytes = row_cache_bytes(&engine->cache),
         .memory_limit = engine->config.memory,
         .checkpoints = atomic_load(&checkpoint->checkpoints),

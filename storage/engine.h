@@ -143,7 +143,13 @@ void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads);
 /* Notes the first keys of effects that are about to be applied. */
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
-void engine_prefetch(struct engine *engine);
+/* Returns 0, or the number of the last disk read that one of the keys waits for. */
+uint64_t engine_prefetch(struct engine *engine);
+/* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and leaves them to
+ * another thread. */
+bool engine_is_cold(const struct engine *engine);
+/* The disk reads up to this number have ended. config.wake() is called after each. */
+uint64_t engine_reads_ended(const struct engine *engine);
 /* Ends the read transaction, so that its pages can be reused; call once a loop turn. */
 void engine_read_done(struct engine *engine);
 
@@ -253,6 +259,7 @@ struct engine_stats {
     uint64_t sealed_bytes;
     uint64_t sealed_entries;
     uint64_t cache_bytes;
+    uint64_t disk_reads; /* that were left to the reader thread */
     uint64_t memory_limit;
     uint64_t checkpoints;
     uint64_t checkpoint_puts;

@@ -2,6 +2,7 @@
 #define STORAGE_ENGINE_INTERNAL_H
 
 #include "storage/checkpoint.h"
+#include "storage/disk_reader.h"
 #include "storage/engine.h"
 #include "storage/expiry_heap.h"
 #include "storage/image.h"
@@ -58,6 +59,7 @@ struct compaction {
 /* Keys that wait for engine_prefetch(). A longer one is not prefetched. */
 enum { PREFETCH_KEY_MAX = 160 };
 struct prefetch {
+    uint64_t disk_read; /* the last one that a key since the last engine_prefetch() waits for */
     size_t count;
     struct prefetch_key {
         struct bytes key; /* in `stored` */
@@ -81,6 +83,8 @@ struct engine {
     size_t growth_seen_bytes; /* and its size then */
     struct row_cache cache;
     struct prefetch prefetch;
+    uint64_t cold_until_ns; /* 0: not engine_is_cold() */
+    struct disk_reader disk_reader;
     struct checkpoint checkpoint;
     struct scrub scrub;
     struct compaction compaction;
@@ -115,6 +119,11 @@ struct engine {
     bool full; /* the disk has no room for small writes, or had none and has little */
     enum err failed;
 };
+
+/* ---- engine_prefetch.c ---- */
+
+/* At the end of a turn: begins and ends engine_is_cold(). */
+void engine_watch_faults(struct engine *engine);
 
 /* ---- engine.c ---- */
 

@@ -1,14 +1,40 @@
 #include "storage/engine_internal.h"
 
 /* A lookup waits for one cache miss after another: the slot of the index, the record, and in the bottom store some
- * twenty nodes. Here a batch of keys takes each of these steps together, so that the misses overlap. */
+ * twenty nodes. Here a batch of keys takes each of these steps together, so that the misses overlap.
+ *
+ * It costs a system call to ask whether a page is in memory. So the engine asks only after a page fault has made the
+ * loop wait for the disk, and until no page has been missing for COLD_NS. */
+
+#define COLD_NS UINT64_C(2000000000)
+
+static void fetch_batch(struct engine *engine);
+
+void engine_watch_faults(struct engine *engine)
+{
+    if (engine->reading && engine->config.kv->has_waited(engine->read)) {
+        engine->cold_until_ns = engine_now_ns(engine) + COLD_NS;
+    } else if (engine_is_cold(engine) && engine_now_ns(engine) >= engine->cold_until_ns) {
+        engine->cold_until_ns = 0;
+    }
+}
+
+bool engine_is_cold(const struct engine *engine)
+{
+    return engine->cold_until_ns != 0;
+}
+
+uint64_t engine_reads_ended(const struct engine *engine)
+{
+    return engine->disk_reader.ended;
+}
 
 void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads)
 {
     struct prefetch *batch = &engine->prefetch;
     if (key.size + 2 > PREFETCH_KEY_MAX) return;
-    if (batch->count == KV_BATCH_MAX) engine_prefetch(engine);
+    if (batch->count == KV_BATCH_MAX) fetch_batch(engine);
     struct prefetch_key *added = &batch->keys[batch->count++];
     added->key = effect_stored_key(added->stored, bucket, key);
     added->hash = key_index_hash(engine->config.io->seed, range, added->key);
@@ -37,22 +63,36 @@ static bool prefetch_layer(const struct layer *layer, const struct prefetch_key 
             memtable_cleared(layer->memtable, key->range, load_u16_be(key->stored)));
 }
 
+static bool admits(void *ctx, struct kv_extent extent, const void *at)
+{
+    struct engine *engine = ctx;
+    uint64_t now_ns = engine_now_ns(engine);
+    uint64_t number = disk_reader_need(&engine->disk_reader, extent, at, now_ns);
+    if (number == 0) return true;
+    if (number > engine->prefetch.disk_read) engine->prefetch.disk_read = number;
+    engine->cold_until_ns = now_ns + COLD_NS;
+    return false;
+}
+
 /* Copies the values of keys that only the bottom store can have into the row cache. */
 static void load_rows(struct engine *engine, const struct prefetch_key *const *keys, size_t count)
 {
     struct kv_lookup lookups[KV_BATCH_MAX];
-    if (count < 2 || engine_reading(engine) != OK) return;
+    bool is_cold = engine_is_cold(engine);
+    if (count < (is_cold ? 1 : 2) || engine_reading(engine) != OK) return;
     for (size_t i = 0; i < count; i++)
         lookups[i] = (struct kv_lookup){.key = keys[i]->key, .range = keys[i]->range};
-    engine->config.kv->get_batch(engine->read, lookups, count);
+    engine->config.kv->get_batch(
+        engine->read, lookups, count, is_cold ? &(struct kv_gate){admits, engine} : NULL);
     for (size_t i = 0; i < count; i++) {
         if (!lookups[i].found) continue;
         row_cache_put(
             &engine->cache, keys[i]->hash, keys[i]->range, keys[i]->key, &lookups[i].value);
     }
+    disk_reader_submit(&engine->disk_reader);
 }
 
-void engine_prefetch(struct engine *engine)
+static void fetch_batch(struct engine *engine)
 {
     struct prefetch *batch = &engine->prefetch;
     const struct prefetch_key *stored[KV_BATCH_MAX];
@@ -60,7 +100,7 @@ void engine_prefetch(struct engine *engine)
     size_t stored_count = 0, place_count = 0;
     size_t count = batch->count;
     batch->count = 0;
-    if (count < 2) return; /* one key has nothing to overlap with */
+    if (count < 2 && !engine_is_cold(engine)) return; /* one key has nothing to overlap with */
     for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
         if (prefetch_layer(&engine->active, key)) continue;
         if (!key->reads) {
@@ -72,4 +112,12 @@ void engine_prefetch(struct engine *engine)
     }
     memtable_prefetch_places(engine->active.memtable, places, place_count);
     load_rows(engine, stored, stored_count);
+}
+
+uint64_t engine_prefetch(struct engine *engine)
+{
+    fetch_batch(engine);
+    uint64_t disk_read = engine->prefetch.disk_read;
+    engine->prefetch.disk_read = 0;
+    return disk_read;
 }

@@ -64,6 +64,17 @@ struct kv_clear {
     uint16_t bucket;
 };
 
+/* Bytes of the store's file. */
+struct kv_extent {
+    uint64_t offset, size;
+};
+
+/* A search asks this before it touches a page, and ends if the answer is false. `at`: the extent in the map. */
+struct kv_gate {
+    bool (*admits)(void *ctx, struct kv_extent extent, const void *at);
+    void *ctx;
+};
+
 /* One key of kv_ops.get_batch(). */
 struct kv_lookup {
     struct bytes key;
@@ -94,8 +105,15 @@ struct kv_ops {
     enum err (*get)(
         struct kv_read *read, uint16_t range, struct bytes key, struct value *value_out);
     /* Searches for up to KV_BATCH_MAX keys together. It may miss any key, and reports no damage: only get() can say
-     * that a key is absent. */
-    void (*get_batch)(struct kv_read *read, struct kv_lookup *lookups, size_t count);
+     * that a key is absent. `gate` may be NULL. */
+    void (*get_batch)(
+        struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
+    /* For a gate: touching this address would not wait for the disk, as far as is known. */
+    bool (*is_in_memory)(const void *at);
+    /* From any thread: has the disk read the extent into memory. With `waits`, waits for an earlier such call. */
+    void (*fetch)(const struct kv *kv, struct kv_extent extent, bool waits);
+    /* Whether the calling thread has waited for the disk since the last call. */
+    bool (*has_waited)(struct kv_read *read);
     /* Keys of a bucket in a range (expired ones not yet removed included). */
     enum err (*count)(struct kv_read *read, uint16_t range, uint16_t bucket, uint64_t *count_out);
     /* Calls each() for every bucket of the range whose count is not zero, in order of buckets. */

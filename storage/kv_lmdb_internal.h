@@ -125,6 +125,7 @@ struct kv_read {
     MDB_txn *
         spoiled; /* the first of this snapshot, if a bad page was met in it: holds what was borrowed */
     bool active;
+    long waits; /* of the thread, at the last lmdb_has_waited() */
     struct lmdb_root roots[]; /* by range: as lmdb_get_batch() found them last */
 };
 
@@ -179,8 +180,12 @@ struct lmdb_walk {
 /* In kv_lmdb_walk.c: asks the disk for the leaves after the one of `key`, which the walk has just come to. */
 void lmdb_walk_on(
     struct lmdb_walk *walk, MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key);
-/* kv_ops.get_batch */
-void lmdb_get_batch(struct kv_read *read, struct kv_lookup *lookups, size_t count);
+/* kv_ops of the same names */
+void lmdb_get_batch(
+    struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
+bool lmdb_is_in_memory(const void *at);
+void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits);
+bool lmdb_has_waited(struct kv_read *read);
 /* kv_ops.behind */
 int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key,
     uint8_t at[KEY_SIZE_MAX_STORED], size_t *size_out);

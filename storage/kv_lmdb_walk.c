@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "storage/kv_lmdb_internal.h"
 
@@ -66,7 +67,8 @@ int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct b
 }
 
 /* Within a guarded section. */
-static void get_together(struct kv_read *read, struct kv_lookup *lookups, size_t count)
+static void get_together(
+    struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate)
 {
     struct lmdb_search searches[KV_BATCH_MAX];
     struct lmdb_pages pages;
@@ -82,7 +84,7 @@ static void get_together(struct kv_read *read, struct kv_lookup *lookups, size_t
         }
         searches[i] = (struct lmdb_search){.key = lookups[i].key, .root = root->page};
     }
-    lmdb_search_all(&pages, searches, count);
+    lmdb_search_all(&pages, searches, count, gate);
     for (size_t i = 0; i < count; i++) {
         struct kv_lookup *lookup = &lookups[i];
         lookup->found =
@@ -90,26 +92,42 @@ static void get_together(struct kv_read *read, struct kv_lookup *lookups, size_t
     }
 }
 
-void lmdb_get_batch(struct kv_read *read, struct kv_lookup *lookups, size_t count)
+void lmdb_get_batch(
+    struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate)
 {
     ASSERT(read->active && count > 0 && count <= KV_BATCH_MAX);
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return; /* get() will meet the damage, and report it */
-    get_together(read, lookups, count);
+    get_together(read, lookups, count, gate);
     fault_guard_end(&guard);
 }
 
-static bool is_in_memory(const struct lmdb_pages *pages, uint64_t page)
+bool lmdb_is_in_memory(const void *at)
 {
     unsigned char there = 0;
-    void *at = lmdb_memory_page(pages->map + page * PAGE);
-    return page > pages->last || mincore(at, 1, &there) != 0 || (there & 1) != 0;
+    return mincore(lmdb_memory_page(at), 1, &there) != 0 || (there & 1) != 0;
+}
+
+/* Errors are left to the reader that needs the page. */
+void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
+{
+    const uint64_t end = extent.offset + extent.size, piece = (uint64_t)PIECE * PAGE;
+    if (waits) {
+        uint8_t last;
+        (void)!pread(kv->pages.file, &last, 1, (off_t)end - 1);
+        return;
+    }
+    for (uint64_t at = extent.offset; at < end; at += piece) {
+        (void)posix_fadvise(kv->pages.file, (off_t)at, (off_t)(end - at < piece ? end - at : piece),
+            POSIX_FADV_WILLNEED);
+    }
 }
 
 static bool are_in_memory(const struct lmdb_pages *pages, const uint64_t *leaves, size_t count)
 {
     for (size_t i = 0; i < LOOKS; i++) {
-        if (!is_in_memory(pages, leaves[(count - 1) * i / (LOOKS - 1)])) return false;
+        uint64_t leaf = leaves[(count - 1) * i / (LOOKS - 1)];
+        if (leaf <= pages->last && !lmdb_is_in_memory(pages->map + leaf * PAGE)) return false;
     }
     return true;
 }
@@ -119,21 +137,25 @@ static void ask_for(const struct kv *kv, const uint64_t *leaves, size_t count)
 {
     for (size_t first = 0, end; first < count; first = end) {
         end = first + 1;
-        while (end < count && end - first < PIECE && leaves[end] == leaves[end - 1] + 1)
+        while (end < count && leaves[end] == leaves[end - 1] + 1)
             end++;
-        (void)posix_fadvise(kv->pages.file, (off_t)(leaves[first] * PAGE),
-            (off_t)((end - first) * PAGE), POSIX_FADV_WILLNEED);
+        lmdb_fetch(kv, (struct kv_extent){leaves[first] * PAGE, (end - first) * PAGE}, false);
     }
 }
 
-/* Whether this thread has waited for a page since the last call. */
-static bool has_waited(struct lmdb_walk *walk)
+/* Whether this thread has waited for a page since the last call with this counter. */
+static bool has_waited(long *waits)
 {
     struct rusage usage;
     if (getrusage(RUSAGE_THREAD, &usage) != 0) return false;
-    bool waited = walk->rest > 0 && usage.ru_majflt != walk->waits;
-    walk->waits = usage.ru_majflt;
+    bool waited = usage.ru_majflt != *waits;
+    *waits = usage.ru_majflt;
     return waited;
+}
+
+bool lmdb_has_waited(struct kv_read *read)
+{
+    return has_waited(&read->waits);
 }
 
 /* Asks for the leaves after the one of `key` that the last call has not asked for. False: they are in memory, or there
@@ -160,7 +182,7 @@ static bool read_ahead(
 void lmdb_walk_on(
     struct lmdb_walk *walk, MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key)
 {
-    bool waits = walk->ahead > 0 || has_waited(walk);
+    bool waits = walk->ahead > 0 || (has_waited(&walk->waits) && walk->rest > 0);
     if (waits && read_ahead(walk, txn, kv, range, key)) {
         walk->next = walk->ahead / 2;
         return;

@@ -357,6 +357,29 @@ size_t lmdb_tree_ahead(const struct lmdb_pages *pages, const struct lmdb_tree *t
     return count;
 }
 
+static bool passes(
+    const struct lmdb_pages *pages, const struct kv_gate *gate, uint64_t first, uint64_t count)
+{
+    return gate == NULL || first > pages->last ||
+        gate->admits(
+            gate->ctx, (struct kv_extent){first * PAGE, count * PAGE}, pages->map + first * PAGE);
+}
+
+/* The search has come to this node of a leaf. */
+static void end_search(const struct lmdb_pages *pages, struct lmdb_search *search,
+    const uint8_t *node, const struct kv_gate *gate)
+{
+    const uint8_t *data = node + NODE_FRONT + search->key.size;
+    uint32_t size = load_u32(node);
+    unsigned flags = load_u16(node + NODE_FLAGS);
+    if (!bytes_equal(node_key(node), search->key)) return;
+    if (flags == NODE_BIG)
+        (void)passes(pages, gate, load_u64(data), (size + PAGE_FRONT - 1) / PAGE + 1);
+    if (flags != 0 || size > PAGE) return;
+    search->data = bytes_of(data, size);
+    prefetch_bytes(data, size);
+}
+
 /* Moves a search to a page, without reading it yet. */
 static void enter_page(const struct lmdb_pages *pages, struct lmdb_search *search, uint64_t number)
 {
@@ -390,7 +413,8 @@ static void bisect_all(struct lmdb_search *searches, size_t count)
     }
 }
 
-void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searches, size_t count)
+void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searches, size_t count,
+    const struct kv_gate *gate)
 {
     for (size_t i = 0; i < count; i++)
         enter_page(pages, &searches[i], searches[i].root);
@@ -403,16 +427,13 @@ void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searche
             const uint8_t *node = node_at(search->page, search->low);
             unsigned kind = load_u16(search->page + PAGE_KIND);
             if (kind == KIND_BRANCH) {
-                enter_page(pages, search, node_child(node));
+                enter_page(pages, search,
+                    passes(pages, gate, node_child(node), 1) ? node_child(node) : LMDB_EMPTY);
                 deeper = true;
                 continue;
             }
             search->page = NULL;
-            if (kind != KIND_LEAF || load_u16(node + NODE_FLAGS) != 0 || load_u32(node) > PAGE ||
-                !bytes_equal(node_key(node), search->key))
-                continue;
-            search->data = bytes_of(node + NODE_FRONT + search->key.size, load_u32(node));
-            prefetch_bytes(search->data.at, search->data.size);
+            if (kind == KIND_LEAF) end_search(pages, search, node, gate);
         }
     }
 }

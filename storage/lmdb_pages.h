@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "storage/kv.h"
 
 /* Checks LMDB's pages before LMDB changes them.
  *
@@ -80,8 +81,10 @@ struct lmdb_search {
     unsigned low, high; /* the key is at or behind node `low`, and before `high` */
 };
 /* The same reader: runs the searches in lock step, so that their cache misses overlap. Pages are not checked, so the
- * caller verifies the checksum of a result. Values on pages of their own are not found. */
-void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searches, size_t count);
+ * caller verifies the checksum of a result. Values on pages of their own are not found. `gate`, unless NULL, is asked
+ * about the pages below the root, also those of such values. */
+void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searches, size_t count,
+    const struct kv_gate *gate);
 /* Checks every page that LMDB reads to free the whole tree. */
 enum err lmdb_tree_whole(const struct lmdb_pages *pages, const struct lmdb_tree *tree) MUST_CHECK;
 

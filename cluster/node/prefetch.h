@@ -7,7 +7,17 @@
 
 /* Notes a key that a command is about to read. Nothing happens unless this node leads its range. */
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key);
-/* Fetches the keys that were noted. */
-void node_prefetch(struct node *node);
+/* Fetches the keys that were noted. Returns 0, or the number of a disk read that one of them waits for. */
+uint64_t node_prefetch(struct node *node);
+/* The loop has lately waited for the disk, so node_prefetch() looks for keys that are not in memory. */
+bool node_is_cold(const struct node *node);
+/* The disk read has ended. node_config.wake() is called when one does. */
+bool node_has_read(const struct node *node, uint64_t number);
+
+/* For node_execution.awaits. */
+static inline uint64_t node_awaits_read(uint64_t number)
+{
+    return UINT64_C(1) << 62 | number;
+}
 
 #endif

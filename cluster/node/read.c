@@ -55,9 +55,19 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
     engine_prefetch_add(node->host.engine, range, bucket, key, true);
 }
 
-void node_prefetch(struct node *node)
+uint64_t node_prefetch(struct node *node)
 {
-    engine_prefetch(node->host.engine);
+    return engine_prefetch(node->host.engine);
+}
+
+bool node_is_cold(const struct node *node)
+{
+    return engine_is_cold(node->host.engine);
+}
+
+bool node_has_read(const struct node *node, uint64_t number)
+{
+    return number <= engine_reads_ended(node->host.engine);
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/request_internal.h"
 
@@ -579,6 +580,8 @@ static void send_replies(struct node *node)
 void requests_turn(struct node *node)
 {
     enum { ROUNDS = 8 }; /* those that are woken by others are evaluated in the same turn */
+    while (node_has_read(node, node->requests.reads_ended + 1))
+        node_wake(node, node_awaits_read(++node->requests.reads_ended));
     node_serve_stays(node);
     node->requests.woken = true;
     for (int round = 0; round < ROUNDS && node->requests.woken; round++) {

@@ -70,6 +70,7 @@ static struct opened *open_value(struct call *call, struct bytes key, const stru
         .parts = part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key),
         .expires_ms = value->expires_ms,
     };
+    opened->parts.waiter = call;
     leaf_hints_attach(&opened->parts);
     /* parts would not travel with the right to the key */
     if (!call_has(call, MODE_PAGES)) opened->parts.store.new_id = NULL;
@@ -318,6 +319,8 @@ static void refuse(struct call *call, enum err err)
             (int)COLLECTION_PLAIN_COUNT, (int)COLLECTION_PLAIN_BYTES);
     } else if (err == ERR_AGAIN) {
         call_refuse_no_room(call, ERR_TOO_LARGE);
+    } else if (err == ERR_BUSY && call->client->disk_read != 0) {
+        call_refuse_no_room(call, ERR_AGAIN); /* it runs again */
     } else if (err == ERR_NOMEM) {
         reply_no_memory(call);
     } else {

@@ -40,6 +40,7 @@ static enum err get_committed(
 {
     struct part_store committed = *(struct part_store *)store;
     committed.view = NODE_COMMITTED;
+    committed.waiter = NULL;
     return store->get(&committed.store, key, bytes_out);
 }
 

@@ -57,10 +57,21 @@ static uint64_t number_of(struct bytes key)
     return load_u64_be(key.at + VALUE_ID_SIZE);
 }
 
+static bool waits_for_disk(const struct part_store *parts, struct bytes key)
+{
+    struct call *call = parts->waiter;
+    if (call == NULL || call->cold_pages == 0) return false;
+    call->cold_pages--;
+    node_prefetch_add(call->node, part_bucket(parts), key);
+    call->client->disk_read = node_prefetch(call->node);
+    return call->client->disk_read != 0;
+}
+
 static enum err get(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
 {
     struct part_store *parts = (struct part_store *)store;
     struct value value;
+    if (waits_for_disk(parts, key)) return ERR_BUSY;
     if (number_of(key) > parts->highest_read) parts->highest_read = number_of(key);
     TRY(node_get_in(parts->host->node, parts->view, parts->range, part_bucket(parts), key, &value));
     *bytes_out = value.bytes;

@@ -248,10 +248,11 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     ASSERT_IF(call->retry, call->abort);
     if (call->retry) {
         /* what it stores is larger than its arguments, and there is no room for that right now; or a script is to
-         * begin anew */
+         * begin anew; or a page is on disk */
         node_txn_abort(node);
         answer_back(&call->answer, before);
-        call->host->throttled += !command_has(call->command, COMMAND_SCRIPT);
+        call->host->throttled +=
+            !command_has(call->command, COMMAND_SCRIPT) && call->client->disk_read == 0;
         host_end_transaction(call->host);
         return false;
     }

@@ -12,6 +12,7 @@
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/op.h"
+#include "exec/dispatch/prefetch.h"
 #include "exec/dispatch/transaction.h"
 #include "exec/wire/versioned_v1.h"
 
@@ -75,6 +76,12 @@ static void release_lease(const struct context *context)
         origin->leased->leases->release(context->host, &origin->lease, context->execution->range);
 }
 
+/* A blocked client's command may run outside of its RPC, and an RPC that is late must be answered now. */
+static bool may_wait_for_disk(const struct context *context)
+{
+    return node_is_cold(context->host->node) && context->wait == NULL && !context->execution->late;
+}
+
 /* ---- a single command ---- */
 
 /* Runs the command in context->arguments. */
@@ -90,6 +97,7 @@ static bool run_command(struct context *context, uint16_t bucket)
     /* an empty reply makes the client's node send the command to the range that has the key's lease */
     if (action == PLAN_FORWARD) execution->ticket = call_read_ticket(&call, NODE_PENDING);
     if (action != PLAN_RUN) return action != PLAN_WAIT;
+    if (may_wait_for_disk(context) && prefetch_must_wait(&call)) return false;
     if (command_has(call.command, COMMAND_WRITE)) {
         if (!call_transact(&call, &execution->ticket)) return false;
     } else {
@@ -252,6 +260,7 @@ static struct plan run_transaction(struct context *context)
     exec.command = command_find(bytes_of_text("exec"));
     struct plan plan = dispatch(&exec, &context->origin);
     if (plan.action != PLAN_RUN) return plan;
+    if (may_wait_for_disk(context) && prefetch_must_wait(&exec)) return plan_of(PLAN_WAIT);
     bool writes = transaction_has(&context->client, COMMAND_WRITE);
     struct queued_command *queue = transaction_take_queue(&context->client);
     node_txn_begin(exec.node);
@@ -412,22 +421,23 @@ static void write_batches(struct context *context, struct batch *batch)
         admit(context, batch) == OK);
 }
 
-/* Prefetches the keys of the batch's first commands. */
-static void prefetch_batch(struct context *context, uint32_t count)
+/* Prefetches the keys of the batch's first commands. Returns as node_prefetch(). */
+static uint64_t prefetch_batch(struct context *context, uint32_t count)
 {
-    enum { COMMANDS_MAX_AHEAD = 64 };
+    enum { COMMANDS_AHEAD = 64, COLD_COMMANDS_AHEAD = 512 };
     struct node *node = context->host->node;
+    uint32_t most = node_is_cold(node) ? COLD_COMMANDS_AHEAD : COMMANDS_AHEAD;
     struct codec_reader reader = context->reader;
     struct forward_arguments *arguments = &context->arguments;
     struct leaf_batch leaves;
     leaves.count = 0;
-    for (uint32_t i = 0; i < count && i < COMMANDS_MAX_AHEAD; i++) {
+    for (uint32_t i = 0; i < count && i < most; i++) {
         uint16_t bucket = codec_get_u16(&reader) % FORWARD_DIRECT;
         if (!forward_get_arguments(&reader, arguments)) break;
         op_prefetch_add(context->host, &leaves, bucket, arguments->argc, arguments->argv);
     }
     leaf_hints_flush(context->host, &leaves);
-    node_prefetch(node);
+    return node_prefetch(node);
 }
 
 static bool execute_batch(struct context *context)
@@ -451,7 +461,12 @@ static bool execute_batch(struct context *context)
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u32(reply, 0);
-    if (batch.count > 1) prefetch_batch(context, batch.count);
+    if (may_wait_for_disk(context)) {
+        context->client.disk_read = prefetch_batch(context, batch.count);
+        if (context->client.disk_read != 0) return false;
+    } else if (batch.count > 1) {
+        (void)prefetch_batch(context, batch.count);
+    }
     if (batch.writes) {
         write_batches(context, &batch);
     } else {
@@ -520,6 +535,8 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         kind = forward_get_head(&context.reader);
     }
     bool done = execute_kind(&context, kind);
+    if (!done && context.client.disk_read != 0)
+        execution->awaits = node_awaits_read(context.client.disk_read);
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
     host_end_transaction(host);

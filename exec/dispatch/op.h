@@ -2,7 +2,6 @@
 #define EXEC_DISPATCH_OP_H
 
 #include "exec/call/call.h"
-#include "exec/call/leaf_hints.h"
 #include "resp/resp_queue.h"
 
 /* Operations: how a command reaches its keys, and what its answer waits for. A door gives its clients' commands to
@@ -17,10 +16,6 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
 /* As op_submit(), for the first command of a queue. Those behind it may run with it (exec/dispatch/series.h). Returns
  * how many commands were taken; the caller pops them. */
 uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *queue);
-/* Notes the keys that a coming command will read here. leaf_hints_flush() and node_prefetch() end a batch of
- * such calls. */
-void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
-    uint32_t argc, const struct bytes *argv);
 /* Answers with an error in the place of the client's next command. `argc` 0: the command could not be read. */
 void op_refuse(
     struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error);

@@ -1,15 +1,13 @@
-#include <stdlib.h>
-
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/hooks.h"
-#include "exec/call/leaf_hints.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/op.h"
 #include "exec/dispatch/pipeline.h"
+#include "exec/dispatch/prefetch.h"
 #include "exec/dispatch/series.h"
 #include "exec/dispatch/transaction.h"
 
@@ -200,7 +198,10 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
     if (command_is_watch(call->command) && client->known)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
-    if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
+    if (node_is_cold(call->node)) {
+        bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
+        if (runs_here && prefetch_must_wait(call)) return 0;
+    } else if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
         uint32_t count = series_run(call, queue);
         if (count > 0) return count;
     }
@@ -231,6 +232,8 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
     if (client->blocked) return 0; /* not every door waits to be told */
+    if (client->disk_read != 0 && !node_has_read(call.node, client->disk_read)) return 0;
+    client->disk_read = 0;
     if (call.host->blocks.used) node_serve_stays(call.node);
     if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
     uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);
@@ -249,31 +252,6 @@ uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *que
 {
     const struct resp_command *first = &queue->commands[queue->next];
     return take(client, first->argc, resp_queue_argv(queue, first), first->size, queue);
-}
-
-void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
-    uint32_t argc, const struct bytes *argv)
-{
-    enum { KEYS_MAX = 32 };
-    struct node *node = host->node;
-    const struct command *command = command_find(argv[0]);
-    if (command == NULL || argc < (uint32_t)abs(command->arity)) return;
-    if (command->only_key != 0) {
-        /* a command such as SET reads its key only if it has options */
-        bool reads = command->find_keys != NULL ? argc > (uint32_t)abs(command->arity)
-                                                : command->specs[0].access != ACCESS_OVERWRITE;
-        struct bytes key = argv[command->only_key];
-        uint32_t member_at = command->member_at == MEMBER_LAST ? argc - 1 : command->member_at;
-        if (member_at != 0 && leaf_hints_add(host, leaves, bucket, key, argv[member_at])) return;
-        if (reads) node_prefetch_add(node, bucket, key);
-        return;
-    }
-    struct key_list keys;
-    if (!command_keys(command, argc, argv, &keys)) return;
-    for (uint32_t i = 0; i < keys.count && i < KEYS_MAX; i++) {
-        if (key_list_access(&keys, i) != ACCESS_OVERWRITE)
-            node_prefetch_add(node, bucket, key_list_at(&keys, i));
-    }
 }
 
 void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error)

@@ -73,9 +73,10 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
         request->http->server->counters.asked++;
         op_client_flush(client);
         request->throttled = false;
-    } else if (client->awaits_layout || client->awaits_build) {
+    } else if (client->awaits_layout || client->awaits_build || client->disk_read != 0) {
         request->throttled = false;
-        request_defer(request); /* the dispatcher limits this wait, or a build ends it */
+        request_defer(
+            request); /* the dispatcher limits this wait, or a build or the disk ends it */
     } else {
         request_wait_for_room(request);
     }

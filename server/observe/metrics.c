@@ -320,6 +320,8 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     gauge(out, "memtable_limit_bytes", "Memory budget of memtables and row cache.",
         engine->memory_limit);
     gauge(out, "row_cache_bytes", "Memory of the cache in front of LMDB.", engine->cache_bytes);
+    counter(out, "disk_reads_total",
+        "Reads of LMDB's pages that commands waited for while others ran.", engine->disk_reads);
     counter(out, "checkpoints_total", "Checkpoints completed.", engine->checkpoints);
     counter(
         out, "checkpoint_puts_total", "Entries written by checkpoints.", engine->checkpoint_puts);

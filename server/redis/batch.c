@@ -1,6 +1,7 @@
 #include "server/redis/batch.h"
 
 #include "cluster/node/prefetch.h"
+#include "exec/dispatch/prefetch.h"
 
 enum {
     INPUT_MAX = 256, /* longer input is not copied to wait for other clients */

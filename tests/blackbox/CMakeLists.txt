@@ -135,6 +135,8 @@ script_test(corruption.py ARGS --trials 5 LABELS long)
 script_test(front.py LABELS long)
 script_test(bounds.py LABELS "quick;epoll;threads")
 script_test(io_threads.py LABELS "once;races")
+script_test(cold_reads.py ARGS test_on_one_node LABELS once)
+script_test(cold_reads.py NAME cold_reads_cluster ARGS test_through_another_node LABELS "cluster;once;long")
 script_test(abuse/folders.py NAME abuse_folders LABELS "quick;once")
 script_test(abuse/guards.py NAME abuse ARGS test_strangers test_slow_clients_without_a_password test_heavy_commands
   test_the_first_right_password_gets_in_among_guesses test_sliced_commands_mean_the_same LABELS once)

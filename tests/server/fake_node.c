@@ -122,9 +122,22 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
     (void)node, (void)bucket, (void)key;
 }
 
-void node_prefetch(struct node *node)
+uint64_t node_prefetch(struct node *node)
 {
     (void)node;
+    return 0;
+}
+
+bool node_is_cold(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+bool node_has_read(const struct node *node, uint64_t number)
+{
+    (void)node, (void)number;
+    return true;
 }
 
 static ticket_t new_ticket(struct node *node)

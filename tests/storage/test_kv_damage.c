@@ -431,7 +431,7 @@ static unsigned get_batch(struct kv_read *read, unsigned first)
         memcpy(keys[i], key.at, key.size);
         lookups[i] = (struct kv_lookup){.key = bytes_of(keys[i], key.size), .range = 1 + (i == 1)};
     }
-    kv_lmdb.get_batch(read, lookups, KV_BATCH_MAX);
+    kv_lmdb.get_batch(read, lookups, KV_BATCH_MAX, NULL);
     for (unsigned i = 0; i < KV_BATCH_MAX; i++) {
         cr_assert(!lookups[i].found || lookups[i].value.version == numbers[i] + 1);
         found += lookups[i].found;

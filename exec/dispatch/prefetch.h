@@ -1,0 +1,18 @@
+#ifndef EXEC_DISPATCH_PREFETCH_H
+#define EXEC_DISPATCH_PREFETCH_H
+
+#include "exec/call/call.h"
+#include "exec/call/leaf_hints.h"
+
+/* Fetches the keys of commands before they run: into the CPU's cache, and from the disk. */
+
+/* Notes the keys that a coming command will read here. leaf_hints_flush() and node_prefetch() end a batch of
+ * such calls. */
+void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
+    uint32_t argc, const struct bytes *argv);
+/* For a call that is about to run here, while node_is_cold(). True: a key is on disk, and the call must come again when
+ * the read client->disk_read has ended. Else the call may still find out the same of a page of a collection, and then
+ * sets call->retry. */
+bool prefetch_must_wait(struct call *call);
+
+#endif
