@@ -77,7 +77,6 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
 
 
 def check_reads(nodes: list[Node]) -> None:
-    fill(nodes[0].client())
     for kind, run in each_kind_of_read(nodes[-1]).items():
         for node in nodes:
             page_out(node)
@@ -91,12 +90,15 @@ def check_reads(nodes: list[Node]) -> None:
 
 def test_on_one_node() -> None:
     with Node(args=(*ARGS, "--ranges", "2")) as node:
+        fill(node.client())
         check_reads([node])
 
 
 def test_through_another_node() -> None:
     with Cluster(3, ranges=2, args=ARGS) as cluster:
         eventually(lambda: cluster.client().cmd("HSET", "hash", 0, 0) == 1, what="the level")
+        fill(cluster.client())
+        cluster.caught_up()
         check_reads(cluster.nodes)
 
 
