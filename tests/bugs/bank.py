@@ -123,16 +123,16 @@ def quietly(command):
 
 
 def build_copy(build, bugs, targets):
-    """Builds a copy with bugs that have their places. It is built as the release is, but with the checks that look at
-    everything (no NDEBUG), without debug information, which takes a quarter of the time, and without warnings: a
-    mistake may leave something unused."""
+    """Builds a copy with bugs that have their places. It has the checks that look at everything (no NDEBUG). It is
+    built with -O1 and without debug information, because the build takes longer than the default run's checks, and
+    without warnings: a mistake may leave something unused."""
     copy = os.path.join(build, "source")
     planted.copy_sources(SOURCE, copy, bugs)
     cache = os.path.join(build, "CMakeCache.txt")
     if os.path.exists(cache) and copy not in open(cache, encoding="utf-8").read():
         os.unlink(cache)  # the folder was built from other sources
     quietly(["cmake", "-S", copy, "-B", build, "-G", "Ninja",
-             "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O2 -D_FORTIFY_SOURCE=2 -w"])
+             "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1 -D_FORTIFY_SOURCE=2 -w"])
     quietly(["cmake", "--build", build, *(["--target", *targets] if targets else [])])
 
 
