@@ -37,8 +37,10 @@ static size_t same_after(const uint8_t *a, const uint8_t *b, size_t most)
     size_t same = 0;
     while (same + BLOCK <= most && same_block(a + same, b + same))
         same += BLOCK;
-    while (same + WORD <= most && load_u64(a + same) == load_u64(b + same))
-        same += WORD;
+    for (; same + WORD <= most; same += WORD) {
+        uint64_t difference = load_u64(a + same) ^ load_u64(b + same);
+        if (difference != 0) return same + (size_t)__builtin_ctzll(difference) / 8;
+    }
     while (same < most && a[same] == b[same])
         same++;
     return same;
@@ -49,8 +51,10 @@ static size_t same_before(const uint8_t *a, const uint8_t *b, size_t most)
     size_t same = 0;
     while (same + BLOCK <= most && same_block(a - same - BLOCK, b - same - BLOCK))
         same += BLOCK;
-    while (same + WORD <= most && load_u64(a - same - WORD) == load_u64(b - same - WORD))
-        same += WORD;
+    for (; same + WORD <= most; same += WORD) {
+        uint64_t difference = load_u64(a - same - WORD) ^ load_u64(b - same - WORD);
+        if (difference != 0) return same + (size_t)__builtin_clzll(difference) / 8;
+    }
     while (same < most && *(a - same - 1) == *(b - same - 1))
         same++;
     return same;
