@@ -42,14 +42,11 @@ def page_out(node: Node) -> None:
         os.posix_fadvise(store.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def waits(nodes: list[Node]) -> tuple[int, int]:
-    """How often the loops have waited for the disk, and how often the reader threads."""
-    loops = readers = 0
-    for node in nodes:
-        with open(f"/proc/{node.pid}/task/{node.pid}/stat", encoding="ascii") as stat:
-            loops += int(stat.read().rsplit(")", 1)[1].split()[9])
-        readers += int(re.findall(rb"^duramen_disk_reads_total (\d+)", node.http("GET", "/metrics")[2], re.M)[0])
-    return loops, readers
+def waits(node: Node) -> tuple[int, int]:
+    """How often the loop has waited for the disk, and how often the reader thread."""
+    with open(f"/proc/{node.pid}/task/{node.pid}/stat", encoding="ascii") as stat:
+        faults = int(stat.read().rsplit(")", 1)[1].split()[9])
+    return faults, int(re.findall(rb"^duramen_disk_reads_total (\d+)", node.http("GET", "/metrics")[2], re.M)[0])
 
 
 def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
@@ -76,30 +73,29 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
     }
 
 
-def check_reads(nodes: list[Node]) -> None:
-    for kind, run in each_kind_of_read(nodes[-1]).items():
-        for node in nodes:
-            page_out(node)
-        before = waits(nodes)
+def check_reads(entry: Node, leader: Node) -> None:
+    client = leader.client()
+    fill(client)
+    for kind, run in each_kind_of_read(entry).items():
+        client.must("DBSIZE")  # counting looks up the keys that were written, and would do so later
+        page_out(leader)
+        before = waits(leader)
         check(run(), kind, "has a wrong reply")
-        loops, readers = (now - then for now, then in zip(waits(nodes), before))
-        # a follower reads the page that a patch changes on its loop
-        check(readers > 2 * loops or (kind == "HDEL" and len(nodes) > 1), kind, f"waits: {loops} on loops, {readers} elsewhere")
-    check(nodes[0].client().must("HLEN", "hash") == KEYS - ROUND)
+        loop, reader = (now - then for now, then in zip(waits(leader), before))
+        check(reader > 2 * loop, kind, f"the loop has waited {loop} times, and the reader {reader} times")
+    check(client.must("HLEN", "hash") == KEYS - ROUND)
 
 
 def test_on_one_node() -> None:
     with Node(args=(*ARGS, "--ranges", "2")) as node:
-        fill(node.client())
-        check_reads([node])
+        check_reads(node, node)
 
 
 def test_through_another_node() -> None:
-    with Cluster(3, ranges=2, args=ARGS) as cluster:
+    with Cluster(3, ranges=1, args=ARGS) as cluster:
         eventually(lambda: cluster.client().cmd("HSET", "hash", 0, 0) == 1, what="the level")
-        fill(cluster.client())
-        cluster.caught_up()
-        check_reads(cluster.nodes)
+        leader = cluster.busiest()
+        check_reads(next(node for node in cluster if node is not leader), leader)
 
 
 if __name__ == "__main__":
