@@ -163,6 +163,7 @@ static int run_with_settings(struct config *config, struct process *process)
     struct settings settings = {config->rows, CONFIG_SETTINGS, .served = last_start_note, config};
     struct server_config server = config->server;
     server.settings = &settings;
+    server.cpus = machine_cpus("");
     return server_run(&server, process);
 }
 

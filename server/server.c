@@ -28,7 +28,6 @@
 #include "modules/pubsub/messages.h"
 #include "modules/restore/structure.h"
 #include "server/address.h"
-#include "server/config/machine.h"
 #include "server/http/http.h"
 #include "server/observe/activity.h"
 #include "server/observe/settings.h"
@@ -372,7 +371,7 @@ static uint32_t io_threads_wanted(const struct server_config *config)
 {
     enum { AUTO_MAX = 8 }; /* with more, the main thread is the limit */
     if (config->io_threads != UINT64_MAX) return (uint32_t)config->io_threads;
-    uint32_t count = (machine_cpus("") - 1) / 2;
+    uint32_t count = (config->cpus - 1) / 2;
     return count < AUTO_MAX ? count : AUTO_MAX;
 }
 

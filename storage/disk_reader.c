@@ -11,14 +11,17 @@ static void wake_owner(const struct disk_reader *reader)
     if (reader->config.wake != NULL) reader->config.wake(reader->config.wake_ctx);
 }
 
+static void fetch(const struct disk_reader *reader, uint64_t number, bool waits)
+{
+    reader->config.ops->fetch(reader->config.kv, reader->queue[number % DISK_READS_MAX], waits);
+}
+
 /* Starts all reads that were submitted, so that the disk has them at once, and waits for the oldest. */
 static void end_oldest(struct disk_reader *reader)
 {
     while (reader->started < reader->submitted)
-        reader->config.ops->fetch(
-            reader->config.kv, reader->queue[++reader->started % DISK_READS_MAX], false);
-    reader->config.ops->fetch(
-        reader->config.kv, reader->queue[(reader->ended + 1) % DISK_READS_MAX], true);
+        fetch(reader, ++reader->started, false);
+    fetch(reader, reader->ended + 1, true);
     reader->ended++;
     wake_owner(reader);
 }

@@ -51,6 +51,7 @@ struct server_config {
     enum log_io log_io;
     char *io; /* "auto", "uring" or "posix": of the loop */
     uint64_t io_threads; /* UINT64_MAX: by the number of CPUs */
+    uint32_t cpus; /* that the process may use; at least 1 */
     char *cluster_secret_file; /* shared by all nodes; needed where --peer is not loopback */
     uint32_t join_timeout_s;
     uint32_t deadline_ms; /* of a request that needs other nodes */

@@ -3,8 +3,8 @@
 
 #include "server/loop/loop.h"
 
-/* I/O threads receive, decrypt, encrypt and send for the streams of a loop. A stream's owner sees no difference: all its
- * callbacks but `scan` run on the loop's thread (docs/decisions/0083-io-threads.md). */
+/* I/O threads receive, decrypt, encrypt and send for the streams of a loop. A stream's owner sees no difference: all
+ * its callbacks but `scan` run on the loop's thread (docs/decisions/0083-io-threads.md). */
 
 enum {
     IO_THREADS_MAX = 64,

@@ -33,8 +33,8 @@ struct loop_stream_ops {
     void (*on_closed)(struct loop_stream *stream);
     /* One receive at a time: slower for much data, but no more than one piece comes after a pause. */
     bool paced;
-    /* May be NULL. An I/O thread calls this with the bytes of a later on_data, to do work that needs no state. It writes
-     * at most `capacity` numbers and returns their count; on_data finds them in stream->scan. */
+    /* May be NULL. An I/O thread calls this with the bytes of a later on_data, to do work that needs no state. It
+     * writes at most `capacity` numbers and returns their count; on_data finds them in stream->scan. */
     size_t (*scan)(struct bytes bytes, uint32_t *scan_out, size_t capacity);
 };
 

@@ -5,7 +5,7 @@ import subprocess
 
 import planted
 
-OF_A_FOLDER = 3
+OF_A_FOLDER = 2
 SLOW = {10, 41, 105, 254, 518}  # their checks wait for what does not come, or calculate for seconds
 
 

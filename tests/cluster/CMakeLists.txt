@@ -16,7 +16,7 @@ unit_test(test_backup_share SOURCES test_backup_share.c driver_world.c USES clus
 unit_test(test_outsider SOURCES test_outsider.c driver_world.c USES cluster_node sim_world SUITES outsider)
 unit_test(test_catchup SOURCES test_catchup.c driver_world.c USES cluster_node sim_world SUITES catchup)
 plain_test(test_node SOURCES test_node.c node_world.c net/counters.c net/nng_excuse.c USES cluster_node cluster_net)
-plain_test(test_proof SOURCES test_proof.c node_world.c net/counters.c net/nng_excuse.c USES cluster_node cluster_net LABELS long)
+plain_test(test_proof SOURCES test_proof.c node_world.c net/counters.c net/nng_excuse.c USES cluster_node cluster_net)
 plain_test(test_upgrade SOURCES test_upgrade.c node_world.c net/counters.c net/nng_excuse.c USES cluster_node cluster_net)
 plain_test(test_starts SOURCES test_starts.c node_world.c net/counters.c net/nng_excuse.c USES cluster_node cluster_net)
 unit_test(test_map USES cluster_map SUITES map)
