@@ -116,9 +116,15 @@ void thread_notify(struct thread *thread, void (*wake)(void *ctx), void *ctx)
     thread_lock(thread);
 }
 
+uint64_t thread_processor_ns_of(pthread_t id)
+{
+    clockid_t clock;
+    struct timespec used;
+    if (pthread_getcpuclockid(id, &clock) != 0 || clock_gettime(clock, &used) != 0) return 0;
+    return (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
+}
+
 uint64_t thread_processor_ns(void)
 {
-    struct timespec used;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
+    return thread_processor_ns_of(pthread_self());
 }

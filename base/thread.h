@@ -91,5 +91,7 @@ void thread_notify(struct thread *thread, void (*wake)(void *ctx), void *ctx);
 
 /* The processor time that the calling thread has used. */
 uint64_t thread_processor_ns(void);
+/* The CPU time that a running thread has used; 0 if the kernel does not say. */
+uint64_t thread_processor_ns_of(pthread_t id);
 
 #endif

@@ -1,9 +1,7 @@
-#define _GNU_SOURCE
 #include "server/loop/io_threads.h"
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/thread.h"
@@ -461,9 +459,6 @@ const char *io_threads_name(const struct loop *loop, uint32_t number)
 uint64_t io_threads_cpu_ns(const struct loop *loop, uint32_t number)
 {
     ASSERT(number <= loop->io_thread_count);
-    clockid_t clock;
-    struct timespec used;
-    pthread_t id = number == 0 ? pthread_self() : loop->io_threads[number - 1].thread.id;
-    if (pthread_getcpuclockid(id, &clock) != 0 || clock_gettime(clock, &used) != 0) return 0;
-    return (uint64_t)used.tv_sec * SECOND + (uint64_t)used.tv_nsec;
+    return thread_processor_ns_of(
+        number == 0 ? pthread_self() : loop->io_threads[number - 1].thread.id);
 }
