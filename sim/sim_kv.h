@@ -41,7 +41,7 @@ void sim_kv_copy(struct sim_kv_world *world, const char *from, const char *to);
 void sim_kv_fail_commit(struct sim_kv_world *world, const char *name, uint64_t after, enum err err);
 /* From now on the disk has no more room than the store has taken; or it has again. */
 void sim_kv_set_full(struct sim_kv_world *world, const char *name, bool full);
-/* From now on its pages are not in memory until they are fetched. */
+/* From now on the store reports page faults, so commands wait for the disk reader. */
 void sim_kv_set_cold(struct sim_kv_world *world, const char *name);
 /* Flips bit `bit` (mod size) of what is stored for the key. */
 enum err sim_kv_rot(struct sim_kv_world *world, const char *name, uint16_t range, struct bytes key,

@@ -59,7 +59,7 @@ struct compaction {
 /* Keys that wait for engine_prefetch(). A longer one is not prefetched. */
 enum { PREFETCH_KEY_MAX = 160 };
 struct prefetch {
-    uint64_t disk_read; /* the last one that a key since the last engine_prefetch() waits for */
+    uint64_t disk_read; /* the result of the next engine_prefetch(), so far */
     size_t count;
     struct prefetch_key {
         struct bytes key; /* in `stored` */
@@ -122,7 +122,7 @@ struct engine {
 
 /* ---- engine_prefetch.c ---- */
 
-/* At the end of a turn: begins and ends engine_is_cold(). */
+/* Turns engine_is_cold() on after a major page fault, and off when its time is over. */
 void engine_watch_faults(struct engine *engine);
 
 /* ---- engine.c ---- */

@@ -110,7 +110,7 @@ struct kv_ops {
         struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
     /* For a gate: touching this address would not wait for the disk, as far as is known. */
     bool (*is_in_memory)(const void *at);
-    /* From any thread: has the disk read the extent into memory. With `waits`, waits for an earlier such call. */
+    /* Starts to read the extent into the page cache; with `waits`, waits for that read. Any thread may call it. */
     void (*fetch)(const struct kv *kv, struct kv_extent extent, bool waits);
     /* Whether the calling thread has waited for the disk since the last call. */
     bool (*has_waited)(struct kv_read *read);

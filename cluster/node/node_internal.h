@@ -208,7 +208,7 @@ struct node_requests {
     struct list awaiting; /* something else than room */
     struct table by_awaits; /* these, and those that were woken since */
     bool woken; /* some were, in this turn */
-    uint64_t reads_ended; /* those who await these disk reads were woken */
+    uint64_t reads_ended; /* the last disk read whose waiting RPCs were woken */
     const struct execution_item *evaluating; /* NULL: none is, right now */
     bool vouched; /* of the one being evaluated: reads in its range need no round */
 };

@@ -90,7 +90,7 @@ struct op_client {
     bool awaits_build; /* the same for a command that waits for a build (exec/call/build.h) */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
-    uint64_t disk_read; /* that its next command waits for: node_has_read(); 0: none */
+    uint64_t disk_read; /* the client's next command waits for this disk read; 0: for none */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */

@@ -320,7 +320,7 @@ static void refuse(struct call *call, enum err err)
     } else if (err == ERR_AGAIN) {
         call_refuse_no_room(call, ERR_TOO_LARGE);
     } else if (err == ERR_BUSY && call->client->disk_read != 0) {
-        call_refuse_no_room(call, ERR_AGAIN); /* it runs again */
+        call_refuse_no_room(call, ERR_AGAIN); /* the command runs again after the read */
     } else if (err == ERR_NOMEM) {
         reply_no_memory(call);
     } else {

@@ -15,8 +15,8 @@ struct part_store {
     struct bytes key; /* of the collection; its slot is that of new ids */
     uint64_t highest_read; /* number of a part; those of new parts are higher */
     size_t written; /* bytes */
-    struct call
-        *waiter; /* gets ERR_BUSY for a page on disk, while it has cold_pages; may be NULL */
+    /* While this call has cold_pages, reading a page that is not in memory gives ERR_BUSY. May be NULL. */
+    struct call *waiter;
     struct purge *purge; /* the pass that a chore has continued; else NULL */
 };
 

@@ -75,8 +75,8 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
         request->throttled = false;
     } else if (client->awaits_layout || client->awaits_build || client->disk_read != 0) {
         request->throttled = false;
-        request_defer(
-            request); /* the dispatcher limits this wait, or a build or the disk ends it */
+        /* the dispatcher limits this wait, or a build or a disk read ends it */
+        request_defer(request);
     } else {
         request_wait_for_room(request);
     }
