@@ -10,7 +10,8 @@ enum {
     HURRY_MS = 3000,
     STALE_MS = 10000,
     /* Leads go home one by one. */
-    HANDOVER_EVERY_MS = 1000, /* from this node, whatever the range */
+    HANDOVER_EVERY_MS = 100, /* from this node, whatever the range */
+    HANDOVER_FULL_MS = 1000, /* of the same range, while the disk is full */
     HANDOVER_AGAIN_MS = 60000, /* of the same range, if it did not work */
     WELL_MS = 5000, /* all replicas were well for so long: who has just started settles first */
     KEEP_MS = 600000, /* a lead that was moved on purpose stays where it is */
@@ -206,7 +207,7 @@ static bool hands_over_when_full(struct node *node, struct group *group)
 {
     const struct raft *raft = &group->raft;
     if (node->load.disk_total == 0 || node->load.disk_free != 0) return false;
-    if (!passed(node, lead_of(group)->transfer_ns, HANDOVER_EVERY_MS)) return false;
+    if (!passed(node, lead_of(group)->transfer_ns, HANDOVER_FULL_MS)) return false;
     uint16_t heirs[RAFT_PEERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < raft->progress_count; i++) {
