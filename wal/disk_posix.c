@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -268,6 +269,7 @@ enum err disk_folder_open(const char *folder, struct disk *disk_out)
 struct disk_posix {
     struct disk_files files; /* first */
     struct thread thread;
+    sem_t woken; /* a condition variable would take a third system call for each write */
     bool asleep; /* all under lock, down to ... */
     struct disk_op *queue;
     struct disk_op *queue_last;
@@ -307,8 +309,9 @@ static void log_main(void *ctx)
         if (op == NULL) {
             if (posix->thread.stop) break;
             posix->asleep = true;
-            thread_wait(&posix->thread);
-            posix->asleep = false;
+            thread_unlock(&posix->thread);
+            (void)sem_wait(&posix->woken);
+            thread_lock(&posix->thread);
             continue;
         }
         posix->queue = op->next;
@@ -353,9 +356,10 @@ static void posix_submit(void *ctx, struct disk_op *op)
     thread_lock(&posix->thread);
     push(&posix->queue, &posix->queue_last, op);
     bool asleep = posix->asleep;
+    posix->asleep = false;
     thread_unlock(&posix->thread);
     if (asleep) {
-        thread_wake(&posix->thread);
+        sem_post(&posix->woken);
     }
 }
 
@@ -393,6 +397,7 @@ enum err disk_posix_open(const char *folder, enum log_io mode, struct disk *disk
     struct disk disk;
     TRY(disk_files_open(folder, "posix", mode != LOG_IO_POSIX, sizeof(struct disk_posix), &disk));
     struct disk_posix *posix = disk.ctx;
+    sem_init(&posix->woken, 0, 0);
     /* The priority helps most when all processors are busy. Signals are for the threads that expect them. */
     struct thread_config config = {
         .name = "log", .run = log_main, .ctx = posix, .nice = -10, .no_signals = true};
@@ -419,6 +424,8 @@ void disk_posix_close(struct disk *disk)
 {
     struct disk_posix *posix = disk->ctx;
     if (posix == NULL) return;
-    thread_stop(&posix->thread);
+    thread_ask_stop(&posix->thread);
+    sem_post(&posix->woken);
+    thread_join(&posix->thread);
     disk_files_close(disk);
 }

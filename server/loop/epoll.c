@@ -142,7 +142,6 @@ static void epoll_handle(struct loop *loop)
             }
             break;
         case TAG_WAKE:
-            loop_drain_wake(loop);
             break;
         case TAG_TIMER: {
             uint64_t times;
@@ -222,7 +221,8 @@ enum err loop_epoll_open(const struct loop_config *config, struct loop **loop_ou
     enum err err = self->fd < 0 ? err_from_errno(errno) : OK;
     if (err == OK) err = loop_init(&self->loop, config, &loop_epoll_ops);
     if (err == OK)
-        err = control(&self->loop, EPOLL_CTL_ADD, self->loop.wake_fd, EPOLLIN, NULL, TAG_WAKE);
+        err = control(
+            &self->loop, EPOLL_CTL_ADD, self->loop.wake_fd, EPOLLIN | EPOLLET, NULL, TAG_WAKE);
     if (err == OK) err = start_timer(self, config->tick_ms);
     if (err != OK) {
         epoll_close(&self->loop);

@@ -59,7 +59,7 @@ enum loop_stream_flags {
 struct loop {
     struct loop_config config;
     const struct loop_ops *ops;
-    int wake_fd;
+    int wake_fd; /* an eventfd that is never read: both back ends report each write to it once */
     atomic_bool wake_pending;
     atomic_bool sleeping; /* or about to: a waker must write to wake_fd */
     bool stopping;
@@ -82,8 +82,6 @@ enum err loop_epoll_open(const struct loop_config *config, struct loop **loop_ou
 enum err loop_init(
     struct loop *loop, const struct loop_config *config, const struct loop_ops *ops) MUST_CHECK;
 void loop_deinit(struct loop *loop);
-/* Empties the eventfd behind wake_fd. */
-void loop_drain_wake(struct loop *loop);
 void loop_deliver(struct loop_stream *stream, struct bytes bytes);
 void loop_deliver_end(struct loop_stream *stream);
 /* The kernel holds nothing of this closing stream: its on_closed comes after the current batch of events. */

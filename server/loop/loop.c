@@ -61,15 +61,9 @@ void loop_wake(struct loop *loop)
     if (atomic_exchange(&loop->wake_pending, true)) return;
     if (!atomic_load(&loop->sleeping)) return;
     int saved = errno;
-    /* fails only when the counter is full, and then the loop is woken anyway */
+    /* fails only when the counter is full, which takes 2^64 wake-ups */
     (void)!eventfd_write(loop->wake_fd, 1);
     errno = saved;
-}
-
-void loop_drain_wake(struct loop *loop)
-{
-    eventfd_t count;
-    (void)!eventfd_read(loop->wake_fd, &count); /* fails only when it is empty */
 }
 
 void loop_stop(struct loop *loop)

@@ -295,7 +295,6 @@ static void on_completion(struct loop_uring *self, uint64_t data, int result, ui
         on_listeners(self);
         break;
     case TAG_WAKE:
-        loop_drain_wake(&self->loop);
         if ((flags & IORING_CQE_F_MORE) == 0) arm_wake(self);
         break;
     case TAG_TIMER:
