@@ -32,10 +32,15 @@ def test_leaders_spread_by_themselves_and_no_client_notices():
     ranges = 16
     with Cluster(3, ranges=ranges) as cluster:
         with Prober(cluster.nodes, ranges) as prober:
-            began = time.monotonic()
-            eventually(lambda: even(cluster.leaders()), 60, "every node leads 5 or 6 ranges")
-            took = time.monotonic() - began
-            moved = ranges - max(cluster.leaders().values())
+            polls = []
+
+            def is_even():
+                polls.append((time.monotonic(), cluster.leaders()))
+                return even(polls[-1][1])
+
+            eventually(is_even, 60, "every node leads 5 or 6 ranges")
+            took = time.monotonic() - max(asked for asked, leaders in polls if leaders == polls[0][1])
+            moved = max(polls[0][1].values()) - max(polls[-1][1].values())
         gaps = []
         for acknowledged in prober.acknowledged.values():
             ends = sorted(end for _, end in acknowledged)
@@ -44,9 +49,10 @@ def test_leaders_spread_by_themselves_and_no_client_notices():
         print("%s after %.1f s; %d writes, %d errors, the longest without one in a range %.0f ms" % (
             cluster.leaders(), took, writes, len(prober.errors), max(gaps) * 1000), flush=True)
         check(not prober.errors, "a hand-over costs no client an error", prober.errors[:3])
-        check(took >= moved - 1, "they go one by one", took, moved)
+        check(took >= (moved - 2) / 10, "they go one by one, ten a second", took, moved)
 
-        # where the operator wants them they stay
+        # where the operator wants them they stay, unless the placement has changed in the last ten seconds
+        time.sleep(max(0, polls[0][0] + 11 - time.monotonic()))
         target = cluster[2]
         eventually(lambda: cluster[0].run("leader", "transfer", target.name).code == 0 and
                    cluster.leaders()[target.name] == ranges, 20, "n3 leads all")
