@@ -5,7 +5,11 @@
 /* Snapshots of ranges that come in, and what follows from them: a store that is emptied for one has nothing that the
  * log on disk could go on from, until the snapshot is in and has brought it where it was. */
 
-enum { INCOMING_MAX = 4, HOLD_MS = 20000 };
+enum {
+    INCOMING_MAX = 4,
+    HOLD_MS = 20000,
+    SILENT_MS = 3000, /* a sender that still leads repeats itself every second */
+};
 
 struct incoming {
     uint16_t from;
@@ -18,6 +22,7 @@ struct incoming {
     bool finishing;
     struct chunk queued[WINDOW]; /* came, and the install has no room yet */
     uint64_t heard_ns;
+    uint64_t term; /* this replica's, when the snapshot began */
     uint64_t begun_ms; /* of data that goes: by the core's time */
 };
 
@@ -54,6 +59,12 @@ static void incoming_give_up(struct group *group)
     bool begun = group->incoming->install != NULL;
     incoming_free(group);
     if (begun) group_set_health(group, HEALTH_EMPTIED);
+}
+
+static bool is_silent_for(const struct group *group, uint64_t ms)
+{
+    const struct incoming *in = group->incoming;
+    return !in->finishing && group->host->now_ns - in->heard_ns > ms * 1000000;
 }
 
 /* Those that are complete only wait for the store, which limits what it takes. */
@@ -273,7 +284,7 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
         send_done(host, from, group->id, id, group->applied, true);
         return;
     }
-    if (in != NULL && (in->finishing || host->now_ns - in->heard_ns < 3000000000ull)) {
+    if (in != NULL && !is_silent_for(group, SILENT_MS)) {
         send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
@@ -291,6 +302,7 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
     in->id = id;
     in->meta = meta;
     in->heard_ns = host->now_ns;
+    in->term = group->raft.term;
     incoming_add(group, in);
     struct range_meta votes = meta_of_votes(group);
     /* A crash in the middle costs this replica its log. What is beyond all it ever had is committed by a majority
@@ -466,8 +478,9 @@ void incoming_tick(struct group *group)
         (needless || host->now_ns - group->paused_ns > (uint64_t)HOLD_MS * 1000000)) {
         group_resume(group);
     }
-    if (group->incoming != NULL && !group->incoming->finishing &&
-        host->now_ns - group->incoming->heard_ns > (uint64_t)GIVE_UP_MS * 1000000)
+    /* A new leader may find this replica's log long enough, and then offers no snapshot of its own. */
+    if (!idle &&
+        is_silent_for(group, group->incoming->term == group->raft.term ? GIVE_UP_MS : SILENT_MS))
         incoming_give_up(group);
     bool waits = idle && !health_trusts_data(group->health);
     if (waits && group->raft.leader != 0) incoming_ask(group);

@@ -907,6 +907,20 @@ Test(driver, nothing_is_acknowledged_until_a_snapshot_is_in)
     cr_assert_eq(group()->raft.last, HAD + 2);
 }
 
+Test(driver, a_snapshot_of_a_former_leader_is_given_up_soon)
+{
+    begin_with_data();
+    snapshot_begins(77, HAD + 2);
+    run(4000);
+    cr_assert_not_null(group()->incoming, "its leader may only be slow");
+    for (int i = 0; i < 10; i++) {
+        say(1, (struct raft_message){.type = RAFT_HEARTBEAT, .term = 2});
+        run(100);
+    }
+    cr_assert_null(group()->incoming);
+    cr_assert(has_sent(1, WIRE_SNAPSHOT_WANTED, 0));
+}
+
 Test(driver, a_crash_after_a_snapshot_was_given_up_costs_nothing_that_was_acknowledged)
 {
     begin_with_data();
