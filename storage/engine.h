@@ -148,6 +148,8 @@ uint64_t engine_prefetch(struct engine *engine);
 /* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and leaves them to
  * another thread. */
 bool engine_is_cold(const struct engine *engine);
+/* Turns engine_is_cold() on after a major page fault, and off when its time is over. Once a turn. */
+void engine_watch_faults(struct engine *engine);
 /* The disk reads up to this number have ended. config.wake() is called after each. */
 uint64_t engine_reads_ended(const struct engine *engine);
 /* Ends the read transaction, so that its pages can be reused; call once a loop turn. */

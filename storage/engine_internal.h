@@ -120,11 +120,6 @@ struct engine {
     enum err failed;
 };
 
-/* ---- engine_prefetch.c ---- */
-
-/* Turns engine_is_cold() on after a major page fault, and off when its time is over. */
-void engine_watch_faults(struct engine *engine);
-
 /* ---- engine.c ---- */
 
 /* An empty layer, in the spare memtable if there is one. ERR_NOMEM. */

@@ -26,7 +26,6 @@ enum err engine_reading(struct engine *engine)
 void engine_read_done(struct engine *engine)
 {
     engine->settle_until_ns = 0;
-    engine_watch_faults(engine);
     if (!engine->reading) return;
     engine->config.kv->read_reset(engine->read);
     engine->reading = false;

@@ -273,6 +273,7 @@ void node_turn_end(struct node *node, bool alone)
         if (node->host.log.durable != durable) requests_flushed(node);
         tell_tickets(node);
     }
+    engine_watch_faults(node->host.engine);
     engine_read_done(node->host.engine);
 }
 

@@ -198,10 +198,9 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
     if (command_is_watch(call->command) && client->known)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
-    if (node_is_cold(call->node)) {
-        bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
-        if (runs_here && prefetch_must_wait(call)) return 0;
-    } else if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
+    bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
+    if (runs_here && node_is_cold(call->node) && prefetch_must_wait(call)) return 0;
+    if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
         uint32_t count = series_run(call, queue);
         if (count > 0) return count;
     }

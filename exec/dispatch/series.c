@@ -5,7 +5,7 @@
 
 /* The commands of a series differ only in their elements, so the plan of the first holds for all. Their replies wait in
  * a buffer until the transaction is committed. If one fails, the transaction is dropped and those before it run again;
- * the one that failed later runs alone, and gets its error in the usual way. */
+ * the one that failed later runs alone, and gets its error, or waits for the disk, in the usual way. */
 
 enum {
     SERIES_BYTES = 64 << 10, /* of its arguments; and of replies, after which it ends */
@@ -64,6 +64,7 @@ static bool run_all(struct call call, struct series *series)
     call.view = NODE_PENDING;
     call.answer.out = &series->replies;
     call.in_series = true;
+    call.cold_pages = (uint16_t)(call.cold_pages * series->count);
     do {
         set_arguments(&call, series->queue, done);
         call.command->run(&call);
@@ -109,6 +110,7 @@ uint32_t series_run(const struct call *first, const struct resp_queue *queue)
         stored = run_all(*first, &series);
         if (!stored) node_txn_abort(first->node);
     }
+    first->client->disk_read = 0; /* the command that needs the page asks for it again */
     if (stored) {
         ticket_t ticket = node_txn_commit(first->node);
         if (ticket == 0) ticket = call_read_ticket(first, NODE_PENDING);

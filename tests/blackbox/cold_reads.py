@@ -49,7 +49,7 @@ def waits(node: Node) -> tuple[int, int]:
     return faults, int(re.findall(rb"^duramen_disk_reads_total (\d+)", node.http("GET", "/metrics")[2], re.M)[0])
 
 
-def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
+def each_kind_of_read(node: Node, leads: bool) -> dict[str, Callable[[], bool]]:
     """No key is read twice, so none is in the row cache."""
     client = node.client()
     unread = iter(sorted(range(KEYS), key=lambda i: i * 7919 % KEYS))
@@ -62,6 +62,11 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
         replies = client.pipeline([command for i in keys for command in (("APPEND", f"k{i}", "!"), ("GET", f"k{i}"))])
         return replies == [reply for i in keys for reply in (len(value(i)) + 1, value(i) + b"!")]
 
+    def series() -> bool:
+        fields = list(itertools.islice(unread, ROUND))
+        return client.pipeline([("HSET", "hash", i, "x") for i in fields]) == [0] * ROUND and \
+            client.must("HMGET", "hash", *fields) == [b"x"] * ROUND
+
     return {
         "GET": each(lambda i: client.must("GET", f"k{i}") == value(i)),
         "HTTP": each(lambda i: node.http("GET", f"/kv/k{i}")[2] == value(i)),
@@ -70,13 +75,14 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
         "a script": each(lambda i: client.must("EVAL", "return redis.call('get', KEYS[1])", 1, f"k{i}") == value(i)),
         "HGET": each(lambda i: client.must("HGET", "hash", i) == value(i + 1)[:200]),
         "HDEL": each(lambda i: client.must("HDEL", "hash", i) == 1),
+        **({"a series of HSET": series} if leads else {}),  # pages of a forwarded pipeline are read on the loop
     }
 
 
 def check_reads(entry: Node, leader: Node) -> None:
     client = leader.client()
     fill(client)
-    for kind, run in each_kind_of_read(entry).items():
+    for kind, run in each_kind_of_read(entry, entry is leader).items():
         client.must("DBSIZE")  # counting looks up the keys that were written, and would do so later
         page_out(leader)
         before = waits(leader)
