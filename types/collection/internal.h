@@ -41,15 +41,22 @@ struct item {
     };
     bool numbered;
     bool whole;
-    bool encoded; /* `member` has all of the item's stored bytes, and no other field is valid */
+};
+
+/* Where an item is in the stored bytes of its page. A search touches these instead of the much larger items. */
+struct place {
+    uint32_t offset;
+    uint32_t size; /* 0: the item is decoded, and only then valid in the page's `items` */
 };
 
 /* Items point to bytes that never change: those of the store, or copies in the work's memory. A page from
  * page_open() is parsed only as far as it is used, so its items are reached through page_item(). */
 struct page {
     struct item *items;
+    struct place *places;
+    const uint8_t *encoded; /* what the places refer to */
     uint32_t count, capacity;
-    uint32_t located; /* the array has the first so many items; */
+    uint32_t located; /* the first so many items have their places; */
     struct bytes rest; /* these are the stored bytes of the others */
     uint32_t
         intact; /* so many at the front are still encoded and where they were, whether located or not */
@@ -94,15 +101,20 @@ void page_recycle(struct work *work, struct page *page);
 struct page *page_open(struct work *work, struct bytes bytes);
 /* As page_open(), but checks and decodes all items. */
 struct page *page_decode(struct work *work, struct bytes bytes);
-/* Puts the first `count` items into the array, where they may stay encoded. */
+/* Finds the places of the first `count` items, which may stay encoded. */
 void page_locate(struct work *work, struct page *page, uint32_t count);
 struct item *page_decode_item(struct work *work, struct page *page, uint32_t index);
+
+static inline bool page_has_decoded(const struct page *page, uint32_t index)
+{
+    return index < page->located && page->places[index].size == 0;
+}
 
 /* Returns the decoded item, which the caller may change. Never NULL. */
 static inline struct item *page_item(struct work *work, struct page *page, uint32_t index)
 {
-    bool decoded = index < page->located && !page->items[index].encoded;
-    return decoded ? &page->items[index] : page_decode_item(work, page, index);
+    return page_has_decoded(page, index) ? &page->items[index]
+                                         : page_decode_item(work, page, index);
 }
 
 /* A search for the first item that is not below a key, which is at an index from `low` to `high`. */

@@ -33,7 +33,6 @@ static uint64_t value_head(const struct item *item)
 
 static size_t item_size(const struct page *page, const struct item *item)
 {
-    if (item->encoded) return item->member.size;
     size_t size = varint_size(key_head(item)) + (item->numbered ? sizeof item->number : 0);
     size +=
         item->member_part != 0 ? varint_size(item->member_part) + PREFIX_SIZE : item->member.size;
@@ -44,6 +43,18 @@ static size_t item_size(const struct page *page, const struct item *item)
 
 /* ---- in memory ---- */
 
+static size_t arrays_size(uint32_t capacity)
+{
+    return capacity * (sizeof(struct place) + sizeof(struct item));
+}
+
+static void set_arrays(struct page *page, void *memory, uint32_t capacity)
+{
+    page->places = memory;
+    page->items = (struct item *)(void *)(page->places + capacity);
+    page->capacity = capacity;
+}
+
 static struct page *page_with(struct work *work, uint8_t height, uint32_t capacity)
 {
     struct page *page = work->free_pages;
@@ -51,12 +62,12 @@ static struct page *page_with(struct work *work, uint8_t height, uint32_t capaci
         work->free_pages = page->next;
     } else {
         if (capacity < PAGE_CAPACITY) capacity = PAGE_CAPACITY;
-        page = work_take(work, sizeof *page + capacity * sizeof(struct item));
+        page = work_take(work, sizeof *page + arrays_size(capacity));
         if (page == NULL) return NULL;
-        page->items = (struct item *)(void *)(page + 1);
-        page->capacity = capacity;
+        set_arrays(page, page + 1, capacity);
     }
-    *page = (struct page){.items = page->items, .capacity = page->capacity, .height = height};
+    *page = (struct page){
+        .items = page->items, .places = page->places, .capacity = page->capacity, .height = height};
     return page;
 }
 
@@ -71,16 +82,26 @@ void page_recycle(struct work *work, struct page *page)
     work->free_pages = page;
 }
 
+/* Moves the located items from `index` on to `to`, in the arrays of `target`. */
+static void shift(const struct page *target, uint32_t to, const struct page *page, uint32_t index)
+{
+    size_t count = page->located - index;
+    memmove(target->places + to, page->places + index, count * sizeof *page->places);
+    memmove(target->items + to, page->items + index, count * sizeof *page->items);
+}
+
 bool page_insert(struct work *work, struct page *page, uint32_t index, const struct item *item)
 {
     page_locate(work, page, index);
     if (page->count == page->capacity) {
-        struct item *items = work_take(work, (size_t)2 * page->capacity * sizeof *items);
-        if (items == NULL) return false;
-        page->items = memcpy(items, page->items, page->located * sizeof *items);
-        page->capacity *= 2;
+        struct page full = *page;
+        void *memory = work_take(work, arrays_size(2 * page->capacity));
+        if (memory == NULL) return false;
+        set_arrays(page, memory, 2 * page->capacity);
+        shift(page, 0, &full, 0);
     }
-    memmove(page->items + index + 1, page->items + index, (page->located - index) * sizeof *item);
+    shift(page, index + 1, page, index);
+    page->places[index].size = 0;
     page->items[index] = *item;
     if (page->intact > index) page->intact = index;
     page->count++;
@@ -92,19 +113,17 @@ bool page_insert(struct work *work, struct page *page, uint32_t index, const str
 void page_remove(struct work *work, struct page *page, uint32_t index, uint32_t count)
 {
     page_locate(work, page, index + count);
+    shift(page, index, page, index + count);
     page->count -= count;
     page->located -= count;
     if (page->intact > index) page->intact = index;
     page->size = 0;
-    memmove(page->items + index, page->items + index + count,
-        (page->located - index) * sizeof *page->items);
 }
 
 bool page_move(struct work *work, struct page *page, struct page *from, uint32_t index)
 {
-    page_locate(work, from, from->count);
     for (uint32_t i = index; i < from->count; i++) {
-        if (!page_insert(work, page, page->count, &from->items[i])) return false;
+        if (!page_insert(work, page, page->count, page_item(work, from, i))) return false;
     }
     page_remove(work, from, index, from->count - index);
     return true;
@@ -163,7 +182,6 @@ static inline bool take_child(struct bytes *rest, struct item *item)
 
 static inline bool take_item(struct bytes *rest, bool leaf, struct item *item)
 {
-    item->encoded = false;
     return take_key(rest, item) && (leaf ? take_value(rest, item) : take_child(rest, item));
 }
 
@@ -212,36 +230,42 @@ static void fail_items(struct work *work, struct page *page, uint32_t first, uin
     work_fail(work, ERR_CORRUPT);
     page->intact = 0;
     struct item empty = {.member = bytes_of("", 0), .count = page->height > 0, .whole = true};
-    for (uint32_t i = first; i < end; i++)
+    for (uint32_t i = first; i < end; i++) {
+        page->places[i].size = 0;
         page->items[i] = empty;
+    }
 }
 
-static inline void set_encoded(struct item *item, const uint8_t *at, const uint8_t *end)
+static inline struct place place_of(const uint8_t *encoded, const uint8_t *at, const uint8_t *end)
 {
-    item->member = bytes_of(at, (size_t)(end - at));
-    item->encoded = true;
+    return (struct place){.offset = (uint32_t)(at - encoded), .size = (uint32_t)(end - at)};
+}
+
+static inline struct bytes bytes_at(const struct page *page, struct place place)
+{
+    return bytes_of(page->encoded + place.offset, place.size);
 }
 
 void page_locate(struct work *work, struct page *page, uint32_t count)
 {
     if (count <= page->located) return;
     ASSERT(count <= page->count);
-    const uint8_t *at = page->rest.at, *end = at + page->rest.size, *next;
-    struct item *item = page->items + page->located, *stop = page->items + count;
+    const uint8_t *encoded = page->encoded, *at = page->rest.at, *end = at + page->rest.size, *next;
+    struct place *place = page->places + page->located, *stop = page->places + count;
     bool leaf = page->height == 0;
-    while (item < stop) {
+    while (place < stop) {
         /* the loops without a call keep all in registers */
-        for (; leaf && item < stop && (next = skip_element(at, end)) != NULL; at = next)
-            set_encoded(item++, at, next);
-        for (; !leaf && item < stop && (next = skip_child(at, end)) != NULL; at = next)
-            set_encoded(item++, at, next);
-        size_t size = item < stop ? any_item_size(bytes_of(at, (size_t)(end - at)), leaf) : 0;
+        for (; leaf && place < stop && (next = skip_element(at, end)) != NULL; at = next)
+            *place++ = place_of(encoded, at, next);
+        for (; !leaf && place < stop && (next = skip_child(at, end)) != NULL; at = next)
+            *place++ = place_of(encoded, at, next);
+        size_t size = place < stop ? any_item_size(bytes_of(at, (size_t)(end - at)), leaf) : 0;
         if (size == 0) break;
-        set_encoded(item++, at, at + size);
+        *place++ = place_of(encoded, at, at + size);
         at += size;
     }
-    if (item < stop || (count == page->count && at != end))
-        fail_items(work, page, (uint32_t)(item - page->items), count);
+    if (place < stop || (count == page->count && at != end))
+        fail_items(work, page, (uint32_t)(place - page->places), count);
     page->located = count;
     page->rest = bytes_of(at, (size_t)(end - at));
 }
@@ -250,10 +274,11 @@ struct item *page_decode_item(struct work *work, struct page *page, uint32_t ind
 {
     page_locate(work, page, index + 1);
     struct item *item = &page->items[index];
-    struct bytes rest = item->member;
+    if (page_has_decoded(page, index)) return item;
+    struct bytes rest = bytes_at(page, page->places[index]);
+    page->places[index].size = 0;
     if (page->intact > index) page->intact = index;
-    if (item->encoded && !take_item(&rest, page->height == 0, item))
-        fail_items(work, page, index, index + 1);
+    if (!take_item(&rest, page->height == 0, item)) fail_items(work, page, index, index + 1);
     return item;
 }
 
@@ -273,6 +298,7 @@ struct page *page_open(struct work *work, struct bytes bytes)
     }
     page->count = (uint32_t)count;
     page->size = bytes.size + 2;
+    page->encoded = bytes.at;
     page->rest = bytes;
     page->intact = page->count;
     return page;
@@ -286,6 +312,7 @@ struct page *page_decode(struct work *work, struct bytes bytes)
     struct item *item = page->items, *end = item + page->count;
     for (bool leaf = page->height == 0; item < end && take_item(&rest, leaf, item);)
         item++;
+    memset(page->places, 0, page->count * sizeof *page->places);
     page->located = page->count;
     page->intact = 0;
     page->rest = rest;
@@ -321,14 +348,12 @@ void page_search(struct work *work, struct page *page, struct page_search *searc
             if (middle >= page->located + SEARCH_STRIDE) middle = page->located + SEARCH_STRIDE - 1;
             page_locate(work, page, middle + 1);
         }
-        const struct item *item = &page->items[middle];
-        struct item key = {.member = item->member};
-        struct bytes rest = item->member;
-        if (!item->encoded) {
-            key.number = item->number;
-            key.whole = item->whole;
-        } else if (!take_key(&rest, &key)) {
-            break;
+        struct item key;
+        if (page_has_decoded(page, middle)) {
+            key = page->items[middle];
+        } else {
+            struct bytes rest = bytes_at(page, page->places[middle]);
+            if (!take_key(&rest, &key)) break;
         }
         bool by_number = search->ranked && key.number != search->number;
         if (!by_number && !key.whole) break;
@@ -343,10 +368,11 @@ void page_search(struct work *work, struct page *page, struct page_search *searc
 }
 
 /* The count of a located child. It is the last varint of the item, and the last byte of another stands before it. */
-static inline uint64_t count_of(const struct item *item)
+static inline uint64_t count_of(const struct page *page, uint32_t index)
 {
-    if (!item->encoded) return item->count;
-    const uint8_t *at = item->member.at + item->member.size - 1;
+    struct place place = page->places[index];
+    if (place.size == 0) return page->items[index].count;
+    const uint8_t *at = page->encoded + place.offset + place.size - 1;
     uint64_t count = *at;
     while (*--at >= 0x80)
         count = count << 7 | (*at & 0x7fu);
@@ -359,7 +385,7 @@ uint32_t page_child_with(struct work *work, struct page *page, uint64_t *positio
     uint32_t index = 0;
     for (; index + 1 < page->count; index++) {
         if (index == page->located) page_locate(work, page, left == 0 ? index + 1 : page->count);
-        uint64_t count = count_of(&page->items[index]);
+        uint64_t count = count_of(page, index);
         if (left < count) break;
         left -= count;
     }
@@ -373,7 +399,7 @@ uint64_t page_sum(struct work *work, struct page *page, uint32_t count)
     uint64_t sum = 0;
     page_locate(work, page, count);
     for (uint32_t i = 0; i < count; i++)
-        sum += count_of(&page->items[i]);
+        sum += count_of(page, i);
     return sum;
 }
 
@@ -389,8 +415,8 @@ static struct bytes intact_front(const struct page *page, uint32_t *count_out)
 {
     *count_out = page->intact < page->located ? page->intact : page->located;
     if (*count_out == 0) return bytes_of("", 0);
-    struct bytes first = page->items[0].member, last = page->items[*count_out - 1].member;
-    return bytes_of(first.at, (size_t)(last.at - first.at) + last.size);
+    struct place last = page->places[*count_out - 1];
+    return bytes_of(page->encoded, last.offset + last.size);
 }
 
 size_t page_size(const struct page *page)
@@ -398,7 +424,7 @@ size_t page_size(const struct page *page)
     uint32_t intact;
     size_t size = 1 + varint_size(page->count) + intact_front(page, &intact).size + page->rest.size;
     for (uint32_t i = intact; i < page->located; i++)
-        size += item_size(page, &page->items[i]);
+        size += page->places[i].size != 0 ? page->places[i].size : item_size(page, &page->items[i]);
     return size;
 }
 
@@ -421,15 +447,17 @@ void page_encode(const struct page *page, uint8_t *at)
     uint32_t intact;
     struct bytes front = intact_front(page, &intact);
     at = put_bytes(at, front.at, front.size);
-    const struct item *end = page->items + page->located;
-    for (const struct item *item = page->items + intact; item < end; item++) {
-        if (item->encoded) {
-            struct bytes run = item->member;
-            while (item + 1 < end && item[1].encoded && item[1].member.at == run.at + run.size)
-                run.size += (++item)->member.size;
-            at = put_bytes(at, run.at, run.size);
+    const struct place *places = page->places;
+    for (uint32_t i = intact; i < page->located; i++) {
+        if (places[i].size != 0) {
+            struct place run = places[i];
+            while (i + 1 < page->located && places[i + 1].size != 0 &&
+                places[i + 1].offset == run.offset + run.size)
+                run.size += places[++i].size;
+            at = put_bytes(at, page->encoded + run.offset, run.size);
             continue;
         }
+        const struct item *item = &page->items[i];
         at += varint_put(at, key_head(item));
         if (item->numbered) at = put_bytes(at, &item->number, sizeof item->number);
         if (item->member_part != 0) at += varint_put(at, item->member_part);

@@ -733,7 +733,7 @@ void tree_defer(struct tree *tree, struct deferred change)
 static void write_branch(struct tree *tree, struct page *page, bool first, bool last)
 {
     for (uint32_t i = page->intact; page->height > 0 && i < page->located; i++) {
-        if (!page->items[i].encoded && page->items[i].child != NULL)
+        if (page_has_decoded(page, i) && page->items[i].child != NULL)
             write_branch(tree, page->items[i].child, first && i == 0, last && i + 1 == page->count);
     }
     if (!page->dirty) return;
