@@ -85,7 +85,7 @@ enum pending_found pending_find(const struct pending *pending, uint16_t range, u
 
 void pending_prefetch(const struct pending *pending, uint16_t bucket, struct bytes key)
 {
-    if (pending->count < FIRST_SLOTS) return;
+    if (pending->count == 0) return;
     __builtin_prefetch(&pending->slots[hash_key(pending, bucket, key) & (pending->slot_count - 1)]);
 }
 
