@@ -1,7 +1,7 @@
 # Crashes of the real program: process death, power loss, a full disk.
 script_test(kill9.py LABELS crash)
 script_test(powercut.py LABELS crash)
-script_test(diskfull.py LABELS crash)
+script_test(diskfull.py LABELS "crash;long")
 script_test(first_start.py ARGS test_a_first_start_that_is_killed test_a_first_start_on_a_disk_that_gets_full
   test_a_first_start_in_a_power_cut LABELS "crash;long")
 script_test(first_start.py NAME first_start.join ARGS test_a_join_that_is_killed
