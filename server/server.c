@@ -290,6 +290,7 @@ static void on_tick(void *ctx)
         for (uint32_t ms = 0; ms < server->tick_ms; ms += ROUND_MS)
             sessions_tick(server);
         tls_ports_tick(server);
+        huge_heap_grow(&server->heap);
     }
     set_tick(server, next_tick_ms(server));
 }
@@ -813,6 +814,7 @@ static int run_once(struct server_config *config, struct process *process)
     if (server == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
     server->config = *config;
     server->io.clock = clock_real();
+    server->heap = huge_heap_begin();
     server->listen_fd = server->http_fd = server->signal_fd = -1;
     server->reload = server_reload;
     set_limits(server);

@@ -2,8 +2,13 @@
 #include "storage/huge_pages.h"
 
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
+
+#ifndef MADV_COLLAPSE
+#define MADV_COLLAPSE 25 /* Linux 6.1 */
+#endif
 
 void *huge_pages_map(size_t size, size_t used)
 {
@@ -18,4 +23,20 @@ void *huge_pages_map(size_t size, size_t used)
     munmap(at + before + size, slack - before);
     (void)madvise(at + before, size, MADV_HUGEPAGE); /* only a hint */
     return at + before;
+}
+
+struct huge_heap huge_heap_begin(void)
+{
+    enum { HEAP_PAGES = 16 };
+    uint8_t *top = sbrk(0);
+    uint8_t *next = top + (round_up((uintptr_t)top, HUGE_PAGE) - (uintptr_t)top);
+    return (struct huge_heap){.next = next, .end = next + (size_t)HEAP_PAGES * HUGE_PAGE};
+}
+
+/* MADV_HUGEPAGE would not do: the heap grows in small steps, and its pages are touched before they could be huge. */
+void huge_heap_grow(struct huge_heap *heap)
+{
+    if (heap->next == heap->end || (uintptr_t)sbrk(0) < (uintptr_t)heap->next + HUGE_PAGE) return;
+    (void)madvise(heap->next, HUGE_PAGE, MADV_COLLAPSE); /* only a hint */
+    heap->next += HUGE_PAGE;
 }

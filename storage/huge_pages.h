@@ -2,6 +2,7 @@
 #define STORAGE_HUGE_PAGES_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 /* Memory for large tables that are read at random. With small pages nearly every access to them also misses the TLB,
  * and prefetching hides little of that. */
@@ -11,5 +12,16 @@ enum { HUGE_PAGE = 2 << 20 };
 /* Maps `size` zeroed bytes for a table that has `used` bytes already; munmap() frees them. Once the table is large, a
  * `size` of HUGE_PAGE gets a transparent huge page if the kernel has one. NULL: no memory. */
 void *huge_pages_map(size_t size, size_t used);
+
+/* The part of malloc()'s heap that has still to get huge pages. Sessions, ranges and Raft entries are there, and a
+ * turn touches more of their small pages than the TLB holds. */
+struct huge_heap {
+    uint8_t *next, *end;
+};
+
+/* The 32 MiB by which the heap grows from now on. */
+struct huge_heap huge_heap_begin(void);
+/* Moves the next 2 MiB into a huge page, if the heap has grown beyond them. Takes about a millisecond then. */
+void huge_heap_grow(struct huge_heap *heap);
 
 #endif

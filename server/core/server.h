@@ -12,6 +12,7 @@
 #include "server/core/share.h"
 #include "server/loop/io_threads.h"
 #include "server/loop/tls.h"
+#include "storage/huge_pages.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
 
@@ -287,6 +288,7 @@ struct server {
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t tick_ms; /* the present period of the loop's tick */
     uint64_t round_ns, second_ns; /* when the periodic work of each kind is due */
+    struct huge_heap heap;
     /* when a client last sent something, a ticket was done, or the loop was woken */
     uint64_t busy_ns;
     bool stopping;
