@@ -67,6 +67,13 @@ static bool is_silent_for(const struct group *group, uint64_t ms)
     return !in->finishing && group->host->now_ns - in->heard_ns > ms * 1000000;
 }
 
+static bool has_new_leader(const struct group *group)
+{
+    const struct incoming *in = group->incoming;
+    const struct raft *raft = &group->raft;
+    return raft->term != in->term || (raft->leader != 0 && raft->leader != in->from);
+}
+
 /* Those that are complete only wait for the store, which limits what it takes. */
 static bool has_place(const struct replica_host *host)
 {
@@ -479,8 +486,7 @@ void incoming_tick(struct group *group)
         group_resume(group);
     }
     /* A new leader may find this replica's log long enough, and then offers no snapshot of its own. */
-    if (!idle &&
-        is_silent_for(group, group->incoming->term == group->raft.term ? GIVE_UP_MS : SILENT_MS))
+    if (!idle && is_silent_for(group, has_new_leader(group) ? SILENT_MS : GIVE_UP_MS))
         incoming_give_up(group);
     bool waits = idle && !health_trusts_data(group->health);
     if (waits && group->raft.leader != 0) incoming_ask(group);
