@@ -1,6 +1,8 @@
 #define _GNU_SOURCE
 #include "storage/huge_pages.h"
 
+#include <errno.h>
+#include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -25,9 +27,21 @@ void *huge_pages_map(size_t size, size_t used)
     return at + before;
 }
 
+/* MADV_COLLAPSE itself ignores this setting. */
+static bool are_enabled(void)
+{
+    char line[64];
+    FILE *file = fopen("/sys/kernel/mm/transparent_hugepage/enabled", "re");
+    if (file == NULL) return false;
+    bool enabled = fgets(line, sizeof line, file) != NULL && strstr(line, "[never]") == NULL;
+    (void)fclose(file);
+    return enabled;
+}
+
 struct huge_heap huge_heap_begin(void)
 {
     enum { HEAP_PAGES = 16 };
+    if (!are_enabled()) return (struct huge_heap){0};
     uint8_t *top = sbrk(0);
     uint8_t *next = top + (round_up((uintptr_t)top, HUGE_PAGE) - (uintptr_t)top);
     return (struct huge_heap){.next = next, .end = next + (size_t)HEAP_PAGES * HUGE_PAGE};
@@ -37,6 +51,7 @@ struct huge_heap huge_heap_begin(void)
 void huge_heap_grow(struct huge_heap *heap)
 {
     if (heap->next == heap->end || (uintptr_t)sbrk(0) < (uintptr_t)heap->next + HUGE_PAGE) return;
-    (void)madvise(heap->next, HUGE_PAGE, MADV_COLLAPSE); /* only a hint */
-    heap->next += HUGE_PAGE;
+    /* the kernel may search long for a free huge page, so it gets no second chance to find none */
+    bool found_none = madvise(heap->next, HUGE_PAGE, MADV_COLLAPSE) != 0 && errno == ENOMEM;
+    heap->next = found_none ? heap->end : heap->next + HUGE_PAGE;
 }

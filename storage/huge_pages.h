@@ -21,7 +21,7 @@ struct huge_heap {
 
 /* The 32 MiB by which the heap grows from now on. */
 struct huge_heap huge_heap_begin(void);
-/* Moves the next 2 MiB into a huge page, if the heap has grown beyond them. Takes about a millisecond then. */
+/* Moves the next 2 MiB into a huge page, if the heap has grown beyond them. That copies them. */
 void huge_heap_grow(struct huge_heap *heap);
 
 #endif
