@@ -235,7 +235,7 @@ script_test(cluster_moment.py NAME cluster_moment_all LABELS "cluster;once;long"
 script_test(cluster_bulk.py LABELS "cluster;once;long")
 
 # what the packaged service does, under its rules; the default run has some of it only so
-script_test(jobs_dir.py NAME jobs_dir_confined CONFINED LABELS "cluster;once")
+script_test(jobs_dir.py NAME jobs_dir_confined CONFINED LABELS "cluster;once;long")
 script_test(cluster_basics.py NAME cluster_basics_confined CONFINED LABELS "cluster;once;long")
 script_test(backup.py NAME read_ahead_confined CONFINED ARGS test_what_is_not_in_memory_is_read_ahead LABELS "cluster;once")
 foreach(script commands http_api backup)
