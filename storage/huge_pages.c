@@ -27,7 +27,7 @@ void *huge_pages_map(size_t size, size_t used)
     return at + before;
 }
 
-/* MADV_COLLAPSE itself ignores this setting. */
+/* Reads the system's setting for transparent huge pages, which MADV_COLLAPSE ignores. */
 static bool are_enabled(void)
 {
     char line[64];
@@ -51,7 +51,7 @@ struct huge_heap huge_heap_begin(void)
 void huge_heap_grow(struct huge_heap *heap)
 {
     if (heap->next == heap->end || (uintptr_t)sbrk(0) < (uintptr_t)heap->next + HUGE_PAGE) return;
-    /* the kernel may search long for a free huge page, so it gets no second chance to find none */
+    /* the kernel may stall the loop to compact memory, so the first ENOMEM ends all attempts */
     bool found_none = madvise(heap->next, HUGE_PAGE, MADV_COLLAPSE) != 0 && errno == ENOMEM;
     heap->next = found_none ? heap->end : heap->next + HUGE_PAGE;
 }

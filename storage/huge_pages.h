@@ -13,15 +13,15 @@ enum { HUGE_PAGE = 2 << 20 };
  * `size` of HUGE_PAGE gets a transparent huge page if the kernel has one. NULL: no memory. */
 void *huge_pages_map(size_t size, size_t used);
 
-/* The part of malloc()'s heap that has still to get huge pages. Sessions, ranges and Raft entries are there, and a
- * turn touches more of their small pages than the TLB holds. */
+/* The part of malloc()'s heap that has no huge pages yet. The heap holds sessions, ranges and Raft entries, and one
+ * turn of the loop touches many of its 4 KiB pages. */
 struct huge_heap {
     uint8_t *next, *end;
 };
 
-/* The 32 MiB by which the heap grows from now on. */
+/* Returns the next 32 MiB that the heap will grow into; nothing if transparent huge pages are off. */
 struct huge_heap huge_heap_begin(void);
-/* Moves the next 2 MiB into a huge page, if the heap has grown beyond them. That copies them. */
+/* Has the kernel copy the next 2 MiB into a huge page, if the heap has grown beyond them. */
 void huge_heap_grow(struct huge_heap *heap);
 
 #endif

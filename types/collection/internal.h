@@ -54,7 +54,7 @@ struct place {
 struct page {
     struct item *items;
     struct place *places;
-    const uint8_t *encoded; /* what the places refer to */
+    const uint8_t *encoded; /* the stored items; offsets of places count from here */
     uint32_t count, capacity;
     uint32_t located; /* the first so many items have their places; */
     struct bytes rest; /* these are the stored bytes of the others */
