@@ -83,10 +83,11 @@ def test_a_series_is_one_entry_and_each_command_is_counted_once() -> None:
         before = entries(node)
         check(client.pipeline([("RPUSH", "list", i) for i in range(1600)]) == list(range(1, 1601)))
         check(entries(node) - before < 800, "each command has an entry of its own")
-        replies = client.pipeline([("HINCRBY", "hash", "n", amount) for amount in (1, 1, 1, (1 << 63) - 1, 1, 1)])
-        check(replies[:3] + replies[4:] == [1, 2, 3, 4, 5] and isinstance(replies[3], RespError), replies)
+        for field in range(50):  # on a busy machine, a series may run out of time before the command that fails
+            replies = client.pipeline([("HINCRBY", "hash", field, amount) for amount in (1, 1, 1, (1 << 63) - 1, 1, 1)])
+            check(replies[:3] + replies[4:] == [1, 2, 3, 4, 5] and isinstance(replies[3], RespError), replies)
         stats = client.must("INFO", "commandstats")
-        check(b"cmdstat_rpush:calls=1600," in stats and b"cmdstat_hincrby:calls=6," in stats, stats)
+        check(b"cmdstat_rpush:calls=1600," in stats and b"cmdstat_hincrby:calls=300," in stats, stats)
 
 
 def test_blocked_clients_and_subscribers_see_each_command() -> None:
