@@ -37,7 +37,7 @@ enum err disk_reader_open(
     struct disk_reader *reader, struct disk_reader_config config, bool background) MUST_CHECK;
 void disk_reader_stop(struct disk_reader *reader);
 /* Returns 0 if the caller may touch the extent, which is mapped at `at`; else the number of the read that fetches it.
- * The answer is also 0 if too many reads wait, or if the extent was in memory a moment ago. So nobody waits forever. */
+ * The answer is also 0 if too many reads wait, or if the extent was in memory a moment ago. */
 uint64_t disk_reader_need(
     struct disk_reader *reader, struct kv_extent extent, const void *at, uint64_t now_ns);
 /* Hands the reads that were added to the thread. */

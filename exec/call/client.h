@@ -90,7 +90,8 @@ struct op_client {
     bool awaits_build; /* the same for a command that waits for a build (exec/call/build.h) */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
-    uint64_t disk_read; /* the client's next command waits for this disk read; 0: for none */
+    uint8_t disk_waits; /* how often the client's next command has waited for the disk */
+    uint64_t disk_read; /* it waits for this disk read now; 0: for none */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */

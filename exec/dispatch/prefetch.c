@@ -10,6 +10,8 @@ enum {
     COLD_COMMANDS_MAX = 128, /* of one EXEC */
     /* A command starts over for each page that it waits for, so it waits only for its first ones. */
     COLD_PAGES_MAX = 16,
+    /* Then the loop reads what is missing: one page of a command may be evicted while it waits for another. */
+    DISK_WAITS_MAX = 64,
 };
 
 void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
@@ -39,6 +41,7 @@ void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t b
 
 bool prefetch_must_wait(struct call *call)
 {
+    if (call->client->disk_waits >= DISK_WAITS_MAX) return false;
     struct leaf_batch leaves;
     leaves.count = 0;
     op_prefetch_add(call->host, &leaves, call->bucket, call->argc, call->argv);

@@ -231,8 +231,11 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
     if (client->blocked) return 0; /* not every door waits to be told */
-    if (client->disk_read != 0 && !node_has_read(call.node, client->disk_read)) return 0;
-    client->disk_read = 0;
+    if (client->disk_read != 0) {
+        if (!node_has_read(call.node, client->disk_read)) return 0;
+        client->disk_read = 0;
+        client->disk_waits++;
+    }
     if (call.host->blocks.used) node_serve_stays(call.node);
     if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
     uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);

@@ -124,14 +124,12 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
 
 uint64_t node_prefetch(struct node *node)
 {
-    (void)node;
-    return 0;
+    return node->thrashes ? ++node->disk_reads : 0;
 }
 
 bool node_is_cold(const struct node *node)
 {
-    (void)node;
-    return false;
+    return node->thrashes;
 }
 
 bool node_has_read(const struct node *node, uint64_t number)

@@ -42,6 +42,8 @@ struct node {
     uint32_t read_tickets; /* asked for */
     enum err admits;
     enum err reads; /* not OK: what looking at any key comes to */
+    bool thrashes; /* every page is evicted again before it is used */
+    uint64_t disk_reads;
     uint32_t aborts; /* transactions that were dropped */
     uint64_t version;
     struct fake_key keys[FAKE_KEYS];

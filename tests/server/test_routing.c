@@ -151,6 +151,20 @@ static void expect_spread(int fd, const char *commands)
         "run BUCKET SET 0 TOGETHER\r\n");
 }
 
+Test(routing, a_command_runs_although_its_pages_are_evicted_again_and_again)
+{
+    int fd = dial();
+    fixture->node->thrashes = true;
+    for (int i = 0; i < 2; i++) {
+        say(fd, "GET a\r\n");
+        EXPECT(fd, ""); /* each command may wait anew */
+        for (int turns = 0; turns < 100; turns++)
+            turn();
+        EXPECT(fd, "$-1\r\n");
+    }
+    close(fd);
+}
+
 Test(routing, what_is_all_or_nothing_has_its_keys_in_one_range)
 {
     int fd = dial();

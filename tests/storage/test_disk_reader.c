@@ -1,0 +1,93 @@
+#include "storage/disk_reader.h"
+
+#include <criterion/criterion.h>
+
+/* The reader without its thread, on a store whose page cache is an array. */
+
+enum { PAGE = 4096, PAGES = DISK_READS_MAX + 1 };
+#define SECOND UINT64_C(1000000000)
+
+static struct disk_reader reader;
+static bool in_memory[PAGES];
+static uint32_t started, started_at_first_wait, wakes, probes;
+
+static bool is_in_memory(const void *at)
+{
+    probes++;
+    return *(const bool *)at;
+}
+
+static void fetch(const struct kv *kv, struct kv_extent extent, bool waits)
+{
+    (void)kv;
+    started += !waits;
+    if (waits && started_at_first_wait == 0) started_at_first_wait = started;
+    if (waits) in_memory[extent.offset / PAGE - 1] = true;
+}
+
+static void wake(void *ctx)
+{
+    (void)ctx;
+    wakes++;
+}
+
+static void start(void)
+{
+    static const struct kv_ops ops = {.is_in_memory = is_in_memory, .fetch = fetch};
+    struct disk_reader_config config = {.ops = &ops, .wake = wake};
+    cr_assert_eq(disk_reader_open(&reader, config, false), OK);
+}
+
+static uint64_t need(uint32_t page, uint64_t now_ns)
+{
+    struct kv_extent extent = {.offset = ((uint64_t)page + 1) * PAGE, .size = PAGE};
+    return disk_reader_need(&reader, extent, &in_memory[page], now_ns);
+}
+
+static void read_all(void)
+{
+    disk_reader_submit(&reader);
+    disk_reader_poll(&reader);
+}
+
+TestSuite(disk_reader, .init = start);
+
+Test(disk_reader, starts_all_reads_before_it_waits_and_reads_a_page_once)
+{
+    cr_assert_eq(need(0, SECOND), 1);
+    cr_assert_eq(need(1, SECOND), 2);
+    cr_assert_eq(need(0, SECOND), 1);
+    cr_assert_eq(need(2, SECOND), 3);
+    read_all();
+    cr_assert_eq(started_at_first_wait, 3);
+    cr_assert_eq(reader.ended, 3);
+    cr_assert(in_memory[0] && in_memory[1] && in_memory[2] && wakes > 0);
+}
+
+Test(disk_reader, asks_the_kernel_again_only_after_a_while)
+{
+    in_memory[0] = true;
+    cr_assert_eq(need(0, SECOND), 0);
+    in_memory[0] = false;
+    cr_assert_eq(need(0, SECOND + 1), 0);
+    cr_assert_eq(probes, 1);
+    cr_assert_eq(need(0, 2 * SECOND), 1);
+}
+
+Test(disk_reader, admits_a_page_that_was_evicted_right_after_its_read)
+{
+    cr_assert_eq(need(0, SECOND), 1);
+    read_all();
+    in_memory[0] = false;
+    cr_assert_eq(need(0, 2 * SECOND), 0);
+}
+
+Test(disk_reader, leaves_the_read_to_the_caller_when_its_queue_is_full)
+{
+    for (uint32_t page = 0; page < DISK_READS_MAX; page++)
+        cr_assert_eq(need(page, SECOND), page + 1);
+    cr_assert_eq(need(DISK_READS_MAX, SECOND), 0);
+    read_all();
+    for (uint32_t page = 0; page < DISK_READS_MAX; page++)
+        cr_assert(in_memory[page]);
+}
