@@ -1,6 +1,8 @@
 #ifndef BASE_IO_H
 #define BASE_IO_H
 
+#include <stdatomic.h>
+
 #include "base/bytes.h"
 #include "base/err.h"
 
@@ -73,8 +75,9 @@ struct disk {
     enum err (*sync)(void *ctx, disk_file file);
     /* Makes creations, renames and removals in the folder durable. */
     enum err (*sync_folder)(void *ctx);
-    /* Writes zeros over [0, size) so that later overwrites touch no metadata, and syncs. Slow. */
-    enum err (*fill)(void *ctx, disk_file file, uint64_t size);
+    /* Writes zeros over [0, size) so that later overwrites touch no metadata, and syncs. Slow. While *is_paced is true,
+     * it leaves most of the disk's time to other writes. `is_paced` may be NULL. */
+    enum err (*fill)(void *ctx, disk_file file, uint64_t size, const atomic_bool *is_paced);
     enum err (*rename)(void *ctx, const char *from, const char *to);
     enum err (*remove)(void *ctx, const char *name);
     /* Calls each() with every name, in no order. */

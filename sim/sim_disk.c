@@ -298,8 +298,9 @@ static enum err table_sync_folder(void *ctx)
     return OK;
 }
 
-static enum err table_fill(void *ctx, disk_file file, uint64_t size)
+static enum err table_fill(void *ctx, disk_file file, uint64_t size, const atomic_bool *is_paced)
 {
+    (void)is_paced;
     struct sim_disk *sim = ctx;
     struct file *content = file_of(sim, file);
     if (content == NULL) return ERR_IO;

@@ -60,7 +60,7 @@ static void probe_done(struct disk_op *op, enum err result)
 
 static enum err probe_write(const struct disk *disk, disk_file file, uint8_t *block, uint8_t *back)
 {
-    TRY(disk->fill(disk->ctx, file, DISK_BLOCK));
+    TRY(disk->fill(disk->ctx, file, DISK_BLOCK, NULL));
     memset(block, 0xd5, DISK_BLOCK);
     struct probe probe = {0};
     struct disk_op op = {

@@ -139,9 +139,22 @@ static enum err files_sync_folder(void *ctx)
     return fsync(files->folder) == 0 ? OK : err_from_errno(errno);
 }
 
-enum { FILL_PART = 1 << 20 };
+enum { FILL_PART = 1 << 20, PACED_PART = 256 << 10, PACED_REST_MAX_NS = 20000000 };
 
-static enum err files_fill(void *ctx, disk_file file, uint64_t size)
+/* An fsync of the WAL waits for the part that the disk is writing. So a paced part is small, and a rest of the same
+ * length follows it. */
+static enum err write_paced(void *ctx, disk_file file, uint64_t at, const void *zeros, size_t size)
+{
+    uint64_t start_ns = clock_now_ns();
+    TRY(files_write(ctx, file, at, zeros, size));
+    uint64_t took_ns = clock_now_ns() - start_ns;
+    struct timespec rest = {
+        .tv_nsec = took_ns < PACED_REST_MAX_NS ? (long)took_ns : PACED_REST_MAX_NS};
+    (void)nanosleep(&rest, NULL);
+    return OK;
+}
+
+static enum err files_fill(void *ctx, disk_file file, uint64_t size, const atomic_bool *is_paced)
 {
     /* First the extents, in one piece and with ENOSPC at once, then zeros, because a write into an
      * unwritten extent costs a metadata update each. */
@@ -151,9 +164,11 @@ static enum err files_fill(void *ctx, disk_file file, uint64_t size)
     if (zeros == NULL) return ERR_NOMEM;
     memset(zeros, 0, FILL_PART);
     enum err err = OK;
-    for (uint64_t at = 0; at < size && err == OK; at += FILL_PART) {
-        uint64_t left = size - at;
-        err = files_write(ctx, file, at, zeros, left < FILL_PART ? (size_t)left : FILL_PART);
+    for (uint64_t at = 0, part = 0; at < size && err == OK; at += part) {
+        bool paced = is_paced != NULL && atomic_load(is_paced);
+        part = paced ? PACED_PART : FILL_PART;
+        if (part > size - at) part = size - at;
+        err = (paced ? write_paced : files_write)(ctx, file, at, zeros, (size_t)part);
     }
     free(zeros);
     return err == OK ? files_sync(ctx, file) : err;

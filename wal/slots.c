@@ -166,12 +166,13 @@ void slots_changed(struct wal *wal)
     plan_reset(wal);
     counter_set(&wal->bytes, bytes);
     atomic_store_explicit(&wal->slots_spare, wal->spare.count, memory_order_relaxed);
+    atomic_store(&wal->filler.is_paced, slots_full_size(wal, &wal->spare) > 0);
 }
 
 /* Makes a filled slot. It gets its name only when every block is written, so a slot file is never
  * half made. Runs in the filler's thread or the owner's; touches nothing of the log. */
-static enum err slot_create(
-    const struct disk *disk, uint32_t number, uint64_t size, struct slot **slot_out)
+static enum err slot_create(const struct disk *disk, uint32_t number, uint64_t size,
+    const atomic_bool *is_paced, struct slot **slot_out)
 {
     char name[SLOT_NAME];
     char fresh[SLOT_NAME + 4];
@@ -186,7 +187,7 @@ static enum err slot_create(
         free(slot);
         return err;
     }
-    err = disk->fill(disk->ctx, slot->file, size);
+    err = disk->fill(disk->ctx, slot->file, size, is_paced);
     if (err == OK) {
         err = disk->rename(disk->ctx, fresh, name);
     }
@@ -212,7 +213,8 @@ static bool filler_step(void *ctx)
     uint32_t number = filler->number;
     thread_unlock(&filler->thread);
     struct slot *slot = NULL;
-    enum err err = slot_create(&wal->io.disk, number, wal->config.slot_size, &slot);
+    enum err err =
+        slot_create(&wal->io.disk, number, wal->config.slot_size, &filler->is_paced, &slot);
     thread_lock(&filler->thread);
     filler->slot = slot;
     filler->result = err;
@@ -233,6 +235,7 @@ void filler_stop(struct wal *wal)
 {
     struct filler *filler = &wal->filler;
     if (!filler->thread.started) return;
+    atomic_store(&filler->is_paced, false);
     thread_stop(&filler->thread);
     if (filler->slot != NULL) {
         slot_free(wal, filler->slot);
@@ -320,7 +323,7 @@ void slots_maintain(struct wal *wal)
         while (slot_wanted(wal)) {
             struct slot *slot = NULL;
             enum err err =
-                slot_create(&wal->io.disk, wal->next_number, wal->config.slot_size, &slot);
+                slot_create(&wal->io.disk, wal->next_number, wal->config.slot_size, NULL, &slot);
             wal->next_number += err == OK;
             slot_made(wal, slot, err);
             if (err != OK) return;
@@ -346,6 +349,7 @@ void slots_await(struct wal *wal)
 {
     struct filler *filler = &wal->filler;
     ASSERT(slots_coming(wal));
+    atomic_store(&filler->is_paced, false);
     thread_lock(&filler->thread);
     while (!atomic_load(&filler->ready)) {
         thread_wait(&filler->thread);
@@ -356,7 +360,7 @@ void slots_await(struct wal *wal)
 static enum err slot_add(struct wal *wal, uint64_t size)
 {
     struct slot *slot = NULL;
-    TRY(slot_create(&wal->io.disk, wal->next_number, size, &slot));
+    TRY(slot_create(&wal->io.disk, wal->next_number, size, NULL, &slot));
     wal->next_number++;
     slot_list_push(&wal->spare, slot);
     return OK;

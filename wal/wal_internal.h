@@ -96,6 +96,7 @@ struct filler {
     uint32_t number; /* under lock: of the job */
     struct slot *slot; /* under lock: the result, NULL if it failed */
     enum err result; /* under lock */
+    atomic_bool is_paced; /* a full-size slot is spare, so the next one is not urgent */
     atomic_bool ready; /* a result waits for the owner */
 };
 

@@ -113,7 +113,8 @@ static enum err create(struct witness *witness)
     const struct disk *disk = witness->disk;
     (void)!disk->remove(disk->ctx, fresh_name); /* left by an interruption, if it is there */
     TRY(disk->open(disk->ctx, fresh_name, DISK_CREATE | DISK_DIRECT, &witness->file));
-    enum err err = disk->fill(disk->ctx, witness->file, (uint64_t)WITNESS_BLOCKS * DISK_BLOCK);
+    enum err err =
+        disk->fill(disk->ctx, witness->file, (uint64_t)WITNESS_BLOCKS * DISK_BLOCK, NULL);
     if (err == OK)
         err = disk->write_durable(disk->ctx, witness->file, 0, witness->block, DISK_BLOCK);
     if (err == OK) err = disk->rename(disk->ctx, fresh_name, file_name);

@@ -26,9 +26,9 @@ struct world {
 static bool disk_full; /* for whoever wants more of it than he has */
 static struct disk real_disk;
 
-static enum err fill(void *ctx, disk_file file, uint64_t size)
+static enum err fill(void *ctx, disk_file file, uint64_t size, const atomic_bool *is_paced)
 {
-    return disk_full ? ERR_FULL : real_disk.fill(ctx, file, size);
+    return disk_full ? ERR_FULL : real_disk.fill(ctx, file, size, is_paced);
 }
 
 static uint64_t reserve(struct kv *kv, uint64_t wanted)
