@@ -40,10 +40,6 @@ void engine_prefetch_add(
     added->hash = key_index_hash(engine->config.io->seed, range, added->key);
     added->range = range;
     added->reads = reads;
-    memtable_prefetch_slot(engine->active.memtable, added->hash);
-    if (reads && engine->sealed.memtable != NULL)
-        memtable_prefetch_slot(engine->sealed.memtable, added->hash);
-    key_index_prefetch(&engine->cache.index, added->hash);
 }
 
 void engine_prefetch_effects(struct engine *engine, struct bytes effects)
@@ -92,6 +88,18 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
     disk_reader_submit(&engine->disk_reader);
 }
 
+/* A prefetch holds up the CPU until its address is translated. So only those of one short loop overlap. */
+static void prefetch_slots(struct engine *engine, size_t count)
+{
+    const struct prefetch_key *keys = engine->prefetch.keys;
+    for (size_t i = 0; i < count; i++) {
+        memtable_prefetch_slot(engine->active.memtable, keys[i].hash);
+        if (keys[i].reads && engine->sealed.memtable != NULL)
+            memtable_prefetch_slot(engine->sealed.memtable, keys[i].hash);
+        key_index_prefetch(&engine->cache.index, keys[i].hash);
+    }
+}
+
 static void fetch_batch(struct engine *engine)
 {
     struct prefetch *batch = &engine->prefetch;
@@ -101,6 +109,7 @@ static void fetch_batch(struct engine *engine)
     size_t count = batch->count;
     batch->count = 0;
     if (count < 2 && !engine_is_cold(engine)) return; /* one key has nothing to overlap with */
+    prefetch_slots(engine, count);
     for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
         if (prefetch_layer(&engine->active, key)) continue;
         if (!key->reads) {

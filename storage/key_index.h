@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "base/err.h"
 #include "base/hash.h"
+#include "base/prefetch.h"
 
 /* A hash table from a key's hash to 32-bit record numbers, for the memtable and the row cache. The owner has the
  * records and compares the keys. Zero-initialised is empty.
@@ -72,8 +73,8 @@ static inline void key_index_prefetch(const struct key_index *index, uint32_t ha
 {
     struct key_probe probe = key_index_probe(index, hash);
     if (probe.slots == NULL) return;
-    __builtin_prefetch(&probe.slots[probe.place]);
-    __builtin_prefetch(&probe.slots[(probe.place + 8) % KEY_SEGMENT_SLOTS]);
+    prefetch_line(&probe.slots[probe.place]);
+    prefetch_line(&probe.slots[(probe.place + 8) % KEY_SEGMENT_SLOTS]);
 }
 
 /* Makes a slot refer to another record, which is not 0. */

@@ -14,6 +14,7 @@
 #include "base/crc32c.h"
 #include "base/file.h"
 #include "base/logger.h"
+#include "base/prefetch.h"
 #include "storage/kv_lmdb_internal.h"
 
 /* The bottom store on LMDB. docs/formats/store.md describes the databases.
@@ -512,7 +513,7 @@ static void entry_prefetch(MDB_val key, MDB_val stored)
     if (size > LARGE) return;
     uintptr_t at = (uintptr_t)key.mv_data - AHEAD * size;
     for (size_t line = 0; line < 2 * size; line += LINE)
-        __builtin_prefetch((const void *)(at + line));
+        prefetch_line((const void *)(at + line));
 }
 
 /* Whether a walk has just come to the key's page: it is the one that the page names first. For pages in the map. */

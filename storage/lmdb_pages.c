@@ -397,7 +397,7 @@ static void bisect_all(struct lmdb_search *searches, size_t count)
         search->high = nodes <= PAGE / NODE_FRONT ? nodes : 0;
         if (search->high == 0) search->page = NULL;
         if (search->high > widest) widest = search->high;
-        if (search->page != NULL) __builtin_prefetch(node_at(search->page, nodes / 2) + NODE_FRONT);
+        if (search->page != NULL) prefetch_line(node_at(search->page, nodes / 2) + NODE_FRONT);
     }
     for (; widest > 1; widest -= widest / 2) {
         for (struct lmdb_search *search = searches; search < searches + count; search++) {
@@ -407,8 +407,8 @@ static void bisect_all(struct lmdb_search *searches, size_t count)
             search->low = behind ? middle : search->low;
             search->high = behind ? search->high : middle;
             const uint8_t *next = node_at(search->page, (search->low + search->high) / 2);
-            __builtin_prefetch(next);
-            __builtin_prefetch(next + NODE_FRONT + search->key.size);
+            prefetch_line(next);
+            prefetch_line(next + NODE_FRONT + search->key.size);
         }
     }
 }

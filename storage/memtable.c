@@ -289,7 +289,7 @@ static inline void node_prefetch(const struct node *node)
 {
     const char *at = (const char *)node;
     for (size_t line = 0; line < sizeof(struct node); line += 64)
-        __builtin_prefetch(at + line);
+        prefetch_line(at + line);
 }
 
 /* the bytes that all keys of the node share */
@@ -362,7 +362,7 @@ static void node_regrow(const struct memtable *memtable, struct node *node)
     uint64_t differ = node->prefixes[0] ^ node->prefixes[node->count - 1];
     if (differ != 0 && __builtin_clzll(differ) / 8 < REGROW_LEAST) return;
     for (unsigned i = 0; i < node->count; i++)
-        __builtin_prefetch(record_at(memtable, node->refs[i])->key);
+        prefetch_line(record_at(memtable, node->refs[i])->key);
     struct bytes first = record_key(record_at(memtable, node->refs[0]));
     struct bytes last = record_key(record_at(memtable, node->refs[node->count - 1]));
     size_t skip = common_size(first, last);
@@ -743,7 +743,7 @@ static void tree_clear(struct memtable *memtable, struct tree *tree, struct byte
     for (; leaf != NULL; leaf = leaf->next, from = 0) {
         unsigned to = from;
         for (unsigned ahead = from; ahead < leaf->count; ahead++)
-            __builtin_prefetch(record_at(memtable, leaf->refs[ahead]));
+            prefetch_line(record_at(memtable, leaf->refs[ahead]));
         while (to < leaf->count) {
             struct record *record = record_at(memtable, leaf->refs[to]);
             if (!bytes_have_prefix(record_key(record), bucket)) break;
@@ -938,18 +938,18 @@ void memtable_cursor_next(struct memtable_cursor *cursor)
     /* records lie in the order of their arrival: every one is a cache miss if not asked for early */
     unsigned ahead = cursor->index + AHEAD;
     if (ahead < leaf->count) {
-        __builtin_prefetch(record_at(cursor->memtable, leaf->refs[ahead]));
+        prefetch_line(record_at(cursor->memtable, leaf->refs[ahead]));
     } else if (leaf->next != NULL && ahead - leaf->count < leaf->next->count) {
-        __builtin_prefetch(record_at(cursor->memtable, leaf->next->refs[ahead - leaf->count]));
+        prefetch_line(record_at(cursor->memtable, leaf->next->refs[ahead - leaf->count]));
     }
     cursor->index++;
     if (cursor->index >= leaf->count) {
         cursor_settle(cursor);
         leaf = cursor->leaf;
         if (leaf != NULL && leaf->next != NULL) {
-            __builtin_prefetch(leaf->next);
+            prefetch_line(leaf->next);
             for (unsigned i = 0; i < AHEAD; i += 16)
-                __builtin_prefetch(leaf->next->refs + i);
+                prefetch_line(leaf->next->refs + i);
         }
     }
 }

@@ -86,7 +86,7 @@ enum pending_found pending_find(const struct pending *pending, uint16_t range, u
 void pending_prefetch(const struct pending *pending, uint16_t bucket, struct bytes key)
 {
     if (pending->count == 0) return;
-    __builtin_prefetch(&pending->slots[hash_key(pending, bucket, key) & (pending->slot_count - 1)]);
+    prefetch_line(&pending->slots[hash_key(pending, bucket, key) & (pending->slot_count - 1)]);
 }
 
 static enum err grow_slots(struct pending *pending)

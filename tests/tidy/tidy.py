@@ -138,6 +138,7 @@ BANNED = {
     "sprintf": "snprintf",
     "vsprintf": "vsnprintf",
     "strcpy": "memcpy or snprintf with the size of the target",
+    "__builtin_prefetch": "prefetch_line(), which the compiler does not drop",
     "strcat": "snprintf with the size of the target",
     "strncpy": "it leaves out the NUL: snprintf",
     "atoi": "it cannot fail: strtol, or bytes_integer",
@@ -172,6 +173,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     ("atoi", r"tests/.*"),
     ("time", r"(tests/apps|examples)/.*"),
     ("strcpy", r"tests/.*"),
+    ("__builtin_prefetch", r"base/prefetch\.h"),
     ("strcat", r"tests/.*"),
 )
 
