@@ -67,6 +67,12 @@ static bool is_silent_for(const struct group *group, uint64_t ms)
     return !in->finishing && group->host->now_ns - in->heard_ns > ms * 1000000;
 }
 
+/* A sender has one snapshot of a range for each peer, and its ids grow. */
+static bool is_superseded(const struct incoming *in, uint16_t from, uint64_t id)
+{
+    return !in->finishing && from == in->from && id > in->id;
+}
+
 static bool has_new_leader(const struct group *group)
 {
     const struct incoming *in = group->incoming;
@@ -291,7 +297,7 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
         send_done(host, from, group->id, id, group->applied, true);
         return;
     }
-    if (in != NULL && !is_silent_for(group, SILENT_MS)) {
+    if (in != NULL && !is_superseded(in, from, id) && !is_silent_for(group, SILENT_MS)) {
         send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }

@@ -921,6 +921,28 @@ Test(driver, a_snapshot_of_a_former_leader_is_given_up_soon)
     cr_assert(has_sent(1, WIRE_SNAPSHOT_WANTED, 0));
 }
 
+Test(driver, a_former_leaders_snapshot_that_begins_in_the_new_term_is_given_up_soon)
+{
+    begin_with_data();
+    say(3, (struct raft_message){.type = RAFT_HEARTBEAT, .term = 2});
+    snapshot_begins(77, HAD + 2);
+    for (int i = 0; i < 40; i++) {
+        say(3, (struct raft_message){.type = RAFT_HEARTBEAT, .term = 2});
+        run(100);
+    }
+    cr_assert_null(group()->incoming);
+}
+
+Test(driver, a_later_snapshot_of_the_same_sender_replaces_the_earlier_one_at_once)
+{
+    begin_with_data();
+    snapshot_begins(77, HAD + 2);
+    snapshot_offered(78, HAD + 5, 1, 1);
+    snapshot_offered(77, HAD + 2, 1, 1); /* a message that was delayed */
+    snapshot_ends(78, HAD + 5);
+    cr_assert_eq(group()->applied, HAD + 5);
+}
+
 Test(driver, a_crash_after_a_snapshot_was_given_up_costs_nothing_that_was_acknowledged)
 {
     begin_with_data();
