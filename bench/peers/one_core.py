@@ -8,6 +8,7 @@ import contextlib
 import dataclasses
 import glob
 import os
+import random
 import re
 import shutil
 import signal
@@ -140,8 +141,9 @@ def new_servers(lab: Any, *names: str) -> Iterator[dict[str, Server]]:
 
 
 def benchmark(lab: Any, server: Server, command: str, requests: int, *flags: object) -> Run:
+    # its own seed is time XOR pid, which often repeats; a repeated ZADD changes nothing and costs a third
     words = [tool(lab, "valkey-benchmark"), "-p", server.address.split(":")[1], "--csv", "-d", 100, "-r", lab.options.keys,
-             "-n", requests, *flags, "--", *command.split()]
+             "-n", requests, "--seed", random.getrandbits(31), *flags, "--", *command.split()]
     logged, cpu = logged_bytes(server), cpu_seconds(server)
     last_line = output_of(lab.pinned([str(word) for word in words], -1)).splitlines()[-1]
     cpu = cpu_seconds(server) - cpu
