@@ -127,3 +127,16 @@ Test(outsider, whoever_shall_have_the_range_is_asked_who_leads, .fini = end)
     cr_assert_eq(sent(LEADER, WIRE_REQUEST), 1);
     node_request_cancel(world.node, &request);
 }
+
+Test(outsider, a_replica_that_may_have_been_left_out_asks_them_too, .fini = end)
+{
+    begin_outside();
+    cr_assert_not_null(group_make(&world.node->host, 1));
+    world.node->membership.placement[1] =
+        (struct place_range){.nodes = {LEADER}, .count = 1, .leader = LEADER};
+    struct node_request request = {.done = on_done};
+    cr_assert_eq(node_request_start(world.node, &request, 1, bytes_of_text("x")), OK);
+    turn();
+    cr_assert_eq(sent(LEADER, WIRE_REQUEST), 1);
+    node_request_cancel(world.node, &request);
+}
