@@ -58,6 +58,7 @@ struct install {
     size_t queued; /* bytes; the next ones come while the worker writes others */
     bool finishing;
     bool busy; /* the worker is at it */
+    bool closing; /* the owner waits for the worker, which must not begin another transaction */
     enum err result;
     struct range_meta meta; /* the last one, once finishing */
 };
@@ -169,6 +170,7 @@ static void items_free(struct item *item)
 
 static bool ready(const struct install *install)
 {
+    if (install->closing) return false;
     switch (install->phase) {
     case PHASE_RESET:
         return true;
@@ -475,6 +477,7 @@ void install_close(struct install *install)
     if (install == NULL) return;
     struct sinks *sinks = install->sinks;
     thread_lock(&sinks->thread);
+    install->closing = true;
     while (install->busy)
         thread_wait(&sinks->thread);
     list_remove(&install->link);
