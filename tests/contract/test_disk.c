@@ -116,7 +116,8 @@ static disk_file create(const char *name, uint64_t size)
     enum err err = rig.disk.open(rig.disk.ctx, name, flags, &file);
     cr_assert_eq(err, OK, "%s", err_name(err));
     if (size > 0) {
-        err = rig.disk.fill(rig.disk.ctx, file, size, NULL);
+        static const atomic_bool is_paced = true; /* every WAL test fills without pacing */
+        err = rig.disk.fill(rig.disk.ctx, file, size, &is_paced);
         cr_assert_eq(err, OK, "%s", err_name(err));
     }
     return file;

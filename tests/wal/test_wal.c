@@ -4,6 +4,7 @@
 
 #include "tests/wal/world.h"
 #include "wal/record.h"
+#include "wal/wal_internal.h"
 
 /* Appending, group commit, admission, rollover and recycling, on the simulated disk. */
 
@@ -226,6 +227,18 @@ Test(wal, without_room_writes_are_refused_and_the_admitted_ones_fit)
     world_close(&world);
     cr_assert_eq(world_open(&world), OK);
     cr_assert_str_empty(world.fault);
+}
+
+Test(wal, filling_is_paced_only_while_a_slot_is_spare)
+{
+    world.config.bytes_max = UINT64_C(3) * WORLD_SLOT;
+    open_fresh();
+    while (stats().slots_spare > 0) {
+        cr_assert(world.wal->filler.is_paced);
+        append(700);
+        cr_assert_eq(world_commit(&world), OK);
+    }
+    cr_assert_not(world.wal->filler.is_paced);
 }
 
 Test(wal, a_full_disk_refuses_writes_until_there_is_space)
