@@ -530,8 +530,9 @@ void requests_route_again(struct node *node, uint16_t range);
 
 /* receipt.c: requests that run once */
 enum { RECEIPT_ROOM = 640 }; /* txn.spare, while such a one is evaluated */
-/* Returns a number that no other request of this node to the range has; 0: there is none, or not at this level. */
-uint16_t receipt_take(struct node *node, uint16_t range);
+/* Returns a number that no other request of this node to the range has; 0: there is none, or not at this level.
+ * The requests of a number must rise, so a request that is not the newest gets a number that was never used. */
+uint16_t receipt_take(struct node *node, uint16_t range, bool is_newest);
 void receipt_give_back(struct node *node, uint16_t range, uint16_t number);
 void receipts_free(struct node *node);
 enum receipt_verdict {

@@ -32,7 +32,7 @@ struct receipt_numbers {
     uint16_t count; /* there have been */
 };
 
-uint16_t receipt_take(struct node *node, uint16_t range)
+uint16_t receipt_take(struct node *node, uint16_t range, bool is_newest)
 {
     struct node_requests *requests = &node->requests;
     if (node_level(node) < LEVEL_PROGRAMS) return 0;
@@ -40,7 +40,7 @@ uint16_t receipt_take(struct node *node, uint16_t range)
         requests->receipts = calloc(node->host.group_slots, sizeof *requests->receipts);
     if (requests->receipts == NULL) return 0;
     struct receipt_numbers *numbers = &requests->receipts[range];
-    if (numbers->free.count > 0) return numbers->free.at[--numbers->free.count];
+    if (is_newest && numbers->free.count > 0) return numbers->free.at[--numbers->free.count];
     if (numbers->count == UINT16_MAX || !ARRAY_ROOM(&numbers->free, numbers->count + 1u)) return 0;
     return ++numbers->count;
 }

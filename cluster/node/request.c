@@ -109,11 +109,22 @@ static bool answers_as_copy(const struct node *node, const struct node_request *
         node_voters(node, request->range, &voters);
 }
 
+static bool is_recent(const struct node *node, const struct node_request *request)
+{
+    uint64_t began_ns = request->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000;
+    return node->host.now_ns - began_ns <= (uint64_t)PASSED_MS * 1000000;
+}
+
 /* sends the request to whoever leads, or leaves it waiting */
 static void route(struct node *node, struct node_request *request)
 {
     ASSERT(request->state == REQUEST_WAITING);
     if (request->moved) return;
+    if (request->once && request->receipt == 0) {
+        /* a node that has just started learns from the member table whether the cluster has receipts */
+        if (!node_knows_level(node) && is_recent(node, request)) return;
+        request->receipt = receipt_take(node, request->range, false);
+    }
     struct group *group = group_of(&node->host, request->range);
     struct bytes body = buffer_view(&request->body);
     bool copy = answers_as_copy(node, request);
@@ -173,7 +184,7 @@ enum err node_request_adopt(
     ASSERT(range < node->host.group_slots && request->done != NULL);
     if (buffer_view(body).size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
     request->id = node->requests.next_id++;
-    request->receipt = request->once ? receipt_take(node, range) : 0;
+    request->receipt = request->once ? receipt_take(node, range, true) : 0;
     if (request->stays != NULL && request->once && request->receipt == 0) return ERR_FULL;
     if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) {
         if (request->receipt != 0) receipt_give_back(node, range, request->receipt);
@@ -619,9 +630,7 @@ bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked)
 /* No reply is waited for any longer from the one that was asked. */
 static bool passed_over(struct node *node, struct node_request *request)
 {
-    uint64_t began_ns = request->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000;
-    if (node->host.now_ns - began_ns > (uint64_t)PASSED_MS * 1000000)
-        routing_doubt(node, request->range);
+    if (!is_recent(node, request)) routing_doubt(node, request->range);
     if (request->over && node->host.now_ns - request->sent_ns > (uint64_t)OVER_AGAIN_MS * 1000000)
         return true;
     if (!leader_hangs(node, request->range, request->sent_to)) {

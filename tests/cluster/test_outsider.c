@@ -140,3 +140,21 @@ Test(outsider, a_replica_that_may_have_been_left_out_asks_them_too, .fini = end)
     cr_assert_eq(sent(LEADER, WIRE_REQUEST), 1);
     node_request_cancel(world.node, &request);
 }
+
+Test(outsider, a_write_that_comes_before_the_member_table_gets_a_receipt, .fini = end)
+{
+    begin(SELF, false);
+    world.silent[LEADER] = true;
+    peer_of(world.node, LEADER)->up = peer_of(world.node, LEADER)->addressed = true;
+    tell(1, LEADER, 0);
+    struct node_request request = {.done = on_done, .once = true};
+    cr_assert_eq(node_request_start(world.node, &request, 1, bytes_of_text("x")), OK);
+    run(50);
+    cr_assert_eq(sent(LEADER, WIRE_REQUEST), 0);
+    join_table(LEADER);
+    world.node->membership.table.level = LEVEL_PROGRAMS;
+    run(50);
+    cr_assert_eq(sent(LEADER, WIRE_REQUEST), 1);
+    cr_assert_neq(request.receipt, 0);
+    node_request_cancel(world.node, &request);
+}
