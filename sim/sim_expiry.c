@@ -229,7 +229,7 @@ void expiry_read(struct expiry *expiry, uint32_t key, bool shown, uint64_t invok
     struct lived *lived = &expiry->keys.at[key];
     const struct moment *written = &lived->written;
     /* of a write without an answer nobody knows when it was, or whether */
-    if (lived->acknowledged_ns == 0 || lived->acknowledged_ns > invoked_ns) return;
+    if (lived->acknowledged_ns == 0 || lived->acknowledged_ns >= invoked_ns) return;
     cluster->result->seen[shown ? SIM_SEEN_ALIVE : SIM_SEEN_EXPIRED]++;
     const struct moment *read = unexplained(expiry, lived, shown, invoked_ns);
     if (!shown && lived->missing_ns == 0) lived->missing_ns = cluster->now_ns;
