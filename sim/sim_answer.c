@@ -78,7 +78,7 @@ static void note_answer(
         return;
     case EXPIRING_GET:
         expiry_read(cluster->expiry, operation->expiring, result->results[0] != HISTORY_NONE,
-            caller->invoked_ns);
+            caller->invoked_ns, caller->expiry_acknowledged);
         return;
     case HISTORY_DEL:
     case PRESENT:
@@ -184,8 +184,7 @@ static enum history_outcome outcome_of(
         node_bucket_settings(cluster->machines[caller->machine].node, MADE_BUCKET) == NULL)
         return HISTORY_FAILED;
     /* a new cluster has yet to raise its level */
-    if (cluster->nemesis.scenario.lua && contains(text, "until all members"))
-        return HISTORY_FAILED;
+    if (cluster->nemesis.scenario.lua && contains(text, "until all members")) return HISTORY_FAILED;
     /* the word is the same for what is wrong with a command and what is wrong here */
     if (!contains(text, "damaged") && !contains(text, "cannot be read") &&
         !contains(text, "the log failed"))

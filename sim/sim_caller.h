@@ -153,6 +153,7 @@ struct caller {
     uint16_t range; /* for_good: to be written to */
     uint64_t invoked_ns; /* the last try */
     uint64_t asked_ns; /* the first one */
+    uint64_t expiry_acknowledged; /* at the last try */
 
     struct operation operations[OPERATIONS_MAX];
     struct part parts[PARTS_MAX];
@@ -188,7 +189,8 @@ struct seen_version {
 };
 
 struct workload {
-    ARRAY(struct seen_version) versions; /* by key of the history: the highest that a client was told */
+    ARRAY(struct seen_version)
+    versions; /* by key of the history: the highest that a client was told */
     struct sim_cluster *cluster;
     struct prng prng;
     struct history history;

@@ -135,7 +135,8 @@ struct scenario {
     bool operators; /* others change users */
     bool quotas; /* the older program has quotas, and counts as 0.7.0 does */
     uint16_t regrouped; /* a set of numbered buckets, which an operator regroups in some runs */
-    bool spans; /* transactions use keys of any ranges, so their bucket gathers itself in every run */
+    bool
+        spans; /* transactions use keys of any ranges, so their bucket gathers itself in every run */
     bool grows; /* the first machine serves alone for a while, and no operator regroups */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
@@ -338,7 +339,10 @@ uint32_t expiry_draw_old(const struct expiry *expiry, struct prng *prng);
 uint32_t expiry_keys(const struct expiry *expiry);
 /* A client was told that the key is written; or read it and found it or not (`shown`), which is checked. */
 void expiry_written(struct expiry *expiry, uint32_t key);
-void expiry_read(struct expiry *expiry, uint32_t key, bool shown, uint64_t invoked_ns);
+void expiry_read(
+    struct expiry *expiry, uint32_t key, bool shown, uint64_t invoked_ns, uint64_t acknowledged);
+/* Counts the calls of expiry_written(). A read notes it when it is sent: the time does not order events of one instant. */
+uint64_t expiry_acknowledged(const struct expiry *expiry);
 
 /* ---- sim_backup.c: backups are of one moment ---- */
 

@@ -42,7 +42,8 @@ struct moment {
 
 struct lived {
     int64_t lives_ms;
-    uint64_t acknowledged_ns, missing_ns; /* true time; 0: not yet */
+    uint64_t acknowledged; /* its place among all acknowledged writes, from 1; 0: not yet */
+    uint64_t missing_ns; /* true time; 0: not yet */
     size_t newest; /* moment + 1; 0: nobody has evaluated a command for it */
     struct moment written;
 };
@@ -51,6 +52,7 @@ struct expiry {
     struct sim_cluster *cluster;
     int64_t latest_ns; /* since 1970: see above */
     uint64_t latest_at_ns;
+    uint64_t acknowledged; /* writes so far */
     struct seen_layout {
         uint64_t start, mono_ns; /* when the machine first evaluated a command under it */
         uint32_t switched;
@@ -172,6 +174,11 @@ uint32_t expiry_keys(const struct expiry *expiry)
     return expiry == NULL ? 0 : (uint32_t)expiry->keys.count;
 }
 
+uint64_t expiry_acknowledged(const struct expiry *expiry)
+{
+    return expiry == NULL ? 0 : expiry->acknowledged;
+}
+
 void expiry_written(struct expiry *expiry, uint32_t key)
 {
     ASSERT(key < expiry->keys.count);
@@ -184,7 +191,7 @@ void expiry_written(struct expiry *expiry, uint32_t key)
         return;
     }
     lived->written = expiry->moments.at[at - 1];
-    lived->acknowledged_ns = expiry->cluster->now_ns;
+    lived->acknowledged = ++expiry->acknowledged;
 }
 
 /* How much time the leader that answers has certainly seen pass since the write, in milliseconds. */
@@ -222,14 +229,15 @@ static const struct moment *unexplained(
     return newest;
 }
 
-void expiry_read(struct expiry *expiry, uint32_t key, bool shown, uint64_t invoked_ns)
+void expiry_read(
+    struct expiry *expiry, uint32_t key, bool shown, uint64_t invoked_ns, uint64_t acknowledged)
 {
     ASSERT(key < expiry->keys.count);
     struct sim_cluster *cluster = expiry->cluster;
     struct lived *lived = &expiry->keys.at[key];
     const struct moment *written = &lived->written;
     /* of a write without an answer nobody knows when it was, or whether */
-    if (lived->acknowledged_ns == 0 || lived->acknowledged_ns >= invoked_ns) return;
+    if (lived->acknowledged == 0 || lived->acknowledged > acknowledged) return;
     cluster->result->seen[shown ? SIM_SEEN_ALIVE : SIM_SEEN_EXPIRED]++;
     const struct moment *read = unexplained(expiry, lived, shown, invoked_ns);
     if (!shown && lived->missing_ns == 0) lived->missing_ns = cluster->now_ns;

@@ -141,6 +141,7 @@ static void caller_step(struct caller *caller)
     if (machine == NULL) return;
     caller->busy = true;
     caller->invoked_ns = cluster->now_ns;
+    caller->expiry_acknowledged = expiry_acknowledged(cluster->expiry);
     if (!caller->repeats && !caller->walk.goes_on) caller->asked_ns = cluster->now_ns;
     cluster->result->seen[SIM_SEEN_OPERATIONS] += caller->operation_count;
     caller->arrives = sleeps(machine);
