@@ -284,7 +284,7 @@ struct node_request {
     struct buffer body;
 };
 /* Copies `body` (at most NODE_REQUEST_MAX bytes). done() comes later, never from within, in order for requests of the
- * same range that were started in order and meet no election. ERR_TOO_LARGE, ERR_NOMEM. */
+ * same range that were started in order and wait for no election or member table. ERR_TOO_LARGE, ERR_NOMEM. */
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body) MUST_CHECK;
 /* The same without a copy: takes the memory of `body`, which is empty afterwards, unless there is an error. */

@@ -109,10 +109,18 @@ static bool answers_as_copy(const struct node *node, const struct node_request *
         node_voters(node, request->range, &voters);
 }
 
-static bool is_recent(const struct node *node, const struct node_request *request)
+static uint64_t age_ns(const struct node *node, const struct node_request *request)
 {
-    uint64_t began_ns = request->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000;
-    return node->host.now_ns - began_ns <= (uint64_t)PASSED_MS * 1000000;
+    return node->host.now_ns -
+        (request->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000);
+}
+
+/* A node that has just started learns from the member table whether the cluster has receipts. A write waits for the
+ * table for a tenth of its deadline, and then goes without a receipt. */
+static bool awaits_level(const struct node *node, const struct node_request *request)
+{
+    return !node_knows_level(node) &&
+        age_ns(node, request) <= (uint64_t)node->config.deadline_ms * 1000000 / 10;
 }
 
 /* sends the request to whoever leads, or leaves it waiting */
@@ -121,8 +129,7 @@ static void route(struct node *node, struct node_request *request)
     ASSERT(request->state == REQUEST_WAITING);
     if (request->moved) return;
     if (request->once && request->receipt == 0) {
-        /* a node that has just started learns from the member table whether the cluster has receipts */
-        if (!node_knows_level(node) && is_recent(node, request)) return;
+        if (awaits_level(node, request)) return;
         request->receipt = receipt_take(node, request->range, false);
     }
     struct group *group = group_of(&node->host, request->range);
@@ -630,7 +637,7 @@ bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked)
 /* No reply is waited for any longer from the one that was asked. */
 static bool passed_over(struct node *node, struct node_request *request)
 {
-    if (!is_recent(node, request)) routing_doubt(node, request->range);
+    if (age_ns(node, request) > (uint64_t)PASSED_MS * 1000000) routing_doubt(node, request->range);
     if (request->over && node->host.now_ns - request->sent_ns > (uint64_t)OVER_AGAIN_MS * 1000000)
         return true;
     if (!leader_hangs(node, request->range, request->sent_to)) {

@@ -101,8 +101,9 @@ static uint16_t somebody_with(const struct node *node, uint16_t range)
     const struct place_range *wanted = &node->membership.placement[range];
     const struct group *group = group_of(&node->host, range);
     /* the leader does not tell a replica that it was left out */
-    bool stays = group != NULL && group->stale_ns == 0 && place_has(wanted, node->config.number);
-    bool told = stays || membership_informed(node, node->config.number);
+    bool is_placed =
+        group != NULL && group->stale_ns == 0 && place_has(wanted, node->config.number);
+    bool told = is_placed || membership_informed(node, node->config.number);
     if (told) return 0;
     for (uint32_t i = 0; i < wanted->count; i++) {
         uint16_t number = wanted->nodes[(node->host.now_mono_ms / TURN_MS + i) % wanted->count];

@@ -153,8 +153,10 @@ Test(outsider, a_write_that_comes_before_the_member_table_gets_a_receipt, .fini 
     cr_assert_eq(sent(LEADER, WIRE_REQUEST), 0);
     join_table(LEADER);
     world.node->membership.table.level = LEVEL_PROGRAMS;
+    uint16_t of_a_later_write = receipt_take(world.node, 1, true);
+    receipt_give_back(world.node, 1, of_a_later_write);
     run(50);
     cr_assert_eq(sent(LEADER, WIRE_REQUEST), 1);
-    cr_assert_neq(request.receipt, 0);
+    cr_assert(request.receipt != 0 && request.receipt != of_a_later_write);
     node_request_cancel(world.node, &request);
 }
