@@ -341,7 +341,7 @@ uint32_t expiry_keys(const struct expiry *expiry);
 void expiry_written(struct expiry *expiry, uint32_t key);
 void expiry_read(
     struct expiry *expiry, uint32_t key, bool shown, uint64_t invoked_ns, uint64_t acknowledged);
-/* Counts the calls of expiry_written(). A read notes it when it is sent: the time does not order events of one instant. */
+/* Counts the calls of expiry_written(). A read notes it when it is sent: time does not order events of one instant. */
 uint64_t expiry_acknowledged(const struct expiry *expiry);
 
 /* ---- sim_backup.c: backups are of one moment ---- */
