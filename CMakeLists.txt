@@ -85,7 +85,8 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
     cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies cluster/replica/entries
     cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host cluster/replica/pending
-    cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor exec/call/host exec/call/leaf_hints
+    cluster/replica/log cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor exec/call/host
+    exec/call/leaf_hints
     exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/table exec/call/waiter exec/dispatch/dispatch
     exec/dispatch/execute exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire
     commands/hash commands/increment commands/list commands/string commands/zset server/core/clients server/core/share

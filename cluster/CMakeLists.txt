@@ -8,7 +8,7 @@ layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
-    replica/pending.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c replica/past.c
+    replica/pending.c replica/log.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c replica/past.c
     replica/outgoing.c replica/pace.c replica/moves.c replica/throttle.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node

@@ -407,6 +407,11 @@ size_t wal_record_size_max(const struct wal *wal)
     return (size_t)(wal->config.slot_size / 2) - DISK_BLOCK;
 }
 
+size_t wal_batch_size(const struct wal *wal)
+{
+    return wal->chunk_size / 16;
+}
+
 /* The owner's calls */
 
 void *wal_append(struct wal *wal, uint8_t type, uint64_t group, size_t size, lsn_t *lsn_out)

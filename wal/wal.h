@@ -126,6 +126,8 @@ bool wal_needs_full_slot(const struct wal *wal, size_t size);
 bool wal_is_starved(const struct wal *wal);
 /* Largest payload of one record: about half a slot. */
 size_t wal_record_size_max(const struct wal *wal);
+/* Up to this size, small records may be logged as one: it fits any slot, and wastes little at a slot's end. */
+size_t wal_batch_size(const struct wal *wal);
 /* Adds a record of `size` payload bytes to the open batch and returns where the caller writes them before the next
  * wal_flush(). *lsn_out (NULL: not wanted) is the record's number. NULL: no memory. */
 void *wal_append(struct wal *wal, uint8_t type, uint64_t group, size_t size, lsn_t *lsn_out);

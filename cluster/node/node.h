@@ -635,6 +635,8 @@ enum err node_admit_removal(struct node *node, size_t size) MUST_CHECK;
 /* Client writes to the range have to wait a moment, so that a replica can catch up. Range 0: to any range. */
 bool node_holds_writes(const struct node *node, uint16_t range);
 void node_txn_begin(struct node *node);
+/* The open transaction may share its entry, and so its version and its ticket, with others that write other keys. */
+void node_txn_share(struct node *node);
 /* Returns where to write value_size bytes before anything else is called; NULL: this transaction
  * would become too large or there is no memory, and is to be aborted. A large value (VALUE_LARGE) that is replaced or
  * deleted becomes a chore of its bucket, under its id and 8 zeros, which is due at once. */

@@ -7,8 +7,11 @@
 
 /* ---- reading ---- */
 
-static struct value pending_value(const struct pending_entry *entry)
+static struct value pending_value(struct node *node, const struct pending_entry *entry)
 {
+    /* a transaction that has seen the version of its own write must keep that version */
+    if (entry->lsn > group_of(&node->host, entry->effect.range)->raft.last)
+        node->txn.shares = false;
     return (struct value){
         .bytes = entry->effect.value,
         .expires_ms = entry->effect.expires_ms,
@@ -33,7 +36,7 @@ enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, 
         const struct pending_entry *entry;
         switch (pending_find(&group->pending, range, bucket, key, &entry)) {
         case PENDING_VALUE:
-            *value_out = pending_value(entry);
+            *value_out = pending_value(node, entry);
             return OK;
         case PENDING_GONE:
             return ERR_NOT_FOUND;
@@ -174,7 +177,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
         case PENDING_GONE:
             return true;
         case PENDING_VALUE:
-            shown = pending_value(entry);
+            shown = pending_value(walk->node, entry);
             break;
         case PENDING_MISS:
             break;
@@ -195,7 +198,7 @@ static void walk_pending(void *ctx, const struct pending_entry *entry)
     if (read_as_stored(walk->node, NODE_COMMITTED, entry->effect.range, walk->bucket,
             entry->effect.key, &value) == OK)
         return;
-    value = pending_value(entry);
+    value = pending_value(walk->node, entry);
     if (has_expired(walk->node, entry->effect.range, walk->bucket, &value)) return;
     value.version += walk->version_base;
     if (!walk->each(walk->ctx, entry->effect.key, &value)) walk->stopped = true;

@@ -18,7 +18,8 @@ enum {
 
 static size_t logged_size(const struct node *node, size_t size)
 {
-    return size + node->txn.spare + EFFECT_HEADER + ENTRY_RECORD_HEADER + 16;
+    return node->host.proposals.bytes + size + node->txn.spare + EFFECT_HEADER +
+        ENTRY_RECORD_HEADER + 16;
 }
 
 /* A backup looks for a moment at which nothing is written: soon writes are taken again. And blocked clients that
@@ -86,11 +87,18 @@ void node_txn_begin(struct node *node)
     node->txn.bytes = TIME_BYTES;
     node->txn.superseded_bytes = 0;
     node->txn.has_bases = false;
+    node->txn.shares = false;
     node->txn.author = 0;
     node->txn.buckets_before = node->buckets.count;
     node->txn.bucket_reused = 0;
     node->txn.generation_before = node->buckets.generation;
     ASSERT(node->txn.scratch == NULL || node->txn.scratch->used == 0);
+}
+
+void node_txn_share(struct node *node)
+{
+    ASSERT(node->host.drafting && node->txn.effects.count == 0);
+    node->txn.shares = true;
 }
 
 /* Memory for one encoded effect, or NULL. The first one lies in what becomes the entry if no more than a receipt
@@ -197,6 +205,7 @@ static uint8_t *append(
     *entry = (struct txn_effect){.at = at, .size = size, .range = effect->range};
     if (effect->kind == EFFECT_CLEAR_BUCKET) {
         pending_clear(&group->pending, effect->bucket, index);
+        node->txn.shares = false;
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
         if (node_is_of_collections(bucket) || bucket == USE_BUCKET || bucket >= NODE_SIZE_BUCKETS ||
@@ -529,6 +538,31 @@ static struct entry *with_patches(struct node *node, uint16_t range, struct entr
     return entry;
 }
 
+/* Copies the range's effects to `at`, from the one with the number `first` on. Returns their end. */
+static uint8_t *copy_effects(struct node_txn *txn, uint16_t range, size_t first, uint8_t *at)
+{
+    for (size_t i = first; i < txn->effects.count; i++) {
+        struct txn_effect *effect = &txn->effects.at[i];
+        if (effect->range != range) continue;
+        memcpy(at, effect->at, effect->size);
+        repoint(effect, at);
+        at += effect->size;
+    }
+    return at;
+}
+
+/* Bytes to allocate for a shared entry of this size. It cannot move, because the pending view points into it. So it
+ * gets room for somewhat more writes than its range has lately had in one WAL record. */
+static size_t shared_room(const struct group *group, size_t size)
+{
+    enum { ROOM_MAX = 4096 };
+    size_t writes =
+        group->writes_now > group->writes_before ? group->writes_now : group->writes_before;
+    if (writes < 2 || size > ROOM_MAX / 2) return size;
+    size_t room = size * (writes + writes / 2);
+    return room < ROOM_MAX ? room : ROOM_MAX;
+}
+
 /* the range's effects, in order, as its next entry; NULL: no memory */
 static struct entry *gather(struct node *node, struct group *group)
 {
@@ -537,26 +571,23 @@ static struct entry *gather(struct node *node, struct group *group)
     for (size_t i = 0; i < txn->effects.count; i++) {
         if (txn->effects.at[i].range == group->id) size += txn->effects.at[i].size;
     }
-    bool in_place =
-        txn->touched_count == 1 && first > 0 && size <= txn->only->size && !txn->has_bases;
+    size_t room = txn->shares ? shared_room(group, size) : size;
+    bool in_block = txn->has_bases || room > size;
+    bool in_place = txn->touched_count == 1 && first > 0 && size <= txn->only->size && !in_block;
     struct entry *entry = in_place ? txn->only
-        : txn->has_bases           ? cache_new_whole(&node->host.cache, size)
+        : in_block                 ? cache_new_entry(&node->host.cache, size, room)
                                    : entry_new(0, 0, ENTRY_EFFECTS, size);
     if (entry == NULL) return NULL;
     if (in_place) txn->only = NULL;
     entry->term = group->raft.term;
     entry->author = txn->author;
+    entry->shared = txn->shares;
     entry->size = (uint32_t)size;
     put_time(group, entry);
-    uint8_t *at = entry->data + TIME_BYTES + (in_place ? first : 0);
-    for (size_t i = in_place ? 1 : 0; i < txn->effects.count; i++) {
-        struct txn_effect *effect = &txn->effects.at[i];
-        if (effect->range != group->id) continue;
-        memcpy(at, effect->at, effect->size);
-        repoint(effect, at);
-        at += effect->size;
-    }
-    ASSERT(at == entry->data + entry->size);
+    const uint8_t *end = in_place
+        ? copy_effects(txn, group->id, 1, entry->data + TIME_BYTES + first)
+        : copy_effects(txn, group->id, 0, entry->data + TIME_BYTES);
+    ASSERT(end == entry->data + entry->size);
     return txn->has_bases ? with_patches(node, group->id, entry) : entry;
 }
 
@@ -573,25 +604,39 @@ static bool await_next(struct group *group, ticket_t ticket)
     return true;
 }
 
-static bool commit_one(struct node *node, ticket_t ticket)
+/* Adds the transaction to the newest entry of its range, if that is not logged yet, has room,
+ * and has none of its keys: a key's version is the index of its entry, and must grow with each write. */
+static bool join_proposed(struct node *node, struct group *group)
 {
-    struct group *group = group_of(&node->host, node->txn.touched[0]);
-    struct entry *entry = gather(node, group);
-    return entry != NULL && await_next(group, ticket) && group_propose(group, entry);
+    struct entry *entry = group->proposed;
+    size_t size = node->txn.bytes - TIME_BYTES;
+    group->writes_now++;
+    if (entry == NULL || !entry->shared || size > entry->spare ||
+        !pending_join(&group->pending, entry->index))
+        return false;
+    put_time(group, entry);
+    const uint8_t *end = copy_effects(&node->txn, group->id, 0, proposals_extend(group, size));
+    ASSERT(end == entry->data + entry->size);
+    pending_keep(&group->pending);
+    return true;
 }
 
-static bool commit_several(struct node *node, ticket_t ticket)
+/* Returns the transaction's ticket; 0: no memory. */
+static ticket_t propose(struct node *node)
 {
-    struct entry **entries = calloc(node->txn.touched_count, sizeof(struct entry *));
-    bool done = entries != NULL;
-    for (uint32_t i = 0; done && i < node->txn.touched_count; i++) {
-        struct group *group = group_of(&node->host, node->txn.touched[i]);
-        entries[i] = gather(node, group);
-        done = entries[i] != NULL && await_next(group, ticket);
+    struct node_txn *txn = &node->txn;
+    struct group *group = group_of(&node->host, txn->touched[0]);
+    proposals_make_room(&node->host, txn->bytes + txn->touched_count * (size_t)TXN_PART_HEAD);
+    txn->shares = txn->shares && txn->touched_count == 1 && txn->author == 0 && !txn->has_bases;
+    if (txn->shares && join_proposed(node, group)) return group->last_write;
+    ticket_t ticket = ticket_new(&node->host, (uint16_t)txn->touched_count);
+    for (uint32_t i = 0; i < txn->touched_count; i++) {
+        group = group_of(&node->host, txn->touched[i]);
+        struct entry *entry = gather(node, group);
+        if (entry == NULL || !await_next(group, ticket) || !group_propose(group, entry)) return 0;
     }
-    done = done && groups_propose(&node->host, node->txn.touched, entries, node->txn.touched_count);
-    free(entries); /* without memory the node stops, whatever became of the entries themselves */
-    return done;
+    proposals_make_room(&node->host, 0);
+    return ticket;
 }
 
 static void note_awaited_keys(struct node *node)
@@ -635,11 +680,9 @@ ticket_t node_txn_commit(struct node *node)
     node->backups.commits++;
     if (node->stays.count > 0) note_awaited_keys(node);
     ASSERT(node->txn.touched_count == 1 || node->membership.alone);
-    ticket_t ticket = ticket_new(&node->host, (uint16_t)node->txn.touched_count);
-    bool done = !node->host.failed &&
-        (node->txn.touched_count == 1 ? commit_one(node, ticket) : commit_several(node, ticket));
+    ticket_t ticket = node->host.failed ? 0 : propose(node);
     scratch_reset(node);
-    if (!done) {
+    if (ticket == 0 || node->host.failed) {
         /* the log has no memory although it admitted the write: stop rather than answer wrongly. The
          * ticket is never fulfilled, so no reply leaves */
         host_fail(&node->host, "no memory for a log record");
@@ -667,11 +710,13 @@ void node_txn_abort(struct node *node)
 static void propose_time(struct group *group)
 {
     struct node *node = node_of(group->host);
+    proposals_make_room(&node->host, TXN_PART_HEAD);
     struct entry *entry = entry_new(0, group->raft.term, ENTRY_EFFECTS, TIME_BYTES);
     if (entry != NULL) put_time(group, entry);
     if (entry == NULL || !await_next(group, ticket_new(&node->host, 1)) ||
         !group_propose(group, entry))
         host_fail(&node->host, "no memory for a log record");
+    proposals_make_room(&node->host, 0);
 }
 
 void txn_seal(struct node *node, uint16_t range)

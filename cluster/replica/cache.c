@@ -9,6 +9,48 @@
 
 enum { CACHE_TRIES = 64 }; /* looked at for each new entry */
 
+/* Whole pages live for one commit, and the entries that are allocated between them live long. With malloc() those would
+ * split each freed block, and new pages would always go to memory that no CPU cache has. Shared entries have sizes for
+ * which malloc() is slow. So both kinds take whole units, and some blocks are kept. */
+
+enum {
+    SPARE_SHARE = 8, /* of cache.max */
+    EVICTED_KEPT = 32, /* of a size: no new entry may need that size again */
+};
+
+struct entry *cache_new_entry(struct host_cache *cache, size_t size, size_t room)
+{
+    room = round_up(room, BLOCK_UNIT);
+    ASSERT(size <= room && room - size <= UINT16_MAX);
+    size_t units = room / BLOCK_UNIT;
+    struct entry *entry = units < BLOCK_SIZES ? cache->blocks[units] : NULL;
+    if (entry != NULL) {
+        cache->blocks[units] = entry->whole;
+        cache->block_counts[units]--;
+        cache->block_bytes -= room;
+    } else if ((entry = entry_new(0, 0, ENTRY_EFFECTS, room)) == NULL) {
+        return NULL;
+    }
+    *entry = (struct entry){
+        .kind = ENTRY_EFFECTS, .size = (uint32_t)size, .spare = (uint16_t)(room - size)};
+    return entry;
+}
+
+/* Keeps the entry's block unless `most` of its size are kept already. */
+static void release(struct host_cache *cache, struct entry *entry, size_t most)
+{
+    size_t room = entry->size + entry->spare, units = room / BLOCK_UNIT;
+    if (entry->whole != NULL || units == 0 || room % BLOCK_UNIT != 0 || units >= BLOCK_SIZES ||
+        cache->block_counts[units] >= most || cache->block_bytes > cache->max / SPARE_SHARE) {
+        entry_free(entry);
+        return;
+    }
+    entry->whole = cache->blocks[units];
+    cache->blocks[units] = entry;
+    cache->block_counts[units]++;
+    cache->block_bytes += room;
+}
+
 static bool evictable(const struct replica_host *host, const struct group *group)
 {
     const struct entry *entry = entries_get(&group->entries, group->entries.first);
@@ -41,21 +83,21 @@ static size_t limit_for(const struct replica_host *host, const struct group *gro
     return alone && host->cache.max > LARGE ? host->cache.max / ALONE_SHARE : host->cache.max;
 }
 
-static void evict(struct replica_host *host)
+void cache_evict(struct replica_host *host)
 {
     for (int tries = 0; tries < CACHE_TRIES; tries++) {
         if (host->cache.order.count == 0) return;
         uint16_t id = *RING_FIRST(&host->cache.order);
         struct group *group = host->groups[id];
-        if (host->cache.bytes <= limit_for(host, group)) return;
+        if (host->cache.bytes + host->proposals.memory <= limit_for(host, group)) return;
         RING_DROP(&host->cache.order);
         prefetch_victim(host);
         if (group == NULL || group->entries.ring.count == 0) continue;
         if (evictable(host, group)) {
-            size_t before = group->entries.bytes;
-            entries_evict(&group->entries);
-            ASSERT(host->cache.bytes >= before);
-            host->cache.bytes -= before - group->entries.bytes;
+            ASSERT(host->cache.bytes >= group->entries.bytes);
+            struct entry *entry = entries_take_oldest(&group->entries);
+            host->cache.bytes -= entry_memory(entry);
+            release(&host->cache, entry, EVICTED_KEPT);
         } else {
             (void)cached_push(host, id); /* there is room: one was just taken out */
         }
@@ -75,7 +117,7 @@ void group_keep(struct group *group, struct entry *entry)
         host_fail(host, "no memory for an entry");
         return;
     }
-    evict(host);
+    cache_evict(host);
 }
 
 void group_truncate(struct group *group, uint64_t index)
@@ -94,48 +136,19 @@ void group_forget(struct group *group, uint64_t next)
     entries_reset(&group->entries, next);
 }
 
-/* Whole pages live for one commit, and the entries that are allocated between them live long. With malloc() those would
- * split each freed block, and new pages would always go to memory that no CPU cache has. So some blocks are kept. */
-
-enum { SPARE_SHARE = 8 }; /* of cache.max */
-
-static size_t units_of(size_t size)
-{
-    return (size + WHOLE_UNIT - 1) / WHOLE_UNIT;
-}
-
-struct entry *cache_new_whole(struct host_cache *cache, size_t size)
-{
-    size_t units = units_of(size);
-    struct entry *whole = units < WHOLE_SIZES ? cache->spare_wholes[units] : NULL;
-    if (whole == NULL) return entry_new(0, 0, ENTRY_EFFECTS, units * WHOLE_UNIT);
-    cache->spare_wholes[units] = whole->whole;
-    cache->spare_bytes -= units * WHOLE_UNIT;
-    *whole = (struct entry){.kind = ENTRY_EFFECTS};
-    return whole;
-}
-
 void group_drop_whole(struct group *group, struct entry *entry)
 {
     struct host_cache *cache = &group->host->cache;
-    size_t before = group->entries.bytes;
     struct entry *whole = entries_take_whole(&group->entries, entry);
-    size_t units = units_of(whole->size);
-    cache->bytes -= before - group->entries.bytes;
-    if (units >= WHOLE_SIZES || cache->spare_bytes > cache->max / SPARE_SHARE) {
-        free(whole);
-        return;
-    }
-    whole->whole = cache->spare_wholes[units];
-    cache->spare_wholes[units] = whole;
-    cache->spare_bytes += units * WHOLE_UNIT;
+    cache->bytes -= entry_memory(whole);
+    release(cache, whole, SIZE_MAX);
 }
 
 void cache_deinit(struct host_cache *cache)
 {
-    for (size_t units = 0; units < WHOLE_SIZES; units++) {
-        while (cache->spare_wholes[units] != NULL)
-            free(cache_new_whole(cache, units * WHOLE_UNIT));
+    for (size_t units = 0; units < BLOCK_SIZES; units++) {
+        while (cache->blocks[units] != NULL)
+            free(cache_new_entry(cache, 0, units * BLOCK_UNIT));
     }
     free(cache->order.at);
 }

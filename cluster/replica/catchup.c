@@ -38,6 +38,8 @@ void catchup_send(struct group *group)
 {
     struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
+    if (group->proposed != NULL && raft->progress_count > 0) proposals_log(host);
+    if (host->failed) return;
     for (uint32_t i = 0; i < raft->progress_count && raft->role == RAFT_LEADER; i++) {
         uint16_t to = raft->progress[i].node;
         struct raft_append append;

@@ -6,10 +6,11 @@
 
 enum { SAMPLE_EVERY = 64 };
 
-static size_t memory_of(const struct entry *entry)
+size_t entry_memory(const struct entry *entry)
 {
-    size_t whole = entry->whole == NULL ? 0 : sizeof *entry + entry->whole->size;
-    return sizeof *entry + entry->size + whole;
+    const struct entry *whole = entry->whole;
+    size_t own = sizeof *entry + entry->size + entry->spare;
+    return whole == NULL ? own : own + sizeof *whole + whole->size + whole->spare;
 }
 
 void entry_free(struct entry *entry)
@@ -63,7 +64,7 @@ enum err entries_add(struct entries *entries, struct entry *entry)
     struct entry **place = RING_ADD(&entries->ring);
     if (place == NULL) return ERR_NOMEM;
     *place = entry;
-    entries->bytes += memory_of(entry);
+    entries->bytes += entry_memory(entry);
     return OK;
 }
 
@@ -77,8 +78,8 @@ void entries_truncate(struct entries *entries, uint64_t index)
 {
     while (entries->ring.count > 0 && entries->first + entries->ring.count > index) {
         struct entry *entry = *RING_LAST(&entries->ring);
-        ASSERT(entries->bytes >= memory_of(entry));
-        entries->bytes -= memory_of(entry);
+        ASSERT(entries->bytes >= entry_memory(entry));
+        entries->bytes -= entry_memory(entry);
         entries->ring.count--;
         entry_free(entry);
     }
@@ -91,21 +92,21 @@ void entries_truncate(struct entries *entries, uint64_t index)
 struct entry *entries_take_whole(struct entries *entries, struct entry *entry)
 {
     struct entry *whole = entry->whole;
-    ASSERT(entries->bytes >= sizeof *whole + whole->size);
-    entries->bytes -= sizeof *whole + whole->size;
+    ASSERT(entries->bytes >= entry_memory(whole));
+    entries->bytes -= entry_memory(whole);
     entry->whole = NULL;
     return whole;
 }
 
-void entries_evict(struct entries *entries)
+struct entry *entries_take_oldest(struct entries *entries)
 {
     ASSERT(entries->ring.count > 0);
     struct entry *entry = *RING_FIRST(&entries->ring);
-    ASSERT(entries->bytes >= memory_of(entry));
-    entries->bytes -= memory_of(entry);
+    ASSERT(entries->bytes >= entry_memory(entry));
+    entries->bytes -= entry_memory(entry);
     entries->first++;
     RING_DROP(&entries->ring);
-    entry_free(entry);
+    return entry;
 }
 
 void entries_logged(struct entries *entries, uint64_t index, lsn_t lsn)

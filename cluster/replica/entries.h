@@ -17,7 +17,9 @@ struct entry {
      * them until it has applied them, and its pending view points there. */
     struct entry *whole;
     uint32_t size;
+    uint16_t spare; /* bytes allocated behind `size` */
     uint8_t kind;
+    bool shared; /* further writes may join it until it is logged */
     uint8_t data[];
 };
 
@@ -40,6 +42,8 @@ void entries_reset(struct entries *entries, uint64_t next);
 struct entry *entry_new(uint64_t index, uint64_t term, uint8_t kind, size_t size);
 /* The same, with a copy of `data`. */
 struct entry *entry_copy(uint64_t index, uint64_t term, uint8_t kind, struct bytes data);
+/* The bytes that it takes, with `whole`. */
+size_t entry_memory(const struct entry *entry);
 /* Frees `whole` too. */
 void entry_free(struct entry *entry);
 /* Takes ownership; index must be the next to come. ERR_NOMEM: the caller keeps it. */
@@ -50,8 +54,8 @@ struct entry *entries_get(const struct entries *entries, uint64_t index);
 void entries_truncate(struct entries *entries, uint64_t index);
 /* Takes the `whole` from an entry that is in memory, and gives it to the caller. */
 struct entry *entries_take_whole(struct entries *entries, struct entry *entry);
-/* Drops the oldest from memory. */
-void entries_evict(struct entries *entries);
+/* Drops the oldest, and gives it to the caller. */
+struct entry *entries_take_oldest(struct entries *entries);
 /* Notes that entry `index` is logged at lsn. */
 void entries_logged(struct entries *entries, uint64_t index, lsn_t lsn);
 /* Adds a sample: entry `index`, which may be the next to come, is not in the log before lsn. */

@@ -95,65 +95,6 @@ void group_mark_dirty(struct group *group)
 
 /* ---- the log ---- */
 
-/* Keeps an entry that the core has indexed and that is in the log at entry->lsn. False: no memory (the node fails). */
-static bool keep_logged(struct group *group, struct entry *entry)
-{
-    struct replica_host *host = group->host;
-    ASSERT(entry->lsn >= group->log_lsn);
-    ASSERT(entry->lsn > 0 && entry->index <= group->raft.last);
-    const struct durable_mark *last = RING_LAST(&host->log.marks);
-    ASSERT_IF(last != NULL,
-        last->lsn <= entry->lsn); /* groups_on_durable() stops at the first that is not durable */
-    group->log_lsn = entry->lsn;
-    group->logged_bytes += entry->size;
-    entries_logged(&group->entries, entry->index, entry->lsn);
-    struct durable_mark *mark = RING_ADD(&host->log.marks);
-    if (mark == NULL) {
-        host_fail(host, "no memory");
-        return false;
-    }
-    *mark = (struct durable_mark){.lsn = entry->lsn,
-        .group = group->id,
-        .index = entry->index,
-        .term = entry->term,
-        .logged_ms = host->now_mono_ms};
-    group_keep(group, entry);
-    return !host->failed;
-}
-
-static struct entry_record record_of(const struct group *group, const struct entry *entry)
-{
-    return (struct entry_record){.index = entry->index,
-        .term = entry->term,
-        .commit = group->raft.commit,
-        .term_before = entry->kind == ENTRY_NOOP ? raft_term_at(&group->raft, entry->index - 1) : 0,
-        .kind = entry->kind,
-        .data = bytes_of(entry->data, entry->size)};
-}
-
-uint8_t *group_put_part(const struct group *group, const struct entry *entry, uint8_t *at)
-{
-    struct entry_record record = record_of(group, entry);
-    memcpy(entry_part_encode(at, group->id, &record), entry->data, entry->size);
-    return at + entry_part_size(entry->size);
-}
-
-bool group_log(struct group *group, struct entry *entry)
-{
-    struct replica_host *host = group->host;
-    uint8_t *at = wal_append(engine_wal(host->engine), WAL_RECORD_ENTRY, group->id,
-        entry_record_size(entry->size), &entry->lsn);
-    if (at == NULL) {
-        entry_free(entry);
-        host_fail(host, "no memory for a log record");
-        return false;
-    }
-    struct entry_record record = record_of(group, entry);
-    entry_record_encode(at, &record);
-    if (entry->size > 0) memcpy(at + ENTRY_RECORD_HEADER, entry->data, entry->size);
-    return keep_logged(group, entry);
-}
-
 static void log_hard(struct group *group)
 {
     struct replica_host *host = group->host;
@@ -435,6 +376,8 @@ static void group_ready(struct group *group)
     struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
     host->at_rest[group->id] = false;
+    if (group->proposed != NULL && (raft->role != RAFT_LEADER || raft->hard_changed))
+        proposals_log(host);
     if (host->failed || host->opening) return;
     bool led = group->leading;
     group->leading = raft->role == RAFT_LEADER;
@@ -475,45 +418,15 @@ bool group_tick(struct group *group)
 }
 
 /* The core wants only to send the new entry, which host_send_dirty() does for all of this turn. */
-static void proposed(struct group *group)
-{
-    group->host->at_rest[group->id] = false;
-    group_mark_dirty(group);
-}
-
 bool group_propose(struct group *group, struct entry *entry)
 {
     ASSERT(entry->term == group->raft.term && entry->kind == ENTRY_EFFECTS);
     entry->index = raft_propose(&group->raft);
     /* callers looked whether this node serves the range, and nothing happened since */
     ASSERT(entry->index != 0);
-    if (!group_log(group, entry)) return false;
-    proposed(group);
-    return true;
-}
-
-bool groups_propose(
-    struct replica_host *host, const uint16_t *ranges, struct entry *const *entries, uint32_t count)
-{
-    size_t size = 0;
-    for (uint32_t i = 0; i < count; i++)
-        size += entry_part_size(entries[i]->size);
-    lsn_t lsn = 0;
-    uint8_t *at =
-        wal_append(engine_wal(host->engine), WAL_RECORD_ENTRIES, WAL_GROUP_MANY, size, &lsn);
-    if (at == NULL) return false;
-    for (uint32_t i = 0; i < count; i++) {
-        struct group *group = host->groups[ranges[i]];
-        struct entry *entry = entries[i];
-        ASSERT(entry->term == group->raft.term && entry->kind == ENTRY_EFFECTS);
-        entry->index = raft_propose(&group->raft);
-        ASSERT(entry->index != 0);
-        entry->lsn = lsn;
-        at = group_put_part(group, entry, at);
-        if (!keep_logged(group, entry)) return false;
-        proposed(group);
-    }
-    return true;
+    group->host->at_rest[group->id] = false;
+    group_mark_dirty(group);
+    return proposals_add(group, entry);
 }
 
 void group_step_down(struct group *group)
@@ -664,6 +577,7 @@ struct group *group_make(struct replica_host *host, uint32_t id)
 static void step(struct group *group, const struct raft_message *message, const uint64_t *terms,
     const struct raft_config *const *configs, uint32_t count, struct raft_accept *accept_out)
 {
+    if (group->proposed != NULL) proposals_log(group->host);
     raft_clock(&group->raft, core_now_ms(group->host));
     if (!catchup_may_vote(group, message)) return;
     raft_step(&group->raft, message, terms, configs, count, accept_out);

@@ -22,10 +22,16 @@ static void check_entries(const struct group *group)
 {
     const struct entries *entries = &group->entries;
     ASSERT(entries->first > 0);
-    ASSERT(entries->first + entries->ring.count == group->raft.last + 1);
+    uint64_t last = entries->first + entries->ring.count - 1;
+    if (group->proposed == NULL) {
+        ASSERT(last == group->raft.last);
+    } else {
+        ASSERT(group->leading && group->proposed->index == group->raft.last);
+        ASSERT(group->raft.commit <= last && last < group->raft.last);
+    }
     ASSERT_IF(entries->ring.count == 0, entries->bytes == 0);
     if (!CHECK_WALKS || entries->ring.count == 0) return;
-    uint64_t last = group->raft.last, after = last > WALK_MAX ? last - WALK_MAX : 0;
+    uint64_t after = last > WALK_MAX ? last - WALK_MAX : 0;
     lsn_t lsn = group->log_lsn;
     for (uint64_t index = last; index > after && index >= entries->first; index--) {
         const struct entry *entry = entries_get(entries, index);

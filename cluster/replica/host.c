@@ -35,6 +35,7 @@ void host_deinit(struct replica_host *host)
     for (uint32_t i = 0; host->groups != NULL && i <= host->group_slots; i++) {
         if (host->groups[i] != NULL) group_free(host->groups[i]);
     }
+    proposals_deinit(&host->proposals);
     wire_free(host);
     free(host->groups);
     free(host->reports);
@@ -77,12 +78,6 @@ uint64_t host_lease_ms(const struct replica_host *host)
     return host->now_mono_ms + (host_clock_ns(host) - host->ticked_ns) / 1000000;
 }
 
-void host_fail(struct replica_host *host, const char *why)
-{
-    if (!host->failed) log_error(why, "node=%s", host->config.name);
-    host->failed = true;
-}
-
 static void checkpoint_done(void *ctx, enum err err)
 {
     (void)err; /* whoever needed it looks again */
@@ -110,12 +105,13 @@ void host_start_reads(struct replica_host *host)
 
 void host_send_dirty(struct replica_host *host)
 {
-    for (uint32_t i = 0; i < host->turn.dirty_count; i++) {
+    /* a record would only wait for the write in flight, and its entries can take more meanwhile */
+    if (!wal_in_flight(engine_wal(host->engine))) proposals_log(host);
+    for (uint32_t i = 0; i < host->turn.dirty_count && !host->failed; i++) {
         struct group *group = host->groups[host->turn.dirty[i]];
         ASSERT(group != NULL && group->dirty);
         group->dirty = false;
         catchup_send(group);
-        if (host->failed) break;
     }
     host->turn.dirty_count = 0;
 }
@@ -162,6 +158,7 @@ static bool tick_group(struct replica_host *host, uint32_t id)
 
 void host_tick(struct replica_host *host)
 {
+    proposals_log(host);
     /* A process that was kept waiting does not count that time against its leaders; what they sent meanwhile was
      * taken in first. With leases time is time. */
     uint64_t passed_ms = (host->now_ns - host->ticked_ns) / 1000000;

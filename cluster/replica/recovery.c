@@ -105,6 +105,12 @@ enum err recovery_replay(struct replica_host *host, const struct wal_record *rec
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* Entries that are proposed and not logged yet do not count: their LSN will be above all that is durable. */
+static bool has_applied_its_log(const struct group *group)
+{
+    return group->applied + 1 >= group->entries.first + group->entries.ring.count;
+}
+
 /* The log will be trimmed up to this checkpoint, and a snapshot of the checkpoint needs the very next entry. Without a
  * sample of its own, that entry could not be found once the sample before it is trimmed. */
 static void mark_checkpoint(struct group *group)
@@ -112,7 +118,7 @@ static void mark_checkpoint(struct group *group)
     const struct entry *next = entries_get(&group->entries, group->applied + 1);
     if (next != NULL) {
         entries_mark(&group->entries, next->index, next->lsn);
-    } else if (group->applied == group->raft.last && !group->host->opening) {
+    } else if (has_applied_its_log(group) && !group->host->opening) {
         entries_mark(&group->entries, group->applied + 1, group->host->log.durable + 1);
     }
 }
@@ -155,7 +161,7 @@ lsn_t recovery_low_water(void *ctx)
     for (uint32_t i = 0; i <= host->group_slots; i++) {
         const struct group *group = host->groups[i];
         if (group == NULL) continue;
-        if (group->applied >= group->raft.last) continue;
+        if (has_applied_its_log(group)) continue;
         const struct entry *entry = entries_get(&group->entries, group->applied + 1);
         lsn_t lsn = entry != NULL ? entry->lsn : entries_lsn(&group->entries, group->applied + 1);
         if (lsn > 0 && lsn - 1 < low) low = lsn - 1;

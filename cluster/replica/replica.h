@@ -96,6 +96,9 @@ struct group {
     bool apply_paused; /* a snapshot is about to be installed */
     uint64_t paused_ns, paused_for; /* since when; the index of that snapshot */
     struct entries entries;
+    struct entry *proposed; /* the newest of its entries in host->proposals, or NULL */
+    /* Writes that may share an entry: in the proposals now, and in the last ones that it had a part in. */
+    uint32_t writes_now, writes_before;
     struct pending pending;
     uint64_t applied, applied_term;
     uint64_t hash;
@@ -197,7 +200,7 @@ struct host_turn {
     uint32_t dirty_count, reading_count;
 };
 
-/* group.c: what waits for the log */
+/* group.c and log.c: what waits for the log */
 struct host_log {
     lsn_t durable, trimmed;
     RING(struct durable_mark) marks; /* by LSN */
@@ -206,13 +209,24 @@ struct host_log {
     uint64_t refused_ms, refusing_since_ms;
 };
 
+/* log.c: entries that are not in the WAL yet */
+struct proposal {
+    struct group *group;
+    struct entry *entry;
+};
+struct host_proposals {
+    ARRAY(struct proposal) all; /* in the order of their proposal */
+    size_t bytes; /* of their WAL record */
+    size_t memory; /* that they will take in the cache */
+};
+
 /* cache.c: entries in memory */
-enum { WHOLE_UNIT = 512, WHOLE_SIZES = 32 };
+enum { BLOCK_UNIT = 512, BLOCK_SIZES = 32 };
 struct host_cache {
     RING(uint16_t) order; /* group ids, one per entry, oldest first */
     size_t bytes, max;
-    struct entry *spare_wholes[WHOLE_SIZES]; /* by their room in WHOLE_UNITs; linked by `whole` */
-    size_t spare_bytes;
+    struct entry *blocks[BLOCK_SIZES]; /* unused, by their room in BLOCK_UNITs; linked by `whole` */
+    size_t block_counts[BLOCK_SIZES], block_bytes;
 };
 
 /* ticket.c */
@@ -259,6 +273,7 @@ struct replica_host {
 
     struct host_turn turn;
     struct host_log log;
+    struct host_proposals proposals;
     struct host_cache cache;
     struct host_tickets tickets;
     struct host_wire wire;
@@ -283,7 +298,11 @@ struct group *group_of(const struct replica_host *host, uint16_t range);
 bool group_is_local(const struct group *group);
 /* The first slot from `slot` on whose group is not at rest, also one without a group; group_slots if there is none. */
 uint32_t group_awake(const struct replica_host *host, uint32_t slot);
-void host_fail(struct replica_host *host, const char *why);
+static inline void host_fail(struct replica_host *host, const char *why)
+{
+    if (!host->failed) log_error(why, "node=%s", host->config.name);
+    host->failed = true;
+}
 uint64_t host_clock_ns(const struct replica_host *host);
 /* With leases: the time of Raft's cores at this very moment (now_mono_ms is as old as the last tick). */
 uint64_t host_lease_ms(const struct replica_host *host);
@@ -299,21 +318,14 @@ struct group *group_make(struct replica_host *host, uint32_t id);
 void group_free(struct group *group);
 /* Asserts what must hold between two steps of the core: group_check.c. */
 void group_check(struct group *group);
-/* Logs an entry that the core has indexed already, and keeps it. false: no memory (the node fails). */
-bool group_log(struct group *group, struct entry *entry);
-/* Writes an entry as a part of a WAL_RECORD_ENTRIES; returns where the next one goes. */
-uint8_t *group_put_part(const struct group *group, const struct entry *entry, uint8_t *at);
 
 /* Steps of the range's core. Each has done what the core wants when it returns: logged, sent, applied. */
 
 /* Time has passed. False: the core wanted nothing. */
 bool group_tick(struct group *group);
-/* Proposes an entry, of the present term, to the range that this node leads and serves. Takes the entry. False: no
- * memory, and the node fails. */
+/* Proposes an entry, of the present term, to the range that this node leads and serves. Takes the entry, which
+ * waits in host->proposals. False: no memory, and the node must fail. */
 bool group_propose(struct group *group, struct entry *entry);
-/* The same for one entry of each of several ranges, in one record of the log: after a crash all are there or none. */
-bool groups_propose(struct replica_host *host, const uint16_t *ranges, struct entry *const *entries,
-    uint32_t count);
 void group_step_down(struct group *group);
 /* The connection to the peer's process broke. */
 void group_hint_down(struct group *group, uint16_t peer);
@@ -343,10 +355,12 @@ void group_truncate(struct group *group, uint64_t index);
 void group_forget(struct group *group, uint64_t next);
 /* Keeps an entry in memory, evicting old ones. */
 void group_keep(struct group *group, struct entry *entry);
-/* An entry of effects that is to become the `whole` of another. NULL: no memory. */
-struct entry *cache_new_whole(struct host_cache *cache, size_t size);
+/* An entry of effects with at least `room` bytes, for a shared entry or the `whole` of another. NULL: no memory. */
+struct entry *cache_new_entry(struct host_cache *cache, size_t size, size_t room);
 /* Takes the `whole` from an entry that is applied. */
 void group_drop_whole(struct group *group, struct entry *entry);
+/* Frees old entries until the proposals have room. */
+void cache_evict(struct replica_host *host);
 void cache_deinit(struct host_cache *cache);
 void group_on_message(struct replica_host *host, uint16_t from, const struct message *message);
 void group_on_append(struct replica_host *host, uint16_t from, const struct message *message);
@@ -426,6 +440,22 @@ enum err wire_decode_raft(struct bytes bytes, struct raft_message *message_out) 
 void wire_flush(struct replica_host *host, uint16_t to, bool lazy_too);
 void wire_free(struct replica_host *host);
 size_t wire_queued(struct replica_host *host, uint16_t to, enum net_lane lane);
+
+/* log.c */
+/* Logs an entry that the core has indexed already, and keeps it. false: no memory (the node fails). */
+bool group_log(struct group *group, struct entry *entry);
+/* Writes an entry as a part of a WAL_RECORD_ENTRIES; returns where the next one goes. */
+uint8_t *group_put_part(const struct group *group, const struct entry *entry, uint8_t *at);
+/* For group_propose(). Takes the entry. False: no memory. */
+bool proposals_add(struct group *group, struct entry *entry);
+/* Adds `size` of its spare bytes to group->proposed, and returns where they begin. */
+uint8_t *proposals_extend(struct group *group, size_t size);
+/* Before and after a transaction's proposals: logs those that wait, if their record would be large with `size` more
+ * bytes, or if one is of the meta range, whose entries the owner reads before they are committed. */
+void proposals_make_room(struct replica_host *host, size_t size);
+/* Appends all proposals to the WAL as one record. Without memory the node fails. */
+void proposals_log(struct replica_host *host);
+void proposals_deinit(struct host_proposals *proposals);
 
 /* copies.c: who has a whole copy of a range */
 /* Its data is a state that the range once had. */

@@ -244,6 +244,7 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     size_t before = answer_size(&call->answer);
     call->view = NODE_PENDING;
     node_txn_begin(node);
+    node_txn_share(node);
     call_run_limited(call);
     ASSERT_IF(call->retry, call->abort);
     if (call->retry) {

@@ -1252,7 +1252,7 @@ static size_t rewrite_page(const char *key, uint8_t first)
     memset(page, 0, 1000);
     page[0] = first;
     (void)node_txn_commit(world.node);
-    return entries_get(&group()->entries, group()->raft.last)->size;
+    return group()->proposed->size;
 }
 
 Test(driver, pages_are_patched_from_their_level_on)

@@ -722,6 +722,11 @@ uint64_t node_await_entry(struct node *node, uint16_t range)
     return range;
 }
 
+void node_txn_share(struct node *node)
+{
+    (void)node;
+}
+
 void node_txn_sign(struct node *node, uint64_t author)
 {
     (void)node, (void)author;
