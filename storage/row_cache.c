@@ -6,7 +6,7 @@
 #include "base/prefetch.h"
 #include "storage/huge_pages.h"
 
-/* Rows are appended to a log of chunks, and the index refers to a row by its position in that log. Eviction unmaps the
+/* Rows are appended to a log of chunks, and the index refers to a row by its position in that log. Eviction drops the
  * first chunk and touches no slot: a slot that points before the tail is dead, and goes when its segment is rebuilt. */
 
 enum {
@@ -50,9 +50,15 @@ static const struct row *next_row(const struct row_cache *cache, struct key_prob
     return NULL;
 }
 
+static void set_spare(struct row_cache *cache, uint8_t *chunk)
+{
+    if (cache->spare != NULL) munmap(cache->spare, chunk_size(cache));
+    cache->spare = chunk;
+}
+
 static void evict_chunk(struct row_cache *cache)
 {
-    munmap(*RING_FIRST(&cache->chunks), chunk_size(cache));
+    set_spare(cache, *RING_FIRST(&cache->chunks));
     RING_DROP(&cache->chunks);
     cache->tail += chunk_size(cache);
 }
@@ -63,8 +69,10 @@ static bool add_chunk(struct row_cache *cache, uint64_t position)
     size_t size = chunk_size(cache);
     if (row_cache_is_full(cache) || position + size > POSITION_END || !RING_ROOM(&cache->chunks, 1))
         return false;
-    uint8_t *chunk = huge_pages_map(size, row_cache_bytes(cache));
+    uint8_t *chunk = cache->spare;
+    if (chunk == NULL) chunk = huge_pages_map(size, row_cache_bytes(cache));
     if (chunk == NULL) return false;
+    cache->spare = NULL;
     *RING_ADD(&cache->chunks) = chunk;
     cache->head = position;
     return true;
@@ -82,6 +90,7 @@ void row_cache_clear(struct row_cache *cache)
 {
     while (cache->chunks.count > 0)
         evict_chunk(cache);
+    set_spare(cache, NULL);
     free(cache->chunks.at);
     memset(&cache->chunks, 0, sizeof cache->chunks);
     key_index_clear(&cache->index);

@@ -17,6 +17,7 @@ enum { ROW_CACHE_ROW_MAX = 8 << 10 };
 struct row_cache {
     struct key_index index;
     RING(uint8_t *) chunks; /* the rows in order of arrival */
+    uint8_t *spare; /* an evicted chunk, in the room that the limit leaves for the next; or NULL */
     unsigned chunk_bits; /* a chunk has 2^chunk_bits bytes */
     uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */
     size_t limit;
