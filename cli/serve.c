@@ -162,6 +162,7 @@ static int run_with_settings(struct config *config, struct process *process)
     _Static_assert((int)CONFIG_SETTINGS <= SETTINGS_MAX, "CONFIG has room for all");
     struct settings settings = {config->rows, CONFIG_SETTINGS, .served = last_start_note, config};
     struct server_config server = config->server;
+    server.machine_memory = machine_memory("");
     server.settings = &settings;
     server.cpus = machine_cpus("");
     return server_run(&server, process);

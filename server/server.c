@@ -550,6 +550,7 @@ static struct node_config node_config_of(
         .name = folder->identity.name,
         .ranges = folder->identity.ranges,
         .memory = config->memory,
+        .machine_memory = config->machine_memory,
         .log_bytes_max = config->log_bytes,
         .accept_loss = config->accept_loss,
         .number = folder->identity.node_number,

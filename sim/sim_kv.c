@@ -190,8 +190,12 @@ static void sim_get_batch(
     struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate)
 {
     for (struct kv_lookup *lookup = lookups; lookup < lookups + count; lookup++) {
-        struct kv_extent page = {hash64(read->kv->store->commits, lookup->key) << 12, 1 << 12};
-        lookup->found = (gate == NULL || gate->admits(gate->ctx, page, NULL)) &&
+        uint64_t commits = read->kv->store->commits;
+        struct kv_page page = {.kind = KV_LEAF,
+            .extent = {hash64(commits, lookup->key) * KV_PAGE_SIZE, KV_PAGE_SIZE},
+            .at = lookup->key.at,
+            .snapshot = commits};
+        lookup->found = (gate == NULL || gate->admit(gate->ctx, &page) != NULL) &&
             sim_get(read, lookup->range, lookup->key, &lookup->value) == OK;
     }
 }

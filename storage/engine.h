@@ -37,6 +37,7 @@ struct engine_config {
     bool local; /* the last of them has what is this node's alone: it is not counted, and folders of
                    older versions get it */
     size_t memory; /* budget of both memtables, the row cache and the checkpoint's buffers */
+    uint64_t machine_memory; /* of the machine or the container; 0: not known */
     uint64_t slot_size; /* 0: default */
     uint64_t log_bytes_max;
     lsn_t accept_loss;

@@ -60,6 +60,7 @@ struct compaction {
 enum { PREFETCH_KEY_MAX = 160 };
 struct prefetch {
     uint64_t disk_read; /* the result of the next engine_prefetch(), so far */
+    uint64_t now_ns; /* when the search of a cold store began */
     size_t count;
     struct prefetch_key {
         struct bytes key; /* in `stored` */

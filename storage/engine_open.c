@@ -329,7 +329,7 @@ static void engine_free(struct engine *engine)
     sources_deinit(&engine->sources);
     sinks_deinit(&engine->sinks);
     thread_stop(&engine->compaction.thread);
-    disk_reader_stop(&engine->disk_reader);
+    disk_reader_close(&engine->disk_reader);
     scrub_deinit(&engine->scrub);
     checkpoint_deinit(&engine->checkpoint);
     layer_close(&engine->active);
@@ -404,7 +404,8 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     };
     TRY(checkpoint_init(&engine->checkpoint, &checkpoint_config));
     TRY(disk_reader_open(&engine->disk_reader,
-        (struct disk_reader_config){ops, engine->kv, config->wake, config->wake_ctx},
+        (struct disk_reader_config){
+            ops, engine->kv, config->wake, config->wake_ctx, config->machine_memory},
         config->background));
     scrub_init(&engine->scrub, ops, engine->kv, config->ranges + 1, engine->damage);
     if (config->checker != NULL)

@@ -59,15 +59,15 @@ static bool prefetch_layer(const struct layer *layer, const struct prefetch_key 
             memtable_cleared(layer->memtable, key->range, load_u16_be(key->stored)));
 }
 
-static bool admits(void *ctx, struct kv_extent extent, const void *at)
+static const uint8_t *admit(void *ctx, const struct kv_page *page)
 {
     struct engine *engine = ctx;
-    uint64_t now_ns = engine_now_ns(engine);
-    uint64_t number = disk_reader_need(&engine->disk_reader, extent, at, now_ns);
-    if (number == 0) return true;
+    uint64_t now_ns = engine->prefetch.now_ns, number;
+    const uint8_t *at = disk_reader_need(&engine->disk_reader, page, now_ns, &number);
+    if (at != NULL) return at;
     if (number > engine->prefetch.disk_read) engine->prefetch.disk_read = number;
     engine->cold_until_ns = now_ns + COLD_NS;
-    return false;
+    return NULL;
 }
 
 /* Copies the values of keys that only the bottom store can have into the row cache. */
@@ -78,8 +78,9 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
     if (count < (is_cold ? 1 : 2) || engine_reading(engine) != OK) return;
     for (size_t i = 0; i < count; i++)
         lookups[i] = (struct kv_lookup){.key = keys[i]->key, .range = keys[i]->range};
+    if (is_cold) engine->prefetch.now_ns = engine_now_ns(engine);
     engine->config.kv->get_batch(
-        engine->read, lookups, count, is_cold ? &(struct kv_gate){admits, engine} : NULL);
+        engine->read, lookups, count, is_cold ? &(struct kv_gate){admit, engine} : NULL);
     for (size_t i = 0; i < count; i++) {
         if (!lookups[i].found) continue;
         row_cache_put(

@@ -69,9 +69,28 @@ struct kv_extent {
     uint64_t offset, size;
 };
 
-/* A search asks this before it touches a page, and ends if the answer is false. `at`: the extent in the map. */
+/* What a search is about to touch. */
+enum kv_page_kind {
+    KV_BRANCH,
+    KV_LEAF,
+    KV_FOR_GET, /* the search has failed, and get() will read this: a leaf without the key, or a large value */
+};
+struct kv_page {
+    enum kv_page_kind kind;
+    struct kv_extent extent;
+    const uint8_t *at; /* in the map */
+    uint64_t
+        snapshot; /* a number; the page has the same bytes in all searches that give this one */
+    uint64_t store_size; /* in bytes */
+};
+enum {
+    KV_PAGE_SIZE = 4096, /* of a branch or a leaf */
+    KV_PAGE_OVERRUN = 72 << 10, /* a search may read so far behind a damaged leaf */
+};
+
+/* A search asks this before it touches a page. The answer is page->at, a copy of a leaf, or NULL: the search ends. */
 struct kv_gate {
-    bool (*admits)(void *ctx, struct kv_extent extent, const void *at);
+    const uint8_t *(*admit)(void *ctx, const struct kv_page *page);
     void *ctx;
 };
 
@@ -112,6 +131,8 @@ struct kv_ops {
     bool (*is_in_memory)(const void *at);
     /* Starts to read the extent into the page cache; with `waits`, waits for that read. Any thread may call it. */
     void (*fetch)(const struct kv *kv, struct kv_extent extent, bool waits);
+    /* The store's file, opened with O_DIRECT; -1: the file system cannot do that. */
+    int (*direct_file)(const struct kv *kv);
     /* Whether the calling thread has waited for the disk since the last call. */
     bool (*has_waited)(struct kv_read *read);
     /* Keys of a bucket in a range (expired ones not yet removed included). */

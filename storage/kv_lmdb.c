@@ -288,6 +288,7 @@ static void lmdb_read_reset(struct kv_read *read)
     forget_spoiled(read);
     mdb_txn_reset(read->txn);
     read->active = false;
+    read->pages.map = NULL; /* it may move now */
     snapshot_leave(read->kv);
 }
 
@@ -917,6 +918,7 @@ static void lmdb_close(struct kv *kv)
     lmdb_pages_deinit(&kv->pages);
     if (kv->env != NULL) mdb_env_close(kv->env);
     if (kv->folder_fd >= 0) close(kv->folder_fd);
+    if (kv->direct_file >= 0) close(kv->direct_file);
     for (int i = 0; i < WRITERS_MAX; i++)
         lmdb_write_free(&kv->writes[i]);
     pthread_mutex_destroy(&kv->writer);
@@ -941,7 +943,7 @@ static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)
     TRY(lmdb_long_setup());
     struct kv *kv = calloc(1, sizeof *kv);
     if (kv == NULL) return ERR_NOMEM;
-    kv->folder_fd = -1;
+    kv->folder_fd = kv->direct_file = -1;
     kv->read_only = config->read_only;
     kv->range_count = config->ranges;
     pthread_mutex_init(&kv->writer, NULL);
@@ -957,6 +959,7 @@ static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)
         int dead = 0;
         (void)mdb_reader_check(kv->env, &dead);
         (void)mdb_env_get_fd(kv->env, &kv->pages.file); /* an open environment has one */
+        kv->direct_file = openat(kv->folder_fd, "data.mdb", O_RDONLY | O_DIRECT | O_CLOEXEC);
         err = databases_open(kv, config->grows && !config->read_only);
     }
     if (err == OK && config->create && !config->read_only) err = sync_names(kv);
@@ -1062,6 +1065,7 @@ const struct kv_ops kv_lmdb = {
     .get_batch = lmdb_get_batch,
     .is_in_memory = lmdb_is_in_memory,
     .fetch = lmdb_fetch,
+    .direct_file = lmdb_direct_file,
     .has_waited = lmdb_has_waited,
     .has = lmdb_has,
     .count = lmdb_count,

@@ -88,7 +88,7 @@ struct kv {
     struct lmdb_pages pages; /* for the write transaction */
     uint32_t range_count;
     bool read_only;
-    int folder_fd;
+    int folder_fd, direct_file;
     char *folder;
     atomic_bool condemned;
     atomic_bool *
@@ -117,6 +117,7 @@ struct kv {
 /* The root page of a range's tree in the snapshot with the id `txn`. */
 struct lmdb_root {
     uint64_t txn, page;
+    uint16_t depth;
 };
 
 struct kv_read {
@@ -126,6 +127,7 @@ struct kv_read {
         spoiled; /* the first of this snapshot, if a bad page was met in it: holds what was borrowed */
     bool active;
     long waits; /* of the thread, at the last lmdb_has_waited() */
+    struct lmdb_pages pages; /* for lmdb_get_batch(); without a map: not known for this snapshot */
     struct lmdb_root roots[]; /* by range: as lmdb_get_batch() found them last */
 };
 
@@ -183,6 +185,7 @@ void lmdb_walk_on(
 /* kv_ops of the same names */
 void lmdb_get_batch(
     struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
+int lmdb_direct_file(const struct kv *kv);
 bool lmdb_is_in_memory(const void *at);
 void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits);
 bool lmdb_has_waited(struct kv_read *read);

@@ -71,20 +71,20 @@ static void get_together(
     struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate)
 {
     struct lmdb_search searches[KV_BATCH_MAX];
-    struct lmdb_pages pages;
+    struct lmdb_pages *pages = &read->pages;
     struct lmdb_tree tree;
     uint64_t id = mdb_txn_id(read->txn);
     for (size_t i = 0; i < count; i++) {
         struct lmdb_root *root = &read->roots[lookups[i].range];
-        /* the first one also finds the map, which may have moved */
-        if (i == 0 || root->txn != id) {
-            if (tree_of(read->txn, read->kv, lookups[i].range, &pages, &tree) != MDB_SUCCESS)
-                return;
-            *root = (struct lmdb_root){.txn = id, .page = tree.root};
+        if (pages->map == NULL || root->txn != id) {
+            if (tree_of(read->txn, read->kv, lookups[i].range, pages, &tree) != MDB_SUCCESS) return;
+            *root = (struct lmdb_root){.txn = id, .page = tree.root, .depth = tree.depth};
         }
-        searches[i] = (struct lmdb_search){.key = lookups[i].key, .root = root->page};
+        searches[i] =
+            (struct lmdb_search){.key = lookups[i].key, .root = root->page, .depth = root->depth};
     }
-    lmdb_search_all(&pages, searches, count, gate);
+    pages->txn = id;
+    lmdb_search_all(pages, searches, count, gate);
     for (size_t i = 0; i < count; i++) {
         struct kv_lookup *lookup = &lookups[i];
         lookup->found =
@@ -121,6 +121,11 @@ void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
         (void)posix_fadvise(kv->pages.file, (off_t)at, (off_t)(end - at < piece ? end - at : piece),
             POSIX_FADV_WILLNEED);
     }
+}
+
+int lmdb_direct_file(const struct kv *kv)
+{
+    return kv->direct_file;
 }
 
 static bool are_in_memory(const struct lmdb_pages *pages, const uint64_t *leaves, size_t count)

@@ -357,12 +357,14 @@ size_t lmdb_tree_ahead(const struct lmdb_pages *pages, const struct lmdb_tree *t
     return count;
 }
 
-static bool passes(
-    const struct lmdb_pages *pages, const struct kv_gate *gate, uint64_t first, uint64_t count)
+/* Where the search may read these pages. NULL: it may not. */
+static const uint8_t *admit(const struct lmdb_pages *pages, const struct kv_gate *gate,
+    enum kv_page_kind kind, uint64_t first, uint64_t count)
 {
-    return gate == NULL || first > pages->last ||
-        gate->admits(
-            gate->ctx, (struct kv_extent){first * PAGE, count * PAGE}, pages->map + first * PAGE);
+    if (first < 2 || first > pages->last) return NULL;
+    struct kv_page page = {kind, {first * PAGE, count * PAGE}, pages->map + first * PAGE,
+        pages->txn, pages->last * PAGE};
+    return gate == NULL ? page.at : gate->admit(gate->ctx, &page);
 }
 
 /* The search has come to this node of a leaf. */
@@ -374,16 +376,16 @@ static void end_search(const struct lmdb_pages *pages, struct lmdb_search *searc
     unsigned flags = load_u16(node + NODE_FLAGS);
     if (!bytes_equal(node_key(node), search->key)) return;
     if (flags == NODE_BIG)
-        (void)passes(pages, gate, load_u64(data), (size + PAGE_FRONT - 1) / PAGE + 1);
+        (void)admit(pages, gate, KV_FOR_GET, load_u64(data), (size + PAGE_FRONT - 1) / PAGE + 1);
     if (flags != 0 || size > PAGE) return;
     search->data = bytes_of(data, size);
     prefetch_bytes(data, size);
 }
 
 /* Moves a search to a page, without reading it yet. */
-static void enter_page(const struct lmdb_pages *pages, struct lmdb_search *search, uint64_t number)
+static void enter_page(struct lmdb_search *search, const uint8_t *page)
 {
-    search->page = number >= 2 && number <= pages->last ? pages->map + number * PAGE : NULL;
+    search->page = page;
     if (search->page != NULL) prefetch_bytes(search->page, CACHE_LINE);
 }
 
@@ -417,7 +419,7 @@ void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searche
     const struct kv_gate *gate)
 {
     for (size_t i = 0; i < count; i++)
-        enter_page(pages, &searches[i], searches[i].root);
+        enter_page(&searches[i], admit(pages, NULL, KV_BRANCH, searches[i].root, 1));
     bool deeper = true;
     for (unsigned level = 0; deeper && level < LMDB_DEPTH_MAX; level++) {
         bisect_all(searches, count);
@@ -427,13 +429,15 @@ void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searche
             const uint8_t *node = node_at(search->page, search->low);
             unsigned kind = load_u16(search->page + PAGE_KIND);
             if (kind == KIND_BRANCH) {
-                enter_page(pages, search,
-                    passes(pages, gate, node_child(node), 1) ? node_child(node) : LMDB_EMPTY);
+                enum kv_page_kind below = level + 2 == search->depth ? KV_LEAF : KV_BRANCH;
+                search->number = node_child(node);
+                enter_page(search, admit(pages, gate, below, search->number, 1));
                 deeper = true;
                 continue;
             }
             search->page = NULL;
             if (kind == KIND_LEAF) end_search(pages, search, node, gate);
+            if (search->data.at == NULL) (void)admit(pages, gate, KV_FOR_GET, search->number, 1);
         }
     }
 }

@@ -27,6 +27,7 @@ struct lmdb_pages {
     size_t size; /* of the file: behind it the map has no pages */
     size_t mapped;
     uint64_t last; /* page of the state that is checked */
+    uint64_t txn; /* that made this state; only lmdb_search_all() needs it */
     uint64_t free_root, main_root;
     uint16_t free_depth, main_depth;
 };
@@ -76,8 +77,10 @@ size_t lmdb_tree_ahead(const struct lmdb_pages *pages, const struct lmdb_tree *t
 struct lmdb_search {
     struct bytes key;
     uint64_t root;
-    struct bytes data; /* the result, in the map; without bytes: not found */
+    uint16_t depth;
+    struct bytes data; /* the result, in the map or in the gate's copy; without bytes: not found */
     const uint8_t *page; /* NULL: the search has ended */
+    uint64_t number; /* of that page; 0: it is the root */
     unsigned low, high; /* the key is at or behind node `low`, and before `high` */
 };
 /* The same reader: runs the searches in lock step, so that their cache misses overlap. Pages are not checked, so the

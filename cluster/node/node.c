@@ -99,6 +99,7 @@ static enum err open_engine(struct node *node, struct engine_report *report)
         .ranges = config->ranges + 1,
         .local = true,
         .memory = config->memory,
+        .machine_memory = config->machine_memory,
         .slot_size = config->slot_size,
         .log_bytes_max = config->log_bytes_max,
         .accept_loss = config->accept_loss,

@@ -80,6 +80,7 @@ struct node_config {
     const struct release *release; /* NULL: this program's. Others are for tests */
     uint16_t level; /* of the cluster that this node has just joined; 0: not known */
     size_t memory;
+    uint64_t machine_memory; /* as in engine_config */
     uint64_t log_bytes_max;
     uint64_t slot_size;
     uint64_t map_size;

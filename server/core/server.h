@@ -48,6 +48,7 @@ struct server_config {
     uint32_t replicas;
     uint32_t ranges;
     uint64_t memory;
+    uint64_t machine_memory; /* of the machine or the container */
     uint64_t log_bytes;
     enum log_io log_io;
     char *io; /* "auto", "uring" or "posix": of the loop */

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/node/prefetch.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "modules/acl/users_requests.h"
@@ -617,6 +618,10 @@ void sessions_retry(struct server *server)
     for (size_t left = server->paused.count; left > 0 && server->paused.count > 0; left--) {
         struct session *session = LIST_HEAD_OF(&server->paused, struct session, in_paused);
         list_remove(&session->in_paused);
+        if (!node_has_read(server->node, session->client.disk_read)) {
+            list_append(&server->paused, &session->in_paused);
+            continue;
+        }
         session_continue(session);
         if (session->turn_ns > 0 && left > 1 && op_clock_ns(&server->op) > until_ns) {
             loop_wake(server->loop);

@@ -80,9 +80,10 @@ enum err harness_try_open(struct harness *harness, const char *path, struct engi
     cr_assert_eq(disk_posix_open(harness->folder.wal, LOG_IO_POSIX, &harness->io.disk), OK);
     struct engine_config config = {
         .io = &harness->io,
-        .kv = &kv_lmdb,
+        .kv = harness->kv != NULL ? harness->kv : &kv_lmdb,
         .kv_folder = harness->folder.db,
         .ranges = harness->folder.identity.ranges,
+        .machine_memory = harness->machine_memory,
         .memory = harness->memory != 0 ? harness->memory : 64 << 20,
         .slot_size = harness->slot_size != 0 ? harness->slot_size : 64 << 20,
         .log_bytes_max = harness->log_bytes != 0 ? harness->log_bytes : UINT64_C(1) << 30,

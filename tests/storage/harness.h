@@ -17,6 +17,8 @@ struct harness {
     size_t memory; /* 0: 64 MiB */
     uint64_t slot_size; /* 0: 64 MiB */
     uint64_t log_bytes; /* budget of the log; 0: 1 GiB */
+    const struct kv_ops *kv; /* NULL: kv_lmdb */
+    uint64_t machine_memory;
     struct folder folder;
     struct io io;
     struct engine *engine;

@@ -38,10 +38,19 @@ static void start(void)
     cr_assert_eq(disk_reader_open(&reader, config, false), OK);
 }
 
+static void stop(void)
+{
+    disk_reader_close(&reader);
+}
+
+/* Returns the read to wait for, or 0. */
 static uint64_t need(uint32_t page, uint64_t now_ns)
 {
-    struct kv_extent extent = {.offset = ((uint64_t)page + 1) * PAGE, .size = PAGE};
-    return disk_reader_need(&reader, extent, &in_memory[page], now_ns);
+    struct kv_page leaf = {.kind = KV_LEAF,
+        .extent = {.offset = ((uint64_t)page + 1) * PAGE, .size = PAGE},
+        .at = (const uint8_t *)&in_memory[page]};
+    uint64_t number;
+    return disk_reader_need(&reader, &leaf, now_ns, &number) == NULL ? number : 0;
 }
 
 static void read_all(void)
@@ -50,7 +59,7 @@ static void read_all(void)
     disk_reader_poll(&reader);
 }
 
-TestSuite(disk_reader, .init = start);
+TestSuite(disk_reader, .init = start, .fini = stop);
 
 Test(disk_reader, starts_all_reads_before_it_waits_and_reads_a_page_once)
 {

@@ -116,7 +116,7 @@ THIRD_PARTY = {
     "hiredis/": r"tests/(clients|apps)/.*|bench/peers/.*|examples/.*",
 }
 SYSTEM = set(
-    "wchar semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
+    "wchar semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/aio_abi linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
     "malloc math netdb poll pthread sched signal spawn stdalign stdarg stdatomic stdbool stddef stdint stdio stdlib "
     "string strings termios time ucontext unistd cpuid immintrin nmmintrin x86intrin setjmp sysexits getopt "
     "grp pwd syslog asm/termbits linux/capability arpa/inet net/if netinet/in netinet/ip netinet/tcp "
