@@ -183,6 +183,14 @@ double checkpoint_progress(const struct checkpoint *checkpoint)
     return total == 0 ? 0.0 : (double)atomic_load(&checkpoint->merged) / (double)total;
 }
 
+double checkpoint_remaining_ns(const struct checkpoint *checkpoint)
+{
+    const double least = 0.01;
+    double done = checkpoint_progress(checkpoint);
+    return (double)(now_ns(checkpoint) - checkpoint->started_ns) * (1 - done) /
+        (done > least ? done : least);
+}
+
 /* where a step got to; becomes the checkpoint's position once its transaction is committed */
 struct step {
     struct kv_write *write;

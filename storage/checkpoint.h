@@ -110,5 +110,7 @@ void checkpoint_room_grow(struct checkpoint *checkpoint);
 void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size);
 /* Share of the running job that is done, 0..1; 1 when idle. */
 double checkpoint_progress(const struct checkpoint *checkpoint);
+/* How long the rest takes at the speed so far. For the owner. */
+double checkpoint_remaining_ns(const struct checkpoint *checkpoint);
 
 #endif

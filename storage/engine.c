@@ -16,6 +16,10 @@ enum {
     SEAL_AGE_MS = 60000,
     THROTTLE_SLACK_PERCENT = 20,
     THROTTLE_US_MAX = 4000,
+    /* Of the active memtable: where pacing begins, and how full it shall be when the checkpoint ends. */
+    PACE_FROM_PERCENT = 40,
+    PACE_TO_PERCENT = 90,
+    PACE_NS_MAX = 25000000,
     ADMIT_WAIT_MS = 10000,
     FULL_AGE_MS = 200, /* of what is applied on a full disk: removals make room only in the store */
     FULL_LOOK_MS = 1000, /* and others may have made some */
@@ -390,13 +394,36 @@ enum err engine_admit_removal(struct engine *engine, size_t size)
     return admit(engine, size, true);
 }
 
+/* How long the next WAL write must wait so that the active memtable lasts until the checkpoint ends. A full one would
+ * stop all writers until then, which takes seconds in a large store. */
+static uint64_t pace_ns(struct engine *engine)
+{
+    size_t bytes = layer_bytes(&engine->active), before = engine->paced_bytes;
+    engine->paced_bytes = bytes;
+    if (engine->sealed.memtable == NULL || bytes < engine->seal_bytes / 100 * PACE_FROM_PERCENT)
+        return 0;
+    uint64_t now_ns = engine_now_ns(engine);
+    size_t goal = engine->seal_bytes / 100 * PACE_TO_PERCENT;
+    double room = bytes < goal ? (double)(goal - bytes) : 1;
+    double share = bytes > before ? (double)(bytes - before) / room : 0;
+    /* time that has passed without a delay counts, up to a limit */
+    double from_ns = (double)(int64_t)(engine->paced_until_ns - now_ns);
+    double wait_ns = (from_ns > -PACE_NS_MAX ? from_ns : -PACE_NS_MAX) +
+        share * checkpoint_remaining_ns(&engine->checkpoint);
+    if (wait_ns > PACE_NS_MAX) wait_ns = PACE_NS_MAX;
+    engine->paced_until_ns = now_ns + (uint64_t)(int64_t)wait_ns;
+    return wait_ns > 0 ? (uint64_t)wait_ns : 0;
+}
+
+/* The first delay leaves CPU and disk to a checkpoint that falls behind. */
 static uint32_t throttle_us(struct engine *engine)
 {
     double over = overfill(engine);
-    if (over <= 0) return 0;
-    engine->throttled++;
-    double delay = over * THROTTLE_US_MAX;
-    return delay > THROTTLE_US_MAX ? THROTTLE_US_MAX : (uint32_t)delay;
+    uint32_t delay_us = over <= 0 ? 0 : (uint32_t)((over < 1 ? over : 1) * THROTTLE_US_MAX);
+    uint32_t paced_us = (uint32_t)(pace_ns(engine) / 1000);
+    if (paced_us > delay_us) delay_us = paced_us;
+    engine->throttled += delay_us > 0;
+    return delay_us;
 }
 
 void engine_flush(struct engine *engine, bool alone)

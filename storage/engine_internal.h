@@ -86,6 +86,8 @@ struct engine {
     struct prefetch prefetch;
     uint64_t cold_until_ns; /* 0: not engine_is_cold() */
     struct disk_reader disk_reader;
+    size_t paced_bytes; /* of the active memtable, at the last engine_flush() */
+    uint64_t paced_until_ns; /* when that much may have been written */
     struct checkpoint checkpoint;
     struct scrub scrub;
     struct compaction compaction;

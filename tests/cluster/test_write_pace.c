@@ -1,0 +1,33 @@
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "tests/cluster/driver_world.h"
+
+/* Writers that are faster than the checkpoint. */
+
+TestSuite(write_pace, .fini = end, .timeout = 600);
+
+Test(write_pace, writers_are_slowed_down_and_never_wait_for_a_whole_checkpoint)
+{
+    enum { BATCH = 20, VALUE = 100, STEP_EVERY_MS = 60, SECONDS = 20 };
+    struct engine_stats stats;
+    char key[16];
+    uint32_t written = 0;
+    ticket_t ticket = 0;
+    begin(SELF_LEADS, false);
+    lead();
+    for (int ms = 0; ms < SECONDS * 1000; ms++) {
+        if (ms % STEP_EVERY_MS == 0) (void)engine_checkpoint_step(world.node->host.engine);
+        pass(1);
+        turn();
+        if (node_ticket(world.node, ticket) == TICKET_WAITING) continue;
+        for (int i = 0; i < BATCH; i++) {
+            cr_assert_eq(node_admit(world.node, VALUE), OK, "after %d ms", ms);
+            snprintf(key, sizeof key, "%u", written++);
+            ticket = put(key, VALUE);
+        }
+    }
+    engine_stats(world.node->host.engine, &stats);
+    cr_assert_gt(stats.checkpoints, 5);
+    cr_assert_gt(stats.throttled, 0);
+}
