@@ -19,8 +19,7 @@ static const char allowed[] =
     "access chmod close dup dup2 dup3 faccessat faccessat2 fadvise64 fallocate fchmod fchmodat "
     "fchown "
     "fcntl fdatasync flock fstat fstatfs fsync ftruncate getcwd getdents64 lseek lstat mkdir "
-    "mkdirat newfstatat open openat pread64 pwrite64 pwritev pwritev2 read readlink "
-    "readlinkat "
+    "mkdirat newfstatat open openat pread64 pwrite64 pwritev pwritev2 read readlink readlinkat "
     "readv rename renameat renameat2 rmdir stat statfs statx umask unlink unlinkat write writev "
     "io_destroy io_getevents io_setup io_submit "
     /* memory */

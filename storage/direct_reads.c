@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "storage/direct_reads.h"
 
+#include <errno.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -41,6 +42,7 @@ void direct_reads_collect(struct direct_reads *reads)
     enum { EVENTS_MAX = 64 };
     struct io_event events[EVENTS_MAX];
     long count = syscall(SYS_io_getevents, reads->context, 1L, EVENTS_MAX, events, NULL);
+    ASSERT(count > 0 || errno == EINTR); /* other errors mean wrong arguments */
     for (long i = 0; i < count; i++) {
         struct direct_read *read = (struct direct_read *)(uintptr_t)events[i].data;
         read->state = events[i].res == (int64_t)read->size ? DIRECT_DONE : DIRECT_FAILED;

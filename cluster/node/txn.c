@@ -18,8 +18,10 @@ enum {
 
 static size_t logged_size(const struct node *node, size_t size)
 {
-    return node->host.proposals.bytes + size + node->txn.spare + EFFECT_HEADER +
-        ENTRY_RECORD_HEADER + 16;
+    size_t own = size + node->txn.spare + EFFECT_HEADER + ENTRY_RECORD_HEADER + 16;
+    size_t all = own + node->host.proposals.bytes; /* those need room, too */
+    size_t most = wal_record_size_max(engine_wal(node->host.engine));
+    return own > most ? own : all < most ? all : most;
 }
 
 /* A backup looks for a moment at which nothing is written: soon writes are taken again. And blocked clients that
@@ -610,10 +612,13 @@ static bool join_proposed(struct node *node, struct group *group)
 {
     struct entry *entry = group->proposed;
     size_t size = node->txn.bytes - TIME_BYTES;
+    /* only writes that could have shared one entry earn the next one room, or a hot key would waste it all */
+    bool may_join =
+        entry != NULL && entry->shared && !pending_rewrites(&group->pending, entry->index);
+    if (entry != NULL && !may_join) group->writes_now = group->writes_before = 0;
     group->writes_now++;
-    if (entry == NULL || !entry->shared || size > entry->spare ||
-        !pending_join(&group->pending, entry->index))
-        return false;
+    if (!may_join || size > entry->spare) return false;
+    pending_join(&group->pending, entry->index);
     put_time(group, entry);
     const uint8_t *end = copy_effects(&node->txn, group->id, 0, proposals_extend(group, size));
     ASSERT(end == entry->data + entry->size);

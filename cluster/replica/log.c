@@ -79,8 +79,9 @@ bool group_log(struct group *group, struct entry *entry)
 
 /* ---- proposals ---- */
 
-/* A leader's entries collect during a turn and are logged in one record, so a crash keeps all of them or none. Until
- * then the newest entry of a range may take further writes (docs/decisions/0085-writes-of-a-turn-share-entries.md).
+/* A leader's entries collect until they are sent or the WAL can write, and are logged in one record, so a crash keeps
+ * all of them or none. Until then the newest entry of a range may take further writes
+ * (docs/decisions/0085-writes-of-a-turn-share-entries.md).
  *
  * Such an entry is not in group->entries. So proposals_log() runs before the group takes a message, logs anything
  * else or sends entries, and when it stops leading. */

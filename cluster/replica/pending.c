@@ -172,16 +172,20 @@ void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn)
     pending->clears.at[i] = (struct pending_mark){bucket, lsn, ++pending->order};
 }
 
-bool pending_join(struct pending *pending, lsn_t lsn)
+bool pending_rewrites(const struct pending *pending, lsn_t lsn)
 {
     for (size_t i = 0; i < pending->undo.count; i++) {
         const struct pending_undo *undo = &pending->undo.at[i];
         ASSERT(undo->entry != NULL);
-        if (undo->existed && undo->before.lsn == lsn) return false;
+        if (undo->existed && undo->before.lsn == lsn) return true;
     }
+    return false;
+}
+
+void pending_join(struct pending *pending, lsn_t lsn)
+{
     for (size_t i = 0; i < pending->undo.count; i++)
         pending->undo.at[i].entry->lsn = lsn;
-    return true;
 }
 
 void pending_keep(struct pending *pending)

@@ -72,9 +72,10 @@ enum err pending_reserve(struct pending *pending) MUST_CHECK;
 /* Enters an effect of the open transaction; key and value must stay where they are. Returns its entry. */
 struct pending_entry *pending_add(struct pending *pending, const struct effect *effect, lsn_t lsn);
 void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn);
-/* Gives the effects of the open transaction, which has no clear, the LSN of an earlier record. False: that record has
- * one of their keys, and nothing has changed. */
-bool pending_join(struct pending *pending, lsn_t lsn);
+/* The open transaction, which has no clear, writes a key that the record `lsn` has. */
+bool pending_rewrites(const struct pending *pending, lsn_t lsn);
+/* Gives its effects the LSN of an earlier record, none of whose keys it writes. */
+void pending_join(struct pending *pending, lsn_t lsn);
 /* Ends the transaction: what it entered stays until pending_applied(). */
 void pending_keep(struct pending *pending);
 /* Take back the newest effect or clear since the last keep, and all of them. */

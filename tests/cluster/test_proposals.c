@@ -68,6 +68,22 @@ Test(proposals, writes_of_other_keys_share_an_entry_and_one_key_gets_a_new_versi
     cr_assert_eq(value_of(NODE_COMMITTED, "c").version, first + 1);
 }
 
+Test(proposals, writes_that_cannot_share_get_no_room_for_others)
+{
+    enum { COUNT = 200, ENTRY_BYTES_MAX = 128 };
+    char key[16];
+    begin_busy();
+    size_t before = group()->entries.bytes;
+    for (int i = 0; i < COUNT; i++)
+        (void)put_shared("hot", 'v');
+    for (int i = 0; i < COUNT; i++) {
+        snprintf(key, sizeof key, "%d", i);
+        (void)(i % 2 == 0 ? put_shared(key, 'v') : put(key, 1));
+    }
+    node_turn_end(world.node, false);
+    cr_assert_lt(group()->entries.bytes - before, 2 * COUNT * ENTRY_BYTES_MAX);
+}
+
 Test(proposals, a_transaction_keeps_the_version_that_it_has_seen)
 {
     begin_busy();
