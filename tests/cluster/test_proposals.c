@@ -52,7 +52,7 @@ Test(proposals, writes_of_other_keys_share_an_entry_and_one_key_gets_a_new_versi
     uint64_t first = group()->raft.last + 1;
     lsn_t lsn = last_lsn();
     ticket_t tickets[] = {
-        put_shared("a", '1'), put_shared("b", '1'), put_shared("a", '2'), put_shared("c", '1')};
+        put_shared("a", '1'), put_shared("b", '1'), put_shared("c", '1'), put_shared("a", '2')};
     cr_assert_eq(group()->raft.last, first + 1);
     cr_assert_eq(value_of(NODE_PENDING, "b").version, first);
     node_turn_end(world.node, false);
@@ -65,7 +65,7 @@ Test(proposals, writes_of_other_keys_share_an_entry_and_one_key_gets_a_new_versi
     cr_assert_eq(value_of(NODE_COMMITTED, "a").bytes.at[0], '2');
     cr_assert_eq(value_of(NODE_COMMITTED, "a").version, first + 1);
     cr_assert_eq(value_of(NODE_COMMITTED, "b").version, first);
-    cr_assert_eq(value_of(NODE_COMMITTED, "c").version, first + 1);
+    cr_assert_eq(value_of(NODE_COMMITTED, "c").version, first);
 }
 
 Test(proposals, writes_that_cannot_share_get_no_room_for_others)

@@ -9,7 +9,7 @@ TestSuite(write_pace, .fini = end, .timeout = 600);
 
 Test(write_pace, writers_are_slowed_down_and_never_wait_for_a_whole_checkpoint)
 {
-    enum { BATCH = 20, VALUE = 100, STEP_EVERY_MS = 60, SECONDS = 20 };
+    enum { BATCH = 20, VALUE = 100, STEP_EVERY_MS = 400, SECONDS = 20 };
     struct engine_stats stats;
     char key[16];
     uint32_t written = 0;
