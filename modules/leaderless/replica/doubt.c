@@ -69,7 +69,9 @@ static void mend(struct leaderless *leaderless, const struct damage_place *place
         local_set_note(leaderless, range, DOUBT, 1) &&
         local_set_note(leaderless, range, FLOOR, 0) && local_set_note(leaderless, range, SUMMED, 0);
     if (node_txn_end(leaderless->node, room) == 0) return;
-    leaderless->tended[range] = (struct tended){.doubt = true, .doubt_known = true};
+    /* the old floor must not be read again while this is not durable: it would say that the record was deleted */
+    leaderless->tended[range] = (struct tended){
+        .floor_known = true, .doubt = true, .doubt_known = true, .lost_id = leaderless->next_id};
 }
 
 void doubt_turn(struct leaderless *leaderless)

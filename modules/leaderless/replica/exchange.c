@@ -197,6 +197,7 @@ static void finish(struct leaderless *leaderless, struct exchange *exchange, boo
     ASSERT_IF(complete, exchange->compares && exchange->end && exchange->merging == 0);
     struct exchange ended = *exchange;
     exchange_cancel(exchange);
+    complete = complete && ended.id > leaderless->tended[ended.range].lost_id;
     if (complete && ended.way == EXCHANGE_BOTH)
         tend_met(leaderless, ended.range, ended.member, ended.floor);
     ended.done(ended.ctx, ended.member, complete);

@@ -87,6 +87,7 @@ struct tended {
     uint32_t met;
     bool summed;
     bool doubt, doubt_known;
+    uint64_t lost_id; /* exchanges and errands up to this id began before a record was lost here */
     bool written; /* since an errand began */
     bool handed; /* this node has no vote, and nothing that was written until then is here alone */
     uint64_t purged_ns; /* when raising the floor was last begun */
@@ -286,6 +287,8 @@ void listing_note(
 
 /* False: not now, for lack of room. */
 bool sums_ready(struct leaderless *leaderless, uint16_t range);
+/* The committed view has sums, too. */
+bool sums_are_durable(struct leaderless *leaderless, uint16_t range);
 
 /* ---- doubt.c: replicas that may have lost something ---- */
 

@@ -101,8 +101,9 @@ void leaderless_told(struct leaderless *leaderless, uint16_t from, struct bytes 
         clock_on_told(leaderless, from, &telling);
         break;
     case TELL_FLOOR:
+        /* in doubt, this node may have lost a record since the sender has compared theirs */
         if (telling.range > 0 && telling.range <= node_ranges(leaderless->node) &&
-            replica_is_current(leaderless, from, &telling))
+            replica_is_current(leaderless, from, &telling) && !doubt_is(leaderless, telling.range))
             floor_raise(leaderless, telling.range, telling.stamp.time);
         break;
     case TELL_TREE:

@@ -119,7 +119,7 @@ static bool take_leaf(void *ctx, struct bytes key, const struct value *value)
 bool local_leaves(struct leaderless *leaderless, uint16_t range, uint64_t leaves_out[LEAVES])
 {
     bool done;
-    if (!sums_ready(leaderless, range)) return false;
+    if (!sums_ready(leaderless, range) || !sums_are_durable(leaderless, range)) return false;
     uint8_t before[2];
     store_u16_be(before, LOCAL_NOTES);
     struct node_position position =

@@ -55,15 +55,22 @@ static bool make(struct leaderless *leaderless, uint16_t range)
     return done;
 }
 
+bool sums_are_durable(struct leaderless *leaderless, uint16_t range)
+{
+    uint64_t note;
+    return local_note(leaderless, range, SUMMED, &note) && note == 1;
+}
+
 bool sums_ready(struct leaderless *leaderless, uint16_t range)
 {
     struct tended *tended = &leaderless->tended[range];
-    uint64_t note;
     if (tended->summed) return true;
     /* not before it is noted of what generation the records are: generation_open() */
     if (!node_serves(leaderless->node, leaderless->local) || !leaderless->renewal.noted)
         return false;
-    tended->summed =
-        (local_note(leaderless, range, SUMMED, &note) && note == 1) || make(leaderless, range);
+    /* sums that are being given up are not made anew before that is durable: sums_are_durable() could not tell */
+    tended->summed = sums_are_durable(leaderless, range)
+        ? local_pending_note(leaderless, range, SUMMED) == 1
+        : make(leaderless, range);
     return tended->summed;
 }

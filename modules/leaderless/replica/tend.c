@@ -120,6 +120,7 @@ enum errand_aim {
 
 struct errand {
     struct leaderless *leaderless;
+    uint64_t id;
     uint16_t range;
     enum errand_aim aim;
     struct quorum_config config; /* that it began with */
@@ -147,6 +148,7 @@ static struct errand *errand_new(struct leaderless *leaderless, uint16_t range, 
         return NULL;
     }
     *errand = (struct errand){.leaderless = leaderless,
+        .id = ++leaderless->next_id,
         .range = range,
         .aim = aim,
         .config = *config,
@@ -174,11 +176,12 @@ static void drop_range(struct leaderless *leaderless, uint16_t range)
     leaderless->tended[range] = (struct tended){.floor_known = true, .doubt_known = true};
 }
 
-/* The configuration is the one that this began with, and nobody takes over from somebody. */
+/* The configuration is the one that this began with, nobody takes over from somebody, and no record was lost since. */
 static bool is_settled(const struct errand *errand)
 {
     struct replica_set set = replica_set_of(errand->leaderless, errand->range);
     return set.known && set.config.index == errand->config.index && set.config.before_count == 0 &&
+        errand->id > errand->leaderless->tended[errand->range].lost_id &&
         set.votes == (errand->aim != AIM_BRING) &&
         (errand->aim != AIM_FLOOR || errand->joined >= errand->leaderless->joined);
 }

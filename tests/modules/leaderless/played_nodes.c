@@ -177,6 +177,7 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
     const struct played_entry *entry =
         find(view == NODE_PENDING ? &node->now : &node->durable, bucket, key);
     if (entry == NULL) return ERR_NOT_FOUND;
+    if (entry->is_damaged) return ERR_CORRUPT;
     *value_out = (struct value){.bytes = bytes_of(entry->value, entry->value_size)};
     return OK;
 }
@@ -246,6 +247,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         if (entry == NULL) break;
         position->key_size = entry->key_size;
         memcpy(position->key, entry->key, entry->key_size);
+        if (entry->is_damaged) return ERR_CORRUPT;
         struct value value = {.bytes = bytes_of(entry->value, entry->value_size)};
         if (!each(ctx, bytes_of(entry->key, entry->key_size), &value)) break;
     }
@@ -265,15 +267,21 @@ bool node_accepted_loss(const struct node *node)
 
 struct engine *node_engine(struct node *node)
 {
-    (void)node;
-    return NULL;
+    return (struct engine *)node;
 }
 
 bool engine_damaged(const struct engine *engine, size_t index, struct damage_place *place_out)
 {
-    (void)engine;
-    (void)index;
-    (void)place_out;
+    const struct node *node = (const struct node *)engine;
+    for (uint32_t i = 0; i < node->durable.count; i++) {
+        const struct played_entry *entry = &node->durable.entries[i];
+        if (!entry->is_damaged || index-- > 0) continue;
+        place_out->range = node_local_range(node);
+        place_out->key_size = entry->key_size + 2;
+        store_u16_be(place_out->key, entry->bucket);
+        memcpy(place_out->key + 2, entry->key, entry->key_size);
+        return true;
+    }
     return false;
 }
 
@@ -333,6 +341,13 @@ void played_start(struct node *node)
     node->now = node->durable;
     node->leaderless = leaderless_new(node, FORGET_AFTER_MS);
     ASSERT(node->leaderless != NULL);
+}
+
+void played_damage(struct node *node, struct bytes key)
+{
+    find(&node->durable, 1, key)->is_damaged = find(&node->now, 1, key)->is_damaged = true;
+    for (uint32_t i = 0; i < node->written_count; i++)
+        find(&node->written[i], 1, key)->is_damaged = true;
 }
 
 void played_crash(struct node *node)

@@ -12,6 +12,7 @@ enum { PLAYED_NODES = 6, PLAYED_MESSAGES = 256, PLAYED_CONFIGS = 16 };
 struct played_entry {
     uint16_t bucket, key_size, value_size;
     uint8_t key[16], value[128];
+    bool is_damaged; /* it cannot be read */
 };
 
 /* All that a node has stored. */
@@ -66,6 +67,8 @@ void played_crash(struct node *node);
 void played_turn(struct node *node, uint32_t message, bool stays);
 /* What was written first is durable now. */
 void played_sync(struct node *node);
+/* Its record of the key, which begins with the bucket, fails its checksum from now on. */
+void played_damage(struct node *node, struct bytes key);
 /* The range gets another configuration, which nobody has applied yet. */
 void played_configure(const struct node_voters *voters);
 

@@ -12,6 +12,7 @@
 enum { BUCKET = 16, FORGOTTEN_MS = 8000 };
 
 static struct node *alone, *also_alone; /* nothing comes from them or to them */
+static struct node *stalled; /* nothing becomes durable there */
 static struct played_message late[32]; /* what was for them, if a test wants that */
 static uint32_t late_count, late_max;
 
@@ -20,7 +21,7 @@ static void begin(void)
     logger_setup(LOG_NONE, false);
     played_begin(3);
     played.mode = BUCKET_GOSSIP;
-    alone = also_alone = NULL;
+    alone = also_alone = stalled = NULL;
     late_count = late_max = 0;
 }
 
@@ -36,7 +37,7 @@ static void pass(int ms)
 {
     for (int i = 0; i < ms; i += 5) {
         for (int k = 0; k < PLAYED_NODES; k++) {
-            played_sync(&played.nodes[k]);
+            if (&played.nodes[k] != stalled) played_sync(&played.nodes[k]);
             played_turn(&played.nodes[k], UINT32_MAX, false);
         }
         for (uint32_t count = played.message_count; count > 0; count--) {
@@ -571,6 +572,56 @@ Test(gossip_nodes, who_has_read_a_record_tells_the_replica_that_has_lost_it)
     played_start(loser);
     alone = &played.nodes[1];
     finds_once_all_are_back(guest, "kept");
+}
+
+static bool has_stored(const struct node *node, struct bytes key)
+{
+    struct bytes record;
+    return local_get(node->leaderless, 1, key, &record) == OK && record.size > 0;
+}
+
+/* A replica without a record says by its floor that the record was deleted. So it must give up the floor with a damaged
+ * record, and not get it back from an exchange that has not brought the record. */
+Test(gossip_nodes, a_damaged_record_comes_back_at_whatever_moment_it_is_found)
+{
+    uint8_t at[16];
+    struct bytes key = local_key(at, BUCKET, bytes_of_text("kept"));
+    struct node *loser = &played.nodes[1];
+    for (int moment_ms = 0; moment_ms < 6000; moment_ms += 35) {
+        played_end();
+        begin();
+        pass(4000);
+        write(&played.nodes[0], "kept");
+        write(&played.nodes[0], "gone");
+        pass(500);
+        ask(&played.nodes[0], &(struct leaderless_request){.change = clear}, LEADERLESS_WRITE,
+            "gone");
+        pass(FORGOTTEN_MS / 2 + moment_ms);
+        played_damage(loser, key);
+        stalled = loser;
+        pass(moment_ms % 2 == 0 ? 60 : 400);
+        stalled = NULL;
+        pass(FORGOTTEN_MS);
+        for (int i = 0; i < 3; i++)
+            cr_assert(has_stored(&played.nodes[i], key), "node %d, at %d ms", i + 1, moment_ms);
+    }
+}
+
+Test(gossip_nodes, a_floor_that_was_sent_before_a_loss_is_not_taken_after_it)
+{
+    uint8_t at[16];
+    struct node *loser = &played.nodes[1];
+    struct telling floor = {
+        .kind = TELL_FLOOR, .range = 1, .index = played.configs[0].index, .stamp.time = 7};
+    pass(4000);
+    write(&played.nodes[0], "kept");
+    pass(500);
+    alone = loser;
+    played_damage(loser, local_key(at, BUCKET, bytes_of_text("kept")));
+    pass(100);
+    tell(played.nodes[0].leaderless, loser->number, &floor);
+    played_turn(loser, played.message_count - 1, false);
+    cr_assert_eq(floor_of(loser->leaderless, 1), 0);
 }
 
 /* ---- full disks ---- */
