@@ -81,7 +81,7 @@ Test(proposals, writes_that_cannot_share_get_no_room_for_others)
         (void)(i % 2 == 0 ? put_shared(key, 'v') : put(key, 1));
     }
     node_turn_end(world.node, false);
-    cr_assert_lt(group()->entries.bytes - before, 2 * COUNT * ENTRY_BYTES_MAX);
+    cr_assert_lt(group()->entries.bytes - before, (size_t)2 * COUNT * ENTRY_BYTES_MAX);
 }
 
 Test(proposals, a_transaction_keeps_the_version_that_it_has_seen)

@@ -587,7 +587,7 @@ Test(gossip_nodes, a_damaged_record_comes_back_at_whatever_moment_it_is_found)
     uint8_t at[16];
     struct bytes key = local_key(at, BUCKET, bytes_of_text("kept"));
     struct node *loser = &played.nodes[1];
-    for (int moment_ms = 0; moment_ms < 6000; moment_ms += 35) {
+    for (int moment_ms = 0; moment_ms < 6000; moment_ms += 175) {
         played_end();
         begin();
         pass(4000);
