@@ -108,19 +108,22 @@ struct batch {
     struct bytes effects; /* that follow those */
 };
 
-/* A client's record may be here already, from this range or an earlier regrouping. The newer one counts. */
-static bool put_reply(const struct batch *batch, const struct effect *effect, struct value *value)
+/* A client's record may be here already, from this range or an earlier regrouping. The newer one counts, and
+ * one that cannot be read may be the newer. */
+static enum err put_reply(
+    const struct batch *batch, const struct effect *effect, struct value *value)
 {
     struct node *node = batch->host->node;
     uint8_t at[KEY_SIZE_MAX];
     struct bytes client;
     struct value known;
     char front = once_front(effect->key, &client);
-    if (front == '\0') return true;
+    if (front == '\0') return OK;
     struct bytes key = bytes_of(at, once_key(batch->host, batch->range, front, client, at));
-    bool found = node_get_in(node, NODE_PENDING, batch->range, ONCE_BUCKET, key, &known) == OK;
-    return (found && once_newest(known.bytes) >= once_newest(value->bytes)) ||
-        node_put_value(node, batch->range, ONCE_BUCKET, key, value);
+    enum err err = node_get_in(node, NODE_PENDING, batch->range, ONCE_BUCKET, key, &known);
+    if (err != OK && err != ERR_NOT_FOUND) return err;
+    if (err == OK && once_newest(known.bytes) >= once_newest(value->bytes)) return OK;
+    return node_put_value(node, batch->range, ONCE_BUCKET, key, value) ? OK : ERR_NOMEM;
 }
 
 static enum err stage(const struct batch *batch, const struct effect *effect)
@@ -128,7 +131,7 @@ static enum err stage(const struct batch *batch, const struct effect *effect)
     struct node *node = batch->host->node;
     struct value value = {
         .bytes = effect->value, .expires_ms = effect->expires_ms, .flags = effect->flags};
-    if (effect->bucket == ONCE_BUCKET) return put_reply(batch, effect, &value) ? OK : ERR_NOMEM;
+    if (effect->bucket == ONCE_BUCKET) return put_reply(batch, effect, &value);
     if (effect->bucket >= NODE_STAGED || !node_is_regrouped(effect->bucket) ||
         effect->bucket % NODE_BUCKETS_MAX != batch->bucket || effect->kind > EFFECT_DELETE)
         return ERR_INVALID;
