@@ -485,8 +485,10 @@ void incoming_tick(struct group *group)
 {
     const struct replica_host *host = group->host;
     bool idle = group->incoming == NULL;
-    /* if the entries have come after all, the leader does not offer the snapshot again */
-    bool needless = !health_is_faulty(group->health) && group->raft.commit >= group->paused_for;
+    /* If the entries come after all, the leader does not offer the snapshot again. They may fill the memory first. */
+    bool is_full = group->raft.commit > group->applied && group->entries.bytes > host->cache.max;
+    bool needless =
+        !health_is_faulty(group->health) && (group->raft.commit >= group->paused_for || is_full);
     if (idle && group->apply_paused &&
         (needless || host->now_ns - group->paused_ns > (uint64_t)HOLD_MS * 1000000)) {
         group_resume(group);

@@ -862,6 +862,25 @@ Test(driver, a_replica_applies_again_when_the_log_has_overtaken_an_offered_snaps
     cr_assert_eq(group()->applied, HAD + 2);
 }
 
+Test(driver, a_replica_applies_again_when_entries_fill_its_memory_before_an_offered_snapshot)
+{
+    uint64_t last = HAD;
+    begin_with_data();
+    do {
+        struct run entries = {0};
+        run_add_put(&entries, 8000);
+        run_send(&entries, last++, 1);
+        buffer_deinit(&entries.bytes);
+        say(1, (struct raft_message){.type = RAFT_HEARTBEAT, .commit = last});
+        if (last == HAD + 1) snapshot_offered(77, HAD + 1000, 1, 1);
+        settle();
+        cr_assert(group()->apply_paused);
+        cr_assert_eq(group()->raft.last, last);
+    } while (group()->entries.bytes <= world.node->host.cache.max);
+    run(550);
+    cr_assert_eq(group()->applied, last);
+}
+
 Test(driver, a_damaged_replica_serves_no_reads)
 {
     begin_as_leader(false);
