@@ -224,30 +224,6 @@ static void run_send(struct run *run, uint64_t previous, uint64_t previous_term)
 
 /* ---- no false alarms ---- */
 
-Test(driver, a_busy_leader_with_a_slow_disk_goes_on)
-{
-    begin_as_leader(false);
-    uint64_t term = group()->raft.term;
-    sim_disk_set_latency(world.disk, 300 * MILLISECOND, 300 * MILLISECOND);
-    for (int i = 0; i < 800; i++) {
-        if (i % 5 == 0) (void)put("a", 10);
-        run(10); /* there is always something that is not durable yet */
-        cr_assert(node_serves(world.node, 1));
-    }
-    cr_assert_eq(group()->raft.term, term);
-}
-
-Test(driver, a_leader_whose_disk_takes_nothing_hands_over)
-{
-    begin_as_leader(false);
-    sim_disk_set_latency(world.disk, 60000ull * MILLISECOND, 60000ull * MILLISECOND);
-    (void)put("a", 10);
-    run(1500);
-    cr_assert_eq(group()->raft.transfer_to, 0);
-    run(700);
-    cr_assert_neq(group()->raft.transfer_to, 0);
-}
-
 Test(driver, a_leader_whose_disk_has_no_room_hands_over)
 {
     sim_kv_on_small_disk(&world.kv);

@@ -135,7 +135,7 @@ Test(direct_reads, a_copy_is_not_used_after_a_checkpoint)
 {
     enum { SOME = 100 };
     skip_unless_direct();
-    for (uint8_t letter = 'b'; letter < 'z'; letter++) {
+    for (uint8_t letter = 'b'; letter != 'z'; letter++) {
         /* LMDB gives a leaf its former page again after some rounds */
         for (unsigned i = 0; i < letter % 4U + 1; i++)
             write_keys(SOME, SOME + 1, letter);
