@@ -727,6 +727,8 @@ static int serve(struct server *server)
         return SERVER_FAIL(EXIT_USAGE,
             "--audit-log %s cannot be opened (%m); name a file that the node's user may write",
             server->config.audit_log);
+    if (loop_watch(server->loop, engine_read_event(node_engine(server->node)), on_wake, server) != OK)
+        return SERVER_FAIL(EXIT_FAILED, "out of memory");
     int code = start_listening(server);
     if (code != 0) return code;
     const struct settings *settings = server->config.settings;

@@ -3,34 +3,46 @@
 
 #include <linux/aio_abi.h>
 
-#include "base/bytes.h"
+#include "base/thread.h"
 
 /* Reads of a file that was opened with O_DIRECT, many at once, by Linux AIO. It also works where io_uring is
- * forbidden. One thread uses it. */
+ * forbidden. A thread starts them, because that takes CPU time and may block. The kernel reports their ends straight to
+ * the owner. */
 
-enum { DIRECT_BATCH_MAX = 16 };
+enum { DIRECT_READS_MAX = 1024 }; /* that are pending */
 
 enum direct_state { DIRECT_PENDING, DIRECT_DONE, DIRECT_FAILED };
 
 struct direct_read {
     uint64_t offset, size;
     uint8_t *to;
-    enum direct_state state;
+    int file;
+    _Atomic enum direct_state state;
 };
 
-/* Zeroed at first. */
+/* The owner sets the first three fields and zeroes the rest. */
 struct direct_reads {
+    /* The owner's non-blocking eventfd, which counts ended reads. -1: no thread runs, and direct_reads_poll() reads. */
+    int event;
+    void (*wake)(void *wake_ctx); /* from the thread: a read could not start. May be NULL. */
+    void *wake_ctx;
     aio_context_t context;
+    bool is_refused; /* by the system */
+    struct thread thread;
+    struct direct_read *queue[DIRECT_READS_MAX];
+    uint64_t added; /* the owner's */
+    uint64_t submitted, started; /* under the lock */
 };
 
-/* For up to `most` pending reads. False: the system does not allow it. */
-bool direct_reads_open(struct direct_reads *reads, uint32_t most);
-/* Waits for the pending reads. */
+/* Does nothing after the first call. False: the system does not allow such reads. */
+bool direct_reads_open(struct direct_reads *reads);
+/* Waits for the reads that have started. */
 void direct_reads_close(struct direct_reads *reads);
-/* Starts up to DIRECT_BATCH_MAX reads with one system call. Each stays where it is while it is pending. */
-void direct_reads_start(
-    struct direct_reads *reads, int file, struct direct_read *const *batch, size_t count);
-/* Waits until a read ends, and sets the state of those that have. */
-void direct_reads_collect(struct direct_reads *reads);
+/* The read stays where it is while it is pending. */
+void direct_reads_add(struct direct_reads *reads, struct direct_read *read);
+/* Hands the reads that were added to the thread. */
+void direct_reads_submit(struct direct_reads *reads);
+/* Sets the state of the reads that have ended. */
+void direct_reads_poll(struct direct_reads *reads);
 
 #endif

@@ -1,6 +1,9 @@
 #include "storage/disk_reader.h"
 
+#include <errno.h>
 #include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 enum {
     EXTENT_MAX = 4 << 20, /* the reads of other clients queue behind it */
@@ -10,126 +13,121 @@ enum {
     ABSENT_MOSTLY = 8,
     ABSENT_MAX = 16,
     CACHED_EVERY = 16, /* of the reads that could be direct */
+    WARM_CACHED_EVERY = 64, /* once such reads have filled half of the memory */
     WASTE_PENALTY = 16, /* reads that are not direct after one that was in vain */
+    RESIDENT_BITS_A_PAGE = 8, /* of the machine's memory */
+    RESIDENT_BITS_MAX = 1 << 26,
 };
+
+_Static_assert((int)DISK_READS_MAX <= DIRECT_READS_MAX, "all reads may be direct");
 
 static struct disk_read *read_of(struct disk_reader *reader, uint64_t number)
 {
     return &reader->queue[number % DISK_READS_MAX];
 }
 
-/* ---- the thread ---- */
-
-static void wake_owner(const struct disk_reader *reader)
-{
-    if (reader->config.wake != NULL) reader->config.wake(reader->config.wake_ctx);
-}
-
-static void start_all(struct disk_reader *reader)
-{
-    const struct disk_reader_config *config = &reader->config;
-    while (reader->started < reader->submitted) {
-        struct direct_read *batch[DIRECT_BATCH_MAX];
-        size_t count = 0;
-        while (reader->started < reader->submitted && count < DIRECT_BATCH_MAX) {
-            struct disk_read *read = read_of(reader, ++reader->started);
-            if (read->is_direct)
-                read->is_direct = direct_reads_open(&reader->direct, DISK_READS_MAX);
-            if (read->is_direct) {
-                batch[count++] = &read->direct;
-            } else {
-                config->ops->fetch(config->kv, read->extent, false);
-            }
-        }
-        if (count > 0)
-            direct_reads_start(&reader->direct, config->ops->direct_file(config->kv), batch, count);
-    }
-}
-
-/* Starts all reads that were submitted, so that the disk has them at once, and waits for the oldest. */
-static void end_oldest(struct disk_reader *reader)
-{
-    start_all(reader);
-    struct disk_read *read = read_of(reader, reader->ended + 1);
-    if (!read->is_direct) {
-        reader->config.ops->fetch(reader->config.kv, read->extent, true);
-    } else if (read->direct.state == DIRECT_PENDING) {
-        direct_reads_collect(&reader->direct);
-        return;
-    }
-    reader->ended++;
-    wake_owner(reader);
-}
-
-static void end_all(struct disk_reader *reader)
-{
-    while (reader->ended < reader->submitted && !reader->thread.stop)
-        end_oldest(reader);
-}
-
-static bool step(void *ctx)
-{
-    struct disk_reader *reader = ctx;
-    if (reader->ended == reader->submitted) return false;
-    thread_unlock(&reader->thread);
-    end_all(reader);
-    thread_lock(&reader->thread);
-    return true;
-}
-
-/* ---- the owner ---- */
-
 enum err disk_reader_open(
     struct disk_reader *reader, struct disk_reader_config config, bool background)
 {
+    uint64_t bits = (config.machine_memory / KV_PAGE_SIZE + 1) * RESIDENT_BITS_A_PAGE;
     reader->config = config;
+    reader->cached = (struct cached_reads){
+        .ops = config.ops, .kv = config.kv, .wake = config.wake, .wake_ctx = config.wake_ctx};
+    reader->direct =
+        (struct direct_reads){.event = -1, .wake = config.wake, .wake_ctx = config.wake_ctx};
+    reader->resident_bits = bits < RESIDENT_BITS_MAX ? bits : RESIDENT_BITS_MAX;
+    reader->resident = calloc(reader->resident_bits / 8, 1);
     reader->copies = aligned_alloc(KV_PAGE_SIZE, DISK_READS_MAX * KV_PAGE_SIZE + KV_PAGE_OVERRUN);
-    if (reader->copies == NULL) return ERR_NOMEM;
+    if (reader->resident == NULL || reader->copies == NULL) return ERR_NOMEM;
     if (!background) return OK;
-    return thread_start(&reader->thread,
-        (struct thread_config){
-            .name = "disk-reader", .step = step, .ctx = reader, .no_signals = true});
+    reader->direct.event = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (reader->direct.event < 0) return err_from_errno(errno);
+    return cached_reads_start_thread(&reader->cached);
 }
 
 void disk_reader_close(struct disk_reader *reader)
 {
-    thread_stop(&reader->thread);
+    if (reader->config.ops == NULL) return;
+    thread_stop(&reader->cached.thread);
     direct_reads_close(&reader->direct);
+    if (reader->direct.event >= 0) close(reader->direct.event);
     free(reader->copies);
+    free(reader->resident);
 }
 
-/* Asks the kernel. `absent` rises on average if two leaves of three are missing. */
-static bool probe(struct disk_reader *reader, const struct kv_page *page)
+/* ---- which pages are in memory ---- */
+
+static bool is_leaf_of_large_store(const struct disk_reader *reader, const struct kv_page *page)
 {
-    bool is_there = reader->config.ops->is_in_memory(page->at);
+    uint64_t memory = reader->config.machine_memory;
+    return page->kind == KV_LEAF && memory > 0 && page->store_size > 2 * memory;
+}
+
+static uint64_t resident_bit(const struct disk_reader *reader, const struct kv_page *page)
+{
+    return page->extent.offset / KV_PAGE_SIZE % reader->resident_bits;
+}
+
+static bool was_resident(const struct disk_reader *reader, const struct kv_page *page)
+{
+    uint64_t bit = resident_bit(reader, page);
+    return (reader->resident[bit / 8] >> bit % 8 & 1) != 0;
+}
+
+static void set_resident(struct disk_reader *reader, const struct kv_page *page, bool is_there)
+{
+    if (!is_leaf_of_large_store(reader, page) || was_resident(reader, page) == is_there) return;
+    uint64_t bit = resident_bit(reader, page);
+    reader->resident[bit / 8] ^= (uint8_t)(1U << bit % 8);
+}
+
+/* Asks the kernel. If the read would be direct, it saves that system call for a leaf that it has not seen in the page
+ * cache. `absent` rises on average if two leaves of three are missing. */
+static bool probe(struct disk_reader *reader, const struct kv_page *page, bool is_direct)
+{
+    bool asks = !is_direct || was_resident(reader, page);
+    bool is_there = asks && reader->config.ops->is_in_memory(page->at);
     if (page->kind == KV_LEAF && is_there)
         reader->absent -= reader->absent < 2 ? reader->absent : 2;
     if (page->kind == KV_LEAF && !is_there && reader->absent < ABSENT_MAX) reader->absent++;
+    set_resident(reader, page, is_there || !is_direct);
     return is_there;
 }
 
+/* ---- reads ---- */
+
 /* The page cache would evict the leaf before it is read again, and costs more CPU time than the read. Some leaves still
  * go there, so hot ones arrive in the end. */
-static bool should_be_direct(const struct disk_reader *reader, const struct kv_page *page)
+static bool should_be_direct(struct disk_reader *reader, const struct kv_page *page)
 {
-    const struct disk_reader_config *config = &reader->config;
-    return page->kind == KV_LEAF && reader->absent >= ABSENT_MOSTLY &&
-        reader->added % CACHED_EVERY != 0 && reader->added >= reader->direct_from &&
-        config->machine_memory > 0 && page->store_size > 2 * config->machine_memory &&
-        config->ops->direct_file(config->kv) >= 0;
+    bool is_warm = reader->cached.added * KV_PAGE_SIZE > reader->config.machine_memory / 2;
+    uint64_t every = is_warm ? WARM_CACHED_EVERY : CACHED_EVERY;
+    return is_leaf_of_large_store(reader, page) && reader->absent >= ABSENT_MOSTLY &&
+        reader->added % every != 0 && reader->added >= reader->direct_from &&
+        reader->config.ops->direct_file(reader->config.kv) >= 0 &&
+        direct_reads_open(&reader->direct);
 }
 
-static uint64_t add_read(struct disk_reader *reader, const struct kv_page *page, bool is_direct)
+/* Returns the number of the new read; 0: the page is in memory, or the queue is full. */
+static uint64_t read_if_absent(
+    struct disk_reader *reader, const struct kv_page *page, bool is_direct)
 {
+    if (reader->added - reader->ended == DISK_READS_MAX) return 0;
+    if (probe(reader, page, is_direct)) return 0;
     uint64_t number = ++reader->added;
     struct kv_extent extent = page->extent;
     if (extent.size > EXTENT_MAX) extent.size = EXTENT_MAX;
-    *read_of(reader, number) = (struct disk_read){.extent = extent,
-        .snapshot = page->snapshot,
-        .is_direct = is_direct,
-        .direct = {.offset = extent.offset,
+    struct disk_read *read = read_of(reader, number);
+    *read = (struct disk_read){.snapshot = page->snapshot};
+    if (is_direct) {
+        read->direct = (struct direct_read){.offset = extent.offset,
             .size = KV_PAGE_SIZE,
-            .to = reader->copies + number % DISK_READS_MAX * KV_PAGE_SIZE}};
+            .to = reader->copies + number % DISK_READS_MAX * KV_PAGE_SIZE,
+            .file = reader->config.ops->direct_file(reader->config.kv)};
+        direct_reads_add(&reader->direct, &read->direct);
+    } else {
+        read->cached = cached_reads_add(&reader->cached, extent);
+    }
     return number;
 }
 
@@ -138,7 +136,7 @@ static const uint8_t *result_of(
     struct disk_reader *reader, struct disk_read *read, const struct kv_page *page)
 {
     read->is_used = true;
-    if (!read->is_direct) return page->at;
+    if (read->cached != 0) return page->at;
     if (read->direct.state == DIRECT_DONE && page->kind == KV_LEAF &&
         read->snapshot == page->snapshot)
         return read->direct.to;
@@ -151,41 +149,51 @@ const uint8_t *disk_reader_need(
     struct disk_reader *reader, const struct kv_page *page, uint64_t now_ns, uint64_t *number_out)
 {
     bool is_branch = page->kind == KV_BRANCH;
-    uint64_t place = page->extent.offset / KV_PAGE_SIZE, ended = reader->ended;
+    uint64_t offset = page->extent.offset, place = offset / KV_PAGE_SIZE;
     struct recent_page *recent = is_branch ? &reader->branches[place % DISK_BRANCHES_RECENT]
                                            : &reader->recent[place % DISK_PAGES_RECENT];
-    bool is_known = recent->offset == page->extent.offset;
     bool has_read = recent->number != 0 && reader->added - recent->number < DISK_READS_MAX;
-    const uint8_t *at = NULL;
-    if (is_known && has_read) {
+    if (recent->offset == offset && has_read) {
         *number_out = recent->number;
-        if (recent->number > ended) return NULL;
-        at = result_of(reader, read_of(reader, recent->number), page);
-        if (at != NULL && at != page->at) return at;
-    } else if (is_known && recent->number == 0 &&
+        if (!disk_reader_has_ended(reader, recent->number)) return NULL;
+        const uint8_t *at = result_of(reader, read_of(reader, recent->number), page);
+        if (at == page->at) *recent = (struct recent_page){offset, 0, now_ns};
+        if (at != NULL) return at;
+    } else if (recent->offset == offset && recent->number == 0 &&
         now_ns - recent->seen_ns < (is_branch ? BRANCH_RECENT_NS : RECENT_NS)) {
         return page->at;
     }
     /* another page's read keeps the place until it is used, because a direct read leaves no other trace */
-    bool is_taken = !is_known && has_read && !read_of(reader, recent->number)->is_used;
-    bool may_touch = at != NULL || reader->added - ended == DISK_READS_MAX || probe(reader, page);
-    *number_out =
-        may_touch ? 0 : add_read(reader, page, !is_taken && should_be_direct(reader, page));
-    if (!is_taken) *recent = (struct recent_page){page->extent.offset, *number_out, now_ns};
-    return may_touch ? page->at : NULL;
+    bool is_taken = has_read && !read_of(reader, recent->number)->is_used;
+    *number_out = read_if_absent(reader, page, !is_taken && should_be_direct(reader, page));
+    if (!is_taken) *recent = (struct recent_page){offset, *number_out, now_ns};
+    return *number_out == 0 ? page->at : NULL;
 }
 
-void disk_reader_submit(struct disk_reader *reader)
+void disk_reader_submit(struct disk_reader *reader, uint32_t least)
 {
-    if (reader->submitted == reader->added) return;
-    thread_lock(&reader->thread);
+    const struct disk_reader_config *config = &reader->config;
+    if (reader->added - reader->submitted < least) return;
     reader->submitted = reader->added;
-    thread_wake(&reader->thread);
-    thread_unlock(&reader->thread);
-    if (!reader->thread.started) wake_owner(reader);
+    direct_reads_submit(&reader->direct);
+    cached_reads_submit(&reader->cached);
+    if (!reader->cached.thread.started && config->wake != NULL) config->wake(config->wake_ctx);
 }
 
 void disk_reader_poll(struct disk_reader *reader)
 {
-    if (!reader->thread.started) end_all(reader);
+    if (reader->ended == reader->submitted) return;
+    cached_reads_poll(&reader->cached);
+    direct_reads_poll(&reader->direct);
+    while (disk_reader_has_ended(reader, reader->ended + 1))
+        reader->ended++;
+}
+
+bool disk_reader_has_ended(const struct disk_reader *reader, uint64_t number)
+{
+    if (number <= reader->ended) return true;
+    if (number > reader->submitted) return false;
+    const struct disk_read *read = &reader->queue[number % DISK_READS_MAX];
+    return read->cached != 0 ? read->cached <= reader->cached.ended
+                             : read->direct.state != DIRECT_PENDING;
 }

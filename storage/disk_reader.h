@@ -1,54 +1,51 @@
 #ifndef STORAGE_DISK_READER_H
 #define STORAGE_DISK_READER_H
 
-#include "base/thread.h"
+#include "storage/cached_reads.h"
 #include "storage/direct_reads.h"
-#include "storage/kv.h"
 
-/* A thread that reads pages of the bottom store, so that the loop does not wait for the disk
- * (docs/decisions/0084-reads-from-disk.md). Reads are numbered from 1, and end in that order. */
+/* Decides which pages of the store need a disk read, and has them read while the loop goes on
+ * (docs/decisions/0084-reads-from-disk.md). Reads are numbered from 1, and end in any order. */
 
-enum { DISK_READS_MAX = 1024, DISK_PAGES_RECENT = 4096, DISK_BRANCHES_RECENT = 16384 };
+enum { DISK_READS_MAX = CACHED_READS_MAX, DISK_PAGES_RECENT = 4096, DISK_BRANCHES_RECENT = 16384 };
 
 struct disk_reader_config {
     const struct kv_ops *ops;
     const struct kv *kv;
-    void (*wake)(void *wake_ctx); /* from the thread: a read has ended. May be NULL. */
+    void (*wake)(void *wake_ctx); /* from any thread: disk_reader_poll() has work. May be NULL. */
     void *wake_ctx;
     uint64_t machine_memory; /* the page cache cannot be larger; 0: not known */
 };
 
-/* The owner fills it in. From its submission until it has ended, it is the thread's. */
 struct disk_read {
-    struct kv_extent extent;
-    uint64_t snapshot;
-    bool is_direct; /* into a copy, past the page cache */
-    bool is_used; /* a search has come back for it; only the owner touches this */
+    uint64_t cached; /* its number among the cached reads; 0: it is direct */
     struct direct_read direct;
+    uint64_t snapshot;
+    bool is_used; /* a search has come back for it */
 };
 
 /* Zeroed at first. */
 struct disk_reader {
     struct disk_reader_config config;
-    struct thread thread;
+    struct cached_reads cached;
+    struct direct_reads direct; /* disk_reader_poll() also has work when direct.event is readable */
     struct disk_read queue[DISK_READS_MAX]; /* by number */
     uint8_t *copies; /* a page for each of them */
-    _Atomic uint64_t submitted, ended;
-    /* the thread's */
-    uint64_t started;
-    struct direct_reads direct;
-    /* the owner's */
-    uint64_t added;
+    uint64_t added, submitted;
+    uint64_t ended; /* all reads up to this one have */
     struct recent_page {
         uint64_t offset;
         uint64_t number; /* of the read that fetches it; 0: it was in memory at seen_ns */
         uint64_t seen_ns;
     } recent[DISK_PAGES_RECENT], branches[DISK_BRANCHES_RECENT];
+    /* Bits by page number modulo resident_bits: the leaf was in the page cache when it was last needed. */
+    uint8_t *resident;
+    uint64_t resident_bits;
     uint32_t absent; /* rises while most leaves are not in memory */
     uint64_t direct_from; /* reads with lower numbers are not direct */
 };
 
-/* Without `background` there is no thread, and disk_reader_poll() does its work. */
+/* Without `background` there is neither thread nor event, and disk_reader_poll() waits for the reads. */
 enum err disk_reader_open(
     struct disk_reader *reader, struct disk_reader_config config, bool background) MUST_CHECK;
 void disk_reader_close(struct disk_reader *reader);
@@ -56,8 +53,10 @@ void disk_reader_close(struct disk_reader *reader);
  * wait for the read *number_out. It need not if too many reads wait, or if the page was in memory a moment ago. */
 const uint8_t *disk_reader_need(
     struct disk_reader *reader, const struct kv_page *page, uint64_t now_ns, uint64_t *number_out);
-/* Hands the reads that were added to the thread. */
-void disk_reader_submit(struct disk_reader *reader);
+/* Starts the reads that were added, if there are at least `least`. */
+void disk_reader_submit(struct disk_reader *reader, uint32_t least);
 void disk_reader_poll(struct disk_reader *reader);
+/* True for 0, and false for a number that no read has yet. */
+bool disk_reader_has_ended(const struct disk_reader *reader, uint64_t number);
 
 #endif

@@ -146,14 +146,16 @@ void engine_prefetch_add(
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
 /* Returns 0, or the number of the last disk read that one of the keys waits for. */
 uint64_t engine_prefetch(struct engine *engine);
-/* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and leaves them to
- * another thread. */
+/* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and has them read
+ * in the background. */
 bool engine_is_cold(const struct engine *engine);
 /* Turns engine_is_cold() on after a major page fault, and off when its time is over. Once a turn. */
 void engine_watch_faults(struct engine *engine);
-/* The disk reads up to this number have ended. config.wake() is called after each. */
-uint64_t engine_reads_ended(const struct engine *engine);
-/* Ends the read transaction, so that its pages can be reused; call once a loop turn. */
+/* This disk read has ended. engine_poll() finds out after config.wake(), or when engine_read_event() is readable. */
+bool engine_has_read(const struct engine *engine, uint64_t number);
+/* A descriptor that an owner with config.background and config.machine_memory must watch. */
+int engine_read_event(const struct engine *engine);
+/* Starts the disk reads that wait, and ends the read transaction, so that its pages can be reused. Once a turn. */
 void engine_read_done(struct engine *engine);
 
 /* The values of the bottom store that are known to fail their checksum: the one at `index`, in no order; false after

@@ -84,6 +84,7 @@ struct engine {
     size_t growth_seen_bytes; /* and its size then */
     struct row_cache cache;
     struct prefetch prefetch;
+    uint64_t watch_ns; /* when engine_watch_faults() may count page faults again */
     uint64_t cold_until_ns; /* 0: not engine_is_cold() */
     struct disk_reader disk_reader;
     size_t paced_bytes; /* of the active memtable, at the last engine_flush() */

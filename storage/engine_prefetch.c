@@ -8,15 +8,22 @@
 
 #define COLD_NS UINT64_C(2000000000)
 
+enum {
+    WATCH_NS = 2000000, /* between two system calls that count page faults */
+    READS_AT_ONCE = 8, /* fewer disk reads wait for the end of the turn */
+};
+
 static void fetch_batch(struct engine *engine);
 
 void engine_watch_faults(struct engine *engine)
 {
-    if (engine->reading && engine->config.kv->has_waited(engine->read)) {
-        engine->cold_until_ns = engine_now_ns(engine) + COLD_NS;
-    } else if (engine_is_cold(engine) && engine_now_ns(engine) >= engine->cold_until_ns) {
-        engine->cold_until_ns = 0;
+    if (!engine->reading && !engine_is_cold(engine)) return;
+    uint64_t now_ns = engine_now_ns(engine);
+    if (engine->reading && now_ns >= engine->watch_ns) {
+        engine->watch_ns = now_ns + WATCH_NS;
+        if (engine->config.kv->has_waited(engine->read)) engine->cold_until_ns = now_ns + COLD_NS;
     }
+    if (now_ns >= engine->cold_until_ns) engine->cold_until_ns = 0;
 }
 
 bool engine_is_cold(const struct engine *engine)
@@ -24,9 +31,14 @@ bool engine_is_cold(const struct engine *engine)
     return engine->cold_until_ns != 0;
 }
 
-uint64_t engine_reads_ended(const struct engine *engine)
+bool engine_has_read(const struct engine *engine, uint64_t number)
 {
-    return engine->disk_reader.ended;
+    return disk_reader_has_ended(&engine->disk_reader, number);
+}
+
+int engine_read_event(const struct engine *engine)
+{
+    return engine->disk_reader.direct.event;
 }
 
 void engine_prefetch_add(
@@ -86,7 +98,7 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
         row_cache_put(
             &engine->cache, keys[i]->hash, keys[i]->range, keys[i]->key, &lookups[i].value);
     }
-    disk_reader_submit(&engine->disk_reader);
+    disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
 }
 
 /* A prefetch holds up the CPU until its address is translated. So only those of one short loop overlap. */

@@ -27,6 +27,7 @@ void engine_read_done(struct engine *engine)
 {
     engine->settle_until_ns = 0;
     if (!engine->reading) return;
+    disk_reader_submit(&engine->disk_reader, 1);
     engine->config.kv->read_reset(engine->read);
     engine->reading = false;
 }

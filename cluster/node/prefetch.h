@@ -11,7 +11,7 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key);
 uint64_t node_prefetch(struct node *node);
 /* The loop has lately waited for the disk, so node_prefetch() looks for keys that are not in memory. */
 bool node_is_cold(const struct node *node);
-/* The disk read has ended. node_config.wake() is called when one does. */
+/* The disk read has ended, as in engine_has_read(). */
 bool node_has_read(const struct node *node, uint64_t number);
 
 /* For node_execution.awaits. */

@@ -70,7 +70,7 @@ bool node_is_cold(const struct node *node)
 
 bool node_has_read(const struct node *node, uint64_t number)
 {
-    return number <= engine_reads_ended(node->host.engine);
+    return engine_has_read(node->host.engine, number);
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */

@@ -9,7 +9,7 @@ unit_test(test_replicated SOURCES test_replicated.c replicated.c USES sim_world 
 unit_test(test_patch SOURCES test_patch.c replicated.c USES sim_world SUITES patch)
 unit_test(test_compaction SOURCES test_compaction.c harness.c USES storage_archive SUITES compaction)
 unit_test(test_kv_ahead USES storage SUITES kv_ahead)
-unit_test(test_disk_reader USES storage SUITES disk_reader)
+unit_test(test_disk_reader SOURCES test_disk_reader.c test_reader_threads.c USES storage SUITES disk_reader reader_threads)
 unit_test(test_kv_space USES storage SUITES kv_space)
 unit_test(test_kv_damage USES storage SUITES kv_damage)
 unit_test(test_background SOURCES test_background.c replicated.c USES sim_world SUITES background)

@@ -105,16 +105,23 @@ static void stop(void)
     harness_destroy(&store);
 }
 
+static uint64_t all_reads(void)
+{
+    struct engine_stats stats;
+    engine_stats(store.engine, &stats);
+    return stats.disk_reads;
+}
+
 static uint64_t direct_reads_since(uint64_t before)
 {
-    return engine_reads_ended(store.engine) - before - cached_reads;
+    return all_reads() - before - cached_reads;
 }
 
 /* Without AIO or O_DIRECT, all reads go through the page cache. */
 static void skip_unless_direct(void)
 {
-    struct direct_reads reads = {0};
-    bool is_allowed = direct_reads_open(&reads, 1);
+    struct direct_reads reads = {.event = -1};
+    bool is_allowed = direct_reads_open(&reads);
     direct_reads_close(&reads);
     if (!is_allowed || !has_direct_file) cr_skip_test("no direct reads here");
 }
@@ -124,7 +131,7 @@ TestSuite(direct_reads, .init = start, .fini = stop);
 Test(direct_reads, most_leaves_pass_the_page_cache_and_some_go_there)
 {
     skip_unless_direct();
-    uint64_t before = engine_reads_ended(store.engine);
+    uint64_t before = all_reads();
     for (unsigned i = 40; i < KEYS; i++)
         cr_assert_eq(read_key(i), 'a');
     cr_assert_gt(cached_reads, 0);
@@ -153,7 +160,7 @@ Test(direct_reads, the_leaf_of_an_absent_key_is_brought_into_the_page_cache)
     for (unsigned i = 40; i < KEYS; i += 4)
         harness_delete(&store, 0, (const char *)key_of(i, at).at + 2);
     harness_checkpoint(&store);
-    uint64_t before = engine_reads_ended(store.engine);
+    uint64_t before = all_reads();
     for (unsigned i = 48; i < KEYS; i += 8) {
         uint64_t cached_before = cached_reads;
         cr_assert_eq(read_key(i), 0);

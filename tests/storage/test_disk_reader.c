@@ -55,7 +55,7 @@ static uint64_t need(uint32_t page, uint64_t now_ns)
 
 static void read_all(void)
 {
-    disk_reader_submit(&reader);
+    disk_reader_submit(&reader, 1);
     disk_reader_poll(&reader);
 }
 
