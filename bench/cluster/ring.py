@@ -53,7 +53,7 @@ def least_and_most(counts):
 
 
 def let_leads_spread(cluster):
-    """They go home by themselves, one a second from each node. Returns whether they did."""
+    """They go home by themselves. Returns whether they did."""
     with contextlib.suppress(Failure):
         wait_for(lambda: width(leads_of(cluster)) <= 1, 120, "every node leads its share", pause=0.2)
         return True
