@@ -114,7 +114,8 @@ REGISTRY_META_KEYS(REGISTRY_KEY, REGISTRY_PREFIX)
     ONE(WIRE_TOLD, 30) /* node_tell(); the first byte is listed below */ \
     ONE(WIRE_STOPPING, 31) /* the sender is shutting down and takes no more requests */ \
     ONE(WIRE_STAY, 32) /* control of requests that are blocked at the leader */ \
-    ONE(WIRE_HOLD, 33) /* throttles client writes, so that a replica can catch up */
+    ONE(WIRE_HOLD, 33) /* throttles client writes, so that a replica can catch up */ \
+    ONE(WIRE_PACKED, 34) /* several small messages: cluster/net/packing.h */
 
 enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
 

@@ -1,4 +1,4 @@
-layer(cluster_message SOURCES net/message.c USES base)
+layer(cluster_message SOURCES net/message.c net/packing.c USES base)
 layer(cluster_net SOURCES net/envelope.c net/trust.c net/seal.c net/session.c net/secrets.c net/rotation.c
   net/keys.c net/inbox.c net/notices.c net/name.c net/link.c net/lane.c net/nng.c USES base nng::nng PkgConfig::SODIUM)
 layer(cluster_map SOURCES map/map.c map/bucket_record.c map/members.c map/members_decide.c map/members_level.c map/release.c map/place.c map/place_share.c map/place_lead.c map/place_record.c map/reconcile.c map/move_settings.c USES base)

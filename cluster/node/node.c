@@ -51,6 +51,11 @@ static uint64_t count_keys(const struct group *group)
     return keys;
 }
 
+static bool may_pack(struct replica_host *host)
+{
+    return node_level(node_of(host)) >= LEVEL_PACKING;
+}
+
 static const struct replica_hooks hooks = {.created = on_created,
     .elected = on_elected,
     .awaited = past_on_awaited,
@@ -59,7 +64,8 @@ static const struct replica_hooks hooks = {.created = on_created,
     .installed = membership_installed,
     .voters_wanted = voters_wanted,
     .count_keys = count_keys,
-    .hold = moving_send_hold};
+    .hold = moving_send_hold,
+    .may_pack = may_pack};
 
 /* ---- called by the engine; ctx is the host ---- */
 
@@ -255,7 +261,15 @@ void node_turn_begin(struct node *node)
     node->stays.tries = 0;
 }
 
-void node_turn_end(struct node *node, bool alone)
+static void flush(struct node *node, bool alone)
+{
+    peers_flush(node, false);
+    lsn_t durable = node->host.log.durable;
+    if (wal_waiting(engine_wal(node->host.engine))) engine_flush(node->host.engine, alone);
+    if (node->host.log.durable != durable) requests_flushed(node);
+}
+
+static void end_turn(struct node *node, bool flushes, bool alone)
 {
     ASSERT(!node->host.drafting);
     if (!node->host.failed && node->expiry.urgent) txn_remove_expired(node);
@@ -268,14 +282,21 @@ void node_turn_end(struct node *node, bool alone)
         catchup_turn(&node->host);
         host_send_dirty(&node->host);
         node_check(node);
-        peers_flush(node, false);
-        lsn_t durable = node->host.log.durable;
-        if (wal_waiting(engine_wal(node->host.engine))) engine_flush(node->host.engine, alone);
-        if (node->host.log.durable != durable) requests_flushed(node);
+        if (flushes) flush(node, alone);
         tell_tickets(node);
     }
     engine_watch_faults(node->host.engine);
     engine_read_done(node->host.engine);
+}
+
+void node_turn_end(struct node *node, bool alone)
+{
+    end_turn(node, true, alone);
+}
+
+void node_turn_end_buffered(struct node *node)
+{
+    end_turn(node, false, false);
 }
 
 enum err node_poll(struct node *node)

@@ -184,6 +184,8 @@ void node_hear_time(struct node *node, int64_t time_ms);
 void node_turn_begin(struct node *node);
 /* Sends off what was proposed in this turn, to the log and to the peers; lets go of the read snapshot. */
 void node_turn_end(struct node *node, bool alone);
+/* The same, but frames and WAL records stay in their buffers. Another turn must follow at once. */
+void node_turn_end_buffered(struct node *node);
 /* Takes in what log, checkpoint and network have. */
 enum err node_poll(struct node *node) MUST_CHECK;
 /* ERR_PERMISSION from node_poll(): the cluster does not want this process. One sentence says why. */
@@ -439,6 +441,7 @@ enum {
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
     /* sorted sets may have stale members; a leader may extend the deadline of an RPC */
     LEVEL_BULK = 6,
+    LEVEL_PACKING = 6, /* frames of small messages are packed */
     LEVEL_PATCHES = 6, /* log entries have patches of pages */
     LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
 };

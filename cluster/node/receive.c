@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "base/units.h"
+#include "cluster/net/packing.h"
 
 /* Frames of other nodes: who may say what, and who takes it. */
 
@@ -66,6 +67,8 @@ static bool handle(
         return true;
     case WIRE_PART:
         return take_part(node, peer, lane, message);
+    case WIRE_PACKED:
+        return false; /* it is valid only as a whole frame */
     case WIRE_REQUEST:
     case WIRE_REPLY:
         return requests_on_message(node, from, message);
@@ -137,6 +140,21 @@ static void dispatch(
         wire_dropped(&node->host, NODE_DROP_MALFORMED);
 }
 
+/* Returns the messages of a frame, packed or not; none if they cannot be unpacked. */
+static struct bytes unpack(struct replica_host *host, struct bytes frame)
+{
+    struct buffer *unpacked = &host->wire.unpacked;
+    struct bytes rest = frame;
+    struct message first;
+    if (message_next(&rest, &first) != OK || first.type != WIRE_PACKED || rest.size > 0)
+        return frame;
+    buffer_reset(unpacked, SIZE_MAX);
+    enum err err = packing_unpack(first.body, unpacked);
+    if (err == OK) return buffer_view(unpacked);
+    wire_dropped(host, err == ERR_NOMEM ? NODE_DROP_NO_MEMORY : NODE_DROP_MALFORMED);
+    return rest;
+}
+
 static void on_frame(
     void *receiver, const struct net_peer *from, enum net_lane lane, struct bytes frame)
 {
@@ -167,6 +185,7 @@ static void on_frame(
     if (node->membership.table.count > 0 && from->node >= node->membership.table.next_number &&
         node_serves(node, META_RANGE))
         membership_outdated(node, from->node);
+    frame = unpack(&node->host, frame);
     enum err err;
     while ((err = message_next(&frame, &message)) == OK)
         dispatch(node, peer, lane, &message);

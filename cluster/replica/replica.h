@@ -172,6 +172,7 @@ struct replica_hooks {
     uint64_t (*count_keys)(const struct group *group);
     /* Sends a WIRE_HOLD to all other members. False: some are too old to obey it, and nothing was sent. */
     bool (*hold)(struct replica_host *host, struct bytes body);
+    bool (*may_pack)(struct replica_host *host); /* all members know WIRE_PACKED */
 };
 
 struct replica_config {
@@ -239,6 +240,7 @@ struct host_tickets {
 
 /* wire.c */
 struct host_wire {
+    struct buffer packed, unpacked; /* of the frame that is being sent; received */
     ARRAY(struct outbox *) outboxes; /* by node number; NULL: nothing was sent there yet */
     uint64_t unknown[16]; /* kinds that wire_unknown() has logged */
     uint32_t unknown_count;

@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "base/hash.h"
+#include "cluster/net/packing.h"
 #include "cluster/replica/replica.h"
 
 /* Messages to a peer collect in one buffer per lane and leave as few frames at the end of the turn.
@@ -11,10 +12,12 @@ enum {
     FRAME_BYTES = 256 * 1024, /* a frame is sent when it reaches this */
     PART_BYTES = 192 * 1024,
     LAZY_MS = 120,
+    PACKED_MEAN_MAX = 512, /* with larger messages, packing saves too little for its two copies */
 };
 
 struct lane_buffer {
     struct buffer frame; /* messages that leave at the end of the turn */
+    size_t messages; /* in it */
     bool urgent; /* something other than lazy messages is in it */
 };
 
@@ -107,13 +110,29 @@ static void hand_over(
     }
 }
 
+/* Replaces several small messages by one WIRE_PACKED, if that is shorter. */
+static void pack_frame(struct replica_host *host, struct lane_buffer *buffer)
+{
+    struct bytes frame = buffer_view(&buffer->frame);
+    struct buffer *packed = &host->wire.packed;
+    if (buffer->messages < 2 || frame.size > PACKING_FRAME_MAX ||
+        frame.size > buffer->messages * PACKED_MEAN_MAX || !host->config.hooks->may_pack(host))
+        return;
+    buffer_reset(packed, SIZE_MAX);
+    if (!packing_pack(frame, packed) || message_size(packed->size) >= frame.size) return;
+    buffer_reset(&buffer->frame, SIZE_MAX);
+    bool fits = message_put(&buffer->frame, WIRE_PACKED, 0, buffer_view(packed), bytes_of(NULL, 0));
+    ASSERT(fits);
+}
+
 static void send_frame(struct replica_host *host, struct outbox *outbox, enum net_lane lane)
 {
     struct lane_buffer *buffer = &outbox->lanes[lane];
-    struct bytes frame = buffer_view(&buffer->frame);
-    if (frame.size == 0) return;
-    hand_over(host, outbox, lane, frame);
+    if (buffer->frame.size == 0) return;
+    pack_frame(host, buffer);
+    hand_over(host, outbox, lane, buffer_view(&buffer->frame));
     buffer_reset(&buffer->frame, 2 * FRAME_BYTES);
+    buffer->messages = 0;
     buffer->urgent = false;
     if (lane == NET_CONTROL) outbox->lazy_ns = 0;
 }
@@ -127,6 +146,7 @@ uint8_t *wire_reserve(struct replica_host *host, uint16_t to, enum net_lane lane
     struct lane_buffer *buffer = &outbox->lanes[lane];
     size_t used = buffer_view(&buffer->frame).size;
     if (used > 0 && used + message_size(size) > FRAME_BYTES) send_frame(host, outbox, lane);
+    buffer->messages++;
     buffer->urgent = true;
     uint8_t *at = message_reserve(&buffer->frame, (uint16_t)type, group, size);
     if (at == NULL) wire_dropped(host, NODE_DROP_NO_MEMORY);
@@ -304,4 +324,6 @@ void wire_free(struct replica_host *host)
         free(outbox);
     }
     free(host->wire.outboxes.at);
+    buffer_deinit(&host->wire.packed);
+    buffer_deinit(&host->wire.unpacked);
 }

@@ -2,6 +2,8 @@
 
 #include <criterion/criterion.h>
 
+#include "tests/next/grow.h"
+
 struct driver_world world;
 
 /* ---- the network ---- */
@@ -9,7 +11,12 @@ struct driver_world world;
 static enum err net_send(void *ctx, uint16_t node, enum net_lane lane, struct bytes frame)
 {
     (void)ctx, (void)lane;
-    return buffer_append(&world.sent[node <= PEERS ? node : 0], frame.at, frame.size);
+    struct buffer room = {0};
+    frame = unpacked_frame(frame, &room);
+    world.packed_frames += room.size > 0;
+    enum err err = buffer_append(&world.sent[node <= PEERS ? node : 0], frame.at, frame.size);
+    buffer_deinit(&room);
+    return err;
 }
 
 /* ---- the node ---- */

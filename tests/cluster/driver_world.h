@@ -22,6 +22,7 @@ struct driver_world {
     struct played_net net;
     struct buffer
         sent[PEERS + 1]; /* messages to each peer that nobody has answered; 0: to an address */
+    uint32_t packed_frames; /* that the node has sent; `sent` has them unpacked */
     bool silent[PEERS + 1]; /* does not answer by itself */
     uint64_t has[PEERS + 1]; /* the end of the peer's log */
     uint16_t ranges; /* 0: one */

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/net/packing.h"
 #include "cluster/node/join.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/replica/records.h"
@@ -28,6 +29,19 @@ static void check_raft(struct bytes input)
     ASSERT(message.from == 0 && message.to == 0 && !message.after_log);
     wire_encode_raft(again, &message);
     ASSERT(bytes_equal(bytes_of(again, sizeof again), bytes_of(input.at, sizeof again)));
+}
+
+static void check_packed(struct bytes input)
+{
+    struct buffer frame = {0}, packed = {0}, again = {0};
+    if (packing_unpack(input, &frame) == OK && frame.size > 0) {
+        ASSERT(packing_pack(buffer_view(&frame), &packed) && packed.size <= frame.size);
+        ASSERT(packing_unpack(buffer_view(&packed), &again) == OK);
+        ASSERT(bytes_equal(buffer_view(&frame), buffer_view(&again)));
+    }
+    buffer_deinit(&frame);
+    buffer_deinit(&packed);
+    buffer_deinit(&again);
 }
 
 static void check_config(struct bytes input)
@@ -180,6 +194,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static void (*const checks[])(struct bytes input) = {check_raft, check_config, check_record,
         check_parts, check_run, check_question, check_answer, check_state};
     if (size < 1) return 0;
+    check_packed(bytes_of(data, size));
     checks[data[0] % (sizeof checks / sizeof *checks)](bytes_of(data + 1, size - 1));
     return 0;
 }

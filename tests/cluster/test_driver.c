@@ -1402,6 +1402,7 @@ Test(driver, what_is_dropped_is_counted_by_reason)
     } messages[] = {
         {1, 1, WIRE_RAFT, junk, NODE_DROP_MALFORMED},
         {1, 1, WIRE_APPEND, junk, NODE_DROP_MALFORMED},
+        {0, 1, WIRE_PACKED, junk, NODE_DROP_MALFORMED},
         {1, 1, WIRE_PART, junk, NODE_DROP_MALFORMED},
         {1, 1, WIRE_PART, part, NODE_DROP_PART_MISSING},
         {1, 1, WIRE_SNAPSHOT_ACK, bytes_of(nothing, 8), NODE_DROP_MALFORMED},

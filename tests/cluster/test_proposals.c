@@ -206,3 +206,34 @@ Test(proposals, an_entry_that_is_not_logged_does_not_hold_the_checkpoint_back)
     (void)put_shared("a", '1');
     cr_assert_eq(recovery_low_water(&world.node->host), world.node->host.log.durable);
 }
+
+Test(proposals, a_buffered_turn_shares_frame_and_write_with_the_next)
+{
+    begin_busy();
+    struct wal *wal = engine_wal(world.node->host.engine);
+    uint64_t frames = world.node->host.stats.frames_sent;
+    ticket_t first = put_shared("a", 'v');
+    node_turn_end_buffered(world.node);
+    cr_assert(wal_waiting(wal) && !has_sent(2, WIRE_APPEND, 0));
+    node_turn_begin(world.node);
+    ticket_t second = put_shared("b", 'v');
+    node_turn_end(world.node, false);
+    cr_assert_not(wal_waiting(wal));
+    cr_assert_eq(world.node->host.stats.frames_sent, frames + group()->raft.progress_count);
+    settle();
+    cr_assert_eq(node_ticket(world.node, first), TICKET_DONE);
+    cr_assert_eq(node_ticket(world.node, second), TICKET_DONE);
+}
+
+Test(proposals, frames_are_packed_only_when_all_members_can_read_them)
+{
+    begin_as_leader(false);
+    for (int level = LEVEL_PACKING - 1; level <= LEVEL_PACKING; level++) {
+        world.node->membership.table.level = (uint16_t)level;
+        world.packed_frames = 0;
+        for (uint64_t i = 0; i < 4; i++)
+            wire_send_words(&world.node->host, 2, NET_DATA, WIRE_HASH, 1, &i, 1);
+        wire_flush(&world.node->host, 2, false);
+        cr_assert_eq(world.packed_frames, level == LEVEL_PACKING);
+    }
+}
