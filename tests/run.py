@@ -85,6 +85,7 @@ PARTS = {
         # the posix back ends of log and loop serve what io_uring serves; tests of what is far from both run once
         Part("release", "blackbox", "crash|once", POSIX),
         Part("release", "blackbox", "crash|once", THREADS),
+        Part("release", "threads", "quick", THREADS),  # some of those that otherwise run once
         Part("stress", "races", environment=RACES),
         Part("dev", "unit|fuzz|sim", environment=LONG),
         Part("stress", "stress"),

@@ -1,6 +1,6 @@
 script_test(apps.py ARGS test_while_the_leader_is_killed_and_comes_back LABELS "cluster;once")
 script_test(apps.py NAME apps_through_each ARGS test_on_one_node test_through_each_of_three_nodes test_each_is_the_first_to_use_its_bucket
-  test_clients_of_sentinel_take_the_next_node LABELS "cluster;once;long")
+  test_clients_of_sentinel_take_the_next_node LABELS "cluster;once;long;threads")
 foreach(library bullmq rq sidekiq)
   script_test(queues.py NAME queue_${library} ARGS test_${library} LABELS "cluster;once;long")
 endforeach()
