@@ -20,6 +20,7 @@
 #include "base/logger.h"
 #include "base/output.h"
 #include "base/signals.h"
+#include "cluster/net/nng.h"
 #include "cluster/node/join.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
@@ -36,6 +37,7 @@
 #include "server/observe/verdict.h"
 #include "server/opening.h"
 #include "server/peer.h"
+#include "server/peer_streams.h"
 #include "server/redis/batch.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
@@ -67,6 +69,7 @@ enum {
     EXIT_AGAIN = 1000, /* no exit: the folder was renewed, start again */
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
     ALONE_AFTER_MS = 10,
+    SHORT_TURN_NS = 400000,
     STOP_WITHIN_MS = 2000,
     HAND_OVER_WITHIN_MS = 3000,
     LINGER_MS = 300, /* after the last range was handed over, or a member has said that it leaves */
@@ -187,8 +190,8 @@ static void end_process(struct server *server)
         node_leave(server->node);
         server->left_ns = server->now_ns;
     }
-    if (!server->leaving || server->now_ns - server->left_ns >= LINGER_MS * 1000000ull)
-        loop_stop(server->loop);
+    if (server->leaving && server->now_ns - server->left_ns < LINGER_MS * 1000000ull) return;
+    if (peer_streams_disconnect(server)) loop_stop(server->loop);
 }
 
 static void set_tick(struct server *server, uint32_t tick_ms)
@@ -197,14 +200,29 @@ static void set_tick(struct server *server, uint32_t tick_ms)
     loop_set_tick(server->loop, tick_ms);
 }
 
+/* Small frames and WAL writes are most of a member's work. So after a short turn the replies go out first, and what
+ * arrives meanwhile shares the frames and the WAL write of this turn. */
+static bool should_buffer(struct server *server)
+{
+    return !node_alone(server->node) && server->dirty.count > 0 && !server->is_buffering &&
+        !server->stopping && !is_alone(server) &&
+        server_clock_ns(server) - server->now_ns < SHORT_TURN_NS;
+}
+
 static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
     if (loop_turn_streams(server->loop) > 0) server->busy_ns = server->now_ns;
+    peer_streams_turn(server);
     batch_run(server);
     http_turn(server);
     monitors_update(server);
-    node_turn_end(server->node, is_alone(server));
+    server->is_buffering = should_buffer(server);
+    if (server->is_buffering) {
+        node_turn_end_buffered(server->node);
+    } else {
+        node_turn_end(server->node, is_alone(server));
+    }
     sessions_turn_end(server);
     /* the event may have set a timer, or have made the node a member of a cluster */
     if (server->tick_ms != TICK_MS && server->busy_ns == server->now_ns) set_tick(server, TICK_MS);
@@ -217,7 +235,7 @@ static bool on_turn_end(void *ctx)
             end_process(server);
         if (late) sessions_close_all(server);
     }
-    return http_has_work(server);
+    return server->is_buffering || http_has_work(server);
 }
 
 static void stop_listening(struct server *server)
@@ -267,6 +285,8 @@ static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t perio
 static void on_tick(void *ctx)
 {
     struct server *server = ctx;
+    /* the process may have been stopped since the loop's wait, and timeouts must not overtake what has come */
+    if (server->io.net.ctx != NULL) net_nng_note_ready(&server->io.net);
     poll_node(server);
     auth_poll(server);
     node_tick(server->node);
@@ -475,8 +495,6 @@ static int open_the_loop(struct server *server)
     }
     if (err == OK) err = io_threads_start(server->loop, io_threads_wanted(&server->config));
     if (err == OK) err = loop_watch(server->loop, server->signal_fd, on_signal, server);
-    if (err == OK && server->io.net.ctx != NULL)
-        err = loop_watch(server->loop, server->io.net.ready, on_wake, server);
     if (err == OK) return 0;
     return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));
 }
@@ -712,6 +730,18 @@ static void print_ready(const struct server *server)
     output_save("-", &line);
 }
 
+/* The kernel tells the loop itself about disk reads, WAL writes and the peers' packets, with no thread between. */
+static int watch_node(struct server *server)
+{
+    int read_event = engine_read_event(node_engine(server->node));
+    int write_event = disk_take_event(&server->io.disk);
+    enum err err = loop_watch(server->loop, read_event, on_wake, server);
+    if (err == OK && write_event >= 0) err = loop_watch(server->loop, write_event, on_wake, server);
+    if (err == OK) err = peer_streams_open(server, on_wake);
+    if (err == OK) return 0;
+    return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));
+}
+
 static int serve(struct server *server)
 {
     uint32_t count;
@@ -727,9 +757,8 @@ static int serve(struct server *server)
         return SERVER_FAIL(EXIT_USAGE,
             "--audit-log %s cannot be opened (%m); name a file that the node's user may write",
             server->config.audit_log);
-    if (loop_watch(server->loop, engine_read_event(node_engine(server->node)), on_wake, server) != OK)
-        return SERVER_FAIL(EXIT_FAILED, "out of memory");
-    int code = start_listening(server);
+    int code = watch_node(server);
+    if (code == 0) code = start_listening(server);
     if (code != 0) return code;
     const struct settings *settings = server->config.settings;
     settings->served(settings->ctx, server);

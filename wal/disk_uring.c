@@ -16,7 +16,8 @@
  *
  * The ring belongs to the log's owner alone: it submits and reaps, without a lock. The kernel raises an
  * eventfd for each completion, and a small thread that does nothing but read that eventfd calls wake,
- * so an owner that sleeps elsewhere learns of it.
+ * so an owner that sleeps elsewhere learns of it. An event loop watches the ring itself (disk_take_event()), and the
+ * thread then reports only writes that the kernel has refused.
  *
  * ring-dsync: one write with RWF_DSYNC. ring-link: a write linked to an fdatasync; a short write breaks
  * the link, so the rest is sent again with a sync of its own behind it, and only a sync that followed
@@ -326,6 +327,13 @@ enum err disk_uring_open(const char *folder, enum log_io mode, struct disk *disk
     }
     *disk_out = disk;
     return OK;
+}
+
+int disk_take_event(struct disk *disk)
+{
+    if (strcmp(disk->name, "uring") != 0) return -1;
+    struct disk_uring *uring = disk->ctx;
+    return io_uring_unregister_eventfd(&uring->ring) == 0 ? uring->ring.ring_fd : -1;
 }
 
 void disk_uring_close(struct disk *disk)

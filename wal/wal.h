@@ -219,6 +219,9 @@ enum err disk_folder_open(const char *folder, struct disk *disk_out) MUST_CHECK;
 /* For an event loop on a machine with few processors: from now on the log's thread, if there is one, runs on
  * the processor of the thread that submits (docs/decisions/0003-log-io.md has the measurement). */
 void disk_follow(struct disk *disk);
+/* For an event loop: returns a descriptor that is readable while poll() has finished writes,
+ * which then no longer call wake. -1: the back end has none. */
+int disk_take_event(struct disk *disk);
 /* As --log-io takes it. */
 const char *log_io_name(enum log_io mode);
 

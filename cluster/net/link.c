@@ -17,11 +17,20 @@ enum {
 
 /* ---- reading ---- */
 
+static void stop_reading(struct link *link)
+{
+    if (link->reader_stream != NULL) {
+        link->transport->reader.stop(link->reader_stream);
+    } else {
+        (void)epoll_ctl(link->transport->ready, EPOLL_CTL_DEL, link->file, NULL);
+    }
+    link->reader_stream = NULL;
+}
+
 void link_end(struct link *link)
 {
     inbox_note_end(&link->transport->inbox, link);
-    /* the system would report it again and again */
-    (void)epoll_ctl(link->transport->ready, EPOLL_CTL_DEL, link->file, NULL);
+    stop_reading(link); /* the system would report the end again and again */
 }
 
 /* Hellos and frames come to us, answers to hellos to the one who connected. */
@@ -149,6 +158,14 @@ static void tell_version(struct link *link)
         versions);
 }
 
+static void take_input(struct link *link)
+{
+    enum err err = take_packets(link);
+    if (err == ERR_CORRUPT || err == ERR_MISMATCH) COUNT(link->transport, dropped_malformed, 1);
+    if (err == ERR_MISMATCH) tell_version(link);
+    if (err != OK) link_end(link);
+}
+
 void link_read(struct link *link)
 {
     size_t count = 0;
@@ -164,10 +181,64 @@ void link_read(struct link *link)
     } else if (link->usual < ROOM_MAX) {
         link->usual *= 2;
     }
-    enum err err = take_packets(link);
-    if (err == ERR_CORRUPT || err == ERR_MISMATCH) COUNT(link->transport, dropped_malformed, 1);
-    if (err == ERR_MISMATCH) tell_version(link);
-    if (err != OK) link_end(link);
+    take_input(link);
+}
+
+/* ---- the owner's reader ---- */
+
+void link_pass_to_reader(struct link *link)
+{
+    const struct net_nng_reader *reader = &link->transport->reader;
+    if (reader->start == NULL || link->reader_stream != NULL || link->ended) return;
+    void *stream = reader->start(reader->ctx, link, link->file);
+    if (stream == NULL) return;
+    stop_reading(link);
+    link->reader_stream = stream;
+    link->usual = ROOM_MIN;
+}
+
+void net_nng_set_reader(struct net *net, struct net_nng_reader reader)
+{
+    struct transport *transport = net->ctx;
+    LIST_EACH (&transport->inbound, struct link, in_inbound, link) {
+        if (link->reader_stream != NULL) link_end(link);
+    }
+    transport->reader = reader;
+}
+
+void net_nng_note_ready(struct net *net)
+{
+    struct transport *transport = net->ctx;
+    transport->is_ready = true;
+}
+
+/* Takes pieces of link->room, as link_read() does, so that a long packet is not copied again. */
+void net_nng_received(struct link *link, struct bytes bytes)
+{
+    ASSERT(link->reader_stream != NULL && !link->transport->polling);
+    while (bytes.size > 0 && !link->ended) {
+        size_t size = bytes.size < link->room ? bytes.size : link->room;
+        void *at = buffer_reserve(&link->in, link->room);
+        if (at == NULL) {
+            link_end(link);
+            return;
+        }
+        memcpy(at, bytes.at, size);
+        buffer_wrote(&link->in, size);
+        bytes = bytes_skip(bytes, size);
+        take_input(link);
+    }
+}
+
+void net_nng_ended(struct link *link)
+{
+    link_end(link);
+}
+
+bool net_nng_is_full(const struct net *net)
+{
+    const struct transport *transport = net->ctx;
+    return !inbox_has_room(&transport->inbox);
 }
 
 /* ---- its life ---- */
@@ -243,7 +314,7 @@ void link_close(struct link *link)
 {
     list_remove(&link->in_inbound);
     list_remove(&link->in_ended);
-    if (!link->ended) (void)epoll_ctl(link->transport->ready, EPOLL_CTL_DEL, link->file, NULL);
+    if (!link->ended) stop_reading(link);
     link->closed = true;
     stream_drop(link->stream);
     buffer_deinit(&link->in);

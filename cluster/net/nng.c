@@ -464,6 +464,9 @@ static void handle_item(struct transport *transport, const struct item *item)
         handle_hello(transport, &item->packet, link);
     } else if (item->packet.envelope.kind == ENVELOPE_FRAMES) {
         kept = handle_frames(transport, item, link == NULL ? 0 : link->id);
+        const struct envelope *envelope = &item->packet.envelope;
+        if (kept && link != NULL && envelope->lane == NET_DATA && envelope->from != 0)
+            link_pass_to_reader(link);
     } else if (link != NULL) {
         handle_answer(transport, &item->packet, link->lane);
     }
@@ -607,7 +610,8 @@ static int transport_poll_frames(void *ctx, int limit)
     struct notices *notices = &transport->notices;
     ASSERT(transport->started && !transport->polling);
     transport->polling = true;
-    read_links(transport);
+    if (transport->reader.start == NULL || transport->is_ready) read_links(transport);
+    transport->is_ready = false;
     if (now_ms() >= transport->due_ms) tick(transport);
     nng_stream *stream;
     struct lane *lane;

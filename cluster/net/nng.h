@@ -49,4 +49,24 @@ struct net_nng_protection net_nng_protection(const struct net *net, uint16_t nod
 /* All connections to members that are up are under the secret in use. */
 bool net_nng_is_settled(const struct net *net);
 
+/* The owner's event loop can receive from the data connections of members, in place of poll(). */
+struct link;
+struct net_nng_reader {
+    void *ctx;
+    /* Starts to receive from the borrowed socket, and returns a stream. NULL: it cannot, and poll() goes on reading. */
+    void *(*start)(void *ctx, struct link *link, int socket);
+    /* After this the reader must not use the stream's link. */
+    void (*stop)(void *stream);
+};
+
+/* Ends the connections of the former reader; a zeroed one is none. With a reader, poll() looks at the other sockets
+ * only after net_nng_note_ready(), which the owner calls when net->ready is readable. */
+void net_nng_set_reader(struct net *net, struct net_nng_reader reader);
+void net_nng_note_ready(struct net *net);
+/* The reader reports bytes, or the end of the connection; never from within poll(). The next poll() acts on them. */
+void net_nng_received(struct link *link, struct bytes bytes);
+void net_nng_ended(struct link *link);
+/* The owner must call poll() before its reader reports more bytes. */
+bool net_nng_is_full(const struct net *net);
+
 #endif

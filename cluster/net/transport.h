@@ -73,6 +73,7 @@ struct link {
     uint64_t replaced_ms; /* since when its sender speaks on another; 0: it does not */
     nng_stream *stream;
     int file; /* its socket */
+    void *reader_stream; /* transport->reader receives from the socket; NULL: link_read() does */
     struct buffer in;
     size_t usual; /* room for a read, by how much came lately */
     size_t room; /* of the next read */
@@ -93,6 +94,8 @@ struct link *link_open(struct transport *transport, struct lane *lane, nng_strea
 void link_close(struct link *link);
 /* Takes what has come, up to some hundred KiB or the end of a packet. */
 void link_read(struct link *link);
+/* Leaves the receiving to transport->reader, if there is one. */
+void link_pass_to_reader(struct link *link);
 /* Gives the system what it takes at once of `head`, then `tail`; perhaps nothing. False: the connection is broken. */
 bool link_write(struct link *link, struct bytes head, struct bytes tail, size_t *wrote_out);
 /* Notes that it is over; the next poll tells of it, behind the packets that have come. */
@@ -216,11 +219,13 @@ struct transport {
     nng_stream_listener *listener;
     nng_aio *accept_aio;
     nng_aio *now_aio; /* of what is done at once */
-    int ready; /* an epoll: the sockets of all links, notices.file, and: */
+    int ready; /* an epoll: the sockets of links without a reader_stream, notices.file, and: */
     int timer; /* a timerfd, for: */
     uint64_t due_ms; /* the next tick */
     bool started;
     bool polling;
+    struct net_nng_reader reader;
+    bool is_ready; /* net_nng_note_ready() was called */
 
     void *receiver;
     void (*on_frame)(void *, const struct net_peer *, enum net_lane, struct bytes);

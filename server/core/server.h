@@ -221,6 +221,11 @@ struct server {
     struct node *node;
     struct op_host op;
     struct loop *loop;
+    struct {
+        void (*poll)(void *server);
+        uint32_t count;
+        bool has_news;
+    } peer_streams; /* server/peer_streams.h */
     struct list sessions; /* all, newest first; of these: */
     struct list held; /* with replies that wait for a ticket */
     struct list dirty; /* with something for the end of the turn: output, or to be closed */
@@ -287,6 +292,7 @@ struct server {
     int64_t latency_threshold_ms; /* 0: nothing is noted in: */
     struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */
+    bool is_buffering; /* the last turn has left its frames and WAL records to this one */
     uint32_t tick_ms; /* the present period of the loop's tick */
     uint64_t round_ns, second_ns; /* when the periodic work of each kind is due */
     struct huge_heap heap;

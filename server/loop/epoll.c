@@ -174,9 +174,8 @@ static void epoll_start_stream(struct loop_stream *stream)
 
 static void epoll_close_stream(struct loop_stream *stream)
 {
-    /* closing a socket takes it out of the set, but a borrowed one stays open for a while */
-    if (stream->loop->borrows_sockets)
-        epoll_ctl(epoll_of(stream->loop)->fd, EPOLL_CTL_DEL, stream->fd, NULL);
+    /* closing a socket takes it out of the set, but only with its last descriptor */
+    epoll_ctl(epoll_of(stream->loop)->fd, EPOLL_CTL_DEL, stream->fd, NULL);
     loop_queue_closed(stream);
 }
 

@@ -306,7 +306,7 @@ bool io_threads_adopt(struct loop *loop, struct loop_stream *stream,
         .io = io,
         .fd = fd,
         .tls = tls,
-        .wire_ops = {on_data, on_end, on_sent, on_closed, ops->paced, ops->scan}};
+        .wire_ops = {on_data, on_end, on_sent, on_closed, ops->paced, ops->scan, false}};
     *stream = (struct loop_stream){.loop = loop,
         .ops = ops,
         .carrier = &carrier,

@@ -216,7 +216,7 @@ enum err loop_watch(struct loop *loop, int fd, void (*on_ready)(void *ctx), void
 void loop_deliver(struct loop_stream *stream, struct bytes bytes)
 {
     struct loop *loop = stream->loop;
-    if (stream->turn != loop->turn) {
+    if (stream->turn != loop->turn && !stream->ops->is_peer) {
         stream->turn = loop->turn;
         loop->turn_streams++;
     }
@@ -233,7 +233,7 @@ void loop_deliver_end(struct loop_stream *stream)
 void loop_start_stream(
     struct loop *loop, struct loop_stream *stream, const struct loop_stream_ops *ops, int fd)
 {
-    if (io_threads_adopt(loop, stream, ops, fd, NULL)) return;
+    if (!ops->is_peer && io_threads_adopt(loop, stream, ops, fd, NULL)) return;
     *stream =
         (struct loop_stream){.loop = loop, .ops = ops, .carrier = &loop->ops->carrier, .fd = fd};
     loop->ops->start_stream(stream);

@@ -36,6 +36,8 @@ struct loop_stream_ops {
     /* May be NULL. An I/O thread calls this with the bytes of a later on_data, to do work that needs no state. It
      * writes at most `capacity` numbers and returns their count; on_data finds them in stream->scan. */
     size_t (*scan)(struct bytes bytes, uint32_t *scan_out, size_t capacity);
+    /* Not a client: no I/O thread serves the stream, and loop_turn_streams() does not count it. */
+    bool is_peer;
 };
 
 struct loop_stream {

@@ -221,7 +221,8 @@ void loop_start_tls(struct loop *loop, struct loop_stream *stream,
     *stream =
         (struct loop_stream){.loop = loop, .ops = ops, .carrier = &carrier, .fd = fd, .tls = tls};
     tls->stream = stream;
-    tls->wire_ops = (struct loop_stream_ops){on_data, on_end, on_sent, on_closed, ops->paced, NULL};
+    tls->wire_ops =
+        (struct loop_stream_ops){on_data, on_end, on_sent, on_closed, ops->paced, NULL, false};
     loop_start_stream(loop, &tls->wire, &tls->wire_ops, fd);
 }
 
