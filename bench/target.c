@@ -300,7 +300,8 @@ static bool is_local(int fd)
 static bool describe_node(const struct bench_options *options, const char *node, char *detail,
     size_t detail_size, struct servers *servers)
 {
-    static const struct bytes info = {(const uint8_t *)"*1\r\n$4\r\nINFO\r\n", 14};
+    /* the whole INFO would have the server count its keys during the run */
+    const struct bytes info = bytes_of_text("*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n");
     static const char *const versions[] = {"duramen_version", "valkey_version", "redis_version"};
     static const char *const settings[] = {"appendonly", "appendfsync", "log-io", "replicas"};
     struct remote connection, *remote = &connection;

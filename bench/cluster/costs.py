@@ -1,5 +1,8 @@
 """The rows `calls` and `scale-out` of scripts/bench-cluster: what a put costs the nodes."""
 
+# The modules beside this one have no annotations.
+# mypy: allow-untyped-calls
+
 import json
 import shutil
 import statistics
@@ -32,7 +35,8 @@ def calls_rows(lab: Any) -> Iterator[Any]:
         raise nodes.Skip("perf is not installed")
     for clients, target in ((50, 2.0), (1, 30.0)):
         calls = statistics.median(calls_for_a_put(lab, lab.cluster(), clients) for _ in range(lab.rounds))
-        yield nodes.Row("calls", f"system calls for a put, clients: {clients}", f"{calls:.1f}", "", calls, target, least=False, unit="calls")
+        yield nodes.Row("calls", f"system calls for a put, clients: {clients}", f"{calls:.1f}", "", calls, target,
+                        least=False, unit="calls")
 
 
 def busiest_seconds(lab: Any, cluster: Any) -> float:
