@@ -51,7 +51,7 @@
  *
  * A turn of the loop: the node takes the time; a wake reaps the log, which releases held replies; commands
  * run as their bytes arrive; at the end what was proposed leaves as one log write, and all output as one
- * send per connection. When one client alone is active, the log write is made in this thread:
+ * send per connection; but see should_buffer(). When one client alone is active, the log write is made in this thread:
  * handing it to the log thread and back costs more than anybody else could gain from it.
  *
  * Signals come through a descriptor that the loop watches, so they need no global state. The first
@@ -69,6 +69,7 @@ enum {
     EXIT_AGAIN = 1000, /* no exit: the folder was renewed, start again */
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
     ALONE_AFTER_MS = 10,
+    STALL_MS = 500,
     SHORT_TURN_NS = 400000,
     STOP_WITHIN_MS = 2000,
     HAND_OVER_WITHIN_MS = 3000,
@@ -285,7 +286,10 @@ static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t perio
 static void on_tick(void *ctx)
 {
     struct server *server = ctx;
-    /* the process may have been stopped since the loop's wait, and timeouts must not overtake what has come */
+    /* After a stall in this turn, timeouts wait for the next tick: the peers' replies are still in the sockets. */
+    server->tick_skipped =
+        !server->tick_skipped && server_clock_ns(server) - server->now_ns > STALL_MS * 1000000ull;
+    if (server->tick_skipped) return;
     if (server->io.net.ctx != NULL) net_nng_note_ready(&server->io.net);
     poll_node(server);
     auth_poll(server);

@@ -46,7 +46,7 @@ struct engine_config {
     bool background; /* own checkpoint thread, slot filling in the background */
     bool
         create; /* nothing was ever served from here; if not set, a missing store or log is damage */
-    bool turns; /* engine_flush() ends every turn in which engine_poll() ran */
+    bool turns; /* engine_flush() follows engine_poll() before the owner sleeps */
     bool scrub; /* visit every stored value in the background */
     const struct range_checker *checker; /* for the scrub; may be NULL */
     void *ctx;
@@ -144,7 +144,7 @@ void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads);
 /* Notes the first keys of effects that are about to be applied. */
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
-/* Returns 0, or the number of the last disk read that one of the keys waits for. */
+/* Returns 0, or the highest number of the disk reads that the keys wait for. */
 uint64_t engine_prefetch(struct engine *engine);
 /* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and has them read
  * in the background. */

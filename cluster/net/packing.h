@@ -7,7 +7,7 @@
  * are mostly zeros. A packed message is:
  *
  *     varints  type, group, size of the body
- *     u8       how many of the body's first 8-byte words follow as varints
+ *     varint   how many of the body's first 8-byte words follow as varints
  *     those varints, and then the rest of the body without padding */
 
 enum { PACKING_FRAME_MAX = 64 << 10 };

@@ -25,13 +25,13 @@
  * Threads. Everything belongs to the owner, who also reads and writes: neither costs a change of thread. NNG's threads
  * connect, accept, and finish packets that the system did not take as a whole; what they have done they leave as a
  * notice (notices.c). One descriptor, transport->ready, says that something has come, that there is a notice, or that
- * something is due; the owner then calls poll().
+ * something is due; the owner then calls poll(). What a net_nng_reader receives does not show there.
  *
  * Time is the owner's, and never goes back. NNG's does where it counts by the wall clock, as Debian's build: so NNG
  * gets no pauses and no time limits. */
 
 enum {
-    INBOX_PACKETS_MAX = 4096, /* received and not yet processed; then nothing is read */
+    INBOX_PACKETS_MAX = 4096, /* received and not yet processed; then poll() reads nothing */
     INBOX_BYTES_MAX = 64 << 20,
     INBOUND_MAX = 1024, /* connections to us */
     YOUNG_MS = 500, /* a connection may still come to something */

@@ -16,6 +16,7 @@
  * earlier in it: so on_closed comes after the batch. */
 
 enum { RECEIVE_SIZE = 64 << 10, EVENTS = 256 };
+enum { PEER_RECEIVES = 16 }; /* in a turn: a peer carries the traffic of many clients */
 enum tag { TAG_STREAM, TAG_SOURCE, TAG_WAKE, TAG_TIMER };
 #define TAG_MASK ((uint64_t)3)
 
@@ -92,7 +93,8 @@ static bool epoll_send(struct loop_stream *stream)
     return false;
 }
 
-static void receive(struct loop_stream *stream)
+/* True: more may be there. */
+static bool receive(struct loop_stream *stream)
 {
     struct loop_epoll *self = epoll_of(stream->loop);
     ssize_t size = recv(stream->fd, self->received, RECEIVE_SIZE, MSG_DONTWAIT);
@@ -104,6 +106,7 @@ static void receive(struct loop_stream *stream)
     } else if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
         loop_close_stream(stream);
     }
+    return size == RECEIVE_SIZE && (stream->flags & (LOOP_PAUSED | LOOP_CLOSING)) == 0;
 }
 
 static void handle_stream(struct loop_stream *stream, uint32_t events)
@@ -116,7 +119,9 @@ static void handle_stream(struct loop_stream *stream, uint32_t events)
     }
     if ((stream->flags & LOOP_CLOSING) != 0) return;
     if ((events & EPOLLIN) != 0 && (stream->flags & (LOOP_PAUSED | LOOP_ENDED)) == 0) {
-        receive(stream);
+        int left = stream->ops->is_peer ? PEER_RECEIVES : 1;
+        while (receive(stream) && --left > 0) {
+        }
     } else if ((events & (EPOLLERR | EPOLLHUP)) != 0) {
         loop_close_stream(stream);
     }

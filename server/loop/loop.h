@@ -92,7 +92,7 @@ uint32_t loop_turn_streams(const struct loop *loop);
 typedef void loop_accept_fn(void *ctx, int fd, struct loop_tls *tls);
 /* Accepts on a listening, non-blocking descriptor; backs off by itself when descriptors run out. */
 enum err loop_listen(struct loop *loop, int fd, loop_accept_fn *on_accept, void *ctx) MUST_CHECK;
-/* Takes the descriptor, a connected stream socket in blocking mode; data starts to flow. */
+/* Takes the descriptor, a connected stream socket; data starts to flow. */
 void loop_start_stream(
     struct loop *loop, struct loop_stream *stream, const struct loop_stream_ops *ops, int fd);
 /* Stops and restarts on_data (back-pressure reaches the peer through TCP). What the kernel has

@@ -752,6 +752,43 @@ ON_BOTH(accepting_goes_on_after_descriptors_ran_out)
     run_world(world, uring, 5);
 }
 
+/* A peer's stream has a duplicate of a non-blocking socket that stays open. */
+
+static bool stop_after_turn(void *ctx)
+{
+    struct world *world = ctx;
+    loop_stop(world->loop);
+    return false;
+}
+
+ON_BOTH(a_peer_is_no_client_and_is_forgotten_while_its_socket_stays_open)
+{
+    static const uint8_t bytes[100 << 10];
+    static struct world world;
+    struct connection peer = {.world = &world};
+    struct loop_stream_ops ops = stream_ops;
+    struct loop_config config = {
+        .uring = uring, .tick_ms = 5, .ctx = &world, .on_turn_end = stop_after_turn};
+    int pair[2];
+    ops.is_peer = true;
+    if (loop_open(&config, &world.loop) == ERR_UNSUPPORTED) cr_skip_test("no io_uring here");
+    cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, pair), 0);
+    loop_start_stream(world.loop, &peer.stream, &ops, dup(pair[0]));
+    send_all(pair[1], bytes, sizeof bytes);
+    while (peer.received == 0)
+        loop_run(world.loop);
+    cr_assert(uring || peer.received == sizeof bytes, "epoll gave it a client's share");
+    cr_assert_eq(loop_turn_streams(world.loop), 0);
+    loop_close_stream(&peer.stream);
+    while (peer.closed == 0)
+        loop_run(world.loop);
+    peer.stream = (struct loop_stream){0}; /* an event for it would crash */
+    close(pair[1]);
+    loop_run(world.loop);
+    loop_close(world.loop);
+    close(pair[0]);
+}
+
 Test(loop_uring, the_environment_can_forbid_it)
 {
     setenv("DURAMEN_NO_URING", "1", 1);

@@ -95,7 +95,8 @@ static bool open_loop(struct world *world, bool uring)
 
 static void connect_client(struct world *world)
 {
-    static const struct loop_stream_ops ops = {on_data, on_end, on_sent, on_closed, false, NULL};
+    static const struct loop_stream_ops ops = {
+        .on_data = on_data, .on_end = on_end, .on_sent = on_sent, .on_closed = on_closed};
     int pair[2];
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, pair), 0);
     world->client_fd = pair[1];
