@@ -42,7 +42,7 @@ struct mode_leases {
         const struct call *call, struct key_lease *lease_out, const char **text_out);
     /* At the client's node: sets call->range for a command, or for EXEC. If that range is led here and has the lease,
      * sets call->mode and call->place, and the call is to run here. Otherwise the call is to be forwarded with
-     * call->epoch, and *home_out is the range to try first with FORWARD_NEW_KEY, or 0. */
+     * call->epoch, which is for call->lease_hash. *home_out is the range to try first with FORWARD_NEW_KEY, or 0. */
     enum answer_error (*route)(struct call *call, uint16_t *home_out, const char **text_out);
     /* At the leader: acquires the lease for execution->range. ANSWER_SOUND: the caller runs the command and then calls
      * release(). ANSWER_AGAIN: the execution is to be evaluated again later, without a reply. */
@@ -52,7 +52,7 @@ struct mode_leases {
     /* At the leader of the key's home range: the lease was granted before. */
     bool (*exists)(struct op_host *host, const struct key_lease *lease);
     /* Called through op_client.leases: a reply has refused one of the client's epochs; the client closes. */
-    void (*fenced)(struct op_client *client, uint64_t epoch);
+    void (*fenced)(struct op_client *client, uint64_t lease_hash, uint64_t epoch);
     void (*close_client)(struct op_client *client);
 };
 

@@ -19,6 +19,7 @@ struct forwarded {
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
     uint32_t generation; /* of the numbers of buckets in the body */
     uint64_t epoch; /* that was given for the client */
+    uint64_t lease_hash; /* says whose epoch that is: two leases may have the same */
     uint32_t
         watched; /* WATCH: so many at the front of the client's list wait for their versions, */
     uint32_t watched_before; /* and so many behind them have theirs, from earlier slices of: */
@@ -137,7 +138,7 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
     case FORWARD_NEW_KEY:
         if (forwarded->epoch != 0 && client->leases != NULL &&
             answer_error_in(reply, &text) == ANSWER_FENCED)
-            client->leases->fenced(client, forwarded->epoch);
+            client->leases->fenced(client, forwarded->lease_hash, forwarded->epoch);
         forward_take_answer(answer, client_unwrap(client, reply));
         break;
     case FORWARD_KEY: {
@@ -361,6 +362,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     }
     forwarded->kind = kind;
     forwarded->epoch = call->epoch;
+    forwarded->lease_hash = call->lease_hash;
     forwarded->generation = node_bucket_generation(call->node);
     if (needs_user(call)) exec_hooks.put_user(&forwarded->body, call->client);
     forward_put_signed(&forwarded->body, call->client->author, kind);

@@ -59,7 +59,7 @@ static void on_done(
     if (acquire || (epoch != 0 && what == OWN_RENEW))
         own_remember(call.client, own->object, epoch);
     else if (what == OWN_RELEASE)
-        own_forget(call.client, own->operation.epoch); /* it may have a newer one */
+        own_forget(call.client, own->object, own->operation.epoch); /* it may have a newer one */
     if (what == OWN_CHECK) {
         answer_integer(&call.answer, epoch != 0);
     } else if (epoch == 0 && acquire) {

@@ -8,6 +8,7 @@
 
 /* ---- epochs that a client has ---- */
 
+/* Epochs come from the clock, so two objects may have the same. */
 struct client_epoch {
     struct client_epoch *next;
     uint64_t object; /* own_object_hash() */
@@ -34,31 +35,27 @@ uint64_t own_epoch_of(const struct op_client *client, const struct own_object *o
 
 /* A reply has said that the epoch is fenced. The client's writes go on using it, and so are refused, because they may
  * have been sent before that reply. Its reads run without an epoch. */
-static void note_loss(struct op_client *client, uint64_t epoch)
+static void note_loss(struct op_client *client, uint64_t object, uint64_t epoch)
 {
     for (struct client_epoch *at = client->epochs; at != NULL; at = at->next)
-        at->lost = at->lost || at->epoch == epoch;
+        at->lost = at->lost || (at->object == object && at->epoch == epoch);
 }
 
-/* Forgets those of the object, or with the epoch, and the oldest of too many. */
-static void forget(struct op_client *client, uint64_t object, uint64_t epoch)
+/* Also forgets the oldest of too many. */
+void own_forget(struct op_client *client, uint64_t object, uint64_t epoch)
 {
     enum { REMEMBERED = 256 }; /* who has more gives the epochs of the oldest with FENCE */
     uint32_t kept = 0;
     for (struct client_epoch **at = &client->epochs; *at != NULL;) {
         struct client_epoch *known = *at;
-        if (known->object != object && known->epoch != epoch && ++kept < REMEMBERED) {
+        bool is_meant = known->object == object && (epoch == 0 || known->epoch == epoch);
+        if (!is_meant && ++kept < REMEMBERED) {
             at = &known->next;
             continue;
         }
         *at = known->next;
         free(known);
     }
-}
-
-void own_forget(struct op_client *client, uint64_t epoch)
-{
-    forget(client, 0, epoch);
 }
 
 void own_forget_all(struct op_client *client)
@@ -72,7 +69,7 @@ void own_forget_all(struct op_client *client)
 
 void own_remember(struct op_client *client, uint64_t object, uint64_t epoch)
 {
-    forget(client, object, epoch);
+    own_forget(client, object, 0);
     struct client_epoch *added = epoch == 0 ? NULL : malloc(sizeof *added);
     if (added == NULL) return;
     *added = (struct client_epoch){.next = client->epochs, .object = object, .epoch = epoch};
@@ -216,13 +213,14 @@ static enum answer_error lease_route(struct call *call, uint16_t *home_out, cons
         uint16_t home = node_range_of(call->node, NODE_SPREAD, lease.tag);
         if (state == OWN_NEW && !exec && home != range) *home_out = home;
         call->epoch = lease.epoch;
+        call->lease_hash = own_object_hash(&object);
         return ANSWER_SOUND;
     }
     if (state == OWN_HERE) {
         call->mode = BUCKET_DIRECTORY;
         call->place = range;
     }
-    if (state == OWN_FENCED) note_loss(client, lease.epoch);
+    if (state == OWN_FENCED) note_loss(client, own_object_hash(&object), lease.epoch);
     return own_state_error(state, text_out);
 }
 

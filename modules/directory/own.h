@@ -22,7 +22,8 @@ enum answer_error own_state_error(enum own_state state, const char **text_out);
 uint64_t own_epoch_of(const struct op_client *client, const struct own_object *object);
 /* `object` is an own_object_hash(). Epoch 0: the client has lost the lease. */
 void own_remember(struct op_client *client, uint64_t object, uint64_t epoch);
-void own_forget(struct op_client *client, uint64_t epoch);
+/* Epoch 0: whichever the client has for the object. */
+void own_forget(struct op_client *client, uint64_t object, uint64_t epoch);
 void own_forget_all(struct op_client *client);
 
 /* ---- modules/directory/own_request.c: a right for a client of any door ---- */

@@ -203,6 +203,28 @@ def test_a_bucket_that_was_dropped():
         check(again.must("GET", "a") is None)
 
 
+def test_two_keys_with_one_epoch_are_told_apart():
+    with Node(args=["--ranges", "1"]) as node:
+        client, other, keys_by_epoch = directory(node), node_client(node), {}
+        for key in range(2000):  # two grants in one millisecond
+            epoch = other.must("OWN", key, "TTL", 60000)
+            if keys_by_epoch.setdefault(epoch, key) != key:
+                break
+        else:
+            print("skipped: the disk is too slow for equal epochs")
+            return
+        twin = keys_by_epoch[epoch]
+        for each in (twin, key):
+            client.must("OWN.RENEW", each, epoch, "TTL", 60000)
+        client.must("SET", twin, "v")
+        other.must("OWN.RELEASE", key, epoch)
+        refused(client, "FENCED", "SET", key, "v")
+        check(client.must("GET", twin) == b"v")
+        client.cmd("OWN.RELEASE", key)
+        other.must("OWN.RELEASE", twin, epoch)
+        refused(client, "FENCED", "SET", twin, "late")
+
+
 def test_values_move_with_the_right():
     with Cluster(3) as cluster:
         clients = [directory(cluster.nodes[0], PROTOCOL="ivy")]
