@@ -400,6 +400,17 @@ static uint32_t io_threads_wanted(const struct server_config *config)
     return count < AUTO_MAX ? count : AUTO_MAX;
 }
 
+static uint32_t io_threads_allowed(const struct server_config *config, uint64_t files)
+{
+    enum { FILES_A_THREAD = 16 };
+    uint32_t count = io_threads_wanted(config);
+    if (count <= files / FILES_A_THREAD) return count;
+    count = (uint32_t)(files / FILES_A_THREAD);
+    log_warn("fewer I/O threads than configured: raise the limit of open files (ulimit -n)",
+        "io_threads=%u", count);
+    return count;
+}
+
 /* Shares the descriptors out, so that the node's own work (log, store, peers) and the operator's door (health,
  * metrics) have some left when clients have taken all of theirs. Exit code. */
 static int share_descriptors(struct server *server)
@@ -417,8 +428,9 @@ static int share_descriptors(struct server *server)
             "the limit of open files is %llu; a node needs %d at least (ulimit -n, or LimitNOFILE "
             "in systemd)",
             (unsigned long long)files.rlim_cur, LEAST);
-    uint64_t own = OWN + io_threads_wanted(&server->config) * IO_THREAD_DESCRIPTORS;
-    uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < own ? files.rlim_cur / 2 : own);
+    server->io_threads = io_threads_allowed(&server->config, files.rlim_cur);
+    uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN) -
+        server->io_threads * IO_THREAD_DESCRIPTORS;
     server->handshakes_max = tls_ports_visitors(&server->config, left);
     left -= server->handshakes_max;
     uint64_t wanted = server->config.connections_max;
@@ -497,7 +509,7 @@ static int open_the_loop(struct server *server)
         config.uring = false;
         err = loop_open(&config, &server->loop);
     }
-    if (err == OK) err = io_threads_start(server->loop, io_threads_wanted(&server->config));
+    if (err == OK) err = io_threads_start(server->loop, server->io_threads);
     if (err == OK) err = loop_watch(server->loop, server->signal_fd, on_signal, server);
     if (err == OK) return 0;
     return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));

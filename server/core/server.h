@@ -292,6 +292,7 @@ struct server {
     int64_t latency_threshold_ms; /* 0: nothing is noted in: */
     struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */
+    uint32_t io_threads; /* as the setting and the limit of open files allow */
     bool tick_skipped; /* the last one */
     bool is_buffering; /* the last turn has left its frames and WAL records to this one */
     uint32_t tick_ms; /* the present period of the loop's tick */
