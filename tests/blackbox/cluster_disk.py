@@ -3,6 +3,7 @@
 itself. Wall clocks that jump do nothing but expire keys. Needs root for file systems of its own."""
 
 import itertools
+import collections
 import os
 import subprocess
 import sys
@@ -17,15 +18,15 @@ REFUSALS = ("OOM", "UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")
 
 
 def fill(path, leave):
-    """Takes all the space there is, then gives `leave` bytes of it back."""
-    size = 0
-    with open(path, "wb", buffering=0) as handle:
+    """Takes all the space there is, then gives up to `leave` bytes of it back."""
+    with open(path, "ab", buffering=0) as handle:
+        size = before = handle.tell()
         try:
             while True:
                 size += handle.write(b"b" * (1 << 20))
         except OSError:
             pass
-        handle.truncate(max(0, size - leave))
+        handle.truncate(max(before, size - leave))
 
 
 def write_on(node, stored, count, value, patience):
@@ -78,8 +79,13 @@ def test_full_disk():
             eventually(lambda: cluster.leaders(2)[full.name] * 2 > RANGES if role == "leader" else
                        cluster.leaders(2)[full.name] == 0, 10, "leaders where they should be")
             cluster[0].client().must("FLUSHALL")
-            fill(ballast, 8 << 20)
-            words, worst = write_on(cluster[0], stored, 5000, value, 8)
+            words, worst = collections.Counter(), 0.0
+            for count in range(250, 5001, 250):  # the node may free a WAL file meanwhile
+                fill(ballast, 8 << 20)
+                more, wait = write_on(cluster[0], stored, count, value, 8)
+                words, worst = words + collections.Counter(more), max(worst, wait)
+                if len(stored) < count:
+                    break
             print("%s's disk full: %d values of 20 kB, longest wait %.2f s, told %s, leads %d" % (
                 role, len(stored), worst, words, cluster.leaders(2)[full.name]), flush=True)
             if role == "follower":

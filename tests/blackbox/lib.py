@@ -495,6 +495,7 @@ class Result:
 def run(*args, timeout=300.0, env=None, stdin=None, text=True):
     """Runs `duramen ARGS` to its end."""
     environment = own_environment()
+    environment.pop("DURAMEN_IO_THREADS", None)  # it is meant for nodes, and would outrank a test's config file
     environment.update(env or {})
     done = subprocess.run(
         [DURAMEN] + [str(arg) for arg in args], input=stdin, stdin=None if stdin is not None else subprocess.DEVNULL,

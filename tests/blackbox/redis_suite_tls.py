@@ -20,6 +20,11 @@ NOT_OURS = {
     "TLS: switch between tcp and tls ports": "ports are set at the start",
     "TLS: Working with an encrypted keyfile": "no path is taken from a client, and keys have no passphrase",
 }
+if os.environ.get("DURAMEN_IO_THREADS"):
+    for kind in ("", "P"):
+        NOT_OURS[f"PUBLISH/{kind}SUBSCRIBE after {kind}UNSUBSCRIBE without arguments"] = \
+            "it publishes on a second connection without waiting for the reply on the first"
+        UNITS["unit/pubsub"] -= 1
 CACHE = os.path.join(os.environ.get("BUILD", os.path.join(SOURCE, "build", "release")), "redis-suite")
 
 
