@@ -24,7 +24,6 @@ enum {
     FULL_AGE_MS = 200, /* of what is applied on a full disk: removals make room only in the store */
     FULL_LOOK_MS = 1000, /* and others may have made some */
     SMALL_WRITE = 4096,
-    READ_AHEAD = 12 << 10, /* of an entry that is applied: more than a batch of pages */
     REFUSED_MS = 5000, /* so long it is full for a larger one, which may not come again */
     ROOM_AT_LAST =
         1 << 20, /* when a full disk counts as full no more: not after each write that still fits */
@@ -633,10 +632,15 @@ enum err engine_apply_entry(
     engine->range_applied[range] = index;
     struct effect effect;
     enum err err;
+    if (effects.size > ENGINE_READ_AHEAD) {
+        prefetch_bytes(effects.at, ENGINE_READ_AHEAD);
+        engine_prefetch_effects(engine, effects);
+        engine_prefetch(engine);
+    }
     for (size_t count = 1; (err = effect_next(&effects, &effect)) == OK; count++) {
-        /* the caller has prefetched the first keys; a long entry has left the CPU's caches itself */
-        if (effects.size > READ_AHEAD)
-            prefetch_bytes(effects.at + READ_AHEAD, effect.value.size % READ_AHEAD + CACHE_LINE);
+        if (effects.size > ENGINE_READ_AHEAD)
+            prefetch_bytes(
+                effects.at + ENGINE_READ_AHEAD, effect.value.size % ENGINE_READ_AHEAD + CACHE_LINE);
         if (count % KV_BATCH_MAX == 0) {
             engine_prefetch_effects(engine, effects);
             engine_prefetch(engine);

@@ -142,7 +142,9 @@ enum err engine_get(
  * that is about to be read, or else to be written; engine_prefetch() ends the batch. */
 void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads);
-/* Notes the first keys of effects that are about to be applied. */
+/* Notes the first keys of effects that are about to be applied. engine_apply_entry() itself prefetches effects of more
+ * than ENGINE_READ_AHEAD bytes, since a few such entries push each other out of the CPU's caches. */
+enum { ENGINE_READ_AHEAD = 12 << 10 };
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
 /* Returns 0, or the highest number of the disk reads that the keys wait for. */
 uint64_t engine_prefetch(struct engine *engine);

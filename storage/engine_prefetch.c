@@ -49,7 +49,6 @@ void engine_prefetch_add(
     if (batch->count == KV_BATCH_MAX) fetch_batch(engine);
     struct prefetch_key *added = &batch->keys[batch->count++];
     added->key = effect_stored_key(added->stored, bucket, key);
-    added->hash = key_index_hash(engine->config.io->seed, range, added->key);
     added->range = range;
     added->reads = reads;
 }
@@ -122,6 +121,9 @@ static void fetch_batch(struct engine *engine)
     size_t count = batch->count;
     batch->count = 0;
     if (count < 2 && !engine_is_cold(engine)) return; /* one key has nothing to overlap with */
+    /* hashing a key right after its pieces were stored would stall on those stores */
+    for (struct prefetch_key *key = batch->keys; key < batch->keys + count; key++)
+        key->hash = key_index_hash(engine->config.io->seed, key->range, key->key);
     prefetch_slots(engine, count);
     for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
         if (prefetch_layer(&engine->active, key)) continue;

@@ -21,13 +21,13 @@ static uint32_t checksum_of(struct bytes value)
 
 /* ---- encoding ---- */
 
-/* The compiler makes vector instructions of this loop. */
+typedef uint64_t word_pair __attribute__((vector_size(2 * WORD), aligned(1), may_alias));
+
 static inline bool same_block(const uint8_t *a, const uint8_t *b)
 {
-    uint64_t difference = 0;
-    for (size_t at = 0; at < BLOCK; at += WORD)
-        difference |= load_u64(a + at) ^ load_u64(b + at);
-    return difference == 0;
+    const word_pair *x = (const word_pair *)a, *y = (const word_pair *)b;
+    word_pair difference = (x[0] ^ y[0]) | (x[1] ^ y[1]) | (x[2] ^ y[2]) | (x[3] ^ y[3]);
+    return (difference[0] | difference[1]) == 0;
 }
 
 /* These two return how many of `most` bytes are equal: from `a` and `b` on, and in front of them. */

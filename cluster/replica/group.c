@@ -14,7 +14,6 @@
 
 enum {
     APPEND_BYTES = 128 * 1024, /* of entries in one message, but always at least one */
-    PREFETCH_WHOLE = 8 * 1024,
 };
 
 static void group_ready(struct group *group);
@@ -214,11 +213,11 @@ static void prefetch_committed(const struct group *group)
     for (uint64_t index = group->applied + 1; index <= last && index <= group->raft.commit;
          index++) {
         const struct entry *entry = entries_get(&group->entries, index);
-        if (entry != NULL && entry->whole != NULL) {
-            entry = entry->whole;
-            prefetch_bytes(entry, entry->size < PREFETCH_WHOLE ? entry->size : PREFETCH_WHOLE);
-        }
-        if (entry != NULL && entry->kind == ENTRY_EFFECTS && entry->size > 8)
+        bool has_whole = entry != NULL && entry->whole != NULL;
+        if (has_whole) entry = entry->whole;
+        if (entry == NULL || entry->size > ENGINE_READ_AHEAD) continue;
+        if (has_whole) prefetch_bytes(entry, entry->size);
+        if (entry->kind == ENTRY_EFFECTS && entry->size > 8)
             engine_prefetch_effects(engine, bytes_of(entry->data + 8, entry->size - 8));
     }
     engine_prefetch(engine);

@@ -391,7 +391,8 @@ static void change_rank(
     struct collection *collection, const struct item *item, struct bytes member, bool removes)
 {
     if (item->numbered)
-        tree_defer(&collection->trees[BY_RANK], (struct deferred){member, item->number, removes});
+        tree_defer(&collection->trees[BY_RANK],
+            (struct deferred){.member = member, .number = item->number, .removes = removes});
 }
 
 static void become_large(struct collection *collection)

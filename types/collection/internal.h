@@ -190,11 +190,14 @@ struct known_leaf {
 };
 enum { KNOWN_MAX = 32 }; /* with so many, tree_find() guesses no more */
 
+enum { PATH_LEVELS = 8 };
+
 /* An insertion into a ranked tree, or a removal, that has not reached the pages yet. */
 struct deferred {
     struct bytes member;
     double number;
     bool removes;
+    uint8_t path[PATH_LEVELS]; /* by height: the child that had the key when the pages were read */
 };
 enum { DEFERRED_MAX = 32 };
 

@@ -65,6 +65,8 @@ static struct page *page_with(struct work *work, uint8_t height, uint32_t capaci
         page = work_take(work, sizeof *page + arrays_size(capacity));
         if (page == NULL) return NULL;
         set_arrays(page, page + 1, capacity);
+        /* the next page will probably be there */
+        prefetch_bytes(work->at, sizeof *page + PAGE_CAPACITY / 2 * sizeof(struct place));
     }
     *page = (struct page){
         .items = page->items, .places = page->places, .capacity = page->capacity, .height = height};
@@ -339,8 +341,39 @@ static inline int compare_members(struct bytes a, struct bytes b)
     return (a.size > b.size) - (a.size < b.size);
 }
 
+/* Locates items until one has a greater number than the key, and narrows the search by their numbers. The comparisons
+ * are free while the CPU waits for each item's size, and it mispredicts one branch instead of every second. */
+static void scan_numbers(struct page *page, struct page_search *search)
+{
+    const uint8_t *encoded = page->encoded, *at = page->rest.at, *end = at + page->rest.size;
+    struct place *places = page->places;
+    uint32_t index = page->located, low = search->low, high = search->high;
+    double wanted = search->number, number;
+    bool leaf = page->height == 0;
+    for (; index + 1 < high; index++) { /* page_locate() checks where the last item ends */
+        const uint8_t *next = leaf ? skip_element(at, end) : skip_child(at, end);
+        if (next == NULL) break;
+        if (index >= low) {
+            if ((*at & NUMBERED) == 0) break;
+            memcpy(&number, at + 1 + (*at >> 7), sizeof number);
+            if (number > wanted) {
+                high = index;
+                break;
+            }
+            if (number < wanted) low = index + 1;
+        }
+        places[index] = place_of(encoded, at, next);
+        at = next;
+    }
+    page->located = index;
+    page->rest = bytes_of(at, (size_t)(end - at));
+    search->low = low;
+    search->high = high;
+}
+
 void page_search(struct work *work, struct page *page, struct page_search *search)
 {
+    if (search->ranked && page->located < page->count) scan_numbers(page, search);
     uint32_t low = search->low, high = search->high;
     while (low < high) {
         uint32_t middle = (low + high) / 2;

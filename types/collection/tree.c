@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "types/collection/internal.h"
 
 /* A B+tree whose pages are parts. Every child has the number of elements below it, so a position is found like a key.
@@ -189,18 +190,29 @@ static bool search(
     return equal;
 }
 
-bool tree_seek(struct tree *tree, double number, struct bytes member)
+static bool seek_in_leaf(struct tree *tree, struct page *page, double number, struct bytes member)
 {
-    struct page *page = root_of(tree);
-    for (; page != NULL && page->height > 0; page = descend(tree, page)) {
-        if (!search(tree, page, 1, number, member)) page->index--;
-    }
     tree->leaf = page;
     if (page == NULL) return false;
     /* a way that was not gone right before is in no cache */
     if (page->part != tree->searched) work_spend(work_of(tree), STEPS_TO_READ);
     tree->searched = page->part;
     return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
+}
+
+bool tree_seek(struct tree *tree, double number, struct bytes member)
+{
+    struct page *page = root_of(tree);
+    for (; page != NULL && page->height > 0; page = descend(tree, page)) {
+        if (!search(tree, page, 1, number, member)) page->index--;
+    }
+    return seek_in_leaf(tree, page, number, member);
+}
+
+/* Only a guessed leaf's own keys prove that the key of the last search belongs there. */
+static bool is_between_keys(const struct page *leaf)
+{
+    return leaf != NULL && leaf->index > 0 && leaf->index < leaf->count;
 }
 
 /* Returns the leaf that has probably the member's place, unless it is under the root already. */
@@ -225,8 +237,7 @@ bool tree_find(struct tree *tree, struct bytes member)
     uint64_t guess = 0;
     struct page *leaf = guess_leaf(tree, member, &guess);
     bool equal = leaf != NULL && search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
-    /* only the leaf's own keys prove that the member belongs there */
-    if (equal || (leaf != NULL && leaf->index > 0 && leaf->index < leaf->count)) {
+    if (equal || is_between_keys(leaf)) {
         tree->leaf = leaf;
         tree->guessed_for = work_copy(work_of(tree), member);
         return equal;
@@ -669,14 +680,15 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
 
 /* ---- deferred changes ---- */
 
-/* Reads the pages on the ways to the keys, one level at a time, so that the cache misses of a level overlap. */
-static void read_ways(struct tree *tree, const struct deferred *changes, uint32_t count)
+/* Reads the pages on the ways to the keys, one level at a time, so that the cache misses of a level overlap. Sets
+ * each change's path, and returns true; false if it has read nothing. */
+static bool read_ways(struct tree *tree, struct deferred *changes, uint32_t count)
 {
     struct collection_store *store = tree->parts->store;
     struct page *pages[DEFERRED_MAX], *root = root_of(tree);
     uint32_t indexes[DEFERRED_MAX];
     uint8_t keys[DEFERRED_MAX][PART_KEY_SIZE];
-    if (root == NULL || count < 2 || store->prefetch == NULL) return;
+    if (root == NULL || count < 2 || store->prefetch == NULL) return false;
     for (uint32_t i = 0; i < count; i++)
         pages[i] = root;
     while (work_of(tree)->err == OK && pages[0]->height > 0) {
@@ -684,6 +696,10 @@ static void read_ways(struct tree *tree, const struct deferred *changes, uint32_
         for (uint32_t i = 0; i < count; i++) {
             bool equal = search(tree, pages[i], 1, changes[i].number, changes[i].member);
             indexes[i] = pages[i]->index - !equal;
+            changes[i].path[pages[i]->height % PATH_LEVELS] = (uint8_t)indexes[i];
+            prefetch_bytes(&pages[i]->items[indexes[i]], CACHE_LINE);
+        }
+        for (uint32_t i = 0; i < count; i++) {
             const struct item *link = item_at(tree, pages[i], indexes[i]);
             if (link->child == NULL)
                 (void)parts_key(tree->parts, link->child_part, keys[missing++]);
@@ -692,6 +708,19 @@ static void read_ways(struct tree *tree, const struct deferred *changes, uint32_
         for (uint32_t i = 0; i < count; i++)
             pages[i] = child_at(tree, pages[i], indexes[i]);
     }
+    return true;
+}
+
+/* As tree_seek(), but first tries the change's path, which a split or merge may have made wrong. */
+static bool seek_by_path(struct tree *tree, const struct deferred *change)
+{
+    struct page *page = root_of(tree);
+    for (; page != NULL && page->height > 0; page = descend(tree, page)) {
+        uint32_t index = change->path[page->height % PATH_LEVELS];
+        page->index = index < page->count ? index : page->count - 1;
+    }
+    return seek_in_leaf(tree, page, change->number, change->member) ||
+        (!is_between_keys(page) && tree_seek(tree, change->number, change->member));
 }
 
 static void run_deferred(struct tree *tree)
@@ -699,10 +728,11 @@ static void run_deferred(struct tree *tree)
     const struct deferred *end = tree->deferred + tree->deferred_count;
     uint64_t count = tree->count;
     tree->deferred_count = 0;
-    read_ways(tree, tree->deferred, (uint32_t)(end - tree->deferred));
+    bool has_paths = read_ways(tree, tree->deferred, (uint32_t)(end - tree->deferred));
     for (const struct deferred *change = tree->deferred; change < end; change++) {
-        if (tree_seek(tree, change->number, change->member) != change->removes)
-            work_fail(work_of(tree), ERR_CORRUPT);
+        bool found = has_paths ? seek_by_path(tree, change)
+                               : tree_seek(tree, change->number, change->member);
+        if (found != change->removes) work_fail(work_of(tree), ERR_CORRUPT);
         if (change->removes) {
             tree_remove(tree);
         } else {
