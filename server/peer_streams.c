@@ -80,9 +80,7 @@ enum err peer_streams_open(struct server *server, void (*poll)(void *server))
 
 void peer_streams_turn(struct server *server)
 {
-    if (!server->peer_streams.has_news) return;
-    server->peer_streams.has_news = false;
-    server->peer_streams.poll(server);
+    if (server->peer_streams.has_news) server->peer_streams.poll(server);
 }
 
 bool peer_streams_disconnect(struct server *server)

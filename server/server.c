@@ -134,6 +134,7 @@ _Noreturn static void stop_damaged(struct server *server)
 
 static void poll_node(struct server *server)
 {
+    server->peer_streams.has_news = false;
     enum err err = node_poll(server->node);
     if (err == ERR_PERMISSION) stop_refused(server);
     if (err == ERR_UNREADABLE) stop_damaged(server);

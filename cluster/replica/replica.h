@@ -240,7 +240,7 @@ struct host_tickets {
 
 /* wire.c */
 struct host_wire {
-    struct buffer packed, unpacked; /* of the frame that is being sent; received */
+    struct buffer packed, unpacked; /* the frame that is being sent; that was received */
     ARRAY(struct outbox *) outboxes; /* by node number; NULL: nothing was sent there yet */
     uint64_t unknown[16]; /* kinds that wire_unknown() has logged */
     uint32_t unknown_count;

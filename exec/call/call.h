@@ -40,7 +40,7 @@ struct call {
     uint64_t steps; /* of work on collections, with that of the commands before it in EXEC */
     uint64_t *scripts_ns; /* inside EXEC: the time that its scripts have used; else NULL */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
-    uint64_t lease_hash; /* says whose epoch that is: two leases may have the same */
+    uint64_t lease_hash; /* the lease that has this epoch; two leases may have the same one */
     enum node_view view;
     bool in_exec;
     bool in_script; /* then in_exec as well */

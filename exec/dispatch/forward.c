@@ -19,7 +19,7 @@ struct forwarded {
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
     uint32_t generation; /* of the numbers of buckets in the body */
     uint64_t epoch; /* that was given for the client */
-    uint64_t lease_hash; /* says whose epoch that is: two leases may have the same */
+    uint64_t lease_hash; /* the lease that has this epoch; two leases may have the same one */
     uint32_t
         watched; /* WATCH: so many at the front of the client's list wait for their versions, */
     uint32_t watched_before; /* and so many behind them have theirs, from earlier slices of: */

@@ -213,7 +213,7 @@ static enum answer_error lease_route(struct call *call, uint16_t *home_out, cons
         uint16_t home = node_range_of(call->node, NODE_SPREAD, lease.tag);
         if (state == OWN_NEW && !exec && home != range) *home_out = home;
         call->epoch = lease.epoch;
-        call->lease_hash = own_object_hash(&object);
+        if (call->epoch != 0) call->lease_hash = own_object_hash(&object);
         return ANSWER_SOUND;
     }
     if (state == OWN_HERE) {

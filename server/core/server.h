@@ -293,7 +293,7 @@ struct server {
     struct latency_event latency[LATENCY_EVENTS];
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t io_threads; /* as the setting and the limit of open files allow */
-    bool tick_skipped; /* the last one */
+    bool tick_skipped; /* the last tick came after a stall, and did nothing */
     bool is_buffering; /* the last turn has left its frames and WAL records to this one */
     uint32_t tick_ms; /* the present period of the loop's tick */
     uint64_t round_ns, second_ns; /* when the periodic work of each kind is due */
