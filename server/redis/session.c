@@ -52,6 +52,8 @@ enum {
     ARGUMENT_NS = 200, /* what one costs beside the run of its command, here or on other nodes */
     RETRIES_NS = 1000000, /* of a turn, for all that were paused */
     OUT_UNAUTHENTICATED = 4 << 10,
+    /* A slice does not end within a transaction with so few replies: they would leave without that of EXEC. */
+    SHORT_MULTI_BYTES = 1 << 10,
     STALLED_MAX_S = 5,
     UNAUTHENTICATED_MAX_S = 10,
     VISITS = 10, /* ticks in which sessions_tick() gets around */
@@ -431,7 +433,8 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
             wait_for_retry(session);
             break;
         }
-        if (session->client.ran_ns + *weight_ns >= most_ns) {
+        bool finishes_multi = session->client.in_multi && session->open_bytes < SHORT_MULTI_BYTES;
+        if (session->client.ran_ns + *weight_ns >= most_ns && !finishes_multi) {
             wait_for_retry(session);
             loop_wake(server->loop); /* on with it when others have had their turn */
             break;

@@ -392,8 +392,10 @@ Test(session, the_replies_of_a_transaction_leave_together)
 {
     int fd = dial();
     shut_gate();
+    fixture->step_ns = 5000000; /* each command uses up a slice */
     say(fd, "PING\r\nMULTI\r\nSET k v\r\nEXEC\r\n");
     cr_assert_str_eq(seen_by(fd), "+PONG\r\n");
+    fixture->step_ns = 0;
     say(fd, "PING\r\nMULTI\r\nSET k w\r\nEXEC\r\n");
     cr_assert_str_eq(seen_by(fd), "");
     /* what comes before the second one does not wait for it */
