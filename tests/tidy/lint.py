@@ -78,8 +78,10 @@ def lint_all(root, paths):
 
 
 def fix(root, path):
-    if path.endswith((".c", ".h")):
-        for command in (LINTERS[1][1] + ["--fix-errors", path, "--"], ["clang-format-14", "-i", path]):
+    """clang-tidy would break the macros of a header, so it gets only the files that it checks."""
+    formats, tidies = ["clang-format-14", "-i", path], LINTERS[1][1] + ["--fix", path, "--"]
+    for (is_meant, _), command in ((LINTERS[0], formats), (LINTERS[1], tidies), (LINTERS[0], formats)):
+        if is_meant(root, path):
             subprocess.run(command, cwd=root, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 

@@ -390,9 +390,9 @@ uint64_t collection_rank_of_score(struct collection *collection, double score, b
 static void change_rank(
     struct collection *collection, const struct item *item, struct bytes member, bool removes)
 {
-    if (item->numbered)
-        tree_defer(&collection->trees[BY_RANK],
-            (struct deferred){.member = member, .number = item->number, .removes = removes});
+    if (!item->numbered) return;
+    tree_defer(&collection->trees[BY_RANK],
+        (struct deferred){.member = member, .number = item->number, .removes = removes});
 }
 
 static void become_large(struct collection *collection)
