@@ -1,15 +1,27 @@
-#define _POSIX_C_SOURCE 200809L
+#define _GNU_SOURCE
 #include "base/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 int file_open_folder(int at, const char *path)
 {
     return openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+int file_open_temporary(const char *folder)
+{
+    char *path;
+    int fd = open(folder, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    if (fd >= 0 || asprintf(&path, "%s/duramen-XXXXXX", folder) < 0) return fd;
+    fd = mkostemp(path, O_CLOEXEC); /* not every file system has O_TMPFILE */
+    if (fd >= 0) (void)unlink(path);
+    free(path);
+    return fd;
 }
 
 DIR *file_list_folder(int at, const char *path, int flags)

@@ -14,6 +14,8 @@
 int file_open_folder(int at, const char *path);
 /* Opens it for readdir(3), with `flags` for openat(2) beside the usual ones; NULL if that fails. */
 DIR *file_list_folder(int at, const char *path, int flags);
+/* Returns a descriptor of a new file in the folder, which has no name and so ends with the process; or -1. */
+int file_open_temporary(const char *folder);
 /* Makes creations, renames and removals in the folder durable. */
 enum err file_sync_folder(int at, const char *path) MUST_CHECK;
 /* The same for the folder that the file is in. */

@@ -36,6 +36,7 @@ enum {
     ONE(NUMBERS_BUCKET, 1088) /* generations of bucket ids */ \
     ONE(USE_BUCKET, 1089) /* usage counters of buckets with a quota */ \
     ONE(REGROUP_BUCKET, 1090) /* the regroupings that a range takes part in */ \
+    ONE(MIGRATION_BUCKET, 1091) /* the state of an import, or of following a Redis */ \
     BLOCK(NODE_PART_BUCKETS, 2048, NODE_BUCKETS_MAX) /* pages of large values */ \
     BLOCK(NODE_CHARGE_BUCKETS, 3072, NODE_BUCKETS_MAX) /* quotas: sizes of stored replies and jobs */ \
     BLOCK(NODE_VERTEX_BUCKETS, 4096, NODE_BUCKETS_MAX) /* directory mode: vertex records */ \

@@ -9,10 +9,14 @@ layer(cli_backup SOURCES backup/backup.c backup/backup_drop.c backup/backup_fetc
   backup/backup_folder.c backup/backup_key.c backup/backup_series.c backup/backup_stop.c backup/backup_structure.c
   backup/fill.c backup/folder.c
   USES cli_common modules_restore)
+layer(cli_migration SOURCES migration/compare.c migration/export.c migration/follow.c migration/follower.c
+  migration/import.c migration/link.c migration/load.c migration/promote.c migration/replay.c migration/source.c
+  migration/target.c
+  USES cli_backup commands)
 layer(cli_top SOURCES top/top.c top/top_ask.c top/top_draw.c top/top_frame.c top/top_poll.c USES cli_admin m)
 layer(cli_client SOURCES client/del.c client/get.c client/keys.c client/prompt.c client/prompt_editor.c
   client/prompt_help.c client/prompt_session.c client/prompt_show.c client/scan.c client/set.c client/watch.c
   USES cli_common server_lib PkgConfig::EDIT)
 add_executable(duramen bench_nodes.c completion.c last_start.c main.c serve.c)
-target_link_libraries(duramen PRIVATE bench_lib server_lib cli_backup cli_client cli_top sim_lib)
+target_link_libraries(duramen PRIVATE bench_lib server_lib cli_backup cli_client cli_migration cli_top sim_lib)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -32,8 +32,8 @@ static const struct subcommand cli_version = {
 const struct subcommand *const cli_commands[] = {&cli_serve, &cli_get, &cli_set, &cli_put, &cli_del,
     &cli_scan, &cli_watch, &cli_prompt, &cli_status, &cli_top, &cli_member, &cli_leader, &cli_move,
     &cli_route, &cli_bucket, &cli_own, &cli_directory, &cli_backup, &cli_compact, &cli_restore,
-    &cli_verify, &bench_command, &sim_command, &cli_passwd, &cli_secret, &cli_cert, &cli_config,
-    &cli_completion, &cli_version, NULL};
+    &cli_verify, &cli_import, &cli_follow, &cli_export, &bench_command, &sim_command, &cli_passwd,
+    &cli_secret, &cli_cert, &cli_config, &cli_completion, &cli_version, NULL};
 
 static void print_help(FILE *out)
 {
@@ -62,7 +62,7 @@ static const char *command_meant(const char *typed, bool of_redis)
     static const char *const synonyms[][2] = {{"server|start|run|up|daemon|init", "serve"},
         {"join|add", "serve --join"}, {"info|health|ping|cluster|stats", "status"},
         {"delete|rm|remove", "del"}, {"keys|ls|list", "scan"}, {"shell|repl|console", "cli"},
-        {"dump|snapshot|save|export", "backup"}, {"import|load", "restore"},
+        {"dump|snapshot|save", "backup"}, {"load", "restore"}, {"migrate|replicaof", "follow"},
         {"nodes|node", "member list"}, {"check|fsck", "verify"}, {"monitor", "top"},
         {"password", "passwd"}, {"benchmark", "bench"}, {"reload", "config reload"}};
     char name[SUGGEST_WORD_MAX + 2];

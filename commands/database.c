@@ -76,7 +76,7 @@ static struct plan reach_both(struct call *call, const uint16_t buckets[2])
 {
     uint16_t range = call->range != 0 ? call->range : node_bucket_range(call->node, call->bucket);
     for (int i = 0; i < 2; i++) {
-        PLAN_TRY(plan_for_access(call, node_bucket_access(call->node, buckets[i])));
+        PLAN_TRY(plan_for_other_bucket(call, buckets[i]));
         if (range != 0 && node_bucket_range(call->node, buckets[i]) == range) continue;
         PLAN_TRY(plan_gather(call, buckets[i], SEVERAL_RANGES_TEXT));
         if (call->range != 0) return plan_refuse(ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);

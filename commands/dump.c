@@ -109,7 +109,7 @@ static bool restore(struct call *call, const struct rdb_payload *payload, int64_
 {
     struct bytes key = call->argv[1], string;
     struct value old;
-    bool expired = expires_ms != 0 && expires_ms <= node_now_ms(call->node);
+    bool expired = expires_ms != 0 && expires_ms <= call_expiry_ms(call);
     struct work *work = call_work(call);
     if (work == NULL) return false;
     if (payload->type == TYPE_STRING) {
@@ -142,7 +142,7 @@ static void run_restore(struct call *call)
     if (!was_read(call, rdb_open(call->argv[3], &payload))) return;
     payload.plain_streams = node_level(call->node) < LEVEL_STREAM_CLAIMS;
     if (!restore(call, &payload, expires_ms)) return;
-    if (expires_ms == 0 || expires_ms > node_now_ms(call->node))
+    if (expires_ms == 0 || expires_ms > call_expiry_ms(call))
         call_notify(call, NOTIFY_GENERIC, "restore", call->argv[1]);
     reply_ok(call);
 }

@@ -28,7 +28,7 @@ static void run_expire(struct call *call)
         answer_integer(&call->answer, 0);
         return;
     }
-    if (when <= node_now_ms(call->node)) {
+    if (when <= call_expiry_ms(call)) {
         if (!expire_now(call)) return;
     } else {
         value.expires_ms = when;

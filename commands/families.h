@@ -9,6 +9,7 @@ extern const struct command commands_bitmap[];
 extern const struct command commands_bucket[];
 extern const struct command commands_collection_scan[];
 extern const struct command commands_database[];
+extern const struct command commands_migration[];
 extern const struct command commands_dump[];
 extern const struct command commands_expire[];
 extern const struct command commands_field_expiry[];

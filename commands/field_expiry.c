@@ -101,7 +101,7 @@ static bool requested_time(struct call *call, struct set_request request, int64_
 static bool put_until(
     struct call *call, struct collection *hash, struct element field, int64_t expires_ms)
 {
-    if (expires_ms != 0 && expires_ms <= node_now_ms(call->node)) {
+    if (expires_ms != 0 && expires_ms <= call_expiry_ms(call)) {
         (void)collection_remove(hash, field.member);
         call->host->fields_expired++;
         return false;
@@ -114,7 +114,7 @@ static bool put_until(
 /* What put_until() has done to the hash. */
 static void notify_until(struct call *call, const struct collection *hash, int64_t expires_ms)
 {
-    bool past = expires_ms <= node_now_ms(call->node);
+    bool past = expires_ms <= call_expiry_ms(call);
     call_notify_changed(call, hash, NOTIFY_HASH,
         expires_ms == 0 ? "hpersist"
             : past      ? "hexpired"
@@ -192,7 +192,7 @@ static void run_hsetex(struct call *call)
     }
     call_notify_changed(call, hash, NOTIFY_HASH, "hset");
     if (when != 0) call_notify_changed(call, hash, NOTIFY_HASH, "hexpire");
-    if (when != 0 && when <= node_now_ms(call->node)) notify_until(call, hash, when);
+    if (when != 0 && when <= call_expiry_ms(call)) notify_until(call, hash, when);
     answer_integer(&call->answer, 1);
 }
 
@@ -242,7 +242,7 @@ static void run_httl(struct call *call)
         } else if (field.expires_ms == 0) {
             answer_integer(&call->answer, NO_EXPIRY);
         } else {
-            int64_t left_ms = field.expires_ms - base;
+            int64_t left_ms = field.expires_ms > base ? field.expires_ms - base : 0;
             answer_integer(
                 &call->answer, (unit & EXPIRY_SECONDS) != 0 ? (left_ms + 500) / 1000 : left_ms);
         }

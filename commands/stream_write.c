@@ -332,14 +332,15 @@ static bool choose_id(struct call *call, struct stream_id last, struct new_id *n
 
 static bool allows_dedup(struct call *call, const struct new_id *new)
 {
-    if (new->kind == ID_ANY) return stream_level_allows(call, "XADD with IDMP or IDMPAUTO");
+    if (new->kind == ID_ANY || call->replays)
+        return stream_level_allows(call, "XADD with IDMP or IDMPAUTO");
     return refuse(call, "syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
 }
 
-/* Looks up the iid of the entry whose fields begin at argument `at`. True: *id is replaced with the id of the entry
- * that was added for it. False: the iid is remembered with *id. */
+/* Looks up the iid of the entry whose fields begin at argument `at`. True: new->id is replaced with the id of the entry
+ * that was added for it. False: the iid is remembered with new->id. */
 static bool is_duplicate(struct call *call, struct collection *stream,
-    const struct addition *addition, uint32_t at, struct stream_id *id)
+    const struct addition *addition, uint32_t at, struct new_id *new)
 {
     uint8_t digest[DEDUP_DIGEST_SIZE];
     struct stream_dedup dedup = stream_dedup_get(stream);
@@ -348,7 +349,15 @@ static bool is_duplicate(struct call *call, struct collection *stream,
         stream_dedup_digest(call->argc - at, call->argv + at, digest);
         iid = bytes_of(digest, sizeof digest);
     }
-    bool added = stream_dedup_add(stream, &dedup, addition->producer, iid, id);
+    /* The source of a replayed entry has judged it, at the time in its id. It sends a duplicate without an id. */
+    bool added = new->kind != ID_ANY;
+    if (!call->replays) {
+        added = stream_dedup_add(stream, &dedup, addition->producer, iid, &new->id);
+    } else if (added) {
+        struct stream_id id = new->id;
+        work_set_time(call_work(call), (int64_t)id.ms);
+        (void)stream_dedup_add(stream, &dedup, addition->producer, iid, &id);
+    }
     dedup.added += added;
     dedup.duplicates += !added;
     stream_dedup_put(stream, &dedup);
@@ -380,7 +389,7 @@ static void run_xadd(struct call *call)
     if (addition.no_create && !collection_exists(stream)) {
         answer_null(&call->answer);
     } else if (choose_id(call, stream_state(stream)->last, &new)) {
-        if (!deduplicates || !is_duplicate(call, stream, &addition, at, &new.id)) {
+        if (!deduplicates || !is_duplicate(call, stream, &addition, at, &new)) {
             stream_append(stream, new.id, count, call->argv + at);
             call_notify(call, NOTIFY_STREAM, "xadd", call->argv[1]);
             (void)trim_stream(call, stream, &trim);

@@ -215,7 +215,7 @@ static void run_getex(struct call *call)
         !expiry_argument(call, request.expiry, expiry_unit(request.options), &expires_ms)) {
         return;
     }
-    if (expires && expires_ms <= node_now_ms(call->node)) {
+    if (expires && expires_ms <= call_expiry_ms(call)) {
         if (!expire_now(call)) return;
     } else if (expires || ((request.options & SET_PERSIST) != 0 && value.expires_ms != 0)) {
         if (!call_put(call, call->argv[1], value.bytes, expires_ms)) return;

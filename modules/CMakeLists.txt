@@ -55,3 +55,6 @@ layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/
 layer(modules_restore SOURCES restore/fill.c restore/fill_direct.c restore/fill_range.c restore/fill_source.c
   restore/structure.c
   USES modules_jobs modules_leaderless modules_lua)
+layer(modules_migration SOURCES migration/apply.c migration/commands.c migration/export.c migration/piece.c
+  migration/record.c
+  USES modules_buckets modules_restore storage_archive)

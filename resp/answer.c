@@ -46,6 +46,8 @@ static const struct {
     [ANSWER_UNBLOCKED] = {.word = "UNBLOCKED"},
     [ANSWER_NOT_IN_MODE] = {.word = "ERR NOTINMODE"},
     [ANSWER_OVER_RATE] = {.word = "QUOTA"},
+    [ANSWER_READ_ONLY] = {.word = "READONLY"},
+    [ANSWER_LOADING] = {.word = "LOADING"},
     [ANSWER_TOO_LARGE] = {.word = "ERR", .own = "TOOLARGE"},
     [ANSWER_TOO_MANY_KEYS] = {.word = "OOM", .own = "TOOMANYKEYS"},
     [ANSWER_TOO_MANY_BUCKETS] = {.word = "ERR", .own = "TOOMANYBUCKETS"},

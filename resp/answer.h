@@ -39,6 +39,8 @@ enum answer_error {
     ANSWER_UNBLOCKED, /* its wait for keys was ended; nothing was changed */
     ANSWER_NOT_IN_MODE, /* the command is not for buckets of this mode */
     ANSWER_OVER_RATE, /* its user has asked too often, or has too many connections; not run */
+    ANSWER_READ_ONLY, /* the bucket follows a Redis; nothing was changed */
+    ANSWER_LOADING, /* the bucket is being copied from a Redis; not run */
     /* Finer kinds of ANSWER_WRONG and ANSWER_NO_ROOM, which only answer_own_word() tells apart. */
     ANSWER_TOO_LARGE,
     ANSWER_TOO_MANY_KEYS, /* with one hash tag, in a directory bucket */

@@ -9,12 +9,12 @@ layer(server_security SOURCES security/audit.c security/audit_commands.c securit
 layer(server_observe SOURCES observe/activity.c observe/activity_report.c observe/buckets.c observe/diagnosis.c
   observe/hitters.c observe/info.c observe/metrics.c observe/report.c
   observe/report_timeline.c observe/settings.c observe/slowlog.c observe/status.c observe/timeline.c observe/verdict.c
-  USES modules_buckets modules_jobs modules_leaderless modules_lua server_security)
+  USES modules_buckets modules_jobs modules_leaderless modules_lua modules_migration server_security)
 layer(server_redis
   SOURCES redis/accept.c redis/batch.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
-          redis/command_page.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c
+          redis/command_page.c redis/command_sync.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c
   USES server_observe commands)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c

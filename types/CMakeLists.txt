@@ -3,6 +3,6 @@ layer(types_collection SOURCES collection/check.c collection/collection.c collec
   collection/parts.c collection/stream.c collection/stream_form.c collection/stream_group.c collection/sweep.c collection/tree.c
   collection/work.c
   USES base m)
-layer(types_rdb SOURCES rdb/crc64.c rdb/packed.c rdb/read.c rdb/reader.c rdb/stream_read.c rdb/stream_write.c
+layer(types_rdb SOURCES rdb/crc64.c rdb/file_read.c rdb/packed.c rdb/read.c rdb/reader.c rdb/stream_read.c rdb/stream_write.c
   rdb/write.c rdb/writer.c
   USES types_collection m)

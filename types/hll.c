@@ -41,6 +41,11 @@ bool hll_cached_count(struct bytes string, int64_t *count_out)
     return true;
 }
 
+void hll_cache_count(uint8_t *string, int64_t count)
+{
+    store_u64(string + CACHE_AT, (uint64_t)count);
+}
+
 /* ---- reading ---- */
 
 static void raise_to(uint8_t *place, uint32_t rank)

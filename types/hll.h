@@ -31,6 +31,8 @@ bool hll_is_one(struct bytes string);
 bool hll_is_dense(struct bytes string);
 /* False: it is stale. */
 bool hll_cached_count(struct bytes string, int64_t *count_out);
+/* Stores the count in the header of such a string. */
+void hll_cache_count(uint8_t *string, int64_t count);
 
 /* Makes it the union with a string, and dense if that is. ERR_CORRUPT: the runs do not add up; `hll` is spoilt. */
 enum err hll_merge(struct hll *hll, struct bytes string) MUST_CHECK;

@@ -274,6 +274,20 @@ static void print_backup(const json_t *at_ms)
     }
 }
 
+static void print_migration(const json_t *migration)
+{
+    if (migration == NULL) return;
+    bool imports = text_is(migration, "state", "importing");
+    printf("redis   %s %s", text_of(migration, "state"), text_of(migration, "source"));
+    if (!imports) {
+        printf(", lag %.2f s and %s", real_of(migration, "lag_ms") / 1000,
+            cli_bytes(real_of(migration, "lag_bytes")).text);
+    }
+    if (!is_true(migration, "running"))
+        printf("; `duramen %s` is not running", imports ? "import" : "follow");
+    putchar('\n');
+}
+
 void status_print(const json_t *status, const char *node, bool colour)
 {
     status_print_verdict(status, colour);
@@ -282,6 +296,7 @@ void status_print(const json_t *status, const char *node, bool colour)
     print_keys(status);
     print_moves(json_object_get(status, "moves_total"));
     status_print_regroupings(status, "layout  ");
+    print_migration(json_object_get(status, "migration"));
     print_backup(json_object_get(status, "last_backup_ms"));
     printf("asked   %s at %s, %s\n", text_of(status, "node"), node, moment_of(0).text);
     JSON_EACH (json_object_get(json_object_get(status, "verdict"), "notes"), note) {

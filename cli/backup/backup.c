@@ -14,13 +14,6 @@
 
 /* duramen backup: its flags, and a backup to the one place that --out names. */
 
-/* Where a backup goes. */
-enum target {
-    TARGET_NONE, /* nowhere: the complaint is made */
-    TARGET_FILE, /* a new file, or one that is replaced when the new one is whole */
-    TARGET_STREAM, /* a device, a pipe: it takes the bytes as they come, and stays what it is */
-};
-
 /* Only the last rename could tell otherwise, after everything was copied. */
 static bool replaceable(const char *path)
 {
@@ -36,8 +29,7 @@ static bool replaceable(const char *path)
     return true;
 }
 
-/* Looks at what stands there before anything is copied. *path_out: free() it; behind a link the file itself. */
-static enum target judge_target(const char *out, char **path_out)
+enum backup_place backup_judge_place(const char *out, char **path_out)
 {
     struct stat status;
     *path_out = NULL;
@@ -45,27 +37,26 @@ static enum target judge_target(const char *out, char **path_out)
         int number = errno;
         if (number == ENOENT && lstat(out, &status) != 0) {
             *path_out = strdup(out);
-            return *path_out == NULL ? TARGET_NONE : TARGET_FILE;
+            return *path_out == NULL ? PLACE_NONE : PLACE_FILE;
         }
         cli_complain(number == ENOENT ? "%s is a symbolic link to a file that does not exist"
                                       : "%s cannot be looked at: %s",
             out, strerror(number));
-        return TARGET_NONE;
+        return PLACE_NONE;
     }
     if (S_ISDIR(status.st_mode) || S_ISSOCK(status.st_mode)) {
         cli_complain("%s is a %s; name a file for the backup%s", out,
             S_ISDIR(status.st_mode) ? "folder" : "socket",
             S_ISDIR(status.st_mode) ? ", or write --dir in place of --out" : "");
-        return TARGET_NONE;
+        return PLACE_NONE;
     }
     *path_out = realpath(out, NULL);
-    if (!S_ISREG(status.st_mode)) return TARGET_STREAM;
+    if (!S_ISREG(status.st_mode)) return PLACE_STREAM;
     if (*path_out == NULL) cli_complain("%s cannot be resolved: %m", out);
-    return *path_out != NULL && replaceable(*path_out) ? TARGET_FILE : TARGET_NONE;
+    return *path_out != NULL && replaceable(*path_out) ? PLACE_FILE : PLACE_NONE;
 }
 
-/* -1 after complaining. A pipe may get its reader a little later. */
-static int open_stream(const char *out)
+int backup_open_stream(const char *out)
 {
     enum { READER_WITHIN_MS = 5000, STEP_MS = 20 };
     int fd = open(out, O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
@@ -99,7 +90,7 @@ static int backup_to_stream(struct backup_input *input, int fd, const char *name
 
 static int backup_to_device(struct backup_input *input, const char *out)
 {
-    int fd = open_stream(out);
+    int fd = backup_open_stream(out);
     if (fd < 0) return CLI_FAILED;
     int code = backup_to_stream(input, fd, out);
     if (close(fd) != 0 && code == CLI_DONE)
@@ -147,14 +138,14 @@ static int backup_to_out(const struct command_line *line)
         subcommand_refuse(line, "--out - and --json both want standard output; leave one out");
     if (input->operator.key_file != NULL && is_same_file(out, input->operator.key_file))
         subcommand_refuse(line, "--out names the key file; give the backup another name");
-    enum target target = standard ? TARGET_STREAM : judge_target(out, &path);
+    enum backup_place target = standard ? PLACE_STREAM : backup_judge_place(out, &path);
     int code = CLI_FAILED;
-    if (target == TARGET_FILE) {
+    if (target == PLACE_FILE) {
         code = backup_to_file(input, path);
-    } else if (target == TARGET_STREAM && input->after != NULL) {
+    } else if (target == PLACE_STREAM && input->after != NULL) {
         cli_complain("--after needs a file to work on; give --out FILE or --dir DIR");
         code = CLI_USAGE;
-    } else if (target == TARGET_STREAM) {
+    } else if (target == PLACE_STREAM) {
         code = standard ? backup_to_stream(input, STDOUT_FILENO, "standard output")
                         : backup_to_device(input, out);
     }

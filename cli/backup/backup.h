@@ -16,6 +16,20 @@ struct backup_input {
     const struct encryption_key *key; /* NULL: no encryption */
 };
 
+/* ---- backup.c: what --out names ---- */
+
+/* Where a backup goes. */
+enum backup_place {
+    PLACE_NONE, /* nowhere: the complaint is made */
+    PLACE_FILE, /* a new file, or one that is replaced when the new one is whole */
+    PLACE_STREAM, /* a device, a pipe: it takes the bytes as they come, and stays what it is */
+};
+
+/* Looks at what stands there before anything is copied. *path_out: free() it; behind a link the file itself. */
+enum backup_place backup_judge_place(const char *out, char **path_out);
+/* -1 after complaining. A pipe may get its reader a little later. */
+int backup_open_stream(const char *out);
+
 /* ---- backup_fetch.c: from a node into a stream or a file ---- */
 
 enum fetched {

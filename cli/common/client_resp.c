@@ -49,8 +49,7 @@ void client_resp_close(struct client_resp *resp)
     resp->reply = (struct bytes){0};
 }
 
-/* Appends what comes next to `in`. ERR_AGAIN; ERR_CLOSED: errno says why, 0 if it was closed in order. */
-static enum err fill(struct client_resp *resp, int timeout_ms)
+enum err client_resp_fill(struct client_resp *resp, int timeout_ms)
 {
     struct pollfd wanted = {.fd = resp->remote.fd, .events = POLLIN};
     if (!resp->remote.buffered && poll(&wanted, 1, timeout_ms) <= 0) return ERR_AGAIN;
@@ -95,7 +94,7 @@ static enum client_door probe(struct client_resp *resp, unsigned timeout_s)
     double until_s = cli_now_s() + timeout_s, left_s;
     while (err != ERR_CLOSED && !says_enough(buffer_view(&resp->in)) &&
         (left_s = until_s - cli_now_s()) > 0)
-        err = fill(resp, (int)(left_s * 1000) + 1);
+        err = client_resp_fill(resp, (int)(left_s * 1000) + 1);
     struct bytes answer = buffer_view(&resp->in), rest = answer, line = {0};
     if (answer.size == 0 && err != ERR_CLOSED) {
         client_resp_fail(resp, CLIENT_UNAVAILABLE, "did not answer within %u s", timeout_s);
@@ -127,7 +126,7 @@ static enum client_door probe(struct client_resp *resp, unsigned timeout_s)
     return DOOR_NONE;
 }
 
-enum client_door client_resp_open(struct client_resp *resp, const struct client_login *login,
+bool client_resp_connect(struct client_resp *resp, const struct client_login *login,
     const char *node, unsigned timeout_s)
 {
     client_resp_close(resp);
@@ -139,7 +138,14 @@ enum client_door client_resp_open(struct client_resp *resp, const struct client_
     resp->open = err == OK;
     resp->advised = err == ERR_PERMISSION;
     set_code(resp, resp->advised ? "tls" : "unreachable");
-    enum client_door door = resp->open ? probe(resp, timeout_s) : DOOR_NONE;
+    return resp->open;
+}
+
+enum client_door client_resp_open(struct client_resp *resp, const struct client_login *login,
+    const char *node, unsigned timeout_s)
+{
+    enum client_door door =
+        client_resp_connect(resp, login, node, timeout_s) ? probe(resp, timeout_s) : DOOR_NONE;
     if (door != DOOR_RESP) {
         client_resp_close(resp);
         return door;
@@ -160,19 +166,25 @@ bool client_node_hangs(const struct client_login *login, const char *node)
     return door == DOOR_NONE && cli_now_s() - began_s > HANGS_AFTER_S - 0.5;
 }
 
+bool client_resp_write(struct client_resp *resp, const struct buffer *request)
+{
+    errno = resp->open ? ENOMEM : ENOTCONN;
+    bool sent =
+        resp->open && !request->failed && remote_send_all(&resp->remote, buffer_view(request));
+    if (!sent) {
+        client_resp_fail(resp, CLIENT_UNAVAILABLE, "did not take the request: %s",
+            strerror(errno == EAGAIN ? ETIMEDOUT : errno));
+    }
+    return sent;
+}
+
 bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_t count)
 {
     struct buffer request = {0};
     resp_array(&request, count);
     for (size_t i = 0; i < count; i++)
         resp_bulk(&request, words[i]);
-    errno = resp->open ? ENOMEM : ENOTCONN;
-    bool sent =
-        resp->open && !request.failed && remote_send_all(&resp->remote, buffer_view(&request));
-    if (!sent) {
-        client_resp_fail(resp, CLIENT_UNAVAILABLE, "did not take the request: %s",
-            strerror(errno == EAGAIN ? ETIMEDOUT : errno));
-    }
+    bool sent = client_resp_write(resp, &request);
     buffer_deinit(&request);
     return sent;
 }
@@ -215,7 +227,7 @@ enum err client_resp_receive(struct client_resp *resp, int timeout_ms)
     for (enum reply_result result; (result = parse(resp)) != REPLY_DONE;) {
         if (result == REPLY_BROKEN) return lose(resp, "what it sends is not RESP");
         if (resp->parsed > REPLY_SIZE_MAX) return lose(resp, "the reply is over 1 GiB");
-        enum err err = fill(resp, timeout_ms);
+        enum err err = client_resp_fill(resp, timeout_ms);
         if (err == ERR_AGAIN) return err;
         if (err != OK) return lose(resp, errno == 0 ? "it closed the connection" : strerror(errno));
     }
@@ -270,7 +282,7 @@ enum client_outcome client_resp_judge(struct client_resp *resp)
     return outcome;
 }
 
-static enum client_outcome await_reply(struct client_resp *resp)
+enum client_outcome client_resp_await(struct client_resp *resp)
 {
     double until_s = cli_now_s() + PATIENCE_S;
     enum err err;
@@ -288,7 +300,7 @@ static enum client_outcome await_reply(struct client_resp *resp)
 enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count)
 {
-    if (client_resp_send(resp, words, count)) return await_reply(resp);
+    if (client_resp_send(resp, words, count)) return client_resp_await(resp);
     /* a node may refuse a long command by its beginning, and close the connection */
     bool refused = client_resp_receive(resp, 0) == OK && client_resp_judge(resp) == CLIENT_REFUSED;
     client_resp_close(resp);

@@ -46,6 +46,9 @@ struct client_resp {
  * and has no password. Stays open only for DOOR_RESP. */
 enum client_door client_resp_open(struct client_resp *resp, const struct client_login *login,
     const char *node, unsigned timeout_s);
+/* The same without that request, for a server that is no node. False: it is closed. */
+bool client_resp_connect(struct client_resp *resp, const struct client_login *login,
+    const char *node, unsigned timeout_s);
 /* Keeps `detail`. */
 void client_resp_close(struct client_resp *resp);
 /* Says AUTH, if there is a user or a password. Never CLIENT_UNKNOWN. */
@@ -57,6 +60,10 @@ enum client_outcome client_resp_select(
 /* Says that the node has no such bucket. Returns CLIENT_REFUSED. */
 enum client_outcome client_resp_lacks(struct client_resp *resp, const char *bucket);
 
+/* Appends what comes next to `in`. ERR_AGAIN; ERR_CLOSED: errno says why, 0 if it was closed in order. */
+enum err client_resp_fill(struct client_resp *resp, int timeout_ms) MUST_CHECK;
+/* Sends commands that are encoded already. */
+bool client_resp_write(struct client_resp *resp, const struct buffer *request) MUST_CHECK;
 /* False: the node has not got the whole command. */
 bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_t count) MUST_CHECK;
 /* Waits for the next `reply`. ERR_AGAIN: nothing has come for `timeout_ms` (-1: no limit), or a signal has; call again
@@ -64,7 +71,9 @@ bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_
 enum err client_resp_receive(struct client_resp *resp, int timeout_ms) MUST_CHECK;
 /* If the last `reply` is an error, sets `detail` and `code`, and is not CLIENT_DONE. */
 enum client_outcome client_resp_judge(struct client_resp *resp);
-/* Sends, waits for the `reply` while the node shows that it lives, and judges it: an error is not CLIENT_DONE. */
+/* Waits for the next `reply` while the node shows that it lives, and judges it: an error is not CLIENT_DONE. */
+enum client_outcome client_resp_await(struct client_resp *resp);
+/* Sends, and then does that. */
 enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count);
 /* The same with up to 8 texts, which end with NULL. */

@@ -441,6 +441,7 @@ enum {
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
     /* sorted sets may have stale members; a leader may extend the deadline of an RPC */
     LEVEL_BULK = 6,
+    LEVEL_MIGRATION = 6, /* buckets are locked for a migration from Redis */
     LEVEL_PACKING = 6, /* frames of small messages are packed */
     LEVEL_PATCHES = 6, /* log entries have patches of pages */
     LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
@@ -618,7 +619,20 @@ enum err node_bucket_vouch(
 enum err node_bucket_open(
     struct node *node, uint16_t bucket, uint32_t closing, bool together) MUST_CHECK;
 
-/* ERR_NOT_FOUND if absent or expired at node_now_ms(); ERR_CORRUPT if its stored bytes are damaged;
+/* A migration from Redis (modules/migration/record.h) locks numbered buckets that are together in MIGRATION_RANGE. Its
+ * record there begins with: u16 a bit for each locked bucket | u8 enum node_lock. */
+enum { MIGRATION_RANGE = 1 };
+#define MIGRATION_KEY "state"
+enum node_lock { NODE_UNLOCKED, NODE_READ_ONLY, NODE_LOADING /* clients cannot read either */ };
+/* Only a node with a replica of that range sees the lock. NODE_ALL_BUCKETS: that of any bucket. */
+enum node_lock node_bucket_lock(struct node *node, uint16_t bucket);
+/* The time by which the bucket's keys and fields expire. Those of a locked one wait for their source to delete them. */
+static inline int64_t node_expiry_ms(struct node *node, uint16_t bucket)
+{
+    return node_bucket_lock(node, bucket) == NODE_UNLOCKED ? node_now_ms(node) : 0;
+}
+
+/* ERR_NOT_FOUND if absent or expired at node_expiry_ms(); ERR_CORRUPT if its stored bytes are damaged;
  * ERR_TOO_LARGE for a key over KEY_SIZE_MAX (no such key can exist: callers check first). The value
  * borrows until the turn ends (txn calls do not disturb it). */
 enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,

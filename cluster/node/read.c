@@ -73,6 +73,26 @@ bool node_has_read(const struct node *node, uint64_t number)
     return engine_has_read(node->host.engine, number);
 }
 
+/* Every command asks. A record is committed before it locks a bucket, so the range's count is a cheap first test. */
+enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
+{
+    bool all = bucket == NODE_ALL_BUCKETS;
+    if (!all &&
+        (bucket >= NODE_BUCKETS_NUMBERED || !node->buckets.numbered[bucket].settings.together))
+        return NODE_UNLOCKED;
+    if (engine_count_range(node->host.engine, MIGRATION_RANGE, MIGRATION_BUCKET) == 0 ||
+        (!node_has(node, MIGRATION_RANGE) && !node_serves(node, MIGRATION_RANGE)) ||
+        (!all && node_bucket_range(node, bucket) != MIGRATION_RANGE))
+        return NODE_UNLOCKED;
+    struct value record;
+    enum err err = read_with_expired(node, NODE_PENDING, MIGRATION_RANGE, MIGRATION_BUCKET,
+        bytes_of_text(MIGRATION_KEY), &record);
+    if (err == ERR_NOT_FOUND) return NODE_UNLOCKED;
+    if (err != OK || record.bytes.size <= sizeof(uint16_t)) return NODE_LOADING;
+    bool locked = (load_u16(record.bytes.at) & (all ? UINT16_MAX : 1u << bucket)) != 0;
+    return locked ? record.bytes.at[sizeof(uint16_t)] : NODE_UNLOCKED;
+}
+
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */
 void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms)
 {
@@ -87,6 +107,7 @@ static bool has_expired(
 {
     if (bucket >= NODE_BUCKETS_DUE) return false; /* it stays */
     if (value->expires_ms == 0 || value->expires_ms > node->now_ms) return false;
+    if (node_bucket_lock(node, bucket) != NODE_UNLOCKED) return false;
     node_note_expired(node, range, value->expires_ms);
     if ((value->flags & VALUE_LARGE) != 0 || value->bytes.size >= EXPIRY_URGENT_BYTES)
         node->expiry.urgent = true;

@@ -839,6 +839,7 @@ static void tell_due(struct expiring *expiring)
         struct bytes key = bytes_of(expiring->at[i].key, expiring->at[i].size);
         if (node_is_of_collections(bucket))
             node->expiry.chores_until_ns = node->host.now_ns + CHORES_NS;
+        if (node_bucket_lock(node, bucket) != NODE_UNLOCKED) continue;
         if (bucket < NODE_BUCKETS_DUE)
             expiring->at[left++] = expiring->at[i];
         else if (config->due != NULL && !read_is_changing(node, range, bucket, key))

@@ -135,6 +135,15 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *restore* --in _FILE_ --data _DIR_ [--dry-run]
 	Makes a data folder, which must be absent or empty, from a backup (\- is standard input). The restored node is a new cluster.
 
+*import* _FILE_|_DIR_ [--dry-run]
+	Loads an RDB file, or an append-only file or folder, of Redis or Valkey into the running cluster (\- is standard input).
+
+*follow* redis[s]://[_USER_:_PASSWORD_@]_HOST_:_PORT_
+	Copies a running Redis or Valkey and follows it; the same command resumes. *follow --promote* opens the buckets for writes.
+
+*export* --out _FILE_ [--for redis-7|redis-8|valkey]
+	Writes the data of one moment as an RDB file.
+
 *verify* _DIR_|_FILE_
 	Checks every checksum of a stopped node's data or of a backup (\- is standard input). Damage is named on standard error.
 

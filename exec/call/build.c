@@ -158,14 +158,6 @@ static uint16_t chore_bucket(const struct build *build)
     return (uint16_t)(NODE_CHORE_BUCKETS + build->bucket);
 }
 
-/* No part has this number, so no other chore has this key. */
-static struct bytes chore_key(const uint8_t id[VALUE_ID_SIZE], uint8_t at[PART_KEY_SIZE])
-{
-    memcpy(at, id, VALUE_ID_SIZE);
-    store_u64_be(at + VALUE_ID_SIZE, UINT64_MAX);
-    return bytes_of(at, PART_KEY_SIZE);
-}
-
 /* The chore has not begun to remove parts, and no flush or command has taken it. */
 static bool has_chore(const struct build *build)
 {
@@ -175,7 +167,7 @@ static bool has_chore(const struct build *build)
     return build->due_ms != 0 && node_serves(node, build->position.range) &&
         node_bucket_access(node, build->bucket) == NODE_ACCESS_OPEN &&
         node_get_in(node, NODE_PENDING, build->position.range, chore_bucket(build),
-            chore_key(build->value.at, key), &chore) == OK &&
+            build_chore_key(build->value.at, key), &chore) == OK &&
         chore.expires_ms == build->due_ms;
 }
 
@@ -199,7 +191,7 @@ static void discard_result(const struct build *build)
         return;
     node_txn_begin(node);
     (void)node_txn_end(node,
-        node_delete_in(node, range, chore_bucket(build), chore_key(build->value.at, key)) &&
+        node_delete_in(node, range, chore_bucket(build), build_chore_key(build->value.at, key)) &&
             node_put_value(
                 node, range, chore_bucket(build), chore_deleted_key(build->value.at, key), &chore));
 }
@@ -328,7 +320,7 @@ static enum err save_result(struct build_slice *slice)
     if ((chore.flags & VALUE_LARGE) != 0) {
         chore.expires_ms = due_ms;
         if (!node_put_value(node, build->position.range, chore_bucket(build),
-                chore_key(chore.bytes.at, key), &chore))
+                build_chore_key(chore.bytes.at, key), &chore))
             return ERR_FULL;
         if (changed) TRY(admit(build, slice->parts.written + chore.bytes.size));
         build->due_ms = due_ms;
@@ -567,7 +559,7 @@ bool build_take(const struct build *build, struct value *value_out)
     *value_out = (struct value){.bytes = buffer_view(&build->value), .flags = build->flags};
     return build->due_ms == 0 ||
         node_delete_in(build->waiter.host->node, build->position.range, chore_bucket(build),
-            chore_key(build->value.at, key));
+            build_chore_key(build->value.at, key));
 }
 
 bool build_begin(const struct call *call, struct build_request request,

@@ -16,6 +16,15 @@
 
 enum { BUILD_STATE_SIZE = 96 };
 
+/* The key of the sweep chore that owns an unfinished collection. No part has this number, so no other chore has it. */
+static inline struct bytes build_chore_key(
+    const uint8_t id[VALUE_ID_SIZE], uint8_t at[PART_KEY_SIZE])
+{
+    memcpy(at, id, VALUE_ID_SIZE);
+    store_u64_be(at + VALUE_ID_SIZE, UINT64_MAX);
+    return bytes_of(at, PART_KEY_SIZE);
+}
+
 /* ---- within a slice ---- */
 
 /* Spends `steps`. False: the slice is over. True at least twice in a slice, and always outside of one. */

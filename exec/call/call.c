@@ -76,7 +76,7 @@ bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
     struct node *node = call->node;
     /* a single node marks both buckets, because it may gather just one of them before a join */
     bool marks = bucket != call->bucket && call_spans_ranges(call);
-    return call_passes(call, plan_for_access(call, node_bucket_access(node, bucket))) &&
+    return call_passes(call, plan_for_other_bucket(call, bucket)) &&
         ((!marks && node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key)) ||
             call_passes(call, gather_for_run(call, bucket)));
 }

@@ -45,6 +45,7 @@ struct call {
     bool in_exec;
     bool in_script; /* then in_exec as well */
     bool in_series; /* the next command will find its collection open: exec/dispatch/series.h */
+    bool replays; /* it repeats a write of the Redis that its bucket is locked for */
     bool overtaken; /* FORWARD_OVERTAKEN */
     bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
     bool read_pending; /* a pending record may have been read: the answer waits for its ticket */
@@ -65,6 +66,11 @@ enum err call_get(struct call *call, struct bytes key, struct value *value_out);
 enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out);
 /* As call_get_stored(), but neither counts nor answers, and returns any error as it is. */
 enum err call_look(struct call *call, struct bytes key, struct value *value_out) MUST_CHECK;
+/* Keys and fields with an expiry up to this time are gone. */
+static inline int64_t call_expiry_ms(const struct call *call)
+{
+    return node_expiry_ms(call->node, call->bucket);
+}
 /* The range that has a key of the call. */
 uint16_t call_range_of(struct call *call, struct bytes key);
 /* The call is bound to no range and may use keys of all, in one transaction. Only a single node runs such calls. */

@@ -31,7 +31,7 @@ struct call_collections {
 struct work *call_work(struct call *call)
 {
     if (call->collections != NULL) return call->collections->work;
-    struct work *work = work_begin(node_now_ms(call->node), &call->host->spare_work);
+    struct work *work = work_begin(call_expiry_ms(call), &call->host->spare_work);
     if (work == NULL) {
         reply_no_memory(call);
         return NULL;
@@ -155,8 +155,7 @@ void call_notify_changed(
 
 /* ---- whole keys ---- */
 
-/* Stores a value that another key had, or whose parts are written already. */
-static bool put_whole(struct call *call, struct bytes key, const struct value *value)
+bool call_put_whole(struct call *call, struct bytes key, const struct value *value)
 {
     if (chore_may_follow(value->flags)) {
         struct opened *opened = open_value(call, key, value); /* store() sets its chore */
@@ -177,7 +176,7 @@ static bool put_built(
         return false;
     }
     value.expires_ms = expires_ms;
-    return value.bytes.size > 0 ? put_whole(call, key, &value)
+    return value.bytes.size > 0 ? call_put_whole(call, key, &value)
                                 : call_create(call, key, TYPE_SET, 0) != NULL;
 }
 
@@ -239,7 +238,7 @@ bool call_move(struct call *call, struct bytes from, const struct value *value, 
     if (large &&
         node_slot_of(call->node, call->bucket, from) != node_slot_of(call->node, call->bucket, to))
         return call_copy(call, call->bucket, from, value, to) && call_delete(call, from);
-    if (!put_whole(call, to, value)) return false;
+    if (!call_put_whole(call, to, value)) return false;
     if (!large) return call_delete(call, from);
     if (node_forget_in(call->node, call_range_of(call, from), call->bucket, from)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
@@ -328,8 +327,7 @@ static void refuse(struct call *call, enum err err)
     }
 }
 
-/* The dispatcher has asked for room for the arguments; pages may be much more. */
-static bool has_room(struct call *call, size_t written)
+bool call_has_room(struct call *call, size_t written)
 {
     enum { ASKED_FOR = 16 << 10 };
     enum err err = written <= ASKED_FOR ? OK : command_admit(call->node, call->command, written);
@@ -369,7 +367,7 @@ static bool store(struct call *call, struct opened *opened)
     if (!opened->moved) {
         if (!collection_save(opened->collection, &value))
             return work_error(call->collections->work) == OK && remove_key(call, parts->key);
-        if (!has_room(call, parts->written) || !call_put_value(call, parts->key, &value))
+        if (!call_has_room(call, parts->written) || !call_put_value(call, parts->key, &value))
             return false;
     }
     bool may_have_chore = collection_type(opened->collection) == TYPE_HASH &&

@@ -32,6 +32,10 @@ void call_notify_changed(
 /* The call's work, for memory and steps of the command's own. */
 struct work *call_work(struct call *call);
 
+/* Asks for room for so many bytes of pages. The dispatcher has asked only for the arguments. */
+bool call_has_room(struct call *call, size_t written);
+/* Stores a value that another key had, or whose parts are written already. */
+bool call_put_whole(struct call *call, struct bytes key, const struct value *value);
 /* Stores a value of any type that call_get_any() has found under `from`, in the bucket `from_bucket`, under `to`. */
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to);

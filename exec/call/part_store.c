@@ -139,7 +139,7 @@ struct part_store part_store_of(
 bool hash_has_expired(struct part_store *parts, const struct value *value)
 {
     struct op_host *host = parts->host;
-    struct work *work = work_begin(node_now_ms(host->node), &host->spare_work);
+    struct work *work = work_begin(node_expiry_ms(host->node, parts->bucket), &host->spare_work);
     if (work == NULL) return false;
     struct collection *hash = collection_open(work, &parts->store, value);
     bool gone = hash != NULL && collection_count(hash) == 0 && work_error(work) == OK;
@@ -250,6 +250,7 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     if (err != OK) return err == ERR_NOT_FOUND ? 0 : -1;
     if (value_type(value.flags) == TYPE_ZSET) return purge_members(parts, work, &value, most);
     if (value_type(value.flags) != TYPE_HASH) return 0;
+    if (node_bucket_lock(node, parts->bucket) != NODE_UNLOCKED) return -1;
     struct collection *hash = collection_open(work, &parts->store, &value);
     if (hash == NULL) return -1;
     parts->host->fields_expired += collection_expire(hash, most);

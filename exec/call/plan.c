@@ -39,6 +39,24 @@ struct plan plan_for_access(const struct call *call, enum node_access access)
     return access == NODE_ACCESS_CLOSED ? plan_await_layout(call) : plan_of(PLAN_PASS);
 }
 
+struct plan plan_for_lock(struct node *node, uint16_t bucket, bool writes)
+{
+    enum node_lock lock = node_bucket_lock(node, bucket);
+    if (lock == NODE_LOADING) {
+        return plan_refuse(ANSWER_LOADING,
+            "the bucket is being copied from Redis; `duramen status` shows the migration");
+    }
+    if (lock == NODE_UNLOCKED || !writes) return plan_of(PLAN_PASS);
+    return plan_refuse(ANSWER_READ_ONLY,
+        "the bucket follows a Redis; `duramen follow --promote` opens it for writes");
+}
+
+struct plan plan_for_other_bucket(const struct call *call, uint16_t bucket)
+{
+    if (!call->replays) PLAN_TRY(plan_for_lock(call->node, bucket, true));
+    return plan_for_access(call, node_bucket_access(call->node, bucket));
+}
+
 struct plan plan_refuse_spread(const struct call *call)
 {
     const char *name = node_bucket_name(call->node, call->bucket);

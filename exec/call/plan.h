@@ -76,6 +76,10 @@ struct plan plan_await_level(const struct call *call);
 struct plan plan_await_layout(const struct call *call);
 /* Returns PLAN_PASS for an open bucket. For a closed one the command waits, as long as an RPC may take. */
 struct plan plan_for_access(const struct call *call, enum node_access access);
+/* Refuses what the lock of a migration forbids to clients. */
+struct plan plan_for_lock(struct node *node, uint16_t bucket, bool writes);
+/* Both checks, for a command that writes to a bucket among its arguments. */
+struct plan plan_for_other_bucket(const struct call *call, uint16_t bucket);
 /* For a command that needs keys of several ranges, in its own bucket and `other`: as exec_hooks.gather(). */
 struct plan plan_gather(struct call *call, uint16_t other, const char *refusal);
 /* Returns CROSSSLOT for a command whose keys were in one range when it was routed. */

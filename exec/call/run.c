@@ -148,6 +148,18 @@ struct bytes client_unwrap(struct op_client *client, struct bytes written)
     return exec_hooks.take_messages(client, reader.rest);
 }
 
+/* The lock is in the range's data, so it is checked where the command runs. Scripts and wrappers pass, and their
+ * commands are checked. */
+static inline bool passes_lock(struct call *call)
+{
+    const struct command *command = call->command;
+    uint16_t bucket = command_has(command, COMMAND_ALL_BUCKETS) ? NODE_ALL_BUCKETS : call->bucket;
+    return call->replays || node_bucket_lock(call->node, bucket) == NODE_UNLOCKED ||
+        !command_is_of_keys(command) ||
+        command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_NAMES) ||
+        call_passes(call, plan_for_lock(call->node, bucket, command_has(command, COMMAND_WRITE)));
+}
+
 /* Raises op_host.depth; call_run() lowers it again. */
 static inline void run_body(struct call *call)
 {
@@ -155,7 +167,7 @@ static inline void run_body(struct call *call)
     call->host->depth++;
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
-    } else {
+    } else if (passes_lock(call)) {
         call->command->run(call);
     }
     if (call->collections != NULL) call_close_collections(call, before);

@@ -21,13 +21,14 @@ struct series {
     uint64_t ended_ns[RESP_QUEUE_MAX];
 };
 
-/* Nothing has to see the commands one by one: no MONITOR, audit, pause, event, quota, tracking or blocked client.
+/* Nothing has to see the commands one by one: no MONITOR, audit, pause, event, quota, lock, tracking or blocked client.
  * So a series need not go through call_run(), and leaves nothing for host_end_transaction(). */
 static bool is_unobserved(const struct call *call)
 {
     const struct op_host *host = call->host;
     return host->given == NULL && host->admitted == NULL && host->notifies == 0 &&
         host->quotas == NULL && call->client->author == 0 &&
+        node_bucket_lock(call->node, call->bucket) == NODE_UNLOCKED &&
         !node_key_is_awaited(call->node, call->bucket, call->argv[1]);
 }
 

@@ -126,6 +126,11 @@ bool rights_check_specs(const struct permission_check *check)
     return command_has(command, COMMAND_NAMES) || has_target(check, command->specs);
 }
 
+bool rights_check_everywhere(const struct permission_check *check)
+{
+    return has_bucket(check, EVERY_BUCKET) && has_all_keys(check, ACCESS_READ_WRITE);
+}
+
 bool rights_check_bucket(const struct permission_check *check, uint32_t position)
 {
     return has_bucket(check, bucket_named(check->node, check->attempt.argv[position]));

@@ -59,6 +59,8 @@ struct permission_check {
 
 /* Checks the bucket, keys and channels that the specs of the row select. */
 bool rights_check_specs(const struct permission_check *check);
+/* Checks for a command that may read and write any key of any bucket. */
+bool rights_check_everywhere(const struct permission_check *check);
 /* Checks the bucket that the argument at `position` names. */
 bool rights_check_bucket(const struct permission_check *check, uint32_t position);
 /* Checks for an option that may read any key of the bucket. */

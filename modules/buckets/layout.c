@@ -3,6 +3,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
+#include "exec/call/plan.h"
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/together.h"
 
@@ -296,6 +297,12 @@ static bool layout_execute(
         (change.step == STEP_MEASURE) == (execution->range == META_RANGE))
         return execution_malformed(execution);
     if (change.step != STEP_MEASURE) return execute_change(host->node, &change, execution);
+    for (uint16_t id = 0;
+         execution->range == MIGRATION_RANGE && id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
+        struct plan plan = plan_for_lock(host->node, id, true);
+        if (plan.action == PLAN_REFUSE && bucket_set_has(&change.buckets, id))
+            return execution_fail(execution, plan.error, plan.text);
+    }
     codec_put_u8(execution->reply, FORWARD_DONE);
     codec_put_u64(execution->reply,
         bytes_of_set(host->node, execution->range, &change.buckets, change.limit != 0));

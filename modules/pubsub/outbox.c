@@ -324,7 +324,7 @@ static enum expired_fields expired_fields(struct call *call, struct bytes key)
     struct collection *hash = collection_open(work, &parts.store, &value);
     int64_t due_ms = hash == NULL ? 0 : collection_next_expiry(hash);
     work_end(work, &host->spare_work);
-    if (due_ms == 0 || due_ms > node_now_ms(host->node)) return FIELDS_NONE;
+    if (due_ms == 0 || due_ms > call_expiry_ms(call)) return FIELDS_NONE;
     return hash_has_expired(&parts, &value) ? FIELDS_ALL : FIELDS_SOME;
 }
 

@@ -303,6 +303,7 @@ bool evictor_evict(struct evictor *evictor, struct eviction *eviction_out)
     struct candidate *victim = evictor->chosen;
     struct value value;
     if (victim == NULL || node_admit_removal(host->node, ROOM) != OK) return false;
+    if (node_bucket_lock(host->node, evictor->bucket) != NODE_UNLOCKED) return false;
     struct bytes key = buffer_view(&victim->key);
     if (!look(evictor, victim->range, key, &value)) return false;
     *eviction_out = (struct eviction){.range = victim->range,

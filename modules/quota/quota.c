@@ -32,7 +32,7 @@ void quota_before(struct call *call, struct quota_mark *mark_out)
     mark_out->answer = answer_size(&call->answer);
     mark_out->keys_found = host->keys_found;
     mark_out->judged = call_has(call, MODE_LEADERS) && quota_concerns(call->command) &&
-        !runs_others && node_txn_mark(call->node, &mark_out->node);
+        !runs_others && !call->replays && node_txn_mark(call->node, &mark_out->node);
     const struct command *inner = mark_out->judged && command_has(call->command, COMMAND_WRAPS)
         ? command_inner(call->command, call->argc, call->argv, &skipped)
         : NULL;

@@ -143,6 +143,7 @@ static bool has_parts(const struct filling *filling)
     for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && filling->own && !filling->ended;
          bucket++) {
         if (op_has_data(filling->host->node, filling->execution->range, bucket)) return true;
+        if (node_bucket_lock(filling->host->node, bucket) != NODE_UNLOCKED) return true;
     }
     return false;
 }

@@ -96,6 +96,8 @@ struct outcome outcome_of_answer(
         [ANSWER_UNBLOCKED] = {409, "unblocked"},
         [ANSWER_NOT_IN_MODE] = {400, "not_in_mode"},
         [ANSWER_OVER_RATE] = {429, "over_quota"},
+        [ANSWER_READ_ONLY] = {409, "read_only"},
+        [ANSWER_LOADING] = {503, "loading"},
         [ANSWER_TOO_LARGE] = {413, "too_large"},
         [ANSWER_TOO_MANY_KEYS] = {409, "too_many_keys"},
         [ANSWER_TOO_MANY_BUCKETS] = {507, "too_many_buckets"},

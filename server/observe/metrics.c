@@ -7,6 +7,7 @@
 #include "modules/acl/users.h"
 #include "modules/jobs/job.h"
 #include "modules/lua/eval.h"
+#include "modules/migration/record.h"
 #include "modules/pubsub/messages.h"
 #include "server/core/tls.h"
 #include "server/observe/report_internal.h"
@@ -583,6 +584,22 @@ static void metrics_moves(struct buffer *out, struct server *server)
     per_move(out, server, moves, count);
 }
 
+static void metrics_follow(struct buffer *out, struct server *server)
+{
+    struct migration migration;
+    if (!migration_observe(server->node, &migration) || migration.phase == MIGRATION_IMPORTING)
+        return;
+    gauge(out, "follow_running", "1 while `duramen follow` reports to the cluster.",
+        migration.running);
+    gauge(out, "follow_copying", "1 during a full copy of the source.",
+        migration.phase == MIGRATION_COPYING);
+    gauge(out, "follow_lag_bytes", "Bytes received from the source and not committed yet.",
+        migration.lag_bytes);
+    about(out, "follow_lag_seconds", "gauge",
+        "Time since the cluster had all that the source had sent.");
+    buffer_printf(out, "duramen_follow_lag_seconds %.3f\n", (double)migration.lag_ms / 1000);
+}
+
 enum err report_metrics(struct server *server, struct buffer *out)
 {
     struct sample sample;
@@ -600,5 +617,6 @@ enum err report_metrics(struct server *server, struct buffer *out)
     if (server->op.users != NULL) metrics_user_quotas(out, server->op.users);
     metrics_quorum(out, server);
     metrics_moves(out, server);
+    metrics_follow(out, server);
     return out->failed ? ERR_NOMEM : OK;
 }

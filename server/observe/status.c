@@ -3,6 +3,7 @@
 #include "base/json_writer.h"
 #include "cluster/node/backup.h"
 #include "modules/buckets/bucket.h"
+#include "modules/migration/record.h"
 #include "server/core/tls.h"
 #include "server/observe/report_internal.h"
 #include "server/observe/verdict.h"
@@ -209,6 +210,25 @@ static void status_moves(struct json_writer *json, struct server *server)
     json_end(json);
 }
 
+static void status_migration(struct json_writer *json, struct server *server)
+{
+    static const char *const phases[MIGRATION_PHASES] = {"", "importing", "copying", "following"};
+    struct migration migration;
+    if (!migration_observe(server->node, &migration)) return;
+    json_begin_object(json, "migration");
+    json_put_text(json, "state", phases[migration.phase]);
+    json_put_string(json, "source", migration.source);
+    json_put_bool(json, "running", migration.running);
+    json_put_uint(json, "lag_bytes", migration.lag_bytes);
+    json_put_uint(json, "lag_ms", migration.lag_ms);
+    json_begin_array(json, "locked_buckets");
+    for (unsigned id = 0; id < NODE_BUCKETS_NUMBERED; id++) {
+        if ((migration.locked >> id & 1) != 0) json_put_uint(json, NULL, id);
+    }
+    json_end(json);
+    json_end(json);
+}
+
 static void status_replication(struct json_writer *json, struct server *server)
 {
     struct node_cluster_stats stats;
@@ -357,6 +377,7 @@ void report_status_members(struct server *server, struct json_writer *json)
     status_moves(json, server);
     int64_t backup_ms = node_last_backup_ms(server->node);
     json_put_uint_or_null(json, "last_backup_ms", backup_ms > 0, (uint64_t)backup_ms);
+    status_migration(json, server);
     status_replication(json, server);
     status_storage(json, server, &sample);
     status_buckets(json, server);

@@ -20,6 +20,7 @@ extern const struct command commands_cluster[];
 extern const struct command commands_tracking[];
 extern const struct command commands_watch[];
 extern const struct command commands_page[];
+extern const struct command commands_sync[];
 
 /* Whose command it is; only for those of this door. */
 static inline struct session *call_session(const struct call *call)

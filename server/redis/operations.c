@@ -23,7 +23,7 @@ void operations_register(void)
         {commands_memory, "server"}, {commands_acl, "server"}, {commands_describe, "server"},
         {commands_cluster, "cluster"}, {commands_tracking, "connection"},
         {commands_watch, "connection"}, {commands_page, "generic"}, {commands_pause, "connection"},
-        {commands_client_list, "connection"}};
+        {commands_client_list, "connection"}, {commands_sync, "server"}};
     if (command_find(bytes_of_text(commands_connection->name)) != NULL) return;
     commands_register();
     for (size_t i = 0; i < sizeof families / sizeof *families; i++)

@@ -23,6 +23,7 @@ enum session_flags {
     SESSION_NO_EVICT = 1 << 17, /* these three are only shown by CLIENT LIST */
     SESSION_NO_TOUCH = 1 << 18,
     SESSION_TAKES_REDIRECT = 1 << 19,
+    SESSION_RDB_ONLY = 1 << 20, /* REPLCONF rdb-only: it expects no replication stream */
 };
 
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when

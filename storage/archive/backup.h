@@ -55,6 +55,9 @@ void backup_check_deinit(struct backup_check *check);
  * read here. With these, `detail` says why. */
 enum err backup_check_take(struct backup_check *check, struct bytes bytes) MUST_CHECK;
 
+/* The latest time that a range had at the moment of the backup, once the ranges have come. */
+int64_t backup_check_time(const struct backup_check *check);
+
 struct backup_info {
     char cluster_id[33];
     char name[64];

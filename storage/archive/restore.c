@@ -166,8 +166,8 @@ static enum err check_entries(struct reader *reader, struct bytes rest)
     return err == ERR_NOT_FOUND && count == check->block.entries ? OK : ERR_CORRUPT;
 }
 
-/* The latest time that a range had at the moment of the backup. In format 2 ranges do not say theirs. */
-static int64_t time_of(const struct backup_check *check)
+/* In format 2 ranges do not say their times. */
+int64_t backup_check_time(const struct backup_check *check)
 {
     int64_t time_ms = check->header.wall_ms;
     for (uint32_t id = 0; id <= check->header.ranges; id++) {
@@ -180,7 +180,7 @@ static enum err on_entries(struct backup_check *check, struct bytes raw)
 {
     struct reader *reader = CONTAINER_OF(check, struct reader, check);
     const struct backup_observer *observer = &reader->observer;
-    if (observer->now_ms == 0) reader->observer.now_ms = time_of(check);
+    if (observer->now_ms == 0) reader->observer.now_ms = backup_check_time(check);
     TRY(check_entries(reader, raw));
     enum err err = observer->entries != NULL ? observer->entries(observer->ctx, raw) : OK;
     if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
@@ -311,7 +311,7 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .nodes = count_nodes(check),
         .end_lsn = check->header.lsn,
         .wall_ms = check->header.wall_ms,
-        .time_ms = time_of(check),
+        .time_ms = backup_check_time(check),
         .entries = check->entries,
         .keys = sum_buckets(reader),
         .users = reader->users,
@@ -392,7 +392,7 @@ static enum err put_ranges(
     struct target *target, struct kv_write *write, const struct backup_check *check)
 {
     static const struct backup_range local = {.index = LOCAL_INDEX, .term = 1};
-    struct range_meta meta = {.time_ms = time_of(check), .flags = RANGE_META_GENESIS};
+    struct range_meta meta = {.time_ms = backup_check_time(check), .flags = RANGE_META_GENESIS};
     for (uint32_t id = 0; id < target->config.ranges; id++) {
         const struct backup_range *range = id <= check->header.ranges ? &check->ranges[id] : &local;
         meta.index = range->index;

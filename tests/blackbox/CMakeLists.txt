@@ -151,6 +151,14 @@ script_test(examples_clients.py ARGS test_python test_c LABELS once)
 script_test(examples_clients.py NAME examples_clients_all LABELS "cluster;once;long")
 script_test(from_redis.py ARGS test_the_page_is_true test_all_types_come_over LABELS once)
 script_test(from_redis.py NAME from_redis_all LABELS "cluster;once;long")
+script_test(import_export.py ARGS test_the_files_of_three_servers test_a_bad_file_changes_nothing
+  test_an_interrupted_import_leaves_no_half_key_and_runs_again test_commands_are_not_repeated_after_a_kill
+  test_pieces_and_batches_run_once test_redis_loads_what_is_exported test_what_the_servers_write_differently LABELS "cluster;once")
+script_test(import_export.py NAME import_export_all LABELS "cluster;once;long")
+script_test(follow.py ARGS test_recorded_streams test_a_followed_bucket_changes_only_with_its_source
+  test_a_source_that_cannot_resume_is_copied_again test_the_switch test_refusals_of_the_source_and_tls
+  test_random_commands_while_all_is_killed LABELS "cluster;once")
+script_test(follow.py NAME follow_all LABELS "cluster;once;long")
 script_test(monitoring.py ARGS test_every_metric_exists LABELS once)
 script_test(monitoring.py NAME monitoring_all LABELS "cluster;once;long")
 script_test(own_http.py LABELS "quick;cluster")

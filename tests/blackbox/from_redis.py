@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/FROM-REDIS.md is true, and its ways to bring data over work: against Debian's redis-server, valkey-server if there is
+"""docs/FROM-REDIS.md is true, and MIGRATE brings data over: against Debian's redis-server, valkey-server if there is
 one, and the programs that PEERS names (separated by spaces)."""
 
 import contextlib
@@ -12,14 +12,13 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Client, Cluster, RespError, answered, check, eventually, main, private, temp_folder  # noqa: E402
+from cluster import Client, RespError, answered, check, eventually, main, temp_folder  # noqa: E402
 from lib import SOURCE, Node  # noqa: E402
 
 PEERS = [program for program in ("redis-server", "valkey-server") if shutil.which(program)] + os.environ.get("PEERS", "").split()
 SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
 PASSWORD = "correct-horse"
 DAY_MS = 86400 * 1000
-LIBRARY = "#!lua name=mine\nredis.register_function('seven', function() return 7 end)"
 
 with open(os.path.join(SOURCE, "docs", "FROM-REDIS.md"), encoding="utf-8") as page:
     SECTIONS = dict(re.findall(r"^#+ ([^\n]*)\n(.*?)(?=^#|\Z)", page.read(), re.M | re.S))
@@ -169,67 +168,16 @@ def compare(theirs, ours, keys):
             check(ours.cmd(*fields) == times, key, times)
 
 
-def copy(theirs, node, password=PASSWORD):
-    urls = ["redis://:%s@127.0.0.1:%d" % pair for pair in ((PASSWORD, theirs.port), (password, node.resp_port))]
-    return subprocess.run(["/usr/bin/python3", os.path.join(SOURCE, "examples", "python", "copy_from_redis.py"), *urls],
-                          capture_output=True, text=True, timeout=500, check=False)
-
-
 def test_all_types_come_over():
     for theirs in peers():
         with Node(args=SMALL + ["--requirepass", PASSWORD]) as node:
             ours = node.client()
             ours.must("AUTH", PASSWORD)
             fill(theirs)
-            theirs.must("FUNCTION", "LOAD", LIBRARY)
             keys = theirs.must("KEYS", "*")
             theirs.must("MIGRATE", "127.0.0.1", node.resp_port, "", 1, 60000, "COPY", "AUTH", PASSWORD, "KEYS", *keys)
-            theirs.must("SELECT", 15)
-            theirs.must("SET", "last", "database")
-            theirs.must("SELECT", 0)
-            ours.must("SET", "fields", "is replaced")
-            done = copy(theirs, node)
-            check((done.returncode, done.stdout, done.stderr) == (
-                0, "database 0: %d keys copied\ndatabase 15: 1 keys copied\nlibrary mine: copied\n" % len(keys), ""), done)
-            for bucket in (0, 1):
-                ours.must("SELECT", bucket)
-                compare(theirs, ours, keys)
-            ours.must("SELECT", 15)
-            check(ours.cmd("GET", "last") == b"database" and ours.cmd("FCALL", "seven", 0) == 7)
-            refused = copy(theirs, node, "wrong")
-            check(refused.returncode == 1 and refused.stderr.startswith("the copy is not complete"), refused)
+            ours.must("SELECT", 1)
+            compare(theirs, ours, keys)
 
 
-def test_what_is_too_large_for_restore():
-    for theirs in peers():
-        with Cluster(3, args=SMALL) as cluster:
-            for _ in range(20):
-                words = [os.urandom(2000) for _ in range(450)]
-                for command in (("RPUSH", "list", *words), ("SADD", "set", *words),
-                                ("ZADD", "zset", *(part for word in words for part in (word[0] / 3, word))),
-                                ("HSET", "hash", "goes", 1, *(part for word in words for part in (word[:20], word)))):
-                    theirs.must(*command)
-            theirs.must("PEXPIRE", "list", DAY_MS)
-            theirs.cmd("HPEXPIRE", "hash", DAY_MS, "FIELDS", 1, "goes")
-            theirs.must("SET", "string", os.urandom(17 << 20))
-            theirs.must("RPUSH", "element", *range(300), os.urandom(9 << 20))
-            done = copy(theirs, cluster[1], "")
-            check(done.returncode == 1 and done.stdout == "database 0: 4 keys copied, 2 not\n", done)
-            check(sorted(re.findall(r"b'(\w+)' was not copied", done.stderr)) == ["element", "string"], done)
-            compare(theirs, cluster.client(2), [b"list", b"set", b"zset", b"hash"])
-
-
-def test_from_a_redis_cluster():
-    for program in PEERS:
-        bus = free_port()
-        with peer(program, "--cluster-enabled", "yes", "--cluster-port", str(bus)) as theirs, Cluster(3, args=SMALL) as cluster:
-            theirs.must("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-            eventually(lambda: b"cluster_state:ok" in theirs.must("CLUSTER", "INFO"))
-            fill(theirs)
-            done = copy(theirs, cluster[0], "")
-            check(done.returncode == 0, done)
-            compare(theirs, cluster.client(2), theirs.must("KEYS", "*"))
-
-
-private()  # before the first peer, or it would stay outside the namespace of a cluster
 main()

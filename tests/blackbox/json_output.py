@@ -25,6 +25,11 @@ def kill_n3(world):
     eventually(lambda: world.states()["n3"] == "dead", what="n3 is known to be dead")
 
 
+def cut_an_import(world):
+    with open("dump.rdb", "rb") as file:
+        check(run("import", "-", "--merge", "--node", world.node.http_address, stdin=file.read()[:-4]).code == 3)
+
+
 def join_two(world):
     for name in ("n2", "n3"):
         world.others.append(Node(args=["--name", name, "--join", world.node.ready["peer"], *world.secret(name)]))
@@ -70,6 +75,10 @@ CASES = [
     ("verify restored", '"log_records"'),
     ("del k", ""),
     ("restore --in b --node {node}", '"result":"restored"'),
+    ("export --out dump.rdb", '"keys":1'),
+    ("import dump.rdb --merge", '"buckets":{"0":1}'),
+    cut_an_import,
+    ("follow --cancel", "cancelled"),
     ("bucket create jobs --mode directory", "jobs"),
     ("bucket create small --mode leader", "small"),
     ("bucket set small --max-keys 5", "changed"),

@@ -43,7 +43,9 @@ job run x keys 2 RW RW|job submit x keys 2 RW RW|job read x keys 2 R R
 own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence 1 get R|duramen.once x 1 getdel RW
 keys *;here|scan 0;here|cluster getkeysinslot 0 1;here|duramen.watch x;here|duramen.page x;here
 dbsize;all R|randomkey;all R|cluster countkeysinslot 0;all R|flushdb;all W|flushall;all W;everywhere
-monitor;all R;everywhere|slowlog get;all R;everywhere
+monitor;all R;everywhere|slowlog get;all R;everywhere|sync;all R;everywhere
+migration get;all R;all W;everywhere|migration count 0;all R;all W;everywhere|migration gather x;all R;all W;everywhere
+migration request x;all R;all W;everywhere|migration apply x x;all R;all W;everywhere|migration piece W t x x;all R;all W;everywhere
 select 0;bucket 0|select 1;bucket 1|bucket info 1;bucket 1;all R|bucket drop 1;bucket 1;all W|bucket set 1 x;bucket 1;all W
 bucket create 1 mode x;bucket 1
 publish CHANNEL v|spublish CHANNEL v|subscribe CHANNEL CHANNEL|ssubscribe CHANNEL CHANNEL|psubscribe PATTERN PATTERN
@@ -52,7 +54,7 @@ publish CHANNEL v|spublish CHANNEL v|subscribe CHANNEL CHANNEL|ssubscribe CHANNE
 # They tell nothing of keys or channels, and change none: the right to run them is all.
 PLAIN = """
 asking discard duramen.unwatch echo exec info lastsave lolwut multi pfselftest ping readonly readwrite role time unwatch wait
-bgsave save shutdown waitaof debug unsubscribe punsubscribe sunsubscribe command
+bgsave save shutdown waitaof debug unsubscribe punsubscribe sunsubscribe command replconf
 acl: cat deluser dryrun genpass getuser help list load log save setuser users whoami
 bucket: help list
 client: capa pause unpause
@@ -65,6 +67,7 @@ function: delete dump flush help kill list load restore stats
 job: cancel define drop help list names result show wait
 latency: doctor graph help histogram history latest reset
 memory: doctor help malloc-stats purge stats
+migration: help
 module: help list
 object: help
 pubsub: channels help numpat numsub shardchannels shardnumsub

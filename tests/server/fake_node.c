@@ -761,6 +761,12 @@ uint64_t node_placement_version(const struct node *node)
     return node->terms[1];
 }
 
+enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return NODE_UNLOCKED;
+}
+
 int64_t node_now_ms(const struct node *node)
 {
     (void)node;

@@ -31,7 +31,7 @@ ACL = "modules/acl modules/acl/rules/acl.h "
 MODULES = EXEC + ACL + "modules/pubsub modules/pubsub/core/pubsub.h modules/quota modules/quota/ledger " \
     "modules/directory modules/directory/own modules/directory/trees modules/leaderless modules/leaderless/gossip " \
     "modules/leaderless/replica modules/buckets modules/changefeed modules/jobs modules/jobs/language modules/lua modules/restore "
-SERVER = NODE + MODULES + "commands server/loop tls "
+SERVER = NODE + MODULES + "modules/migration commands server/loop tls "
 DOOR = SERVER + "server/core server/security server/observe "
 CLI = DOOR + "server server/config server/http/json_answer.h server/http/parse.h cli/common "
 FOLDERS = {
@@ -75,7 +75,8 @@ FOLDERS = {
     "modules/jobs": EXEC + ACL + "modules/jobs/language modules/directory modules/quota",
     "modules/lua": EXEC + ACL + "types/rdb/rdb.h modules/lua/sandbox/script.h",
     "modules/restore": MODULES + "types/collection/check.h",
-    "commands": MODULES + "types/rdb/rdb.h",
+    "modules/migration": MODULES + "types/rdb/file.h types/rdb/rdb.h",
+    "commands": MODULES + "types/rdb/rdb.h modules/migration",
     "web": "",
     "sim": NODE + MODULES + "commands",
     "bench": NODE + "resp tls/remote.h",
@@ -91,6 +92,7 @@ FOLDERS = {
     "cli/client": CLI,
     "cli/admin": CLI,
     "cli/backup": CLI,
+    "cli/migration": CLI + "cli/backup types/rdb/file.h",
     "cli/top": CLI + "cli/admin",
     "cli": CLI + "cli/client cli/admin cli/backup cli/top bench/bench.h sim/sim.h",
 }

@@ -72,6 +72,10 @@ void work_end(struct work *work, void **spare);
  * store without parts; ERR_AGAIN: the store had no room; ERR_NOMEM; ERR_CORRUPT, or why else a part cannot be read. */
 enum err work_error(const struct work *work);
 uint64_t work_steps(const struct work *work);
+/* From now on the work judges expiry by this time. */
+void work_set_time(struct work *work, int64_t now_ms);
+/* For work that runs outside of the event loop: it never ends with ERR_FULL. */
+void work_lift_limits(struct work *work);
 /* Some field was taken for expired. */
 bool work_saw_expired(const struct work *work);
 /* For what the caller does with elements. False, NULL: the work has ended. */

@@ -77,6 +77,7 @@ struct work {
     enum err err;
     int64_t now_ms;
     bool saw_expired;
+    bool unlimited; /* work_lift_limits() */
     uint64_t steps;
     size_t bytes; /* of all chunks */
     struct chunk *chunks; /* the newest first; the work itself is in the oldest */

@@ -52,6 +52,16 @@ uint64_t work_steps(const struct work *work)
     return work->steps;
 }
 
+void work_set_time(struct work *work, int64_t now_ms)
+{
+    work->now_ms = now_ms;
+}
+
+void work_lift_limits(struct work *work)
+{
+    work->unlimited = true;
+}
+
 bool work_saw_expired(const struct work *work)
 {
     return work->saw_expired;
@@ -65,7 +75,7 @@ bool work_fail(struct work *work, enum err err)
 
 bool work_spend(struct work *work, uint64_t steps)
 {
-    if (steps > WORK_STEPS_MAX - work->steps) return work_fail(work, ERR_FULL);
+    if (steps > WORK_STEPS_MAX - work->steps && !work->unlimited) return work_fail(work, ERR_FULL);
     work->steps += steps;
     return work->err == OK;
 }
@@ -73,7 +83,7 @@ bool work_spend(struct work *work, uint64_t steps)
 static bool grow(struct work *work, size_t size)
 {
     if (size < CHUNK_BYTES) size = CHUNK_BYTES;
-    if (size > WORK_BYTES_MAX - work->bytes) return work_fail(work, ERR_FULL);
+    if (size > WORK_BYTES_MAX - work->bytes && !work->unlimited) return work_fail(work, ERR_FULL);
     struct chunk *chunk = malloc(sizeof *chunk + size);
     if (chunk == NULL) return work_fail(work, ERR_NOMEM);
     chunk->older = work->chunks;

@@ -1,38 +1,31 @@
 #include "types/rdb/rdb.h"
 
-/* The tables are made for each call. That of single bytes takes as long as a hundred bytes do; the seven more with
- * which eight go at once are made only where they pay. */
-
 #define POLYNOMIAL UINT64_C(0x95ac9329ac4bc9b5)
 
-enum { SLICES = 8, SLICED_MIN = 2048 };
+enum { SLICES = 8 };
 
-/* A CRC is linear: that of a byte is the XOR of those of its bits. */
-static void make_table(uint64_t table[256])
+/* tables[k][byte]: the CRC of that byte followed by k zeros. */
+static uint64_t tables[SLICES][256];
+
+__attribute__((constructor)) static void make_tables(void)
 {
-    uint64_t crc = POLYNOMIAL;
-    table[0] = 0;
-    for (size_t bit = 128; bit > 0; bit /= 2) {
-        for (size_t above = 0; above < 256; above += 2 * bit)
-            table[above + bit] = table[above] ^ crc;
-        crc = crc >> 1 ^ ((crc & 1) != 0 ? POLYNOMIAL : 0);
+    for (size_t byte = 0; byte < 256; byte++) {
+        uint64_t crc = byte;
+        for (size_t bit = 0; bit < (size_t)8 * SLICES; bit++) {
+            crc = crc >> 1 ^ ((crc & 1) != 0 ? POLYNOMIAL : 0);
+            tables[bit / 8][byte] = crc;
+        }
     }
 }
 
-uint64_t rdb_crc64(struct bytes bytes)
+uint64_t rdb_crc64_continue(uint64_t crc, struct bytes bytes)
 {
-    uint64_t tables[SLICES][256], crc = 0;
-    bool sliced = bytes.size >= SLICED_MIN;
-    make_table(tables[0]);
-    for (size_t k = 1; sliced && k < SLICES; k++) {
-        for (size_t i = 0; i < 256; i++)
-            tables[k][i] = tables[k - 1][i] >> 8 ^ tables[0][tables[k - 1][i] & 0xff];
-    }
-    for (; sliced && bytes.size >= SLICES; bytes = bytes_skip(bytes, SLICES)) {
+    for (; bytes.size >= SLICES; bytes = bytes_skip(bytes, SLICES)) {
         uint64_t word = crc ^ load_u64(bytes.at);
         crc = 0;
-        for (size_t k = SLICES; k-- > 0; word >>= 8)
-            crc ^= tables[k][word & 0xff];
+#pragma GCC unroll 8
+        for (size_t k = 0; k < SLICES; k++)
+            crc ^= tables[SLICES - 1 - k][word >> 8 * k & 0xff];
     }
     for (size_t i = 0; i < bytes.size; i++)
         crc = crc >> 8 ^ tables[0][(crc ^ bytes.at[i]) & 0xff];

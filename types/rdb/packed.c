@@ -14,7 +14,7 @@ enum { END = 0xff, LONG_LENGTH = 0xfe };
 static uint64_t stated_count(struct reader *reader, size_t size, uint64_t unknown)
 {
     uint64_t count = reader_unsigned(reader, size);
-    return count == unknown ? UINT64_MAX : count;
+    return count >= unknown ? UINT64_MAX : count;
 }
 
 void packed_open(struct packed *packed, enum packing packing, struct bytes bytes)

@@ -19,11 +19,15 @@ struct rdb_payload {
     struct bytes body;
     /* Set by the caller: a stream with released entries is refused, and the iids of a stream are left out. */
     bool plain_streams;
+    bool is_piece;
 };
 
 /* ERR_INVALID: version or checksum are wrong. ERR_UNSUPPORTED: it has a type that Redis has, and we have not.
  * ERR_CORRUPT: it has none. */
 enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out) MUST_CHECK;
+/* Opens a *piece* of rdb_read_file(): u8 form | u16 version | some elements of a collection. rdb_read_collection()
+ * adds them to the collection that has the earlier pieces. ERR_CORRUPT. */
+enum err rdb_open_piece(struct bytes bytes, struct rdb_payload *payload_out) MUST_CHECK;
 /* Both: ERR_CORRUPT, also for a member that is there twice, a score that is no number and a collection without
  * elements that is no stream; ERR_TOO_LARGE: a compressed string has more than VALUE_SIZE_MAX bytes.
  *
@@ -51,6 +55,10 @@ enum err rdb_open_libraries(struct bytes payload, struct bytes *rest_out) MUST_C
 enum err rdb_read_library(struct work *work, struct bytes *rest, struct bytes *text_out) MUST_CHECK;
 
 /* Jones' polynomial, reflected, beginning with 0: "123456789" gives 0xe9c6d914c4b8d9ca. */
-uint64_t rdb_crc64(struct bytes bytes);
+uint64_t rdb_crc64_continue(uint64_t crc, struct bytes bytes);
+static inline uint64_t rdb_crc64(struct bytes bytes)
+{
+    return rdb_crc64_continue(0, bytes);
+}
 
 #endif

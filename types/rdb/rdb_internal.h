@@ -2,7 +2,7 @@
 #define TYPES_RDB_RDB_INTERNAL_H
 
 #include "base/codec.h"
-#include "types/rdb/rdb.h"
+#include "types/rdb/file.h"
 
 /* The first byte of a payload. Up to 21 Redis and Valkey agree. */
 enum {
@@ -12,6 +12,8 @@ enum {
     FORM_ZSET_TEXT = 3,
     FORM_HASH = 4,
     FORM_ZSET = 5,
+    FORM_MODULE_OPAQUE = 6,
+    FORM_MODULE = 7,
     FORM_HASH_ZIPMAP = 9,
     FORM_LIST_ZIPLIST = 10,
     FORM_SET_INTSET = 11,
@@ -32,7 +34,26 @@ enum {
     FORM_EXPIRING_LISTPACK = 25,
     FORM_STREAM_IDEMPOTENT = 26,
     FORM_STREAM_GIVEN_BACK = 27,
+    FORM_ARRAY = 28,
     FORM_LIBRARY = 245,
+};
+
+/* In a file, in the place of a form. */
+enum {
+    OPCODE_KEY_EXTRAS = 243, /* Redis: a module's data for a key. Valkey: a slot that is imported */
+    OPCODE_SLOT_SIZES = 244,
+    OPCODE_EARLY_LIBRARY = 246,
+    OPCODE_MODULE = 247,
+    OPCODE_IDLE = 248,
+    OPCODE_ENTERPRISE_IDLE = 107, /* these two are hints in the files of Redis Enterprise */
+    OPCODE_ENTERPRISE_SLOT = 121,
+    OPCODE_FREQUENCY = 249,
+    OPCODE_FIELD = 250,
+    OPCODE_SIZES = 251,
+    OPCODE_EXPIRY_MS = 252,
+    OPCODE_EXPIRY_S = 253,
+    OPCODE_DATABASE = 254,
+    OPCODE_END = 255,
 };
 
 enum {
@@ -40,6 +61,7 @@ enum {
     VERSION_LIBRARIES = 10, /* 7.0 */
     VERSION_STREAM_COUNTING = 10, /* 7.0 */
     VERSION_STREAM_ACTIVE = 11, /* 7.2 */
+    VERSION_FIELD_EXPIRY = 12, /* 7.4 */
     VERSION_REDIS = 14, /* 8.8 */
     VERSION_VALKEY = 80, /* 9; before, it counted as Redis does */
     FOOTER_SIZE = 10,
@@ -79,6 +101,10 @@ uint64_t reader_unsigned(struct reader *reader, size_t size);
 int64_t reader_signed(struct reader *reader, size_t size);
 uint64_t reader_big(struct reader *reader, size_t size);
 uint64_t reader_length(struct reader *reader);
+/* The same if its first byte is read already. */
+uint64_t reader_length_behind(struct reader *reader, uint64_t first);
+/* True: the result is exactly `size` bytes. */
+bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size);
 void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out);
 void rdb_string_of(int64_t number, struct rdb_string *string_out);
 
@@ -89,6 +115,14 @@ void writer_number(struct buffer *out, uint64_t number, size_t size);
 void writer_length(struct buffer *out, uint64_t length);
 void writer_string(struct buffer *out, struct bytes string);
 void writer_footer(struct buffer *out, uint16_t version);
+/* Writes the form, and in a file the key. */
+void writer_begin_value(struct rdb_writer *writer, uint8_t form);
+/* Hands a file's bytes over if there are `least`. False: a write has failed, or a payload is too large. */
+bool writer_flush(struct rdb_writer *writer, size_t least);
+static inline bool writer_goes_on(struct rdb_writer *writer)
+{
+    return writer_flush(writer, 256 << 10);
+}
 
 /* ---- strings that are packed into one (types/rdb/packed.c) ---- */
 
@@ -105,13 +139,67 @@ void packed_open(struct packed *packed, enum packing packing, struct bytes bytes
 /* False: there is no more, or packed->reader has an error. */
 bool packed_next(struct packed *packed, struct rdb_string *entry_out);
 
+/* ---- forms (types/rdb/read.c) ---- */
+
+/* What an element has besides its strings. In a packed string that is one more entry, behind them. */
+enum number {
+    NUMBER_NONE,
+    SCORE_TEXT,
+    SCORE_BINARY,
+    EXPIRY, /* a length before the field; 0: never */
+    EXPIRY_FROM_FIRST, /* the same, 1 for the time that the payload begins with; packed: as EXPIRY */
+    EXPIRY_VALKEY, /* i64 behind the value */
+};
+
+struct rdb_form {
+    uint8_t code, type;
+    enum packing packing;
+    enum number number;
+};
+
+enum {
+    TEXT_NAN = 253,
+    TEXT_INFINITY = 254,
+    TEXT_MINUS_INFINITY = 255
+}; /* in the place of a size */
+#define REDIS_EXPIRY_MAX ((UINT64_C(1) << 48) - 1)
+
+/* NULL: there is no such form, or it is of a type that only Redis has. */
+const struct rdb_form *rdb_form_of(uint8_t code, uint16_t version);
+
+static inline bool form_is_counted(const struct rdb_form *form)
+{
+    return form->packing == PACKED_NOT || form->code == FORM_LIST_ZIPLISTS ||
+        form->code == FORM_LIST_LISTPACKS;
+}
+
 /* ---- streams (types/rdb/stream_read.c, stream_write.c): as rdb_read_collection() and rdb_write_collection() ---- */
 
 enum { RAW_ID_SIZE = 16 };
 enum { ENTRY_DELETED = 1, ENTRY_SAME_FIELDS = 2 }; /* its fields are those of its node */
 
-enum err rdb_read_stream(struct work *work, uint8_t form, struct bytes body, bool plain,
-    struct collection *stream) MUST_CHECK;
-bool rdb_write_stream(struct buffer *out, struct collection *stream, uint64_t size_max);
+/* A piece of a stream has a tag before each part, and no counts. It first repeats the group, consumer or producer in
+ * which the piece before has ended. */
+enum piece_tag {
+    PIECE_UNTAGGED,
+    PIECE_NODE,
+    PIECE_STATE,
+    PIECE_GROUP,
+    PIECE_PENDING,
+    PIECE_CONSUMER,
+    PIECE_OWNED,
+    PIECE_RELEASED,
+    PIECE_GROUP_END,
+    PIECE_DEDUP,
+    PIECE_PRODUCER,
+    PIECE_IID,
+    PIECE_DEDUP_END
+};
+
+enum err rdb_read_stream(
+    struct work *work, const struct rdb_payload *payload, struct collection *stream) MUST_CHECK;
+/* Returns the version that a DUMP payload needs. */
+uint16_t rdb_write_stream(struct rdb_writer *writer, struct collection *stream);
+uint32_t rdb_stream_features(struct collection *stream);
 
 #endif

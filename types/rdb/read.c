@@ -6,22 +6,6 @@
 /* A collection is a count and so many elements, or one string into which they are packed, or for a list a count and so
  * many of such strings, its *nodes*. Counts only end loops: nothing is set aside for them. */
 
-/* What an element has besides its strings. In a packed string that is one more entry, behind them. */
-enum number {
-    NUMBER_NONE,
-    SCORE_TEXT,
-    SCORE_BINARY,
-    EXPIRY, /* a length before the field; 0: never */
-    EXPIRY_FROM_FIRST, /* the same, 1 for the time that the payload begins with; packed: as EXPIRY */
-    EXPIRY_VALKEY, /* i64 behind the value */
-};
-
-struct rdb_form {
-    uint8_t code, type;
-    enum packing packing;
-    enum number number;
-};
-
 /* Of two with one code the first is Valkey's. */
 static const struct rdb_form forms[] = {
     {FORM_STRING, TYPE_STRING, PACKED_NOT, NUMBER_NONE},
@@ -52,13 +36,9 @@ static const struct rdb_form forms[] = {
     {FORM_STREAM_GIVEN_BACK, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
 };
 
-/* Modules, and the arrays of Redis 8.8. */
-static const uint8_t foreign_forms[] = {6, 7, 28};
-
-#define REDIS_EXPIRY_MAX ((UINT64_C(1) << 48) - 1)
+static const uint8_t foreign_forms[] = {FORM_MODULE_OPAQUE, FORM_MODULE, FORM_ARRAY};
 
 enum { NODE_PLAIN = 1, NODE_PACKED = 2 };
-enum { TEXT_NAN = 253, TEXT_INFINITY = 254, TEXT_MINUS_INFINITY = 255 };
 
 struct reading {
     struct reader reader;
@@ -100,15 +80,34 @@ enum err rdb_read_library(struct work *work, struct bytes *rest, struct bytes *t
     return OK;
 }
 
+const struct rdb_form *rdb_form_of(uint8_t code, uint16_t version)
+{
+    for (const struct rdb_form *form = forms; form < forms + sizeof forms / sizeof *forms; form++) {
+        if (form->code == code && (form->number != EXPIRY_VALKEY || version == VERSION_VALKEY))
+            return form;
+    }
+    return NULL;
+}
+
+enum err rdb_open_piece(struct bytes bytes, struct rdb_payload *payload_out)
+{
+    struct codec_reader in = {.rest = bytes};
+    uint8_t code = codec_get_u8(&in);
+    const struct rdb_form *form = rdb_form_of(code, codec_get_u16(&in));
+    if (in.failed || form == NULL || form->type == TYPE_STRING) return ERR_CORRUPT;
+    *payload_out =
+        (struct rdb_payload){.type = form->type, .form = form, .body = in.rest, .is_piece = true};
+    return OK;
+}
+
 enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out)
 {
     TRY(check_footer(bytes));
     size_t size = bytes.size - FOOTER_SIZE;
     uint16_t version = load_u16(bytes.at + size);
     if (size == 0) return ERR_CORRUPT;
-    for (const struct rdb_form *form = forms; form < forms + sizeof forms / sizeof *forms; form++) {
-        if (form->code != bytes.at[0]) continue;
-        if (form->number == EXPIRY_VALKEY && version != VERSION_VALKEY) continue;
+    const struct rdb_form *form = rdb_form_of(bytes.at[0], version);
+    if (form != NULL) {
         *payload_out = (struct rdb_payload){
             .type = form->type, .form = form, .body = bytes_of(bytes.at + 1, size - 1)};
         return OK;
@@ -236,16 +235,15 @@ enum err rdb_read_collection(
     struct work *work, const struct rdb_payload *payload, struct collection *collection)
 {
     const struct rdb_form *form = payload->form;
-    if (form->type == TYPE_STREAM)
-        return rdb_read_stream(work, form->code, payload->body, payload->plain_streams, collection);
+    if (form->type == TYPE_STREAM) return rdb_read_stream(work, payload, collection);
     struct reading reading = {
         .reader.rest = payload->body, .work = work, .form = form, .collection = collection};
     struct reader *reader = &reading.reader;
     bool plain = form->packing == PACKED_NOT;
-    bool counted = plain || form->code == FORM_LIST_ZIPLISTS || form->code == FORM_LIST_LISTPACKS;
+    reading.count = collection_count(collection);
     if (form->number == EXPIRY_FROM_FIRST) reading.first_ms = reader_unsigned(reader, 8);
-    uint64_t count = counted ? reader_length(reader) : 1;
-    for (; count > 0 && reader->err == OK; count--) {
+    uint64_t count = form_is_counted(form) && !payload->is_piece ? reader_length(reader) : 1;
+    for (; (payload->is_piece ? reader->rest.size : count) > 0 && reader->err == OK; count--) {
         uint64_t node = plain ? NODE_PLAIN : NODE_PACKED;
         if (form->code == FORM_LIST_LISTPACKS) node = reader_length(reader);
         reader_expect(reader, node == NODE_PLAIN || node == NODE_PACKED);

@@ -46,7 +46,7 @@ uint64_t reader_big(struct reader *reader, size_t size)
     return __builtin_bswap64(reader_unsigned(reader, size)) >> (64 - 8 * size);
 }
 
-static uint64_t length_behind(struct reader *reader, uint64_t first)
+uint64_t reader_length_behind(struct reader *reader, uint64_t first)
 {
     if (first < LENGTH_14) return first;
     if (first < LENGTH_32) return (first - LENGTH_14) << 8 | reader_unsigned(reader, 1);
@@ -56,12 +56,11 @@ static uint64_t length_behind(struct reader *reader, uint64_t first)
 
 uint64_t reader_length(struct reader *reader)
 {
-    return length_behind(reader, reader_unsigned(reader, 1));
+    return reader_length_behind(reader, reader_unsigned(reader, 1));
 }
 
-/* Lehmann's LZF: bytes as they are, and repetitions of what was before, lllddddd [llllllll] dddddddd. True: they are
- * exactly `size` bytes. */
-static bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size)
+/* Lehmann's LZF: bytes as they are, and repetitions of what was before, lllddddd [llllllll] dddddddd. */
+bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size)
 {
     struct reader reader = {.rest = compressed};
     size_t done = 0;
@@ -78,8 +77,11 @@ static bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size)
             2 + (first >> 5) + (first >> 5 == LZF_LONG ? reader_unsigned(&reader, 1) : 0);
         size_t distance = ((first & 31) << 8 | reader_unsigned(&reader, 1)) + 1;
         if (distance > done || count > size - done) return false;
-        for (; count > 0; count--, done++)
-            at[done] = at[done - distance]; /* it may overlap itself */
+        /* a repetition may overlap itself; each copy doubles what the next can take */
+        for (size_t part; count > 0; count -= part, done += part, distance += part) {
+            part = count < distance ? count : distance;
+            memcpy(at + done, at + done - distance, part);
+        }
     }
     return reader.err == OK && done == size;
 }
@@ -111,6 +113,6 @@ void reader_string(struct reader *reader, struct work *work, struct rdb_string *
     } else if (first == STRING_LZF) {
         string_out->bytes = read_compressed(reader, work);
     } else {
-        string_out->bytes = reader_bytes(reader, length_behind(reader, first));
+        string_out->bytes = reader_bytes(reader, reader_length_behind(reader, first));
     }
 }

@@ -21,6 +21,10 @@ struct reading {
     struct work *work;
     uint8_t form;
     bool plain; /* rdb_payload.plain_streams */
+    bool is_piece; /* groups and consumers may be there already */
+    uint64_t group, consumer; /* numbers of those that are being read */
+    struct stream_dedup dedup;
+    struct rdb_string producer;
     struct collection *stream;
     /* Room for the strings of an entry and for the fields of a node; it grows, and the work frees it. */
     struct strings {
@@ -134,7 +138,10 @@ static void read_state(struct reading *reading)
 {
     struct reader *reader = &reading->reader;
     struct stream_state state = *stream_state(reading->stream);
-    reader_expect(reader, reader_length(reader) == state.added);
+    /* files of early Redis 5 may state a wrong length, and Redis 7.0 loads them */
+    reader_expect(reader,
+        reader_length(reader) == state.added ||
+            (reading->is_piece && reading->form < FORM_STREAM_COUNTING));
     struct stream_id last = read_id(reader);
     reader_expect(reader, stream_id_compare(last, state.last) >= 0);
     state.last = last;
@@ -154,6 +161,14 @@ struct pending_list {
     uint64_t count;
 };
 
+static struct stream_pending read_delivery(struct reader *reader)
+{
+    struct stream_pending pending = {.id = read_raw_id(reader), .consumer = STREAM_NO_CONSUMER};
+    pending.delivered_ms = reader_signed(reader, 8);
+    pending.deliveries = reader_length(reader);
+    return pending;
+}
+
 static struct pending_list read_pending(struct reading *reading)
 {
     enum { SIZE_LEAST = RAW_ID_SIZE + 8 + 1 };
@@ -163,9 +178,7 @@ static struct pending_list read_pending(struct reading *reading)
     struct stream_pending *at =
         goes_on(reading) ? work_take(reading->work, count * sizeof *at) : NULL;
     for (uint64_t i = 0; at != NULL && i < count && goes_on(reading); i++) {
-        at[i] = (struct stream_pending){.id = read_raw_id(reader), .consumer = STREAM_ANY_CONSUMER};
-        at[i].delivered_ms = reader_signed(reader, 8);
-        at[i].deliveries = reader_length(reader);
+        at[i] = read_delivery(reader);
         reader_expect(reader, i == 0 || stream_id_compare(at[i - 1].id, at[i].id) < 0);
     }
     return (struct pending_list){at, goes_on(reading) && at != NULL ? count : 0};
@@ -193,7 +206,7 @@ static struct stream_pending *read_named(struct reader *reader, const struct pen
     return reader->err == OK ? pending : NULL;
 }
 
-static void read_consumer(struct reading *reading, uint64_t group, const struct pending_list *list)
+static void begin_consumer(struct reading *reading)
 {
     struct reader *reader = &reading->reader;
     struct stream_consumer consumer, other;
@@ -202,15 +215,23 @@ static void read_consumer(struct reading *reading, uint64_t group, const struct 
     consumer = (struct stream_consumer){.name = name.bytes, .seen_ms = reader_signed(reader, 8)};
     consumer.active_ms =
         reading->form >= FORM_STREAM_ACTIVE ? reader_signed(reader, 8) : consumer.seen_ms;
-    reader_expect(reader, !stream_consumer_find(reading->stream, group, name.bytes, &other));
-    if (goes_on(reading)) stream_consumer_put(reading->stream, group, &consumer);
+    bool known = stream_consumer_find(reading->stream, reading->group, name.bytes, &other);
+    reader_expect(reader, !known || reading->is_piece);
+    if (!known && goes_on(reading)) stream_consumer_put(reading->stream, reading->group, &consumer);
+    reading->consumer = known ? other.number : consumer.number;
+}
+
+static void read_consumer(struct reading *reading, const struct pending_list *list)
+{
+    struct reader *reader = &reading->reader;
+    begin_consumer(reading);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
         struct stream_pending *pending = read_named(reader, list);
-        if (pending != NULL) pending->consumer = consumer.number;
+        if (pending != NULL) pending->consumer = reading->consumer;
     }
 }
 
-static void read_group(struct reading *reading)
+static void begin_group(struct reading *reading)
 {
     struct reader *reader = &reading->reader;
     struct stream_group group, other;
@@ -220,59 +241,157 @@ static void read_group(struct reading *reading)
     group.read = reading->form >= FORM_STREAM_COUNTING
         ? (int64_t)reader_length(reader)
         : stream_read_up_to(reading->stream, group.last);
-    reader_expect(reader, !stream_group_find(reading->stream, name.bytes, &other));
-    if (goes_on(reading)) stream_group_put(reading->stream, &group);
+    bool known = stream_group_find(reading->stream, name.bytes, &other);
+    reader_expect(reader, !known || reading->is_piece);
+    if (!known && goes_on(reading)) stream_group_put(reading->stream, &group);
+    reading->group = known ? other.number : group.number;
+    reading->consumer = STREAM_NO_CONSUMER;
+}
+
+static void read_group(struct reading *reading)
+{
+    struct reader *reader = &reading->reader;
+    begin_group(reading);
     struct pending_list list = read_pending(reading);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--)
-        read_consumer(reading, group.number, &list);
+        read_consumer(reading, &list);
     uint64_t released = reading->form >= FORM_STREAM_GIVEN_BACK ? reader_length(reader) : 0;
     reader_expect(reader, released == 0 || !reading->plain);
     for (; released > 0 && goes_on(reading); released--) {
         struct stream_pending *pending = read_named(reader, &list);
-        if (pending != NULL) stream_pending_release(reading->stream, group.number, pending);
+        if (pending != NULL) stream_pending_release(reading->stream, reading->group, pending);
     }
     for (uint64_t i = 0; i < list.count && goes_on(reading); i++) {
         reader_expect(reader, is_named(&list.at[i]));
-        stream_pending_put(reading->stream, group.number, &list.at[i]);
+        stream_pending_put(reading->stream, reading->group, &list.at[i]);
     }
+}
+
+/* ---- deduplication ---- */
+
+static void begin_dedup(struct reading *reading)
+{
+    struct reader *reader = &reading->reader;
+    struct stream_dedup *dedup = &reading->dedup;
+    *dedup = stream_dedup_get(reading->stream);
+    dedup->duration_s = reader_length(reader);
+    dedup->iids_max = reader_length(reader);
+    reader_expect(reader, dedup->duration_s >= 1 && dedup->duration_s <= DEDUP_DURATION_MAX_S);
+    reader_expect(reader, dedup->iids_max >= 1 && dedup->iids_max <= DEDUP_IIDS_MAX);
+}
+
+static void begin_producer(struct reading *reading)
+{
+    reader_string(&reading->reader, reading->work, &reading->producer);
+}
+
+static void read_iid(struct reading *reading)
+{
+    struct rdb_string iid;
+    reader_string(&reading->reader, reading->work, &iid);
+    struct stream_id id = read_id(&reading->reader);
+    (void)stream_dedup_add(
+        reading->stream, &reading->dedup, reading->producer.bytes, iid.bytes, &id);
 }
 
 /* Redis writes this for every stream; it is stored only for one that has used it. */
+static void end_dedup(struct reading *reading)
+{
+    struct stream_dedup *dedup = &reading->dedup;
+    dedup->added = reader_length(&reading->reader);
+    dedup->duplicates = reader_length(&reading->reader);
+    if (dedup->added > 0 || dedup->duration_s != DEDUP_DURATION_USUAL_S ||
+        dedup->iids_max != DEDUP_IIDS_USUAL)
+        stream_dedup_put(reading->stream, dedup);
+}
+
 static void read_dedup(struct reading *reading)
 {
     struct reader *reader = &reading->reader;
-    struct stream_dedup dedup = {.duration_s = reader_length(reader)};
-    dedup.iids_max = reader_length(reader);
-    reader_expect(reader, dedup.duration_s >= 1 && dedup.duration_s <= DEDUP_DURATION_MAX_S);
-    reader_expect(reader, dedup.iids_max >= 1 && dedup.iids_max <= DEDUP_IIDS_MAX);
+    begin_dedup(reading);
     for (uint64_t producers = reader_length(reader); producers > 0 && goes_on(reading);
          producers--) {
-        struct rdb_string name, iid;
-        reader_string(reader, reading->work, &name);
-        for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--) {
-            reader_string(reader, reading->work, &iid);
-            struct stream_id id = read_id(reader);
-            (void)stream_dedup_add(reading->stream, &dedup, name.bytes, iid.bytes, &id);
-        }
+        begin_producer(reading);
+        for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--)
+            read_iid(reading);
     }
-    dedup.added = reader_length(reader);
-    dedup.duplicates = reader_length(reader);
-    if (dedup.added > 0 || dedup.duration_s != DEDUP_DURATION_USUAL_S ||
-        dedup.iids_max != DEDUP_IIDS_USUAL)
-        stream_dedup_put(reading->stream, &dedup);
+    end_dedup(reading);
+}
+
+/* ---- pieces ---- */
+
+/* The entry's consumer may be many pieces away. Until then it has its group's number, which no consumer has. */
+static void park_pending(struct reading *reading)
+{
+    struct stream_pending pending = read_delivery(&reading->reader);
+    pending.consumer = reading->group;
+    stream_pending_put(reading->stream, reading->group, &pending);
+}
+
+/* Gives a parked entry to the current consumer; without one, releases it. */
+static void assign_pending(struct reading *reading)
+{
+    struct stream_pending pending = {.id = read_raw_id(&reading->reader)};
+    bool found = stream_pending_find(reading->stream, reading->group, pending.id, &pending);
+    reader_expect(&reading->reader, found && pending.consumer == reading->group);
+    pending.consumer = reading->consumer;
+    if (pending.consumer == STREAM_NO_CONSUMER) {
+        stream_pending_release(reading->stream, reading->group, &pending);
+    } else {
+        stream_pending_put(reading->stream, reading->group, &pending);
+    }
+}
+
+static void end_group(struct reading *reading)
+{
+    uint64_t parked = stream_pending_count(reading->stream, reading->group, reading->group);
+    reader_expect(&reading->reader, parked == 0);
+    reading->group = 0;
+}
+
+static void read_tagged(struct reading *reading)
+{
+    static void (*const readers[])(struct reading *) = {[PIECE_NODE] = read_node,
+        [PIECE_STATE] = read_state,
+        [PIECE_GROUP] = begin_group,
+        [PIECE_PENDING] = park_pending,
+        [PIECE_CONSUMER] = begin_consumer,
+        [PIECE_OWNED] = assign_pending,
+        [PIECE_RELEASED] = assign_pending,
+        [PIECE_GROUP_END] = end_group,
+        [PIECE_DEDUP] = begin_dedup,
+        [PIECE_PRODUCER] = begin_producer,
+        [PIECE_IID] = read_iid,
+        [PIECE_DEDUP_END] = end_dedup};
+    uint64_t tag = reader_unsigned(&reading->reader, 1);
+    bool in_group = tag > PIECE_GROUP && tag <= PIECE_GROUP_END;
+    bool fits = tag >= PIECE_NODE && tag <= PIECE_DEDUP_END && in_group == (reading->group != 0) &&
+        (tag <= PIECE_DEDUP || reading->dedup.iids_max != 0);
+    reader_expect(&reading->reader, fits);
+    if (tag == PIECE_RELEASED) reading->consumer = STREAM_NO_CONSUMER;
+    if (fits) readers[tag](reading);
 }
 
 enum err rdb_read_stream(
-    struct work *work, uint8_t form, struct bytes body, bool plain, struct collection *stream)
+    struct work *work, const struct rdb_payload *payload, struct collection *stream)
 {
-    struct reading reading = {
-        .reader.rest = body, .work = work, .form = form, .plain = plain, .stream = stream};
+    struct reading reading = {.reader.rest = payload->body,
+        .work = work,
+        .form = payload->form->code,
+        .plain = payload->plain_streams,
+        .is_piece = payload->is_piece,
+        .producer.bytes = bytes_of("", 0),
+        .stream = stream};
     struct reader *reader = &reading.reader;
+    while (reading.is_piece && goes_on(&reading) && reader->rest.size > 0)
+        read_tagged(&reading);
+    if (reading.is_piece) return reader->err;
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(&reading); count--)
         read_node(&reading);
     if (goes_on(&reading)) read_state(&reading);
     for (uint64_t count = reader_length(reader); count > 0 && goes_on(&reading); count--)
         read_group(&reading);
-    if (form >= FORM_STREAM_IDEMPOTENT && !plain && goes_on(&reading)) read_dedup(&reading);
+    if (reading.form >= FORM_STREAM_IDEMPOTENT && !reading.plain && goes_on(&reading))
+        read_dedup(&reading);
     return reader->err;
 }

@@ -32,27 +32,118 @@ static bool has_expiring_fields(struct collection *collection)
     return false;
 }
 
-bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max)
+static uint64_t redis_time(int64_t expires_ms)
+{
+    return (uint64_t)expires_ms < REDIS_EXPIRY_MAX ? (uint64_t)expires_ms : REDIS_EXPIRY_MAX;
+}
+
+/* Returns the version that a DUMP payload needs. */
+static uint16_t write_collection(struct rdb_writer *writer, struct collection *collection)
 {
     static const uint8_t plain_forms[TYPE_COUNT] = {[TYPE_LIST] = FORM_LIST,
         [TYPE_SET] = FORM_SET,
         [TYPE_HASH] = FORM_HASH,
         [TYPE_ZSET] = FORM_ZSET};
-    uint8_t type = collection_type(collection);
-    if (type == TYPE_STREAM) return rdb_write_stream(out, collection, size_max);
-    bool expiring = has_expiring_fields(collection);
+    struct buffer *out = writer->out;
+    uint8_t type = collection_type(collection), form = plain_forms[type];
+    if (type == TYPE_STREAM) return rdb_write_stream(writer, collection);
+    if (writer->version >= VERSION_FIELD_EXPIRY && has_expiring_fields(collection))
+        form = writer->version == VERSION_VALKEY ? FORM_VALKEY_EXPIRING : FORM_EXPIRING;
     struct element element;
-    writer_number(out, expiring ? FORM_VALKEY_EXPIRING : plain_forms[type], 1);
+    uint64_t first_ms = form == FORM_EXPIRING ? redis_time(collection_next_expiry(collection)) : 0;
+    writer_begin_value(writer, form);
+    if (form == FORM_EXPIRING) writer_number(out, first_ms, 8);
     writer_length(out, collection_count(collection));
     collection_walk(collection, 0, 0);
-    while (!out->failed && collection_next(collection, &element)) {
+    while (writer_goes_on(writer) && collection_next(collection, &element)) {
+        int64_t when = element.expires_ms != 0 ? element.expires_ms : VALKEY_NEVER;
+        if (form == FORM_EXPIRING)
+            writer_length(out, when > 0 ? redis_time(when) - first_ms + 1 : 0);
         if (type != TYPE_LIST) writer_string(out, element.member);
         if (type == TYPE_LIST || type == TYPE_HASH) writer_string(out, element.value);
         if (type == TYPE_ZSET) codec_put_bytes(out, bytes_of(&element.score, sizeof element.score));
-        int64_t when = element.expires_ms != 0 ? element.expires_ms : VALKEY_NEVER;
-        if (expiring) writer_number(out, (uint64_t)when, 8);
-        if (out->size + FOOTER_SIZE > size_max) return false;
+        if (form == FORM_VALKEY_EXPIRING) writer_number(out, (uint64_t)when, 8);
     }
-    writer_footer(out, expiring ? VERSION_VALKEY : VERSION_COMMON);
+    return form == FORM_VALKEY_EXPIRING ? VERSION_VALKEY : VERSION_COMMON;
+}
+
+bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max)
+{
+    struct rdb_writer writer = {.out = out, .size_max = size_max, .version = VERSION_VALKEY};
+    uint16_t version = write_collection(&writer, collection);
+    if (out->size + FOOTER_SIZE > size_max) return false;
+    writer_footer(out, version);
     return true;
+}
+
+/* ---- files ---- */
+
+uint32_t rdb_features(struct collection *collection)
+{
+    if (collection_type(collection) == TYPE_STREAM) return rdb_stream_features(collection);
+    return has_expiring_fields(collection) ? RDB_FIELD_EXPIRY : 0;
+}
+
+uint32_t rdb_file_begin(struct rdb_writer *writer, enum rdb_target target, uint32_t features)
+{
+    static const uint32_t known[] = {[RDB_FOR_REDIS_7] = RDB_DISPUTED_SIZE,
+        [RDB_FOR_REDIS_8] = RDB_DISPUTED_SIZE | RDB_FIELD_EXPIRY | RDB_STREAM_CLAIMS,
+        [RDB_FOR_VALKEY] = RDB_DISPUTED_SIZE | RDB_FIELD_EXPIRY};
+    uint32_t used = features & known[target];
+    writer->version = VERSION_LIBRARIES;
+    if (target == RDB_FOR_VALKEY)
+        writer->version = used != 0 ? VERSION_VALKEY : VERSION_STREAM_ACTIVE;
+    if (target == RDB_FOR_REDIS_8)
+        writer->version = used > RDB_FIELD_EXPIRY ? VERSION_REDIS : VERSION_FIELD_EXPIRY;
+    writer->database = UINT64_MAX;
+    buffer_printf(writer->out, writer->version == VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u",
+        writer->version);
+    return features & ~used;
+}
+
+void rdb_file_key(
+    struct rdb_writer *writer, uint64_t database, struct bytes key, int64_t expires_ms)
+{
+    (void)writer_goes_on(writer);
+    if (database != writer->database) {
+        writer_number(writer->out, OPCODE_DATABASE, 1);
+        writer_length(writer->out, database);
+    }
+    if (expires_ms != 0) {
+        writer_number(writer->out, OPCODE_EXPIRY_MS, 1);
+        writer_number(writer->out, (uint64_t)expires_ms, 8);
+    }
+    writer->database = database;
+    writer->key = key;
+}
+
+void rdb_file_string(struct rdb_writer *writer, struct bytes string)
+{
+    writer_begin_value(writer, FORM_STRING);
+    writer_string(writer->out, string);
+}
+
+void rdb_file_collection(struct rdb_writer *writer, struct collection *collection)
+{
+    (void)write_collection(writer, collection);
+}
+
+void rdb_file_set(struct rdb_writer *writer, struct bytes members,
+    bool (*next)(struct bytes *members, struct bytes *member_out))
+{
+    struct bytes member;
+    uint64_t count = 0;
+    for (struct bytes rest = members; next(&rest, &member);)
+        count++;
+    writer_begin_value(writer, FORM_SET);
+    writer_length(writer->out, count);
+    while (next(&members, &member))
+        writer_string(writer->out, member);
+}
+
+void rdb_file_end(struct rdb_writer *writer)
+{
+    writer_number(writer->out, OPCODE_END, 1);
+    if (writer_flush(writer, 0)) writer_number(writer->out, writer->crc, 8);
+    (void)writer_flush(writer, 0);
 }

@@ -31,3 +31,21 @@ void writer_footer(struct buffer *out, uint16_t version)
     writer_number(out, version, 2);
     if (!out->failed) writer_number(out, rdb_crc64(buffer_view(out)), 8);
 }
+
+void writer_begin_value(struct rdb_writer *writer, uint8_t form)
+{
+    writer_number(writer->out, form, 1);
+    if (writer->write != NULL) writer_string(writer->out, writer->key);
+}
+
+bool writer_flush(struct rdb_writer *writer, size_t least)
+{
+    struct buffer *out = writer->out;
+    if (writer->write == NULL) return !out->failed && out->size <= writer->size_max;
+    if (out->size >= least && !out->failed) {
+        writer->crc = rdb_crc64_continue(writer->crc, buffer_view(out));
+        out->failed = !writer->write(writer->ctx, buffer_view(out));
+        out->size = 0;
+    }
+    return !out->failed;
+}

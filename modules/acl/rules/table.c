@@ -87,8 +87,8 @@ bool acl_is_foreign_command(const struct acl_table *table, struct bytes name)
         "clusterscan cluster|cancelslotmigrations cluster|count-failure-reports cluster|flushslot "
         "cluster|getslotmigrations cluster|links cluster|migrateslots cluster|migration "
         "cluster|slot-stats cluster|syncslots commandlog failover hotkeys increx migrate "
-        "module|load module|loadex module|unload psync replconf replicaof restore-asking "
-        "script|debug sflush slaveof sync trimslots vadd vcard vdim vemb vgetattr vinfo "
+        "module|load module|loadex module|unload psync replicaof restore-asking "
+        "script|debug sflush slaveof trimslots vadd vcard vdim vemb vgetattr vinfo "
         "vismember vlinks vrandmember vrange vrem vsetattr vsim xidmprecord";
     return is_listed(name, commands) || is_of_module(table, name);
 }

@@ -1,0 +1,150 @@
+#define _GNU_SOURCE
+#include "modules/migration/export.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/file.h"
+#include "cli/backup/backup.h"
+#include "cli/migration/target.h"
+
+/* duramen export: fetches a backup, and converts it on this machine. */
+
+struct export_input {
+    struct operator_input operator;
+    enum rdb_target target;
+    const char *bucket;
+};
+
+struct download {
+    struct rdb_export *conversion;
+    const char *failure;
+    int fd;
+    uint64_t received, written, keys;
+    double shown_s;
+};
+
+static void show_progress(struct download *self)
+{
+    if (!cli_progress_due(&self->shown_s) || !isatty(STDERR_FILENO)) return;
+    fprintf(stderr, "%s received, %s written\033[K\r", cli_bytes((double)self->received).text,
+        cli_bytes((double)self->written).text);
+}
+
+static bool on_body(void *ctx, struct bytes bytes)
+{
+    struct download *self = ctx;
+    self->received += bytes.size;
+    show_progress(self);
+    return (self->failure = export_add(self->conversion, bytes)) == NULL;
+}
+
+static bool write_out(void *ctx, struct bytes bytes)
+{
+    struct download *self = ctx;
+    self->written += bytes.size;
+    show_progress(self);
+    return file_write_all(self->fd, bytes) == OK;
+}
+
+static void print_note(void *ctx, const char *text)
+{
+    (void)ctx;
+    fprintf(stderr, "note: %s\n", text);
+}
+
+static bool export_to(struct download *self, struct export_input *input, int fd)
+{
+    enum { PATIENCE_S = 300 }; /* a backup begins with a checkpoint */
+    struct export_config config = {.folder = temporary_folder(),
+        .target = input->target,
+        .bucket = input->bucket,
+        .write = write_out,
+        .note = print_note,
+        .ctx = self};
+    struct client_request request = {
+        .path = "/backup", .patience_s = PATIENCE_S, .on_body = on_body, .ctx = self};
+    if (isatty(fd))
+        return cli_complain("an RDB file is binary and would garble the terminal; give --out FILE");
+    self->fd = fd;
+    if ((self->conversion = export_open(&config)) == NULL) return cli_complain("out of memory");
+    if (operator_try(&input->operator, & request) == OK) {
+        self->failure = export_finish(self->conversion, &self->keys);
+    } else if (self->failure == NULL) {
+        self->failure = request.detail;
+    }
+    if (isatty(STDERR_FILENO)) fputs("\033[K", stderr);
+    bool done = self->failure == NULL || cli_fail(request.code, "%s", self->failure) == CLI_DONE;
+    self->failure = NULL;
+    export_close(self->conversion);
+    buffer_deinit(&request.answer);
+    /* pipes and most devices know no sync */
+    return done &&
+        (fsync(fd) == 0 || errno == EINVAL || errno == ENOTSUP ||
+            cli_complain("%s cannot be synced: %m; check its disk", input->operator.out));
+}
+
+static bool export_to_path(struct download *self, struct export_input *input)
+{
+    char *path, *temporary;
+    struct partial partial;
+    bool done = false;
+    enum backup_place place = backup_judge_place(input->operator.out, &path);
+    int fd = place == PLACE_STREAM ? backup_open_stream(input->operator.out) : -1;
+    if (fd >= 0) {
+        done = export_to(self, input, fd);
+        close(fd);
+    } else if (place == PLACE_FILE && asprintf(&temporary, "%s.partial", path) >= 0) {
+        if (partial_open(&partial, temporary)) {
+            done = (ftruncate(partial.fd, 0) == 0 ||
+                       cli_complain("%s cannot be written: %m", temporary)) &&
+                export_to(self, input, partial.fd) && partial_rename(&partial, path);
+            partial_close(&partial);
+        }
+        free(temporary);
+    }
+    free(path);
+    return done;
+}
+
+static int run_export(const struct command_line *line)
+{
+    struct export_input *input = line->values;
+    struct download self = {.shown_s = cli_now_s()};
+    struct stat status;
+    const char *out = input->operator.out;
+    if (out == NULL || (stat(out, &status) == 0 && S_ISDIR(status.st_mode)))
+        subcommand_refuse(line, "name the RDB file with --out FILE");
+    if (strcmp(out, "-") == 0) {
+        if (output_json())
+            subcommand_refuse(line, "--out - and --json both want standard output; leave one out");
+        return export_to(&self, input, STDOUT_FILENO) ? CLI_DONE : CLI_FAILED;
+    }
+    backup_stop_catch(false);
+    if (!export_to_path(&self, input)) return CLI_FAILED;
+    if (output_json()) {
+        return result_print(json_pack("{so sI sI}", "file", result_text(out), "keys",
+            (json_int_t)self.keys, "bytes", (json_int_t)self.written));
+    }
+    printf(
+        "%s: %s keys, %s\n", out, figure_of(self.keys).text, cli_bytes((double)self.written).text);
+    return CLI_DONE;
+}
+
+static const struct option_spec options[] = {NODE_OPTIONS,
+    {"out", "FILE", OPTION_PATH, INPUT(out), "", "the RDB file; - is standard output"},
+    {"for", "SERVER", OPTION_CHOICE, OPTION_FIELD(struct export_input, target), "any",
+        "redis-7, redis-8 or valkey: needed for hash fields that expire, which redis-7 makes "
+        "permanent",
+        .words = "any|redis-7|redis-8|valkey"},
+    {"bucket", "NAME", OPTION_TEXT, 'b', OPTION_FIELD(struct export_input, bucket), "",
+        "only this bucket, as database 0"},
+    {0}};
+
+const struct subcommand cli_export = {"export", "write all data as an RDB file for Redis or Valkey",
+    run_export, options, sizeof(struct export_input),
+    .doc = "Writes the keys and functions of one moment as an RDB file, which Redis 7, Redis 8 and "
+           "Valkey load. Named buckets become the databases that are free. It needs room for a "
+           "copy of the data in TMPDIR."
+           "\vExamples:\n  duramen export --out dump.rdb"};

@@ -1,0 +1,111 @@
+#ifndef CLI_MIGRATION_TARGET_H
+#define CLI_MIGRATION_TARGET_H
+
+#include <stdatomic.h>
+
+#include "base/array.h"
+#include "cli/common/operator.h"
+#include "modules/migration/record.h"
+
+/* The cluster that an import or a follower writes to. Commands are sent in batches, and a batch whose outcome is not
+ * known is sent again, through any node. A function that returns false has complained, unless a signal has come. */
+
+/* Set by SIGINT and SIGTERM, from target_open() on. */
+extern atomic_bool migration_interrupted;
+
+/* A place in a stream of commands. */
+struct stream_mark {
+    uint64_t offset, database;
+};
+
+/* Encoded commands. */
+struct commands {
+    struct buffer bytes;
+    uint64_t words;
+};
+
+/* Commands of a batch that are applied together: a transaction, or a single one. */
+struct unit {
+    size_t end; /* these two count from the start of the batch */
+    uint64_t words;
+    struct stream_mark mark; /* behind it */
+};
+
+enum { SENT_MAX = 16 };
+
+struct target {
+    struct operator_input *input;
+    struct client_resp resp;
+    double patience_s; /* with a cluster that does not answer */
+    const char *advice; /* ends the complaint about a refused command */
+    /* The record, as of target_read(). The owner changes it, and the next batch stores it. */
+    struct migration state;
+    struct buffer stored; /* the record as it was read */
+    char request[64]; /* of MIGRATION REQUEST */
+    uint64_t next_stamp;
+    double stored_s; /* when the record was last written */
+    bool is_lost; /* the cluster has not answered in time */
+    bool fenced; /* another process has written the record */
+    /* True: buckets are locked, and commands run exactly once in MIGRATION APPLY. False: they are sent as they are, so
+     * they must be idempotent. */
+    bool locks;
+    struct stream_mark *mark; /* within state.position: advances with the units. May be NULL */
+    struct commands batch;
+    ARRAY(struct unit) units;
+    /* Without `locks`: */
+    uint64_t database; /* that the batch has selected */
+    struct sent_batch {
+        struct buffer bytes;
+        size_t replies;
+    } sent[SENT_MAX]; /* a ring of the batches whose replies are outstanding */
+    uint64_t sent_count, settled_count;
+};
+
+/* Connects, and reads the record. */
+bool target_open(struct target *target, struct operator_input *input);
+void target_close(struct target *target);
+/* Reads the request, and `with_state` the record. The texts of the older record are no longer valid then. */
+bool target_read(struct target *target, bool with_state);
+/* Runs an idempotent command with one more argument, which may be NULL. Its reply is in target->resp. */
+bool target_ask(struct target *target, const char *command, const char *argument);
+/* Sends commands, and has take() receive their replies. Both are repeated after an error that may pass. */
+bool target_exchange(struct target *target, const struct buffer *request,
+    enum client_outcome (*take)(struct client_resp *resp, void *ctx), void *ctx);
+bool target_count(struct target *target, uint64_t bucket, uint64_t *keys_out);
+bool target_check_empty(struct target *target, uint64_t bucket, const char *advice);
+
+static inline bool target_has_locked(const struct target *target, uint64_t bucket)
+{
+    return bucket < NODE_BUCKETS_NUMBERED && (target->state.locked >> bucket & 1) != 0;
+}
+/* Gathers and locks an empty bucket, unless it is locked. */
+bool target_lock(struct target *target, uint64_t bucket);
+
+/* Appends a command for MIGRATION APPLY; one that empties each locked bucket. */
+void commands_add(
+    struct commands *commands, uint64_t bucket, size_t argc, const struct bytes *argv);
+void commands_add_flushes(struct commands *commands, const struct target *target);
+/* Moves the commands, which may be none, into the batch as one unit. A full batch is sent. */
+bool target_add_unit(struct target *target, struct commands *commands, struct stream_mark mark);
+/* The same for one command outside of a stream; also without `locks`. */
+bool target_add(struct target *target, uint64_t bucket, size_t argc, const struct bytes *argv);
+/* Commits the batch and the record. A batch that fails is dropped. */
+bool target_commit(struct target *target);
+/* Empties the locked buckets, and commits the record. */
+bool target_clear(struct target *target);
+/* Unlocks the buckets, and ends the migration. */
+bool target_finish(struct target *target);
+
+/* Appends a command: the words of `before`, then `key` unless that is NULL, then the words of `after`. */
+void request_add(
+    struct buffer *request, const char *before, const struct bytes *key, const char *after);
+struct figure figure_of(uint64_t number);
+/* The beginning of a key, for messages. */
+struct key_name {
+    char text[200];
+};
+struct key_name key_name_of(struct bytes key);
+/* TMPDIR, or a folder that is usually on a disk. */
+const char *temporary_folder(void);
+
+#endif

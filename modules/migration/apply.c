@@ -1,0 +1,188 @@
+#include "base/text.h"
+#include "exec/call/collections.h"
+#include "exec/call/plan.h"
+#include "exec/dispatch/transaction.h"
+#include "modules/migration/migration.h"
+#include "types/collection/stream.h"
+#include "types/hll.h"
+
+/* MIGRATION APPLY runs at the leader of MIGRATION_RANGE, which has the record, all locked buckets and the functions. So
+ * its commands need no routing. A source propagates only commands that have succeeded: any error here means that the
+ * two sides differ, and aborts the transaction. */
+
+enum { FIRST_COMMAND = 4, ENDED_KEEP_MS = 60000 };
+
+/* ---- writes that only a Redis makes ---- */
+
+/* Redis' PFCOUNT caches its result in the string. */
+static void replay_pfcount(struct call *call)
+{
+    struct hll hll = {0};
+    struct value old;
+    if (call_get(call, call->argv[1], &old) != OK || !hll_is_one(old.bytes) ||
+        hll_merge(&hll, old.bytes) != OK)
+        return;
+    uint8_t *at = call_put_begin(call, call->argv[1], old.bytes.size, old.expires_ms);
+    if (at != NULL) hll_cache_count(memcpy(at, old.bytes.at, old.bytes.size), hll_count(&hll));
+}
+
+/* XIDMPRECORD key producer iid id */
+static void replay_xidmprecord(struct call *call)
+{
+    struct bytes ms, sequence = call->argv[4];
+    struct stream_id id;
+    if (!text_cut(&sequence, '-', &ms) || !bytes_decimal(ms, UINT64_MAX, &id.ms) ||
+        !bytes_decimal(sequence, UINT64_MAX, &id.sequence)) {
+        reply_syntax_error(call);
+        return;
+    }
+    struct collection *stream = call_open(call, call->argv[1], TYPE_STREAM);
+    if (stream == NULL || !collection_exists(stream)) return;
+    struct stream_dedup dedup = stream_dedup_get(stream);
+    dedup.added += stream_dedup_add(stream, &dedup, call->argv[2], call->argv[3], &id);
+    stream_dedup_put(stream, &dedup);
+}
+
+/* These rows are not in the command table, so they have no statistics and do not go through call_run(). */
+static const struct command own_rows[] = {
+    {"pfcount", 2, COMMAND_WRITE, .run = replay_pfcount, .only_key = 1},
+    {"xidmprecord", 5, COMMAND_WRITE, .run = replay_xidmprecord, .only_key = 1},
+};
+
+const struct command *migration_resolve(uint32_t argc, const struct bytes *argv)
+{
+    enum {
+        NEVER = COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_VERSIONED |
+            COMMAND_NO_MULTI | COMMAND_EXEC | COMMAND_ALL_BUCKETS
+    };
+    const struct command *command = command_resolve(argc, argv, NULL);
+    if (command != NULL && command_has(command, COMMAND_WRITE | COMMAND_PUBLISHES))
+        return command_has(command, NEVER) ? NULL : command;
+    for (size_t i = 0; i < sizeof own_rows / sizeof *own_rows; i++) {
+        if (argument_is(argv[0], own_rows[i].name) && argc == (uint32_t)own_rows[i].arity)
+            return &own_rows[i];
+    }
+    return NULL;
+}
+
+/* ---- the commands ---- */
+
+static void run_one(struct call *one, uint16_t locked)
+{
+    one->command = migration_resolve(one->argc, one->argv);
+    if (one->command == NULL) {
+        reply_error(one, "the command cannot be replayed");
+    } else if (!command_keys_fit(one->command, one->argc, one->argv, KEY_SIZE_MAX)) {
+        reply_error(one, KEY_TOO_LONG_TEXT);
+    } else if (!command_has(one->command, COMMAND_CATALOG | COMMAND_PUBLISHES) &&
+        (locked >> one->bucket & 1) == 0) {
+        reply_error(one, "its bucket is not locked");
+    } else if (one->command->summary == NULL) {
+        one->command->run(one);
+        call_close_collections(one, 0);
+    } else {
+        call_run_limited(one);
+    }
+}
+
+/* Every master of a Redis Cluster deletes the same library. */
+static bool is_repeated_delete(const struct call *one)
+{
+    return one->answer.error == ANSWER_WRONG && one->command != NULL &&
+        strcmp(one->command->name, "function|delete") == 0;
+}
+
+/* Runs the command at argument *at, and moves that behind it. False: an error is answered. */
+static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buffer *reply)
+{
+    uint64_t bucket, count;
+    if (call->argc - *at < 3 ||
+        !bytes_decimal(call->argv[*at], NODE_BUCKETS_NUMBERED - 1, &bucket) ||
+        !bytes_decimal(call->argv[*at + 1], call->argc - *at - 2, &count) || count == 0)
+        return reply_error(call, "syntax error");
+    if (call->steps > TRANSACTION_STEPS_MAX) {
+        return answer_error(
+            &call->answer, ANSWER_TOO_LARGE, "the transaction is over the limit of steps of work");
+    }
+    struct call one = client_call(call->client, NULL, (uint32_t)count, call->argv + *at + 2);
+    *at += 2 + one.argc;
+    reply->size = 0;
+    one.answer.out = reply;
+    one.execution = call->execution;
+    one.bucket = (uint16_t)bucket;
+    one.range = MIGRATION_RANGE;
+    one.view = NODE_PENDING;
+    one.effects_before = node_txn_effects(call->node);
+    one.outbox_before = call->host->outbox.size;
+    one.in_exec = one.replays = true;
+    run_one(&one, locked);
+    call->steps += one.steps;
+    call->abort = one.abort;
+    call->retry = one.retry;
+    if (one.answer.error == ANSWER_SOUND || is_repeated_delete(&one)) return true;
+    struct bytes text = bytes_of_text("out of memory"), key = one.argv[one.argc > 1];
+    (void)answer_error_in(buffer_view(reply), &text);
+    if (one.command != NULL && one.command->only_key != 0) key = one.argv[one.command->only_key];
+    return answer_error(&call->answer, one.answer.error, "in %.*s %.*s: %.*s", QUOTED(one.argv[0]),
+        QUOTED(key), (int)text.size, text.at);
+}
+
+/* ---- the record ---- */
+
+/* A bucket is locked only while it is empty, so a migration never overwrites or removes what clients have written. */
+static struct plan check_lock(struct call *call, uint16_t bucket, const struct migration *old)
+{
+    struct node *node = call->node;
+    struct migration committed;
+    if (old->phase == MIGRATION_NONE) return plan_refuse(ANSWER_WRONG, "no migration has begun");
+    if (node_bucket_range(node, bucket) != MIGRATION_RANGE ||
+        node_bucket_settings(node, bucket)->layout.attempt != 0)
+        return plan_refusef(call, ANSWER_AGAIN, "bucket %u is not gathered yet", bucket);
+    /* node_bucket_lock() relies on a committed record */
+    if (migration_read(node, NODE_COMMITTED, &committed) != OK || committed.stamp != old->stamp)
+        return plan_of(PLAN_WAIT);
+    if (node_count(node, NODE_PENDING, MIGRATION_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
+    PLAN_TRY(plan_wait_if(!node_counted(node)));
+    return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", bucket);
+}
+
+static void apply(struct call *call, const struct migration *old, struct migration *new)
+{
+    struct buffer record = {0}, reply = {0};
+    for (uint16_t bucket = 0; bucket < (uint16_t)NODE_BUCKETS_NUMBERED; bucket++) {
+        if (((new->locked & ~old->locked) >> bucket & 1) != 0 &&
+            !call_passes(call, check_lock(call, bucket, old)))
+            return;
+    }
+    uint64_t ran_ns = call->client->ran_ns;
+    bool sound = true;
+    for (uint32_t at = FIRST_COMMAND; at < call->argc && sound;)
+        sound = replay(call, old->locked, &at, &reply);
+    call->client->ran_ns = ran_ns; /* the batch is counted as a whole */
+    buffer_deinit(&reply);
+    if (!sound) return;
+    new->updated_ms = node_now_ms(call->node);
+    migration_encode(new, &record);
+    if (migration_put(call, MIGRATION_RANGE, bytes_of_text(MIGRATION_KEY), &record,
+            new->phase == MIGRATION_NONE ? new->updated_ms + ENDED_KEEP_MS : 0))
+        reply_ok(call);
+}
+
+void migration_run_apply(struct call *call)
+{
+    struct migration old, new;
+    uint64_t stamp;
+    enum err err = migration_read(call->node, NODE_PENDING, &old);
+    if (!bytes_decimal(call->argv[2], UINT64_MAX, &stamp) ||
+        !migration_decode(call->argv[3], &new)) {
+        reply_syntax_error(call);
+    } else if (err != OK) {
+        reply_unreadable(call, err);
+    } else if (old.stamp == new.stamp) {
+        reply_ok(call);
+    } else if (old.stamp != stamp) {
+        answer_error(&call->answer, ANSWER_FENCED, "another command has taken the migration over");
+    } else {
+        apply(call, &old, &new);
+    }
+}

@@ -1,0 +1,35 @@
+#ifndef MODULES_MIGRATION_EXPORT_H
+#define MODULES_MIGRATION_EXPORT_H
+
+#include <stdatomic.h>
+
+#include "types/rdb/file.h"
+
+/* Converts a backup, which is of one moment, into an RDB file. The functions block, and use no node.
+ *
+ * A backup has the pages of a large collection far from its key. So the backup is first unpacked into a temporary file,
+ * which takes about as much disk space as the data. */
+
+struct export_config {
+    const char *folder; /* for the temporary file */
+    enum rdb_target target;
+    const char *bucket; /* only this one, as database 0; NULL: all */
+    bool (*write)(void *ctx, struct bytes bytes); /* takes the RDB file */
+    void (*note)(void *ctx, const char *text); /* takes what the user should know about it */
+    void *ctx;
+    const atomic_bool *stop; /* may be NULL */
+};
+
+struct rdb_export;
+
+/* NULL: no memory. */
+struct rdb_export *export_open(const struct export_config *config);
+void export_close(struct rdb_export *self);
+/* These return NULL, or a sentence that says what has failed and lasts as long as the export.
+ *
+ * Takes the next bytes of the backup. */
+const char *export_add(struct rdb_export *self, struct bytes backup);
+/* After the last ones: writes the file. Data that the target cannot load is refused before the first byte. */
+const char *export_finish(struct rdb_export *self, uint64_t *keys_out);
+
+#endif

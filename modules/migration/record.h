@@ -1,0 +1,40 @@
+#ifndef MODULES_MIGRATION_RECORD_H
+#define MODULES_MIGRATION_RECORD_H
+
+#include "cluster/node/node.h"
+
+/* The state of the cluster's one migration from Redis. `duramen import` and `duramen follow` write it in the same
+ * transaction as the data (docs/decisions/0086-migration-from-redis.md). */
+
+enum migration_phase {
+    MIGRATION_NONE, /* the last one has ended, and its record is about to expire */
+    MIGRATION_IMPORTING,
+    MIGRATION_COPYING, /* the full copy of a running Redis */
+    MIGRATION_FOLLOWING,
+    MIGRATION_PHASES
+};
+
+/* Its texts are borrowed. */
+struct migration {
+    uint16_t locked; /* a bit for each numbered bucket */
+    uint8_t phase;
+    bool running; /* false: the command has ended in order */
+    uint64_t stamp; /* differs in each version of the record; 0: there is no record */
+    int64_t updated_ms; /* set by the range's leader */
+    uint64_t lag_bytes, lag_ms;
+    struct bytes source; /* a URL without credentials, or the name of a file */
+    struct bytes position; /* where the command resumes, in a form of its own */
+    uint64_t answered; /* the id of a request of `duramen follow --promote` */
+    struct bytes answer;
+};
+
+void migration_encode(const struct migration *migration, struct buffer *out);
+bool migration_decode(struct bytes record, struct migration *migration_out);
+/* Reads the record from the local replica. Without a record it is all zero. */
+enum err migration_read(
+    struct node *node, enum node_view view, struct migration *migration_out) MUST_CHECK;
+/* The same for reports: if the command has fallen silent, it is not `running` and the lag grows. False: this node knows
+ * of no migration. */
+bool migration_observe(struct node *node, struct migration *migration_out);
+
+#endif

@@ -1,0 +1,197 @@
+#include <stdio.h>
+
+#include "base/logger.h"
+#include "base/thread.h"
+#include "cluster/node/backup.h"
+#include "exec/call/waiter.h"
+#include "modules/migration/export.h"
+#include "server/redis/command.h"
+
+/* SYNC and REPLCONF, as far as `redis-cli --rdb` needs them. The loop reads a backup, a thread converts it, and the
+ * loop pushes the RDB file to the client, between two copies of a random mark. */
+
+enum { CHUNK = 256 << 10, MARK_SIZE = 40 };
+
+struct sync {
+    struct waiter waiter;
+    struct node_backup *backup; /* stays open, so that a node makes one export at a time */
+    struct export_config config;
+    char mark[MARK_SIZE + 1];
+    bool has_begun; /* the first mark is sent */
+    struct thread thread;
+    /* Under the thread's lock. While one of the two has bytes, only its reader touches them. */
+    size_t in_size;
+    struct bytes out;
+    bool in_ended, finished;
+    struct answer_failure failure;
+    uint8_t in[CHUNK];
+};
+
+/* ---- the thread ---- */
+
+static void wake_loop(struct sync *sync)
+{
+    sync->waiter.host->wake(sync->waiter.host->ctx);
+}
+
+static bool write_out(void *ctx, struct bytes bytes)
+{
+    struct sync *sync = ctx;
+    thread_lock(&sync->thread);
+    sync->out = bytes;
+    wake_loop(sync);
+    while (sync->out.size > 0 && !sync->thread.stop)
+        thread_wait(&sync->thread);
+    thread_unlock(&sync->thread);
+    return !sync->thread.stop;
+}
+
+static void log_note(void *ctx, const char *text)
+{
+    (void)ctx;
+    log_warn("SYNC adapts the data to Redis", "change=\"%s\"", text);
+}
+
+/* Gives back the last chunk, and waits for the next. Returns its size; 0: there is none. */
+static size_t next_chunk(struct sync *sync, size_t last)
+{
+    thread_lock(&sync->thread);
+    sync->in_size -= last;
+    wake_loop(sync);
+    while (sync->in_size == 0 && !sync->in_ended && !sync->thread.stop)
+        thread_wait(&sync->thread);
+    size_t size = sync->in_size;
+    thread_unlock(&sync->thread);
+    return size;
+}
+
+static void convert(void *ctx)
+{
+    struct sync *sync = ctx;
+    struct rdb_export *conversion = export_open(&sync->config);
+    const char *failure = conversion == NULL ? "out of memory" : NULL;
+    uint64_t keys;
+    for (size_t size = 0; failure == NULL && (size = next_chunk(sync, size)) > 0;)
+        failure = export_add(conversion, bytes_of(sync->in, size));
+    if (failure == NULL) failure = export_finish(conversion, &keys);
+    if (failure != NULL) sync->failure = answer_failure_of(ANSWER_FAILED, failure);
+    export_close(conversion);
+    thread_lock(&sync->thread);
+    sync->finished = true;
+    thread_unlock(&sync->thread);
+    wake_loop(sync);
+}
+
+/* ---- the loop ---- */
+
+/* Moves bytes in both directions. Returns whether the thread has finished, and the client has all that it wrote. */
+static bool exchange(struct sync *sync)
+{
+    struct op_client *client = sync->waiter.client;
+    bool has_pushes, has_room = client->door->unsent(client, &has_pushes) < CHUNK;
+    thread_lock(&sync->thread);
+    if (sync->in_size == 0 && !sync->in_ended) {
+        size_t size = 0;
+        enum err err = node_backup_read(sync->backup, sync->in, CHUNK, &size);
+        sync->in_size = err == OK ? size : 0;
+        sync->in_ended = err != OK && err != ERR_AGAIN;
+        if (err != ERR_AGAIN) thread_wake(&sync->thread);
+    }
+    if (sync->out.size > 0 && has_room) {
+        char head[MARK_SIZE + 8];
+        snprintf(head, sizeof head, "$EOF:%s\r\n", sync->mark);
+        if (!sync->has_begun) client_push(client, bytes_of_text(head));
+        sync->has_begun = true;
+        client_push(
+            client, bytes_take(&sync->out, sync->out.size < CHUNK ? sync->out.size : CHUNK));
+        thread_wake(&sync->thread);
+        wake_loop(sync);
+    }
+    bool finished = sync->finished && !has_pushes;
+    thread_unlock(&sync->thread);
+    return finished;
+}
+
+static void on_wake(struct waiter *waiter)
+{
+    struct sync *sync = (struct sync *)waiter;
+    enum err err = sync->in_ended ? OK : node_backup_state(sync->backup);
+    if (err != OK && err != ERR_AGAIN) {
+        struct answer_failure failure =
+            answer_failure_of(ANSWER_AGAIN, node_backup_reason(sync->backup));
+        waiter_fail(waiter, &failure);
+    } else if (err == ERR_AGAIN || !exchange(sync)) {
+        waiter_sleep(
+            waiter, op_turn_ns(waiter->host) + 1, AWAITS_NOTHING); /* until the next turn */
+    } else if (sync->failure.error != ANSWER_SOUND) {
+        log_warn("SYNC has failed", "reason=\"%s\"", sync->failure.text);
+        waiter_fail(waiter, &sync->failure);
+    } else {
+        buffer_puts(waiter_call(waiter).answer.out, sync->mark);
+        waiter_finish(waiter);
+    }
+}
+
+/* No replication stream follows the file, and a client learns that one is cut only from the end of its connection. */
+static void on_end(struct waiter *waiter)
+{
+    struct sync *sync = (struct sync *)waiter;
+    if (sync->has_begun) session_of_client(waiter->client)->flags |= SESSION_CLOSE_AFTER;
+    thread_stop(&sync->thread);
+    if (sync->backup != NULL) node_backup_close(sync->backup);
+}
+
+static void run_sync(struct call *call)
+{
+    static const struct waiter_kind kind = {.end = on_end, .wake = on_wake, .is_long = true};
+    if ((call_session(call)->flags & SESSION_RDB_ONLY) == 0) {
+        reply_error(call,
+            "Duramen cannot be the master of a Redis; use `redis-cli --rdb` or `duramen export`");
+        return;
+    }
+    struct sync *sync = waiter_new(&kind, sizeof *sync, call->host, call->client);
+    enum err err = sync == NULL ? ERR_NOMEM : node_backup_open(call->node, false, &sync->backup);
+    if (err == ERR_BUSY) {
+        waiter_end(&sync->waiter);
+        answer_error(&call->answer, ANSWER_AGAIN,
+            "a backup or an export is being made; try again when it is done");
+        return;
+    }
+    if (err == OK) {
+        for (size_t i = 0; i < MARK_SIZE; i++)
+            sync->mark[i] = "0123456789abcdef"[op_random(call->host, 16)];
+        sync->config = (struct export_config){.folder = call_server(call)->config.data,
+            .write = write_out,
+            .note = log_note,
+            .ctx = sync,
+            .stop = &sync->thread.stop};
+        err = thread_start(
+            &sync->thread, (struct thread_config){.name = "export", .run = convert, .ctx = sync});
+        waiter_sleep(&sync->waiter, 0, AWAITS_NOTHING);
+    }
+    waiter_block(call, sync, err == OK);
+}
+
+static void run_replconf(struct call *call)
+{
+    for (uint32_t i = 1; i < call->argc; i += 2) {
+        int option = argument_index(
+            call->argv[i], (const char *const[]){"rdb-only", "capa", "version", NULL});
+        if (option < 0 || i + 1 == call->argc) {
+            reply_error(call, "Unrecognized REPLCONF option: %.*s", QUOTED(call->argv[i]));
+            return;
+        }
+        if (option == 0 && argument_is(call->argv[i + 1], "1"))
+            call_session(call)->flags |= SESSION_RDB_ONLY;
+    }
+    reply_ok(call);
+}
+
+const struct command commands_sync[] = {
+    {"replconf", -1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS, run_replconf,
+        "[option value]...", "3.0.0", "O(1)", "Prepare the connection for SYNC"},
+    {"sync", 1, COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_FOLLOWS | COMMAND_ALL_BUCKETS,
+        SPECS(ALL_KEYS(READ)), run_sync, "", "1.0.0", "O(N) with all data",
+        "Send all data as an RDB file, for redis-cli --rdb"},
+    {.name = NULL},
+};
