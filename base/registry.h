@@ -73,7 +73,8 @@ enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
     KEY(META_LEVEL_KEY, level) /* the cluster's protocol level */ \
     KEY(META_PLACEMENT_KEY, placement) /* the replicas of each range */ \
     KEY(META_MOVES_KEY, moves) /* settings for moving replicas */ \
-    KEY(META_BACKUP_KEY, backup) /* the last backup */
+    KEY(META_BACKUP_KEY, backup) /* the last backup */ \
+    KEY(META_RESTORABLE_KEY, restorable) /* the newest moment of a continuous backup */
 
 #define REGISTRY_KEY(name, word) static const char name[] = #word;
 #define REGISTRY_PREFIX(name, word) static const char name[] = #word "/";
@@ -160,9 +161,10 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_AS_USER, 24) /* envelope: the user's owner text, rules and address, then another body */ \
     ONE(FORWARD_LAYOUT, 25) /* measures buckets, and changes their layouts */ \
     ONE(FORWARD_REGROUP, 26) /* asks a range how far its part of a regrouping is */ \
-    ONE(FORWARD_STAGE, 27) /* a batch of records for a staging area */
+    ONE(FORWARD_STAGE, 27) /* a batch of records for a staging area */ \
+    ONE(FORWARD_LOG, 28) /* committed entries, for a continuous backup */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_STAGE };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_LOG };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \

@@ -287,7 +287,7 @@ static bool clear(struct call *call, uint16_t bucket)
     bool room = true;
     for (uint32_t range = ranges.first; range <= ranges.last && room; range++) {
         if (op_has_data(call->node, (uint16_t)range, bucket))
-            room = fill_forget(call->host, (uint16_t)range);
+            room = fill_forget(call->host, (uint16_t)range, bucket);
     }
     if (room && node_clear(call->node, bucket, only != 0 ? only : NODE_ALL_RANGES)) return true;
     reply_no_room(call);
@@ -322,7 +322,7 @@ static void run_flushall(struct call *call)
         if (!clear(call, (uint16_t)bucket)) return;
     }
     for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
-        if (fill_forget(call->host, (uint16_t)range)) continue;
+        if (fill_forget(call->host, (uint16_t)range, NODE_ALL_BUCKETS)) continue;
         reply_no_room(call);
         return;
     }

@@ -23,6 +23,7 @@
 #include "modules/pubsub/messages.h"
 #include "modules/quota/quota.h"
 #include "modules/restore/fill.h"
+#include "modules/restore/log_fetch.h"
 
 /* The list of modules, in the order of their turns.
  *
@@ -31,8 +32,8 @@
 static struct module *const in_turn_order[] = {&users_module, &quota_module, &timer_module,
     &watch_module, &pubsub_module, &directory_module, &leaderless_module, &clear_module,
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
-    &build_module, &restore_module, &together_module, &quota_request_module, &layout_module,
-    &auto_gather_module, &coordinator_module, &mover_module, &regroup_range_module,
+    &build_module, &restore_module, &log_fetch_module, &together_module, &quota_request_module,
+    &layout_module, &auto_gather_module, &coordinator_module, &mover_module, &regroup_range_module,
     &leaf_hints_module, &migration_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */

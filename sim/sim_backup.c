@@ -5,8 +5,8 @@
 
 #include "base/array.h"
 #include "cluster/node/backup.h"
-#include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
+#include "sim/sim_log_backup.h"
 #include "storage/archive/backup.h"
 
 /* Backups under faults. Clients write n to one key after the other, mostly of different ranges and through different
@@ -33,12 +33,15 @@ struct backups {
     struct node_backup *backup; /* NULL: none is being made */
     unsigned machine;
     struct buffer bytes;
-    uint32_t ages[CHAINS]; /* when it was opened */
-    uint64_t least[CHAINS];
+    struct chain before_backup[CHAINS], before_cut[CHAINS]; /* when these were asked for */
+    struct log_backup *log; /* NULL: there is no continuous one */
     uint64_t next_ns;
     uint64_t done;
     bool paused;
 };
+
+static void on_cutting(void *ctx);
+static void on_restored(void *ctx, struct bytes entries);
 
 struct backups *backups_new(struct sim_cluster *cluster)
 {
@@ -48,6 +51,9 @@ struct backups *backups_new(struct sim_cluster *cluster)
     prng_init(&backups->prng, cluster->options->seed + 1);
     for (int i = 0; i < CHAINS; i++)
         backups->chains[i].number = 1;
+    if (cluster->nemesis.scenario.ships_log)
+        backups->log =
+            log_backup_new(cluster, (struct log_backup_checker){backups, on_cutting, on_restored});
     return backups;
 }
 
@@ -56,6 +62,7 @@ void backups_free(struct backups *backups)
     if (backups == NULL) return;
     ASSERT(backups->backup == NULL);
     buffer_deinit(&backups->bytes);
+    log_backup_free(backups->log);
     free(backups);
 }
 
@@ -114,7 +121,6 @@ struct found {
 struct content {
     ARRAY(struct found) found;
     bool flipped; /* as the record of bucket 0 has it */
-    struct backup_header header;
     uint64_t entries;
 };
 
@@ -130,13 +136,11 @@ static struct found *found_of(struct content *content, unsigned which, uint32_t 
     return found;
 }
 
-static enum err take_entries(void *ctx, enum backup_kind kind, struct bytes rest)
+static enum err take_entries(struct content *content, struct bytes rest)
 {
-    struct content *content = ctx;
     struct backup_entry entry;
-    if (kind != BACKUP_ENTRIES) return OK;
     enum err err;
-    while ((err = backup_entry_next(&rest, content->header.ranges, &entry)) == OK) {
+    while ((err = backup_entry_next(&rest, UINT16_MAX, &entry)) == OK) {
         char key[64], value[24];
         unsigned which;
         uint32_t age, link;
@@ -185,7 +189,8 @@ enum err backups_read(struct bytes file, struct backup_header *header_out,
     return err == OK && at != file.size ? ERR_CORRUPT : err;
 }
 
-static void check_found(const struct backups *backups, const struct found *found)
+static void check_found(
+    const struct backups *backups, const struct chain *before, const struct found *found)
 {
     const uint64_t *numbers = found->numbers;
     uint64_t sum = 0;
@@ -199,29 +204,58 @@ static void check_found(const struct backups *backups, const struct found *found
             "a backup is of no moment: client %u had written %" PRIu64 " %" PRIu64 " %" PRIu64
             " %" PRIu64 " %" PRIu64,
             found->which, numbers[0], numbers[1], numbers[2], numbers[3], numbers[4]);
-    if (found->age == backups->ages[found->which] && sum < backups->least[found->which])
+    if (found->age == before[found->which].age && sum < before[found->which].acknowledged)
         sim_cluster_violation(backups->cluster,
             "a backup has %" PRIu64 " writes of client %u, of which %" PRIu64
             " were acknowledged before it began",
-            sum, found->which, backups->least[found->which]);
+            sum, found->which, before[found->which].acknowledged);
 }
 
-static void check_backup(struct backups *backups)
+static void check_entries(struct backups *backups, const struct chain *before, struct bytes entries)
 {
     struct content content = {0};
-    enum err err =
-        backups_read(buffer_view(&backups->bytes), &content.header, take_entries, &content);
+    enum err err = take_entries(&content, entries);
     if (err != OK)
         sim_cluster_violation(backups->cluster, "a backup cannot be read: %s", err_name(err));
     for (unsigned i = 0; err == OK && i < CHAINS; i++)
-        (void)found_of(&content, i, backups->ages[i], content.flipped); /* also if it has no key */
+        (void)found_of(&content, i, before[i].age, content.flipped); /* also if it has no key */
     for (size_t i = 0; err == OK && i < content.found.count; i++) {
         if (content.found.at[i].flipped == content.flipped)
-            check_found(backups, &content.found.at[i]);
+            check_found(backups, before, &content.found.at[i]);
     }
     sim_cluster_note(backups->cluster, "a backup through m%u has %" PRIu64 " keys",
         backups->machine, content.entries);
     free(content.found.at);
+}
+
+static enum err collect(void *ctx, enum backup_kind kind, struct bytes raw)
+{
+    return kind == BACKUP_ENTRIES ? buffer_append(ctx, raw.at, raw.size) : OK;
+}
+
+static void check_backup(struct backups *backups)
+{
+    struct buffer entries = {0};
+    struct backup_header header;
+    enum err err = backups_read(buffer_view(&backups->bytes), &header, collect, &entries);
+    if (err == OK) {
+        check_entries(backups, backups->before_backup, buffer_view(&entries));
+        log_backup_take_full(backups->log, buffer_view(&backups->bytes), buffer_view(&entries));
+    } else {
+        sim_cluster_violation(backups->cluster, "a backup cannot be read: %s", err_name(err));
+    }
+    buffer_deinit(&entries);
+}
+
+static void on_cutting(void *ctx)
+{
+    struct backups *backups = ctx;
+    memcpy(backups->before_cut, backups->chains, sizeof backups->chains);
+}
+
+static void on_restored(void *ctx, struct bytes entries)
+{
+    check_entries(ctx, ((struct backups *)ctx)->before_cut, entries);
 }
 
 /* ---- backups ---- */
@@ -236,27 +270,18 @@ static void close_backup(struct backups *backups)
 static void open_backup(struct machine *machine)
 {
     struct backups *backups = machine->cluster->backups;
-    if (node_backup_open(machine->node, false, &backups->backup) != OK) return;
+    if (node_backup_open(machine->node, BACKUP_WHOLE, &backups->backup) != OK) return;
     backups->machine = machine->index;
     buffer_reset(&backups->bytes, SIZE_MAX);
-    for (int i = 0; i < CHAINS; i++) {
-        backups->ages[i] = backups->chains[i].age;
-        backups->least[i] = backups->chains[i].acknowledged;
-    }
+    memcpy(backups->before_backup, backups->chains, sizeof backups->chains);
 }
 
 static void read_backup(struct backups *backups)
 {
     struct sim_cluster_result *result = backups->cluster->result;
-    enum err err = node_backup_state(backups->backup);
-    while (err == OK) {
-        uint8_t bytes[4096];
-        size_t size = 0;
-        err = node_backup_read(backups->backup, bytes, sizeof bytes, &size);
-        if (err == OK) err = buffer_append(&backups->bytes, bytes, size);
-    }
+    enum err err = node_backup_read_all(backups->backup, &backups->bytes);
     if (err == ERR_AGAIN) return;
-    if (err == ERR_NOT_FOUND) {
+    if (err == OK) {
         check_backup(backups);
         backups->done++;
         result->seen[SIM_SEEN_BACKUPS]++;
@@ -280,6 +305,7 @@ void backups_turn(struct machine *machine)
         else if (!backups->paused)
             write_next(machine, chain, i);
     }
+    log_backup_turn(backups->log, machine, !backups->paused);
     bool due = !backups->paused && backups->cluster->now_ns >= backups->next_ns;
     if (backups->backup == NULL && due && prng_chance(&backups->prng, 1, 50)) open_backup(machine);
 }
@@ -312,6 +338,7 @@ void backups_process_ends(struct machine *machine)
     struct backups *backups = machine->cluster->backups;
     if (backups == NULL) return;
     if (backups->backup != NULL && backups->machine == machine->index) close_backup(backups);
+    log_backup_process_ends(backups->log, machine);
     for (unsigned i = 0; i < CHAINS; i++) {
         struct chain *chain = &backups->chains[i];
         if (chain->machine == machine->index && chain->connection != NULL)

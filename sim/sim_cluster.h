@@ -109,6 +109,7 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(WALKS, "walks over all keys")                                                                \
     X(BACKUPS, "backups")                                                                          \
     X(NO_BACKUPS, "backups that were given up")                                                    \
+    X(LOG_RESTORES, "restores to a point of the log")                                              \
     X(RESTORES, "restores")                                                                        \
     X(LOOKED, "looks for keys while they were restored")                                           \
     X(RIGHTS, "rights to keys given")                                                              \

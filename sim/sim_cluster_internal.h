@@ -118,6 +118,7 @@ struct scenario {
     bool many_ranges;
     bool walks; /* clients also ask for all keys */
     bool backups; /* of the cluster, again and again */
+    bool ships_log; /* and a continuous one beside them */
     bool restores; /* the backup of another cluster is restored into this one */
     bool owned; /* clients also use a directory bucket */
     bool quorum; /* clients also use a bucket of mode quorum */

@@ -109,7 +109,8 @@ static const struct option_spec flags[] = {
         .least = 1, .most = UINT64_MAX, .letter = 'n'},
     {"scenario", "NAME", OPTION_TEXT, FIELD(scenario), "",
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
-        "slow, expiry, ranges, keyspace, backup, restore, own, jobs, scripts, quorum, voters, "
+        "slow, expiry, ranges, keyspace, backup, continuous, restore, own, jobs, scripts, quorum, "
+        "voters, "
         "doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, collections, "
         "transactions, regroup, growth, streams, pubsub, eviction, users or mending; "
         "with one node "

@@ -224,7 +224,7 @@ static void close_backup(struct restore *restore)
 static void open_backup(struct machine *machine)
 {
     struct restore *restore = machine->cluster->restore;
-    if (node_backup_open(machine->node, false, &restore->backup) != OK) return;
+    if (node_backup_open(machine->node, BACKUP_WHOLE, &restore->backup) != OK) return;
     restore->backup_machine = machine->index;
     restore->restored->time_ms = node_now_ms(machine->node);
     buffer_reset(&restore->restored->file, SIZE_MAX);

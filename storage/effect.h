@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/hash.h"
 
 /* Effects: what an entry of a range does to keys. Absolute, never relative: a
  * command (INCR, SET NX, EXEC) is evaluated once, by the node that leads the range, and what is
@@ -84,5 +85,11 @@ uint8_t *effect_encode(uint8_t *at, const struct effect *effect, size_t value_si
 /* Reads one effect from the front of *rest (at first: the payload after its 8 bytes of time) and
  * advances it. ERR_NOT_FOUND at the end, ERR_CORRUPT if it is not an effect. The result borrows from *rest. */
 enum err effect_next(struct bytes *rest, struct effect *effect_out) MUST_CHECK;
+
+/* A range's rolling hash after an entry with these effects. */
+static inline uint64_t effects_hash(uint64_t before, uint64_t index, struct bytes effects)
+{
+    return hash64(before + index, effects);
+}
 
 #endif

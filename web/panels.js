@@ -48,7 +48,8 @@ export function regroupingRows(regroupings) {
   return regroupings.slice(0, MOVES_LISTED).map((one) => {
     if (one.state === 'failed') return make('li', {}, make('span', { class: 'trouble' }, `Bucket ${one.bucket} was not regrouped`), make('span', {}, withCode(one.reason)));
     const all = one.bytes_done + one.bytes_left;
-    return make('li', {}, make('span', {}, one.state === 'gathering' ? `Gathering bucket ${one.bucket} into one range` : `Spreading bucket ${one.bucket}`),
+    return make('li', {}, make('span', {}, one.state === 'gathering' ? `Gathering bucket ${one.bucket} into one range`
+      : `${one.state === 'replacing' ? 'Replacing' : 'Spreading'} bucket ${one.bucket}`),
       make('span', { class: 'soft' }, bar(one.bytes_done, all, `${bytes(one.bytes_done)} of about ${bytes(all)}${one.paused ? ', paused' : ''}`)));
   });
 }

@@ -298,6 +298,10 @@ void status_print(const json_t *status, const char *node, bool colour)
     status_print_regroupings(status, "layout  ");
     print_migration(json_object_get(status, "migration"));
     print_backup(json_object_get(status, "last_backup_ms"));
+    if (json_object_get(status, "backup_restorable_age_ms") != NULL) {
+        printf("backup  continuous: the newest restorable point is %s old\n",
+            duration_of(number_of(status, "backup_restorable_age_ms") / 1000).text);
+    }
     printf("asked   %s at %s, %s\n", text_of(status, "node"), node, moment_of(0).text);
     JSON_EACH (json_object_get(json_object_get(status, "verdict"), "notes"), note) {
         if (json_is_string(note)) printf("note    %s\n", json_string_value(note));

@@ -172,14 +172,19 @@ static void check_flags(const struct command_line *line)
 {
     const struct backup_input *input = line->values;
     const char *out = input->operator.out, *place = out != NULL ? out : input->dir;
-    if (input->dir == NULL && (input->every_ms > 0 || input->keep > 0)) {
+    if (input->dir == NULL && (input->continuous || input->every_ms > 0 || input->keep > 0)) {
         subcommand_refuse(line, "--%s needs a folder for the backups; give --dir DIR%s",
-            input->every_ms > 0 ? "every" : "keep", out != NULL ? " in place of --out" : "");
+            input->continuous         ? "continuous"
+                : input->every_ms > 0 ? "every"
+                                      : "keep",
+            out != NULL ? " in place of --out" : "");
     }
     if (place == NULL || place[0] == '\0') {
         subcommand_refuse(
             line, "where shall the backup go? give --out FILE (- is standard output) or --dir DIR");
     }
+    if (out != NULL && s3_is_url(out))
+        subcommand_refuse(line, "--out names a file; give --dir s3://BUCKET/PREFIX");
     if (out != NULL && input->dir != NULL)
         subcommand_refuse(line, "--out and --dir exclude each other; give one of them");
     if (input->dir != NULL && input->operator.local) {
@@ -197,6 +202,7 @@ static int run_backup(const struct command_line *line)
     if (input->make_key != NULL) return make_key(line);
     check_flags(line);
     bool folder = input->dir != NULL;
+    if (input->continuous && input->every_ms == 0) input->every_ms = UINT64_C(6) * 3600 * 1000;
     if (path_check(folder ? "--dir" : "--out", folder ? "folder" : "file",
             folder ? input->dir : input->operator.out) != OK)
         return CLI_USAGE;
@@ -213,7 +219,9 @@ static int run_backup(const struct command_line *line)
 static const struct option_spec backup_options[] = {NODE_OPTIONS,
     {"out", "FILE", OPTION_TEXT, INPUT(out), "", "where the backup goes; - is standard output"},
     {"dir", "DIR", OPTION_TEXT, BACKUP(dir), "",
-        "instead of --out: a new file in this folder, named by the time"},
+        "instead of --out: a new file in this folder or s3://BUCKET/PREFIX, named by the time"},
+    {"continuous", NULL, OPTION_SWITCH, BACKUP(continuous), "",
+        "until stopped, also store the log in --dir every second; --every is then 6h by default"},
     {"keep", "N", OPTION_NUMBER, BACKUP(keep), "",
         "keep the newest N good backups of this cluster in --dir, and the last one from before a "
         "sharp drop in size; remove older ones; else all stay",
@@ -243,6 +251,7 @@ const struct subcommand cli_backup = {"backup", "back up a running cluster, once
            "Examples:\n"
            "  duramen backup --out monday.backup\n"
            "  duramen backup --every 1h --keep 24 --dir /backup\n"
+           "  duramen backup --continuous --keep 8 --dir s3://backups/prod\n"
            "  duramen backup --make-key backup.key\n"
            "  duramen backup --dir /backup --key-file backup.key --after 'scp \"$1\" vault:'\n"
            "  duramen backup --node db1:7380 --out - | ssh vault 'cat > db1.backup'"};

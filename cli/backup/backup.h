@@ -2,7 +2,9 @@
 #define CLI_BACKUP_BACKUP_H
 
 #include "cli/backup/backup_drop.h"
+#include "cli/backup/backup_folder.h"
 #include "cli/backup/backup_key.h"
+#include "cli/backup/place.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
 
@@ -13,6 +15,7 @@ struct backup_input {
     const char *dir, *after, *make_key;
     uint64_t every_ms, after_ms;
     uint32_t keep; /* 0: all */
+    bool continuous;
     const struct encryption_key *key; /* NULL: no encryption */
 };
 
@@ -48,6 +51,9 @@ struct partial {
     const char *path; /* borrowed */
     int fd;
     bool named;
+    /* An object in S3 appears whole under its real name. So it needs only partial_fill(), with `fd` -1. That writes
+     * the digits of the cluster's id to this place in `path`. */
+    char *cluster_at;
 };
 /* Takes over what a killed process has left under that name. */
 bool partial_open(struct partial *partial, const char *path);
@@ -76,6 +82,20 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
 
 /* One backup, or with --every one after the other until a signal ends the process. Returns the exit code. */
 int backup_series(struct backup_input *input);
+
+struct series {
+    struct backup_input *input;
+    struct operator_input named; /* as on the command line */
+    char cluster_id[33]; /* of the last backup; "": there was none */
+    bool denied_status; /* the user lacks the right to it */
+};
+/* One backup, and what follows it. Returns the exit code. *made_out is set as soon as there is a new file. */
+int backup_series_round(struct series *series, bool *made_out);
+void backup_series_choose_node(struct series *series);
+
+/* ---- continuous.c: runs until a signal comes, and returns the exit code ---- */
+
+int backup_continuous(struct series *series, const char *place);
 
 /* ---- backup_stop.c: SIGTERM, SIGINT and SIGHUP ---- */
 

@@ -1,15 +1,12 @@
 #define _GNU_SOURCE
 #include "cli/backup/backup_drop.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
-#include "base/buffer.h"
-#include "base/file.h"
+#include "base/text.h"
+#include "cli/backup/place.h"
 #include "cli/common/cli.h"
 
 /* A drop shows only as long as a small backup is in the folder, and new writes refill the bucket without bringing the
@@ -47,20 +44,20 @@ static bool has_dropped(const struct bucket_history *bucket, const struct backup
  * False: there is none. */
 static bool read_mark(struct backup_drops *drops, const char *mark)
 {
-    char line[256];
+    char content[16 * NODE_BUCKETS_MAX];
+    size_t size = 0;
     bool any = false;
-    FILE *file = fopen(mark, "re");
-    if (file == NULL && errno == ENOENT) return false;
+    enum err err = place_get(mark, content, sizeof content, &size);
+    if (err == ERR_NOT_FOUND) return false;
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
         drops->buckets[id].dropped = false;
-    while (file != NULL && fgets(line, sizeof line, file) != NULL) {
-        struct bytes text = bytes_of(line, strcspn(line, "\r\n"));
+    for (struct bytes rest = bytes_of(content, err == OK ? size : 0), text;
+         text_line(&rest, &text);) {
         uint64_t id;
         if (bytes_have_prefix(text, bytes_of_text(MARK_LINE)) &&
             bytes_decimal(bytes_skip(text, sizeof MARK_LINE - 1), NODE_BUCKETS_MAX - 1, &id))
             any = drops->buckets[id].dropped = true;
     }
-    if (file != NULL) (void)fclose(file);
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX && !any; id++)
         drops->buckets[id].dropped = true;
     return true;
@@ -76,12 +73,10 @@ static void write_mark(const struct backup_drops *drops, const char *mark)
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         if (drops->buckets[id].dropped) buffer_printf(&text, MARK_LINE "%u\n", id);
     }
-    int fd = text.failed ? -1 : open(mark, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0 || file_write_all(fd, buffer_view(&text)) != OK || fsync(fd) != 0 ||
-        file_sync_folder_of(mark) != OK) {
-        cli_complain("%s cannot be written (%m); rename the backup to be sure that it stays", mark);
+    if (text.failed || place_put(mark, buffer_view(&text)) != OK) {
+        cli_complain("%s cannot be written (%s); rename the backup to be sure that it stays", mark,
+            place_reason(mark));
     }
-    if (fd >= 0) close(fd);
     buffer_deinit(&text);
 }
 
@@ -137,5 +132,13 @@ void backup_drops_forget(const char *path)
 {
     char mark[PATH_MAX + sizeof MARK];
     snprintf(mark, sizeof mark, "%s" MARK, path);
-    (void)unlink(mark); /* without its backup it means nothing */
+    (void)!place_remove(mark); /* without its backup it means nothing */
+}
+
+bool backup_drops_has_mark(const char *path)
+{
+    char mark[PATH_MAX + sizeof MARK], first;
+    size_t size;
+    snprintf(mark, sizeof mark, "%s" MARK, path);
+    return place_get(mark, &first, 1, &size) == OK;
 }

@@ -28,5 +28,6 @@ struct backup_drops *backup_drops_new(int64_t now_ms);
 bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due);
 /* The backup was removed: removes its PATH.keep, if there is one. */
 void backup_drops_forget(const char *path);
+bool backup_drops_has_mark(const char *path);
 
 #endif

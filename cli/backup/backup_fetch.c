@@ -13,90 +13,24 @@
 
 /* A backup on its way from a node: checked, encrypted if there is a key, and only then written. */
 
-/* A file is written past the system's memory, piece by piece: so it does not push out what the node on this machine has
- * there, nor does its disk have to take the whole file at once in the end, while the node wants to read. */
-enum { PIECE = 1 << 20, PIECE_ALIGNED = 4096 };
-
 struct download {
-    int fd;
-    const char *name;
-    const struct encryption_key *key;
-    uint8_t *piece; /* being filled; NULL: the bytes go as they come */
-    size_t piece_size;
-    int error; /* errno of a failed write */
+    struct sink sink;
+    char *cluster_at; /* in the name of an upload: gets the digits of the cluster's id */
     enum err wrong; /* what the check says of the bytes */
     struct backup_check check;
-    struct encryption *encryption;
-    struct buffer encrypted; /* not yet written */
     double started_s, shown_s;
 };
-
-/* True: the file was written past the memory, and is not any more. */
-static bool write_through_memory(int fd)
-{
-    int flags = fcntl(fd, F_GETFL);
-    return flags >= 0 && (flags & O_DIRECT) != 0 && fcntl(fd, F_SETFL, flags & ~O_DIRECT) == 0;
-}
-
-static bool write_all(struct download *download, struct bytes bytes)
-{
-    while (bytes.size > 0) {
-        ssize_t wrote = write(download->fd, bytes.at, bytes.size);
-        if (wrote < 0 && errno == EINTR) continue;
-        if (wrote < 0 && errno == EINVAL && write_through_memory(download->fd)) continue;
-        if (wrote < 0) {
-            download->error = errno;
-            return false;
-        }
-        bytes = bytes_skip(bytes, (size_t)wrote);
-    }
-    return true;
-}
-
-static bool write_pieces(struct download *download, struct bytes bytes)
-{
-    if (download->piece == NULL) return write_all(download, bytes);
-    while (bytes.size > 0) {
-        size_t room = PIECE - download->piece_size, size = bytes.size < room ? bytes.size : room;
-        memcpy(download->piece + download->piece_size, bytes.at, size);
-        download->piece_size += size;
-        bytes = bytes_skip(bytes, size);
-        if (download->piece_size < PIECE) continue;
-        if (!write_all(download, bytes_of(download->piece, PIECE))) return false;
-        download->piece_size = 0;
-    }
-    return true;
-}
-
-static bool write_encrypted(struct download *download, struct bytes bytes, bool last)
-{
-    struct buffer *out = &download->encrypted;
-    enum err err = OK;
-    if (download->encryption == NULL)
-        err = encryption_open_writer(download->key, out, &download->encryption);
-    if (err == OK) err = encryption_write(download->encryption, bytes, out);
-    if (err == OK && last) err = encryption_finish(download->encryption, out);
-    if (err != OK) download->error = ENOMEM;
-    bool written = err == OK && write_pieces(download, buffer_view(out));
-    buffer_reset(out, SIZE_MAX);
-    return written;
-}
 
 static bool write_body(void *ctx, struct bytes bytes)
 {
     struct download *download = ctx;
+    struct backup_name name;
     download->wrong = backup_check_take(&download->check, bytes);
     if (download->wrong != OK) return false;
-    return download->key != NULL ? write_encrypted(download, bytes, false)
-                                 : write_pieces(download, bytes);
-}
-
-static bool write_end(struct download *download)
-{
-    if (download->key != NULL && !write_encrypted(download, bytes_of(NULL, 0), true)) return false;
-    if (download->piece == NULL) return true;
-    (void)write_through_memory(download->fd); /* the last piece may have any size */
-    return write_all(download, bytes_of(download->piece, download->piece_size));
+    bytes_hex(bytes_of(download->check.header.cluster_id, sizeof name.cluster / 2), name.cluster);
+    if (download->cluster_at != NULL)
+        memcpy(download->cluster_at, name.cluster, sizeof name.cluster - 1);
+    return sink_write(&download->sink, bytes);
 }
 
 /* One line on a terminal, ten times a second at most, removed at the end. */
@@ -117,10 +51,9 @@ static void show_download(void *ctx, uint64_t received, uint64_t total)
     cli_bar(part, (double)received, elapsed, part > 0 ? elapsed * (1 - part) / part : -1);
 }
 
-static enum fetched complain_of_write(const char *name, int number)
+static enum fetched complain_of_write(const char *name)
 {
-    cli_complain("%s cannot be written: %s%s", name, strerror(number),
-        err_from_errno(number) == ERR_FULL ? "; make room there, or back up to another disk" : "");
+    (void)place_unwritable(name);
     return FETCH_FAILED;
 }
 
@@ -137,8 +70,8 @@ static enum fetched transfer(struct operator_input *input, struct download *down
         .ctx = download};
     enum err err = operator_try(input, &request);
     if (terminal) fputs("\r\033[K", stderr);
-    if (err == OK && download->check.complete && write_end(download)) return FETCHED;
-    if (download->error != 0) return complain_of_write(download->name, download->error);
+    if (err == OK && download->check.complete && sink_end(&download->sink)) return FETCHED;
+    if (download->sink.failed) return FETCH_FAILED;
     if (err == OK) {
         download->wrong = ERR_CORRUPT;
         why = "it ends too early";
@@ -159,16 +92,14 @@ static enum fetched fetch(struct operator_input *input, struct download *downloa
 {
     enum fetched fetched = transfer(input, download);
     backup_check_deinit(&download->check);
-    encryption_close(download->encryption);
-    buffer_deinit(&download->encrypted);
-    free(download->piece);
+    sink_deinit(&download->sink);
     return fetched;
 }
 
 enum fetched backup_fetch_stream(
     struct operator_input *input, const struct encryption_key *key, int fd, const char *name)
 {
-    struct download download = {.fd = fd, .name = name, .key = key};
+    struct download download = {.sink = {.fd = fd, .name = name, .key = key}};
     return fetch(input, &download);
 }
 
@@ -196,7 +127,7 @@ static int open_locked(const char *path)
         } else if (fchmod(fd, 0600) == 0) {
             return fd;
         } else {
-            (void)complain_of_write(path, errno);
+            (void)complain_of_write(path);
         }
         close(fd);
         return -1;
@@ -217,11 +148,13 @@ static enum fetched fetch_file(const struct partial *partial, struct operator_in
     const struct encryption_key *key, bool *given_up_out)
 {
     int fd = partial->fd;
-    if (ftruncate(fd, 0) != 0 || lseek(fd, 0, SEEK_SET) != 0)
-        return complain_of_write(partial->path, errno);
+    struct s3_upload upload = {.url = partial->path};
     struct download download = {
-        .fd = fd, .name = partial->path, .key = key, .piece = aligned_alloc(PIECE_ALIGNED, PIECE)};
-    if (download.piece != NULL) (void)fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_DIRECT);
+        .sink = {.fd = fd, .upload = fd < 0 ? &upload : NULL, .name = partial->path, .key = key},
+        .cluster_at = partial->cluster_at};
+    if (fd >= 0 && (ftruncate(fd, 0) != 0 || lseek(fd, 0, SEEK_SET) != 0))
+        return complain_of_write(partial->path);
+    if (fd >= 0) sink_bypass_cache(&download.sink);
     enum fetched fetched = fetch(input, &download);
     *given_up_out = download.wrong == ERR_CLOSED;
     return fetched;
@@ -240,10 +173,12 @@ enum fetched partial_fill(struct partial *partial, struct operator_input *input,
         if (!given_up || time == TIMES) return fetched;
         cli_complain("the backup starts over");
     }
-    if (fsync(partial->fd) != 0) return complain_of_write(partial->path, errno);
+    if (partial->fd >= 0 && fsync(partial->fd) != 0) return complain_of_write(partial->path);
     enum err err = backup_read_back(partial->path, key, NULL, info_out, detail, sizeof detail);
     if (err == OK) return FETCHED;
-    cli_complain("the new backup failed verification and was discarded; check the disk: %s",
+    bool stays = partial->fd < 0 && place_remove(partial->path) != OK;
+    cli_complain("the new backup failed verification and %s discarded; check the %s: %s",
+        stays ? "could not be" : "was", partial->fd < 0 ? "service" : "disk",
         detail[0] != '\0' ? detail : err_text(err));
     return FETCH_FAILED;
 }
@@ -302,7 +237,7 @@ enum err backup_read_back(const char *path, const struct encryption_key *key,
         .buckets = drops != NULL ? drops->here : NULL,
         .now_ms = drops != NULL ? drops->now_ms : 0};
     (void)posix_fadvise(reading.fd, 0, 0, POSIX_FADV_DONTNEED);
-    enum err err = backup_read(path, key, NULL, &observer, info_out, detail, detail_size);
+    enum err err = place_read(path, key, NULL, observer, info_out, detail, detail_size);
     (void)posix_fadvise(reading.fd, 0, 0, POSIX_FADV_DONTNEED);
     if (reading.fd >= 0) close(reading.fd);
     if (reading.terminal) fputs("\r\033[K", stderr);

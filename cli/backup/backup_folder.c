@@ -9,35 +9,51 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "base/bytes.h"
+#include "base/text.h"
+#include "cli/backup/s3.h"
 
-#define STAMP "duramen-%Y%m%dT%H%M%S"
+#define STAMP BACKUP_NAME_START "%Y%m%dT%H%M%S"
 
 enum { MILLIS_AT = sizeof "duramen-20261226T104833." - 1, CLUSTER_AT = MILLIS_AT + 5, DIGITS = 8 };
 enum { YEAR_MAX = 9000 }; /* so that there is always a next name of the same length */
 
+void backup_name_print(struct backup_name *name)
+{
+    struct tm parts;
+    time_t seconds = name->time_ms / 1000;
+    strftime(name->text, sizeof name->text, STAMP, gmtime_r(&seconds, &parts));
+    text_append(name->text, sizeof name->text, ".%03dZ-%s.%s", (int)(name->time_ms % 1000),
+        name->cluster, name->is_piece ? "" : "backup");
+    if (!name->is_piece) return;
+    text_append(name->text, sizeof name->text, "%llu-%llu%s.log", (unsigned long long)name->from,
+        (unsigned long long)name->to, name->has_events ? ".flush" : "");
+}
+
 static struct backup_name name_of(int64_t time_ms, const char *cluster_id)
 {
     struct backup_name name = {.time_ms = time_ms};
-    struct tm parts;
-    time_t seconds = time_ms / 1000;
-    size_t size = strftime(name.text, sizeof name.text, STAMP, gmtime_r(&seconds, &parts));
-    snprintf(name.text + size, sizeof name.text - size, ".%03dZ-%.*s.backup", (int)(time_ms % 1000),
-        DIGITS, cluster_id);
+    memcpy(name.cluster, cluster_id, DIGITS);
+    backup_name_print(&name);
     return name;
 }
 
 /* A name is ours if we would have written it just so. */
-static bool parse_name(const char *text, struct backup_name *name_out)
+bool backup_name_parse(const char *text, struct backup_name *name_out)
 {
     struct tm parts = {0};
     uint64_t millis;
-    if (strlen(text) != BACKUP_NAME_SIZE - 1 || strptime(text, STAMP, &parts) == NULL ||
+    if (strlen(text) <= CLUSTER_AT + DIGITS || strptime(text, STAMP, &parts) == NULL ||
         !bytes_decimal(bytes_of(text + MILLIS_AT, 3), 999, &millis) ||
         strspn(text + CLUSTER_AT, "0123456789abcdef") != DIGITS)
         return false;
     if (parts.tm_year + 1900 < 1970 || parts.tm_year + 1900 > YEAR_MAX) return false;
     *name_out = name_of(timegm(&parts) * 1000 + (int64_t)millis, text + CLUSTER_AT);
+    struct bytes rest = bytes_of_text(text + CLUSTER_AT + DIGITS + 1), from, to;
+    name_out->is_piece = text_cut(&rest, '-', &from) && text_cut(&rest, '.', &to) &&
+        bytes_decimal(from, UINT64_MAX, &name_out->from) &&
+        bytes_decimal(to, UINT64_MAX, &name_out->to);
+    name_out->has_events = text_take_prefix(&rest, "flush");
+    backup_name_print(name_out);
     return strcmp(name_out->text, text) == 0;
 }
 
@@ -46,33 +62,69 @@ static int newest_first(const void *a, const void *b)
     return strcmp(((const struct backup_name *)b)->text, ((const struct backup_name *)a)->text);
 }
 
+static int oldest_first(const void *one, const void *other)
+{
+    return newest_first(other, one);
+}
+
+static enum err add_name(void *ctx, const char *text)
+{
+    struct backup_folder *folder = ctx;
+    struct backup_name name;
+    if (!backup_name_parse(text, &name)) return OK;
+    backup_names *names = name.is_piece ? &folder->pieces : &folder->names;
+    if (!ARRAY_ROOM(names, 1)) return ERR_NOMEM;
+    names->at[names->count++] = name;
+    return OK;
+}
+
 static enum err list_names(DIR *listing, struct backup_folder *folder)
 {
     for (;;) {
-        struct backup_name name;
-        struct stat status;
+        struct stat status = {.st_mode = S_IFREG};
         errno = 0;
         const struct dirent *entry = readdir(listing);
         if (entry == NULL) return errno == 0 ? OK : err_from_errno(errno);
-        if (!parse_name(entry->d_name, &name)) continue;
-        if (fstatat(dirfd(listing), name.text, &status, AT_SYMLINK_NOFOLLOW) != 0) {
+        if (strncmp(entry->d_name, BACKUP_NAME_START, strlen(BACKUP_NAME_START)) != 0) continue;
+        if (entry->d_type != DT_REG &&
+            fstatat(dirfd(listing), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) {
             if (errno != ENOENT) return err_from_errno(errno);
         } else if (S_ISREG(status.st_mode)) {
-            if (!ARRAY_ROOM(&folder->names, 1)) return ERR_NOMEM;
-            folder->names.at[folder->names.count++] = name;
+            TRY(add_name(folder, entry->d_name));
         }
     }
 }
 
+int backup_folder_length(const char *path)
+{
+    size_t length = strlen(path), least = s3_is_url(path) ? strlen("s3://") : 1;
+    while (length > least && path[length - 1] == '/')
+        length--;
+    return (int)length;
+}
+
 enum err backup_folder_init(struct backup_folder *folder, const char *path)
 {
-    DIR *listing = opendir(path);
-    if (listing == NULL) return err_from_errno(errno);
-    enum err err = list_names(listing, folder);
-    closedir(listing);
-    if (err == OK && folder->names.count > 0)
+    if (s3_is_url(path)) {
+        TRY(s3_list(path, BACKUP_NAME_START, add_name, folder));
+    } else {
+        DIR *listing = opendir(path);
+        if (listing == NULL) return err_from_errno(errno);
+        enum err err = list_names(listing, folder);
+        closedir(listing);
+        TRY(err);
+    }
+    if (folder->names.count > 0)
         qsort(folder->names.at, folder->names.count, sizeof *folder->names.at, newest_first);
-    return err;
+    if (folder->pieces.count > 0)
+        qsort(folder->pieces.at, folder->pieces.count, sizeof *folder->pieces.at, oldest_first);
+    return OK;
+}
+
+void backup_folder_deinit(struct backup_folder *folder)
+{
+    free(folder->names.at);
+    free(folder->pieces.at);
 }
 
 struct backup_name backup_folder_next(

@@ -26,11 +26,10 @@
 
 enum { LOCK_WAIT_S = 600, LOCK_STEP_MS = 50, RETRY_MS = 60000, STATUS_MS = 5000 };
 
-struct series {
-    struct backup_input *input;
-    struct operator_input named; /* as on the command line */
-    char cluster_id[33]; /* of the last backup; "": there was none */
-    bool denied_status; /* the user lacks the right to it */
+/* What has become of an older backup in this round. */
+struct fate {
+    uint64_t position; /* 0: it could not be read */
+    bool is_removed;
 };
 
 struct round {
@@ -42,6 +41,7 @@ struct round {
     char *path; /* of the new backup, once it has one */
     json_t *removed, *kept;
     struct backup_drops *drops;
+    struct fate *fates; /* for each of older.names */
 };
 
 /* NULL after complaining. */
@@ -56,6 +56,7 @@ static char *path_in(const char *dir, const char *name)
 /* Folders above it are not made: one that is missing may be a disk that is not mounted. NULL after complaining. */
 static char *make_folder(const char *dir)
 {
+    if (s3_is_url(dir)) return strndup(dir, (size_t)backup_folder_length(dir));
     bool made = mkdir(dir, 0700) == 0;
     char *real = made || errno == EEXIST ? realpath(dir, NULL) : NULL;
     char *inside = real != NULL ? path_in(real, ".") : NULL;
@@ -73,6 +74,7 @@ static bool lock_folder(struct round *round)
 {
     double began_s = cli_now_s();
     bool said = false;
+    if (s3_is_url(round->dir)) return true; /* the cluster makes one backup at a time */
     round->fd = file_open_folder(AT_FDCWD, round->dir);
     while (round->fd >= 0 && flock(round->fd, LOCK_EX | LOCK_NB) != 0) {
         /* where folders have no locks, that of the partial file keeps writers apart */
@@ -107,14 +109,18 @@ static bool fill(struct round *round, struct partial *partial)
     }
 }
 
+static bool list_older(struct round *round)
+{
+    return backup_folder_init(&round->older, round->dir) == OK ||
+        cli_complain("%s cannot be read: %s", round->dir, place_reason(round->dir));
+}
+
 static bool give_name(struct round *round, struct partial *partial, int64_t began_ms)
 {
     enum { NOTED_MS = 1000 };
-    if (backup_folder_init(&round->older, round->dir) != OK)
-        return cli_complain("%s cannot be read: %m", round->dir);
     struct backup_name name = backup_folder_next(&round->older, began_ms, round->info.cluster_id);
     char *path = path_in(round->dir, name.text);
-    if (path == NULL || !partial_rename(partial, path)) {
+    if (path == NULL || (partial->fd >= 0 && !partial_rename(partial, path))) {
         free(path);
         return false;
     }
@@ -133,14 +139,42 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
     return true;
 }
 
+/* A command that was killed has left it, and its parts cost money. A piece may be uploaded right now. */
+static bool is_stale_upload(void *ctx, const char *text)
+{
+    enum { PIECE_MS = 3600 * 1000 };
+    const struct round *round = ctx;
+    struct backup_name name;
+    return backup_name_parse(text, &name) && backup_name_is_of(&name, round->info.cluster_id) &&
+        (name.is_piece ? name.time_ms < cli_wall_ms() - PIECE_MS
+                       : strcmp(text, basename(round->path)) < 0);
+}
+
+static bool upload_backup(struct round *round)
+{
+    static const char unknown[] = "00000000.backup";
+    if (!list_older(round)) return false;
+    int64_t began_ms = cli_wall_ms();
+    char *path = path_in(round->dir, backup_folder_next(&round->older, began_ms, unknown).text);
+    if (path == NULL) return false;
+    struct partial object = {
+        .path = path, .fd = -1, .cluster_at = path + strlen(path) - strlen(unknown)};
+    bool made = fill(round, &object) && give_name(round, &object, began_ms);
+    if (made && s3_abort_uploads(round->dir, BACKUP_NAME_START, is_stale_upload, round) != OK)
+        fprintf(stderr, "unfinished uploads of earlier backups may be left: %s\n", s3_reason());
+    free(path);
+    return made;
+}
+
 static bool make_backup(struct round *round)
 {
+    if (s3_is_url(round->dir)) return upload_backup(round);
     struct partial partial;
     int64_t began_ms = cli_wall_ms();
     char *path = path_in(round->dir, PARTIAL_NAME);
     bool made = path != NULL && partial_open(&partial, path);
     if (made) {
-        made = fill(round, &partial) && give_name(round, &partial, began_ms);
+        made = fill(round, &partial) && list_older(round) && give_name(round, &partial, began_ms);
         partial_close(&partial);
     }
     free(path);
@@ -149,7 +183,7 @@ static bool make_backup(struct round *round)
 
 /* ---- old backups ---- */
 
-static bool is_good(const struct round *round, const char *path)
+static bool is_good(const struct round *round, const char *path, struct fate *fate)
 {
     struct backup_info info;
     char detail[512] = "";
@@ -159,20 +193,63 @@ static bool is_good(const struct round *round, const char *path)
         cli_complain("an older file does not count as a backup, and stays until you remove it: %s",
             detail[0] != '\0' ? detail : err_text(err));
     }
+    if (err == OK) fate->position = info.position;
     return err == OK && strcmp(info.cluster_id, round->info.cluster_id) == 0;
 }
 
-static bool remove_if_due(struct round *round, const char *path, bool due)
+static bool remove_if_due(struct round *round, const char *path, bool due, struct fate *fate)
 {
     if (backup_drops_judge(round->drops, path, due)) {
         json_array_append_new(round->kept, result_text(path));
     } else if (due) {
-        if (unlink(path) != 0 && errno != ENOENT)
-            return cli_complain("the old backup %s cannot be removed: %m", path);
+        if (place_remove(path) != OK) {
+            return cli_complain(
+                "the old backup %s cannot be removed: %s", path, place_reason(path));
+        }
+        fate->is_removed = true;
         backup_drops_forget(path);
         json_array_append_new(round->removed, result_text(path));
     }
     return true;
+}
+
+/* Whether the piece has the moment of an older backup that is removed, or of one that stays. */
+static bool has_moment(
+    const struct round *round, const struct backup_name *piece, int64_t after_ms, bool of_removed)
+{
+    for (size_t i = 0; i < round->older.names.count; i++) {
+        const struct backup_name *name = &round->older.names.at[i];
+        const struct fate *fate = &round->fates[i];
+        if (!backup_name_is_of(name, piece->cluster) || fate->is_removed != of_removed) continue;
+        if (fate->position != 0 ? piece->from <= fate->position && fate->position <= piece->to
+                                : after_ms < name->time_ms && name->time_ms <= piece->time_ms)
+            return true;
+    }
+    return false;
+}
+
+/* All of the log stays from the oldest of the --keep backups on, which has this time and position. A backup that stays
+ * for another reason keeps its log up to the next one. */
+static bool remove_old_pieces(struct round *round, int64_t time_ms, uint64_t position)
+{
+    struct backup_name before = {0};
+    bool is_needed = false, done = true;
+    for (size_t i = 0; i < round->older.pieces.count && done; i++) {
+        const struct backup_name *piece = &round->older.pieces.at[i];
+        if (!backup_name_is_of(piece, round->info.cluster_id)) continue;
+        if (piece->time_ms >= time_ms || piece->to >= position) break;
+        bool begins = has_moment(round, piece, before.time_ms, false);
+        bool stays = begins || (is_needed && piece->from <= before.to);
+        is_needed = begins || (stays && !has_moment(round, piece, before.time_ms, true));
+        before = *piece;
+        if (stays) continue;
+        char *path = path_in(round->dir, piece->text);
+        done = path != NULL &&
+            (place_remove(path) == OK ||
+                cli_complain("%s cannot be removed: %s", path, place_reason(path)));
+        free(path);
+    }
+    return done;
 }
 
 static bool remove_old(struct round *round)
@@ -181,23 +258,30 @@ static bool remove_old(struct round *round)
     size_t keep = round->input->keep, good = 1; /* the new one */
     if (keep == 0 || round->older.names.count == 0) return true;
     round->drops = backup_drops_new(round->info.time_ms);
-    if (round->drops == NULL) cli_complain("%s", err_text(ERR_NOMEM));
-    bool done = round->drops != NULL && is_good(round, round->path) &&
-        remove_if_due(round, round->path, false);
+    round->fates = calloc(round->older.names.count, sizeof *round->fates);
+    if (round->drops == NULL || round->fates == NULL)
+        return cli_complain("%s", err_text(ERR_NOMEM));
+    struct fate oldest = {0}; /* of the --keep backups */
+    int64_t oldest_ms = round->info.wall_ms;
+    bool done =
+        is_good(round, round->path, &oldest) && remove_if_due(round, round->path, false, &oldest);
     for (size_t i = 0; i < round->older.names.count && done; i++) {
         if (!backup_name_is_of(&round->older.names.at[i], cluster_id)) continue;
         char *path = path_in(round->dir, round->older.names.at[i].text);
         done = path != NULL;
-        if (done && is_good(round, path)) done = remove_if_due(round, path, ++good > keep);
+        if (done && is_good(round, path, &round->fates[i])) {
+            done = remove_if_due(round, path, ++good > keep, &round->fates[i]);
+            if (good <= keep) oldest = round->fates[i];
+            if (good <= keep) oldest_ms = round->older.names.at[i].time_ms;
+        }
         free(path);
     }
-    return done;
+    return done && (good < keep || remove_old_pieces(round, oldest_ms, oldest.position));
 }
 
 /* ---- rounds ---- */
 
-/* *made_out: there is a new file, whatever came after it. */
-static int run_round(struct series *series, bool *made_out)
+int backup_series_round(struct series *series, bool *made_out)
 {
     struct round round = {
         .input = series->input, .fd = -1, .removed = json_array(), .kept = json_array()};
@@ -212,7 +296,8 @@ static int run_round(struct series *series, bool *made_out)
         if (!removed) code = CLI_FAILED;
     }
     if (round.fd >= 0) close(round.fd);
-    free(round.older.names.at);
+    backup_folder_deinit(&round.older);
+    free(round.fates);
     json_decref(round.removed);
     json_decref(round.kept);
     free(round.drops);
@@ -237,7 +322,7 @@ static json_t *ask_status(struct series *series, const char *node)
 
 /* Begins the round at a node of the cluster that was backed up so far, if one answers: a member that was wiped and
  * started by itself is another cluster. Its fellow members are remembered, for the day when it is gone. */
-static void choose_node(struct series *series)
+void backup_series_choose_node(struct series *series)
 {
     struct operator_input *nodes = &series->input->operator;
     for (size_t i = 0; i < nodes->node_count && !series->denied_status; i++) {
@@ -281,8 +366,8 @@ static _Noreturn void run_rounds(struct series *series)
     output_begin_stream();
     for (;;) {
         bool made;
-        choose_node(series);
-        if (run_round(series, &made) != CLI_DONE) output_error_line();
+        backup_series_choose_node(series);
+        if (backup_series_round(series, &made) != CLI_DONE) output_error_line();
         uint64_t now_ms = uptime_ms(), wait_ms = every_ms - (now_ms - first_ms) % every_ms;
         if (made) {
             retry_ms = RETRY_MS;
@@ -302,10 +387,14 @@ int backup_series(struct backup_input *input)
 {
     struct series series = {.input = input, .named = input->operator};
     bool made;
-    if (input->every_ms == 0) return run_round(&series, &made);
+    if (input->every_ms == 0) return backup_series_round(&series, &made);
     /* a mistake in the command is not to be repeated for ever */
     char *dir = make_folder(input->dir);
-    if (dir == NULL) return CLI_FAILED;
+    bool is_usable = dir != NULL &&
+        (!s3_is_url(dir) || s3_check(dir) == OK ||
+            cli_complain("%s cannot hold backups: %s", dir, s3_reason()));
+    int code = is_usable && input->continuous ? backup_continuous(&series, dir) : CLI_FAILED;
     free(dir);
+    if (!is_usable || input->continuous) return code;
     run_rounds(&series);
 }

@@ -9,7 +9,7 @@
 #include "base/thread.h"
 #include "cli/backup/backup_key.h"
 #include "cli/backup/backup_structure.h"
-#include "cli/common/operator.h"
+#include "cli/backup/restore.h"
 #include "cli/common/result.h"
 #include "cluster/map/map.h"
 #include "cluster/node/regroup.h"
@@ -51,8 +51,10 @@ enum pass { PASS_DATA, PASS_CHECK, PASS_LARGE, PASS_JOBS };
 struct fill_run {
     const char *node;
     const struct client_login *login;
-    const char *file;
-    const struct encryption_key *key;
+    struct restore_input *input;
+    struct backup_bucket sizes[NODE_BUCKETS_MAX];
+    const char *bucket; /* of --bucket */
+    struct source_bucket *only; /* with --bucket; it has the name under which it is filled */
     struct backup_info info; /* of the file, as the first pass has checked it */
     char id[64];
     struct source source;
@@ -332,7 +334,7 @@ static enum err send_entries(void *ctx, struct bytes raw)
  * another mode is refused. */
 static bool find_buckets(struct fill_run *run, bool make)
 {
-    for (uint32_t id = NODE_BUCKETS_NUMBERED; id < NODE_BUCKETS_MAX; id++) {
+    for (uint32_t id = run->only != NULL ? 0 : NODE_BUCKETS_NUMBERED; id < NODE_BUCKETS_MAX; id++) {
         struct source_bucket *bucket = &run->source.buckets[id];
         const struct bucket_settings *settings = &bucket->settings;
         uint64_t there;
@@ -422,7 +424,7 @@ static enum err send_all(struct fill_run *run, struct backup_info *info)
         started++;
     enum err err = started == 0
         ? ERR_NOMEM
-        : backup_read(run->file, run->key, NULL, &observer, info, run->detail, sizeof run->detail);
+        : restore_read(run->input, NULL, observer, info, run->detail, sizeof run->detail);
     if (err == OK) err = push(run);
     thread_lock(run->lanes);
     run->ended = true;
@@ -454,7 +456,96 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from)
     if (run->terminal) fputs("\r\033[K", stderr);
     if (err != OK || info.checksum == run->info.checksum) return err;
     return err_explain(ERR_MISMATCH, run->detail, sizeof run->detail,
-        "%s was changed while it was read; let nothing write to it", run->file);
+        "%s was changed while it was read; let nothing write to it", run->input->file);
+}
+
+/* ---- one bucket: with --replace a new one is filled and compared first, and then takes its place ---- */
+
+#define SPARE_PREFIX "duramen-restore."
+
+/* What an earlier run has left may be of another time. */
+static bool drop_spare(struct fill_run *run)
+{
+    char path[32 + NODE_BUCKET_NAME_MAX];
+    uint64_t there;
+    if (!ask_step(run, &there, "bucket=%s&make=no", run->only->name)) return false;
+    snprintf(path, sizeof path, "/buckets/%s", run->only->name);
+    struct client_request request = {
+        .node = run->node, .path = path, .login = run->login, .remove = true};
+    bool done = there == BUCKET_ABSENT || client_send(&request) == OK || request.status == 404;
+    memcpy(run->detail, request.detail, sizeof run->detail);
+    buffer_deinit(&request.answer);
+    return done;
+}
+
+/* False: run->detail says why. */
+static bool narrow(struct fill_run *run)
+{
+    struct restore_input *input = run->input;
+    const char *name = run->bucket;
+    char whole[sizeof run->id];
+    uint64_t there, switched;
+    uint16_t id = 0;
+    while (id < NODE_BUCKETS_MAX && strcmp(run->source.buckets[id].name, name) != 0)
+        id++;
+    if (id == NODE_BUCKETS_MAX || (input->replace && run->sizes[id].keys == 0)) {
+        return text_refuse(run->detail, sizeof run->detail,
+            "this state has no %sbucket %s, so nothing was changed; choose an earlier one with "
+            "--at or --before",
+            id == NODE_BUCKETS_MAX ? "" : "keys in ", name);
+    }
+    source_narrow(&run->source, id);
+    run->only = &run->source.buckets[id];
+    run->info.users = 0;
+    run->info.keys = run->sizes[id].keys;
+    if (input->as != NULL) snprintf(run->only->name, sizeof run->only->name, "%s", input->as);
+    if (!ask_step(run, &switched, "step=replaced&bucket=%s", run->only->name) &&
+        strcmp(run->code, "busy") != 0) {
+        if (strcmp(run->code, "bad_query") != 0) return false;
+        return text_refuse(run->detail, sizeof run->detail,
+            "one bucket can be restored only when all nodes run version 0.8.0; upgrade them");
+    }
+    if (!ask_step(run, &there, "bucket=%s&make=no", run->only->name)) return false;
+    input->replace = input->replace && there != BUCKET_ABSENT;
+    if (input->replace) {
+        snprintf(run->only->name, sizeof run->only->name, SPARE_PREFIX "%.48s", name);
+        run->only->quota = (struct bucket_quota){0};
+    }
+    if ((input->replace && !drop_spare(run)) || !find_buckets(run, true)) return false;
+    memcpy(whole, run->id, sizeof whole);
+    snprintf(run->id, sizeof run->id, FILL_SCOPE_PREFIX "%u-%u-%.40s", run->only->there, id, whole);
+    return true;
+}
+
+static bool await_replaced(struct fill_run *run, uint64_t *switched_out)
+{
+    enum { POLL_US = 100000, POLLS_UNTOLD = 30 };
+    for (int polls = 0; !ask_step(run, switched_out, "step=replaced&bucket=%s", run->bucket);
+         polls++) {
+        if (strcmp(run->code, "busy") != 0) return false;
+        if (polls == POLLS_UNTOLD)
+            fputs("the keys are being moved into place; `duramen status` shows how far\n", stderr);
+        usleep(POLL_US);
+    }
+    return true;
+}
+
+/* The cluster goes on with it if this command ends. A bucket that is replaced has a new switch or a new number. */
+static bool replace_bucket(struct fill_run *run)
+{
+    const char *name = run->bucket;
+    uint64_t before, after, there, spare;
+    if (!await_replaced(run, &before)) return false;
+    /* a request that is repeated may find that the first has succeeded */
+    bool has_begun = ask_step(run, NULL, "step=replace&bucket=%s", name);
+    if (!await_replaced(run, &after) || !ask_step(run, &there, "bucket=%s&make=no", name) ||
+        !ask_step(run, &spare, "bucket=%s&make=no", run->only->name))
+        return false;
+    if (there == run->only->there || (after != before && spare == BUCKET_ABSENT)) return true;
+    return has_begun &&
+        text_refuse(run->detail, sizeof run->detail,
+            "the cluster has given up the replacement, for lack of disk space or because a bucket "
+            "was changed");
 }
 
 /* All of the file is sound. */
@@ -463,6 +554,7 @@ static int fill(struct fill_run *run)
     const struct backup_info *checked = &run->info;
     char parameters[64];
     uint64_t entries = checked->entries;
+    if (run->bucket != NULL && !narrow(run)) return cli_fail(run->code, "%s", run->detail);
     if (!begin(run)) return cli_fail(run->code, "%s", run->detail);
     uint64_t from = run->from;
     if (from > 0)
@@ -482,7 +574,8 @@ static int fill(struct fill_run *run)
         SOURCE_PARTS * (unsigned long long)entries);
     /* with the last request, for they may not allow another */
     struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
-    if (err != OK || ask_patiently(run, parameters, users, NULL, run->detail) != 200) {
+    if (err != OK || ask_patiently(run, parameters, users, NULL, run->detail) != 200 ||
+        (run->input->replace && !replace_bucket(run))) {
         cli_complain("the restore is not complete: %s; run the same command again to go on",
             run->detail[0] != '\0' ? run->detail : err_text(err));
         return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
@@ -502,7 +595,13 @@ static int fill(struct fill_run *run)
     if (output_json()) {
         struct backup_info restored = *checked;
         restored.keys = run->keys;
-        return result_print(result_backup(run->node, &restored, "restored"));
+        return restore_print_json(run->input, run->node, &restored, "restored");
+    }
+    if (run->only != NULL) {
+        const char *name = run->input->replace ? run->bucket : run->only->name;
+        printf(
+            "%s: restored bucket %s, %llu keys\n", run->node, name, (unsigned long long)run->keys);
+        return CLI_DONE;
     }
     printf("%s: restored, %llu entries as of LSN %llu, %s, %llu keys\n", run->node,
         (unsigned long long)entries, (unsigned long long)checked->end_lsn,
@@ -528,25 +627,25 @@ static int fill_through_node(struct fill_run *run, struct operator_input *input)
     return fill(run);
 }
 
-int cli_fill(struct operator_input *input, const struct encryption_key *key)
+int cli_fill(struct restore_input *input)
 {
     char detail[512] = "";
-    if (strcmp(input->in, "-") == 0) {
+    if (strcmp(input->file, "-") == 0) {
         return cli_error(CLI_USAGE,
             "a cluster cannot be filled from standard input, as the backup is read "
             "several times; save it, and give --in FILE");
     }
     struct fill_run *run = calloc(1, sizeof *run);
     if (run == NULL) return CLI_FAILED;
-    run->file = input->in;
-    run->key = key;
+    run->input = input;
+    run->bucket = input->operator.bucket;
     run->terminal = isatty(STDERR_FILENO) != 0;
-    struct backup_observer observer = {.ctx = run, .entries = look};
-    enum err err = backup_read(run->file, key, NULL, &observer, &run->info, detail, sizeof detail);
+    struct backup_observer observer = {.ctx = run, .entries = look, .buckets = run->sizes};
+    enum err err = restore_read(input, NULL, observer, &run->info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
-    if (backup_structure_end(&run->structure, err, detail, key, &run->info))
-        code = fill_through_node(run, input);
+    if (backup_structure_end(&run->structure, err, detail, input->key, &run->info))
+        code = fill_through_node(run, &input->operator);
     source_deinit(&run->source);
     buffer_deinit(&run->room.value);
     free(run);

@@ -8,7 +8,7 @@
 
 #include "cli/backup/backup_key.h"
 #include "cli/backup/backup_structure.h"
-#include "cli/common/operator.h"
+#include "cli/backup/restore.h"
 #include "cli/common/result.h"
 #include "modules/restore/structure.h"
 #include "server/config/paths.h"
@@ -40,9 +40,27 @@ static void show_restore(void *ctx, uint64_t done, uint64_t total)
         fprintf(stderr, "\r%llu\033[K", (unsigned long long)done);
 }
 
-static int print_backup(const char *path, const struct backup_info *info, const char *what)
+enum err restore_read(const struct restore_input *input, const char *folder,
+    struct backup_observer observer, struct backup_info *info_out, char *detail, size_t detail_size)
 {
-    if (output_json()) return result_print(result_backup(path, info, what));
+    observer.replay = input->chain.replay;
+    observer.replayed = &input->chain.point;
+    return place_read(input->file, input->key, folder, observer, info_out, detail, detail_size);
+}
+
+int restore_print_json(const struct restore_input *input, const char *place,
+    const struct backup_info *info, const char *what)
+{
+    json_t *result = result_backup(place, info, what);
+    if (input->chain.time_ms != 0)
+        json_object_set_new(result, "at", json_string(chain_time_text(input->chain.time_ms).text));
+    return result_print(result);
+}
+
+static int print_backup(const struct restore_input *input, const char *path,
+    const struct backup_info *info, const char *what)
+{
+    if (output_json()) return restore_print_json(input, path, info, what);
     char from[32] = "", users[32] = "";
     if (info->nodes > 1) snprintf(from, sizeof from, " from %u nodes", info->nodes);
     if (info->users > 0)
@@ -66,9 +84,61 @@ void cli_note_time(int64_t time_ms)
             (long long)ahead_s);
 }
 
-static int run_restore(const struct command_line *line)
+/* It is a folder or a prefix, and not one file. */
+static bool is_place(const char *path)
 {
-    struct operator_input *input = line->values;
+    struct stat status;
+    const char *dot = strrchr(path, '.');
+    if (s3_is_url(path)) return dot == NULL || strcmp(dot, ".backup") != 0;
+    return strcmp(path, "-") != 0 && stat(path, &status) == 0 && S_ISDIR(status.st_mode);
+}
+
+static int open_place(struct restore_input *input)
+{
+    struct chain *chain = &input->chain;
+    if (chain_open(chain, input->file, input->key) != OK)
+        return cli_error(CLI_FAILED, "%s", chain->detail);
+    if (chain->all.names.count > 0) return CLI_DONE;
+    if (chain->all.pieces.count > 0)
+        return cli_error(CLI_DAMAGED,
+            "%s has pieces of a log, but its full backup is missing; put that back, or wait until "
+            "it is made",
+            input->file);
+    return cli_error(CLI_FAILED,
+        "%s has no backups; name a file that `duramen backup` has written, or its --dir",
+        input->file);
+}
+
+/* Reads the log up to the point that the flags ask for, and says which that is. Returns the exit code. */
+static int choose_point(struct restore_input *input, int64_t time_ms)
+{
+    struct chain *chain = &input->chain;
+    const struct backup_name *piece =
+        input->before != NULL ? chain_find_event(chain, input->before) : NULL;
+    if (input->before != NULL && piece == NULL)
+        return cli_error(CLI_FAILED,
+            "%s has no flush or drop with the id '%s'; --list shows the ids", chain->place,
+            input->before);
+    if (piece != NULL) time_ms = piece->time_ms;
+    const char *cluster = piece != NULL ? piece->cluster : input->cluster;
+    enum err err = cluster != NULL ? chain_select(chain, cluster) : chain_select_at(chain, time_ms);
+    if (err == OK) err = chain_seek(chain, time_ms, piece != NULL ? piece->from : UINT64_MAX);
+    if (err != OK) return cli_error(exit_code_of(err), "%s", chain->detail);
+    input->file = chain->path;
+    if (!output_json())
+        printf("the state of cluster %s as of %s\n", chain->own.names.at->cluster,
+            chain_time_text(chain->time_ms).text);
+    if (time_ms != INT64_MAX && time_ms - chain->time_ms > CHAIN_GAP_MS)
+        fprintf(stderr,
+            "that is %.0f s before the time: the backup has a gap there, or ends (see --list)\n",
+            (double)(time_ms - chain->time_ms) / 1000);
+    return CLI_DONE;
+}
+
+static void check_restore_flags(const struct command_line *line)
+{
+    struct restore_input *flags = line->values;
+    struct operator_input *input = &flags->operator;
     /* the environment's nodes count only if nothing else says where the backup goes */
     const char *nodes =
         input->node_count > 0 || input->data != NULL ? NULL : secure_getenv("DURAMEN_NODE");
@@ -77,7 +147,7 @@ static int run_restore(const struct command_line *line)
     if (advice != NULL)
         subcommand_refuse(line, "DURAMEN_NODE: '%.120s' is not valid; %s", nodes, advice);
     bool running = input->node_count > 0;
-    if (input->in == NULL || (input->data == NULL && !running && !input->dry_run))
+    if (input->in == NULL || (input->data == NULL && !running && !input->dry_run && !flags->list))
         subcommand_refuse(line,
             "name the backup and where it goes: give --in FILE and --data DIR, or --in FILE and "
             "--node HOST:PORT");
@@ -85,10 +155,25 @@ static int run_restore(const struct command_line *line)
         subcommand_refuse(line,
             "a backup goes into a folder or into a cluster, not both; give only --data DIR or only "
             "--node");
-    if (input->data != NULL && path_check("--data", "folder", input->data) != OK) return CLI_USAGE;
-    struct encryption_key room;
-    const struct encryption_key *key = backup_key_read(input->key_file, &room);
-    if (running && !input->dry_run) return cli_fill(input, key);
+    int choices = (flags->at != NULL) + (flags->before != NULL) + flags->list;
+    if (choices > 1) subcommand_refuse(line, "give only one of --at, --before and --list");
+    if ((choices > 0 || flags->cluster != NULL) && !is_place(input->in))
+        subcommand_refuse(line,
+            "--at, --before, --list and --cluster need a folder that exists, or an S3 prefix; give "
+            "--in the --dir of `duramen backup`");
+    if (input->bucket != NULL ? !running : flags->as != NULL || flags->replace)
+        subcommand_refuse(line,
+            "one bucket is restored into a running cluster; give --bucket NAME and --node "
+            "HOST:PORT");
+    if (flags->as != NULL && flags->replace)
+        subcommand_refuse(line, "give only one of --as and --replace");
+}
+
+static int restore(struct restore_input *flags)
+{
+    struct operator_input *input = &flags->operator;
+    const struct encryption_key *key = flags->key;
+    if (input->node_count > 0 && !input->dry_run) return cli_fill(flags);
     struct backup_info info = {0};
     char detail[512] = "";
     bool terminal = isatty(STDERR_FILENO) != 0;
@@ -96,36 +181,79 @@ static int run_restore(const struct command_line *line)
     struct backup_observer observer = {.ctx = &restoring,
         .progress = terminal ? show_restore : NULL,
         .entries = backup_structure_add};
-    enum err err = backup_read(input->in, key, input->dry_run ? NULL : input->data, &observer,
-        &info, detail, sizeof detail);
+    enum err err = restore_read(
+        flags, input->dry_run ? NULL : input->data, observer, &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
     if (!backup_structure_end(&restoring.structure, err, detail, key, &info))
         return exit_code_of(err);
     cli_note_time(info.time_ms);
     if (restoring.structure.broken > 0)
         return backup_structure_complain(&restoring.structure, !input->dry_run);
-    return print_backup(input->dry_run ? input->in : input->data, &info,
+    return print_backup(flags, input->dry_run ? input->in : input->data, &info,
         input->dry_run ? "can be restored" : "restored");
 }
 
+static int run_restore(const struct command_line *line)
+{
+    struct restore_input *input = line->values;
+    struct encryption_key room;
+    int64_t time_ms = INT64_MAX;
+    check_restore_flags(line);
+    if (input->at != NULL && !chain_time_parse(input->at, &time_ms))
+        subcommand_refuse(line,
+            "--at needs a time with its zone; write it as 2026-12-29T10:15:00Z or "
+            "2026-12-29T11:15:00+01:00");
+    if (input->operator.data != NULL && path_check("--data", "folder", input->operator.data) != OK)
+        return CLI_USAGE;
+    input->key = backup_key_read(input->operator.key_file, &room);
+    input->file = input->operator.in;
+    int code = CLI_DONE;
+    if (is_place(input->file) && (code = open_place(input)) == CLI_DONE)
+        code = input->list ? chain_survey(&input->chain, input->cluster, NULL)
+                           : choose_point(input, time_ms);
+    if (code == CLI_DONE && !input->list) code = restore(input);
+    chain_close(&input->chain);
+    input->key = NULL;
+    return code;
+}
+
+#define RESTORE(member) OPTION_FIELD(struct restore_input, member)
+
 static const struct option_spec restore_options[] = {
-    {"in", "FILE", OPTION_TEXT, INPUT(in), "", "the backup; - is standard input"},
+    {"in", "FILE", OPTION_TEXT, INPUT(in), "",
+        "the backup, or a folder or s3://BUCKET/PREFIX with backups; - is standard input"},
+    {"list", NULL, OPTION_SWITCH, RESTORE(list), "",
+        "show the times that can be restored, and the flushes and drops"},
+    {"at", "TIME", OPTION_TEXT, RESTORE(at), "",
+        "the last state up to this time (RFC 3339); else the newest"},
+    {"before", "ID", OPTION_TEXT, RESTORE(before), "",
+        "the last state before this flush or drop of --list"},
+    {"cluster", "ID", OPTION_TEXT, RESTORE(cluster), "",
+        "which one, if the place has backups of several clusters"},
     {"data", "DIR", OPTION_TEXT, INPUT(data), "", "the new data folder; must be absent or empty"},
     {"node", "HOST:PORT[,...]", .fallback = "",
         "instead of --data: fill the empty cluster that these nodes belong to; also DURAMEN_NODE",
         .take = operator_take_nodes},
+    {"bucket", "NAME", OPTION_NAME, 'b', INPUT(bucket), "",
+        "with --node: only this bucket, while the others serve"},
+    {"as", "NAME", OPTION_NAME, RESTORE(as), "", "restore that bucket under this name"},
+    {"replace", NULL, OPTION_SWITCH, RESTORE(replace), "",
+        "replace that bucket's keys, once the restored ones are verified"},
     BACKUP_KEY_OPTION("the key of an encrypted backup"), LOGIN_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
         "read and check everything, change nothing"},
     {0}};
 
 const struct subcommand cli_restore = {"restore",
-    "make a data folder from a backup, or fill a cluster", run_restore, OPERATOR(restore_options),
+    "make a data folder from a backup, or fill a cluster", run_restore, restore_options,
+    sizeof(struct restore_input),
     .doc = "Makes a data folder from a backup, which appears only when all of it is on disk, or "
            "fills a running, empty cluster of any size. If that is interrupted, run the same "
            "command again to go on.\vExamples:\n"
            "  duramen restore --in monday.backup --data ./data\n"
-           "  duramen restore --in monday.backup --node db1:7380"};
+           "  duramen restore --in monday.backup --node db1:7380\n"
+           "  duramen restore --in s3://backups/prod --data ./data --at 2026-12-29T10:15:00Z\n"
+           "  duramen restore --in /backup --node db1:7380 --bucket 0 --replace --before ID"};
 
 static void print_damage(void *ctx, const char *sentence)
 {
@@ -164,36 +292,63 @@ static int verify_folder(const char *path)
     return CLI_DONE;
 }
 
-static int run_verify(const struct command_line *line)
+static int verify_file(const char *path, const struct encryption_key *key, struct backup_info *info)
 {
-    const char *path = line->words[0];
-    struct stat status;
-    bool standard_input = strcmp(path, "-") == 0;
-    if (!standard_input && stat(path, &status) != 0)
-        return cli_error(CLI_FAILED, "%s cannot be opened: %m; %s", path, output_advice(errno));
-    if (!standard_input && S_ISDIR(status.st_mode)) return verify_folder(path);
-
-    struct backup_info info = {0};
     char detail[512] = "";
-    const struct operator_input *input = line->values;
-    struct encryption_key room;
-    const struct encryption_key *key = backup_key_read(input->key_file, &room);
     struct backup_structure structure = {0};
     struct backup_observer observer = {.ctx = &structure, .entries = backup_structure_add};
-    enum err err = backup_read(path, key, NULL, &observer, &info, detail, sizeof detail);
-    if (!backup_structure_end(&structure, err, detail, key, &info)) return exit_code_of(err);
+    enum err err = place_read(path, key, NULL, observer, info, detail, sizeof detail);
+    if (!backup_structure_end(&structure, err, detail, key, info)) return exit_code_of(err);
     if (structure.broken > 0 || structure.orphans > 0)
         return backup_structure_complain(&structure, false);
-    return print_backup(path, &info, "sound");
+    return CLI_DONE;
+}
+
+/* It is no data folder, and has files that are named as backups are. */
+static bool has_backups(const char *path)
+{
+    char identity[PATH_MAX];
+    struct backup_folder folder = {0};
+    snprintf(identity, sizeof identity, "%s/identity", path);
+    bool has = access(identity, F_OK) != 0 && backup_folder_init(&folder, path) == OK &&
+        folder.names.count + folder.pieces.count > 0;
+    backup_folder_deinit(&folder);
+    return has;
+}
+
+static int run_verify(const struct command_line *line)
+{
+    struct restore_input *input = line->values;
+    const char *path = input->file = line->word_count > 0 ? line->words[0] : input->operator.in;
+    if (line->word_count + (input->operator.in != NULL) != 1)
+        subcommand_refuse(
+            line, "write what to verify: a data folder or a backup file, or a place with backups");
+    bool is_local = strcmp(path, "-") != 0 && !s3_is_url(path);
+    if (is_local && access(path, F_OK) != 0)
+        return cli_error(CLI_FAILED, "%s cannot be opened: %m; %s", path, output_advice(errno));
+    if (is_local && is_place(path) && !has_backups(path)) return verify_folder(path);
+
+    struct backup_info info = {0};
+    struct encryption_key room;
+    input->key = backup_key_read(input->operator.key_file, &room);
+    int code = is_place(path) ? open_place(input) : verify_file(path, input->key, &info);
+    if (code == CLI_DONE)
+        code = is_place(path) ? chain_survey(&input->chain, NULL, verify_file)
+                              : print_backup(input, path, &info, "sound");
+    chain_close(&input->chain);
+    input->key = NULL;
+    return code;
 }
 
 static const struct option_spec verify_options[] = {
+    {"in", "PLACE", OPTION_TEXT, INPUT(in), "", "what to verify, as for restore"},
     BACKUP_KEY_OPTION("the key of an encrypted backup"), {0}};
 
 const struct subcommand cli_verify = {"verify",
-    "check every checksum of a stopped node's folder or of a backup", run_verify,
-    OPERATOR(verify_options), .usage = "DIR|FILE", 1, 1,
-    .missing = "write what to verify: a data folder or a backup file",
-    .doc = "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
-           "input), and the structure of collections. If there is damage, each place is a line on "
-           "standard error, and the exit code is 3."};
+    "check every checksum of a stopped node's folder or of a backup", run_verify, verify_options,
+    sizeof(struct restore_input), .usage = "DIR|FILE|s3://BUCKET/PREFIX", 0, 1,
+    .doc =
+        "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
+        "input), and the structure of collections. In a folder or s3://BUCKET/PREFIX with backups "
+        "it checks all, and that their log has no gap. If there is damage, each place is a line on "
+        "standard error, and the exit code is 3."};

@@ -1,7 +1,10 @@
+#define _GNU_SOURCE
 #include "cli/common/cli.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 #include "base/io.h"
 
@@ -77,4 +80,11 @@ void cli_bar(double part, double bytes, double seconds, double left)
         cli_bytes(seconds > 0 ? bytes / seconds : 0).text);
     if (left >= 0) fprintf(stderr, " ETA %.0fs", left);
     fputs("\033[K", stderr);
+}
+
+const char *cli_temporary_folder(void)
+{
+    const char *folder = secure_getenv("TMPDIR");
+    if (folder != NULL && folder[0] != '\0') return folder;
+    return access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp";
 }

@@ -52,12 +52,10 @@ bool cli_progress_due(double *shown_s);
  * `left`: seconds, below 0 if nobody knows. */
 void cli_bar(double part, double bytes, double seconds, double left);
 
-/* Fills the empty cluster that the nodes belong to from the backup `in`, or goes on with that. Says what came of it;
- * returns the exit code. cli/backup/fill.c. */
-int cli_fill(struct operator_input *input, const struct encryption_key *key);
+/* TMPDIR, or a folder that is usually on a disk. */
+const char *cli_temporary_folder(void);
+
 /* Runs bench_command with the nodes that can be found. cli/bench_nodes.c. */
 int cli_run_bench(const struct command_line *line);
-/* Says so if the cluster that was backed up was ahead of this machine's clock: the restored one is, too. */
-void cli_note_time(int64_t time_ms);
 
 #endif

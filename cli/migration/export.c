@@ -57,7 +57,7 @@ static void print_note(void *ctx, const char *text)
 static bool export_to(struct download *self, struct export_input *input, int fd)
 {
     enum { PATIENCE_S = 300 }; /* a backup begins with a checkpoint */
-    struct export_config config = {.folder = temporary_folder(),
+    struct export_config config = {.folder = cli_temporary_folder(),
         .target = input->target,
         .bucket = input->bucket,
         .write = write_out,

@@ -137,7 +137,7 @@ static enum err copy_all(struct follower *self)
         TRY(copy_shard(self, i));
     if (!target_commit(target) || !load_verify(&self->loader, NULL)) return ERR_CLOSED;
     /* an empty source will most likely use database 0 */
-    if ((target->state.locked == 0 && !target_count(target, 0, &keys)) ||
+    if ((target->state.locked == 0 && !target_count_keys(target, 0, &keys)) ||
         (keys == 0 && !target_lock(target, 0)))
         return ERR_CLOSED;
     target->state.phase = MIGRATION_FOLLOWING;

@@ -183,7 +183,7 @@ static bool check_bucket(struct import *self, uint64_t bucket)
     if (self->loader.keeps_expired)
         return target_check_empty(&self->target, bucket, ", and run this command again");
     if (self->input->merge || is_resumed(self, bucket))
-        return target_count(&self->target, bucket, &self->before[bucket]);
+        return target_count_keys(&self->target, bucket, &self->before[bucket]);
     return target_check_empty(&self->target, bucket, ", or add to it with --merge");
 }
 
@@ -337,7 +337,7 @@ static bool finish(struct import *self)
     if (!target_commit(&self->target)) return false;
     for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
         if (target_has_locked(&self->target, bucket) &&
-            !target_count(&self->target, bucket, &self->loader.counts[bucket].keys))
+            !target_count_keys(&self->target, bucket, &self->loader.counts[bucket].keys))
             return false;
     }
     return target_finish(&self->target);

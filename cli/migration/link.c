@@ -75,7 +75,7 @@ static bool spool(struct receiver *self, size_t size)
     if (file_write_all(self->link->spool, bytes_of(buffer_view(&self->resp->in).at, size)) != OK) {
         client_resp_fail(self->resp, CLIENT_REFUSED,
             "sends more than fits into a file in %s: %m; set TMPDIR to a folder that has room",
-            temporary_folder());
+            cli_temporary_folder());
         return false;
     }
     buffer_consume(&self->resp->in, size);
@@ -236,9 +236,9 @@ bool source_link_start(struct source_link *link, const struct shard_position *po
     link->state = (struct link_state){.stream_at = position->id[0] != '\0' ? 0 : UINT64_MAX,
         .stream_offset = position->mark.offset};
     memcpy(link->state.id, position->id, sizeof position->id);
-    link->spool = file_open_temporary(temporary_folder());
+    link->spool = file_open_temporary(cli_temporary_folder());
     if (link->spool < 0)
-        return cli_complain("no file can be created in %s: %m; set TMPDIR", temporary_folder());
+        return cli_complain("no file can be created in %s: %m; set TMPDIR", cli_temporary_folder());
     struct thread_config config = {
         .name = "link", .run = run_link, .ctx = link, .no_signals = true};
     return thread_start(&link->thread, config) == OK || cli_complain("no thread can be started");
@@ -279,7 +279,7 @@ enum err source_link_read(struct source_link *link, void *at, size_t capacity, s
     if (left == 0) link->in_copy = false;
     ssize_t size = pread(link->spool, at, left < capacity ? left : capacity, (off_t)link->at);
     if (size < 0)
-        cli_complain("a file in %s cannot be read: %m; check that disk", temporary_folder());
+        cli_complain("a file in %s cannot be read: %m; check that disk", cli_temporary_folder());
     if (size < 0) return ERR_CLOSED;
     link->at += *size_out = (size_t)size;
     for (; link->at - link->freed >= FREE_BYTES; link->freed += FREE_BYTES) {

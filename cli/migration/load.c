@@ -197,7 +197,7 @@ bool load_verify(struct loader *loader, const uint64_t *more)
         const struct database_counts *counts = &loader->counts[bucket];
         uint64_t found, least = counts->keys;
         if (counts->keys == 0) continue;
-        if (!target_count(loader->target, bucket, &found)) return false;
+        if (!target_count_keys(loader->target, bucket, &found)) return false;
         if (!loader->target->locks && counts->earliest_ms < cli_wall_ms() + CLOCK_SKEW_MS)
             least -= counts->expiring;
         if (found >= least && found <= counts->keys + (more != NULL ? more[bucket] : 0)) continue;

@@ -237,7 +237,7 @@ static enum err compare_counts(
     *total_out = 0;
     for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
         uint64_t keys = 0;
-        if (target_has_locked(target, bucket) && !target_count(target, bucket, &keys))
+        if (target_has_locked(target, bucket) && !target_count_keys(target, bucket, &keys))
             return ERR_CLOSED;
         *total_out += keys;
         if (keys == barrier->keys[bucket]) continue;

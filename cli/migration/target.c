@@ -44,13 +44,6 @@ struct key_name key_name_of(struct bytes key)
     return name;
 }
 
-const char *temporary_folder(void)
-{
-    const char *folder = secure_getenv("TMPDIR");
-    if (folder != NULL && folder[0] != '\0') return folder;
-    return access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp";
-}
-
 /* Returns how many words there are; `request` may be NULL. */
 static size_t put_words(struct buffer *request, const char *words)
 {
@@ -351,7 +344,7 @@ bool target_read(struct target *target, bool with_state)
                      "the nodes run");
 }
 
-bool target_count(struct target *target, uint64_t bucket, uint64_t *keys_out)
+bool target_count_keys(struct target *target, uint64_t bucket, uint64_t *keys_out)
 {
     struct buffer request = {0};
     struct answer_piece count = {0};
@@ -367,7 +360,8 @@ bool target_count(struct target *target, uint64_t bucket, uint64_t *keys_out)
 bool target_check_empty(struct target *target, uint64_t bucket, const char *advice)
 {
     uint64_t keys = 0;
-    if (!target_has_locked(target, bucket) && !target_count(target, bucket, &keys)) return false;
+    if (!target_has_locked(target, bucket) && !target_count_keys(target, bucket, &keys))
+        return false;
     return keys == 0 ||
         cli_complain(
             "bucket %llu is not empty, and the source has that database; empty it with FLUSHDB%s",

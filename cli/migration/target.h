@@ -71,7 +71,7 @@ bool target_ask(struct target *target, const char *command, const char *argument
 /* Sends commands, and has take() receive their replies. Both are repeated after an error that may pass. */
 bool target_exchange(struct target *target, const struct buffer *request,
     enum client_outcome (*take)(struct client_resp *resp, void *ctx), void *ctx);
-bool target_count(struct target *target, uint64_t bucket, uint64_t *keys_out);
+bool target_count_keys(struct target *target, uint64_t bucket, uint64_t *keys_out);
 bool target_check_empty(struct target *target, uint64_t bucket, const char *advice);
 
 static inline bool target_has_locked(const struct target *target, uint64_t bucket)
@@ -105,7 +105,5 @@ struct key_name {
     char text[200];
 };
 struct key_name key_name_of(struct bytes key);
-/* TMPDIR, or a folder that is usually on a disk. */
-const char *temporary_folder(void);
 
 #endif

@@ -24,6 +24,7 @@ static void encode_layout(const struct bucket_layout *layout, uint8_t *at)
     codec_put_u64(&out, layout->bytes);
     codec_put_u64(&out, layout->copied);
     codec_put_u64(&out, layout->limit);
+    codec_put_u16(&out, layout->source);
 }
 
 static bool decode_layout(struct bytes bytes, struct bucket_layout *layout)
@@ -39,7 +40,8 @@ static bool decode_layout(struct bytes bytes, struct bucket_layout *layout)
     layout->bytes = codec_get_u64(&in);
     layout->copied = codec_get_u64(&in);
     layout->limit = codec_get_u64(&in);
-    return codec_at_end(&in) && layout->wish < LAYOUT_WISHES &&
+    layout->source = codec_at_end(&in) ? 0 : codec_get_u16(&in);
+    return codec_at_end(&in) && layout->source < NODE_BUCKETS_MAX && layout->wish < LAYOUT_WISHES &&
         layout->failure < REGROUP_FAILURES &&
         (layout->to_slot < MAP_SLOTS || layout->to_slot == SLOT_SPREAD);
 }
@@ -58,7 +60,7 @@ size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKE
     encode_layout(layout, at + TOGETHER_SIZE);
     if (layout->wish != implied_layout(settings->together).wish || layout->failure != 0 ||
         layout->switched != 0 || layout->attempt != 0)
-        return BUCKET_RECORD_MAX;
+        return layout->source != 0 ? BUCKET_RECORD_MAX : BUCKET_RECORD_LAYOUT;
     if (settings->together || record->closing != 0) return TOGETHER_SIZE;
     return settings->mode == BUCKET_LEADER ? ID_SIZE : MODE_SIZE;
 }
@@ -67,7 +69,7 @@ bool bucket_record_decode(struct bytes value, struct bucket_record *record_out)
 {
     uint8_t at[BUCKET_RECORD_MAX] = {0};
     if (value.size != ID_SIZE && value.size != MODE_SIZE && value.size != TOGETHER_SIZE &&
-        value.size != BUCKET_RECORD_MAX)
+        value.size != BUCKET_RECORD_LAYOUT && value.size != BUCKET_RECORD_MAX)
         return false;
     memcpy(at, value.at, value.size);
     struct bucket_layout layout = implied_layout(at[5] != 0);

@@ -81,7 +81,10 @@ bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, u
 
 enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
 
-enum { BUCKET_RECORD_MAX = 57 };
+enum {
+    BUCKET_RECORD_LAYOUT = 57,
+    BUCKET_RECORD_MAX = 59
+}; /* with a layout; with its source, too */
 
 enum layout_wish { LAYOUT_AUTO, LAYOUT_SPREAD, LAYOUT_TOGETHER, LAYOUT_WISHES };
 enum regroup_failure { REGROUP_NO_FAILURE, REGROUP_TOO_LARGE, REGROUP_NO_ROOM, REGROUP_FAILURES };
@@ -97,6 +100,7 @@ struct bucket_layout {
     /* The running attempt: */
     uint32_t attempt; /* the layout clock when it began; 0: there is none */
     uint16_t to_slot;
+    uint16_t source; /* the named bucket whose keys replace this one's; 0: it keeps its own */
     uint64_t bytes, copied; /* estimated; and done, as of about a second ago */
     uint64_t limit; /* of `copied`, for a gather that commands wait for; else 0 */
 };

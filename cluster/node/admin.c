@@ -77,7 +77,7 @@ bool membership_execute(
     } else if (what == NODE_MOVES_CHANGE) {
         *ticket_out = moving_execute(node, name, reply);
     } else if (what == NODE_BACKUP_VERIFIED) {
-        *ticket_out = last_backup_execute(node, reply);
+        *ticket_out = last_backup_execute(node, name, reply);
     } else {
         return execute_on_member(node, what, name, reply, ticket_out);
     }

@@ -16,6 +16,7 @@
  *   SEND      the leaders send their ranges at the same time, each as fast as the reader of the backup takes them
  *
  * A local backup is of what this node has, at a moment of its own: PREPARE, FIX and SEND, without the others.
+ * A *cut* is only the moment: leaders keep no image, and send nothing. One may run beside a backup.
  *
  * Any hold may have ended by itself, and any leader may have lost its range; then it says so, and there is another
  * attempt. docs/decisions/0035-a-backup-is-of-one-moment.md has why this is enough. */
@@ -50,7 +51,7 @@ struct source {
 
 struct node_backup {
     struct node *node;
-    bool local;
+    bool local, is_cut;
     uint64_t id;
     enum phase phase;
     uint64_t opened_ns;
@@ -119,7 +120,8 @@ __attribute__((format(printf, 3, 4))) static void give_up(
     struct node_backup *backup, enum err err, const char *format, ...)
 {
     TEXT_FORMAT(backup->reason, sizeof backup->reason, format);
-    log_warn("a backup was given up; run it again", "why=\"%s\"", backup->reason);
+    if (!backup->is_cut)
+        log_warn("a backup was given up; run it again", "why=\"%s\"", backup->reason);
     struct buffer last = {0};
     /* who reads gets an error in any case; this says why */
     if (backup->phase == PHASE_SEND &&
@@ -147,7 +149,8 @@ static void begin(struct node_backup *backup)
     struct node *node = backup->node;
     uint64_t counted[] = {node->config.starts.count, ++node->backups.made, node->host.now_ns};
     uint64_t seed = node->config.io->seed + node->config.number;
-    backup->id = hash64(seed, bytes_of((const uint8_t *)counted, sizeof counted)) | 1;
+    backup->id =
+        hash64(seed, bytes_of((const uint8_t *)counted, sizeof counted)) << 1 | !backup->is_cut;
     backup->attempt++;
     backup->holds = 0;
     backup->starts++;
@@ -346,7 +349,8 @@ static void begin_send(struct node_backup *backup)
     for (size_t i = 0; i < backup->sources.count; i++) {
         struct source *source = &backup->sources.at[i];
         source->heard_ns = node->host.now_ns;
-        if (source->state != SOURCE_FIXED) end_source(backup, source); /* it led nothing */
+        if (source->state != SOURCE_FIXED || backup->is_cut)
+            end_source(backup, source); /* it has nothing to send */
     }
 }
 
@@ -497,7 +501,7 @@ static void on_failed(struct node_backup *backup, struct source *source, struct 
 void backup_on_answer(struct node *node, uint16_t from, uint64_t id, enum backup_step step,
     uint32_t attempt, struct bytes content)
 {
-    struct node_backup *backup = node->backups.asked;
+    struct node_backup *backup = node->backups.asked[backup_is_cut(id)];
     struct source *source = backup == NULL || backup->id != id ? NULL : source_of(backup, from);
     if (source == NULL) return; /* of one that is over */
     source->heard_ns = node->host.now_ns;
@@ -519,13 +523,12 @@ void backup_on_answer(struct node *node, uint16_t from, uint64_t id, enum backup
 
 bool backup_is_local(const struct node *node, uint16_t from)
 {
-    const struct node_backup *backup = node->backups.asked;
+    const struct node_backup *backup = node->backups.asked[false];
     return from == node->config.number && backup != NULL && backup->local;
 }
 
-void backup_asked_turn(struct node *node)
+void backup_asked_turn(struct node_backup *backup)
 {
-    struct node_backup *backup = node->backups.asked;
     if (backup != NULL && backup->phase == PHASE_SEND) send_on(backup);
 }
 
@@ -540,12 +543,15 @@ static void watch_sources(struct node_backup *backup)
     }
 }
 
-void backup_asked_tick(struct node *node)
+void backup_asked_tick(struct node *node, struct node_backup *backup)
 {
-    struct node_backup *backup = node->backups.asked;
     if (backup == NULL) return;
     uint64_t ms = since_ms(node, backup->phase_ns);
-    if (backup->phase == PHASE_PREPARE) {
+    if (backup->is_cut && backup->phase < PHASE_SEND &&
+        since_ms(node, backup->opened_ns) > BACKUP_CUT_MS) {
+        give_up(backup, ERR_CLOSED,
+            "not every range has a leader that answers in time; see `duramen status`");
+    } else if (backup->phase == PHASE_PREPARE) {
         prepare(backup);
     } else if (backup->phase == PHASE_HOLD && ms > HELD_WITHIN_MS) {
         hold_again(backup, "writes under way did not end in time");
@@ -557,26 +563,29 @@ void backup_asked_tick(struct node *node)
     }
 }
 
-void backup_asked_peer_down(struct node *node, uint16_t number)
+void backup_asked_peer_down(struct node *node, struct node_backup *backup, uint16_t number)
 {
-    struct node_backup *backup = node->backups.asked;
     struct source *source = backup == NULL ? NULL : source_of(backup, number);
     if (source != NULL) backup_lose_patience(node, &source->heard_ns);
 }
 
 /* ---- for who wants the backup ---- */
 
-enum err node_backup_open(struct node *node, bool local, struct node_backup **backup_out)
+enum err node_backup_open(
+    struct node *node, enum backup_scope scope, struct node_backup **backup_out)
 {
-    if (node->backups.asked != NULL) return ERR_BUSY;
+    bool is_cut = scope == BACKUP_CUT;
+    if (is_cut && node_level(node) < LEVEL_LOG_BACKUP) return ERR_UNSUPPORTED;
+    if (node->backups.asked[is_cut] != NULL) return ERR_BUSY;
     struct node_backup *backup = calloc(1, sizeof *backup);
     if (backup == NULL) return ERR_NOMEM;
     backup->node = node;
-    backup->local = local;
+    backup->local = scope == BACKUP_LOCAL;
+    backup->is_cut = is_cut;
     backup->opened_ns = node->host.now_ns;
     backup->holders = calloc(node->host.group_slots, sizeof *backup->holders);
     backup->ranges = calloc(node->host.group_slots, sizeof *backup->ranges);
-    node->backups.asked = backup;
+    node->backups.asked[is_cut] = backup;
     if (backup->holders == NULL || backup->ranges == NULL) {
         node_backup_close(backup);
         return ERR_NOMEM;
@@ -590,9 +599,9 @@ enum err node_backup_open(struct node *node, bool local, struct node_backup **ba
 void node_backup_close(struct node_backup *backup)
 {
     struct node *node = backup->node;
-    ASSERT(node->backups.asked == backup);
+    ASSERT(node->backups.asked[backup->is_cut] == backup);
     release_sources(backup);
-    node->backups.asked = NULL;
+    node->backups.asked[backup->is_cut] = NULL;
     while (backup->out.count > 0) {
         buffer_deinit(RING_FIRST(&backup->out));
         RING_DROP(&backup->out);

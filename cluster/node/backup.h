@@ -1,8 +1,7 @@
 #ifndef CLUSTER_NODE_BACKUP_H
 #define CLUSTER_NODE_BACKUP_H
 
-#include "base/bytes.h"
-#include "base/err.h"
+#include "base/buffer.h"
 
 /* A backup of all ranges of the cluster, asked of any node, as one stream of bytes: the file that duramen restore takes
  * (docs/formats/backup.md). All calls belong to the node's thread.
@@ -14,10 +13,18 @@
 struct node;
 struct node_backup;
 
-/* `local`: of what this node itself has, perhaps old, without asking anybody: for the survivor of a lost majority. It
- * must have every range. ERR_BUSY: this node is asked for one already; ERR_NOMEM. To be closed before the node. */
+enum backup_scope {
+    BACKUP_WHOLE,
+    /* What this node itself has, perhaps old, without asking anybody: for the survivor of a lost majority. It must have
+     * every range. */
+    BACKUP_LOCAL,
+    BACKUP_CUT, /* a file without entries: only the index of each range at one moment */
+};
+
+/* ERR_BUSY: this node is asked for one already; ERR_UNSUPPORTED: older nodes make no cuts; ERR_NOMEM. To be closed
+ * before the node. */
 enum err node_backup_open(
-    struct node *node, bool local, struct node_backup **backup_out) MUST_CHECK;
+    struct node *node, enum backup_scope scope, struct node_backup **backup_out) MUST_CHECK;
 /* OK: the moment was found, bytes follow. ERR_AGAIN: not yet; the node's wake() or tick follows. ERR_BUSY: the cluster
  * makes another backup. Else it is not possible now. node_backup_reason() has a sentence. */
 enum err node_backup_state(const struct node_backup *backup) MUST_CHECK;
@@ -27,6 +34,17 @@ const char *node_backup_reason(const struct node_backup *backup);
  * which the last bytes say, too. */
 enum err node_backup_read(
     struct node_backup *backup, void *at, size_t capacity, size_t *size_out) MUST_CHECK;
+/* For a small one: appends all bytes that are there. OK: that was all. */
+static inline enum err node_backup_read_all(struct node_backup *backup, struct buffer *out)
+{
+    for (;;) {
+        uint8_t bytes[4096];
+        size_t size = 0;
+        enum err err = node_backup_read(backup, bytes, sizeof bytes, &size);
+        if (err != OK) return err == ERR_NOT_FOUND ? OK : err;
+        TRY(buffer_append(out, bytes, size));
+    }
+}
 /* node_backup_read() has something to say. */
 bool node_backup_has_news(const struct node_backup *backup);
 /* At any time. */
@@ -34,5 +52,7 @@ void node_backup_close(struct node_backup *backup);
 
 /* When the cluster was last told that a backup of it is verified (NODE_BACKUP_VERIFIED), ms since 1970; 0: never. */
 int64_t node_last_backup_ms(const struct node *node);
+/* The age of the newest moment that a continuous backup has stored; -1: none has ever run. */
+int64_t node_restorable_age_ms(struct node *node);
 
 #endif

@@ -39,7 +39,14 @@ enum {
     BACKUP_HOLD_MS = 500,
     BACKUP_SILENCE_MS = 10000, /* then the other is taken for dead, */
     BACKUP_LOST_MS = 2000, /* or this long after the connection to it broke */
+    BACKUP_CUT_MS = 1000, /* a cut is given up after so long */
 };
+
+/* Also the index into the arrays of struct node_backups. */
+static inline bool backup_is_cut(uint64_t id)
+{
+    return id % 2 == 0;
+}
 
 /* Also to this node itself. */
 void backup_tell(struct node *node, uint16_t to, uint64_t id, enum backup_step step,
@@ -50,20 +57,20 @@ void backup_on_answer(struct node *node, uint16_t from, uint64_t id, enum backup
     uint32_t attempt, struct bytes content);
 /* It asks this node for what it has by itself. */
 bool backup_is_local(const struct node *node, uint16_t from);
-void backup_asked_turn(struct node *node);
-void backup_asked_tick(struct node *node);
-void backup_asked_peer_down(struct node *node, uint16_t number);
+void backup_asked_turn(struct node_backup *backup);
+void backup_asked_tick(struct node *node, struct node_backup *backup);
+void backup_asked_peer_down(struct node *node, struct node_backup *backup, uint16_t number);
 /* The connection broke, perhaps because the process ended: what *heard_ns is then, so that patience ends soon. */
 void backup_lose_patience(const struct node *node, uint64_t *heard_ns);
 
 /* backup_share.c */
 void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum backup_step step,
     uint32_t attempt, struct bytes content);
-void backup_share_turn(struct node *node);
-void backup_share_tick(struct node *node);
-void backup_share_peer_down(struct node *node, uint16_t number);
+void backup_share_turn(struct node *node, struct backup_share *share);
+void backup_share_tick(struct node *node, struct backup_share *share);
+void backup_share_peer_down(struct node *node, struct backup_share *share, uint16_t number);
 /* For who is asked, of this node's own ranges: as backup_part_next(). */
 enum err backup_share_next(struct node *node, struct buffer *block_out) MUST_CHECK;
-void backup_share_free(struct node *node);
+void backup_share_free(struct node *node, struct backup_share *share);
 
 #endif

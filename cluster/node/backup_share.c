@@ -38,7 +38,7 @@ struct backup_share {
     enum err failed;
     uint64_t heard_ns, hold_until_ns;
     uint64_t commits; /* node->backups.commits when the writes had ended */
-    struct image *image;
+    struct image *image; /* NULL: it is a cut */
     struct backup_part *part; /* NULL: nothing was asked for yet */
     ARRAY(struct share_range) ranges;
 
@@ -52,16 +52,16 @@ struct backup_share {
     bool gathered[]; /* by range id: node_config.gathered() said so */
 };
 
-static void tell(struct node *node, enum backup_step step, struct bytes content)
+static void tell(struct node *node, const struct backup_share *share, enum backup_step step,
+    struct bytes content)
 {
-    const struct backup_share *share = node->backups.share;
     backup_tell(node, share->to, share->id, step, share->attempt, content);
 }
 
-static void let_go(struct node *node)
+static void let_go(struct node *node, struct backup_share *share)
 {
-    if (!node->backups.holding) return;
-    node->backups.holding = false;
+    if (!node->backups.holding[backup_is_cut(share->id)]) return;
+    node->backups.holding[backup_is_cut(share->id)] = false;
     if (node->config.wake != NULL) node->config.wake(node->config.ctx); /* for writes that wait */
 }
 
@@ -72,20 +72,18 @@ static void refuse(struct node *node, uint16_t from, uint64_t id, uint32_t attem
     backup_tell(node, from, id, BACKUP_FAILED, attempt, bytes_of(content, sizeof content));
 }
 
-static void fail(struct node *node, enum err err)
+static void fail(struct node *node, struct backup_share *share, enum err err)
 {
-    struct backup_share *share = node->backups.share;
-    let_go(node);
+    let_go(node, share);
     share->state = SHARE_FAILED;
     share->failed = err;
     refuse(node, share->to, share->id, share->attempt, err);
 }
 
 /* False: its thread has not ended. */
-static bool close_share(struct node *node, bool wait)
+static bool close_share(struct node *node, struct backup_share *share, bool wait)
 {
-    struct backup_share *share = node->backups.share;
-    let_go(node);
+    let_go(node, share);
     share->state = SHARE_CLOSING;
     if (share->part != NULL && !backup_part_close(share->part, wait)) return false;
     share->part = NULL;
@@ -94,14 +92,14 @@ static bool close_share(struct node *node, bool wait)
         buffer_deinit(&share->window[i]);
     buffer_deinit(&share->block);
     free(share->ranges.at);
+    node->backups.shares[backup_is_cut(share->id)] = NULL;
     free(share);
-    node->backups.share = NULL;
     return true;
 }
 
-void backup_share_free(struct node *node)
+void backup_share_free(struct node *node, struct backup_share *share)
 {
-    if (node->backups.share != NULL) (void)close_share(node, true);
+    if (share != NULL) (void)close_share(node, share, true);
 }
 
 /* ---- preparing ---- */
@@ -109,7 +107,8 @@ void backup_share_free(struct node *node)
 static void open_share(struct node *node, uint16_t from, uint64_t id, uint32_t attempt)
 {
     struct backup_share *share = calloc(1, sizeof *share + node->host.group_slots * sizeof(bool));
-    enum err err = share == NULL ? ERR_NOMEM : image_open(node->host.engine, &share->image);
+    enum err err = share == NULL ? ERR_NOMEM : OK;
+    if (err == OK && !backup_is_cut(id)) err = image_open(node->host.engine, &share->image);
     if (err != OK) {
         free(share);
         /* too many wait for a checkpoint, but not for long: it is asked for again */
@@ -122,16 +121,16 @@ static void open_share(struct node *node, uint16_t from, uint64_t id, uint32_t a
     share->id = id;
     share->to = from;
     share->heard_ns = node->host.now_ns;
-    node->backups.share = share;
+    node->backups.shares[backup_is_cut(id)] = share;
 }
 
 /* Who asks has begun anew, or another node asks. */
 static void meet_another(struct node *node, uint16_t from, uint64_t id, uint32_t attempt)
 {
-    struct backup_share *share = node->backups.share;
+    struct backup_share *share = node->backups.shares[backup_is_cut(id)];
     if (share != NULL && share->state != SHARE_CLOSING && share->to != from) {
         refuse(node, from, id, attempt, ERR_BUSY);
-    } else if (share == NULL || close_share(node, false)) {
+    } else if (share == NULL || close_share(node, share, false)) {
         open_share(node, from, id, attempt);
     } else {
         backup_tell(node, from, id, BACKUP_PREPARING, attempt, bytes_of(NULL, 0));
@@ -140,10 +139,10 @@ static void meet_another(struct node *node, uint16_t from, uint64_t id, uint32_t
 
 /* What others have acknowledged of buckets without leaders is here, too, for all ranges that are led here now; and
  * nothing is here that would pass for a bucket's, as that has the number of an older one. */
-static bool has_gathered(struct node *node)
+static bool has_gathered(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     bool all = true;
+    if (share->image == NULL) return true;
     if (share->generation != node->buckets.generation) {
         share->generation = node->buckets.generation;
         memset(share->gathered, 0, node->host.group_slots * sizeof *share->gathered);
@@ -159,16 +158,15 @@ static bool has_gathered(struct node *node)
     return all;
 }
 
-static void look_at_image(struct node *node)
+static void look_at_image(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
-    enum err err = image_state(share->image);
+    enum err err = share->image != NULL ? image_state(share->image) : OK;
     if (err == ERR_AGAIN) return;
     if (err != OK) {
-        fail(node, err);
-    } else if (has_gathered(node) && share->state == SHARE_PREPARING) {
+        fail(node, share, err);
+    } else if (has_gathered(node, share) && share->state == SHARE_PREPARING) {
         share->state = SHARE_READY;
-        tell(node, BACKUP_READY, bytes_of(NULL, 0));
+        tell(node, share, BACKUP_READY, bytes_of(NULL, 0));
     }
 }
 
@@ -179,23 +177,21 @@ static bool is_at_rest(const struct group *group)
     return group_serves(group) && group->applied == group->raft.last;
 }
 
-static void tell_held(struct node *node)
+static void tell_held(struct node *node, const struct backup_share *share)
 {
-    const struct backup_share *share = node->backups.share;
     struct buffer content = {0};
     /* without memory an id is missing, and the coordinator tries again */
     for (size_t i = 0; i < share->ranges.count && !content.failed; i++)
         codec_put_u16(&content, share->ranges.at[i].id);
-    tell(node, BACKUP_HELD, buffer_view(&content));
+    tell(node, share, BACKUP_HELD, buffer_view(&content));
     buffer_deinit(&content);
 }
 
 /* No write comes any more. Those under way end soon, and then all that is led here stands still. */
-static void look_whether_held(struct node *node)
+static void look_whether_held(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     share->ranges.count = 0;
-    if (!has_gathered(node)) return; /* a new generation of numbers has begun */
+    if (!has_gathered(node, share)) return; /* a new generation of numbers has begun */
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
         const struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.role != RAFT_LEADER) continue;
@@ -206,40 +202,38 @@ static void look_whether_held(struct node *node)
     }
     share->commits = node->backups.commits;
     share->state = SHARE_HELD;
-    tell_held(node);
+    tell_held(node, share);
 }
 
-static void on_hold(struct node *node, uint32_t attempt)
+static void on_hold(struct node *node, struct backup_share *share, uint32_t attempt)
 {
-    struct backup_share *share = node->backups.share;
-    if (share->state == SHARE_HELD && share->attempt == attempt) tell_held(node);
+    if (share->state == SHARE_HELD && share->attempt == attempt) tell_held(node, share);
     if (share->state != SHARE_READY || share->attempt == attempt) return;
-    if (!has_gathered(node)) return; /* it has begun to lead a range: who asks tries again */
+    if (!has_gathered(node, share)) return; /* it has begun to lead a range: who asks tries again */
     share->attempt = attempt;
     share->state = SHARE_HOLDING;
     share->hold_until_ns = node->host.now_ns + BACKUP_HOLD_MS * UINT64_C(1000000);
-    node->backups.holding = true;
+    node->backups.holding[backup_is_cut(share->id)] = true;
 }
 
-static void end_hold(struct node *node)
+static void end_hold(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     if (share->state != SHARE_HOLDING && share->state != SHARE_HELD) return;
     share->state = SHARE_READY;
-    let_go(node);
+    let_go(node, share);
 }
 
 /* Since it said that it holds, this node has led these ranges and nothing was written there. */
-static bool has_held(const struct node *node)
+static bool has_held(const struct node *node, const struct backup_share *share)
 {
-    const struct backup_share *share = node->backups.share;
-    if (share->state != SHARE_HELD || image_state(share->image) != OK) return false;
+    if (share->state != SHARE_HELD || (share->image != NULL && image_state(share->image) != OK))
+        return false;
     if (share->commits != node->backups.commits) return false;
     for (size_t i = 0; i < share->ranges.count; i++) {
         const struct share_range *range = &share->ranges.at[i];
         const struct group *group = node->host.groups[range->id];
         if (group == NULL || group->raft.term != range->term || !group_serves(group)) return false;
-        if (!image_has(share->image, range->id)) return false;
+        if (share->image != NULL && !image_has(share->image, range->id)) return false;
     }
     return true;
 }
@@ -255,18 +249,19 @@ static uint32_t format_of(struct node *node, uint16_t range)
     for (uint16_t id = 0; range == META_RANGE && id < node_bucket_count(node); id++) {
         uint8_t at[BUCKET_RECORD_MAX];
         struct bucket_record record = {.settings = bucket_known(node, id)->settings};
-        if (bucket_record_encode(&record, at) == BUCKET_RECORD_MAX) return BACKUP_FORMAT;
+        if (bucket_record_encode(&record, at) >= BUCKET_RECORD_LAYOUT) return BACKUP_FORMAT;
         quotas = quotas || record.settings.quota.serial != 0;
     }
     if (quotas || (range == META_RANGE && users_exist(node))) return BACKUP_FORMAT_USERS;
     return level != 0 ? BACKUP_FORMAT_COLLECTIONS : BACKUP_FORMAT_STRINGS;
 }
 
-static void note_place(struct node *node, struct share_range *range)
+static void note_place(
+    struct node *node, const struct backup_share *share, struct share_range *range)
 {
     const struct group *group = node->host.groups[range->id];
     range->format = format_of(node, range->id);
-    uint64_t keys = image_estimate(node->backups.share->image, range->id);
+    uint64_t keys = share->image != NULL ? image_estimate(share->image, range->id) : 0;
     uint64_t receipts = engine_count_range(node->host.engine, range->id, RECEIPT_BUCKET);
     range->at = (struct backup_range){
         .index = group->applied,
@@ -277,9 +272,8 @@ static void note_place(struct node *node, struct share_range *range)
     };
 }
 
-static void tell_fixed(struct node *node)
+static void tell_fixed(struct node *node, const struct backup_share *share)
 {
-    const struct backup_share *share = node->backups.share;
     struct buffer content = {0};
     enum err err = OK;
     for (size_t i = 0; err == OK && i < share->ranges.count; i++) {
@@ -287,35 +281,34 @@ static void tell_fixed(struct node *node)
         codec_put_u32(&content, share->ranges.at[i].format - BACKUP_FORMAT_STRINGS);
         err = content.failed ? ERR_NOMEM : backup_range_append(&content, &share->ranges.at[i].at);
     }
-    if (err == OK) tell(node, BACKUP_FIXED, buffer_view(&content)); /* else it is asked again */
+    if (err == OK)
+        tell(node, share, BACKUP_FIXED, buffer_view(&content)); /* else it is asked again */
     buffer_deinit(&content);
 }
 
-static void on_fix(struct node *node, uint32_t attempt)
+static void on_fix(struct node *node, struct backup_share *share, uint32_t attempt)
 {
-    struct backup_share *share = node->backups.share;
     if (share->state == SHARE_CONFIRMING && share->attempt == attempt) return;
     if (share->state == SHARE_FIXED && share->attempt == attempt) {
-        tell_fixed(node);
-    } else if (share->attempt != attempt || !has_held(node)) {
-        fail(node, ERR_CLOSED);
+        tell_fixed(node, share);
+    } else if (share->attempt != attempt || !has_held(node, share)) {
+        fail(node, share, ERR_CLOSED);
     } else {
-        image_fix(share->image);
+        if (share->image != NULL) image_fix(share->image);
         for (size_t i = 0; i < share->ranges.count; i++) {
             struct share_range *range = &share->ranges.at[i];
-            note_place(node, range);
+            note_place(node, share, range);
             range->ticket = node_read_ticket(node, range->id, NODE_COMMITTED);
         }
         share->state = SHARE_CONFIRMING;
-        let_go(node);
+        let_go(node, share);
     }
 }
 
 /* What is here, perhaps old: nobody is asked who leads, and nobody has to wait. A replica that is on the other side of
  * a switch than range 0 may lack keys, or have removed them. */
-static void on_fix_local(struct node *node, uint32_t attempt)
+static void on_fix_local(struct node *node, struct backup_share *share, uint32_t attempt)
 {
-    struct backup_share *share = node->backups.share;
     if (share->state != SHARE_READY || image_state(share->image) != OK) return;
     image_fix(share->image);
     share->attempt = attempt;
@@ -323,37 +316,35 @@ static void on_fix_local(struct node *node, uint32_t attempt)
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
         if (!node_has(node, (uint16_t)i) || !image_has(share->image, (uint16_t)i)) continue;
         if (!together_has_layout(node, (uint16_t)i, NODE_ALL_BUCKETS)) {
-            fail(node, ERR_MISMATCH);
+            fail(node, share, ERR_MISMATCH);
             return;
         }
         struct share_range *range = ARRAY_ADD(&share->ranges);
         if (range == NULL) break; /* it is missed */
         *range = (struct share_range){.id = (uint16_t)i};
-        note_place(node, range);
+        note_place(node, share, range);
     }
     share->state = SHARE_CONFIRMING;
 }
 
-static void look_whether_confirmed(struct node *node)
+static void look_whether_confirmed(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     for (size_t i = 0; i < share->ranges.count; i++) {
         ticket_t ticket = share->ranges.at[i].ticket;
         enum ticket_state state = ticket == 0 ? TICKET_DONE : node_ticket(node, ticket);
         if (state == TICKET_WAITING) return;
         if (state == TICKET_DONE) continue;
-        fail(node, ERR_CLOSED);
+        fail(node, share, ERR_CLOSED);
         return;
     }
     share->state = SHARE_FIXED;
-    tell_fixed(node);
+    tell_fixed(node, share);
 }
 
 /* ---- sending ---- */
 
-static enum err open_part(struct node *node)
+static enum err open_part(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     if (share->part != NULL) return OK;
     uint16_t *ids = calloc(share->ranges.count + 1, sizeof *ids);
     if (ids == NULL) return ERR_NOMEM;
@@ -384,15 +375,14 @@ static enum err open_part(struct node *node)
 
 enum err backup_share_next(struct node *node, struct buffer *block_out)
 {
-    struct backup_share *share = node->backups.share;
+    struct backup_share *share = node->backups.shares[false];
     if (share == NULL || share->state != SHARE_FIXED) return ERR_CLOSED;
-    TRY(open_part(node));
+    TRY(open_part(node, share));
     return backup_part_next(share->part, block_out);
 }
 
-static void send_chunk(struct node *node, uint64_t number)
+static void send_chunk(struct node *node, const struct backup_share *share, uint64_t number)
 {
-    const struct backup_share *share = node->backups.share;
     struct bytes bytes = buffer_view(&share->window[number % BACKUP_WINDOW]);
     size_t size = BACKUP_HEAD + sizeof number + bytes.size;
     struct buffer out =
@@ -405,17 +395,16 @@ static void send_chunk(struct node *node, uint64_t number)
     codec_put_bytes(&out, bytes);
 }
 
-static void send_end(struct node *node)
+static void send_end(struct node *node, const struct backup_share *share)
 {
     uint8_t content[8];
-    store_u64(content, node->backups.share->made);
-    tell(node, BACKUP_END, bytes_of(content, sizeof content));
+    store_u64(content, share->made);
+    tell(node, share, BACKUP_END, bytes_of(content, sizeof content));
 }
 
 /* The next chunk into its place in the window. */
-static enum err make_chunk(struct node *node)
+static enum err make_chunk(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     if (buffer_view(&share->block).size == 0) {
         buffer_deinit(&share->block);
         TRY(backup_share_next(node, &share->block));
@@ -430,42 +419,39 @@ static enum err make_chunk(struct node *node)
     return OK;
 }
 
-static void send_chunks(struct node *node)
+static void send_chunks(struct node *node, struct backup_share *share)
 {
     enum { QUEUED_MAX = 2 << 20 };
-    struct backup_share *share = node->backups.share;
     while (!share->ended && share->made < share->allowed &&
         share->made - share->taken < BACKUP_WINDOW &&
         wire_queued(&node->host, share->to, NET_BULK) < QUEUED_MAX) {
-        enum err err = make_chunk(node);
+        enum err err = make_chunk(node, share);
         if (err == ERR_AGAIN) return;
         if (err == ERR_NOT_FOUND) {
             share->ended = true;
-            send_end(node);
+            send_end(node, share);
         } else if (err != OK) {
-            fail(node, err);
+            fail(node, share, err);
             return;
         } else {
-            send_chunk(node, share->made);
+            send_chunk(node, share, share->made);
         }
     }
 }
 
 /* What may have got lost. */
-static void send_again(struct node *node)
+static void send_again(struct node *node, struct backup_share *share)
 {
     enum { AGAIN_MS = 1000 };
-    struct backup_share *share = node->backups.share;
     if (node->host.now_ns - share->moved_ns < AGAIN_MS * UINT64_C(1000000)) return;
     share->moved_ns = node->host.now_ns;
     for (uint64_t number = share->taken + 1; number <= share->made; number++)
-        send_chunk(node, number);
-    if (share->ended) send_end(node);
+        send_chunk(node, share, number);
+    if (share->ended) send_end(node, share);
 }
 
-static void on_send(struct node *node, struct bytes content)
+static void on_send(struct node *node, struct backup_share *share, struct bytes content)
 {
-    struct backup_share *share = node->backups.share;
     struct codec_reader in = {.rest = content};
     uint64_t taken = codec_get_u64(&in), allowed = codec_get_u64(&in);
     if (share->state != SHARE_FIXED || in.failed) return;
@@ -474,9 +460,9 @@ static void on_send(struct node *node, struct bytes content)
     share->taken = taken;
     if (allowed > share->allowed) share->allowed = allowed;
     if (share->ended && taken == share->made)
-        send_end(node); /* the last one has got lost */
+        send_end(node, share); /* the last one has got lost */
     else
-        tell(node, BACKUP_PREPARING, bytes_of(NULL, 0));
+        tell(node, share, BACKUP_PREPARING, bytes_of(NULL, 0));
 }
 
 /* ---- what comes, and time ---- */
@@ -484,7 +470,7 @@ static void on_send(struct node *node, struct bytes content)
 void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum backup_step step,
     uint32_t attempt, struct bytes content)
 {
-    struct backup_share *share = node->backups.share;
+    struct backup_share *share = node->backups.shares[backup_is_cut(id)];
     bool mine = share != NULL && share->id == id && share->to == from;
     if (!mine || share->state == SHARE_CLOSING) {
         if (step == BACKUP_PREPARE)
@@ -495,56 +481,55 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
     }
     share->heard_ns = node->host.now_ns;
     if (step == BACKUP_CLOSE) {
-        (void)close_share(node, false);
+        (void)close_share(node, share, false);
     } else if (share->state == SHARE_FAILED) {
-        fail(node, share->failed);
+        fail(node, share, share->failed);
     } else if (step == BACKUP_PREPARE) {
         bool ready = share->state == SHARE_READY;
-        tell(node, ready ? BACKUP_READY : BACKUP_PREPARING, bytes_of(NULL, 0));
+        tell(node, share, ready ? BACKUP_READY : BACKUP_PREPARING, bytes_of(NULL, 0));
     } else if (step == BACKUP_HOLD) {
-        on_hold(node, attempt);
+        on_hold(node, share, attempt);
     } else if (step == BACKUP_LET_GO) {
-        end_hold(node);
+        end_hold(node, share);
     } else if (step == BACKUP_FIX) {
-        on_fix(node, attempt);
+        on_fix(node, share, attempt);
     } else if (step == BACKUP_FIX_LOCAL && from == node->config.number) {
-        on_fix_local(node, attempt);
-    } else if (step == BACKUP_SEND) {
-        on_send(node, content);
+        on_fix_local(node, share, attempt);
+    } else if (step == BACKUP_SEND && share->image != NULL) {
+        on_send(node, share, content);
     } else {
         wire_unknown(&node->host, from, "step of a backup", step);
         refuse(node, from, id, attempt, ERR_UNSUPPORTED);
     }
 }
 
-void backup_share_turn(struct node *node)
+void backup_share_turn(struct node *node, struct backup_share *share)
 {
-    struct backup_share *share = node->backups.share;
     if (share == NULL) return;
     bool holds = share->state == SHARE_HOLDING || share->state == SHARE_HELD;
-    if (holds && node->host.now_ns >= share->hold_until_ns) end_hold(node);
-    if (share->state < SHARE_CONFIRMING) look_at_image(node);
-    if (share->state == SHARE_HOLDING) look_whether_held(node);
-    if (share->state == SHARE_CONFIRMING) look_whether_confirmed(node);
-    if (share->state == SHARE_FIXED && share->to != node->config.number) send_chunks(node);
-    if (share->state == SHARE_CLOSING) (void)close_share(node, false);
+    if (holds && node->host.now_ns >= share->hold_until_ns) end_hold(node, share);
+    if (share->state < SHARE_CONFIRMING) look_at_image(node, share);
+    if (share->state == SHARE_HOLDING) look_whether_held(node, share);
+    if (share->state == SHARE_CONFIRMING) look_whether_confirmed(node, share);
+    if (share->state == SHARE_FIXED && share->to != node->config.number) send_chunks(node, share);
+    if (share->state == SHARE_CLOSING) (void)close_share(node, share, false);
 }
 
-void backup_share_tick(struct node *node)
+void backup_share_tick(struct node *node, struct backup_share *share)
 {
-    const struct backup_share *share = node->backups.share;
     if (share == NULL || share->state == SHARE_CLOSING) return;
-    if (share->state == SHARE_FIXED && share->made > 0) send_again(node);
+    if (share->state == SHARE_FIXED && share->made > 0) send_again(node, share);
     /* one that is asked of this node itself says nothing while its reader takes its time */
-    bool asked_here = share->to == node->config.number && node->backups.asked != NULL;
+    bool asked_here =
+        share->to == node->config.number && node->backups.asked[backup_is_cut(share->id)] != NULL;
     if (asked_here) return;
-    if (node->host.now_ns - share->heard_ns > BACKUP_SILENCE_MS * UINT64_C(1000000))
-        (void)close_share(node, false);
+    uint64_t patience_ms = share->image != NULL ? BACKUP_SILENCE_MS : BACKUP_CUT_MS;
+    if (node->host.now_ns - share->heard_ns > patience_ms * 1000000)
+        (void)close_share(node, share, false);
 }
 
-void backup_share_peer_down(struct node *node, uint16_t number)
+void backup_share_peer_down(struct node *node, struct backup_share *share, uint16_t number)
 {
-    struct backup_share *share = node->backups.share;
     if (share == NULL || share->to != number) return;
     backup_lose_patience(node, &share->heard_ns);
 }

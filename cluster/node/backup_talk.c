@@ -52,15 +52,19 @@ static bool listen_to_itself(struct node *node)
 void backup_turn(struct node *node)
 {
     do {
-        backup_share_turn(node);
-        backup_asked_turn(node);
+        for (int i = 0; i < BACKUPS_AT_ONCE; i++) {
+            backup_share_turn(node, node->backups.shares[i]);
+            backup_asked_turn(node->backups.asked[i]);
+        }
     } while (listen_to_itself(node));
 }
 
 void backup_tick(struct node *node)
 {
-    backup_share_tick(node);
-    backup_asked_tick(node);
+    for (int i = 0; i < BACKUPS_AT_ONCE; i++) {
+        backup_share_tick(node, node->backups.shares[i]);
+        backup_asked_tick(node, node->backups.asked[i]);
+    }
     backup_turn(node);
 }
 
@@ -74,13 +78,25 @@ void backup_lose_patience(const struct node *node, uint64_t *heard_ns)
 
 void backup_peer_down(struct node *node, uint16_t number)
 {
-    backup_asked_peer_down(node, number);
-    backup_share_peer_down(node, number);
+    for (int i = 0; i < BACKUPS_AT_ONCE; i++) {
+        backup_asked_peer_down(node, node->backups.asked[i], number);
+        backup_share_peer_down(node, node->backups.shares[i], number);
+    }
 }
 
 void backup_free(struct node *node)
 {
-    ASSERT(node->backups.asked == NULL);
-    backup_share_free(node);
+    for (int i = 0; i < BACKUPS_AT_ONCE; i++) {
+        ASSERT(node->backups.asked[i] == NULL);
+        backup_share_free(node, node->backups.shares[i]);
+    }
     buffer_deinit(&node->backups.own);
+}
+
+bool backup_is_running(const struct node *node)
+{
+    for (int i = 0; i < BACKUPS_AT_ONCE; i++) {
+        if (node->backups.asked[i] != NULL || node->backups.shares[i] != NULL) return true;
+    }
+    return false;
 }

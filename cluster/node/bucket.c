@@ -355,6 +355,19 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
         : ERR_NOMEM;
 }
 
+enum err bucket_take_name(struct node *node, const struct bucket_record *record, uint16_t from)
+{
+    uint8_t key[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX];
+    struct bucket_record old;
+    TRY(bucket_read(node, from, &old));
+    TRY(node_bucket_drop(node, from));
+    struct bytes own = name_key(key, bytes_of_text(node_bucket_name(node, record->id)));
+    if (!node_delete_in(node, META_RANGE, META_BUCKET, own)) return ERR_NOMEM;
+    /* until it is applied, other changes would use the old names */
+    note_proposed(node, record->id, true);
+    return put_name(node, bytes_of_text(node_bucket_name(node, from)), record);
+}
+
 const char *node_bucket_name(const struct node *node, uint16_t bucket)
 {
     const struct named_bucket *known = bucket_known(node, bucket);

@@ -5,26 +5,55 @@
  * also after a restart. Programs that do not know the record pass over it, so it waits for no level.
  *
  * The time is that of the leader's clock when it is told, and replaces whatever was there: no caller chooses it, and a
- * clock that was once ahead does not hide later failures. */
+ * clock that was once ahead does not hide later failures. A second record has the newest moment of a continuous
+ * backup, which reports its age. */
+
+static int64_t wall_ms(struct node *node)
+{
+    uint64_t monotonic_ns;
+    return node_wall_ns(node, &monotonic_ns) / 1000000;
+}
+
+/* Every replica keeps its WAL for a continuous backup, as it may become the leader. The nodes' clocks need to agree
+ * only roughly: the WAL's last files are readable in any case, and a gap costs only a new full backup. */
+static void note_restorable(struct node *node, int64_t time_ms)
+{
+    enum { SKEW_MS = 2000 };
+    struct node_backups *backups = &node->backups;
+    node->membership.restorable_ms = time_ms;
+    if (time_ms < backups->sampled_ms + SKEW_MS && backups->sampled_ms <= wall_ms(node)) return;
+    backups->shipped = backups->sampled;
+    backups->sampled = node->host.log.durable;
+    backups->sampled_ms = wall_ms(node);
+}
+
+lsn_t backup_keep_after(struct node *node)
+{
+    enum { ABSENT_MS = 3600 * 1000 };
+    int64_t time_ms = node->membership.restorable_ms;
+    return time_ms != 0 && time_ms > wall_ms(node) - ABSENT_MS ? node->backups.shipped : UINT64_MAX;
+}
 
 void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value)
 {
-    if (!bytes_equal(key, bytes_of_text(META_BACKUP_KEY))) return;
     bool known = value != NULL && value->size >= sizeof(uint64_t);
-    node->membership.last_backup_ms = known ? (int64_t)load_u64(value->at) : 0;
+    int64_t time_ms = known ? (int64_t)load_u64(value->at) : 0;
+    if (bytes_equal(key, bytes_of_text(META_BACKUP_KEY))) node->membership.last_backup_ms = time_ms;
+    if (bytes_equal(key, bytes_of_text(META_RESTORABLE_KEY))) note_restorable(node, time_ms);
 }
 
-ticket_t last_backup_execute(struct node *node, struct buffer *reply)
+ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *reply)
 {
-    uint64_t monotonic_ns;
+    uint64_t age_ms = 0;
+    bool is_of_log = bytes_decimal(bytes_of_text(age), UINT32_MAX, &age_ms);
     ticket_t ticket = 0;
     enum err err = node_admit(node, sizeof(uint64_t));
     if (err == OK) {
         node_txn_begin(node);
-        struct bytes key = bytes_of_text(META_BACKUP_KEY);
+        struct bytes key = bytes_of_text(is_of_log ? META_RESTORABLE_KEY : META_BACKUP_KEY);
         uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, sizeof(uint64_t), 0);
         if (at == NULL) err = ERR_NOMEM;
-        if (at != NULL) store_u64(at, (uint64_t)(node_wall_ns(node, &monotonic_ns) / 1000000));
+        if (at != NULL) store_u64(at, (uint64_t)wall_ms(node) - age_ms);
         ticket = node_txn_end(node, err == OK);
     }
     if (err == OK) {
@@ -38,4 +67,10 @@ ticket_t last_backup_execute(struct node *node, struct buffer *reply)
 int64_t node_last_backup_ms(const struct node *node)
 {
     return node->membership.last_backup_ms;
+}
+
+int64_t node_restorable_age_ms(struct node *node)
+{
+    int64_t time_ms = node->membership.restorable_ms, now_ms = wall_ms(node);
+    return time_ms <= 0 ? -1 : time_ms < now_ms ? now_ms - time_ms : 0;
 }

@@ -136,7 +136,7 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
 
 /* last_backup.c: as the two above, for the time of the last backup */
 void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value);
-ticket_t last_backup_execute(struct node *node, struct buffer *reply);
+ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *reply);
 
 /* reconciling.c */
 /* One guarded step for each range that is led here; data that nobody wants here any more goes. */

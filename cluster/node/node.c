@@ -82,7 +82,8 @@ static enum err on_replay(void *ctx, struct engine *engine, const struct wal_rec
 
 static lsn_t keep_after(void *ctx)
 {
-    return catchup_keep_after(ctx);
+    lsn_t for_replicas = catchup_keep_after(ctx), for_backup = backup_keep_after(node_of(ctx));
+    return for_backup < for_replicas ? for_backup : for_replicas;
 }
 
 static void on_durable(void *ctx, lsn_t lsn)
@@ -322,8 +323,7 @@ void node_idle(struct node *node)
 bool node_may_sleep(struct node *node, uint32_t duration_ms)
 {
     bool works = node->requests.all.count > 0 || node->requests.executions.count > 0 ||
-        node->requests.replies.count > 0 || node->backups.asked != NULL ||
-        node->backups.share != NULL || node->expiry.more;
+        node->requests.replies.count > 0 || backup_is_running(node) || node->expiry.more;
     return node_alone(node) && !works && node->stays.queues.timed.count == 0 &&
         engine_may_sleep(node->host.engine, duration_ms, node->now_ms + duration_ms);
 }

@@ -441,6 +441,7 @@ enum {
     LEVEL_HOLDS = 6, /* nodes hold back writes while a replica catches up */
     /* sorted sets may have stale members; a leader may extend the deadline of an RPC */
     LEVEL_BULK = 6,
+    LEVEL_LOG_BACKUP = 6, /* nodes make cuts, give out their logs, and restore single buckets */
     LEVEL_MIGRATION = 6, /* buckets are locked for a migration from Redis */
     LEVEL_PACKING = 6, /* frames of small messages are packed */
     LEVEL_PATCHES = 6, /* log entries have patches of pages */
@@ -537,7 +538,7 @@ enum node_admin {
     NODE_MEMBER_REPLACE,
     NODE_LEADER_TRANSFER,
     NODE_MOVES_CHANGE,
-    NODE_BACKUP_VERIFIED,
+    NODE_BACKUP_VERIFIED, /* name: empty, or the age in ms of a continuous backup's newest moment */
 };
 /* name: of a member. LEADER_TRANSFER: all ranges move to it (range 0xffff) or one range. MOVES_CHANGE: name is
  * what is to change (move_settings_change()). done()

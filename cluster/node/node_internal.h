@@ -237,13 +237,17 @@ struct node_backup;
 struct backup_share;
 
 /* backup.c and its neighbours */
+enum { BACKUPS_AT_ONCE = 2 }; /* a backup and a cut */
 struct node_backups {
-    struct node_backup *asked; /* the one this node was asked for */
-    struct backup_share *share; /* what this node gives to one, its own or another's */
+    struct node_backup *asked[BACKUPS_AT_ONCE]; /* the one this node was asked for */
+    struct backup_share *shares[BACKUPS_AT_ONCE]; /* what this node gives to one */
     struct buffer own; /* messages to itself */
-    bool holding; /* no writes are taken now */
+    bool holding[BACKUPS_AT_ONCE]; /* no writes are taken now */
     uint64_t commits; /* transactions that were proposed here */
     uint64_t made;
+    /* last_backup.c. A continuous backup has the WAL up to `shipped`. The WAL ended at `sampled` at that time. */
+    lsn_t shipped, sampled;
+    int64_t sampled_ms;
 };
 
 struct node_membership {
@@ -254,7 +258,7 @@ struct node_membership {
     uint64_t version; /* the newest entry of range 0 known here that changed members or buckets */
     bool alone;
     /* last_backup.c */
-    int64_t last_backup_ms;
+    int64_t last_backup_ms, restorable_ms;
     /* table_copy.c */
     uint16_t informed[INFORMED_MAX]; /* members that shall have a replica of range 0 */
     uint32_t informed_count; /* 0: not known yet */
@@ -408,6 +412,9 @@ void bucket_load(struct node *node, struct bytes key, struct bytes value);
 enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *record_out) MUST_CHECK;
 /* In the open transaction: writes one that was read. */
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
+/* Within a txn: drops the bucket `from`, and gives its name to that of the record. */
+enum err bucket_take_name(
+    struct node *node, const struct bucket_record *record, uint16_t from) MUST_CHECK;
 
 /* users.c: range 0 has come as a stored record of META_BUCKET, as a whole copy, as an entry */
 void users_loaded(struct node *node, struct bytes key, struct bytes value);
@@ -565,7 +572,10 @@ bool backup_on_message(struct node *node, uint16_t from, const struct message *m
 void backup_turn(struct node *node);
 void backup_tick(struct node *node);
 void backup_peer_down(struct node *node, uint16_t number);
+bool backup_is_running(const struct node *node);
 void backup_free(struct node *node);
+/* last_backup.c: as engine_config.keep_after, for a continuous backup */
+lsn_t backup_keep_after(struct node *node);
 
 /* mend.c: damaged values are written again by their leader */
 /* Looks which of the values known as damaged still are, and tells the leaders of ranges that no replica has whole. */

@@ -76,7 +76,7 @@ static enum err end_attempt(struct node *node, struct bucket_record *record)
     uint32_t now;
     TRY(together_advance_clock(node, &now));
     record->closing = layout->attempt = 0;
-    layout->to_slot = 0;
+    layout->to_slot = layout->source = 0;
     layout->bytes = layout->copied = layout->limit = 0;
     return OK;
 }
@@ -86,7 +86,8 @@ static enum err begin_attempt(
 {
     struct bucket_layout *layout = &record->settings.layout;
     ASSERT(node_level(node) >= LEVEL_REGROUP);
-    ASSERT(slot != (record->settings.together ? record->settings.slot : SLOT_SPREAD));
+    ASSERT(layout->source != 0 ||
+        slot != (record->settings.together ? record->settings.slot : SLOT_SPREAD));
     record->closing = 0;
     layout->to_slot = slot;
     layout->failure = REGROUP_NO_FAILURE;
@@ -104,9 +105,11 @@ enum err node_regroup_wish(
     struct bucket_layout *layout = &record.settings.layout;
     bool together = record.settings.together;
     bool moves = wish == (together ? LAYOUT_SPREAD : LAYOUT_TOGETHER);
-    bool is_moving = layout->attempt != 0 && together == (layout->to_slot == SLOT_SPREAD);
+    bool is_moving =
+        layout->attempt != 0 && layout->source == 0 && together == (layout->to_slot == SLOT_SPREAD);
     bool is_news = layout->attempt != 0 || layout->wish != wish;
     layout->wish = wish;
+    layout->source = 0; /* a replacement is cancelled */
     layout->limit = 0;
     layout->failure = REGROUP_NO_FAILURE;
     if (moves && !is_moving) {
@@ -129,6 +132,23 @@ enum err node_regroup_gather(
     return bucket_write(node, &record);
 }
 
+enum err node_bucket_replace(struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes)
+{
+    struct bucket_record record, other;
+    if (source < NODE_BUCKETS_NUMBERED || source == bucket) return ERR_NOT_FOUND;
+    TRY(bucket_read(node, source, &other));
+    enum err err =
+        other.settings.mode == BUCKET_LEADER ? read_record(node, bucket, &record) : ERR_MISMATCH;
+    if (err == ERR_MISMATCH) return bucket_take_name(node, &other, bucket);
+    TRY(err);
+    struct bucket_layout *layout = &record.settings.layout;
+    if (layout->source == source) return OK;
+    uint16_t slot = record.settings.together ? record.settings.slot : SLOT_SPREAD;
+    layout->source = source;
+    TRY(begin_attempt(node, &record, layout->attempt != 0 ? layout->to_slot : slot, bytes, 0));
+    return bucket_write(node, &record);
+}
+
 static enum err switch_layout(struct node *node, struct bucket_record *record, uint64_t last_index)
 {
     struct bucket_settings *settings = &record->settings;
@@ -146,6 +166,15 @@ static enum err take_step(
     struct node *node, struct bucket_record *record, enum regroup_step step, uint64_t number)
 {
     struct bucket_layout *layout = &record->settings.layout;
+    if (layout->source != 0) {
+        /* the copies are whole only if their source has been neither dropped nor regrouped */
+        struct bucket_record source;
+        enum err err = bucket_read(node, layout->source, &source);
+        if (err == ERR_NOT_FOUND) return end_attempt(node, record);
+        TRY(err);
+        if (source.settings.layout.switched > layout->attempt) step = REGROUP_RESTART;
+        if (step == REGROUP_SWITCH) TRY(node_bucket_drop(node, layout->source));
+    }
     switch (step) {
     case REGROUP_PROGRESS:
         layout->copied = number;

@@ -15,6 +15,8 @@
  * changes advances the *layout clock*. A range stores the newest value that it has acted on, and a leader that has not
  * heard of that value does not serve the range.
  *
+ * A restore replaces a bucket's keys by the same steps: they are copied from another bucket, which the switch drops.
+ *
  * This header has the node's part. modules/buckets drives the steps and copies the keys. */
 
 /* ---- range 0 ---- */
@@ -28,6 +30,12 @@ enum err node_regroup_wish(
  * it has copied more than `limit` bytes. 0 is for a join: no limit, and the layout may be TOGETHER. Errors as above. */
 enum err node_regroup_gather(
     struct node *node, uint16_t bucket, uint16_t slot, uint64_t bytes, uint64_t limit) MUST_CHECK;
+
+/* Within a txn: the keys of the named bucket `source` take the place of the bucket's, and `source` ends. If both have
+ * the mode leader, this begins an attempt. Else the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND;
+ * ERR_AGAIN. */
+enum err node_bucket_replace(
+    struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes) MUST_CHECK;
 
 enum regroup_step {
     REGROUP_PROGRESS, /* `number` bytes are copied */
@@ -49,6 +57,12 @@ enum { SHARED_SLOT = 0 };
 uint16_t node_gather_slot(const struct node *node, uint16_t bucket);
 /* The bucket may gather by itself, is not in the range of `slot`, and is not being regrouped. */
 bool node_may_gather(const struct node *node, uint16_t bucket, uint16_t slot);
+/* The bucket whose keys the running attempt copies. */
+static inline uint16_t node_regroup_source(const struct node *node, uint16_t bucket)
+{
+    uint16_t source = node_bucket_settings(node, bucket)->layout.source;
+    return source != 0 ? source : bucket;
+}
 /* The closing under which the bucket is closed; 0: it is open. */
 uint32_t node_bucket_closing(const struct node *node, uint16_t bucket);
 /* Why the last attempt was given up, if that was in the last seconds. */

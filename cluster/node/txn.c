@@ -28,7 +28,7 @@ static size_t logged_size(const struct node *node, size_t size)
  * this turn had no time for are served before the next write, which could take their elements away. */
 static bool is_held(const struct node *node)
 {
-    return node->backups.holding ||
+    return node->backups.holding[0] || node->backups.holding[1] ||
         (node->stays.tries == STAY_TRIES_MAX && node->stays.queues.ready.count > 0);
 }
 

@@ -161,7 +161,7 @@ static enum err apply_effects(struct group *group, uint64_t index, struct bytes 
     TRY(engine_apply_entry(group->host->engine, group->id, index,
         whole != NULL ? bytes_of(whole->data + 8, whole->size - 8) : effects));
     if (whole != NULL) group_drop_whole(group, entry);
-    group->hash = hash64(group->hash + index, effects);
+    group->hash = effects_hash(group->hash, index, effects);
     if (group->id == META_RANGE) group->host->config.hooks->applied(group->host, effects);
     return OK;
 }

@@ -122,6 +122,9 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	removed; other files stay. With \--every it goes on until it is stopped, also after failures. duramen-backup.timer runs it
 	hourly, with the settings in /etc/duramen/backup.conf, once it is enabled.
 
+*backup* --continuous --dir _PLACE_ [--keep _N_] [--every _TIME_]
+	Also stores the log every second. PLACE is a folder, or s3://BUCKET/PREFIX with the usual AWS variables.
+
 *backup* --make-key _FILE_
 	Writes a new key for \--key-file.
 
@@ -134,6 +137,9 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 *restore* --in _FILE_ --data _DIR_ [--dry-run]
 	Makes a data folder, which must be absent or empty, from a backup (\- is standard input). The restored node is a new cluster.
+
+*restore* --in _PLACE_ [--list | --at _TIME_ | --before _ID_] [--bucket _NAME_ [--as _NAME_ | --replace]]
+	With \--data or \--node, restores the state of a time; with \--bucket, only that bucket, while the cluster serves.
 
 *import* _FILE_|_DIR_ [--dry-run]
 	Loads an RDB file, or an append-only file or folder, of Redis or Valkey into the running cluster (\- is standard input).

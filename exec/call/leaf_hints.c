@@ -16,7 +16,9 @@ static struct hints **hints_in(const struct op_host *host)
 /* With the term, because another leader may have restored the collection since this node led the range. */
 static uint64_t scope_of(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
 {
-    uint64_t place = node_term(host->node, range) << 32 | (uint64_t)range << 16 | bucket;
+    /* a switch may bring back older pages under the same ids */
+    uint64_t age = node_term(host->node, range) + node_bucket_switched(host->node, bucket);
+    uint64_t place = age << 32 | (uint64_t)range << 16 | bucket;
     return hash64(op_hash_seed(host) ^ place, key);
 }
 

@@ -273,7 +273,13 @@ struct bucket_op *bucket_resolve(struct op_client *client, enum bucket_ask what,
 
 struct bucket_op *bucket_find_all(struct op_client *client, bucket_callback *done)
 {
-    struct bucket_op *op = bucket_op_new(client, sizeof *op, bytes_of_text(BUCKET_ANY), done);
+    return bucket_find_current(client, bytes_of_text(BUCKET_ANY), done);
+}
+
+struct bucket_op *bucket_find_current(
+    struct op_client *client, struct bytes name, bucket_callback *done)
+{
+    struct bucket_op *op = bucket_op_new(client, sizeof *op, name, done);
     if (op != NULL) op->request.all = true;
     return bucket_op_begin(op, BUCKET_FIND, done);
 }

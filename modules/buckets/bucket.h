@@ -53,6 +53,9 @@ struct bucket_op *bucket_resolve(struct op_client *client, enum bucket_ask what,
     const struct bucket_settings *settings, bucket_callback *done);
 /* Waits until this node knows all buckets that range 0 has now. */
 struct bucket_op *bucket_find_all(struct op_client *client, bucket_callback *done);
+/* The same, and finds one of them. */
+struct bucket_op *bucket_find_current(
+    struct op_client *client, struct bytes name, bucket_callback *done);
 /* Refused while a client has a lease on one of the bucket's keys, and for numbered buckets. */
 struct bucket_op *bucket_drop(struct op_client *client, struct bytes name, bucket_callback *done);
 

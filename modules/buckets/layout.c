@@ -10,12 +10,12 @@
 /*   FORWARD_LAYOUT  u8 step | buckets | sharing | u8 wish | u16 slot | u64 bytes | u64 limit
  *     reply to STEP_MEASURE  u64 bytes of `buckets` | u64 bytes of `sharing` */
 
-enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER, STEP_PLACE /* both */ };
+enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER, STEP_PLACE /* both */, STEP_REPLACE };
 
 struct change {
     enum step step;
     struct bucket_set buckets; /* that are to move */
-    struct bucket_set sharing; /* STEP_GATHER: buckets_at() the slot */
+    struct bucket_set sharing; /* STEP_GATHER: buckets_at() the slot; STEP_REPLACE: the source */
     enum layout_wish wish;
     uint16_t slot;
     uint64_t bytes, limit;
@@ -75,7 +75,7 @@ static bool get_change(struct codec_reader *reader, struct change *change)
     change->slot = codec_get_u16(reader);
     change->bytes = codec_get_u64(reader);
     change->limit = codec_get_u64(reader);
-    return !reader->failed && change->step >= STEP_MEASURE && change->step <= STEP_PLACE &&
+    return !reader->failed && change->step >= STEP_MEASURE && change->step <= STEP_REPLACE &&
         change->wish < LAYOUT_WISHES && change->slot < MAP_SLOTS;
 }
 
@@ -157,6 +157,7 @@ static void on_measured(struct bucket_op *op, const struct answer_failure *failu
     struct layout_op *changing = (struct layout_op *)op;
     struct change *change = &changing->change;
     const struct op_host *host = op->waiter.host;
+    if (change->step == STEP_REPLACE) change->bytes = changing->shared_bytes;
     if (failure != NULL) {
         op->done(op, failure);
     } else if (change->step == STEP_GATHER &&
@@ -186,7 +187,9 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
     changing->generation = node_bucket_generation(node);
     bucket_set_add(&changing->change.buckets, op->bucket);
     bool ends_together = bucket_final_range(node, op->bucket) != 0;
-    if (!bucket_has(node, op->bucket, MODE_TOGETHER)) {
+    if (changing->change.step == STEP_REPLACE) {
+        if (!measure(changing)) bucket_op_fail(op, ANSWER_FAILED, "out of memory");
+    } else if (!bucket_has(node, op->bucket, MODE_TOGETHER)) {
         bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
     } else if (node_level(node) < LEVEL_REGROUP) {
         bucket_op_fail(
@@ -209,6 +212,17 @@ struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum
     ((struct layout_op *)op)->change = slot == SLOT_SPREAD
         ? (struct change){.step = STEP_WISH, .wish = wish}
         : (struct change){.step = STEP_PLACE, .slot = slot, .limit = UINT64_MAX};
+    op->request.all = true;
+    return bucket_op_begin(op, BUCKET_FIND, on_found);
+}
+
+struct bucket_op *bucket_replace(
+    struct op_client *client, struct bytes name, uint16_t source, bucket_callback *done)
+{
+    struct bucket_op *op = bucket_op_new(client, sizeof(struct layout_op), name, done);
+    if (op == NULL) return NULL;
+    ((struct layout_op *)op)->change.step = STEP_REPLACE;
+    bucket_set_add(&((struct layout_op *)op)->change.sharing, source);
     op->request.all = true;
     return bucket_op_begin(op, BUCKET_FIND, on_found);
 }
@@ -260,6 +274,11 @@ static enum err change_records(struct node *node, const struct change *change, u
         enum node_bucket_state state = node_bucket_state(node, id, generation);
         if (state != NODE_BUCKET_THERE)
             return state == NODE_BUCKET_GONE ? ERR_NOT_FOUND : ERR_AGAIN;
+        for (uint16_t source = 0; change->step == STEP_REPLACE; source++) {
+            if (source == NODE_BUCKETS_MAX) return ERR_NOT_FOUND;
+            if (bucket_set_has(&change->sharing, source))
+                return node_bucket_replace(node, id, source, change->bytes);
+        }
         if (change->step != STEP_GATHER)
             TRY(node_regroup_wish(node, id, change->wish, change->bytes));
         if (change->step != STEP_WISH)

@@ -17,6 +17,10 @@ bool layout_wish_named(struct bytes name, enum layout_wish *wish_out);
 struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum layout_wish wish,
     uint16_t slot, bucket_callback *done);
 
+/* As node_bucket_replace(). NULL: no memory. */
+struct bucket_op *bucket_replace(
+    struct op_client *client, struct bytes name, uint16_t source, bucket_callback *done);
+
 /* Gathers buckets into `slot` for commands that wait. It fails with ANSWER_TOO_LARGE if they and those in that range
  * exceed op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. It begins nothing if the buckets in that
  * range may have changed since they were measured. NULL: no memory. */

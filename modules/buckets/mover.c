@@ -49,6 +49,7 @@ struct mover {
     struct list_link link;
     struct op_host *host;
     uint16_t range, bucket, to_slot;
+    uint16_t source; /* the bucket that is read */
     uint32_t attempt;
     uint64_t term;
     enum range_state failure; /* RANGE_BUSY: none */
@@ -134,7 +135,9 @@ static bool has_header(const struct effect *effect)
 /* As add(), for the range of a slot. The id in a header gets that slot. */
 static uint8_t *add_at(struct mover *mover, uint16_t slot, const struct effect *effect)
 {
-    uint8_t *key = add(mover, map_slot_range(slot, node_ranges(mover->host->node)), effect);
+    struct effect copy = *effect;
+    copy.bucket = (uint16_t)(effect->bucket - mover->source + mover->bucket);
+    uint8_t *key = add(mover, map_slot_range(slot, node_ranges(mover->host->node)), &copy);
     if (key != NULL && has_header(effect)) node_move_id(key + effect->key.size, slot);
     return key;
 }
@@ -184,8 +187,8 @@ static void add_field_expiry(struct mover *mover, struct bytes key, uint16_t slo
 {
     struct node *node = mover->host->node;
     uint8_t at[FIELD_EXPIRY_KEY_SIZE];
-    uint16_t chores = NODE_CHORE_BUCKETS + mover->bucket;
-    struct bytes name = chore_field_expiry_key(node, mover->bucket, key, at);
+    uint16_t chores = NODE_CHORE_BUCKETS + mover->source;
+    struct bytes name = chore_field_expiry_key(node, mover->source, key, at);
     struct value chore = {0};
     enum err err = node_get_in(node, NODE_COMMITTED, mover->range, chores, name, &chore);
     if (err != OK && err != ERR_NOT_FOUND) fail(mover, RANGE_LOST, err_text(err));
@@ -237,6 +240,9 @@ static void add_patched(struct mover *mover, const struct effect *effect)
 
 static void add_reply(struct mover *mover, const struct effect *effect)
 {
+    const struct bucket_settings *settings = node_bucket_settings(mover->host->node, mover->bucket);
+    if (mover->to_slot == (settings->together ? settings->slot : SLOT_SPREAD))
+        return; /* no key changes its range */
     for (uint16_t i = 0; i < mover->target_count && effect->kind == EFFECT_PUT; i++) {
         uint16_t range = mover->first_target + i;
         if (range != mover->range) (void)add(mover, range, effect);
@@ -256,8 +262,8 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
         effect.bucket = node_stored_bucket(mover->host->node, mover->range, effect.bucket);
         if (effect.bucket == ONCE_BUCKET) add_reply(mover, &effect);
         bool is_hidden = node_is_of_collections(effect.bucket);
-        if (effect.bucket != mover->bucket &&
-            !(is_hidden && effect.bucket % NODE_BUCKETS_MAX == mover->bucket))
+        if (effect.bucket != mover->source &&
+            !(is_hidden && effect.bucket % NODE_BUCKETS_MAX == mover->source))
             continue;
         if (effect.kind == EFFECT_CLEAR_BUCKET) {
             fail(mover, RANGE_LOST, "the bucket was flushed");
@@ -308,7 +314,7 @@ static bool take_record(void *ctx, struct bytes key, const struct value *value)
     if (reading->ended) return false;
     if (reading->bucket == ONCE_BUCKET) {
         if (value->version <= mover->start) add_reply(mover, &effect);
-    } else if (reading->bucket == mover->bucket) {
+    } else if (reading->bucket == mover->source) {
         if (value->version <= mover->start + mover->version_base) add_key(mover, &effect, false);
     } else {
         add_part_or_chore(mover, &effect);
@@ -338,7 +344,7 @@ static bool read_adopted(struct reading *reading)
     if (mover->id_position.range == 0)
         mover->id_position = node_position_behind(mover->range, reading->prefix);
     uint16_t first = mover->reads_chores ? NODE_CHORE_BUCKETS : NODE_PART_BUCKETS;
-    if (!read_records(reading, first + mover->bucket, &mover->id_position)) return false;
+    if (!read_records(reading, first + mover->source, &mover->id_position)) return false;
     mover->id_position.range = 0;
     mover->read += mover->reads_chores;
     mover->reads_chores = !mover->reads_chores;
@@ -349,7 +355,7 @@ static bool read_pass(struct reading *reading)
 {
     struct mover *mover = reading->mover;
     reading->prefix = bytes_of("", 0);
-    uint16_t bucket = mover->pass == PASS_KEYS ? mover->bucket : ONCE_BUCKET;
+    uint16_t bucket = mover->pass == PASS_KEYS ? mover->source : ONCE_BUCKET;
     if (!read_records(reading, bucket, &mover->position)) return false;
     mover->position.range = 0;
     mover->pass++;
@@ -462,7 +468,8 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->attempt = layout->attempt;
     mover->term = node_term(node, range);
     mover->start = node_proposed(node, range);
-    mover->version_base = layout->version_base;
+    mover->source = node_regroup_source(node, bucket);
+    mover->version_base = node_bucket_settings(node, mover->source)->layout.version_base;
     mover->next = mover->start + 1;
     mover->first_target = spreads ? 1 : map_slot_range(layout->to_slot, node_ranges(node));
     mover->target_count = count;

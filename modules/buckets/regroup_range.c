@@ -11,7 +11,7 @@ enum {
 static bool is_source(const struct node *node, uint16_t range, uint16_t bucket)
 {
     uint16_t only = node_bucket_range(node, bucket);
-    return only == 0 || only == range;
+    return only == 0 || only == range || node_regroup_source(node, bucket) != bucket;
 }
 
 /* Waits until this node has heard of `clock`, and makes the range a part of the attempt. ERR_AGAIN: evaluate the RPC

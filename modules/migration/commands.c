@@ -102,6 +102,8 @@ static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 struct module migration_module = {.may_regroup = may_regroup};
 
 enum { AT_RECORD = COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NAMES | COMMAND_CATALOG };
+#define WRITE_FOR_ADMINS                                                                           \
+    .categories = "@write @admin @slow @dangerous", .check_permissions = rights_check_everywhere
 #define FOR_ADMINS                                                                                 \
     .categories = "@admin @slow @dangerous", .check_permissions = rights_check_everywhere
 
@@ -111,8 +113,7 @@ const struct command commands_migration[] = {
     {"migration|apply", -4, AT_RECORD | COMMAND_WRITE | COMMAND_PUBLISHES | COMMAND_MANY, NO_KEYS,
         migration_run_apply, "stamp record [bucket count argument...]...", "1.0.0",
         "That of the commands", "Replay commands of a Redis, and store the new offset with them",
-        .categories = "@write @admin @slow @dangerous",
-        .check_permissions = rights_check_everywhere, .hooks = &apply_hooks},
+        WRITE_FOR_ADMINS, .hooks = &apply_hooks},
     {"migration|count", 3, AT_RECORD | COMMAND_READ | COMMAND_COUNTS, NO_KEYS, run_count, "bucket",
         "1.0.0", "O(1)", "Count the keys of a locked bucket", FOR_ADMINS, .hooks = &hooks},
     {"migration|gather", 3, COMMAND_ADMIN | COMMAND_NO_MULTI, NO_KEYS, run_gather, "bucket",
@@ -123,10 +124,9 @@ const struct command commands_migration[] = {
     {HELP_ROW("migration|help", "1.0.0")},
     {"migration|piece", -6, COMMAND_WRITE, SPECS(KEY_AT(2, OVERWRITE)), migration_run_piece,
         "key token number piece [expires-ms]", "1.0.0", "O(size of the piece)",
-        "Load a piece of a collection from an RDB file",
-        .categories = "@write @admin @slow @dangerous",
-        .check_permissions = rights_check_everywhere, .hooks = &hooks},
+        "Load a piece of a collection from an RDB file", WRITE_FOR_ADMINS, .hooks = &hooks},
     {"migration|request", 3, AT_RECORD | COMMAND_WRITE, NO_KEYS, run_request, "request", "1.0.0",
-        "O(1)", "Leave a request for the running `duramen follow`", FOR_ADMINS, .hooks = &hooks},
+        "O(1)", "Leave a request for the running `duramen follow`", WRITE_FOR_ADMINS,
+        .hooks = &hooks},
     {.name = NULL},
 };

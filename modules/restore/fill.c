@@ -348,6 +348,9 @@ static const char *judge(struct fill *fill)
     if (node_level(fill->request.host->node) < fill->request.level)
         return "the backup has what older versions cannot store, and some nodes run one: upgrade "
                "them first";
+    if (fill_scope(fill->request.id) != NODE_ALL_BUCKETS &&
+        (fill->foreign || (fill->keys && !fill->unfinished)))
+        return FILL_BUCKET_HOLDS_KEYS;
     if (fill->foreign) return FILL_HOLDS_KEYS;
     if (fill->keys && !fill->unfinished)
         return "the cluster holds keys: this very backup was restored into it before";

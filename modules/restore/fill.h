@@ -21,6 +21,10 @@ enum fill_step {
 };
 
 enum { FILL_ID_MAX = 64 };
+/* A filling whose id begins with this, a bucket's number and a dash needs and touches only that bucket. */
+#define FILL_SCOPE_PREFIX "bucket-"
+/* Returns that bucket, or NODE_ALL_BUCKETS. */
+uint16_t fill_scope(struct bytes id);
 /* Is added to the bucket of an entry that was gathered in the backup. Its parts and chores have the bucket's slot, and
  * do not name their key, so a spread bucket cannot take them. */
 enum { FILL_GATHERED = 1 << 15 };
@@ -45,6 +49,8 @@ static inline bool fill_is_of_collections(uint16_t bucket, uint8_t flags)
 #define FILL_HOLDS_KEYS                                                                            \
     "the cluster holds keys, and nothing is restored over data; take an empty one, or clear it: "  \
     "FLUSHALL, and BUCKET DROP for buckets of mode directory"
+#define FILL_BUCKET_HOLDS_KEYS                                                                     \
+    "the bucket holds keys; restore over them with --replace, or beside them with --as NAME"
 
 struct fill;
 
@@ -89,8 +95,8 @@ size_t fill_bytes(const struct fill *fill);
 /* Also while it runs. NULL is fine. */
 void fill_free(struct fill *fill);
 
-/* In the open transaction, which clears the range: no filling goes on in it. False: no room. */
-bool fill_forget(struct op_host *host, uint16_t range);
+/* In the open transaction, which clears the bucket, or all: no filling of it goes on in the range. False: no room. */
+bool fill_forget(struct op_host *host, uint16_t range, uint16_t bucket);
 /* This key and value of ONCE_BUCKET say that a restore has begun in their range and not ended: the range may have
  * parts whose headers are still to come. */
 bool fill_is_unfinished(struct bytes key, struct bytes record);

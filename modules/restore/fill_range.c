@@ -1,5 +1,7 @@
 #include "base/check.h"
+#include "base/text.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/regroup.h"
 #include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
@@ -36,6 +38,7 @@ struct filling {
     struct node_execution *execution;
     enum fill_step step;
     struct bytes id;
+    uint16_t scope; /* fill_scope() */
     uint64_t done;
     int64_t time_ms; /* of the cluster that the entries come from, when it begins; 0: not said */
     uint64_t epoch;
@@ -67,9 +70,36 @@ static bool delete_if_there(struct node *node, struct bytes key)
     return err == ERR_NOT_FOUND || node_delete(node, ONCE_BUCKET, key);
 }
 
-bool fill_forget(struct op_host *host, uint16_t range)
+uint16_t fill_scope(struct bytes id)
+{
+    struct bytes digits;
+    uint64_t bucket;
+    return text_take_prefix(&id, FILL_SCOPE_PREFIX) && text_cut(&id, '-', &digits) &&
+            bytes_decimal(digits, NODE_BUCKETS_MAX - 1, &bucket)
+        ? (uint16_t)bucket
+        : ALL_BUCKETS;
+}
+
+static bool overlap(uint16_t scope, uint16_t bucket)
+{
+    return scope == bucket || scope == ALL_BUCKETS || bucket == ALL_BUCKETS;
+}
+
+/* The range's record is that of a filling of another bucket. */
+static bool fills_another(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     uint8_t at[KEY_SIZE_MAX];
+    struct value record;
+    return node_get(host->node, NODE_PENDING, ONCE_BUCKET, record_key(host, range, at), &record) ==
+        OK &&
+        record.bytes.size > RECORD_HEAD &&
+        !overlap(fill_scope(bytes_skip(record.bytes, RECORD_HEAD)), bucket);
+}
+
+bool fill_forget(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    uint8_t at[KEY_SIZE_MAX];
+    if (fills_another(host, range, bucket)) return true;
     return delete_if_there(host->node, record_key(host, range, at)) &&
         delete_if_there(host->node, seal_key(host, range, at));
 }
@@ -131,6 +161,8 @@ static bool has_keys(const struct filling *filling)
     /* also buckets whose names this node has not heard of yet */
     uint16_t range = filling->execution->range;
     for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX; bucket++) {
+        if (!overlap(filling->scope, bucket)) continue;
+        if (node_bucket_lock(node, bucket) != NODE_UNLOCKED) return true;
         if (mode_of(node, bucket)->store->count(filling->host, NODE_PENDING, range, bucket) > 0)
             return true;
     }
@@ -142,8 +174,8 @@ static bool has_parts(const struct filling *filling)
 {
     for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && filling->own && !filling->ended;
          bucket++) {
+        if (!overlap(filling->scope, bucket)) continue;
         if (op_has_data(filling->host->node, filling->execution->range, bucket)) return true;
-        if (node_bucket_lock(filling->host->node, bucket) != NODE_UNLOCKED) return true;
     }
     return false;
 }
@@ -278,6 +310,8 @@ static bool is_sound(
 {
     bool large = (entry->version & VALUE_LARGE) != 0;
     if (entry->version > UINT8_MAX || (large && entry->value.size < VALUE_ID_SIZE)) return false;
+    uint16_t owner = node_is_of_collections(bucket) ? bucket % NODE_BUCKETS_MAX : bucket;
+    if (!overlap(filling->scope, owner)) return false;
     return fill_takes(bucket) && entry->key.size <= KEY_SIZE_MAX &&
         entry->value.size <= VALUE_SIZE_MAX && entry->expires_ms >= 0 &&
         node_range_of(filling->host->node, bucket, entry->key) == filling->execution->range;
@@ -347,8 +381,9 @@ static bool knows_buckets(const struct filling *filling, struct codec_reader rea
 /* Why the step cannot be done; NULL: it can. */
 static const char *refusal(const struct filling *filling)
 {
-    if (filling->step == FILL_BEGIN)
-        return filling->own || !has_keys(filling) ? NULL : FILL_HOLDS_KEYS;
+    const char *holds_keys =
+        filling->scope == ALL_BUCKETS ? FILL_HOLDS_KEYS : FILL_BUCKET_HOLDS_KEYS;
+    if (filling->step == FILL_BEGIN) return filling->own || !has_keys(filling) ? NULL : holds_keys;
     if (!filling->own) return "another restore has begun here, or this one was over long ago";
     if (filling->step != FILL_END && filling->ended)
         return "this restore is over, and takes no more data";
@@ -404,6 +439,8 @@ static bool forget_done(const struct filling *filling)
     struct node *node = filling->host->node;
     uint16_t range = filling->execution->range;
     bool room = true;
+    if (filling->scope != ALL_BUCKETS)
+        return !op_has_data(node, range, filling->scope) || node_clear(node, filling->scope, range);
     for (size_t i = 0; i < sizeof buckets / sizeof *buckets && room; i++) {
         if (node_count(node, NODE_PENDING, range, buckets[i]) > 0)
             room = node_clear(node, buckets[i], range);
@@ -451,6 +488,7 @@ static bool fill_execute(
     struct filling filling = {.host = host, .execution = execution};
     filling.step = (enum fill_step)codec_get_u8(reader);
     filling.id = codec_get_text(reader);
+    filling.scope = fill_scope(filling.id);
     filling.done = codec_get_u64(reader);
     bool entries = filling.step == FILL_PUT || filling.step == FILL_CHECK;
     if (filling.step == FILL_BEGIN && !codec_at_end(reader)) { /* older nodes do not say it */
@@ -486,7 +524,7 @@ static bool fill_execute(
 static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     return (bucket != ALL_BUCKETS && !op_has_data(host->node, range, bucket)) ||
-        fill_forget(host, range);
+        fill_forget(host, range, bucket);
 }
 
 /* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. A
@@ -496,6 +534,8 @@ static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
     uint8_t at[KEY_SIZE_MAX];
     struct bytes key = record_key(host, range, at);
     struct value value;
+    if (fills_another(host, range, bucket) || node_regroup_source(host->node, bucket) != bucket)
+        return true;
     bool spreads = node_bucket_settings(host->node, bucket)->layout.to_slot == SLOT_SPREAD;
     if (spreads ? !op_has_data(host->node, range, bucket)
                 : node_count(host->node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) == 0)

@@ -119,6 +119,15 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }
 
+void source_narrow(struct source *source, uint16_t bucket)
+{
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        if (id != bucket) source->buckets[id] = (struct source_bucket){0};
+    }
+    buffer_deinit(&source->users);
+    source->is_narrowed = true;
+}
+
 uint64_t source_epoch(const struct source *source)
 {
     uint64_t fence = own_fence_at(source->time_ms) + source->lead;
@@ -131,7 +140,7 @@ uint64_t source_epoch(const struct source *source)
  * generation than that of whatever has the number. */
 static bool exists(const struct source *source, uint16_t bucket, uint32_t generation)
 {
-    return bucket < NODE_BUCKETS_NUMBERED ||
+    return (bucket < NODE_BUCKETS_NUMBERED && !source->is_narrowed) ||
         (bucket < NODE_BUCKETS_MAX && source->buckets[bucket].name[0] != '\0' &&
             source->buckets[bucket].generation <= generation);
 }
@@ -139,7 +148,8 @@ static bool exists(const struct source *source, uint16_t bucket, uint32_t genera
 static uint16_t number_there(const struct source *source, uint16_t bucket)
 {
     ASSERT_IF(bucket >= NODE_BUCKETS_NUMBERED, source->buckets[bucket].name[0] != '\0');
-    return bucket < NODE_BUCKETS_NUMBERED ? bucket : source->buckets[bucket].there;
+    return bucket < NODE_BUCKETS_NUMBERED && !source->is_narrowed ? bucket
+                                                                  : source->buckets[bucket].there;
 }
 
 /* A range has sent the value of a directory bucket to another, which does not have it yet. */
@@ -186,6 +196,8 @@ enum err source_take(const struct source *source, enum source_part part, struct 
     struct bytes client, key = user_key(entry);
     uint16_t bucket = bucket_of(entry);
     if (entry->range == 0 || part_of(entry) != part) return ERR_NOT_FOUND;
+    if (source->is_narrowed && !node_is_regrouped(bucket) && bucket != OWN_LANE_BUCKET)
+        return ERR_NOT_FOUND;
     if (bucket == JOB_WAITING_BUCKET) return take_job(source, entry, room);
     if (bucket == OWN_LANE_BUCKET) return take_on_its_way(source, entry, room);
     /* beside what is known of clients, ranges note there which restore filled them */

@@ -42,6 +42,7 @@ struct source {
     uint64_t fence, lead; /* the highest of any key, and of any range */
     bool collections; /* it has something that needs LEVEL_COLLECTIONS */
     bool streams; /* or sorted sets with stale members: both may need level 6 */
+    bool is_narrowed; /* by source_narrow() */
     struct buffer users; /* as users_restore() takes them */
     uint64_t parts[SOURCE_PARTS]; /* entries of each */
     ARRAY(struct source_lane) lanes;
@@ -51,6 +52,9 @@ void source_deinit(struct source *source);
 
 /* ERR_NOMEM. */
 enum err source_look(struct source *source, const struct backup_entry *entry) MUST_CHECK;
+/* After all: only this bucket goes over, without users, functions, jobs and stored replies. The others lose their
+ * names. */
+void source_narrow(struct source *source, uint16_t bucket);
 /* After all: no epoch that the old cluster gave is higher. */
 uint64_t source_epoch(const struct source *source);
 

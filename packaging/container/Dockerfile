@@ -18,7 +18,7 @@ COPY --from=build /packages/*.deb /packages/
 RUN groupadd --gid 10001 duramen \
     && useradd --uid 10001 --gid 10001 --home-dir /var/lib/duramen --shell /usr/sbin/nologin duramen \
     && apt-get update \
-    && apt-get install -y --no-install-recommends /packages/*.deb curl \
+    && apt-get install -y --no-install-recommends /packages/*.deb ca-certificates curl \
     && rm -rf /packages /var/lib/apt/lists/* \
     && install -d -o duramen -g duramen -m 0700 /var/lib/duramen /var/lib/duramen-secrets /var/backups/duramen
 

@@ -62,6 +62,13 @@ groups:
         annotations:
           summary: The last verified backup of cluster {{ $labels.job }} is over 26 hours old.
           description: Read the log of the backup's timer or CronJob.
+      - alert: DuramenContinuousBackupBehind
+        expr: min by (job) (duramen_backup_restorable_age_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The newest restorable point of cluster {{ $labels.job }} is over a minute old.
+          description: Read the log of `duramen backup --continuous`. If you have ended that for good, remove this rule.
       - alert: DuramenBackupNever
         expr: max by (job) (duramen_backup_last_success_timestamp_seconds) == 0
         for: 26h

@@ -4,7 +4,7 @@ _duramen()
     local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} words
     COMPREPLY=()
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words='serve get set put del scan watch cli status top member leader move route bucket own directory backup compact restore verify bench sim passwd secret cert config completion version help --help --version'
+        words='serve get set put del scan watch cli status top member leader move route bucket own directory backup compact restore verify import follow export bench sim passwd secret cert config completion version help --help --version'
     else
         case $command in
         serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --io-threads --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
@@ -24,10 +24,13 @@ _duramen()
         bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --mode --protocol --policy --tree --replicas --layout --together --max-keys --max-bytes --eviction --json --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --bucket --json --help' ;;
-        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --keep --every --after --after-timeout --key-file --make-key --local --json --help' ;;
+        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --continuous --keep --every --after --after-timeout --key-file --make-key --local --json --help' ;;
         compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        restore) words=' --in --data --node --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
-        verify) words=' --key-file --json --help' ;;
+        restore) words=' --in --list --at --before --cluster --data --node --bucket --as --replace --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
+        verify) words=' --in --key-file --json --help' ;;
+        import) words=' --node --password-file --user --tls --ca --cert --key --dry-run --skip-unsupported --merge --json --help' ;;
+        follow) words=' --node --password-file --user --tls --ca --cert --key --promote --pause --force --cancel --restart --skip-unsupported --source-ca --source-cert --source-key --json --help' ;;
+        export) words=' --node --password-file --user --tls --ca --cert --key --out --for --bucket --json --help' ;;
         bench) words=' --node --password --user --tls --ca --cert --key --users --resp3 --wait --engine --workload --command --locality --ratio --clients --pipeline --rate --seconds --warmup --requests --threads --in-flight --rounds --busy --keys --elements --value-size --random-values --distribution --theta --bucket --mode --load --load-only --seed --dir --memory --log-bytes --ranges --log-io --checkpoint --dirty --read --scan --json --plot --emit --no-progress --help' ;;
         sim) words=' --seed --ticks --runs --nodes --scenario --ranges --replicas --churn --json --plot --trace --campaign --failures --coverage --verbose --help' ;;
         passwd) words=' --json --help' ;;

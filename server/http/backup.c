@@ -1,6 +1,8 @@
 /* GET /backup. One backup is made at a time; a request that comes meanwhile waits for a while. So one whose client has
  * just gone, which is noticed when more is sent to it, is in nobody's way. */
 
+#include <stdio.h>
+
 #include "server/http/internal.h"
 
 enum { BACKUP_TURN_MS = 10000, BUSY_RETRY_S = 30, FAILED_RETRY_S = 5 };
@@ -21,8 +23,10 @@ static bool open_backup(struct request *request)
             request, 400, "bad_query", "a backup takes ?consistency=local, and nothing else");
     }
     enum err err = ERR_BUSY;
-    if (http->backup == NULL)
-        err = node_backup_open(http->server->node, consistency.found, &request->backup);
+    if (http->backup == NULL) {
+        err = node_backup_open(
+            http->server->node, consistency.found ? BACKUP_LOCAL : BACKUP_WHOLE, &request->backup);
+    }
     if (err == OK) {
         http->backup = request;
         http->stats->backup_running = true;
@@ -54,5 +58,69 @@ void request_run_backup(struct request *request)
         request_fail(
             request, 503, busy ? "busy" : "no_backup", node_backup_reason(request->backup));
         request->outcome.retry_s = busy ? BUSY_RETRY_S : FAILED_RETRY_S;
+    }
+}
+
+/* ---- for a continuous backup ---- */
+
+static void answer_binary(struct request *request)
+{
+    request->outcome = outcome_page(request);
+    request->outcome.type = "application/octet-stream";
+}
+
+void request_make_cut(struct request *request)
+{
+    struct node_backup **cut = &request->operation.cut;
+    struct server *server = request->http->server;
+    enum err err = *cut != NULL ? OK : node_backup_open(server->node, BACKUP_CUT, cut);
+    if (err == OK) err = node_backup_read_all(*cut, &request->value);
+    if (err == ERR_AGAIN || (err == ERR_BUSY && !request_is_older(request, BACKUP_TURN_MS))) {
+        request_defer(request);
+        return;
+    }
+    if (err == OK) {
+        answer_binary(request);
+    } else {
+        snprintf(request->message, sizeof request->message, "%s",
+            *cut != NULL                 ? node_backup_reason(*cut)
+                : err == ERR_UNSUPPORTED ? "a continuous backup needs version 0.8.0 on all nodes"
+                                         : err_text(err));
+        request_fail(request, 503, "no_backup", request->message);
+    }
+    request_end_operation(request);
+}
+
+static void take_log(struct request *request, enum err err)
+{
+    if (err == OK) {
+        answer_binary(request);
+    } else if (err == ERR_GAP) {
+        request_fail(request, 409, "log_gone", "the WAL no longer has these entries");
+    } else if (err == ERR_INVALID) {
+        request_fail(request, 400, "bad_body", "the body needs two indexes for each range");
+    } else {
+        request_fail(request, 503, "unavailable", "not every range can be reached; try again");
+    }
+}
+
+static void on_log(void *ctx, enum err err)
+{
+    take_log(ctx, err);
+    request_finish(ctx);
+}
+
+void request_read_log(struct request *request)
+{
+    struct server *server = request->http->server;
+    struct parameter cluster = {.name = "cluster"};
+    if (request_query(request, &cluster, 1) != OK || !cluster.found) {
+        request_fail(request, 400, "bad_query", "this needs ?cluster=ID, and nothing else");
+    } else if (!parameter_is(&cluster, node_cluster_id(server->node))) {
+        request_fail(request, 409, "refused", "the backup is of another cluster");
+    } else if (request->operation.log == NULL) {
+        enum err err = log_fetch_start(&server->op, buffer_view(&request->body), &request->value,
+            on_log, request, &request->operation.log);
+        if (err != ERR_AGAIN) take_log(request, err);
     }
 }

@@ -345,10 +345,16 @@ void request_change_moves(struct request *request)
 
 void request_record_backup(struct request *request)
 {
-    struct parameter cluster = {.name = "cluster"};
-    if (request_query(request, &cluster, 1) != OK)
-        request_fail(request, 400, "bad_query", "this takes ?cluster=ID, and nothing else");
-    else if (cluster.found && !parameter_is(&cluster, node_cluster_id(request->http->server->node)))
+    struct parameter parameters[] = {{.name = "cluster"}, {.name = "log_age_ms"}};
+    uint64_t age_ms = 0;
+    bool valid = request_query(request, parameters, 2) == OK &&
+        parameter_number(&parameters[1], 0, UINT32_MAX, &age_ms);
+    if (parameters[1].found) snprintf(request->code, sizeof request->code, "%u", (unsigned)age_ms);
+    if (!valid)
+        request_fail(
+            request, 400, "bad_query", "this takes ?cluster=ID and log_age_ms=N, and nothing else");
+    else if (parameters[0].found &&
+        !parameter_is(&parameters[0], node_cluster_id(request->http->server->node)))
         request_fail(request, 409, "refused", "the backup is of another cluster");
     else
         ask_admin(request);

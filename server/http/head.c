@@ -43,6 +43,10 @@ static const struct route routes[] = {
         {.read = NEEDS_NO_MORE}},
     {"/backup", AT_ROOT, TAIL_NONE, "GET", request_run_backup, ROUTE_EVERYWHERE | ROUTE_STREAMS, 0,
         {.read = "acl|list, dump"}},
+    {"/backup/cut", AT_ROOT, TAIL_NONE, "GET", request_make_cut, ROUTE_EVERYWHERE, 0,
+        {.read = "acl|list, dump"}},
+    {"/backup/log", AT_ROOT, TAIL_NONE, "PUT", request_read_log, ROUTE_EVERYWHERE | ROUTE_PUTS, 0,
+        {.write = "acl|list, dump"}},
     {"/backup/verified", AT_ROOT, TAIL_NONE, "POST", request_record_backup, ROUTE_EVERYWHERE,
         NODE_BACKUP_VERIFIED, {.write = "acl|list, dump"}},
     {"/restore/", AT_ROOT, TAIL_ID, "POST, PUT", request_run_restore, ROUTE_PUTS | ROUTE_EVERYWHERE,
@@ -109,7 +113,8 @@ static void take_bucket(struct request *request, struct bytes *rest)
 static void take_id(struct request *request, struct bytes id)
 {
     bool valid = id.size > 0 && id.size <= FILL_ID_MAX;
-    for (size_t i = 0; i < id.size && valid; i++)
+    bool has_scope = fill_scope(id) != NODE_ALL_BUCKETS;
+    for (size_t i = 0; i < id.size && valid && !has_scope; i++)
         valid = memchr("0123456789abcdef", id.at[i], 16) != NULL;
     if (valid) {
         take_key(request, id);

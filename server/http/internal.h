@@ -15,6 +15,7 @@
 #include "modules/directory/own.h"
 #include "modules/directory/own_view.h"
 #include "modules/restore/fill.h"
+#include "modules/restore/log_fetch.h"
 #include "server/http/http.h"
 #include "server/http/parse.h"
 #include "web/assets.h"
@@ -101,6 +102,8 @@ struct events {
 struct operation {
     struct page *page;
     struct fill *fill;
+    struct node_backup *cut;
+    struct log_fetch *log;
     struct users_change *users;
     struct own_request *own;
     struct own_view_request *view;
@@ -460,6 +463,8 @@ void request_show_activity(struct request *request);
 void request_show_live(struct request *request);
 void request_show_ready(struct request *request);
 void request_run_backup(struct request *request);
+void request_make_cut(struct request *request);
+void request_read_log(struct request *request);
 void request_run_restore(struct request *request);
 void request_run_watch(struct request *request);
 void request_tell_way(struct request *request);

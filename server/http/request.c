@@ -131,6 +131,8 @@ void request_end_operation(struct request *request)
     struct operation *operation = &request->operation;
     page_free(operation->page);
     fill_free(operation->fill);
+    if (operation->cut != NULL) node_backup_close(operation->cut);
+    log_fetch_free(operation->log);
     users_change_free(operation->users);
     own_request_free(operation->own);
     own_view_free(operation->view);

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "cluster/map/map.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
 #include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"
@@ -25,6 +26,8 @@
  *     POST /restore/ID?step=end&done=N
  *     PUT  /restore/ID?step=end&done=N        the same, with the users (modules/acl/users_requests.h);
  *                                             &users=yes at the begin asks whether they will be taken
+ *     POST /restore/ID?step=replace&bucket=NAME            the bucket of ID begins to replace this one
+ *     POST /restore/ID?step=replaced&bucket=NAME           {"switched":N}: its last switch; 409 `busy` until the end
  *
  * ID is of the backup, and `done` counts what the client knows to be there. */
 
@@ -205,6 +208,42 @@ static void set_quota(struct request *request, const struct parameter *parameter
             request_client(request), parameter_value(&parameters[AT_BUCKET]), &wish, on_quota_set));
 }
 
+static void on_replacing(struct bucket_op *op, const struct answer_failure *failure)
+{
+    finish_step(request_of_client(op->waiter.client), failure, "replacing", 1);
+}
+
+static void on_replaced(struct bucket_op *op, const struct answer_failure *failure)
+{
+    struct request *request = request_of_client(op->waiter.client);
+    const struct node *node = op->waiter.host->node;
+    if (failure == NULL && op->bucket != BUCKET_ABSENT &&
+        node_regroup_source(node, op->bucket) != op->bucket) {
+        request_fail(request, 409, "busy",
+            "the bucket is being replaced; `duramen status` shows how far that is");
+        request_finish(request);
+    } else {
+        finish_step(request, failure, "switched", node_bucket_switched(node, op->bucket));
+    }
+}
+
+static void replace_bucket(struct request *request, struct bytes name, bool begins)
+{
+    struct node *node = request->http->server->node;
+    uint16_t id, source = fill_scope(bytes_of(request->key, request->key_size));
+    if ((begins && source == NODE_ALL_BUCKETS) || node_level(node) < LEVEL_LOG_BACKUP) {
+        bad_query(request);
+    } else if (node_bucket_find(node, name, &id) == ERR_INVALID) {
+        request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
+    } else if (!begins) {
+        request_await_bucket(
+            request, bucket_find_current(request_client(request), name, on_replaced));
+    } else if (request_demand(request, "flushdb, bucket|drop BUCKET")) {
+        request_await_bucket(
+            request, bucket_replace(request_client(request), name, source, on_replacing));
+    }
+}
+
 /* The body as entries; ERR_CORRUPT: it is not that. *bucket_out: of the last one. */
 static enum err add_entries(struct request *request, uint64_t *bucket_out)
 {
@@ -264,6 +303,7 @@ static void start(struct request *request, enum fill_step step, const struct par
         return;
     }
     if (parameters[AT_STREAMS].found) wanted.level = LEVEL_STREAM_CLAIMS;
+    if (fill_scope(wanted.id) != NODE_ALL_BUCKETS) wanted.level = LEVEL_LOG_BACKUP;
     wanted.time_ms = (int64_t)time_ms;
     wanted.ranges = (uint32_t)ranges;
     request->compares = step == FILL_CHECK;
@@ -362,6 +402,10 @@ void request_run_restore(struct request *request)
         set_layout(request, parameters);
     } else if (posts && parameter_is(step, "quota") && parameters[AT_BUCKET].found) {
         set_quota(request, parameters);
+    } else if (posts && (parameter_is(step, "replace") || parameter_is(step, "replaced")) &&
+        parameters[AT_BUCKET].found) {
+        replace_bucket(
+            request, parameter_value(&parameters[AT_BUCKET]), parameter_is(step, "replace"));
     } else if (posts && parameter_is(step, "end")) {
         start(request, FILL_END, parameters);
     } else if (posts && !step->found && parameters[AT_BUCKET].found &&

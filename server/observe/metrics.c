@@ -254,6 +254,12 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     gauge(out, "backup_last_success_timestamp_seconds",
         "When a backup of the cluster was last verified; 0: never.",
         (uint64_t)node_last_backup_ms(server->node) / 1000);
+    if (node_restorable_age_ms(server->node) >= 0) {
+        about(out, "backup_restorable_age_seconds", "gauge",
+            "Age of the newest moment that a continuous backup can restore.");
+        buffer_printf(out, "duramen_backup_restorable_age_seconds %.3f\n",
+            (double)node_restorable_age_ms(server->node) / 1000);
+    }
     about(out, "http_request_seconds", "histogram",
         "Time from an HTTP request's header to the end of its response.");
     buckets(out, "http_request_seconds", "", &http->latency_ns, seconds_bounds,

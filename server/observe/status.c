@@ -166,6 +166,7 @@ static void status_regroupings(struct json_writer *json, const struct node *node
         const struct bucket_layout *layout = &node_bucket_settings(node, id)->layout;
         const char *name = node_bucket_name(node, id);
         const char *doing = layout->to_slot == SLOT_SPREAD ? "spreading" : "gathering";
+        if (layout->source != 0) doing = "replacing";
         if (name == NULL || (layout->attempt == 0 && layout->failure == REGROUP_NO_FAILURE))
             continue;
         json_begin_object(json, NULL);
@@ -377,6 +378,8 @@ void report_status_members(struct server *server, struct json_writer *json)
     status_moves(json, server);
     int64_t backup_ms = node_last_backup_ms(server->node);
     json_put_uint_or_null(json, "last_backup_ms", backup_ms > 0, (uint64_t)backup_ms);
+    int64_t age_ms = node_restorable_age_ms(server->node);
+    if (age_ms >= 0) json_put_uint(json, "backup_restorable_age_ms", (uint64_t)age_ms);
     status_migration(json, server);
     status_replication(json, server);
     status_storage(json, server, &sample);

@@ -150,7 +150,8 @@ static void run_sync(struct call *call)
         return;
     }
     struct sync *sync = waiter_new(&kind, sizeof *sync, call->host, call->client);
-    enum err err = sync == NULL ? ERR_NOMEM : node_backup_open(call->node, false, &sync->backup);
+    enum err err =
+        sync == NULL ? ERR_NOMEM : node_backup_open(call->node, BACKUP_WHOLE, &sync->backup);
     if (err == ERR_BUSY) {
         waiter_end(&sync->waiter);
         answer_error(&call->answer, ANSWER_AGAIN,

@@ -2,7 +2,7 @@
 #define STORAGE_ARCHIVE_BACKUP_H
 
 #include "base/buffer.h"
-#include "storage/archive/backup_format.h"
+#include "storage/archive/log_replay.h"
 #include "storage/range_check.h"
 
 /* Backup, restore and verification. The file is our own format (docs/formats/backup.md): a header with the store's
@@ -66,6 +66,7 @@ struct backup_info {
     uint64_t end_lsn; /* of the log of the node that was asked */
     int64_t wall_ms; /* when it was begun */
     int64_t time_ms; /* of the cluster at the moment: what its keys expire by */
+    uint64_t position; /* point_position() */
     uint64_t entries;
     uint64_t keys; /* of clients among them, without those that had expired */
     uint64_t users;
@@ -90,6 +91,15 @@ struct backup_observer {
     enum err (*entries)(void *ctx, struct bytes raw);
     struct backup_bucket *buckets; /* NODE_BUCKETS_MAX, by number: are filled in */
     int64_t now_ms; /* keys that expire by then do not count; 0: by the backup's time */
+    /* Stands in for the file, as an encryption_source that writes the reader's `detail` if it fails. */
+    enum err (*read)(void *source, void *to, size_t size, size_t *size_out);
+    void *source;
+    struct backup_point *point; /* is set to that of the file, before any entries are given */
+    bool only_point; /* the rest of the file is not read */
+    bool is_piece; /* the file must be a piece of the log, and entries() gets its blocks */
+    /* The backup is read as if it were made at `replayed`, to which this log leads. */
+    struct log_replay *replay;
+    const struct backup_point *replayed;
 };
 /* Reads a whole backup file and checks every checksum. `key` is for an encrypted one, and may be NULL; ERR_PERMISSION
  * if it is not the file's. `observer` may be NULL. `detail` gets one sentence.

@@ -22,13 +22,17 @@
 
 static const char header_magic[8] = {'D', 'U', 'R', 'A', 'B', 'K', 'U', 'P'};
 enum { BLOCK_MAGIC = 0x4b4c4244 /* "DBLK" */, LEVEL = 1, CRC_AT = 252 };
+enum {
+    PIECE_FORMATS = 0x20000
+}; /* is added to the format of a piece, so that older programs refuse it */
 
 void backup_header_encode(uint8_t at[BACKUP_HEADER_SIZE], const struct backup_header *header)
 {
     ASSERT(header->ranges > 0 && header->ranges < UINT16_MAX);
     memset(at, 0, BACKUP_HEADER_SIZE);
     memcpy(at, header_magic, sizeof header_magic);
-    store_u32(at + 8, header->format != 0 ? header->format : BACKUP_FORMAT_STRINGS);
+    uint32_t format = header->format != 0 ? header->format : BACKUP_FORMAT_STRINGS;
+    store_u32(at + 8, header->is_piece ? PIECE_FORMATS + format : format);
     store_u32(at + 12, BACKUP_HEADER_SIZE);
     memcpy(at + 16, header->cluster_id, 16);
     memcpy(at + 32, header->name, strnlen(header->name, sizeof header->name - 1));
@@ -43,13 +47,14 @@ enum err backup_header_decode(
 {
     if (memcmp(at, header_magic, sizeof header_magic) != 0) return ERR_CORRUPT;
     if (load_u32(at + CRC_AT) != crc32c(0, at, CRC_AT)) return ERR_CORRUPT;
-    *format_out = load_u32(at + 8);
+    *format_out = load_u32(at + 8) & ~(uint32_t)PIECE_FORMATS;
     if (*format_out > BACKUP_FORMAT || *format_out < BACKUP_FORMAT_LEAST) return ERR_MISMATCH;
     struct backup_header header = {
         .ranges = load_u32(at + 96),
         .lsn = load_u64(at + 104),
         .wall_ms = (int64_t)load_u64(at + 112),
         .format = *format_out,
+        .is_piece = (load_u32(at + 8) & PIECE_FORMATS) != 0,
     };
     memcpy(header.cluster_id, at + 16, 16);
     memcpy(header.name, at + 32, sizeof header.name);

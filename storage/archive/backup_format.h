@@ -46,6 +46,7 @@ struct backup_header {
     uint64_t lsn; /* of the log of the node that was asked: a new log begins after it */
     int64_t wall_ms; /* when it was begun */
     uint32_t format; /* the oldest that has all its content; 0: BACKUP_FORMAT_STRINGS */
+    bool is_piece; /* its blocks have entries of the log: piece.h */
 };
 
 enum backup_kind {

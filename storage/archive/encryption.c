@@ -67,6 +67,7 @@ enum err encryption_key_of(struct bytes secret, struct encryption_key *key_out)
     if (sodium_init() < 0) return ERR_IO;
     crypto_generichash(key_out->bytes, sizeof key_out->bytes, secret.at, secret.size, NULL, 0);
     key_out->variant_count = 0;
+    key_out->memo = NULL;
     if (!text_is_utf8(secret)) return OK;
     add_variant(key_out, "", text_trim(secret), "");
     add_variant(key_out, "\ufeff", text_trim(secret), "");
@@ -99,10 +100,23 @@ struct file_key {
 };
 
 /* Makes the key for the header's salt. False: no memory. */
-static bool derive(const uint8_t key[32], const uint8_t *header, struct file_key *derived_out)
+static bool derive(const uint8_t key[32], struct encryption_memo *memo, const uint8_t *header,
+    struct file_key *derived_out)
 {
-    return crypto_pwhash((uint8_t *)derived_out, sizeof *derived_out, (const char *)key, 32,
-               header + SALT_AT, PASSES, MEMORY, crypto_pwhash_ALG_ARGON2ID13) == 0;
+    struct encryption_memo own = {0};
+    _Static_assert(sizeof own.derived == sizeof *derived_out, "the memo has a file's key");
+    if (memo == NULL) memo = &own;
+    if (!memo->is_set || memcmp(memo->salt, header + SALT_AT, sizeof memo->salt) != 0 ||
+        sodium_memcmp(memo->from, key, sizeof memo->from) != 0) {
+        memcpy(memo->from, key, sizeof memo->from);
+        memcpy(memo->salt, header + SALT_AT, sizeof memo->salt);
+        memo->is_set = crypto_pwhash(memo->derived, sizeof memo->derived, (const char *)key, 32,
+                           header + SALT_AT, PASSES, MEMORY, crypto_pwhash_ALG_ARGON2ID13) == 0;
+    }
+    bool is_set = memo->is_set;
+    memcpy(derived_out, memo->derived, sizeof *derived_out);
+    sodium_memzero(&own, sizeof own);
+    return is_set;
 }
 
 static size_t about_size(const struct encryption *stream)
@@ -121,8 +135,10 @@ enum err encryption_open_writer(
     store_u32(header + FORMAT_AT, FORMAT);
     store_u32(header + SIZE_AT, BACKUP_HEADER_SIZE);
     randombytes_buf(header + SALT_AT, CHECK_AT - SALT_AT);
+    if (key->memo != NULL && key->memo->is_set)
+        memcpy(header + SALT_AT, key->memo->salt, sizeof key->memo->salt);
     struct encryption *stream =
-        derive(key->bytes, header, &derived) ? calloc(1, sizeof *stream) : NULL;
+        derive(key->bytes, key->memo, header, &derived) ? calloc(1, sizeof *stream) : NULL;
     enum err err = ERR_NOMEM;
     if (stream != NULL) {
         memcpy(header + CHECK_AT, derived.check, CHECK_SIZE);
@@ -183,7 +199,7 @@ enum err encryption_open_reader(const struct encryption_key *key,
     struct encryption *stream = calloc(1, sizeof *stream);
     enum err err = stream == NULL ? ERR_NOMEM : ERR_PERMISSION;
     for (uint32_t i = 0; i <= key->variant_count && err == ERR_PERMISSION; i++) {
-        if (!derive(i == 0 ? key->bytes : key->variants[i - 1], header, &derived)) {
+        if (!derive(i == 0 ? key->bytes : key->variants[i - 1], key->memo, header, &derived)) {
             err = ERR_NOMEM;
         } else if (sodium_memcmp(derived.check, header + CHECK_AT, CHECK_SIZE) == 0) {
             err = OK;

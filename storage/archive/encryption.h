@@ -16,12 +16,20 @@ enum {
     ENCRYPTION_CHUNK_EXTRA = ENCRYPTION_CHUNK_HEAD + 17, /* the head, the tag, the authenticator */
 };
 
+/* Zeroed at first. */
+struct encryption_memo {
+    bool is_set;
+    uint8_t from[32], salt[16], derived[48];
+};
+
 /* What a key file stands for. Each backup has a key of its own, made of this and a salt. */
 struct encryption_key {
     uint8_t bytes[32]; /* new backups are encrypted with this */
     /* A reader tries these as well: the same text as an editor may have saved it in another copy of the file. */
     uint8_t variants[3][32];
     uint32_t variant_count;
+    /* May be set, for many small files: a writer uses one salt for all, and a reader derives that key only once. */
+    struct encryption_memo *memo;
 };
 
 /* Of the content of a key file; line ends at the end of a text do not count. ERR_INVALID: it is too short. */

@@ -54,8 +54,8 @@ struct reader {
     struct buffer *last_keys; /* by range: the last one that came */
     /* By number; [1]: under the staged one. Range 0 may come after the keys, and gives the live set its name. */
     struct backup_bucket (*buckets)[2];
-    uint64_t users, members;
-    bool has_marks;
+    uint64_t entries, users, members;
+    bool has_marks, has_point;
     struct backup_observer observer;
     struct target *target; /* the store that gets the entries; NULL: they are only checked */
     char *detail;
@@ -81,8 +81,11 @@ static enum err damaged(struct reader *reader, enum err err, const char *how)
 static enum err read_from_file(void *ctx, void *to, size_t size, size_t *size_out)
 {
     struct reader *reader = ctx;
-    enum err err = file_read_all(reader->fd, to, size, size_out);
-    if (err != OK) return explain(reader, err, "cannot be read (%s).", strerror(errno));
+    if (reader->observer.read != NULL) {
+        TRY(reader->observer.read(reader->observer.source, to, size, size_out));
+    } else if (file_read_all(reader->fd, to, size, size_out) != OK) {
+        return explain(reader, err_from_errno(errno), "cannot be read (%s).", strerror(errno));
+    }
     reader->taken += *size_out;
     return OK;
 }
@@ -162,8 +165,10 @@ static enum err check_entries(struct reader *reader, struct bytes rest)
         (entry.range == 0 ? count_meta : count_key)(reader, &entry);
         count++;
     }
+    reader->entries += count;
     if (check->header.format == 2) check->block.entries = count;
-    return err == ERR_NOT_FOUND && count == check->block.entries ? OK : ERR_CORRUPT;
+    bool fits_block = count == check->block.entries || reader->observer.replay != NULL;
+    return err == ERR_NOT_FOUND && fits_block ? OK : ERR_CORRUPT;
 }
 
 /* In format 2 ranges do not say their times. */
@@ -176,16 +181,39 @@ int64_t backup_check_time(const struct backup_check *check)
     return time_ms;
 }
 
-static enum err on_entries(struct backup_check *check, struct bytes raw)
+static enum err take_entries(void *ctx, struct bytes raw)
 {
-    struct reader *reader = CONTAINER_OF(check, struct reader, check);
+    struct reader *reader = ctx;
     const struct backup_observer *observer = &reader->observer;
-    if (observer->now_ms == 0) reader->observer.now_ms = backup_check_time(check);
-    TRY(check_entries(reader, raw));
+    if (!observer->is_piece) TRY(check_entries(reader, raw));
     enum err err = observer->entries != NULL ? observer->entries(observer->ctx, raw) : OK;
     if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
     if (err == OK || reader->detail[0] != 0) return err;
     return explain(reader, err, "restoring stopped: %s.", err_text(err));
+}
+
+/* Once, when the block of ranges has come. */
+static enum err take_point(struct reader *reader)
+{
+    struct backup_check *check = &reader->check;
+    struct backup_observer *observer = &reader->observer;
+    if (reader->has_point || check->blocks == 0) return OK;
+    reader->has_point = true;
+    if (observer->replay != NULL) {
+        memcpy(check->ranges, observer->replayed->ranges,
+            (check->header.ranges + 1) * sizeof *check->ranges);
+        TRY(log_replay_begin(observer->replay, take_entries, reader));
+    }
+    if (observer->now_ms == 0) observer->now_ms = backup_check_time(check);
+    return observer->point != NULL ? point_set(observer->point, &check->header, check->ranges) : OK;
+}
+
+static enum err on_entries(struct backup_check *check, struct bytes raw)
+{
+    struct reader *reader = CONTAINER_OF(check, struct reader, check);
+    struct log_replay *replay = reader->observer.replay;
+    TRY(take_point(reader));
+    return replay != NULL ? log_replay_merge(replay, raw) : take_entries(reader, raw);
 }
 
 #define NAME_ONE "name a file that `duramen backup` has written."
@@ -208,12 +236,8 @@ static enum err read_header(
     return err;
 }
 
-static enum err reader_open(struct reader *reader, const char *file,
-    const struct encryption_key *key, char *detail, size_t detail_size)
+static enum err open_file(struct reader *reader, const char *file)
 {
-    *reader =
-        (struct reader){.check.take = on_entries, .detail = detail, .detail_size = detail_size};
-    detail[0] = 0;
     bool standard_input = strcmp(file, "-") == 0;
     reader->name = standard_input ? "standard input" : file;
     reader->fd = standard_input ? dup(0) : open(file, O_RDONLY | O_CLOEXEC);
@@ -224,8 +248,30 @@ static enum err reader_open(struct reader *reader, const char *file,
     if (S_ISDIR(stat.st_mode))
         return explain(reader, ERR_INVALID, "is a folder, and a backup is a file; " NAME_ONE);
     reader->size = S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
+    return OK;
+}
 
+static enum err check_kind(struct reader *reader)
+{
+    struct backup_header *header = &reader->check.header;
+    const struct backup_point *later = reader->observer.replayed;
+    if (header->is_piece != reader->observer.is_piece) {
+        return explain(reader, ERR_CORRUPT,
+            header->is_piece ? "is a piece of the log, not a full backup; name its folder."
+                             : "is a full backup, not a piece of the log.");
+    }
+    if (reader->observer.replay == NULL) return OK;
+    if (!point_is_of(later, header)) return damaged(reader, ERR_CORRUPT, "does not fit its log");
+    if (later->header.format > header->format) header->format = later->header.format;
+    header->lsn = later->header.lsn;
+    header->wall_ms = later->header.wall_ms;
+    return OK;
+}
+
+static enum err reader_open(struct reader *reader, const struct encryption_key *key)
+{
     uint8_t header[BACKUP_HEADER_SIZE];
+    if (reader->observer.read == NULL) TRY(open_file(reader, reader->name));
     TRY(read_header(reader, key, header));
     if (reader->encryption != NULL) TRY(read_header(reader, key, header));
     enum err err = backup_check_take(&reader->check, bytes_of(header, sizeof header));
@@ -239,6 +285,7 @@ static enum err reader_open(struct reader *reader, const char *file,
     if (err == ERR_CORRUPT)
         return explain(reader, err, "is not a Duramen backup, or its header is damaged; " NAME_ONE);
     TRY(err);
+    TRY(check_kind(reader));
     reader->last_keys = calloc((size_t)reader->check.header.ranges + 1, sizeof *reader->last_keys);
     reader->buckets = calloc(NODE_BUCKETS_MAX, sizeof *reader->buckets);
     return reader->last_keys != NULL && reader->buckets != NULL ? OK : ERR_NOMEM;
@@ -265,6 +312,8 @@ static enum err read_all(struct reader *reader)
     while (err == OK && size == sizeof bytes) {
         TRY(read_plain(reader, bytes, sizeof bytes, &size));
         err = backup_check_take(check, bytes_of(bytes, size));
+        if (err == OK) err = take_point(reader);
+        if (err == OK && reader->has_point && observer->only_point) return OK;
         if (observer->progress != NULL)
             observer->progress(observer->ctx, reader->taken, reader->size);
     }
@@ -273,6 +322,8 @@ static enum err read_all(struct reader *reader)
         return explain(reader, ERR_CORRUPT,
             "is not complete, because the backup was aborted (%s); take another.", check->detail);
     if (err == ERR_CORRUPT) return damaged(reader, err, check->detail);
+    if (err == OK && check->complete && observer->replay != NULL)
+        return log_replay_end(observer->replay);
     if (err != OK || check->complete) return err;
     return explain(reader, ERR_CORRUPT,
         "is cut off at byte %" PRIu64
@@ -312,13 +363,15 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .end_lsn = check->header.lsn,
         .wall_ms = check->header.wall_ms,
         .time_ms = backup_check_time(check),
-        .entries = check->entries,
+        .position = point_position(&(struct backup_point){check->header, check->ranges}),
+        .entries = reader->entries,
         .keys = sum_buckets(reader),
         .users = reader->users,
         .bytes = reader->taken,
         .encrypted = reader->encryption != NULL,
         .checksum = check->codec.chain,
     };
+    if (reader->observer.replay != NULL) info_out->checksum += (uint32_t)info_out->position;
     bytes_hex(bytes_of(reader->check.header.cluster_id, 16), info_out->cluster_id);
     memcpy(info_out->name, reader->check.header.name, sizeof info_out->name);
 }
@@ -642,9 +695,14 @@ enum err backup_read(const char *file, const struct encryption_key *key, const c
     size_t detail_size)
 {
     ASSERT(detail_size > 0);
-    struct reader reader;
-    enum err err = reader_open(&reader, file, key, detail, detail_size);
+    struct reader reader = {.name = file,
+        .fd = -1,
+        .check.take = on_entries,
+        .detail = detail,
+        .detail_size = detail_size};
+    detail[0] = 0;
     if (observer != NULL) reader.observer = *observer;
+    enum err err = reader_open(&reader, key);
     if (err == OK) err = folder == NULL ? read_all(&reader) : restore_into(&reader, folder);
     if (err == OK) fill_info(&reader, info_out);
     if (err != OK && detail[0] == 0) explain(&reader, err, "%s.", err_text(err));

@@ -28,7 +28,7 @@ PATHS = ("/", "/kv", "/kv/{key}", "/txn", "/buckets", "/buckets/{bucket}", "/buc
          "/buckets/{bucket}/txn", "/buckets/{bucket}/own/{key}", "/buckets/{bucket}/route/{key}", "/directory/{bucket}/{key}",
          "/route/{key}", "/status", "/status/stream", "/metrics", "/activity", "/history",
          "/health/live", "/health/ready", "/backup", "/restore/{id}",
-         "/backup/verified",
+         "/backup/verified", "/backup/cut", "/backup/log",
          "/admin/secret", "/admin/secret/rotate",
          "/admin/compact", "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",
          "/admin/reload",

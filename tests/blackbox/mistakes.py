@@ -171,6 +171,13 @@ MISTAKES = [
     ("verify absent", 1, "failed", "check the path"),
     ("verify foreign", 1, "failed", "check the path"),
     ("verify running", 1, "failed", "stop it first"),
+    ("backup --continuous", 2, "usage", "give --dir DIR"),
+    ("restore --in good.backup --list", 2, "usage", "give --in the --dir"),
+    ("restore --in foreign --dry-run --at yesterday", 2, "usage", "write it as"),
+    ("restore --in good.backup --data {new} --bucket 0", 2, "usage", "give --bucket NAME and --node"),
+    ("import text", 1, "failed", "use `duramen restore`"),
+    ("follow localhost", 2, "usage", "name the source as"),
+    ("export", 2, "usage", "--out FILE"),
     # the rest
     ("passwd", 1, "failed", "type a password"),
     ("secret new secret", 1, "failed", "choose another name"),

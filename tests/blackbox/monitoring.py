@@ -54,6 +54,7 @@ CASES = [
     ("DuramenLeadersUnstable", {"duramen_leader_changes_total": "0+10x30 300+64x40", "duramen_ranges": "64x70"}, 30, 60, JOB),
     ("DuramenBackupTooOld", {"duramen_backup_last_success_timestamp_seconds": "60x1700"}, 25 * HOUR, 27 * HOUR, JOB),
     ("DuramenBackupTooOld", {"duramen_backup_last_success_timestamp_seconds": "0x1620 1x20"}, 27 * HOUR, 27 * HOUR + 10, JOB),
+    ("DuramenContinuousBackupBehind", {"duramen_backup_restorable_age_seconds": "1x10 61+60x20"}, 12, 20, JOB),
     ("DuramenBackupNever", {"duramen_backup_last_success_timestamp_seconds": "0x1700"}, 25 * HOUR, 27 * HOUR, JOB),
     ("DuramenDiskLow", {"duramen_disk_free_bytes": "16x15 14x15", "duramen_disk_size_bytes": "100x31"}, 15, 30, NODE),
     ("DuramenDiskFull", {"duramen_disk_free_bytes": "4x5 2x5", "duramen_disk_size_bytes": "100x11"}, 5, 10, NODE),

@@ -17,7 +17,7 @@ from cluster import private
 from lib import SOURCE, Client, Node, check, main, temp_folder
 
 BUILD = os.environ.get("BUILD") or os.path.join(SOURCE, "build", "release")
-UNITS = ("duramen.service", "duramen-backup.service", "duramen-backup.timer")
+UNITS = ("duramen.service", "duramen-backup.service", "duramen-backup.timer", "duramen-backup-continuous.service")
 
 
 def call(*command, code=0, **more):

@@ -263,6 +263,7 @@ ROUTES = (
     ("GET", "/activity", "+info"), ("GET", "/history", "+info"),
     ("GET", "/backup", "+dump +acl|list %R~* allbuckets"), ("POST", "/restore/1", "+restore +bucket|create %W~* allbuckets"),
     ("POST", "/backup/verified", "+dump +acl|list %R~* allbuckets"),
+    ("GET", "/backup/cut", "+dump +acl|list %R~* allbuckets"), ("PUT", "/backup/log", "+dump +acl|list %R~* allbuckets"),
     ("POST", "/admin/member/remove", "+cluster|forget"), ("POST", "/admin/member/replace", "+cluster|forget"),
     ("POST", "/admin/leader/transfer", "+cluster|failover"), ("POST", "/admin/move/pause", "+cluster|setslot"),
     ("POST", "/admin/move/resume", "+cluster|setslot"), ("POST", "/admin/move/limit", "+cluster|setslot"),

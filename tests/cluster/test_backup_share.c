@@ -138,7 +138,7 @@ Test(backup_share, who_asks_lets_nobody_wait_in_silence)
     peer_of(world.node, ASKER)->addressed = true;
     struct range_report *report = &world.node->host.reports[1];
     struct node_backup *backup;
-    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &backup), OK);
     for (uint64_t ms = 0; ms < 3 * BACKUP_SILENCE_MS; ms += 100) {
         /* it leads range 1 in a later term */
         *report = (struct range_report){
@@ -156,7 +156,7 @@ Test(backup_share, who_asks_lets_nobody_wait_in_silence)
         run(100);
         (void)engine_checkpoint_step(node_engine(world.node));
         cr_assert_eq(node_backup_state(backup), ERR_AGAIN, "%s", node_backup_reason(backup));
-        if (ms > 1000) cr_assert_neq(world.node->backups.share, NULL, "its own image is kept");
+        if (ms > 1000) cr_assert_neq(world.node->backups.shares[0], NULL, "its own image is kept");
     }
     node_backup_close(backup);
 }
@@ -165,9 +165,9 @@ Test(backup_share, who_hears_nothing_more_gives_its_image_up)
 {
     begin_with_asker();
     tell(BACKUP_PREPARE, 1);
-    cr_assert_neq(world.node->backups.share, NULL);
+    cr_assert_neq(world.node->backups.shares[0], NULL);
     run(BACKUP_SILENCE_MS + 50);
-    cr_assert_eq(world.node->backups.share, NULL);
+    cr_assert_eq(world.node->backups.shares[0], NULL);
     tell(BACKUP_FIX, 2);
     cr_assert_eq(answered(), BACKUP_FAILED);
 }
@@ -179,13 +179,13 @@ Test(backup_share, the_next_backup_does_not_wait_long_for_one_whose_node_has_die
     tell(BACKUP_PREPARE, 1);
     backup_peer_down(world.node, ASKER);
     run(BACKUP_LOST_MS / 2);
-    cr_assert_neq(world.node->backups.share, NULL, "perhaps only the connection broke");
+    cr_assert_neq(world.node->backups.shares[0], NULL, "perhaps only the connection broke");
     tell(BACKUP_PREPARE, 1);
     run(BACKUP_LOST_MS + 50);
-    cr_assert_neq(world.node->backups.share, NULL, "it was heard of again");
+    cr_assert_neq(world.node->backups.shares[0], NULL, "it was heard of again");
     backup_peer_down(world.node, ASKER);
     run(BACKUP_LOST_MS + 50);
-    cr_assert_eq(world.node->backups.share, NULL);
+    cr_assert_eq(world.node->backups.shares[0], NULL);
 }
 
 static void count_checkpoint(void *ctx, enum err err)
@@ -214,8 +214,8 @@ Test(backup_share, one_backup_at_a_time)
     begin_with_asker();
     tell(BACKUP_PREPARE, 1);
     struct node_backup *backup, *second;
-    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
-    cr_assert_eq(node_backup_open(world.node, false, &second), ERR_BUSY);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &second), ERR_BUSY);
     for (int i = 0; i < 400 && node_backup_state(backup) == ERR_AGAIN; i++) {
         run(20);
         tell(BACKUP_PREPARE, 1);
@@ -251,7 +251,7 @@ Test(backup_share, a_node_alone_gives_all_it_has)
     lead();
     (void)put("before", 3);
     struct node_backup *backup;
-    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &backup), OK);
     for (int i = 0; i < 100 && node_backup_state(backup) == ERR_AGAIN; i++) {
         pass(1);
         work();
@@ -264,7 +264,7 @@ Test(backup_share, a_node_alone_gives_all_it_has)
 static uint64_t entries_of_backup(void)
 {
     struct node_backup *backup;
-    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &backup), OK);
     for (int i = 0; i < 100 && node_backup_state(backup) == ERR_AGAIN; i++) {
         pass(1);
         work();
@@ -296,7 +296,7 @@ Test(backup_share, a_survivor_gives_what_it_has_when_that_is_asked_for)
     run(3000);
     cr_assert_not(node_serves(world.node, 1), "the majority is gone");
     struct node_backup *backup;
-    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &backup), OK);
     for (int i = 0; i < 800 && node_backup_state(backup) == ERR_AGAIN; i++) {
         run(20);
         work();
@@ -305,7 +305,7 @@ Test(backup_share, a_survivor_gives_what_it_has_when_that_is_asked_for)
     cr_assert_str_eq(node_backup_reason(backup), "range 1 has no leader");
     node_backup_close(backup);
     work();
-    cr_assert_eq(node_backup_open(world.node, true, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_LOCAL, &backup), OK);
     cr_assert_gt(read_all(backup), 0);
 }
 
@@ -332,7 +332,7 @@ Test(backup_share, a_reader_may_take_its_time)
     for (uint32_t i = 0; i < VALUES; i++)
         put_noise(i, SIZE);
     struct node_backup *backup;
-    cr_assert_eq(node_backup_open(world.node, false, &backup), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, &backup), OK);
     for (int i = 0; i < 100 && node_backup_state(backup) == ERR_AGAIN; i++) {
         pass(1);
         work();
@@ -390,7 +390,7 @@ static uint64_t open_with_peer(struct node_backup **backup_out)
     silence(true);
     say(2, (struct raft_message){.type = RAFT_HEARTBEAT, .term = group()->raft.term + 1});
     turn();
-    cr_assert_eq(node_backup_open(world.node, false, backup_out), OK);
+    cr_assert_eq(node_backup_open(world.node, BACKUP_WHOLE, backup_out), OK);
     run_behind_peer(100);
     uint64_t id = asked_of_peer();
     cr_assert_neq(id, 0);

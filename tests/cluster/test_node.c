@@ -48,7 +48,8 @@ static void take_backup(struct machine *machine, uint64_t least)
     static uint8_t bytes[100000];
     size_t size = 0;
     int written = 0;
-    if (node_backup_open(machine->node, false, &backup) != OK) world_fail("no backup begins");
+    if (node_backup_open(machine->node, BACKUP_WHOLE, &backup) != OK)
+        world_fail("no backup begins");
     enum err err = ERR_AGAIN;
     while (err == OK || err == ERR_AGAIN) {
         if (written < 100) world_write(written, written + 1, 3);

@@ -1030,9 +1030,10 @@ void node_leave(struct node *node)
 
 /* ---- backups: none ---- */
 
-enum err node_backup_open(struct node *node, bool local, struct node_backup **backup_out)
+enum err node_backup_open(
+    struct node *node, enum backup_scope scope, struct node_backup **backup_out)
 {
-    (void)node, (void)local, (void)backup_out;
+    (void)node, (void)scope, (void)backup_out;
     return ERR_BUSY;
 }
 
@@ -1052,6 +1053,18 @@ enum err node_backup_read(struct node_backup *backup, void *at, size_t capacity,
 {
     (void)backup, (void)at, (void)capacity, (void)size_out;
     return ERR_CLOSED;
+}
+
+int64_t node_restorable_age_ms(struct node *node)
+{
+    (void)node;
+    return -1;
+}
+
+enum err node_bucket_replace(struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes)
+{
+    (void)node, (void)bucket, (void)source, (void)bytes;
+    return ERR_UNSUPPORTED;
 }
 
 int64_t node_last_backup_ms(const struct node *node)

@@ -102,7 +102,7 @@ THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/engine_lmdb\.c|tests/lib/bare_lmdb\.h",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
     "jansson.h": r"(server/(http/(txn|own)|observe/report)|cli/[\w/]+)\.[ch]|bench/report\w*\.c|tests/.*",
-    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
+    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|cli/backup/s3\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
     "openssl/": r"tls/\w+\.[ch]|modules/lua/sandbox/sha1\.c|tests/.*",
@@ -111,7 +111,7 @@ THIRD_PARTY = {
     "zstd.h": r"storage/archive/backup_format\.c",
     "zstd_errors.h": r"storage/archive/backup_format\.c",
     "histedit.h": r"cli/client/prompt_editor\.c",
-    "curl/curl.h": r"cli/common/client_http\.c",
+    "curl/curl.h": r"cli/(common/client_http|backup/s3)\.c",
     "rocksdb/c.h": r"bench/\w*rocksdb\w*\.c",
     "criterion/": r"tests/.*",
     "event2/": r"tests/apps/.*",
@@ -167,7 +167,8 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     ("getenv", r"base/(logger|check)\.c|server/(loop/loop|server)\.c|wal/disk_uring\.c|(tests|examples)/.*"),
     # verify reads damaged pages in a child that may die of it; so may a run of the simulator, which has no LMDB;
     # and posix_spawn cannot tie a command to its parent's life
-    ("fork", r"storage/archive/verify\.c|sim/sim_campaign\.c|cli/common/guard\.c|tests/.*"),
+    # a continuous backup has no LMDB either, and makes its full backups in a child
+    ("fork", r"cli/backup/continuous\.c|storage/archive/verify\.c|sim/sim_campaign\.c|cli/common/guard\.c|tests/.*"),
     ("vfork", r"modules/jobs/child\.c|tests/.*"),  # posix_spawn cannot set limits
     ("pthread_create", r"base/thread\.c|tests/.*"),
     ("system", r"tests/.*"),

@@ -216,7 +216,7 @@ Test(acl, rules_about_what_only_redis_has_change_no_permission)
     cr_assert(runs(GET, NULL) && !user->has_newer_rules);
     make("+@all,-@search");
     cr_assert(runs(GET, NULL) && user->has_newer_rules);
-    make("+@json,+sync");
+    make("+@json,+psync");
     cr_assert_not(runs(GET, NULL) || user->has_newer_rules);
 }
 

@@ -1,0 +1,311 @@
+#define _GNU_SOURCE
+#include "cli/backup/chain.h"
+
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/codec.h"
+#include "base/text.h"
+
+/* Pieces are taken in the order of their times. They may overlap, if two commands have run at once: an entry that the
+ * point has passed is skipped. The ranges' rolling hashes prove that a piece continues what was read before. */
+
+enum { REPLAY_MEMORY = 128 << 20 };
+
+#define EXPLAIN(chain, err, ...)                                                                   \
+    err_explain(err, (chain)->detail, sizeof(chain)->detail, __VA_ARGS__)
+
+struct figure chain_time_text(int64_t time_ms)
+{
+    struct figure figure = {"?"};
+    struct tm parts;
+    time_t seconds = time_ms / 1000;
+    if (gmtime_r(&seconds, &parts) != NULL)
+        strftime(figure.text, sizeof figure.text, "%Y-%m-%dT%H:%M:%S", &parts);
+    text_append(figure.text, sizeof figure.text, ".%03dZ", (int)(time_ms % 1000));
+    return figure;
+}
+
+bool chain_time_parse(const char *text, int64_t *time_ms_out)
+{
+    struct tm parts = {0}, zone = {0};
+    int millis = 0;
+    const char *rest = strptime(text, "%Y-%m-%d", &parts);
+    if (rest == NULL || strspn(rest, "Tt ") != 1 ||
+        (rest = strptime(rest + 1, "%H:%M:%S", &parts)) == NULL)
+        return false;
+    if (*rest == '.' || *rest == ',') {
+        for (int unit = 100; *++rest >= '0' && *rest <= '9'; unit /= 10)
+            millis += (*rest - '0') * unit;
+    }
+    rest = *rest == 'z' ? rest + 1 : strptime(rest, "%z", &zone);
+    int month = parts.tm_mon;
+    *time_ms_out = (timegm(&parts) - zone.tm_gmtoff) * 1000 + millis;
+    return rest != NULL && *rest == '\0' && parts.tm_mon == month && *time_ms_out >= 0;
+}
+
+/* ---- the files ---- */
+
+enum err chain_open(struct chain *chain, const char *place, const struct encryption_key *key)
+{
+    snprintf(chain->place, sizeof chain->place, "%.*s", backup_folder_length(place), place);
+    if (key != NULL) {
+        chain->own_key = *key;
+        chain->own_key.memo = &chain->memo;
+        chain->key = &chain->own_key;
+    }
+    enum err err = backup_folder_init(&chain->all, chain->place);
+    return err == OK ? OK
+                     : EXPLAIN(chain, err, "%s cannot be listed: %s", place, place_reason(place));
+}
+
+void chain_close(struct chain *chain)
+{
+    backup_folder_deinit(&chain->all);
+    backup_folder_deinit(&chain->own);
+    log_replay_free(chain->replay);
+    free(chain->point.ranges);
+    explicit_bzero(chain, sizeof *chain);
+}
+
+static bool select_names(const backup_names *all, const char *cluster_id, backup_names *own)
+{
+    own->count = 0;
+    if (!ARRAY_ROOM(own, all->count)) return false;
+    for (size_t i = 0; i < all->count; i++) {
+        if (backup_name_is_of(&all->at[i], cluster_id)) own->at[own->count++] = all->at[i];
+    }
+    return true;
+}
+
+enum err chain_select(struct chain *chain, const char *cluster_id)
+{
+    return select_names(&chain->all.names, cluster_id, &chain->own.names) &&
+            select_names(&chain->all.pieces, cluster_id, &chain->own.pieces)
+        ? OK
+        : EXPLAIN(chain, ERR_NOMEM, "out of memory");
+}
+
+enum err chain_select_at(struct chain *chain, int64_t time_ms)
+{
+    const backup_names *names = &chain->all.names, *pieces = &chain->all.pieces;
+    size_t newest = 0;
+    while (newest + 1 < names->count && names->at[newest].time_ms > time_ms)
+        newest++;
+    const struct backup_name *name = &names->at[newest];
+    for (size_t i = 0; i < pieces->count && pieces->at[i].time_ms <= time_ms; i++) {
+        const struct backup_name *piece = &pieces->at[i];
+        if (piece->time_ms < name->time_ms || backup_name_is_of(piece, name->cluster)) continue;
+        for (size_t k = newest; k < names->count; k++) {
+            if (!backup_name_is_of(&names->at[k], piece->cluster)) continue;
+            return EXPLAIN(chain, ERR_INVALID,
+                "%s has backups of the clusters %s and %s from that time; choose one with "
+                "--cluster ID",
+                chain->place, piece->cluster, name->cluster);
+        }
+    }
+    return chain_select(chain, name->cluster);
+}
+
+const char *chain_path(struct chain *chain, const struct backup_name *name)
+{
+    size_t size = strlen(chain->place);
+    memcpy(chain->path, chain->place, size);
+    snprintf(chain->path + size, sizeof chain->path - size, "/%s", name->text);
+    return chain->path;
+}
+
+static enum err read_file(
+    struct chain *chain, const struct backup_name *name, struct backup_observer observer)
+{
+    struct backup_info info;
+    TRY(place_read(chain_path(chain, name), chain->key, NULL, observer, &info, chain->detail,
+        sizeof chain->detail));
+    if (backup_name_is_of(name, info.cluster_id)) return OK;
+    return EXPLAIN(
+        chain, ERR_CORRUPT, "%s is of another cluster, %s", chain->path, info.cluster_id);
+}
+
+/* The file has the cluster's time, which may be far ahead. Names have that of the command. */
+enum err chain_read_base(
+    struct chain *chain, const struct backup_name *name, struct chain_base *base_out)
+{
+    const backup_names *pieces = &chain->own.pieces;
+    TRY(read_file(
+        chain, name, (struct backup_observer){.point = &chain->point, .only_point = true}));
+    uint64_t position = point_position(&chain->point);
+    int64_t time_ms = chain->point.header.wall_ms;
+    size_t first = 0;
+    while (first < pieces->count &&
+        (pieces->at[first].time_ms < name->time_ms || pieces->at[first].to < position))
+        first++;
+    if (first < pieces->count && pieces->at[first].time_ms < time_ms)
+        time_ms = pieces->at[first].time_ms;
+    /* another machine may have made the backup, with a clock that is ahead */
+    while (first > 0 && first < pieces->count && pieces->at[first].from > position &&
+        pieces->at[first - 1].to == pieces->at[first].from)
+        first--;
+    chain->time_ms = time_ms > name->time_ms ? time_ms : name->time_ms;
+    *base_out = (struct chain_base){name, position, chain->time_ms, first};
+    return OK;
+}
+
+/* ---- pieces ---- */
+
+struct piece_reading {
+    struct chain *chain;
+    const struct backup_name *name;
+    struct backup_point end;
+    struct backup_name *previous;
+    bool follows, has_link, fits_name;
+};
+
+void chain_put_link(
+    struct buffer *out, const struct backup_name *name, const struct backup_name *previous)
+{
+    codec_put_u64(out, (uint64_t)name->time_ms);
+    codec_put_u64(out, name->from);
+    codec_put_bytes(out, bytes_of_text(previous->text));
+}
+
+static void take_link(struct piece_reading *reading, struct codec_reader in)
+{
+    const struct backup_name *name = reading->name;
+    char text[BACKUP_NAME_SIZE];
+    bool fits = codec_get_u64(&in) == (uint64_t)name->time_ms && codec_get_u64(&in) == name->from &&
+        point_position(&reading->end) == name->to;
+    text_copy(text, sizeof text, in.rest);
+    reading->fits_name = fits && (text[0] == '\0' || backup_name_parse(text, reading->previous));
+    reading->has_link = true;
+}
+
+static enum err take_block(void *ctx, struct bytes raw)
+{
+    struct piece_reading *reading = ctx;
+    struct chain *chain = reading->chain;
+    if (!reading->has_link) {
+        take_link(reading, (struct codec_reader){.rest = raw});
+        return OK;
+    }
+    for (struct log_entry entry; reading->fits_name && raw.size > 0;) {
+        TRY(log_entry_next(&raw, &entry));
+        if (entry.events.size > 0 && chain->on_events != NULL)
+            TRY(chain->on_events(chain->ctx, &entry));
+        enum err err = reading->follows ? point_advance(&chain->point, &entry) : ERR_EXISTS;
+        if (err == OK && chain->replay != NULL) err = log_replay_add(chain->replay, &entry);
+        if (err == OK || err == ERR_EXISTS) continue;
+        if (err == ERR_GAP || err == ERR_CORRUPT) return err;
+        return EXPLAIN(chain, ERR_IO,
+            "the log cannot be sorted in %s: %s; set TMPDIR to a folder that has room",
+            cli_temporary_folder(), err_text(err));
+    }
+    return OK;
+}
+
+enum err chain_read_piece(struct chain *chain, const struct backup_name *name, bool follows,
+    struct backup_name *previous_out)
+{
+    struct piece_reading reading = {chain, name, .previous = previous_out, .follows = follows};
+    struct backup_point *end = &reading.end;
+    *previous_out = (struct backup_name){0};
+    enum err err = read_file(chain, name,
+        (struct backup_observer){
+            .ctx = &reading, .entries = take_block, .point = end, .is_piece = true});
+    if (err == OK && !reading.fits_name)
+        err = EXPLAIN(chain, ERR_CORRUPT, "%s has the content of another piece", chain->path);
+    if (err == OK) {
+        err = follows ? point_arrive(&chain->point, end)
+                      : point_set(&chain->point, &end->header, end->ranges);
+    }
+    if (err == OK) chain->time_ms = name->time_ms;
+    free(end->ranges);
+    return err == ERR_GAP
+        ? EXPLAIN(chain, err, "%s does not continue the log before it", chain->path)
+        : err;
+}
+
+enum err chain_explain_missing(
+    struct chain *chain, const struct backup_name *name, uint64_t reached)
+{
+    return EXPLAIN(chain, ERR_GAP, "%s is missing%s", chain_path(chain, name),
+        name->from > reached ? ", and so are pieces before it" : "");
+}
+
+/* ---- finding a point ---- */
+
+static enum err find_base(
+    struct chain *chain, int64_t time_ms, uint64_t position, struct chain_base *base)
+{
+    const backup_names *names = &chain->own.names;
+    if (names->count == 0) {
+        return EXPLAIN(chain, ERR_NOT_FOUND, "%s has no full backup of that cluster; see --list",
+            chain->place);
+    }
+    for (size_t i = 0; i < names->count; i++) {
+        if (names->at[i].time_ms > time_ms && i + 1 < names->count) continue;
+        TRY(chain_read_base(chain, &names->at[i], base));
+        if (base->time_ms <= time_ms && base->position <= position) return OK;
+    }
+    return EXPLAIN(chain, ERR_NOT_FOUND, "%s has nothing as old as that; the oldest state is of %s",
+        chain->place, chain_time_text(base->time_ms).text);
+}
+
+/* The log goes on only at `next`. That is no damage if it began anew there, or if what is missing is not wanted. */
+static enum err judge_gap(struct chain *chain, const struct backup_name *next, int64_t time_ms)
+{
+    struct backup_name missing;
+    struct backup_point point = chain->point;
+    int64_t reached_ms = chain->time_ms;
+    if (reached_ms >= time_ms) return OK;
+    chain->point.ranges = NULL;
+    enum err err = chain_read_piece(chain, next, false, &missing);
+    free(chain->point.ranges);
+    chain->point = point;
+    chain->time_ms = reached_ms;
+    TRY(err);
+    bool is_wanted = missing.time_ms <= time_ms || missing.from > point_position(&point);
+    return missing.text[0] != '\0' && is_wanted
+        ? chain_explain_missing(chain, &missing, point_position(&point))
+        : OK;
+}
+
+static enum err follow_log(struct chain *chain, size_t first, int64_t time_ms, uint64_t position)
+{
+    bool shows = isatty(STDERR_FILENO) != 0;
+    double shown_s = cli_now_s();
+    for (size_t i = first; i < chain->own.pieces.count; i++) {
+        const struct backup_name *piece = &chain->own.pieces.at[i];
+        struct backup_name previous;
+        uint64_t reached = point_position(&chain->point);
+        if (piece->from > reached) return judge_gap(chain, piece, time_ms);
+        if (piece->time_ms > time_ms || piece->to > position) break;
+        if (piece->to < reached) continue;
+        if (chain->replay == NULL) {
+            chain->replay =
+                log_replay_new(chain->point.header.ranges, REPLAY_MEMORY, cli_temporary_folder());
+        }
+        if (chain->replay == NULL) return EXPLAIN(chain, ERR_NOMEM, "out of memory");
+        TRY(chain_read_piece(chain, piece, true, &previous));
+        if (shows && cli_progress_due(&shown_s))
+            fprintf(stderr, "log read up to %s\033[K\r", chain_time_text(chain->time_ms).text);
+    }
+    return OK;
+}
+
+enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position)
+{
+    struct chain_base base = {0};
+    TRY(find_base(chain, time_ms, position, &base));
+    enum err err = follow_log(chain, base.first_piece, time_ms, position);
+    if (err == ERR_CORRUPT || err == ERR_GAP) {
+        char *advice = strstr(chain->detail, "; ");
+        if (advice != NULL) *advice = '\0';
+        text_append(chain->detail, sizeof chain->detail,
+            "; nothing was restored: put that file back, or restore the last good time with --at "
+            "%s",
+            chain_time_text(chain->time_ms).text);
+    }
+    (void)chain_path(chain, base.name);
+    return err;
+}

@@ -1,0 +1,44 @@
+#ifndef CLI_BACKUP_PLACE_H
+#define CLI_BACKUP_PLACE_H
+
+#include "cli/backup/s3.h"
+#include "storage/archive/backup.h"
+
+/* Files of backups, each named by a path or an s3:// URL. Right after an error, place_reason() says why. */
+
+const char *place_reason(const char *path);
+/* As backup_read(). */
+enum err place_read(const char *path, const struct encryption_key *key, const char *folder,
+    struct backup_observer observer, struct backup_info *info_out, char *detail,
+    size_t detail_size) MUST_CHECK;
+/* One that is absent is no error. */
+enum err place_remove(const char *path) MUST_CHECK;
+/* Reads the beginning of a file. */
+enum err place_get(const char *path, void *to, size_t capacity, size_t *size_out) MUST_CHECK;
+/* Creates a small file, durably. */
+enum err place_put(const char *path, struct bytes content) MUST_CHECK;
+
+/* Encrypts bytes if it has a key, and writes them to a descriptor or an upload. The owner fills in the first part. */
+struct sink {
+    int fd;
+    struct s3_upload *upload; /* NULL: `fd` */
+    const char *name; /* for complaints */
+    const struct encryption_key *key;
+    /* its own */
+    bool failed; /* and has complained */
+    uint8_t *block; /* being filled; NULL: the bytes go as they come */
+    size_t block_size;
+    struct encryption *encryption;
+    struct buffer encrypted; /* not yet written */
+};
+/* For a large file. It then does not push out what a node on this machine has in the page cache, and the disk does not
+ * have to take all of it at once in the end. */
+void sink_bypass_cache(struct sink *sink);
+/* False after complaining. The end completes an upload, and syncs nothing. */
+bool sink_write(struct sink *sink, struct bytes bytes);
+bool sink_end(struct sink *sink);
+void sink_deinit(struct sink *sink);
+/* Complains of a write that has just failed. Returns false. */
+bool place_unwritable(const char *path);
+
+#endif

@@ -1,0 +1,55 @@
+#ifndef CLI_BACKUP_S3_H
+#define CLI_BACKUP_S3_H
+
+#include "base/buffer.h"
+
+/* Objects in S3 or a compatible service, named s3://BUCKET/KEY. The environment has the endpoint and the credentials.
+ * Each request is repeated after a timeout or a server's error. One thread of a process may use these functions.
+ *
+ * ERR_NOT_FOUND only if the service says that the key does not exist; ERR_BUSY: all attempts have failed.
+ * After any error s3_reason() has a sentence. */
+
+static inline bool s3_is_url(const char *path)
+{
+    return strncmp(path, "s3://", 5) == 0;
+}
+
+const char *s3_reason(void);
+/* Closes the connection, which a child process must not share. */
+void s3_disconnect(void);
+
+/* Calls each() with the names in the folder `url` that begin with `prefix`. Its error ends the listing. */
+enum err s3_list(const char *url, const char *prefix, enum err (*each)(void *ctx, const char *name),
+    void *ctx) MUST_CHECK;
+/* Aborts the unfinished uploads there whose names is_stale() accepts. */
+enum err s3_abort_uploads(const char *url, const char *prefix,
+    bool (*is_stale)(void *ctx, const char *name), void *ctx) MUST_CHECK;
+/* Fails if the service refuses to list the folder, but not if it is down. */
+enum err s3_check(const char *url) MUST_CHECK;
+enum err s3_remove(const char *url) MUST_CHECK;
+
+/* Zeroed but for `url`. The owner frees `part`. */
+struct s3_download {
+    const char *url;
+    uint64_t offset, size; /* of the next part; of the object, once a part has come */
+    bool has_ended;
+    struct buffer part;
+};
+/* Reads `size` bytes, fewer only at the end. */
+enum err s3_read(struct s3_download *download, void *to, size_t size, size_t *size_out) MUST_CHECK;
+
+/* Zeroed but for `url`, whose text may change until there is an `id`. */
+struct s3_upload {
+    const char *url;
+    char *id; /* the query that names a multipart upload */
+    uint32_t parts, checksum;
+    uint64_t size;
+    struct buffer part, listed;
+};
+enum err s3_write(struct s3_upload *upload, struct bytes bytes) MUST_CHECK;
+/* The object appears whole. ERR_EXISTS: one with other bytes has the name, and stays. */
+enum err s3_finish(struct s3_upload *upload) MUST_CHECK;
+/* Aborts an upload that has not finished, and frees its memory. */
+void s3_upload_deinit(struct s3_upload *upload);
+
+#endif

@@ -1,0 +1,42 @@
+# A continuous backup to S3 for the cluster of kubernetes.yaml, in place of its CronJob. Set your bucket below, then:
+#
+#     kubectl create secret generic duramen-s3 --from-literal=AWS_ACCESS_KEY_ID=... \
+#         --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
+#     kubectl apply -f kubernetes-backup.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: duramen-backup
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: continuous-backup}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: continuous-backup}
+    spec:
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: backup
+          image: duramen:local
+          args: [backup, --continuous, --node, "duramen:7380", --dir, "s3://my-bucket/duramen", --keep, "8"]
+          envFrom:
+            - secretRef: {name: duramen-s3}
+          env:
+            - name: DURAMEN_PASSWORD
+              valueFrom: {secretKeyRef: {name: duramen, key: password}}
+          resources:
+            requests: {cpu: 200m, memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError

@@ -1,0 +1,171 @@
+"""S3 on loopback: a mock that can fail on demand, and SeaweedFS."""
+
+import contextlib
+import hashlib
+import hmac
+import http.server
+import json
+import os
+import re
+import shutil
+import subprocess
+import threading
+import urllib.parse
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from lib import eventually, temp_folder
+from redis_peers import free_port
+
+PAGE = 3
+Answer = tuple[int, bytes, dict[str, str]]
+
+
+def error(status: int, code: str) -> Answer:
+    return status, f"<Error><Code>{code}</Code><Message>as told</Message></Error>".encode(), {}
+
+
+@contextlib.contextmanager
+def settings(port: int, token: str = "") -> Iterator[None]:
+    """Sets the variables for all commands that are started meanwhile."""
+    before = dict(os.environ)
+    os.environ.update(AWS_ENDPOINT_URL=f"http://127.0.0.1:{port}", AWS_ENDPOINT_URL_S3="", AWS_ACCESS_KEY_ID="key",
+                      AWS_SECRET_ACCESS_KEY="secret", AWS_SESSION_TOKEN=token, AWS_REGION="eu-test-1", no_proxy="127.0.0.1")
+    try:
+        yield
+    finally:
+        os.environ.clear()
+        os.environ.update(before)
+
+
+class Mock(http.server.ThreadingHTTPServer):
+    """Has the bucket `bucket`. fault(method, target) returns an answer, "lose" (it is done, but not answered), "hang" or None."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.objects: dict[str, bytes] = {}
+        self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
+        self.fault: Callable[[str, str], Any] = lambda method, target: None
+        self.lock = threading.Lock()
+
+    def handle_error(self, *_: Any) -> None:
+        """A client that is killed breaks its connection."""
+
+    def listing(self, query: dict[str, str]) -> Answer:
+        if "uploads" in query:
+            items = [f"<Upload><Key>{key}</Key><UploadId>{name}</UploadId></Upload>" for name, (key, _) in self.uploads.items()]
+            return 200, "".join(items).encode(), {}
+        keys = sorted(key for key in self.objects if key.startswith(query["prefix"]) and "+&=" + key > query.get("continuation-token", ""))
+        text = "".join(f"<Contents><Key>{key}</Key></Contents>" for key in keys[:PAGE])
+        if len(keys) > PAGE:
+            text += f"<IsTruncated>true</IsTruncated><NextContinuationToken>+&amp;={keys[PAGE - 1]}</NextContinuationToken>"
+        return 200, f"<ListBucketResult>{text}</ListBucketResult>".encode(), {}
+
+    def multipart(self, method: str, key: str, query: dict[str, str], body: bytes) -> Answer:
+        if "uploads" in query:
+            self.uploads[name := f"+/{os.urandom(4).hex()}="] = key, {}
+            return 200, f"<UploadId>{name}</UploadId>".encode(), {}
+        if query["uploadId"] not in self.uploads:
+            return error(404, "NoSuchUpload")
+        if method == "PUT":
+            self.uploads[query["uploadId"]][1][int(query["partNumber"])] = body
+            return 200, b"", {"ETag": f'"tag{query["partNumber"]}"'}
+        parts = self.uploads.pop(query["uploadId"])[1]
+        if method == "POST":
+            self.objects[key] = b"".join(parts[int(number)] for number in re.findall(rb'"tag(\d+)"', body))
+        return 200, b"<CompleteMultipartUploadResult/>", {}
+
+    def serve(self, method: str, key: str, query: dict[str, str], fields: Any, body: bytes) -> Answer:
+        if query:
+            return self.multipart(method, key, query, body) if key else self.listing(query)
+        if method == "PUT" and key in self.objects and fields["If-None-Match"] == "*":
+            return error(412, "PreconditionFailed")
+        if method == "PUT":
+            self.objects[key] = body
+        if method == "DELETE":
+            self.objects.pop(key, None)
+        if method != "GET" or key not in self.objects:
+            return error(404, "NoSuchKey") if method == "GET" else (200, b"", {})
+        first, last = map(int, re.findall(r"\d+", fields["Range"]))
+        part = self.objects[key][first:last + 1]
+        return 206, part, {"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(self.objects[key])}"}
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+    server: Mock
+
+    def log_message(self, *_: Any) -> None:
+        pass
+
+    def is_signed(self, path: str, query: dict[str, str], body: bytes) -> bool:
+        scope, names, signature = re.findall(r"=key/(.*), SignedHeaders=(.*), Signature=(.*)", self.headers["Authorization"])[0]
+        request = [self.command, path, urllib.parse.urlencode(sorted(query.items()), quote_via=urllib.parse.quote),
+                   *(f"{name}:{self.headers[name]}" for name in names.split(";")), "", names, hashlib.sha256(body).hexdigest()]
+        text = "\n".join(["AWS4-HMAC-SHA256", self.headers["X-Amz-Date"], scope, hashlib.sha256("\n".join(request).encode()).hexdigest()])
+        key = b"AWS4secret"
+        for part in scope.split("/") + [text]:
+            key = hmac.digest(key, part.encode(), "sha256")
+        wanted = {"x-amz-security-token:token", "x-amz-content-sha256:" + request[-1]}
+        return key.hex() == signature and wanted <= set(request) and "/eu-test-1/s3/" in scope
+
+    def do_GET(self) -> None:
+        path, _, text = self.path.partition("?")
+        query, body = dict(urllib.parse.parse_qsl(text, True)), self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        bucket, _, key = path[1:].partition("/")
+        with self.server.lock:
+            answer = fault = self.server.fault(self.command, self.path)
+            if not self.is_signed(path, query, body) or bucket != "bucket":
+                answer = error(403, "SignatureDoesNotMatch") if bucket == "bucket" else error(404, "NoSuchBucket")
+            elif fault in (None, "lose"):
+                answer = self.server.serve(self.command, key, query, self.headers, body)
+        if fault in ("lose", "hang"):
+            self.close_connection = True
+            self.rfile.read(fault == "hang")
+            return
+        self.send_response(answer[0])
+        for name, value in {**answer[2], "Content-Length": len(answer[1])}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(answer[1])
+
+    do_PUT = do_POST = do_DELETE = do_GET
+
+
+@contextlib.contextmanager
+def mock() -> Iterator[Mock]:
+    with Mock() as server, settings(server.server_port, "token"):
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+def find_seaweed() -> str | None:
+    """The program in PATH, or else conda-forge's. This needs the network, so it comes before cluster.private()."""
+    if shutil.which("weed") is not None or shutil.which("micromamba") is None:
+        return shutil.which("weed")
+    folder = os.path.join(os.path.expanduser("~"), ".cache", "duramen", "seaweedfs")
+    if not os.path.exists(folder + "/bin/weed"):
+        subprocess.run(["micromamba", "create", "-qy", "-p", folder, "-c", "conda-forge", "seaweedfs"], check=False, timeout=600)
+    return shutil.which("weed", path=folder + "/bin")
+
+
+@contextlib.contextmanager
+def seaweed(program: str) -> Iterator[None]:
+    """Without these flags it would listen on the machine's address, and send telemetry."""
+    folder = temp_folder()
+    ports = {f"-{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
+    with open(folder + "/s3.json", "w", encoding="ascii") as file:
+        user = {"name": "test", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin", "Read", "Write", "List"]}
+        json.dump({"identities": [user]}, file)
+    command = [program, "server", "-dir=" + folder, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-volume.max=20",
+               "-master.volumeSizeLimitMB=64", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", *map("%s=%d".__mod__, ports.items())]
+    create = ["curl", "-sfX", "PUT", "--aws-sigv4", "aws:amz:eu-test-1:s3", "-u", "key:secret", f"127.0.0.1:{ports['-s3.port']}/bucket"]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server, settings(ports["-s3.port"]):
+        try:
+            eventually(lambda: subprocess.call(create, stdout=subprocess.DEVNULL) == 0, 120, "SeaweedFS creates a bucket")
+            yield
+        finally:
+            server.kill()
