@@ -104,7 +104,8 @@ static bool parse_options(
         } else if (more && argument_is(option, "limit")) {
             if (!integer_argument(call, call->argv[++i], &trim->limit)) return false;
             if (trim->limit < 0) return refuse(call, "The LIMIT argument must be >= 0.");
-            trim->limited = true;
+            trim->limited =
+                !call->replays; /* Redis propagates an exact trim, but leaves the LIMIT in */
         } else if (addition != NULL && argument_is(option, "nomkstream")) {
             addition->no_create = true;
         } else if (addition != NULL && more && argument_is(option, "idmpauto")) {

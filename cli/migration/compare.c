@@ -47,6 +47,7 @@ struct result {
 
 struct round {
     struct buffer request;
+    bool is_hash[COMPARED_MAX]; /* in the target */
     size_t count;
     struct {
         size_t key;
@@ -150,6 +151,30 @@ static enum err run_round(
     return OK;
 }
 
+/* A source hides an expired field long before it deletes it, so such a hash cannot be compared. */
+static enum err excuse_expired_fields(struct round *round, struct target *target, uint64_t database,
+    const struct bytes *keys, size_t count, bool *differ)
+{
+    /* spaces would split it into arguments */
+    static const char script[] =
+        "EVAL_RO for\t_,field\tin\tipairs(redis.call('HKEYS',KEYS[1]))do\t"
+        "local\tms=redis.call('HPEXPIRETIME',KEYS[1],'FIELDS',1,field)[1]"
+        "if(ms>0)and(ms<=tonumber(ARGV[1]))then\treturn(1)end\tend\treturn(0) 1";
+    struct figure soon = figure_of((uint64_t)cli_wall_ms() + SKEW_MS);
+    begin_round(round, database);
+    for (size_t i = 0; i < count; i++) {
+        if (differ[i] && round->is_hash[i]) {
+            add_query(
+                round, &(struct query){.command = script, .arguments = soon.text}, keys, i, false);
+        }
+    }
+    if (round->count > 0 && !target_exchange(target, &round->request, take_target, round))
+        return ERR_CLOSED;
+    for (size_t i = 0; i < round->count; i++)
+        differ[round->queries[i].key] = round->queries[i].target.number != 1;
+    return OK;
+}
+
 static enum err compare(struct round *round, struct client_resp *source, struct target *target,
     uint64_t database, const struct bytes *keys, size_t count, bool *differ_out)
 {
@@ -165,6 +190,8 @@ static enum err compare(struct round *round, struct client_resp *source, struct 
     TRY(run_round(round, source, target, differ_out));
     for (size_t i = 0; i < count; i++) {
         int64_t expires_ms = round->queries[2 * i + 1].target.number;
+        const struct type_queries *ours = round->queries[2 * i].target.type;
+        round->is_hash[i] = ours != NULL && strcmp(ours->name, "hash") == 0;
         type[i] = differ_out[i] ? NULL : round->queries[2 * i].source.type;
         /* a paused source hides an expired key, but does not delete it */
         if (expires_ms > 0 && expires_ms <= cli_wall_ms() + SKEW_MS &&
@@ -193,6 +220,7 @@ enum err compare_keys(struct client_resp *source, struct target *target, uint64_
     struct round *round = calloc(1, sizeof *round);
     if (round == NULL) return ERR_NOMEM;
     enum err err = compare(round, source, target, database, keys, count, differ_out);
+    if (err == OK) err = excuse_expired_fields(round, target, database, keys, count, differ_out);
     buffer_deinit(&round->request);
     free(round);
     return err;

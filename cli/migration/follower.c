@@ -117,7 +117,6 @@ static enum err copy_shard(struct follower *self, size_t index)
 static enum err copy_all(struct follower *self)
 {
     struct target *target = &self->target;
-    uint64_t keys = 1;
     if (self->own_request != 0) {
         cli_complain(
             "%s needs a full copy; run `duramen follow %s`, and promote when it has caught up",
@@ -137,9 +136,7 @@ static enum err copy_all(struct follower *self)
         TRY(copy_shard(self, i));
     if (!target_commit(target) || !load_verify(&self->loader, NULL)) return ERR_CLOSED;
     /* an empty source will most likely use database 0 */
-    if ((target->state.locked == 0 && !target_count_keys(target, 0, &keys)) ||
-        (keys == 0 && !target_lock(target, 0)))
-        return ERR_CLOSED;
+    if (target->state.locked == 0 && !target_lock(target, 0)) return ERR_CLOSED;
     target->state.phase = MIGRATION_FOLLOWING;
     self->shown_s = 0;
     self->is_first_copy = false;
@@ -284,7 +281,7 @@ static bool claim(struct follower *self, bool restarts)
         .source = url,
         .position = position};
     target->locks = true;
-    target->advice = "run this command again when that is mended, or " RESTART_ADVICE;
+    target->advice = "to get past that command, " RESTART_ADVICE;
     return target_commit(target);
 }
 

@@ -236,7 +236,8 @@ static void abandon(struct import *self)
     bool has_keys = !target->locks && self->position.buckets != 0;
     (void)(has_keys ? target_commit(target) : target_clear(target) && target_finish(target));
     if (has_keys && self->loader.is_damaged) {
-        fputs("the keys before the damage was noticed are loaded; importing a sound copy replaces "
+        fputs("the keys before the damage was noticed are loaded; importing a sound copy with "
+              "--merge replaces "
               "them\n",
             stderr);
     }
@@ -261,6 +262,10 @@ static enum err read_commands(struct import *self, struct replay *replay, bool m
     uint64_t left =
         replay->input.offset + buffer_view(&replay->input.buffer).size - replay->complete;
     if (err != ERR_TRUNCATED) return err;
+    if (replay->is_split) {
+        return load_damaged(loader,
+            "it is cut off within a large transaction, which `redis-check-aof --fix` removes");
+    }
     if (left > 0 && (!may_be_cut || (replay->complete == 0 && self->parts.count == 1)))
         return load_damaged(loader, "it is cut off within a command");
     if (left > 0 && self->is_last_pass) {
@@ -382,6 +387,7 @@ static int print_result(const struct import *self)
     }
     json_decref(buckets);
     printf("%s %lld keys", is_dry ? "would import" : "imported", keys);
+    if (is_dry && loader->commands > 0) printf(" and those that its commands write");
     if (!is_dry) printf(" in %.1f s, counted in the cluster", cli_now_s() - self->began_s);
     printf("; commands: %s, libraries: %s, expired: %s, skipped: %s\n",
         figure_of(loader->commands).text, figure_of(loader->libraries).text,

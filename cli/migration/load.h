@@ -52,7 +52,8 @@ struct replay {
     struct rdb_input input;
     bool is_shard; /* one master of several, so its flushes concern only some of the keys */
     uint64_t database;
-    uint64_t complete; /* the offset behind the last command outside of a transaction */
+    uint64_t complete; /* the offset behind the last unit */
+    bool is_split; /* that is within a transaction */
     uint64_t writes; /* commands that have changed data */
     struct resp_parser parser;
     char name[32]; /* of the command that has arrived in part */

@@ -2,9 +2,11 @@
 #include "cli/migration/load.h"
 #include "modules/migration/migration.h"
 
-/* SELECT and MULTI are handled here: the target gets each command with its bucket, and each transaction as a unit. */
+/* SELECT and MULTI are handled here: the target gets each command with its bucket, and each transaction as a unit.
+ * A transaction that may be too large for the cluster becomes several units. Each still runs exactly once: a replay
+ * that resumes between them takes the rest as single commands. */
 
-enum { UNIT_BYTES_MAX = 32 << 20, UNIT_WORDS_MAX = 900000, REMARK_MAX = 1024 };
+enum { COMMAND_MAX = 32 << 20, UNIT_BYTES = 4 << 20, UNIT_WORDS = 40000, REMARK_MAX = 1024 };
 
 void replay_begin(struct replay *replay, struct stream_mark mark)
 {
@@ -12,7 +14,7 @@ void replay_begin(struct replay *replay, struct stream_mark mark)
     resp_parser_init(&replay->parser);
     replay->input.offset = replay->complete = mark.offset;
     replay->database = mark.database;
-    replay->in_multi = false;
+    replay->in_multi = replay->is_split = false;
     replay->unit.words = replay->unit.bytes.size = 0;
 }
 
@@ -87,12 +89,7 @@ static enum err take_write(struct replay *replay, uint32_t argc, const struct by
     }
     replay->writes += !command_has(command, COMMAND_PUBLISHES);
     replay->loader->commands++;
-    if (replay->unit.bytes.size <= UNIT_BYTES_MAX && replay->unit.words <= UNIT_WORDS_MAX)
-        return OK;
-    cli_complain("%s has a transaction or command of over %d MiB or %d arguments, at %s; import an "
-                 "RDB file, or follow with --restart",
-        replay->loader->name, UNIT_BYTES_MAX >> 20, (int)UNIT_WORDS_MAX, key_name_of(argv[0]).text);
-    return ERR_CLOSED;
+    return OK;
 }
 
 /* A bucket that is not locked has no key of the source, and keeps its own. */
@@ -146,7 +143,7 @@ static enum err parse(
     static const struct resp_limits limits = {.arguments_max = RESP_ARGUMENTS_MAX,
         .bulk_max = VALUE_SIZE_MAX,
         .inline_max = RESP_INLINE_MAX,
-        .command_max = UNIT_BYTES_MAX};
+        .command_max = COMMAND_MAX};
     struct bytes bytes = buffer_view(&replay->input.buffer), rest = bytes, line;
     struct answer_piece head, name;
     const char *error;
@@ -189,7 +186,9 @@ enum err replay_next(struct replay *replay)
         rdb_input_consume(input, size);
         if (err == OK) break;
     }
-    if (replay->in_multi) return OK;
+    if (replay->in_multi && replay->unit.bytes.size < UNIT_BYTES && replay->unit.words < UNIT_WORDS)
+        return OK;
+    replay->is_split = replay->in_multi;
     replay->complete = input->offset;
     struct stream_mark mark = {input->offset, replay->database};
     if (target != NULL && target->locks)

@@ -364,7 +364,7 @@ bool target_check_empty(struct target *target, uint64_t bucket, const char *advi
         return false;
     return keys == 0 ||
         cli_complain(
-            "bucket %llu is not empty, and the source has that database; empty it with FLUSHDB%s",
+            "bucket %llu is not empty, and the source uses that database; empty it with FLUSHDB%s",
             (unsigned long long)bucket, advice);
 }
 

@@ -100,10 +100,6 @@ static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buff
         !bytes_decimal(call->argv[*at], NODE_BUCKETS_NUMBERED - 1, &bucket) ||
         !bytes_decimal(call->argv[*at + 1], call->argc - *at - 2, &count) || count == 0)
         return reply_error(call, "syntax error");
-    if (call->steps > TRANSACTION_STEPS_MAX) {
-        return answer_error(
-            &call->answer, ANSWER_TOO_LARGE, "the transaction is over the limit of steps of work");
-    }
     struct call one = client_call(call->client, NULL, (uint32_t)count, call->argv + *at + 2);
     *at += 2 + one.argc;
     reply->size = 0;
@@ -115,7 +111,12 @@ static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buff
     one.effects_before = node_txn_effects(call->node);
     one.outbox_before = call->host->outbox.size;
     one.in_exec = one.replays = true;
-    run_one(&one, locked);
+    if (call->steps <= TRANSACTION_STEPS_MAX) {
+        run_one(&one, locked);
+    } else {
+        answer_error(
+            &one.answer, ANSWER_TOO_LARGE, "the transaction is over the limit of steps of work");
+    }
     call->steps += one.steps;
     call->abort = one.abort;
     call->retry = one.retry;

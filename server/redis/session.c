@@ -433,7 +433,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
             wait_for_retry(session);
             break;
         }
-        bool finishes_multi = session->client.in_multi && session->open_bytes < SHORT_MULTI_BYTES;
+        bool finishes_multi = session->open_bytes > 0 && session->open_bytes < SHORT_MULTI_BYTES;
         if (session->client.ran_ns + *weight_ns >= most_ns && !finishes_multi) {
             wait_for_retry(session);
             loop_wake(server->loop); /* on with it when others have had their turn */

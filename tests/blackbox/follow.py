@@ -26,7 +26,7 @@ LINSERT L BEFORE W W; LMOVE L L LEFT RIGHT; LTRIM L 1 -1; SORT E ALPHA STORE L; 
 SUNIONSTORE E E E; SDIFFSTORE E E E; HSET H W W W N; HSET H W N; HDEL H W; HINCRBY H W N; HINCRBYFLOAT H W 0.5; HPERSIST H FIELDS 1 W
 HPEXPIRE H T FIELDS 2 W W; HSETEX H PX T FIELDS 1 W N; HGETEX H PX T FIELDS 1 W; HSETNX H W N; ZADD Z N W N W; ZINCRBY Z 0.1 W; ZPOPMIN Z
 ZREMRANGEBYSCORE Z N N; ZUNIONSTORE Z 2 Z Z AGGREGATE MAX; ZRANGESTORE Z Z 0 N; GEOADD Z N N W; XADD X * W W; XADD X MAXLEN ~ N * W W
-XADD X IDMP W W * W W; XTRIM X MAXLEN N; XGROUP CREATE X g 0 MKSTREAM; XREADGROUP GROUP g ann COUNT 2 STREAMS X >
+XADD X IDMP W W * W W; XTRIM X MAXLEN ~ N LIMIT 200; XGROUP CREATE X g 0 MKSTREAM; XREADGROUP GROUP g ann COUNT 2 STREAMS X >
 XAUTOCLAIM X g bob 0 0 COUNT 2; XGROUP DELCONSUMER X g bob; PUBLISH W W; INCR counted; RPUSH pushed N
 EVAL redis.call('INCR',KEYS[1])redis.call('RPUSH',KEYS[2],redis.call('TIME')[2]) 2 S L""".replace("\n", ";").split(";")
 
@@ -205,6 +205,22 @@ def test_promote_without_a_follower_while_keys_expire() -> None:
         peer.client.pipeline([("SET", "late", 1)] + [("SET", ms, 1, "PX", ms) for ms in range(10, 5000, 10)])
         duramen(node, "follow", "--promote", says="promoted")
         check(node.client().must("INCR", "late") == 2)
+
+
+def test_large_transactions_and_a_switch_while_fields_expire() -> None:
+    for program in PEERS:
+        with Peer("--repl-backlog-size", "256mb", program=program) as peer, Node(args=SMALL) as node:
+            with Background(node, "follow", peer.url) as follower:
+                client = node.client()
+                follower.catch_up(peer)
+                peer.client.must("EVAL", "for i = 1, 200000 do redis.call('ZADD', 'z', i % 977, i) redis.call('INCR', 'n') end", 0)
+                follower.until(lambda: client.must("GET", "n"), "a part is applied")
+                follower.kill()
+                follower.start()
+                follower.catch_up(peer)
+                check(client.must("GET", "n") == b"200000" and peer.info("sync_full") == "1")
+                peer.client.pipeline([("HSETEX", i % 20, "PX", i + 1, "FIELDS", 1, i, 1) for i in range(6000)])
+                duramen(node, "follow", "--promote", "--pause", says="promoted")
 
 
 def test_refusals_of_the_source_and_tls() -> None:
