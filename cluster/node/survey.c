@@ -72,7 +72,8 @@ void survey_range(const struct node *node, uint16_t range, struct survey_range *
     bool fresh = report->heard_ns != 0 &&
         out->age_ms < COPY_FRESH_MS + node->membership.digest_wait_ns / 1000000;
     /* while clients write, a follower has never applied all that its leader has just called committed */
-    bool keeps_up = group != NULL && group->applied >= report->committed;
+    bool keeps_up = group != NULL && group->raft.last >= report->committed &&
+        (group->applied >= report->committed || group->applied >= group->raft.commit);
     for (uint32_t i = 0; fresh && i < report->count; i++) {
         const struct node_replica *replica = &report->replicas[i];
         if (replica->match > report->committed) out->uncommitted = report->committed + 1;
