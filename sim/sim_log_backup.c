@@ -183,8 +183,9 @@ static void fetch(struct log_backup *self, struct machine *machine)
     struct buffer wanted = {0};
     self->has_cut = point_put_wanted(&self->reached, &self->cut, &wanted);
     if (self->has_cut) {
-        enum err err = log_fetch_start(
-            &machine->op, buffer_view(&wanted), &self->answer, on_fetched, self, &self->fetch);
+        enum err err = log_fetch_start(&machine->op, buffer_view(&wanted),
+            LOG_FETCH_MAX >> prng_below(&self->prng, 12), &self->answer, on_fetched, self,
+            &self->fetch);
         if (err != ERR_AGAIN) on_fetched(self, err);
     } else if (expect(self, point_arrive(&self->reached, &self->cut), "reach its cut")) {
         check_cut(self);

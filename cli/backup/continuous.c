@@ -22,6 +22,7 @@ enum {
     FULL_RETRY_S = 2, /* doubles */
     LAST_PIECE_S = 3, /* after a signal */
     RETRY_US = 100000,
+    NICE = 10, /* a node on this machine goes first */
 };
 
 struct shipper {
@@ -188,9 +189,12 @@ static enum err fetch_entries(struct shipper *self, struct piece_writer *piece)
     struct buffer wanted = {0};
     enum err err = OK;
     double progressed_s = cli_now_s();
-    snprintf(path, sizeof path, "/backup/log?cluster=%s", self->series->cluster_id);
     for (size_t gaps = 0; err == OK && point_put_wanted(&self->fetched, &self->cut, &wanted);
          wanted.size = 0) {
+        /* small answers hold up the node's clients less, and large ones catch up faster */
+        bool is_behind = cli_wall_ms() - self->last.time_ms > PIECE_MS * 3 / 2;
+        snprintf(path, sizeof path, "/backup/log?cluster=%s%s", self->series->cluster_id,
+            is_behind ? "" : "&bytes=131072");
         struct client_request request = {
             .path = path, .put = buffer_view(&wanted), .patience_s = 5};
         if (operator_try(self->nodes, &request) == OK) {
@@ -359,6 +363,7 @@ int backup_continuous(struct series *series, const char *place)
             mmap(NULL, sizeof(bool), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0)};
     if (self.is_made == MAP_FAILED) return cli_error(CLI_FAILED, "out of memory");
     catch_signals();
+    (void)!nice(NICE);
     output_begin_stream();
     for (unsigned round = 0, wait_ms = 0;; round++) {
         bool is_last = is_stopping != 0;

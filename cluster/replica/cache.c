@@ -75,10 +75,11 @@ static void prefetch_victim(const struct replica_host *host)
         prefetch_bytes(*RING_FIRST(&group->entries.ring), PREFETCH_ROW);
 }
 
-/* Without followers only changefeeds read old entries, so a large budget is not used up for them. */
+/* Without followers or a backup only changefeeds read old entries, so a large budget is not used up for them. */
 static size_t limit_for(const struct replica_host *host, const struct group *group)
 {
     enum { ALONE_SHARE = 4, LARGE = 1 << 20 };
+    if (host->now_mono_ms < host->cache.read_until_ms) return host->cache.max;
     bool alone = group != NULL && group->leading && group->raft.progress_count == 0;
     return alone && host->cache.max > LARGE ? host->cache.max / ALONE_SHARE : host->cache.max;
 }

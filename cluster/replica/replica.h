@@ -224,6 +224,7 @@ struct host_proposals {
 /* cache.c: entries in memory */
 enum { BLOCK_UNIT = 512, BLOCK_SIZES = 32 };
 struct host_cache {
+    uint64_t read_until_ms; /* so long a continuous backup is expected to read the entries */
     RING(uint16_t) order; /* group ids, one per entry, oldest first */
     size_t bytes, max;
     struct entry *blocks[BLOCK_SIZES]; /* unused, by their room in BLOCK_UNITs; linked by `whole` */

@@ -15,7 +15,7 @@
  * A committed entry is the same on every replica, so nobody has to confirm that it leads. Each range gives what is on
  * one page of the WAL. The ranges thus advance together, and share the pages that are read. */
 
-enum { RANGE_BYTES = 256 << 10, FETCH_BYTES = 2 << 20 };
+enum { RANGE_BYTES = 256 << 10, BYTES_MAX = 16 << 20 };
 
 struct span {
     uint64_t after, last;
@@ -24,6 +24,7 @@ struct span {
 struct log_fetch {
     struct scatter scatter;
     struct buffer *out;
+    size_t bytes;
     void (*done)(void *ctx, enum err err);
     void *ctx;
     bool has_gap, goes_on; /* each is about some range */
@@ -111,7 +112,7 @@ struct module log_fetch_module = {.requests = {[FORWARD_LOG] = log_execute}};
 static bool is_wanted(const struct scatter *scatter, uint16_t range)
 {
     const struct log_fetch *fetch = (const struct log_fetch *)scatter;
-    return fetch->spans[range].after < fetch->spans[range].last && fetch->out->size < FETCH_BYTES;
+    return fetch->spans[range].after < fetch->spans[range].last && fetch->out->size < fetch->bytes;
 }
 
 static void ask(struct scatter_slot *slot, struct buffer *body)
@@ -127,7 +128,7 @@ static bool take_reply(struct scatter_slot *slot, struct codec_reader *reader)
     struct log_fetch *fetch = (struct log_fetch *)slot->scatter;
     struct bytes entries = codec_get_bytes(reader, reader->rest.size - 1);
     /* all of it must fit into one block of a piece */
-    if (fetch->out->size < 8 * (size_t)FETCH_BYTES) codec_put_bytes(fetch->out, entries);
+    if (fetch->out->size < BYTES_MAX) codec_put_bytes(fetch->out, entries);
     *(codec_get_u8(reader) != 0 ? &fetch->has_gap : &fetch->goes_on) = true;
     return true;
 }
@@ -145,8 +146,9 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
     fetch->done(fetch->ctx, result_of(fetch));
 }
 
-enum err log_fetch_start(struct op_host *host, struct bytes wanted, struct buffer *out,
-    void (*done)(void *ctx, enum err err), void *ctx, struct log_fetch **fetch_out)
+enum err log_fetch_start(struct op_host *host, struct bytes wanted, size_t bytes,
+    struct buffer *out, void (*done)(void *ctx, enum err err), void *ctx,
+    struct log_fetch **fetch_out)
 {
     uint16_t last = (uint16_t)node_ranges(host->node);
     struct codec_reader in = {.rest = wanted};
@@ -161,6 +163,7 @@ enum err log_fetch_start(struct op_host *host, struct bytes wanted, struct buffe
         .take = take_reply,
         .done = on_done};
     fetch->out = out;
+    fetch->bytes = bytes;
     fetch->done = done;
     fetch->ctx = ctx;
     bool asks = false;
@@ -176,7 +179,7 @@ enum err log_fetch_start(struct op_host *host, struct bytes wanted, struct buffe
             asks = true;
         }
     }
-    if (!asks || out->size >= FETCH_BYTES) return result_of(fetch);
+    if (!asks || out->size >= fetch->bytes) return result_of(fetch);
     TRY(scatter_start(&fetch->scatter));
     return ERR_AGAIN;
 }

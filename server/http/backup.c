@@ -113,14 +113,17 @@ static void on_log(void *ctx, enum err err)
 void request_read_log(struct request *request)
 {
     struct server *server = request->http->server;
-    struct parameter cluster = {.name = "cluster"};
-    if (request_query(request, &cluster, 1) != OK || !cluster.found) {
-        request_fail(request, 400, "bad_query", "this needs ?cluster=ID, and nothing else");
-    } else if (!parameter_is(&cluster, node_cluster_id(server->node))) {
+    struct parameter parameters[] = {{.name = "cluster"}, {.name = "bytes"}};
+    uint64_t bytes = LOG_FETCH_MAX;
+    if (request_query(request, parameters, 2) != OK || !parameters[0].found ||
+        !parameter_number(&parameters[1], 1, LOG_FETCH_MAX, &bytes)) {
+        request_fail(
+            request, 400, "bad_query", "this needs ?cluster=ID, and takes bytes=N up to 2 MiB");
+    } else if (!parameter_is(&parameters[0], node_cluster_id(server->node))) {
         request_fail(request, 409, "refused", "the backup is of another cluster");
     } else if (request->operation.log == NULL) {
-        enum err err = log_fetch_start(&server->op, buffer_view(&request->body), &request->value,
-            on_log, request, &request->operation.log);
+        enum err err = log_fetch_start(&server->op, buffer_view(&request->body), bytes,
+            &request->value, on_log, request, &request->operation.log);
         if (err != ERR_AGAIN) take_log(request, err);
     }
 }

@@ -263,7 +263,7 @@ def test_a_disk_that_is_full_again_after_a_compaction():
                     client = node.client()
                 check(client.cmd("FLUSHALL") == "OK")
                 eventually(lambda: not told(node), 60, "everybody is told that there is room, though nobody writes")
-                check(client.cmd("SET", "k", "v") == "OK", "writes after everything was deleted", round)
+                check((reply := client.cmd("SET", "k", "v")) == "OK", "writes after everything was deleted", round, reply)
                 done = run("compact", "--node", node.http_address, timeout=120)
                 check(done.code == 0, done)
             check(node.term() == 0)
