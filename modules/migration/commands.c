@@ -78,7 +78,8 @@ static void run_gather(struct call *call)
 
 static struct plan receive(struct call *call)
 {
-    call->client->direct = false; /* the commands of a migration do not follow MOVED */
+    /* the commands of a migration do not follow MOVED, and count all keys at one node */
+    call->client->direct = call->client->adds_up = false;
     if (!node_knows_level(call->node)) return plan_await_level(call);
     if (node_level(call->node) >= LEVEL_MIGRATION) return plan_of(PLAN_PASS);
     return plan_refuse(ANSWER_WRONG, "no migration can begin until all nodes run the new version");

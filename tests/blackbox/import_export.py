@@ -84,10 +84,11 @@ def test_an_interrupted_import_leaves_no_half_key_and_runs_again() -> None:
     with Peer() as peer, Cluster(3, args=SMALL + ["--redis-cluster", "yes"]) as cluster:
         fill_large(peer.client, 6000)
         data, wanted, client = read(peer.save()), snapshot(peer.client), cluster.client(0)
-        client.must("MIGRATION", "GET")  # from now on this connection gets no MOVED, either
+        client.must("MIGRATION", "GET")  # from now on this connection gets no MOVED, either, and counts the keys of all nodes
         duramen(cluster[0], "import", "-", stdin=data[:-5000], code=3, says="cut off")
         found = snapshot(client)["keys"]
         check(len(found) == 4 and all(key in wanted["keys"] for key in found), [key["key"] for key in found])
+        check([node.client().pipeline([("MIGRATION", "GET"), ("DBSIZE",)])[1] for node in cluster.nodes] == [4] * 3)
         with Background(cluster[1], "import", "-") as again:
             feed(again, data[:len(data) // 2])
             time.sleep(1.3)  # so long the command keeps a batch that is not full
