@@ -317,7 +317,7 @@ class Names:
         code = "\n".join(only_code(text) if path.endswith((".c", ".h")) else text for path, text in texts.items()
                          if not path.endswith(".md") and path != "tests/tidy/tidy.py" and not path.startswith("tests/bugs/"))
         self.words = set(re.findall(r"[A-Za-z_]\w*", code))
-        self.calls = set(re.findall(r"([A-Za-z_]\w*)\s*\)?\s*\(", code))
+        self.calls = set(re.findall(r"\b([A-Za-z_]\w*)\s*(?:\)\s*)?\(", code))
         self.strings = set(re.findall(r"\"([a-z][\w-]*)\"", code))
         self.flags = self.strings | set(re.findall(r"--([a-z][a-z0-9-]+)", code))
 
