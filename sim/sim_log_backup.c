@@ -115,6 +115,21 @@ static uint64_t digest_of(struct bytes rest)
     return sum;
 }
 
+/* As after --keep, the log then begins a little before the full backup. */
+static void drop_old_log(struct log_backup *self)
+{
+    enum { OVERLAP_MAX = 20 }; /* entries of a range */
+    uint64_t overlap = prng_below(&self->prng, OVERLAP_MAX);
+    struct buffer kept = {0};
+    struct log_entry entry;
+    for (struct bytes rest = buffer_view(&self->log); log_entry_next(&rest, &entry) == OK;) {
+        if (entry.index + overlap > self->base.point.ranges[entry.range].index)
+            log_entry_put(&kept, &entry);
+    }
+    buffer_deinit(&self->log);
+    self->log = kept;
+}
+
 static void check_cut(struct log_backup *self)
 {
     struct buffer entries = {0};
@@ -132,6 +147,7 @@ static void check_cut(struct log_backup *self)
             drop_full(&self->base);
             self->base = self->next;
             self->next = (struct full){0};
+            drop_old_log(self);
         }
         drop_full(&self->next);
     }

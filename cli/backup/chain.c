@@ -146,7 +146,7 @@ enum err chain_read_base(
     while (first > 0 && first < pieces->count && pieces->at[first].from > position &&
         pieces->at[first - 1].to == pieces->at[first].from)
         first--;
-    chain->time_ms = time_ms > name->time_ms ? time_ms : name->time_ms;
+    chain->time_ms = chain->base_ms = time_ms > name->time_ms ? time_ms : name->time_ms;
     *base_out = (struct chain_base){name, position, chain->time_ms, first};
     return OK;
 }
@@ -298,7 +298,7 @@ enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position)
     struct chain_base base = {0};
     TRY(find_base(chain, time_ms, position, &base));
     enum err err = follow_log(chain, base.first_piece, time_ms, position);
-    if (err == ERR_CORRUPT || err == ERR_GAP) {
+    if (err == ERR_CORRUPT || err == ERR_GAP || err == ERR_NOT_FOUND) {
         char *advice = strstr(chain->detail, "; ");
         if (advice != NULL) *advice = '\0';
         text_append(chain->detail, sizeof chain->detail,

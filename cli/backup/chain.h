@@ -30,7 +30,7 @@ struct chain {
     struct backup_folder all, own; /* of all clusters; of the selected one */
     /* Where reading has got to: */
     struct backup_point point;
-    int64_t time_ms;
+    int64_t time_ms, base_ms; /* of the point, and of its full backup */
     struct log_replay *replay; /* gets the entries; may be NULL */
     enum err (*on_events)(void *ctx, const struct log_entry *entry); /* may be NULL */
     void *ctx;

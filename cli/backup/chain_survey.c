@@ -24,6 +24,7 @@ struct survey {
     struct chain *chain;
     backup_verifier *verify;
     int code;
+    bool lacks_key; /* for some files */
     ARRAY(struct chain_base) bases; /* the oldest first */
     const struct backup_name *piece; /* that is being read */
     unsigned piece_events;
@@ -37,7 +38,17 @@ struct survey {
 static void report(struct survey *survey, enum err err)
 {
     bool is_damage = err == ERR_CORRUPT || err == ERR_GAP;
-    if (err == ERR_NOT_FOUND) return; /* --keep has removed it since the listing */
+    if (err == ERR_NOT_FOUND) {
+        fprintf(stderr, "%s is listed but gone, as if --keep has just removed it\n",
+            survey->chain->path);
+        return;
+    }
+    if (err == ERR_PERMISSION) {
+        /* after a change of the key, the other files can still be read */
+        if (!survey->lacks_key) fprintf(stderr, "%s\n", survey->chain->detail);
+        survey->lacks_key = true;
+        return;
+    }
     fprintf(stderr, "%s", survey->chain->detail);
     if (is_damage && survey->last_ms != 0) {
         fprintf(
@@ -111,9 +122,17 @@ const struct backup_name *chain_find_event(const struct chain *chain, const char
 static void read_bases(struct survey *survey)
 {
     struct chain *chain = survey->chain;
+    int64_t older_ms = 0; /* by the cluster's clock, which never goes back */
     for (size_t i = chain->own.names.count; i-- > 0;) {
         enum err err =
             chain_read_base(chain, &chain->own.names.at[i], &survey->bases.at[survey->bases.count]);
+        if (err == OK && survey->bases.count > 0 &&
+            chain->point.header.wall_ms < older_ms - CHAIN_GAP_MS) {
+            err = err_explain(ERR_CORRUPT, chain->detail, sizeof chain->detail,
+                "%s has an older state than %s, so their names are swapped", chain->path,
+                survey->bases.at[survey->bases.count - 1].name->text);
+        }
+        if (err == OK) older_ms = chain->point.header.wall_ms;
         if (err != OK) report(survey, err);
         int code = err == OK && survey->verify != NULL
             ? survey->verify(chain->path, chain->key, &(struct backup_info){0})
@@ -175,6 +194,8 @@ static void walk(struct survey *survey)
     struct chain *chain = survey->chain;
     const backup_names *pieces = &chain->own.pieces;
     read_bases(survey);
+    if (survey->lacks_key && survey->bases.count == 0 && survey->code == CLI_DONE)
+        survey->code = CLI_FAILED;
     for (size_t piece = 0, base = 0; piece < pieces->count || base < survey->bases.count;) {
         if (base < survey->bases.count &&
             (piece == pieces->count ||
@@ -186,7 +207,10 @@ static void walk(struct survey *survey)
             take_piece(survey, piece++);
         }
     }
-    if (pieces->count == 0 || survey->is_anchored || survey->code != CLI_DONE) return;
+    if (survey->lacks_key && survey->verify != NULL && survey->code == CLI_DONE)
+        survey->code = CLI_FAILED;
+    if (pieces->count == 0 || survey->is_anchored || survey->lacks_key || survey->code != CLI_DONE)
+        return;
     report(survey,
         err_explain(ERR_GAP, chain->detail, sizeof chain->detail,
             "%s continues no full backup of its cluster: that is missing, or is still being made",
@@ -249,6 +273,12 @@ int chain_survey(struct chain *chain, const char *cluster_id, backup_verifier *v
             : CLI_DONE;
         if (code > worst) worst = code;
     }
+    if (json_array_size(chains) == 0) {
+        json_decref(chains);
+        return cli_error(CLI_FAILED,
+            "%s has nothing of that cluster; give --cluster all 8 digits that --list shows",
+            chain->place);
+    }
     if (verify == NULL && worst == CLI_DAMAGED) worst = CLI_DONE; /* the list shows the gap */
     if (output_json() && worst == CLI_DONE) {
         return result_print(json_pack("{ss so so}", "result", verify != NULL ? "sound" : "listed",
@@ -261,8 +291,8 @@ int chain_survey(struct chain *chain, const char *cluster_id, backup_verifier *v
     if (worst == CLI_DONE && verify != NULL) printf("%s: sound\n", chain->place);
     if (worst == CLI_DONE) return CLI_DONE;
     return cli_error(worst,
-        worst == CLI_DAMAGED
-            ? "%s is damaged; put the files named above back, or make a new full backup there"
-            : "%s cannot be read whole; mend what is named above",
+        worst == CLI_DAMAGED ? "%s is damaged; put the files named above back, or make a new full "
+                               "backup there and remove the older files"
+                             : "%s cannot be read whole; mend what is named above",
         chain->place);
 }

@@ -34,6 +34,7 @@ struct shipper {
     struct backup_name last; /* piece; with an empty text, the log begins anew */
     bool has_base; /* some full backup is within the unbroken log */
     bool is_stalled; /* and the user has been told */
+    bool is_clock_behind; /* likewise */
     /* Full backups: */
     pid_t child;
     bool child_counts; /* it has begun after the log */
@@ -42,10 +43,14 @@ struct shipper {
 };
 
 static volatile sig_atomic_t is_stopping;
+static const char unfinished[] = "stopped; the newest writes may not be in the backup\n";
 
 static void on_signal(int number)
 {
-    if (is_stopping) _exit(CLI_DONE);
+    if (is_stopping) {
+        (void)!write(STDERR_FILENO, unfinished, sizeof unfinished - 1);
+        _exit(CLI_DONE);
+    }
     is_stopping = number;
     alarm(LAST_PIECE_S);
 }
@@ -314,6 +319,32 @@ static void tell_cluster(struct shipper *self, double cut_s)
     buffer_deinit(&request.answer);
 }
 
+/* What has stalled the backup may have taken its files, as a disk that was replaced. */
+static bool has_lost_last_piece(struct shipper *self)
+{
+    struct backup_name previous;
+    enum err err = self->is_stalled && self->last.text[0] != '\0'
+        ? chain_read_piece(&self->chain, &self->last, false, &previous)
+        : OK;
+    if (err != ERR_NOT_FOUND && err != ERR_CORRUPT) return false;
+    cli_complain("a new full backup follows, because the last piece of the log is lost: %s",
+        self->chain.detail);
+    return true;
+}
+
+/* The times in names never go back, so they are wrong until the clock has caught up. The cluster is not told of such
+ * points, which raises the alert. */
+static void check_clock(struct shipper *self, int64_t time_ms)
+{
+    bool is_behind = time_ms < self->last.time_ms - PIECE_MS;
+    if (is_behind && !self->is_clock_behind) {
+        cli_complain("the clock is behind the last piece, of %s; until then `restore --at` gives "
+                     "wrong times, so check the clock, and use --before or another --dir",
+            chain_time_text(self->last.time_ms).text);
+    }
+    self->is_clock_behind = is_behind;
+}
+
 /* A piece's time is taken after its cut, so it has no write that was sent later. */
 static bool ship(struct shipper *self)
 {
@@ -332,6 +363,8 @@ static bool ship(struct shipper *self)
         memcpy(self->series->cluster_id, cluster_id, sizeof cluster_id);
         if (self->last.text[0] == '\0') return true;
     }
+    if (has_lost_last_piece(self)) return begin_anew(self);
+    check_clock(self, time_ms);
     enum err err = store_piece(self, time_ms);
     if (err == ERR_GAP) {
         cli_complain("the backup has fallen too far behind: the nodes no longer have the log since "
@@ -340,7 +373,7 @@ static bool ship(struct shipper *self)
         return make_cut(self) && point_is_of(&self->chain.point, &self->cut.header) &&
             begin_anew(self);
     }
-    if (err == OK && self->has_base) tell_cluster(self, cut_s);
+    if (err == OK && self->has_base && !self->is_clock_behind) tell_cluster(self, cut_s);
     return err == OK || (err != ERR_REPLIED && stall(self, NULL, err_text(err)));
 }
 
@@ -371,6 +404,7 @@ int backup_continuous(struct series *series, const char *place)
         if (self.is_stalled) try_next_node(&self);
         if (self.is_stalled || round % LEARN_EVERY == 0) backup_series_choose_node(series);
         bool shipped = ship(&self);
+        if (is_last && !shipped) fputs(unfinished, stderr);
         if (is_last) break;
         if (shipped && self.is_stalled) fputs("the log is being backed up again\n", stderr);
         if (!shipped && !self.is_stalled) output_error_line();

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/crc32c.h"
 #include "base/list.h"
 #include "base/text.h"
 #include "base/thread.h"
@@ -461,7 +462,14 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from)
 
 /* ---- one bucket: with --replace a new one is filled and compared first, and then takes its place ---- */
 
-#define SPARE_PREFIX "duramen-restore."
+static void name_spare(const char *name, char spare[NODE_BUCKET_NAME_MAX + 1])
+{
+    enum { HASH_SIZE = 9 };
+    if (snprintf(spare, NODE_BUCKET_NAME_MAX + 1, FILL_SPARE_PREFIX "%s", name) >
+        NODE_BUCKET_NAME_MAX)
+        snprintf(spare + NODE_BUCKET_NAME_MAX - HASH_SIZE, HASH_SIZE + 1, ".%08x",
+            crc32c(0, name, strlen(name)));
+}
 
 /* What an earlier run has left may be of another time. */
 static bool drop_spare(struct fill_run *run)
@@ -497,6 +505,7 @@ static bool narrow(struct fill_run *run)
     source_narrow(&run->source, id);
     run->only = &run->source.buckets[id];
     run->info.users = 0;
+    run->info.has_records = run->sizes[id].has_records;
     run->info.keys = run->sizes[id].keys;
     if (input->as != NULL) snprintf(run->only->name, sizeof run->only->name, "%s", input->as);
     if (!ask_step(run, &switched, "step=replaced&bucket=%s", run->only->name) &&
@@ -508,7 +517,7 @@ static bool narrow(struct fill_run *run)
     if (!ask_step(run, &there, "bucket=%s&make=no", run->only->name)) return false;
     input->replace = input->replace && there != BUCKET_ABSENT;
     if (input->replace) {
-        snprintf(run->only->name, sizeof run->only->name, SPARE_PREFIX "%.48s", name);
+        name_spare(name, run->only->name);
         run->only->quota = (struct bucket_quota){0};
     }
     if ((input->replace && !drop_spare(run)) || !find_buckets(run, true)) return false;
@@ -524,7 +533,10 @@ static bool await_replaced(struct fill_run *run, uint64_t *switched_out)
          polls++) {
         if (strcmp(run->code, "busy") != 0) return false;
         if (polls == POLLS_UNTOLD)
-            fputs("the keys are being moved into place; `duramen status` shows how far\n", stderr);
+            fprintf(stderr,
+                "the cluster is moving the keys into place, even if this command ends; `duramen "
+                "status` shows how far, and dropping the bucket %s cancels it\n",
+                run->only->name);
         usleep(POLL_US);
     }
     return true;
@@ -535,6 +547,9 @@ static bool replace_bucket(struct fill_run *run)
 {
     const char *name = run->bucket;
     uint64_t before, after, there, spare;
+    if (run->keys == 0)
+        return text_refuse(run->detail, sizeof run->detail,
+            "all keys of that state have expired since, so bucket %s was not changed", name);
     if (!await_replaced(run, &before)) return false;
     /* a request that is repeated may find that the first has succeeded */
     bool has_begun = ask_step(run, NULL, "step=replace&bucket=%s", name);
@@ -548,6 +563,24 @@ static bool replace_bucket(struct fill_run *run)
             "was changed");
 }
 
+/* The newest point of a continuous backup moves, so the same command would restore another state. */
+static bool is_newest_point(const struct restore_input *input)
+{
+    return input->chain.replay != NULL && input->at == NULL && input->before == NULL;
+}
+
+static int refuse(struct fill_run *run)
+{
+    bool holds_keys = strstr(run->detail, "holds keys") != NULL;
+    if (holds_keys && run->input->as != NULL)
+        snprintf(run->detail, sizeof run->detail,
+            "bucket %s holds keys; give --as another name, or drop or flush it", run->input->as);
+    return cli_fail(run->code, "%s%s", run->detail,
+        holds_keys && is_newest_point(run->input)
+            ? ". To resume an interrupted restore, give --at the time that it printed"
+            : "");
+}
+
 /* All of the file is sound. */
 static int fill(struct fill_run *run)
 {
@@ -555,7 +588,7 @@ static int fill(struct fill_run *run)
     char parameters[64];
     uint64_t entries = checked->entries;
     if (run->bucket != NULL && !narrow(run)) return cli_fail(run->code, "%s", run->detail);
-    if (!begin(run)) return cli_fail(run->code, "%s", run->detail);
+    if (!begin(run)) return refuse(run);
     uint64_t from = run->from;
     if (from > 0)
         fprintf(stderr, "going on after %llu of %llu entries\n",
@@ -576,11 +609,13 @@ static int fill(struct fill_run *run)
     struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
     if (err != OK || ask_patiently(run, parameters, users, NULL, run->detail) != 200 ||
         (run->input->replace && !replace_bucket(run))) {
-        cli_complain("the restore is not complete: %s; run the same command again to go on",
-            run->detail[0] != '\0' ? run->detail : err_text(err));
+        bool needs_time = is_newest_point(run->input);
+        cli_complain("the restore is not complete: %s; run the same command again to go on%s%s",
+            run->detail[0] != '\0' ? run->detail : err_text(err), needs_time ? ", with --at " : "",
+            needs_time ? chain_time_text(run->input->chain.time_ms).text : "");
         return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     }
-    cli_note_time(checked->time_ms);
+    restore_note_times(run->input, checked);
     if (checked->users > 0)
         fprintf(stderr,
             "the backup's %llu users are restored, and replace those of the same names\n",

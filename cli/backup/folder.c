@@ -73,10 +73,15 @@ static int print_backup(const struct restore_input *input, const char *path,
     return CLI_DONE;
 }
 
-void cli_note_time(int64_t time_ms)
+void restore_note_times(const struct restore_input *input, const struct backup_info *info)
 {
     enum { NOTED_S = 60 };
-    int64_t ahead_s = time_ms / 1000 - cli_wall_ms() / 1000;
+    int64_t ahead_s = info->time_ms / 1000 - cli_wall_ms() / 1000;
+    if (info->has_records && input->chain.replay != NULL)
+        fprintf(stderr,
+            "quorum and gossip buckets are not in the log: they are as of the full backup of %s, "
+            "and need a new full backup after this restore\n",
+            chain_time_text(input->chain.base_ms).text);
     if (ahead_s > NOTED_S)
         fprintf(stderr,
             "the cluster of the backup was %lld s ahead of this machine's clock, and the restored "
@@ -128,6 +133,7 @@ static int choose_point(struct restore_input *input, int64_t time_ms)
     if (!output_json())
         printf("the state of cluster %s as of %s\n", chain->own.names.at->cluster,
             chain_time_text(chain->time_ms).text);
+    fflush(stdout); /* a restore that is killed resumes with this time */
     if (time_ms != INT64_MAX && time_ms - chain->time_ms > CHAIN_GAP_MS)
         fprintf(stderr,
             "that is %.0f s before the time: the backup has a gap there, or ends (see --list)\n",
@@ -169,8 +175,17 @@ static void check_restore_flags(const struct command_line *line)
         subcommand_refuse(line, "give only one of --as and --replace");
 }
 
+static bool has_bucket(const struct backup_bucket *buckets, const char *name)
+{
+    for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
+        if (strcmp(buckets[id].name, name) == 0) return true;
+    }
+    return false;
+}
+
 static int restore(struct restore_input *flags)
 {
+    static struct backup_bucket buckets[NODE_BUCKETS_MAX];
     struct operator_input *input = &flags->operator;
     const struct encryption_key *key = flags->key;
     if (input->node_count > 0 && !input->dry_run) return cli_fill(flags);
@@ -179,6 +194,7 @@ static int restore(struct restore_input *flags)
     bool terminal = isatty(STDERR_FILENO) != 0;
     struct restoring restoring = {0};
     struct backup_observer observer = {.ctx = &restoring,
+        .buckets = buckets,
         .progress = terminal ? show_restore : NULL,
         .entries = backup_structure_add};
     enum err err = restore_read(
@@ -186,7 +202,10 @@ static int restore(struct restore_input *flags)
     if (terminal) fputs("\r\033[K", stderr);
     if (!backup_structure_end(&restoring.structure, err, detail, key, &info))
         return exit_code_of(err);
-    cli_note_time(info.time_ms);
+    if (input->bucket != NULL && !has_bucket(buckets, input->bucket))
+        return cli_error(CLI_FAILED,
+            "this state has no bucket %s; choose another with --at or --before", input->bucket);
+    restore_note_times(flags, &info);
     if (restoring.structure.broken > 0)
         return backup_structure_complain(&restoring.structure, !input->dry_run);
     return print_backup(flags, input->dry_run ? input->in : input->data, &info,

@@ -23,8 +23,8 @@ enum err restore_read(const struct restore_input *input, const char *folder,
 /* Prints the result as JSON, and returns the exit code. */
 int restore_print_json(const struct restore_input *input, const char *place,
     const struct backup_info *info, const char *what);
-/* Says so if the cluster that was backed up was ahead of this machine's clock: the restored one is, too. */
-void cli_note_time(int64_t time_ms);
+/* Warns if some buckets are older than the chosen point, or the restored cluster is ahead of this machine's clock. */
+void restore_note_times(const struct restore_input *input, const struct backup_info *info);
 
 /* fill.c: fills an empty cluster or one bucket, or goes on with that. Says what came of it; returns the exit code. */
 int cli_fill(struct restore_input *input);

@@ -43,6 +43,8 @@ struct module {
 
     /* False: the module has unfinished work on the bucket in this range, so its keys must stay there for now. */
     bool (*may_regroup)(struct op_host *host, uint16_t range, uint16_t bucket);
+    /* The bucket was restored and compared in this cluster, and the range's part has not been flushed since. */
+    bool (*is_restored)(struct op_host *host, uint16_t range, uint16_t bucket);
 
     /* For a module that keeps data outside the Raft log. False delays a shutdown, a change of a range's voters, or a
      * backup: see op_has_spread(), node_config.settled and node_config.gathered. */
@@ -67,6 +69,8 @@ bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket);
 void modules_flushed(struct op_host *host);
 /* Returns whether may_regroup() of all modules holds. */
 bool modules_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket);
+/* Returns whether is_restored() of some module holds. */
+bool modules_is_restored(struct op_host *host, uint16_t range, uint16_t bucket);
 
 /* The module's state in one host: an lvalue of `type`, which is a pointer or a small struct. The state is zero when the
  * host is made, and the module frees what it points to in close(). */

@@ -170,6 +170,15 @@ bool modules_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
     return true;
 }
 
+bool modules_is_restored(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->is_restored != NULL && module->is_restored(host, range, bucket)) return true;
+    }
+    return false;
+}
+
 bool op_has_spread(const struct op_host *host)
 {
     for (uint8_t i = 0; i < table.count; i++) {

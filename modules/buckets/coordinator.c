@@ -108,7 +108,12 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
     uint64_t now_ns = op_turn_ns(coordinator->host);
     scatter->host->wake(scatter->host->ctx);
     if (layout->attempt != coordinator->attempt) return;
-    if (coordinator->worst == RANGE_NO_ROOM) {
+    if (coordinator->worst == RANGE_CANCELLED) {
+        log_warn("a bucket is not replaced, because the restored keys were flushed, or the restore "
+                 "was of another cluster or is a day old",
+            "bucket=%s", node_bucket_name(node, coordinator->bucket));
+        decide(coordinator, REGROUP_GIVE_UP, REGROUP_NO_FAILURE);
+    } else if (coordinator->worst == RANGE_NO_ROOM) {
         give_up(coordinator, REGROUP_NO_ROOM);
     } else if (layout->limit != 0 && coordinator->copied > layout->limit) {
         give_up(coordinator, REGROUP_TOO_LARGE);

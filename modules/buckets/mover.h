@@ -15,6 +15,7 @@ enum range_state {
     RANGE_READY, /* the targets have all that it had a moment ago; behind a fence, all that it has */
     RANGE_LOST, /* the attempt cannot succeed, but another one may */
     RANGE_NO_ROOM, /* a target's disk is full */
+    RANGE_CANCELLED, /* the keys that are to replace the bucket's are no longer the restored ones */
 };
 
 /* Starts the mover of a range that has just proposed to enter the attempt. Without memory there is none. */

@@ -64,6 +64,8 @@ static enum range_state advance(
 {
     struct node *node = host->node;
     struct mover *mover = mover_find(host, range, bucket);
+    uint16_t source = node_regroup_source(node, bucket);
+    if (source != bucket && !modules_is_restored(host, range, source)) return RANGE_CANCELLED;
     if (mover == NULL && is_source(node, range, bucket)) return RANGE_LOST;
     bool may_go_on = modules_may_regroup(host, range, bucket) &&
         (closing == 0 ||

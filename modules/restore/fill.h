@@ -25,6 +25,8 @@ enum { FILL_ID_MAX = 64 };
 #define FILL_SCOPE_PREFIX "bucket-"
 /* Returns that bucket, or NODE_ALL_BUCKETS. */
 uint16_t fill_scope(struct bytes id);
+/* Begins the name of a bucket that is filled in order to replace another. */
+#define FILL_SPARE_PREFIX "duramen-restore."
 /* Is added to the bucket of an entry that was gathered in the backup. Its parts and chores have the bucket's slot, and
  * do not name their key, so a spread bucket cannot take them. */
 enum { FILL_GATHERED = 1 << 15 };

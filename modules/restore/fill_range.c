@@ -27,7 +27,11 @@
  * - Headers and chores are sent only when all parts are stored, and they may cause parts to be changed or removed. So
  *   the first of them *seals* the range, which then ignores parts. The seal is a second record, with the id as its
  *   value, because older versions would misread a longer first one.
- * - A header is not put if the removal of its parts has begun. */
+ * - A header is not put if the removal of its parts has begun.
+ *
+ * The restore of one bucket has its own two records, so several can run at once. Their keys have the cluster's id, so
+ * they do not count in a cluster that is restored from this one. The first ends with the u32 generation of the bucket's
+ * number. */
 
 enum { RECORD_VERSION = 1, RECORD_HEAD = 10, ENDED_EXPIRY_MS = 3600 * 1000 };
 /* A filling that was given up long ago must not be taken up again over what clients have written since. */
@@ -43,8 +47,6 @@ struct filling {
     int64_t time_ms; /* of the cluster that the entries come from, when it begins; 0: not said */
     uint64_t epoch;
     /* what the range knows: */
-    uint8_t at[KEY_SIZE_MAX];
-    struct bytes key; /* of the record */
     bool own; /* the record is of this filling */
     bool ended;
     uint64_t known; /* done, by the record */
@@ -53,14 +55,44 @@ struct filling {
     struct buffer fates; /* for the reply: u32 index and u8 fate of some entries */
 };
 
-static struct bytes record_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
+#define RECORD_NAME "fill"
+#define SEAL_NAME "seal"
+
+static struct bytes key_of(struct op_host *host, uint16_t range, const char *name, uint16_t scope,
+    uint8_t at[KEY_SIZE_MAX])
 {
-    return bytes_of(at, once_key(host, range, 'f', bytes_of_text("fill"), at));
+    char scoped[ONCE_CLIENT_MAX];
+    if (scope != ALL_BUCKETS)
+        snprintf(scoped, sizeof scoped, "%s/%s/%u", name, node_cluster_id(host->node), scope);
+    return bytes_of(
+        at, once_key(host, range, 'f', bytes_of_text(scope != ALL_BUCKETS ? scoped : name), at));
 }
 
-static struct bytes seal_key(struct op_host *host, uint16_t range, uint8_t at[KEY_SIZE_MAX])
+static size_t tail_size(uint16_t scope)
 {
-    return bytes_of(at, once_key(host, range, 'f', bytes_of_text("seal"), at));
+    return scope != ALL_BUCKETS ? sizeof(uint32_t) : 0;
+}
+
+/* Returns the record without its generation. ERR_NOT_FOUND also if it is of a dropped bucket with the same number. */
+static enum err get_record(
+    struct op_host *host, uint16_t range, uint16_t scope, struct bytes *record_out)
+{
+    uint8_t at[KEY_SIZE_MAX];
+    struct value value;
+    TRY(node_get(host->node, NODE_PENDING, ONCE_BUCKET, key_of(host, range, RECORD_NAME, scope, at),
+        &value));
+    if (value.bytes.size <= RECORD_HEAD + tail_size(scope) || value.bytes.at[0] != RECORD_VERSION)
+        return ERR_NOT_FOUND;
+    *record_out = bytes_of(value.bytes.at, value.bytes.size - tail_size(scope));
+    bool is_stale = scope != ALL_BUCKETS &&
+        node_bucket_state(host->node, scope, load_u32(record_out->at + record_out->size)) ==
+            NODE_BUCKET_GONE;
+    return is_stale ? ERR_NOT_FOUND : OK;
+}
+
+static bool has_ended(struct bytes record)
+{
+    return record.at[1] != 0;
 }
 
 static bool delete_if_there(struct node *node, struct bytes key)
@@ -82,53 +114,44 @@ uint16_t fill_scope(struct bytes id)
 
 static bool overlap(uint16_t scope, uint16_t bucket)
 {
-    return scope == bucket || scope == ALL_BUCKETS || bucket == ALL_BUCKETS;
+    return scope == bucket || scope == ALL_BUCKETS;
 }
 
-/* The range's record is that of a filling of another bucket. */
-static bool fills_another(struct op_host *host, uint16_t range, uint16_t bucket)
+static bool forget(struct op_host *host, uint16_t range, uint16_t scope)
 {
     uint8_t at[KEY_SIZE_MAX];
-    struct value record;
-    return node_get(host->node, NODE_PENDING, ONCE_BUCKET, record_key(host, range, at), &record) ==
-        OK &&
-        record.bytes.size > RECORD_HEAD &&
-        !overlap(fill_scope(bytes_skip(record.bytes, RECORD_HEAD)), bucket);
+    return delete_if_there(host->node, key_of(host, range, RECORD_NAME, scope, at)) &&
+        delete_if_there(host->node, key_of(host, range, SEAL_NAME, scope, at));
 }
 
 bool fill_forget(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    uint8_t at[KEY_SIZE_MAX];
-    if (fills_another(host, range, bucket)) return true;
-    return delete_if_there(host->node, record_key(host, range, at)) &&
-        delete_if_there(host->node, seal_key(host, range, at));
+    return forget(host, range, ALL_BUCKETS) &&
+        (bucket == ALL_BUCKETS || forget(host, range, bucket));
 }
 
 bool fill_is_unfinished(struct bytes key, struct bytes record)
 {
-    static const char end[] = "}ffill";
     const uint8_t *close = key.size == 0 ? NULL : memchr(key.at, '}', key.size);
     return close != NULL &&
-        bytes_equal(bytes_skip(key, (size_t)(close - key.at)), bytes_of_text(end)) &&
-        record.size > RECORD_HEAD && record.at[1] == 0;
+        bytes_have_prefix(
+            bytes_skip(key, (size_t)(close - key.at)), bytes_of_text("}f" RECORD_NAME)) &&
+        record.size > RECORD_HEAD && !has_ended(record);
 }
 
 static enum err read_record(struct filling *filling)
 {
     struct op_host *host = filling->host;
     struct value value;
-    filling->key = record_key(host, filling->execution->range, filling->at);
-    enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, filling->key, &value);
+    struct bytes record;
+    enum err err = get_record(host, filling->execution->range, filling->scope, &record);
     if (err == ERR_NOT_FOUND) return OK;
     TRY(err);
-    struct bytes record = value.bytes;
-    if (record.size <= RECORD_HEAD || record.at[0] != RECORD_VERSION) return OK;
-    struct bytes id = bytes_of(record.at + RECORD_HEAD, record.size - RECORD_HEAD);
-    filling->own = bytes_equal(id, filling->id);
-    filling->ended = filling->own && record.at[1] != 0;
+    filling->own = bytes_equal(bytes_skip(record, RECORD_HEAD), filling->id);
+    filling->ended = filling->own && has_ended(record);
     filling->known = filling->own ? load_u64(record.at + 2) : 0;
     uint8_t at[KEY_SIZE_MAX];
-    struct bytes seal = seal_key(host, filling->execution->range, at);
+    struct bytes seal = key_of(host, filling->execution->range, SEAL_NAME, filling->scope, at);
     err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, seal, &value);
     filling->sealed = err == OK && filling->own && bytes_equal(value.bytes, filling->id);
     return err == ERR_NOT_FOUND ? OK : err;
@@ -138,21 +161,25 @@ static enum err read_record(struct filling *filling)
 static bool write_record(struct filling *filling, bool ended, uint64_t done)
 {
     struct node *node = filling->host->node;
-    ASSERT(filling->key.size > 0 && filling->id.size > 0);
-    /* after the end it matters only as long as something may still be under way */
-    int64_t left_ms = ended ? ENDED_EXPIRY_MS : BROKEN_OFF_EXPIRY_MS;
-    uint8_t *at = node_put(node, ONCE_BUCKET, filling->key, RECORD_HEAD + filling->id.size,
-        node_now_ms(node) + left_ms);
+    uint16_t range = filling->execution->range, scope = filling->scope;
+    uint8_t key_at[KEY_SIZE_MAX];
+    size_t size = RECORD_HEAD + filling->id.size;
+    ASSERT(filling->id.size > 0);
+    /* after the end it matters only as long as a batch may still be under way, or a replacement */
+    int64_t left_ms = ended && scope == ALL_BUCKETS ? ENDED_EXPIRY_MS : BROKEN_OFF_EXPIRY_MS;
+    uint8_t *at =
+        node_put(node, ONCE_BUCKET, key_of(filling->host, range, RECORD_NAME, scope, key_at),
+            size + tail_size(scope), node_now_ms(node) + left_ms);
     if (at == NULL) return false;
     at[0] = RECORD_VERSION;
     at[1] = ended;
     store_u64(at + 2, done);
     memcpy(at + RECORD_HEAD, filling->id.at, filling->id.size);
-    uint8_t key_at[KEY_SIZE_MAX];
-    struct bytes key = seal_key(filling->host, filling->execution->range, key_at);
+    if (scope != ALL_BUCKETS) store_u32(at + size, filling->execution->generation);
+    struct bytes key = key_of(filling->host, range, SEAL_NAME, scope, key_at);
     if (ended || !(filling->sealed || filling->seals)) return delete_if_there(node, key);
     struct value seal = {.bytes = filling->id, .expires_ms = node_now_ms(node) + left_ms};
-    return node_put_value(node, filling->execution->range, ONCE_BUCKET, key, &seal);
+    return node_put_value(node, range, ONCE_BUCKET, key, &seal);
 }
 
 static bool has_keys(const struct filling *filling)
@@ -523,27 +550,40 @@ static bool fill_execute(
 /* A flush that removes keys makes the range forget its restore. */
 static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    return (bucket != ALL_BUCKETS && !op_has_data(host->node, range, bucket)) ||
-        fill_forget(host, range, bucket);
+    if (bucket != ALL_BUCKETS)
+        return !op_has_data(host->node, range, bucket) || fill_forget(host, range, bucket);
+    for (uint16_t each = 0; each < NODE_BUCKETS_MAX; each++) {
+        if (op_has_data(host->node, range, each) && !forget(host, range, each)) return false;
+    }
+    return forget(host, range, ALL_BUCKETS);
+}
+
+static bool may_be_running(struct op_host *host, uint16_t range, uint16_t scope)
+{
+    struct bytes record;
+    enum err err = get_record(host, range, scope, &record);
+    return err == OK ? !has_ended(record) : err != ERR_NOT_FOUND;
 }
 
 /* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. A
  * spread also waits for other keys, because it would make the restore fail (FILL_GATHERED). */
 static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    uint8_t at[KEY_SIZE_MAX];
-    struct bytes key = record_key(host, range, at);
-    struct value value;
-    if (fills_another(host, range, bucket) || node_regroup_source(host->node, bucket) != bucket)
-        return true;
+    if (node_regroup_source(host->node, bucket) != bucket) return true;
     bool spreads = node_bucket_settings(host->node, bucket)->layout.to_slot == SLOT_SPREAD;
     if (spreads ? !op_has_data(host->node, range, bucket)
                 : node_count(host->node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) == 0)
         return true;
-    enum err err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, key, &value);
-    return err == ERR_NOT_FOUND || (err == OK && !fill_is_unfinished(key, value.bytes));
+    return !may_be_running(host, range, ALL_BUCKETS) && !may_be_running(host, range, bucket);
+}
+
+static bool is_restored(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    struct bytes record;
+    return get_record(host, range, bucket, &record) == OK && has_ended(record);
 }
 
 struct module restore_module = {.requests = {[FORWARD_FILL] = fill_execute},
     .flushing = on_flushing,
-    .may_regroup = may_regroup};
+    .may_regroup = may_regroup,
+    .is_restored = is_restored};

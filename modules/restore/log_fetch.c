@@ -7,6 +7,7 @@
 #include "cluster/node/regroup.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/scatter.h"
+#include "modules/restore/fill.h"
 #include "storage/archive/piece.h"
 
 /*   FORWARD_LOG  u64 the index before the first entry | u64 the last index
@@ -58,8 +59,11 @@ static void describe(struct reading *reading, struct bytes effects)
             buffer_printf(&reading->events, "flush of bucket %s (FLUSHDB or FLUSHALL)\n", name);
         if (effect.range == META_RANGE && effect.kind == EFFECT_DELETE &&
             text_take_prefix(&effect.key, META_BUCKET_PREFIX)) {
+            const char *what = text_take_prefix(&effect.key, FILL_SPARE_PREFIX)
+                ? "end of a restore over"
+                : "drop of";
             buffer_printf(
-                &reading->events, "drop of bucket %.*s\n", (int)effect.key.size, effect.key.at);
+                &reading->events, "%s bucket %.*s\n", what, (int)effect.key.size, effect.key.at);
         }
     }
 }

@@ -73,12 +73,14 @@ struct backup_info {
     uint64_t bytes;
     uint32_t checksum; /* of the whole file: tells it from others */
     bool encrypted;
+    bool has_records; /* of quorum or gossip buckets, which no log has */
 };
 
 /* What a backup has of a bucket of clients, without expired keys and without its staging area. */
 struct backup_bucket {
     char name[65]; /* empty: it does not exist */
     uint64_t keys, bytes; /* with the parts of its collections */
+    bool has_records;
 };
 
 struct encryption_key; /* storage/archive/encryption.h */

@@ -55,7 +55,7 @@ struct reader {
     /* By number; [1]: under the staged one. Range 0 may come after the keys, and gives the live set its name. */
     struct backup_bucket (*buckets)[2];
     uint64_t entries, users, members;
-    bool has_marks, has_point;
+    bool has_records, has_marks, has_point;
     struct backup_observer observer;
     struct target *target; /* the store that gets the entries; NULL: they are only checked */
     char *detail;
@@ -134,6 +134,7 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
         (expires_ms != 0 && expires_ms <= reader->observer.now_ms))
         return;
     bucket->keys += first == 0;
+    if (entry->value.flags == TYPE_RECORD) bucket->has_records = reader->has_records = true;
     bucket->bytes += entry->key.size + entry->value.bytes.size;
 }
 
@@ -369,6 +370,7 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .users = reader->users,
         .bytes = reader->taken,
         .encrypted = reader->encryption != NULL,
+        .has_records = reader->has_records,
         .checksum = check->codec.chain,
     };
     if (reader->observer.replay != NULL) info_out->checksum += (uint32_t)info_out->position;

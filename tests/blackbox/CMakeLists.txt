@@ -265,5 +265,6 @@ script_test(top.py ARGS test_what_a_node_counts_and_who_may_see_it test_the_scre
   test_three_nodes_add_up_and_one_hangs LABELS "cluster;once")
 script_test(top.py NAME top_all LABELS "cluster;once;long")
 script_test(point_in_time.py ARGS test_the_page_about_flushall test_each_time_has_its_state test_a_bad_piece_is_named
-  test_one_bucket_is_restored_while_others_serve test_s3_fails_in_many_ways LABELS "cluster;once")
+  test_one_bucket_is_restored_while_others_serve test_a_replacement_ends_with_a_flush_and_with_its_cluster
+  test_the_simulator_restores_under_faults test_s3_fails_in_many_ways LABELS "cluster;once")
 script_test(point_in_time.py NAME point_in_time_all LABELS "cluster;once;long")

@@ -18,6 +18,7 @@ import yaml
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, answered, check, eventually, main, temp_folder  # noqa: E402
 from lib import SOURCE, Node, run  # noqa: E402
+from redis_peers import Background  # noqa: E402
 
 FILES = os.path.join(SOURCE, "packaging", "monitoring")
 SMALL = ["--memory", "16MiB", "--log-bytes", "256MiB"]
@@ -103,8 +104,9 @@ def test_every_metric_exists():
             text = node.http("GET", "/metrics")[2].decode()
             return [(name, label) for name, label in wanted if not re.search(r"^%s(?=[ {]).*%s" % (name, re.escape(label)), text, re.M)]
 
-        check(set(missing()) <= {("duramen_cluster_keys", "")}, "no such metric", missing())
-        eventually(lambda: not missing(), 60, "the keys are counted")
+        check(set(missing()) <= {("duramen_cluster_keys", ""), ("duramen_backup_restorable_age_seconds", "")}, "no such metric", missing())
+        with Background(node, "backup", "--continuous", "--dir", temp_folder()):
+            eventually(lambda: not missing(), 60, "the keys are counted, and the backup has a point")
 
 
 def test_each_alert_fires_and_is_silent():

@@ -145,10 +145,16 @@ def test_each_time_has_its_state() -> None:
             check(copy.pipeline([("SELECT", "votes"), ("GET", "k")])[1] == b"old")
     with Node(args=SMALL) as other:
         duramen(other, "restore", "--in", place, "--key-file", key)
+        duramen(other, "restore", "--in", place, "--key-file", key, "--at", stamp(states[0][0]), "--bucket", "votes", says="not in the log")
         check(sorted(other.client().must("KEYS", "*")) == [b"b", b"last"] and b"ann" in other.client().must("ACL", "USERS"))
     must("verify", "--in", place, "--key-file", key, says="sound")
     must("verify", place, code=1, says="--key-file")
     must("restore", "--in", place, "--key-file", key, "--dry-run", "--at", "2020-01-01T00:00:00Z", code=1, says="the oldest state")
+
+
+def test_the_simulator_restores_under_faults() -> None:
+    said = must("sim", "--scenario", "continuous", "--ticks", 2000, "--seed", 1, "--runs", 2, "--coverage").out
+    check(int(re.findall(r"restores to a point of the log +(\d+)", said)[0]) >= 50, said)
 
 
 def test_a_bad_piece_is_named() -> None:
@@ -219,6 +225,64 @@ def test_one_bucket_is_restored_while_others_serve() -> None:
                 eventually(lambda: cluster[2].enter(name).pipeline([("GET", "k"), ("GET", "more")]) == [b"old", None], what=name)
         duramen(cluster[0], "backup", "--out", path)
         must("verify", path)
+
+
+def test_a_replacement_ends_with_a_flush_and_with_its_cluster() -> None:
+    def check_given_up(node: Node) -> None:
+        node.client().must("SET", "afterwards", 1)
+        duramen(node, "move", "resume")
+        eventually(lambda: b"replacing" not in node.http("GET", "/status")[2], what="the replacement ends")
+        check(node.client().must("MGET", "k", "afterwards") == [None, b"1"], "the bucket was replaced")
+
+    folder = temp_folder()
+    with Node(args=SMALL) as node:
+        client, restore = node.client(), ("restore", "--in", folder + "/old", "--replace", "--bucket")
+        client.pipeline([("SELECT", 2), ("SET", "k", 2, "PX", 1000), ("SELECT", 1), ("SET", "k", 1), ("SELECT", 0), ("SET", "k", 0)])
+        duramen(node, "backup", "--out", folder + "/old")
+        client.must("FLUSHALL")
+        duramen(node, "move", "pause")
+        with Background(node, *restore, 0) as first, Background(node, *restore, 1) as second:
+            first.until(lambda: node.http("GET", "/status")[2].count(b'"replacing"') == 2, "the last step of both")
+            duramen(node, "backup", "--out", folder + "/meanwhile")
+            client.pipeline([("SELECT", "duramen-restore.0"), ("FLUSHDB",)])
+            check_given_up(node)
+            first.ends(1, "given up")
+            second.ends(0, "restored bucket 1")
+        must("restore", "--in", folder + "/meanwhile", "--data", folder + "/data")
+        with Node(data=folder + "/data", args=SMALL) as other:
+            check_given_up(other)
+        client.pipeline([("SELECT", 2), ("SET", "live", 1), ("BLPOP", "until k has expired", 1)])
+        duramen(node, *restore, 2, code=1, says="changed")
+        duramen(node, *restore, "absent", "--dry-run", code=1, says="no bucket absent")
+        check(client.must("GET", "live") == b"1")
+
+
+def test_a_new_key_a_lost_folder_and_swapped_backups() -> None:
+    folder = temp_folder()
+    place, keys = folder + "/place", [("--key-file", f"{folder}/key{i}") for i in range(2)]
+    with Node(args=SMALL) as node:
+        for key in keys:
+            must("backup", "--make-key", key[1])
+            with Background(node, "backup", "--continuous", "--dir", place, *key) as backup:
+                for command in (("SET", "k", 1), ("FLUSHALL",)):
+                    node.client().must(*command)
+                    shipped(backup, node)
+        for key in keys:
+            (flush,) = listed(place, *key)["events"]
+            must("restore", "--in", place, "--before", flush["id"], "--dry-run", *key, says=" 1 keys")
+            must("verify", place, *key, code=1, says="another key")
+        with Background(node, "backup", "--continuous", "--dir", place, *key) as backup:
+            shipped(backup, node)
+            os.rename(place, folder + "/lost")
+            backup.until(lambda: b"is lost" in read(backup.log), "the command notices")
+            for _ in range(3):
+                shipped(backup, node)
+        duramen(node, "backup", "--dir", place, *key)
+    must("verify", place, *key)
+    older, newer = sorted(glob.glob(place + "/*.backup"))
+    for old, new in ((older, folder + "/third"), (newer, older), (folder + "/third", newer)):
+        os.rename(old, new)
+    must("verify", place, *key, code=3, says="swapped")
 
 
 def test_a_replaced_bucket_is_whole_at_any_time() -> None:

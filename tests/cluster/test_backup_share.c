@@ -10,7 +10,8 @@
 
 TestSuite(backup_share, .fini = end, .timeout = 600);
 
-enum { ASKER = 5, ID = 77 };
+enum { ASKER = 5 };
+static uint64_t backup_id = 77;
 
 static void work(void)
 {
@@ -30,7 +31,7 @@ static void begin_with_asker(void)
 static void tell(enum backup_step step, uint32_t attempt)
 {
     uint8_t head[BACKUP_HEAD];
-    store_u64(head, ID);
+    store_u64(head, backup_id);
     store_u32(head + 8, step);
     store_u32(head + 12, attempt);
     buffer_reset(&world.sent[0], SIZE_MAX);
@@ -45,7 +46,7 @@ static uint32_t answered(void)
     struct message message;
     uint32_t step = 0;
     while (message_next(&rest, &message) == OK) {
-        if (message.type == WIRE_BACKUP && load_u64(message.body.at) == ID)
+        if (message.type == WIRE_BACKUP && load_u64(message.body.at) == backup_id)
             step = load_u32(message.body.at + 8);
     }
     return step;
@@ -65,6 +66,20 @@ Test(backup_share, writes_wait_for_the_moment_but_not_for_ever)
     cr_assert_eq(node_admit(world.node, 10), OK, "whoever asked may be dead");
     tell(BACKUP_FIX, 2);
     cr_assert_eq(answered(), BACKUP_FAILED, "it has not held all the time");
+}
+
+Test(backup_share, a_cut_holds_writes_too)
+{
+    cr_assert(backup_is_cut(++backup_id));
+    begin_with_asker();
+    tell(BACKUP_PREPARE, 1);
+    tell(BACKUP_HOLD, 2);
+    cr_assert_eq(answered(), BACKUP_HELD);
+    cr_assert_eq(node_admit(world.node, 10), ERR_AGAIN);
+    (void)put("a", 3);
+    settle();
+    tell(BACKUP_FIX, 2);
+    cr_assert_eq(answered(), BACKUP_FAILED, "a write has committed within the hold");
 }
 
 Test(backup_share, a_write_under_way_ends_before_it_holds)
