@@ -17,6 +17,7 @@ enum {
     HANDSHAKE_MS = 10000,
     PATIENCE_MS = 1000,
     VISITORS_LEAST = 2,
+    /* Concurrent handshakes. They also get at most a 16th of the descriptors and half of client-memory. */
     VISITORS_MAX = 2048,
     DESCRIPTORS_PART = 16,
     FEW_PROCESSORS = 2,

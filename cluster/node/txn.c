@@ -12,6 +12,7 @@ enum {
     SCRATCH_BYTES = 256 * 1024,
     TIME_BYTES = 8,
     USUAL_RECEIPT = 64, /* bytes of its effect */
+    /* Only the last write of a collection or page counts towards a transaction's size, until this much is saved. */
     SUPERSEDED_BYTES_MAX = 128 << 20,
     REFUSED_AGAIN_MS = 1000, /* refusals further apart are not of one shortage */
 };

@@ -19,6 +19,7 @@ uint64_t op_random(struct op_host *host, uint64_t most)
 
 bool op_in_time(struct op_host *host)
 {
+    /* Time in each turn for the key walks of all clients, such as KEYS; they go on in the next turn. */
     enum { WALK_NS = 500000 };
     uint64_t now = op_clock_ns(host);
     if (host->walk_turn != host->turn || host->walk_until_ns == 0) {

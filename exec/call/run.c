@@ -46,6 +46,7 @@ const struct command *call_fenced(const struct call *call)
     return inner != NULL ? inner : call->command;
 }
 
+/* Names of undeclared keys that a tracked client's command reads; beyond this, all its keys are invalidated. */
 enum { DERIVED_BYTES_MAX = 1 << 20 };
 
 static void put_note(struct call *call, size_t before, struct bytes note)

@@ -11,6 +11,7 @@
  * one to an earlier question than the last is taken only if it says the same. A node alone answers its questions at
  * once. */
 
+/* Script texts cached on a node, besides those that commands wait for. Evicted ones are fetched again. */
 enum { ENTRIES_MAX = 4096, TEXT_BYTES_MAX = 32 << 20 };
 
 /* A script that could not be added is tried again after so long. */

@@ -13,6 +13,7 @@
 enum {
     BYTE_NS = 15000, /* 64 KiB are worth a second */
     STRANGERS_PART = 8,
+    /* Connections beyond the limit, for health checks. */
     SPARE = 4,
     LITTLE = 4 * STRANGER_LITTLE, /* what the buffers of any short request keep */
 };

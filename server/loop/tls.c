@@ -21,7 +21,7 @@ enum {
     PLAIN_MAX = (64 << 10) + 2 * TLS_RECORD_MAX, /* what any receive can complete */
     BUFFER_KEEP = 4 << 10,
     ALERTS_MAX = 1 << 10, /* bytes that reading may leave for a peer that takes none */
-    RECORDS_MANY = 256, /* in one receive */
+    RECORDS_MANY = 256, /* in one receive; from then on the stream gets one receive a turn */
 };
 
 struct loop_tls {

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Every row of docs/LIMITS.md has five cells, and the tests that it names exist.
+"""Every row of docs/LIMITS.md has a line in limits.txt, and the sources and tests that a line names exist.
 
-The last cell lists them as "`file`: name, name; `file`". A file is a script or a unit test below tests/, and a name is a
-part of the name of one of its tests, or of one of the abuses that it runs."""
+Its last cell lists tests as "`file`: name, name; `file`". A file is a script or a unit test below tests/, and a name is
+a part of the name of one of its tests, or of one of the abuses that it runs."""
 
 import glob
 import os
@@ -10,6 +10,7 @@ import re
 import sys
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
+PAGE, INDEX = "docs/LIMITS.md", "tests/tidy/limits.txt"
 
 
 def files_of(name):
@@ -32,12 +33,19 @@ def tests_in(paths):
     return names
 
 
-def problems_of(row):
-    cells = re.split(r"(?<!\\)\|", row)[1:-1]
-    if len(cells) != 5:
+def cells_of(row):
+    return [cell.strip() for cell in re.split(r"(?<!\\)\|", row)]
+
+
+def problems_of(line):
+    cells = cells_of(line)
+    if len(cells) != 3:
         yield "has %d cells" % len(cells)
         return
-    for part in filter(None, map(str.strip, cells[4].split(";"))):
+    for path in re.findall(r"`([^`]+)`", cells[1]):
+        if not os.path.exists(os.path.join(SOURCE, path)):
+            yield "names %s, which does not exist" % path
+    for part in filter(None, map(str.strip, cells[2].split(";"))):
         form = re.fullmatch(r"(`[\w./]+`(?:, `[\w./]+`)*)(?:: (\w+(?:, \w+)*))?", part)
         if form is None:
             yield "does not name a test: %s" % part
@@ -50,13 +58,32 @@ def problems_of(row):
                 yield "names %s, which %s does not have" % (name, form[1])
 
 
+def problems_of_row(row, known):
+    cells = cells_of(row)[1:-1]
+    if len(cells) != 2:
+        yield "has %d cells" % len(cells)
+    elif cells[0] not in known:
+        yield "has no line in %s" % INDEX
+
+
+def numbered_lines(path):
+    with open(os.path.join(SOURCE, path), encoding="utf-8") as file:
+        return list(enumerate(file, 1))
+
+
 def main():
-    for wrong in ("| a | b |", "|a|b|c|d| `no_such.py` |", "|a|b|c|d| `test_resp`: no_such |", "|a|b|c|d| some |"):
+    for wrong in ("a | b", "a|b| `no_such.py`", "a|b| `test_resp`: no_such", "a|b| some", "a| `no/such.c` |"):
         if not list(problems_of(wrong)):
             sys.exit("this is not noticed: " + wrong)
-    with open(os.path.join(SOURCE, "docs", "LIMITS.md"), encoding="utf-8") as file:
-        found = ["docs/LIMITS.md:%d: %s" % (number, problem) for number, row in enumerate(file, 1)
-                 if row.startswith("| ") and not row.startswith(("| what |", "| --- |")) for problem in problems_of(row)]
+    for wrong in ("| a |", "| b | 1 |"):
+        if not list(problems_of_row(wrong, {"a"})):
+            sys.exit("this is not noticed: " + wrong)
+    lines = [(number, line) for number, line in numbered_lines(INDEX) if line.strip() and not line.startswith("#")]
+    known = {cells_of(line)[0] for _, line in lines}
+    found = ["%s:%d: %s" % (INDEX, number, problem) for number, line in lines for problem in problems_of(line)]
+    found += ["%s:%d: %s" % (PAGE, number, problem) for number, row in numbered_lines(PAGE)
+              if row.startswith("| ") and not row.startswith(("| what |", "| --- |"))
+              for problem in problems_of_row(row, known)]
     print("\n".join(found) or "all tests that it names exist")
     return 1 if found else 0
 
