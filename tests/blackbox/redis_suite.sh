@@ -9,7 +9,7 @@
 # The suite is not part of this repository. It is taken from Debian's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
 # Tests of commands that are not ours are skipped by name, each with its reason, in
-# redis_suite_skips.txt; docs/COMMANDS.md says the same for people. The units run from a copy, in which the blocks
+# redis_suite_skips.txt. The units run from a copy, in which the blocks
 # of redis_suite_untagged.txt have lost the tag external:skip. The run fails if a test fails,
 # and also if fewer tests passed than the unit is known to have: a suite that silently
 # runs nothing must not look green.
