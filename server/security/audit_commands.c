@@ -25,6 +25,7 @@ static const struct audited {
     {"bucket|drop", ALL_WORDS, ALL_WORDS},
     {"flushdb", 1, 1},
     {"flushall", 1, 1},
+    {"swapdb", 3, 1},
     {"function|load", 2, 2},
     {"function|restore", 2, 2},
     {"function|delete", 3, 3},

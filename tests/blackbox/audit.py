@@ -44,7 +44,7 @@ def test_each_event_has_its_line():
         admin.pipeline([
             ("SET", "k", VALUE), ("GET", "k"), ("ACL", "SETUSER", "alice", "on", ">" + PASSWORD, "~a:*", "+set", "+eval"),
             ("ACL", "SETUSER", "alice", PASSWORD), ("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 3), ("FLUSHDB",),
-            ("BUCKET", "CREATE", "b", "MODE", "leader"), ("MULTI",), ("FLUSHALL",), ("DISCARD",),
+            ("SWAPDB", 5, 6), ("BUCKET", "CREATE", "b", "MODE", "leader"), ("MULTI",), ("FLUSHALL",), ("DISCARD",),
             ("MULTI",), ("SET", "k", VALUE), ("MGET", "k", "l"), ("SELECT", 4), ("FLUSHDB",), ("CONFIG", "SET", "nonsense", PASSWORD),
             ("CONFIG", "SET", "slowlog-max-len", 8), ("EXEC",), ("EVAL", "return redis.call('flushall')", 0),
             ("ACL", "LOG"), ("ACL", "LOG", "RESET"), ("MULTI",), ("ACL", "SETUSER", "bob", "~" + "x" * 300), ("EXEC",)])
@@ -76,6 +76,7 @@ def test_each_event_has_its_line():
         ("change", "default", 0, "ACL SETUSER alice", "ERR"),
         ("change", "default", 0, "CONFIG SET slowlog-max-len 7", "ok"),
         ("change", "default", 0, "FLUSHDB in bucket 3", "ok"),
+        ("change", "default", 0, "SWAPDB 5 6", "ok"),
         ("change", "default", 0, "BUCKET CREATE b MODE leader", "ok"),
         ("change", "default", 0, "FLUSHDB in bucket 4", "ok"),
         ("change", "default", 0, "CONFIG SET nonsense", "ERR"),
