@@ -143,14 +143,16 @@ static void run_get(struct call *call)
 }
 
 /* Looks whether a write may go on, and (*exists_out) over a key. False: the command is answered. A damaged value has no
- * version to compare with, but may be replaced and removed. */
+ * version to compare with, so only a write without conditions may replace or remove it. */
 static bool may_write(struct call *call, const struct versioned_request *request, bool *exists_out)
 {
     struct value old = {0};
     enum err err =
         request->new_bucket.size > 0 ? ERR_NOT_FOUND : call_look(call, request->key, &old);
     *exists_out = err != ERR_NOT_FOUND;
-    if (err == OK || err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
+    if (err == ERR_CORRUPT && request->if_match.size + request->if_none_match.size == 0)
+        return true;
+    if (err == OK || err == ERR_NOT_FOUND) {
         return conditions_hold(call, request, &old);
     }
     reply_unreadable(call, err);
