@@ -65,6 +65,7 @@ enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
     PREFIX(META_USER_PREFIX, user) /* an ACL user, by name */ \
     KEY(META_USERS_KEY, users) /* the version of the set of users */ \
     KEY(META_CLOSINGS_KEY, closings) /* the layout clock: counts changes of where buckets have their keys */ \
+    KEY(META_SWITCHED_KEY, switched) /* the time of the last switch of a regrouping */ \
     KEY(META_MARKED_KEY, marked) /* the buckets that a single node gathers before it grows */ \
     /* in MEMBER_BUCKET */ \
     PREFIX(META_NODE_PREFIX, node) /* a member, by number */ \

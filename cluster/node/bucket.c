@@ -10,6 +10,7 @@
  *   bucket/       u32 present generation; absent: 0
  *   quota/ID      cluster/map/bucket_record.h; it stays, without limits, when the bucket is dropped
  *   closings      u32 the layout clock (regroup.h, together.c); absent: 0
+ *   switched      u64 the time of the last switch, which every node adopts before it serves the moved keys
  *   marked        struct bucket_set: node_mark_bucket()'s
  *
  * What was in a dropped bucket is removed by the leaders of the ranges. numbers.c has what becomes of its id. */
@@ -129,6 +130,8 @@ void bucket_load(struct node *node, struct bytes key, struct bytes value)
     if (bytes_have_prefix(key, bytes_of(META_BUCKET_PREFIX, named)))
         load_name(node, bytes_of(key.at + named, key.size - named), value);
     if (bytes_equal(key, bytes_of_text(META_MARKED_KEY))) load_marks(node, value);
+    if (bytes_equal(key, bytes_of_text(META_SWITCHED_KEY)) && value.size == sizeof(uint64_t))
+        node_hear_time(node, (int64_t)load_u64(value.at));
     if (bytes_equal(key, bytes_of_text(META_CLOSINGS_KEY)) && value.size == sizeof(uint32_t)) {
         node->buckets.closings = load_u32(value.at);
         note_layout_news(node);

@@ -159,6 +159,12 @@ static enum err switch_layout(struct node *node, struct bucket_record *record, u
     layout->flipped = !layout->flipped;
     layout->version_base += last_index;
     TRY(together_advance_clock(node, &layout->switched));
+    /* a target's leader may have only a copy of range 0, which lacks the times of its entries */
+    uint8_t now[sizeof(uint64_t)];
+    store_u64(now, (uint64_t)node_now_ms(node));
+    if (!node_put_value(node, META_RANGE, META_BUCKET, bytes_of_text(META_SWITCHED_KEY),
+            &(struct value){.bytes = bytes_of(now, sizeof now)}))
+        return ERR_FULL;
     return end_attempt(node, record);
 }
 
