@@ -90,6 +90,7 @@ struct asked_page {
 struct asked_walk {
     char prefix[KEY_BYTES]; /* of the keys that are asked for */
     uint64_t cursor; /* of SCAN */
+    uint32_t switched; /* the bucket's layout when it began */
     uint32_t count;
     bool goes_on; /* there is more: where the connection leads */
     bool shown[RANGES_MAX + 1]; /* by range: its key with the prefix */

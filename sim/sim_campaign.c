@@ -97,7 +97,8 @@ static _Noreturn void child(const struct campaign *campaign, struct slot *slot)
     _exit(0);
 }
 
-/* Every scenario meets every size of a cluster, whatever the first seed is. */
+/* Every scenario meets every size of a cluster, whatever the first seed is. The order rotates now and then, or else a
+ * scenario could always get the same `seed % 5`, which decides whether buckets are regrouped. */
 static void choose(const struct campaign *campaign, struct slot *slot, uint64_t seed)
 {
     const struct sim_campaign_options *options = campaign->options;
@@ -107,7 +108,8 @@ static void choose(const struct campaign *campaign, struct slot *slot, uint64_t 
         count++;
     slot->seed = seed;
     slot->nodes = options->nodes > 0 ? options->nodes : 3 + 2 * (seed % 3);
-    slot->scenario = options->scenario != NULL ? options->scenario : names[seed / 3 % count];
+    slot->scenario = options->scenario != NULL ? options->scenario
+                                               : names[(seed / 3 + seed / (15 * count)) % count];
 }
 
 static bool start_run(struct campaign *campaign, struct slot *slot)

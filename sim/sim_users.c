@@ -32,6 +32,8 @@ struct admin_client {
     enum step step;
     struct floor acknowledged;
     bool shared[ROUNDS_MAX + 1];
+    bool may_come_late[ROUNDS_MAX +
+        1]; /* a STEP_REVOKE had an unknown outcome, so it may undo later ones */
 };
 
 struct node_seen {
@@ -81,7 +83,7 @@ static void check_node(struct operators *all, struct machine *machine)
     for (unsigned who = 0; who < OPERATORS && users_are_confirmed(&machine->op); who++) {
         struct floor *owed = &all->seen[machine->index].owed[who];
         uint32_t round = round_at(machine, who);
-        if (round < owed->revoked) {
+        if (round < owed->revoked && !all->at[who].may_come_late[round]) {
             sim_cluster_violation(all->cluster,
                 "m%u goes by the rights of round %u of operator %u, which round %u has revoked",
                 machine->index, round, who, owed->revoked);
@@ -160,9 +162,12 @@ static void acknowledge(struct operators *all, unsigned who)
     }
 }
 
-/* A change whose outcome is not known may still come: so the next one is never about the same thing, or is newer. */
-static void go_on(struct operators *all, struct admin_client *client, bool done)
+/* A change whose outcome is unknown may still come, so the next one is about another thing, or repeats it. */
+static void go_on(struct operators *all, struct admin_client *client, struct bytes answer)
 {
+    bool done = answer.at[0] != '-';
+    if (client->step == STEP_REVOKE && bytes_have_prefix(answer, bytes_of_text("-UNKNOWN")))
+        client->may_come_late[client->round] = true;
     if (done || client->step == STEP_SHARE) {
         client->step = (client->step + 1) % STEPS;
         client->round += client->step == STEP_REVOKE;
@@ -216,7 +221,7 @@ void operators_turn_end(struct machine *machine)
             !connection_take(client->connection, &answer))
             continue;
         if (answer.at[0] != '-') acknowledge(all, who);
-        go_on(all, client, answer.at[0] != '-');
+        go_on(all, client, answer);
     }
 }
 
@@ -240,7 +245,7 @@ void operators_process_ends(struct machine *machine)
         struct admin_client *client = &all->at[who];
         all->seen[machine->index].owed[who] = client->acknowledged;
         if (client->machine == machine->index && client->connection != NULL)
-            go_on(all, client, false);
+            go_on(all, client, bytes_of_text("-UNKNOWN"));
     }
 }
 
@@ -266,7 +271,9 @@ static bool has_all_changes(const struct operators *all, struct machine *machine
     char name[NAME_SIZE];
     for (unsigned who = 0; who < OPERATORS; who++) {
         const struct admin_client *client = &all->at[who];
-        if (client->connection != NULL || round_at(machine, who) < client->acknowledged.revoked)
+        uint32_t last = round_at(machine, who);
+        if (client->connection != NULL ||
+            (last < client->acknowledged.revoked && !client->may_come_late[last]))
             return false;
         for (uint32_t round = 1; round <= ROUNDS_MAX; round++) {
             if (client->shared[round] &&

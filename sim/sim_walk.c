@@ -9,6 +9,12 @@
 /* Commands about all keys: KEYS, SCAN, RANDOMKEY and FLUSHDB. They are asked for keys of one name, one in each range,
  * so that it is known which there may be. */
 
+static uint32_t layout_of_bucket(const struct caller *caller)
+{
+    const struct node *node = caller->workload->cluster->machines[caller->machine].node;
+    return node != NULL ? node_bucket_switched(node, 0) : UINT32_MAX;
+}
+
 /* ---- asking ---- */
 
 static void send(struct caller *caller, enum part_kind kind, const char *const *words)
@@ -36,7 +42,8 @@ void walk_draw(struct caller *caller)
     struct asked_walk *walk = &caller->walk;
     uint64_t epoch = workload->cluster->now_ns / ((uint64_t)EPOCH_MS * MILLISECOND);
     if (epoch > 0) epoch -= prng_below(prng, 2);
-    *walk = (struct asked_walk){.count = 1 + (uint32_t)prng_below(prng, 300)};
+    *walk = (struct asked_walk){
+        .count = 1 + (uint32_t)prng_below(prng, 300), .switched = layout_of_bucket(caller)};
     snprintf(walk->prefix, sizeof walk->prefix, "%c%d.%" PRIu64 "{",
         types[prng_below(prng, sizeof types - 1)], (int)prng_below(prng, 2), epoch);
     uint64_t what = prng_below(prng, 10);
@@ -75,18 +82,20 @@ static void name_key(const struct caller *caller, uint32_t range, char *at)
     snprintf(at, KEY_BYTES, "%s%s", caller->walk.prefix, caller->workload->tags[range] + 1);
 }
 
-/* Takes an array of keys off the front, of which none may come twice. */
+/* Takes an array of keys off the front, of which none may come twice, unless a regrouping has restarted the scan. */
 static bool take_keys(struct caller *caller, struct bytes *answer)
 {
     struct sim_cluster *cluster = caller->workload->cluster;
     struct answer_piece array, key;
+    bool may_repeat = caller->walk.goes_on && caller->walk.switched != layout_of_bucket(caller);
     if (!command_take(answer, ANSWER_ARRAY, &array)) return false;
     for (int64_t i = 0; i < array.number; i++) {
         char name[KEY_BYTES];
         if (!command_take(answer, ANSWER_BYTES, &key)) return false;
         uint16_t range = map_range(key.text, cluster->ranges);
         name_key(caller, range, name);
-        if (!bytes_equal(key.text, bytes_of_text(name)) || caller->walk.shown[range])
+        if (!bytes_equal(key.text, bytes_of_text(name)) ||
+            (caller->walk.shown[range] && !may_repeat))
             sim_cluster_violation(cluster, "%.*s is among the keys of '%s', or twice",
                 (int)key.text.size, (const char *)key.text.at, caller->walk.prefix);
         caller->walk.shown[range] = true;
