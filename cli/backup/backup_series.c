@@ -234,16 +234,21 @@ static bool remove_old_pieces(struct round *round, int64_t time_ms, uint64_t pos
 {
     struct backup_name before = {0};
     bool is_needed = false, done = true;
-    for (size_t i = 0; i < round->older.pieces.count && done; i++) {
-        const struct backup_name *piece = &round->older.pieces.at[i];
+    backup_names *pieces = &round->older.pieces;
+    size_t due = 0; /* they are moved to the front */
+    for (size_t i = 0; i < pieces->count; i++) {
+        const struct backup_name *piece = &pieces->at[i];
         if (!backup_name_is_of(piece, round->info.cluster_id)) continue;
         if (piece->time_ms >= time_ms || piece->to >= position) break;
         bool begins = has_moment(round, piece, before.time_ms, false);
         bool stays = begins || (is_needed && piece->from <= before.to);
         is_needed = begins || (stays && !has_moment(round, piece, before.time_ms, true));
         before = *piece;
-        if (stays) continue;
-        char *path = path_in(round->dir, piece->text);
+        if (!stays) pieces->at[due++] = before;
+    }
+    /* the newest first: a gap that does not end at a full backup would count as damage */
+    while (due-- > 0 && done) {
+        char *path = path_in(round->dir, pieces->at[due].text);
         done = path != NULL &&
             (place_remove(path) == OK ||
                 cli_complain("%s cannot be removed: %s", path, place_reason(path)));

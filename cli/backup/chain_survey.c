@@ -155,7 +155,9 @@ static bool is_missed(struct survey *survey, size_t index, const struct backup_n
     for (size_t i = 0; i < survey->bases.count; i++) {
         const struct chain_base *base = &survey->bases.at[i];
         if (base->position < previous->to) older = base;
-        if (older != base && base->name->time_ms <= survey->piece->time_ms) has_base = true;
+        if (older != base &&
+            (base->name->time_ms <= survey->piece->time_ms || base->position <= survey->piece->to))
+            has_base = true;
     }
     return older != NULL && !(has_base && backup_drops_has_mark(chain_path(chain, older->name)));
 }
