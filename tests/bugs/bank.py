@@ -46,7 +46,7 @@ def command_of(check):
     if kind == "run":
         return os.path.basename(words[0]), " ".join(words)
     if kind == "sim":
-        return "duramen", "./duramen sim %s --ticks 1500" % " ".join(words)
+        return "duramen", "./duramen sim --ticks 1500 %s" % " ".join(words)
     if kind == "blackbox":
         return "duramen", "python3 %s/tests/blackbox/%s" % (SOURCE, " ".join(words))
     raise ValueError("there is no kind of check '%s'" % kind)

@@ -242,3 +242,26 @@ Test(keyspace, a_long_key_waits_for_a_node_that_has_yet_to_hear_of_the_level)
     buffer_reset(&out, 0);
     cr_assert(op_submit(&client, 2, words, sizeof key) && was_told(":0"));
 }
+
+Test(keyspace, a_regrouping_does_not_overwrite_an_unreadable_reply)
+{
+    enum { ATTEMPT = 7, SOURCE = 2 };
+    struct effect reply = {
+        .kind = EFFECT_PUT, .range = 1, .bucket = ONCE_BUCKET, .key = bytes_of_text("{0}rclient")};
+    uint8_t encoded[128] = {0};
+    struct buffer body = {0};
+    hear_of_bucket(&leader, BUCKET_LEADER);
+    leader.node->bucket_settings.layout.attempt = ATTEMPT;
+    (void)effect_encode(encoded, &reply, 1);
+    forward_put_head(&body, FORWARD_STAGE);
+    codec_put_u16(&body, NODE_BUCKETS_NUMBERED);
+    codec_put_u16(&body, SOURCE);
+    codec_put_u32(&body, ATTEMPT);
+    codec_put_u64(&body, 0);
+    codec_put_bytes(&body, bytes_of(encoded, effect_size(reply.key.size, 1)));
+    leader.node->reads = ERR_CORRUPT;
+    cr_assert(execute(1, &body) && leader.node->writes == 0, "the unreadable one may be newer");
+    leader.node->reads = OK;
+    cr_assert(execute(1, &body) && leader.node->writes == 1);
+    buffer_deinit(&body);
+}

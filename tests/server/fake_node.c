@@ -1257,8 +1257,7 @@ uint32_t node_txn_growth(const struct node *node, const struct node_savepoint *s
 
 uint32_t node_layout_clock(const struct node *node)
 {
-    (void)node;
-    return 0;
+    return node->bucket_settings.layout.attempt;
 }
 
 uint32_t node_bucket_switched(const struct node *node, uint16_t bucket)
@@ -1354,8 +1353,9 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
 
 enum err node_regroup_enter(struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out)
 {
-    (void)node, (void)range, (void)bucket, (void)is_new_out;
-    return ERR_UNSUPPORTED;
+    (void)node, (void)range, (void)bucket;
+    *is_new_out = false;
+    return OK;
 }
 
 enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
@@ -1367,15 +1367,16 @@ enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
 enum err node_regroup_staged(
     struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t *bytes_out)
 {
-    (void)node, (void)range, (void)bucket, (void)source, (void)bytes_out;
-    return ERR_UNSUPPORTED;
+    (void)node, (void)range, (void)bucket, (void)source;
+    *bytes_out = 0;
+    return OK;
 }
 
 enum err node_regroup_set_staged(
     struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes)
 {
     (void)node, (void)range, (void)bucket, (void)source, (void)bytes;
-    return ERR_UNSUPPORTED;
+    return OK;
 }
 
 uint64_t node_proposed(const struct node *node, uint16_t range)
