@@ -82,7 +82,7 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     storage/kv_value storage/memtable storage/patch storage/row_cache types/collection/collection types/collection/hints
     types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
     resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
-    cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
+    cluster/node/clock cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
     cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies cluster/replica/entries
     cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host cluster/replica/pending
     cluster/replica/log cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor exec/call/host

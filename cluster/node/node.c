@@ -243,17 +243,6 @@ void node_close(struct node *node, bool checkpoint)
 
 /* ---- turns ---- */
 
-int64_t node_now_ms(const struct node *node)
-{
-    return node->now_ms;
-}
-
-void node_hear_time(struct node *node, int64_t time_ms)
-{
-    hybrid_clock_heard(&node->host.clock, time_ms);
-    node->now_ms = hybrid_clock_ms(&node->host.clock);
-}
-
 void node_turn_begin(struct node *node)
 {
     hybrid_clock_advance(&node->host.clock, &node->config.io->clock);
