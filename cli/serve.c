@@ -358,4 +358,5 @@ const struct subcommand cli_config = {"config",
         "2) or that all settings are valid. "
         "show: prints every setting and where it came from. "
         "list: prints what settings there are, as the manual has them. "
-        "reload: makes a running node read its certificate again; it has flags of its own."};
+        "reload: makes a running node read its TLS files and cluster secret again; it has flags of "
+        "its own."};

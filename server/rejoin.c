@@ -149,8 +149,9 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
         if (peers[i].number != folder->identity.node_number) seeds[count++] = peers[i].address;
     }
     if (count == 0 || server->io.net.ctx == NULL || server->config.accept_loss != 0) return false;
+    /* the advice after the semicolon, such as --accept-loss, is for a node without other copies */
     log_error("this node's data is damaged; asking the other members to rebuild it; check the disk",
-        "data=%s why=\"%s\"", folder->path, why);
+        "data=%s why=\"%.*s\"", folder->path, (int)strcspn(why, ";"), why);
     struct join_request request = {.seeds = seeds,
         .name = folder->identity.name,
         .zone = server->config.zone == NULL ? "" : server->config.zone,

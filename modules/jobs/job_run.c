@@ -71,7 +71,9 @@ bool job_work_of(struct call *call, struct job_work *work_out)
 {
     if (!job_get_text(call->argv[JOB_NAME], &work_out->name, &work_out->text)) {
         struct bytes name = call->argv[JOB_NAME];
-        return reply_error(call, "there is no job '%.*s'; JOB DEFINE makes one",
+        return reply_error(call,
+            "there is no job '%.*s'; JOB DEFINE makes one (an executable runs only in JOB RUN, "
+            "outside MULTI)",
             (int)(name.size < JOB_NAME_MAX ? name.size : JOB_NAME_MAX), (const char *)name.at);
     }
     return job_input_of(call, &work_out->input);

@@ -179,6 +179,7 @@ def one_trial(cluster, contents, dice, trial, tally):
     except Exception:
         print("%s: %s, %s\n%s" % (victim.name, what, outcome, victim.stderr()[-3000:]), flush=True)
         raise
+    check(not any("--accept-loss" in line for line in victim.stderr().splitlines() if "to rebuild it" in line), "wrong advice")
     tally[outcome] += 1
     print("%2d %s: %s: %s, whole after %.1f s" % (trial, victim.name, what, outcome, time.monotonic() - began), flush=True)
 

@@ -132,7 +132,7 @@ def test_what_does_not_end_well_has_written_nothing():
                 answer = run(client, name, keys, "/dev/null")
                 check(refused(answer, *words), name, answer)
                 check(client.must("MGET", *keys) == [b"right", None], "a job that failed has written", name)
-                check(refused(client.cmd("JOB", "SUBMIT", name, "KEYS", 1, "a"), "no job"), name)
+                check(refused(client.cmd("JOB", "SUBMIT", name, "KEYS", 1, "a"), "no job", "only in JOB RUN"), name)
             client.must("BUCKET", "CREATE", "rights", "MODE", "directory")
             eventually(lambda: client.cmd("SELECT", "rights") == "OK", 10)
             check(refused(run(client, "tell", ["a"]), "NOTINMODE"))
