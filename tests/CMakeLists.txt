@@ -15,6 +15,12 @@
 
 # seconds after which a test hangs, on however busy a machine
 set(patience 600)
+# hundreds of programs are linked, and gold takes a third less time
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=gold HAVE_GOLD)
+if(HAVE_GOLD AND NOT DURAMEN_FUZZ)
+  add_link_options(-fuse-ld=gold)
+endif()
 # what the parts of the default run need
 add_custom_target(unit_tests)
 add_custom_target(stress_tests)

@@ -77,7 +77,7 @@ PARTS = {
         Part("release", "threads", "long", THREADS),
         Part("bugs", "search|sim", "long"),
         Part("dev", "unit|fuzz", "long|search"),
-        Part("stress", "stress", "long"),
+        Part("stress", "stress", "long|search"),
     ],
     "long": [
         # as in production: on a disk, and under the packaged service's filter

@@ -4,7 +4,7 @@ script_test(mistakes.py LABELS "cluster;once")
 script_test(client.py ARGS test_keys_and_values_through_both_doors test_wrong_usage test_the_password
   test_finding_a_node_is_no_error test_nodes_are_tried_in_turn LABELS quick)
 script_test(client.py NAME client_commands ARGS test_values_from_pipes_and_files test_a_typo_in_a_bucket_is_noticed
-  test_scan_gives_each_key_once_and_in_order test_watch_goes_on_where_it_was test_any_address_of_a_node_will_do LABELS once)
+  test_scan_gives_each_key_once_and_in_order test_watch_goes_on_where_it_was test_any_address_of_a_node_will_do LABELS "once;long")
 script_test(client.py NAME client_long ARGS test_restore_and_the_environment test_one_door_alone_with_tls_and_the_largest_value
   test_scan_gets_past_keys_out_of_sight test_three_nodes_of_which_one_dies_or_hangs test_nodes_that_do_not_forward
   test_buckets_of_each_mode LABELS "cluster;once;long")
@@ -15,7 +15,10 @@ script_test(tls_cli.py NAME tls_cli_cluster ARGS test_the_secret_of_nodes_with_t
 script_test(long_keys.py ARGS test_they_outlive_restarts_and_a_backup test_both_doors_and_their_limits
   test_they_expire_in_memory_and_in_the_store LABELS quick)
 script_test(long_keys.py NAME long_keys_all LABELS "cluster;long")
-script_test(typed.py LABELS quick)
+script_test(typed.py ARGS test_a_folder_keeps_its_name_and_its_cluster test_no_spelling_of_a_path_is_a_new_folder
+  test_a_folder_that_was_made_with_the_remark_in_its_name_is_found test_a_password_of_the_release_before_still_opens
+  LABELS "quick;once")
+script_test(typed.py NAME typed_all LABELS long)
 script_test(collection_doors.py LABELS "cluster;once")
 script_test(http_table.py LABELS "quick;epoll;threads;races")
 script_test(http_api.py LABELS quick)
@@ -76,7 +79,7 @@ script_test(uses.py LABELS quick)
 script_test(goldens.py LABELS "quick;epoll")
 script_test(commands.py LABELS quick)
 script_test(introspection.py LABELS "cluster;once")
-script_test(any_node.py LABELS "cluster;once")
+script_test(any_node.py LABELS "cluster;once;long")
 script_test(large_arguments.py ARGS test_each_type_is_copied_whole test_a_collection_larger_than_a_log_record_is_renamed
   test_a_quota_counts_the_renamed_collection_once test_a_long_pattern_is_not_copied_for_each_range LABELS once)
 script_test(large_arguments.py NAME large_arguments_crash ARGS test_a_crash_during_the_copy_leaves_nothing_behind LABELS "once;long")
@@ -115,18 +118,20 @@ script_test(redis_suite.sh LABELS "once;long")
 script_test(redis_suite.sh NAME valkey_suite ARGS --valkey LABELS "once;long")
 script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS "cluster;once;long")
 script_test(clients.sh LABELS long)
-script_test(backup.py LABELS quick)
+script_test(backup.py ARGS test_a_quiet_store_comes_back_equal test_a_backup_under_load_is_the_state_of_one_moment
+  test_one_flipped_byte_is_refused_with_exit_3 test_restore_never_touches_data LABELS "quick;once")
+script_test(backup.py NAME backup_all LABELS long)
 script_test(backup_series.py ARGS test_only_old_good_backups_of_this_cluster_go test_the_command_after_and_the_last_success
   test_encrypted_backups test_two_loops_outlive_their_node_and_end_on_a_signal LABELS once)
 script_test(backup_series.py NAME backup_series_drops ARGS test_the_last_backup_before_a_sharp_drop_stays
-  test_a_drop_in_one_bucket_counts_and_expiry_does_not test_each_flush_is_one_line_of_the_log LABELS "cluster;once")
+  test_a_drop_in_one_bucket_counts_and_expiry_does_not test_each_flush_is_one_line_of_the_log LABELS "cluster;once;long")
 script_test(backup_series.py NAME backup_series_faults ARGS test_the_loop_follows_its_cluster
   test_a_signal_at_any_moment_leaves_whole_backups test_a_full_disk_removes_nothing LABELS "cluster;once;long")
 script_test(packages.py ARGS test_make_installs_and_uninstalls test_systemd_accepts_the_units LABELS once)
 script_test(packages.py NAME packages_all ARGS test_the_program_runs_from_its_tarball test_the_sources_build_from_their_tarball
   test_lintian_finds_no_error test_the_package_is_installed_upgraded_removed_and_purged SERIAL LABELS "once;long")
-script_test(golden_folders.py ARGS test_nodes_that_were_stopped test_nodes_that_were_killed test_members test_backups
-  LABELS "cluster;once")
+script_test(golden_folders.py ARGS test_nodes_that_were_killed test_backups LABELS once)
+script_test(golden_folders.py NAME golden_members ARGS test_nodes_that_were_stopped test_members LABELS "cluster;once;long")
 script_test(golden_folders.py NAME golden_types ARGS test_all_types LABELS once)
 script_test(restore_whole.py LABELS long)
 script_test(compact.py LABELS long)
@@ -145,7 +150,6 @@ script_test(abuse/guards.py NAME abuse_all LABELS "cluster;long")
 script_test(abuse/timed.py NAME abuse_timed SERIAL LABELS "cluster;once;long")
 script_test(machines.py LABELS "cluster;once")
 script_test(cluster_founding.py LABELS "cluster;once")
-script_test(containers.py ARGS test_one_container test_what_only_kubernetes_would_notice LABELS once)
 script_test(containers.py NAME containers_all LABELS "cluster;once;long")
 script_test(examples_clients.py ARGS test_python test_c LABELS once)
 script_test(examples_clients.py NAME examples_clients_all LABELS "cluster;once;long")
@@ -164,7 +168,10 @@ script_test(monitoring.py NAME monitoring_all LABELS "cluster;once;long")
 script_test(own_http.py LABELS "quick;cluster")
 script_test(own_commands.py LABELS "quick;cluster")
 script_test(quorum_commands.py LABELS quick)
-script_test(buckets.py LABELS quick)
+script_test(buckets.py ARGS test_a_transaction_in_a_bucket_that_is_dropped test_all_buckets_are_emptied
+  test_a_scan_tells_sets_from_strings test_a_job_is_defined_behind_a_write_without_a_leader
+  test_a_transaction_tells_of_a_bucket_in_its_place LABELS "quick;once")
+script_test(buckets.py NAME buckets_all LABELS long)
 script_test(together.py ARGS test_one_redis_through_any_node test_what_is_said_of_it LABELS "cluster;once")
 script_test(regroup_backup.py ARGS test_after_a_regrouping test_a_regrouping_waits_for_the_restore_of_its_bucket LABELS once)
 script_test(regroup_backup.py NAME regroup_backup_all LABELS "cluster;once;long")
@@ -172,17 +179,16 @@ script_test(together.py NAME together_all LABELS "cluster;once;long")
 script_test(regroup.py ARGS test_everything_goes_along test_a_bucket_gathers_itself test_growing_changes_nothing LABELS "cluster;once")
 script_test(regroup.py NAME regroup_all LABELS "cluster;once;long")
 script_test(regroup_pipelines.py LABELS "cluster;once;long")
-script_test(databases.py LABELS "cluster;once")
+script_test(databases.py LABELS "cluster;once;long")
 script_test(regroup_long.py LABELS "cluster;once;long")
 script_test(regroup_shown.py LABELS "cluster;once;long")
 script_test(bucket_figures.py LABELS "cluster;long")
 script_test(modes.py LABELS "cluster;long")
 script_test(examples.py LABELS "cluster;once;long")
-script_test(own_cli.py LABELS cluster)
+script_test(own_cli.py ARGS test_a_right_that_is_lost_ends_the_command test_nothing_runs_on_without_the_right LABELS "cluster;once")
+script_test(own_cli.py NAME own_cli_all LABELS "cluster;long")
 script_test(cluster_routing.py ARGS test_every_command_works_through_every_node test_several_keys_may_be_anywhere
-  test_a_pipeline_keeps_its_order_while_leaders_die test_transactions_within_a_hash_tag_go_through_every_node
-  test_a_connection_sees_its_own_writes test_http_goes_through_every_node test_a_planned_stop_fails_no_request_at_other_nodes
-  LABELS "quick;cluster;once")
+  test_transactions_within_a_hash_tag_go_through_every_node test_http_goes_through_every_node LABELS "quick;cluster;once")
 script_test(cluster_routing.py NAME cluster_routing_all LABELS "cluster;long")
 script_test(cluster_watch.py LABELS "cluster;long")
 script_test(cluster_resend.py LABELS "cluster;long")
@@ -204,12 +210,11 @@ script_test(scripts.py ARGS test_on_one_node test_through_every_node test_error_
   LABELS "cluster;once")
 script_test(scripts.py NAME scripts_all LABELS "cluster;once;long")
 script_test(cluster_jobs.py ARGS test_a_new_text_is_what_every_node_runs test_a_key_that_is_given_twice_is_one_key
-  test_mistakes_are_one_error_and_change_nothing test_jobs_of_a_leader_that_is_gone_happen_once LABELS "cluster;once")
+  test_mistakes_are_one_error_and_change_nothing LABELS "cluster;once")
 script_test(cluster_jobs.py NAME cluster_jobs_all LABELS "cluster;once;long")
 script_test(jobs_dir.py LABELS "cluster;once;long")
 script_test(cluster_upgrade.py ARGS test_one_by_one LABELS "cluster;once")
 script_test(cluster_upgrade.py NAME cluster_upgrade_often ARGS test_to_and_fro LABELS "cluster;once;long")
-script_test(cluster_secret.py ARGS test_secret_and_certificates_are_rotated_under_load LABELS "cluster;once")
 script_test(cluster_secret.py NAME cluster_secret_all LABELS "cluster;once;long")
 script_test(cluster_killall.py LABELS cluster)
 script_test(cluster_damage.py LABELS "cluster;long")
@@ -255,7 +260,7 @@ script_test(quotas.py ARGS test_keys_and_bytes_on_one_node test_eviction_on_one_
   LABELS quick)
 script_test(stored_replies.py LABELS "cluster;once")
 script_test(quota_usage.py LABELS "cluster;once")
-script_test(quotas.py NAME quotas_three ARGS test_the_bound_through_three_nodes LABELS "cluster;once")
+script_test(quotas.py NAME quotas_three ARGS test_the_bound_through_three_nodes LABELS "cluster;once;long")
 script_test(quotas.py NAME quotas_all ARGS test_all_ways_of_writing_through_three_nodes
   test_hot_keys_survive_a_writer_through_another_node test_the_bound_through_failovers_restarts_and_moves
   test_what_is_written_while_a_bucket_is_counted test_backups_have_quotas LABELS "cluster;long")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """kill -9 under pipelined load, round after round on one data folder, against the ledger.
 
-ROUNDS (default 50; with DURAMEN_LONG 150), WRITERS (4) and SEED come from the environment.
+ROUNDS (default 25; with DURAMEN_LONG 150), WRITERS (4) and SEED come from the environment.
 """
 
 import os
@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from ledger import Load  # noqa: E402
 from lib import Node, check, in_time, main, take_seed  # noqa: E402
 
-ROUNDS = int(os.environ.get("ROUNDS") or (150 if os.environ.get("DURAMEN_LONG") else 50))
+ROUNDS = int(os.environ.get("ROUNDS") or (150 if os.environ.get("DURAMEN_LONG") else 25))
 WRITERS = int(os.environ.get("WRITERS") or 4)
 
 

@@ -14,7 +14,7 @@
 #ifdef __SANITIZE_ADDRESS__
 enum { HISTORIES = 300 }; /* each takes many times as long */
 #else
-enum { HISTORIES = 4000 };
+#define HISTORIES (getenv("DURAMEN_LONG") != NULL ? 4000u : 800u)
 #endif
 enum { BUCKET = 16, CALLS = 6, STEPS = 400, HEALED_MS = 4000 };
 
