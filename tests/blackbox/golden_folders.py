@@ -137,7 +137,8 @@ def ask_plan(node, plan, scripts=True):
 
 def test_all_types():
     """The killed folder, also after a restart, and the backup, restored in both ways."""
-    for version, folder_format in (("0.5.0", "format 4"), ("0.7.0", "format 5")):
+    releases = [("0.5.0", "format 4"), ("0.7.0", "format 5"), ("0.8.0", "format 6")]
+    for version, folder_format in releases if os.environ.get("DURAMEN_LONG") else releases[-2:]:
         print("  " + version, flush=True)
         root, plan = extract(version + "-types"), content.plan(version)
         killed, backup, restored = (os.path.join(root, name) for name in ("killed", "golden.backup", "restored"))

@@ -37,7 +37,7 @@ MOVED = {
     "$~ duramen status": "$~ duramen status --details",
 }
 ASKS_A_NODE = ("status", "member", "leader", "move", "route", "bucket", "own", "directory", "backup", "compact",
-               "get", "set", "put", "del", "scan", "cli")
+               "get", "set", "put", "del", "scan", "cli", "import", "export")
 HEADERS = ("content-type", "etag", "allow", "retry-after", "accept-encoding")
 SETTINGS = "data = here\nname = a\nlisten = 127.0.0.1:7379\nhttp = 127.0.0.1:7380\npeer = 127.0.0.1:7381\n"
 
@@ -107,6 +107,7 @@ class Session:
 
     def by_program(self, words):
         """What it prints, and how it ends."""
+        words = [self.actual.get(word, word) if flag == "--node" else word for flag, word in zip([""] + words, words)]
         if words[0] in ASKS_A_NODE:
             at = words.index("--") if "--" in words else len(words)
             words = words[:at] + ["--node", self.node.http_address] + words[at:]

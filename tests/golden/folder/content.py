@@ -267,9 +267,38 @@ def collections_in_directory(p, r):
         p.ask((read[0], key, *read[1:]), expected)
 
 
+def format_6(p, r):
+    """A regrouped bucket, a sorted set with stale members, a copy of a large key, and a released stream entry."""
+    name, ms = f"regrouped_{r}", members(20000)[:20000]
+    p.named.append(name)
+    p.do(r, "BUCKET", "CREATE", name, "MODE", "leader")
+    p.bucket = name
+    for part in chunks(list(enumerate(ms)), 2000):
+        p.do(r, "ZADD", "{z}trimmed", *flat(part))
+    p.do(r, "ZREMRANGEBYRANK", "{z}trimmed", 0, -1001)
+    p.do(r, "COPY", "{z}trimmed", "{z}copy")
+    for key in ("{z}trimmed", "{z}copy"):
+        p.key(key, "zset")
+        p.ask(("ZRANGE", key, 0, -1), ms[-1000:])
+        p.ask(("ZMSCORE", key, ms[-1001], ms[-1000]), [None, b"19000"])
+    p.do(r, "XADD", "stream", "1-1", "f", "v")
+    p.do(r, "XGROUP", "CREATE", "stream", "g", 0)
+    p.do(r, "XREADGROUP", "GROUP", "g", "ann", "STREAMS", "stream", ">")
+    p.do(r, "XNACK", "stream", "g", "FAIL", "IDS", 1, "1-1")
+    p.do(r, "XCFGSET", "stream", "IDMP-MAXSIZE", 7)
+    p.do(r, "XADD", "stream", "IDMP", "producer", "id", "*", "f", "v")
+    p.key("stream", "stream")
+    p.ask(("XPENDING", "stream", "g", "-", "+", 9), [[b"1-1", b"", -1, 1]])
+    p.ask(("XINFO", "STREAM", "stream"), [2, 7, 1], fields("length", "idmp-maxsize", "iids-added"))
+    p.do(r, "BUCKET", "SET", name, "TOGETHER")  # in round "b", the kill may interrupt it
+    if r == "a":
+        p.ask(("BUCKET", "INFO", name), [1], fields("together"))
+
+
 def plan(version):
     """Users and quotas exist since 0.6.0."""
-    p, with_users = Plan(), tuple(map(int, version.split("."))) >= (0, 6)
+    release = tuple(map(int, version.split(".")))
+    p, with_users = Plan(), release >= (0, 6)
     for r in "ab":
         p.bucket = "0"
         strings(p, r)
@@ -288,6 +317,8 @@ def plan(version):
         p.key(r, "string")
         p.ask(("GET", r), b"in the last numbered bucket")
         own_things(p, r, with_users)
+        if release >= (0, 8):
+            format_6(p, r)
     p.bucket = "14"
     p.do("a", "SET", "flushed", "x")
     p.do("b", "FLUSHDB")

@@ -22,6 +22,7 @@ import lib  # noqa: E402
 from cluster import Clock, Cluster  # noqa: E402
 from lib import Node, RespError, check, eventually, temp_folder  # noqa: E402
 from questions import answered, ask_all  # noqa: E402
+from redis_peers import Background  # noqa: E402
 
 FAR_MS = 4102444800000  # in the year 2100
 NAMED = 1008  # buckets with names that there may be at once
@@ -216,6 +217,31 @@ def make_backup(version):
     pack(version + "-backup", root, ["backup"], story.questions)
 
 
+def make_chain(version):
+    """The full backup is taken first, so all that the questions ask for comes from the pieces of the log."""
+    def is_restorable(since):
+        asked = time.time()
+        return asked - json.loads(node.http("GET", "/status")[2]).get("backup_restorable_age_ms", 1e12) / 1000 > since
+
+    root = os.path.join(temp_folder(), "packed")
+    os.makedirs(root + "/backup")
+    with Node(args=["--ranges", "4"]) as node, Background(node, "backup", "--continuous", "--dir", root + "/backup") as backup:
+        began = time.time()
+        backup.until(lambda: is_restorable(began), "the full backup")
+        story = Story(node)
+        story.client.must("SET", "flushed", 1)
+        story.client.must("FLUSHDB")
+        story.note("GET", "flushed")
+        for i in range(1000):  # logged as patches of pages
+            story.client.must("ZADD", "large", i * 7 % 1000, "member %d" % i)
+        story.note("ZRANGE", "large", 490, 510)
+        story.strings()
+        story.owned()
+        written = time.time() + 1  # one cut may be under way
+        backup.until(lambda: is_restorable(written), "the last piece")
+    pack(version + "-chain-backup", root, ["backup"], story.questions)
+
+
 def write_round(node, writes):
     client, selected = node.client(), "0"
     for bucket, command in writes:
@@ -245,7 +271,7 @@ def make_types(version):
 
 def main():
     makers = {"stopped": lambda version: make_alone(version, False), "killed": lambda version: make_alone(version, True),
-              "members": make_members, "backup": make_backup, "types": make_types}
+              "members": make_members, "backup": make_backup, "chain": make_chain, "types": make_types}
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(makers):
         print(__doc__, file=sys.stderr)
         sys.exit(2)
