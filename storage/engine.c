@@ -370,6 +370,11 @@ static void look_again(struct engine *engine)
         engine->waiting_since_ns = 0;
 }
 
+void engine_check_room_at_start(struct engine *engine)
+{
+    engine->full = lacks_room(engine, ROOM_AT_LAST);
+}
+
 /* A write was refused a moment ago, and would be again. */
 static bool still_refuses(struct engine *engine)
 {

@@ -412,6 +412,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
         TRY(scrub_set_checker(&engine->scrub, config->checker, config->ranges - config->local));
     engine->sources.config = engine->sinks.config = streams_config_of(engine);
     TRY(open_log(engine, report, fresh));
+    engine_check_room_at_start(engine);
     return scrub_set_running(&engine->scrub, config->scrub && config->background);
 }
 

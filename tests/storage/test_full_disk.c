@@ -263,6 +263,23 @@ Test(full_disk, it_is_full_while_large_writes_are_refused, .timeout = 60)
     cr_assert_not(engine_is_full(engine), "there is room");
 }
 
+Test(full_disk, a_start_with_room_for_only_a_few_writes_reports_a_full_disk, .timeout = 60)
+{
+    fill_by_others(true);
+    for (unsigned number = 0; engine_admit(store.engine, 500000) != ERR_FULL; number++) {
+        cr_assert_lt(number, KEYS);
+        cr_assert_eq(put(number, VALUE_MAX), OK);
+        harness_checkpoint(&store);
+    }
+    restart();
+    cr_assert_eq(engine_admit(store.engine, 100), OK);
+    cr_assert(engine_is_full(store.engine));
+    fill_by_others(false);
+    engine_reserve_anew(store.engine);
+    turn();
+    cr_assert_not(engine_is_full(store.engine));
+}
+
 /* Holes in the file, and no room on the disk but for a few blocks: others have all the rest. */
 static void leave_little(void)
 {
