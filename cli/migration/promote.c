@@ -271,6 +271,17 @@ static const char *copy_user(struct target *target, struct bytes line)
     return done ? NULL : target->resp.detail;
 }
 
+/* Quotes each word. A shell would take a password's #hash for a comment, and the rest would lock the user out. */
+static void add_quoted(struct buffer *out, struct bytes words)
+{
+    for (struct bytes word; text_next_word(&words, " ", &word);) {
+        buffer_printf(out, " '");
+        for (size_t i = 0; i < word.size; i++)
+            buffer_printf(out, word.at[i] == '\'' ? "'\\%c'" : "%c", word.at[i]);
+        buffer_printf(out, "'");
+    }
+}
+
 static void copy_users(struct follower *follower)
 {
     struct client_resp *source = &follower->feeds[0].control;
@@ -288,9 +299,11 @@ static void copy_users(struct follower *follower)
         buffer_printf(
             answer, "\nuser %s was %scopied", key_name_of(name).text, why != NULL ? "not " : "");
         if (why != NULL) {
-            buffer_printf(answer,
-                " (%s); this would give it the source's rules:\n  ACL SETUSER %.*s reset %.*s", why,
-                (int)name.size, name.at, (int)rest.size, rest.at);
+            buffer_printf(
+                answer, " (%s); this would give it the source's rules:\n  ACL SETUSER", why);
+            add_quoted(answer, name);
+            buffer_printf(answer, " reset");
+            add_quoted(answer, rest);
         }
     }
 }

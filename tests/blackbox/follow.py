@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import random
+import shlex
 import socket
 import sys
 import threading
@@ -181,7 +182,7 @@ def test_the_switch() -> None:
         fill_large(peer.client, 1500)
         peer.client.pipeline([("HSET", "small", "a", 1, "b", 2), ("DEBUG", "POPULATE", 2000), ("CONFIG", "SET", "requirepass", "p@ss")])
         for side, name, password in ((peer.client, "new", ">a"), (peer.client, "old", ">a"), (client, "old", ">b")):
-            side.must("ACL", "SETUSER", name, "on", password, "~*", "+get", "(~x +set)")
+            side.must("ACL", "SETUSER", name, "on", password, "~*", "+get", "(~it's +set)")
         with Background(node, "follow", peer.url.replace("//", "//:p%40ss@")) as follower:
             follower.catch_up(peer)
             for change, back in (("SET key:7 other", "SET key:7 value:7"), ("HSET small a 2 b 1", "HSET small a 1 b 2"),
@@ -194,7 +195,10 @@ def test_the_switch() -> None:
                 said = duramen(node, "follow", "--promote", "--pause", says="'new' was copied").out
             follower.ends(0, "promoted")
         check(counts[-1] is None and client.must("INCR", "counted") == len(counts) and migration(node) == {}, counts[-2:])
-        check("ACL SETUSER old reset on" in said and client.pipeline([("AUTH", "new", "a"), ("AUTH", "old", "b")]) == ["OK", "OK"], said)
+        check(client.pipeline([("AUTH", "new", "a"), ("AUTH", "old", "b")]) == ["OK", "OK"], said)
+        pasted = next(line for line in said.splitlines() if "SETUSER" in line and "old" in line)
+        node.client().must(*shlex.split(pasted, comments=True))
+        check(client.cmd("AUTH", "old", "a") == "OK", pasted)
 
 
 def test_promote_without_a_follower_while_keys_expire() -> None:
