@@ -29,6 +29,18 @@ FLAGS = (
     "--hide-scrollbars", "--mute-audio", "--force-color-profile=srgb")
 # the browser reads its commands from descriptor 3 and answers on 4
 WRAPPER = "import os, sys; os.dup2(int(sys.argv[1]), 3); os.dup2(int(sys.argv[2]), 4); os.execv(sys.argv[3], sys.argv[3:])"
+AIM = """((selector) => {
+  const box = () => document.querySelector(selector).getBoundingClientRect();
+  window.aim = new AbortController();
+  addEventListener('click', (event) => {
+    const { left, right, top, bottom } = box();
+    aim.abort();
+    aim.missed = event.clientX < left || event.clientX > right || event.clientY < top || event.clientY > bottom;
+    if (aim.missed) event.preventDefault(), event.stopPropagation();
+  }, { capture: true, signal: aim.signal });
+  document.querySelector(selector).scrollIntoView({ block: 'center' });
+  return [box().x + box().width / 2, box().y + box().height / 2];
+})(%s)"""
 KEYS = {
     "Tab": 9, "Enter": 13, "Escape": 27, "End": 35, "Home": 36, "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
 
@@ -152,12 +164,15 @@ class Browser:
                           text="\r" if kind == "char" else "")
 
     def click(self, selector):
-        """Where the middle of the element is, whatever is there."""
-        place = self.run(
-            "(() => { const one = document.querySelector(%s); one.scrollIntoView({ block: 'center' });"
-            " const box = one.getBoundingClientRect(); return [box.x + box.width / 2, box.y + box.height / 2]; })()" % json.dumps(selector))
-        for kind in ("mousePressed", "mouseReleased"):
-            self.call("Input.dispatchMouseEvent", type=kind, x=place[0], y=place[1], button="left", clickCount=1)
+        """Where the middle of the element is, whatever is there. The page may move the element before the click
+        arrives: that click is dropped and repeated."""
+        for _ in range(5):
+            place = self.run(AIM % json.dumps(selector))
+            for kind in ("mousePressed", "mouseReleased"):
+                self.call("Input.dispatchMouseEvent", type=kind, x=place[0], y=place[1], button="left", clickCount=1)
+            if not self.run("window.aim?.abort(), window.aim?.missed"):
+                return
+        raise CheckFailed("%s keeps moving" % selector)
 
     def size(self, width, height, scale=1):
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale, mobile=width < 600)
