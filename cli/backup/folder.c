@@ -290,8 +290,8 @@ static int verify_folder(const char *path)
     if (err != OK) {
         if (err == ERR_CORRUPT && damages > 0)
             cli_complain(
-                "%s is damaged in %llu places; restore a backup, or see docs/OPERATIONS.md", path,
-                (unsigned long long)damages);
+                "%s is damaged in %llu places; restore a backup, or see docs/operations/trouble.md",
+                path, (unsigned long long)damages);
         else if (err == ERR_BUSY)
             cli_complain("a node runs on %s; stop it first", path);
         else if (detail[0] != '\0')

@@ -6,7 +6,7 @@
 #include "resp/answer.h"
 
 /* The command table. A row describes its command whole: the code that checks, routes and documents commands reads the
- * row, and knows neither the name nor the grammar of any command. */
+ * row, not the command's name or grammar. Decision 29 lists the exceptions. */
 
 enum command_flags {
     COMMAND_WRITE = 1 << 0, /* may change data */
