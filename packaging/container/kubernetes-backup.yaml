@@ -3,6 +3,7 @@
 #     kubectl create secret generic duramen-s3 --from-literal=AWS_ACCESS_KEY_ID=... \
 #         --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
 #     kubectl apply -f kubernetes-backup.yaml
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -86,9 +86,9 @@ script_test(large_arguments.py NAME large_arguments_crash ARGS test_a_crash_duri
 script_test(bulk.py ARGS test_removed_members_are_gone_at_once_and_purged_later
   test_a_build_notices_a_new_source_and_holds_writers LABELS once)
 script_test(bulk.py NAME bulk_million ARGS test_on_one_node test_through_three_nodes test_the_leader_dies_during_a_union
-  test_a_result_without_room_stops_counting_at_once LABELS "cluster;once;long")
+  test_a_result_without_room_stops_counting_at_once SERIAL LABELS "cluster;once;long")
 script_test(bulk.py NAME bulk_together ARGS test_a_restore_restarts_a_purge test_long_commands_wait_for_their_turn_without_working
-  test_many_inputs test_refusals_give_their_reason LABELS "cluster;once;long")
+  test_many_inputs test_refusals_give_their_reason SERIAL LABELS "cluster;once;long")
 script_test(refusals.py LABELS "cluster;once")
 script_test(differential.py LABELS quick)
 script_test(sorted_sets.py ARGS test_what_recorded_replies_leave_open test_keys_are_described_as_valkey_does test_keys_through_three_nodes LABELS "cluster;once")
@@ -271,5 +271,6 @@ script_test(top.py ARGS test_what_a_node_counts_and_who_may_see_it test_the_scre
 script_test(top.py NAME top_all LABELS "cluster;once;long")
 script_test(point_in_time.py ARGS test_the_page_about_flushall test_each_time_has_its_state test_a_bad_piece_is_named
   test_one_bucket_is_restored_while_others_serve test_a_replacement_ends_with_a_flush_and_with_its_cluster
+  test_a_flushed_quorum_bucket_replaces_nothing test_the_log_does_not_lead_past_a_replaced_quorum_bucket
   test_the_simulator_restores_under_faults test_s3_fails_in_many_ways LABELS "cluster;once")
 script_test(point_in_time.py NAME point_in_time_all LABELS "cluster;once;long")

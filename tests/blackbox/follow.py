@@ -302,6 +302,8 @@ def test_a_redis_cluster() -> None:
     with contextlib.ExitStack() as stack:
         buses, keys = [free_port() for _ in range(3)], [f"k{i}" for i in range(50)]
         one, two, spare = peers = [stack.enter_context(Peer("--cluster-enabled", "yes", "--cluster-port", bus)) for bus in buses]
+        for epoch, peer in enumerate(peers, 1):  # while epochs collide, a takeover may lose against the dead master
+            peer.client.must("CLUSTER", "SET-CONFIG-EPOCH", epoch)
         one.client.must("CLUSTER", "ADDSLOTSRANGE", 0, 8000)
         two.client.must("CLUSTER", "ADDSLOTSRANGE", 8001, 16383)
         for peer, bus in zip(peers[1:], buses[1:]):
@@ -317,7 +319,7 @@ def test_a_redis_cluster() -> None:
         two.client.must("WAIT", 2, 10000)
         two.process.kill()
         spare.client.must("CLUSTER", "FAILOVER", "TAKEOVER")
-        eventually(lambda: b"slave" not in one.client.must("CLUSTER", "NODES"))
+        eventually(lambda: spare.port in [master[1] for _, _, master, *_ in one.client.must("CLUSTER", "SLOTS")])
         write_and_wait([one, spare])
         one.client.must("CLUSTER", "SETSLOT", 5, "MIGRATING", spare.client.must("CLUSTER", "MYID"))
         follower.ends(1, "migrates slots")
