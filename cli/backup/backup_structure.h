@@ -1,6 +1,7 @@
 #ifndef CLI_BACKUP_BACKUP_STRUCTURE_H
 #define CLI_BACKUP_BACKUP_STRUCTURE_H
 
+#include "cluster/map/bucket_record.h"
 #include "storage/archive/backup.h"
 
 /* Checks the collections of a backup while the file is read. Each finding is a line on standard error. */
@@ -12,6 +13,7 @@ struct backup_structure {
     struct backup_structure_range **ranges; /* by id; their entries alternate in the file */
     size_t memory;
     uint64_t broken; /* collections */
+    struct bucket_set broken_in;
     uint64_t orphans; /* pages */
 };
 

@@ -8,6 +8,7 @@
 
 #include "cli/backup/backup.h"
 #include "cli/backup/chain.h"
+#include "modules/restore/log_fetch.h"
 
 /* duramen backup --continuous (docs/decisions/0087-a-continuous-backup-ships-the-log-between-cuts.md). Each second it
  * asks for a cut, and stores the entries up to that as a piece. A child process makes the full backups meanwhile. The
@@ -176,11 +177,14 @@ static enum err write_block(struct piece_writer *piece, struct bytes raw)
     return written ? OK : ERR_REPLIED;
 }
 
+/* ERR_UNSUPPORTED: no restore may replay one of them. */
 static enum err take_entries(struct shipper *self, struct piece_writer *piece, struct bytes raw)
 {
     struct log_entry entry;
     for (struct bytes rest = raw; rest.size > 0;) {
         TRY(log_entry_next(&rest, &entry));
+        if (entry.range == META_RANGE && log_replaces_leaderless(entry.effects))
+            return ERR_UNSUPPORTED;
         TRY(point_advance(&self->fetched, &entry));
         if (entry.events.size > 0) piece->name.has_events = true;
     }
@@ -366,9 +370,11 @@ static bool ship(struct shipper *self)
     if (has_lost_last_piece(self)) return begin_anew(self);
     check_clock(self, time_ms);
     enum err err = store_piece(self, time_ms);
-    if (err == ERR_GAP) {
-        cli_complain("the backup has fallen too far behind: the nodes no longer have the log since "
-                     "%s, so there is a gap, and a new full backup follows",
+    if (err == ERR_GAP || err == ERR_UNSUPPORTED) {
+        cli_complain("%s since %s, so there is a gap, and a new full backup follows",
+            err == ERR_GAP
+                ? "the backup has fallen too far behind: the nodes no longer have the log"
+                : "a quorum or gossip bucket has been replaced",
             self->last.text[0] != '\0' ? chain_time_text(self->last.time_ms).text : "its start");
         return make_cut(self) && point_is_of(&self->chain.point, &self->cut.header) &&
             begin_anew(self);

@@ -492,7 +492,7 @@ static bool narrow(struct fill_run *run)
     struct restore_input *input = run->input;
     const char *name = run->bucket;
     char whole[sizeof run->id];
-    uint64_t there, switched;
+    uint64_t switched;
     uint16_t id = 0;
     while (id < NODE_BUCKETS_MAX && strcmp(run->source.buckets[id].name, name) != 0)
         id++;
@@ -514,8 +514,14 @@ static bool narrow(struct fill_run *run)
         return text_refuse(run->detail, sizeof run->detail,
             "one bucket can be restored only when all nodes run version 0.8.0; upgrade them");
     }
-    if (!ask_step(run, &there, "bucket=%s&make=no", run->only->name)) return false;
-    input->replace = input->replace && there != BUCKET_ABSENT;
+    if (!find_buckets(run, false)) return false;
+    input->replace = input->replace && run->only->there != BUCKET_ABSENT;
+    if (input->replace && bucket_set_has(&run->structure.broken_in, id)) {
+        return text_refuse(run->detail, sizeof run->detail,
+            "the keys named above are broken in this backup, so bucket %s was not changed; use "
+            "another backup, or restore beside it with --as NAME",
+            name);
+    }
     if (input->replace) {
         name_spare(name, run->only->name);
         run->only->quota = (struct bucket_quota){0};

@@ -8,7 +8,9 @@
 #include "modules/buckets/together.h"
 
 /*   FORWARD_LAYOUT  u8 step | buckets | sharing | u8 wish | u16 slot | u64 bytes | u64 limit
- *     reply to STEP_MEASURE  u64 bytes of `buckets` | u64 bytes of `sharing` */
+ *     reply of a data range  u64 bytes of `buckets` | u64 bytes of `sharing`
+ *
+ * Data ranges get STEP_MEASURE, or STEP_REPLACE, for which they also check the source. */
 
 enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER, STEP_PLACE /* both */, STEP_REPLACE };
 
@@ -140,7 +142,8 @@ static void ask_range_0(struct layout_op *changing)
 
 static void ask_measure(struct scatter_slot *slot, struct buffer *body)
 {
-    put_change(body, STEP_MEASURE, &((struct layout_op *)bucket_op_of(slot->scatter))->change);
+    const struct change *change = &((struct layout_op *)bucket_op_of(slot->scatter))->change;
+    put_change(body, change->step == STEP_REPLACE ? STEP_REPLACE : STEP_MEASURE, change);
 }
 
 static bool take_measure(struct scatter_slot *slot, struct codec_reader *reader)
@@ -260,6 +263,20 @@ static uint64_t bytes_of_set(
     return bytes;
 }
 
+static uint16_t source_of(const struct change *change)
+{
+    uint16_t source = NODE_BUCKETS_MAX - 1;
+    while (source > 0 && !bucket_set_has(&change->sharing, source))
+        source--;
+    return source;
+}
+
+static enum err check_exists(const struct node *node, uint16_t bucket, uint32_t generation)
+{
+    enum node_bucket_state state = node_bucket_state(node, bucket, generation);
+    return state == NODE_BUCKET_THERE ? OK : state == NODE_BUCKET_GONE ? ERR_NOT_FOUND : ERR_AGAIN;
+}
+
 /* In the open transaction. */
 static enum err change_records(struct node *node, const struct change *change, uint32_t generation)
 {
@@ -271,13 +288,10 @@ static enum err change_records(struct node *node, const struct change *change, u
         return OK;
     for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX; id++) {
         if (!bucket_set_has(&change->buckets, id)) continue;
-        enum node_bucket_state state = node_bucket_state(node, id, generation);
-        if (state != NODE_BUCKET_THERE)
-            return state == NODE_BUCKET_GONE ? ERR_NOT_FOUND : ERR_AGAIN;
-        for (uint16_t source = 0; change->step == STEP_REPLACE; source++) {
-            if (source == NODE_BUCKETS_MAX) return ERR_NOT_FOUND;
-            if (bucket_set_has(&change->sharing, source))
-                return node_bucket_replace(node, id, source, change->bytes);
+        TRY(check_exists(node, id, generation));
+        if (change->step == STEP_REPLACE) {
+            TRY(check_exists(node, source_of(change), generation));
+            return node_bucket_replace(node, id, source_of(change), change->bytes);
         }
         if (change->step != STEP_GATHER)
             TRY(node_regroup_wish(node, id, change->wish, change->bytes));
@@ -312,10 +326,16 @@ static bool layout_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
     struct change change;
+    bool measures = execution->range != META_RANGE;
     if (!get_change(reader, &change) ||
-        (change.step == STEP_MEASURE) == (execution->range == META_RANGE))
+        (change.step != STEP_REPLACE && (change.step == STEP_MEASURE) != measures))
         return execution_malformed(execution);
-    if (change.step != STEP_MEASURE) return execute_change(host->node, &change, execution);
+    if (!measures) return execute_change(host->node, &change, execution);
+    if (change.step == STEP_REPLACE &&
+        !modules_is_restored(host, execution->range, source_of(&change))) {
+        return execution_fail(execution, ANSWER_WRONG,
+            "the restored keys were flushed or dropped before they could replace the bucket");
+    }
     for (uint16_t id = 0;
          execution->range == MIGRATION_RANGE && id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
         struct plan plan = plan_for_lock(host->node, id, true);

@@ -547,13 +547,19 @@ static bool fill_execute(
     return true;
 }
 
+/* The keys of a leaderless bucket are deleted before the flush gets here, so nobody knows whether it had any. */
+static bool loses_keys(struct node *node, uint16_t range, uint16_t bucket)
+{
+    return op_has_data(node, range, bucket) || !bucket_has(node, bucket, MODE_LEADERS);
+}
+
 /* A flush that removes keys makes the range forget its restore. */
 static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     if (bucket != ALL_BUCKETS)
-        return !op_has_data(host->node, range, bucket) || fill_forget(host, range, bucket);
+        return !loses_keys(host->node, range, bucket) || fill_forget(host, range, bucket);
     for (uint16_t each = 0; each < NODE_BUCKETS_MAX; each++) {
-        if (op_has_data(host->node, range, each) && !forget(host, range, each)) return false;
+        if (loses_keys(host->node, range, each) && !forget(host, range, each)) return false;
     }
     return forget(host, range, ALL_BUCKETS);
 }

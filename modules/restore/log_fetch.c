@@ -68,6 +68,22 @@ static void describe(struct reading *reading, struct bytes effects)
     }
 }
 
+bool log_replaces_leaderless(struct bytes effects)
+{
+    bool ends_spare = false, names_leaderless = false;
+    for (struct effect effect; effect_next(&effects, &effect) == OK;) {
+        struct bucket_record record;
+        if (!text_take_prefix(&effect.key, META_BUCKET_PREFIX)) continue;
+        if (text_take_prefix(&effect.key, FILL_SPARE_PREFIX)) {
+            ends_spare |= effect.kind == EFFECT_DELETE;
+        } else if (effect.kind == EFFECT_PUT && bucket_record_decode(effect.value, &record)) {
+            names_leaderless |=
+                record.settings.mode == BUCKET_QUORUM || record.settings.mode == BUCKET_GOSSIP;
+        }
+    }
+    return ends_spare && names_leaderless;
+}
+
 static bool take_entry(void *ctx, const struct past_entry *past)
 {
     struct reading *reading = ctx;

@@ -207,6 +207,9 @@ def test_a_missing_page_is_found_everywhere():
             done = run(*words)
             check(done.code == 3 and '"%s"' % keys[0] in done.err, done)
         check(other.client().must("DBSIZE") == len(READS))
+        other.client().must("SET", keys[0], "sound")
+        done = run("restore", "--in", file, "--node", other.http_address, "--bucket", 0, "--replace")
+        check(done.code == 1 and other.client().cmd("GET", keys[0]) == b"sound", done)
 
         node.start()
         await_scrub(node)

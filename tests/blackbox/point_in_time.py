@@ -257,6 +257,44 @@ def test_a_replacement_ends_with_a_flush_and_with_its_cluster() -> None:
         check(client.must("GET", "live") == b"1")
 
 
+def with_key(node: Node, bucket: str, mode: str) -> Client:
+    client: Client = node.client()
+    check(client.pipeline([("BUCKET", "CREATE", bucket, "MODE", mode), ("SELECT", bucket), ("SET", "k", mode)]) == ["OK"] * 3)
+    return client
+
+
+def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
+    def step(query: str) -> Any:
+        return json.loads(node.http("POST", f"/restore/bucket-{number}-test?{query}")[2])
+
+    with Node(args=SMALL) as node:
+        live, number = with_key(node, "q", "quorum"), 0
+        number = step("bucket=duramen-restore.q&kind=2")["bucket"]
+        for flush in ("FLUSHDB", "FLUSHALL"):
+            check("error" not in step("step=begin") and "error" not in step("step=end&done=0"))
+            node.client().pipeline([("SELECT", "duramen-restore.q"), ("SET", "k", "restored"), (flush,)])
+            live.must("SET", "k", flush)
+            refusal = step("step=replace&bucket=q")
+            check("were flushed" in str(refusal) and live.must("GET", "k") == flush.encode(), refusal)
+
+
+def test_the_log_does_not_lead_past_a_replaced_quorum_bucket() -> None:
+    place = temp_folder()
+    replace = ("restore", "--in", place, "--bucket", "q", "--replace")
+    with Node(args=SMALL) as node:
+        with_key(node, "q", "quorum")
+        with Background(node, "backup", "--continuous", "--dir", place) as backup:
+            shipped(backup, node)
+            duramen(node, *replace)
+            shipped(backup, node)
+        with restored(place) as copy:
+            check(copy.pipeline([("SELECT", "q"), ("GET", "k")])[1] == b"quorum")
+        node.client().must("BUCKET", "DROP", "q")
+        live = with_key(node, "q", "leader")
+        duramen(node, *replace, code=1, says="mode")
+        check(live.must("GET", "k") == b"leader")
+
+
 def test_a_new_key_a_lost_folder_and_swapped_backups() -> None:
     folder = temp_folder()
     place, keys = folder + "/place", [("--key-file", f"{folder}/key{i}") for i in range(2)]
