@@ -307,8 +307,8 @@ def test_growing_changes_nothing() -> None:
         set_layout(client, "TOGETHER", 11)
         across = [("MULTI",), ("SET", A, 1), ("SELECT", 11), ("SET", A, 1), ("SELECT", 12), ("EXEC",)]
         client.pipeline(across)
-        client.must("SET", A, 1)
-        client.must("MOVE", A, 0)
+        client.must("SET", "moved", 1)
+        check(client.must("MOVE", "moved", 0) == 1)  # only the reply of a write waits for the fsync of its mark
         cluster[0].kill9()
         cluster[0].start()
         client = cluster.client(0)
