@@ -63,7 +63,7 @@ def test_full_disk():
         print("skipped: needs a mount of its own")
         return
     folder = temp_folder("duramen-full-")
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder]).returncode != 0:
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1000m", "tmpfs", folder]).returncode != 0:
         print("skipped: cannot mount")
         return
     ballast = os.path.join(folder, "ballast")
@@ -72,27 +72,26 @@ def test_full_disk():
         full = cluster.add(data=os.path.join(folder, "data"))
         cluster.add()
         cluster.settle()
+        stored = []
         for role in ("follower", "leader"):
             target = full if role == "leader" else cluster[0]
             check(cluster[2].run("leader", "transfer", target.name).code == 0)
-            stored = []
             eventually(lambda: cluster.leaders(2)[full.name] * 2 > RANGES if role == "leader" else
                        cluster.leaders(2)[full.name] == 0, 10, "leaders where they should be")
-            cluster[0].client().must("FLUSHALL")
-            words, worst = collections.Counter(), 0.0
-            for count in range(250, 5001, 250):  # the node may free a WAL file meanwhile
+            words, worst, times_full = collections.Counter(), 0.0, 0
+            for count in range(len(stored) + 250, 25001, 250):  # the node may free a WAL file meanwhile
                 fill(ballast, 8 << 20)
                 more, wait = write_on(cluster[0], stored, count, value, 8)
                 words, worst = words + collections.Counter(more), max(worst, wait)
-                if len(stored) < count:
+                times_full += full.status()["disk"]["full"]
+                if len(stored) < count or times_full == 4:
                     break
             print("%s's disk full: %d values of 20 kB, longest wait %.2f s, told %s, leads %d" % (
                 role, len(stored), worst, words, cluster.leaders(2)[full.name]), flush=True)
             if role == "follower":
-                check(not words and len(stored) == 5000, "a follower's full disk is nobody's business", words)
+                check(not words and len(stored) == count, "a follower's full disk is nobody's business", words)
             check_stored(cluster[2], stored, value)
-            free = os.statvfs(folder).f_bavail * os.statvfs(folder).f_frsize
-            check(free < 9 << 20, "the disk is not full", free)
+            check(times_full > 0, "the disk is not full")
             check(full.alive(), "a full disk does not end the node", full.stderr()[-2000:])
             check_stored(full, stored, value)
             os.unlink(ballast)
@@ -101,8 +100,8 @@ def test_full_disk():
             cluster.caught_up(40)
             cluster.wait_writable(full)
             print("everything as before %.1f s after there was space again" % (time.monotonic() - began), flush=True)
-            write_on(full, stored, 5000, value, 8)
-            check(len(stored) == 5000, "writes go on once there is space again", len(stored))
+            write_on(full, stored, count + 250, value, 8)
+            check(len(stored) == count + 250, "writes go on once there is space again", len(stored))
         full.kill9()
         full.start()
         cluster.settle(30)

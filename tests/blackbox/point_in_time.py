@@ -395,7 +395,9 @@ def check_keeping(place: str) -> None:
             backup.until(lambda: read(backup.log).count(b": removed") >= removed + 4, "more are removed")
     must("verify", place, says="gap")
     chain = listed(place)
-    check(chain["backups"] == 3 and chain["pieces"] < read(backup.log).count(b"checked") * 2, chain)
+    spans = [datetime.datetime.fromisoformat(span["to"]) - datetime.datetime.fromisoformat(span["from"]) for span in chain["spans"]]
+    needed = sum(span.seconds + 3 for span in spans)  # a piece each second, one at each end, and one at the stop
+    check(chain["backups"] == 3 and chain["pieces"] <= needed, chain)
     with restored(place, "--before", chain["events"][0]["id"]) as copy:
         check_same(snapshot(copy), wanted)
 
