@@ -21,8 +21,8 @@ enum err log_fetch_start(struct op_host *host, struct bytes wanted, size_t bytes
 /* Also while it runs. NULL is fine. */
 void log_fetch_free(struct log_fetch *fetch);
 
-/* These effects of range 0 end a `restore --replace` of a quorum or gossip bucket. No log has that bucket's keys, and an
- * earlier full backup has only some or none of them. */
+/* These effects of range 0 end a `restore --replace` of a quorum or gossip bucket. No log has that bucket's keys, and
+ * an earlier full backup has only some or none of them. */
 bool log_replaces_leaderless(struct bytes effects);
 
 extern struct module log_fetch_module;

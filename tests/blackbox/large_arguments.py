@@ -97,8 +97,9 @@ def test_a_crash_during_the_copy_leaves_nothing_behind():
         with node.client() as client, node.client() as other:
             fill(client, "list", "a", 100, MIB)
             client.send("RENAME", "a", "b")
-            for _ in range(20):  # the copy takes 100 turns of the loop
+            for _ in range(2):  # the copy takes 100 turns of the loop
                 other.must("PING")
+            other.must("SET", "the first of them are fsynced", 1)
             node.kill9()
         node.start()
         lengths = node.client().pipeline([("LLEN", "a"), ("LLEN", "b")])

@@ -26,14 +26,17 @@ ANALYZES = sys.argv[1:2] == ["--analyze"]
 CHECKS = "-bugprone-sizeof-expression" + ("" if ANALYZES else ",-clang-analyzer-*")
 
 
-def is_shell(root, path):
+def interpreter(root, path):
     with open(os.path.join(root, path), "rb") as file:
-        return path.endswith(".sh") or file.readline(60).rstrip().endswith((b"/sh", b"sh", b"bash"))
+        return file.readline(60).rstrip() if file.read(2) == b"#!" else b""
+
+
+def is_shell(root, path):
+    return path.endswith(".sh") or interpreter(root, path).endswith(b"sh")
 
 
 def is_python(root, path):
-    with open(os.path.join(root, path), "rb") as file:
-        return path.endswith(".py") or b"python" in file.readline(60)
+    return path.endswith(".py") or b"python" in interpreter(root, path)
 
 
 # What a linter is for, and how it is called with a file's path behind it. A C file needs no build to be looked at.
