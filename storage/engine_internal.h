@@ -140,7 +140,7 @@ uint64_t engine_now_ns(const struct engine *engine);
 bool engine_is_condemned(const struct engine *engine);
 /* Reserves disk space for what is in memory now, and not for what there was at most. */
 void engine_reserve_anew(struct engine *engine);
-/* The disk may have been full before the restart, so it needs as much room as a full disk needs to recover. */
+/* Sets `full` by the threshold at which a full disk recovers, since the disk may have been full before a restart. */
 void engine_check_room_at_start(struct engine *engine);
 /* The active layer becomes the sealed one, of which there must be none, and its checkpoint starts. ERR_NOMEM leaves
  * everything as it was. */

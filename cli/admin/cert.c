@@ -195,16 +195,6 @@ static bool provide_server(const struct folder *folder)
         folder, input->name, hosts, input->hosts[0] != '\0' ? input->hosts + 1 : local_hosts);
 }
 
-/* As a shell reads it. */
-static void quote(const char *path, struct buffer *word)
-{
-    bool plain = path[strcspn(path, " \t\n!\"#$&'()*;<>?[\\]^`{|}~")] == '\0';
-    buffer_printf(word, "%s", plain ? "" : "'");
-    for (; *path != '\0'; path++)
-        buffer_printf(word, *path == '\'' ? "'\\%c'" : "%c", *path);
-    buffer_printf(word, "%s%c", plain ? "" : "'", '\0');
-}
-
 static void print_next(const struct cert_input *input, const char *dir, bool server)
 {
     const char *name = input->name, *client = input->clients[0];
@@ -240,7 +230,8 @@ static bool fill_folder(const struct command_line *line, struct folder *folder)
     if (output_json())
         return result_print(json_pack("{sO}", "certificates", folder->told)) == CLI_DONE;
     struct buffer dir = {0};
-    quote(input->dir, &dir);
+    cli_shell_quote(&dir, bytes_of_text(input->dir));
+    buffer_printf(&dir, "%c", '\0');
     if (!dir.failed) print_next(input, (const char *)dir.at, server);
     buffer_deinit(&dir);
     return true;

@@ -13,7 +13,7 @@ struct backup_structure {
     struct backup_structure_range **ranges; /* by id; their entries alternate in the file */
     size_t memory;
     uint64_t broken; /* collections */
-    struct bucket_set broken_in;
+    struct bucket_set broken_in; /* the buckets of those collections */
     uint64_t orphans; /* pages */
 };
 

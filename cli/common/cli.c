@@ -88,3 +88,15 @@ const char *cli_temporary_folder(void)
     if (folder != NULL && folder[0] != '\0') return folder;
     return access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp";
 }
+
+void cli_shell_quote(struct buffer *out, struct bytes word)
+{
+    const char *quote = "";
+    for (size_t i = 0; i < word.size; i++) {
+        if (strchr(" \t\n!\"#$&'()*;<>?[\\]^`{|}~", word.at[i]) != NULL) quote = "'";
+    }
+    buffer_puts(out, quote);
+    for (size_t i = 0; i < word.size; i++)
+        buffer_printf(out, word.at[i] == '\'' ? "'\\%c'" : "%c", word.at[i]);
+    buffer_puts(out, quote);
+}

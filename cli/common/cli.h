@@ -1,6 +1,7 @@
 #ifndef CLI_COMMON_CLI_H
 #define CLI_COMMON_CLI_H
 
+#include "base/buffer.h"
 #include "base/subcommand.h"
 
 struct config;
@@ -42,6 +43,8 @@ struct figure {
 };
 /* Formats a byte count for people: "1.5 GiB". */
 struct figure cli_bytes(double bytes);
+/* Appends the word, in single quotes if a shell would interpret any of its characters. */
+void cli_shell_quote(struct buffer *out, struct bytes word);
 /* Seconds of the monotonic clock. */
 double cli_now_s(void);
 /* Milliseconds since 1970. */

@@ -275,10 +275,8 @@ static const char *copy_user(struct target *target, struct bytes line)
 static void add_quoted(struct buffer *out, struct bytes words)
 {
     for (struct bytes word; text_next_word(&words, " ", &word);) {
-        buffer_printf(out, " '");
-        for (size_t i = 0; i < word.size; i++)
-            buffer_printf(out, word.at[i] == '\'' ? "'\\%c'" : "%c", word.at[i]);
-        buffer_printf(out, "'");
+        buffer_puts(out, " ");
+        cli_shell_quote(out, word);
     }
 }
 

@@ -81,6 +81,11 @@ bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, u
 
 enum bucket_mode { BUCKET_LEADER, BUCKET_DIRECTORY, BUCKET_QUORUM, BUCKET_GOSSIP };
 
+static inline bool bucket_mode_is_leaderless(enum bucket_mode mode)
+{
+    return mode == BUCKET_QUORUM || mode == BUCKET_GOSSIP;
+}
+
 enum {
     BUCKET_RECORD_LAYOUT = 57,
     BUCKET_RECORD_MAX = 59

@@ -547,7 +547,7 @@ static bool fill_execute(
     return true;
 }
 
-/* The keys of a leaderless bucket are deleted before the flush gets here, so nobody knows whether it had any. */
+/* A flush deletes the keys of a leaderless bucket before this hook runs, so such a bucket always counts. */
 static bool loses_keys(struct node *node, uint16_t range, uint16_t bucket)
 {
     return op_has_data(node, range, bucket) || !bucket_has(node, bucket, MODE_LEADERS);

@@ -77,8 +77,7 @@ bool log_replaces_leaderless(struct bytes effects)
         if (text_take_prefix(&effect.key, FILL_SPARE_PREFIX)) {
             ends_spare |= effect.kind == EFFECT_DELETE;
         } else if (effect.kind == EFFECT_PUT && bucket_record_decode(effect.value, &record)) {
-            names_leaderless |=
-                record.settings.mode == BUCKET_QUORUM || record.settings.mode == BUCKET_GOSSIP;
+            names_leaderless |= bucket_mode_is_leaderless(record.settings.mode);
         }
     }
     return ends_spare && names_leaderless;

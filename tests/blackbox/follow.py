@@ -195,7 +195,7 @@ def test_the_switch() -> None:
                 said = duramen(node, "follow", "--promote", "--pause", says="'new' was copied").out
             follower.ends(0, "promoted")
         check(counts[-1] is None and client.must("INCR", "counted") == len(counts) and migration(node) == {}, counts[-2:])
-        check(client.pipeline([("AUTH", "new", "a"), ("AUTH", "old", "b")]) == ["OK", "OK"], said)
+        check("ACL SETUSER old reset on" in said and client.pipeline([("AUTH", "new", "a"), ("AUTH", "old", "b")]) == ["OK", "OK"], said)
         pasted = next(line for line in said.splitlines() if "SETUSER" in line and "old" in line)
         node.client().must(*shlex.split(pasted, comments=True))
         check(client.cmd("AUTH", "old", "a") == "OK", pasted)

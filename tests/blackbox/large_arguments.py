@@ -99,7 +99,7 @@ def test_a_crash_during_the_copy_leaves_nothing_behind():
             client.send("RENAME", "a", "b")
             for _ in range(2):  # the copy takes 100 turns of the loop
                 other.must("PING")
-            other.must("SET", "the first of them are fsynced", 1)
+            other.must("SET", "barrier", 1)  # its fsync includes the start of the copy
             node.kill9()
         node.start()
         lengths = node.client().pipeline([("LLEN", "a"), ("LLEN", "b")])

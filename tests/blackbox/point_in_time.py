@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import s3_servers  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
 from lib import SOURCE, Client, ConnectionLost, Node, Result, check, eventually, in_time, main, run, temp_folder  # noqa: E402
-from redis_peers import SMALL, Background, check_same, duramen, fill_large, read, snapshot  # noqa: E402
+from redis_peers import SMALL, Background, check_same, duramen, fill_large, read, shipped, snapshot  # noqa: E402
 
 KEYS = [f"key:{i}" for i in range(20)]
 
@@ -32,18 +32,6 @@ def must(*arguments: object, code: int = 0, says: str = "") -> Result:
 
 def stamp(seconds: float) -> str:
     return datetime.datetime.fromtimestamp(seconds, datetime.timezone(datetime.timedelta(hours=2))).isoformat()
-
-
-def shipped(backup: Background, node: Node) -> float:
-    """Waits until the present state can be restored, and returns a time that gives it."""
-    def is_restorable() -> bool:
-        asked = time.time()
-        return bool(asked - json.loads(node.http("GET", "/status")[2]).get("backup_restorable_age_ms", 1e12) / 1000 > since)
-
-    for _ in range(2):  # the first cut may have been under way
-        since = time.time()
-        backup.until(is_restorable, "the backup catches up")
-    return time.time()
 
 
 def listed(place: str, *flags: str) -> Any:

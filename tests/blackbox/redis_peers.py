@@ -9,6 +9,7 @@ import random
 import shutil
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -97,6 +98,18 @@ class Background:
         for _ in range(2):
             peer.client.must("SET", "marker", random.getrandbits(60))
             self.until(lambda: peer.client.must("WAIT", 1, 200) >= 1, "the follower catches up")
+
+
+def shipped(backup: Background, node: Node) -> float:
+    """Waits until the present state can be restored, and returns a time that gives it."""
+    def is_restorable() -> bool:
+        asked = time.time()
+        return bool(asked - json.loads(node.http("GET", "/status")[2]).get("backup_restorable_age_ms", 1e12) / 1000 > since)
+
+    for _ in range(2):  # the first cut may have been under way
+        since = time.time()
+        backup.until(is_restorable, "the backup catches up")
+    return time.time()
 
 
 def read(path: str) -> bytes:

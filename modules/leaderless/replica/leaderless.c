@@ -8,7 +8,7 @@ bool leaderless_concerns(const struct node *node, uint16_t bucket)
 {
     if (bucket < NODE_BUCKETS_NUMBERED) return false;
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    return settings != NULL && (settings->mode == BUCKET_QUORUM || settings->mode == BUCKET_GOSSIP);
+    return settings != NULL && bucket_mode_is_leaderless(settings->mode);
 }
 
 bool leaderless_is_used(const struct node *node)

@@ -22,7 +22,7 @@ import lib  # noqa: E402
 from cluster import Clock, Cluster  # noqa: E402
 from lib import Node, RespError, check, eventually, temp_folder  # noqa: E402
 from questions import answered, ask_all  # noqa: E402
-from redis_peers import Background  # noqa: E402
+from redis_peers import Background, shipped  # noqa: E402
 
 FAR_MS = 4102444800000  # in the year 2100
 NAMED = 1008  # buckets with names that there may be at once
@@ -219,15 +219,10 @@ def make_backup(version):
 
 def make_chain(version):
     """The full backup is taken first, so all that the questions ask for comes from the pieces of the log."""
-    def is_restorable(since):
-        asked = time.time()
-        return asked - json.loads(node.http("GET", "/status")[2]).get("backup_restorable_age_ms", 1e12) / 1000 > since
-
     root = os.path.join(temp_folder(), "packed")
     os.makedirs(root + "/backup")
     with Node(args=["--ranges", "4"]) as node, Background(node, "backup", "--continuous", "--dir", root + "/backup") as backup:
-        began = time.time()
-        backup.until(lambda: is_restorable(began), "the full backup")
+        shipped(backup, node)
         story = Story(node)
         story.client.must("SET", "flushed", 1)
         story.client.must("FLUSHDB")
@@ -237,8 +232,7 @@ def make_chain(version):
         story.note("ZRANGE", "large", 490, 510)
         story.strings()
         story.owned()
-        written = time.time() + 1  # one cut may be under way
-        backup.until(lambda: is_restorable(written), "the last piece")
+        shipped(backup, node)
     pack(version + "-chain-backup", root, ["backup"], story.questions)
 
 
