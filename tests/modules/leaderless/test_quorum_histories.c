@@ -12,9 +12,10 @@
  * explains it (sim/linear.h), and when all is well again, everybody gets an answer. */
 
 #ifdef __SANITIZE_ADDRESS__
-enum { HISTORIES = 300 }; /* each takes many times as long */
+enum { HISTORIES = 300, PLAIN_HISTORIES = 300 }; /* each takes many times as long */
 #else
 #define HISTORIES (getenv("DURAMEN_LONG") != NULL ? 4000u : 800u)
+enum { PLAIN_HISTORIES = 4000 }; /* 800 miss a read of a record that is not durable yet */
 #endif
 enum { BUCKET = 16, CALLS = 6, STEPS = 400, HEALED_MS = 4000 };
 
@@ -300,9 +301,9 @@ static void run(bool moves, bool loses)
 
 Test(quorum_histories, a_key_is_linearizable, .timeout = 600)
 {
-    for (seed = 1; seed <= HISTORIES; seed++)
+    for (seed = 1; seed <= PLAIN_HISTORIES; seed++)
         run(false, false);
-    cr_assert_gt(answered, HISTORIES);
+    cr_assert_gt(answered, PLAIN_HISTORIES);
 }
 
 Test(quorum_histories, a_key_is_linearizable_while_its_voters_change, .timeout = 600)
