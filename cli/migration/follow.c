@@ -90,14 +90,13 @@ static int end_following(struct follower *follower, const struct follow_input *i
     follower->own_request = kind;
     if (follower->server.url[0] == '\0' && !source_parse(&follower->server, state->source))
         return cli_error(CLI_FAILED, "the source is not known; give its URL");
-    return follower_run(follower, false) && state->answer.size > 0 ? print_answer(state)
-                                                                   : CLI_FAILED;
+    return follower_run(follower) && state->answer.size > 0 ? print_answer(state) : CLI_FAILED;
 }
 
 static int follow(struct follower *follower, const struct follow_input *input)
 {
-    if (!follower_run(follower, input->restart))
-        return follower->loader.is_damaged ? CLI_DAMAGED : CLI_FAILED;
+    follower->restarts = input->restart;
+    if (!follower_run(follower)) return follower->loader.is_damaged ? CLI_DAMAGED : CLI_FAILED;
     if (follower->target.state.phase == MIGRATION_NONE)
         return result_done("promoted: the buckets are open for writes");
     return result_done("stopped%s",

@@ -253,15 +253,16 @@ static bool knows_history(const struct follower *self)
     return false;
 }
 
-/* Takes the record over. A process that has run before cannot write from then on. */
-static bool claim(struct follower *self, bool restarts)
+/* Decides whether to resume, or to copy from the start. */
+static bool adopt_record(void *ctx)
 {
+    struct follower *self = ctx;
     struct target *target = &self->target;
     struct migration *state = &target->state;
     struct bytes url = bytes_of_text(self->server.url),
                  position = bytes_of(self->positions, self->count * sizeof *self->positions);
-    if (!target_read(target, true)) return false;
-    bool resumes = state->phase == MIGRATION_FOLLOWING && !restarts;
+    memset(self->positions, 0, position.size);
+    bool resumes = state->phase == MIGRATION_FOLLOWING && !self->restarts;
     if (resumes && state->position.size == position.size)
         memcpy(self->positions, state->position.at, position.size);
     for (size_t i = 0; i < self->count && !resumes; i++)
@@ -282,7 +283,7 @@ static bool claim(struct follower *self, bool restarts)
         .position = position};
     target->locks = true;
     target->advice = "to get past that command, " RESTART_ADVICE;
-    return target_commit(target);
+    return true;
 }
 
 static enum err follow(struct follower *self)
@@ -327,7 +328,7 @@ static bool leave(struct follower *self, enum err err)
     return is_orderly;
 }
 
-bool follower_run(struct follower *self, bool restarts)
+bool follower_run(struct follower *self)
 {
     self->loader.target = &self->target;
     self->loader.name = self->server.url;
@@ -342,7 +343,7 @@ bool follower_run(struct follower *self, bool restarts)
         if (!sound) cli_complain("out of memory");
     }
     if (sound) self->count = self->topology.shards.count;
-    sound = sound && claim(self, restarts) && leave(self, follow(self));
+    sound = sound && target_claim(&self->target, adopt_record, self) && leave(self, follow(self));
     for (size_t i = 0; i < self->count; i++) {
         source_link_stop(&self->feeds[i].link);
         replay_deinit(&self->feeds[i].replay);

@@ -35,6 +35,7 @@ struct follower {
     struct target target;
     struct source_server server;
     int own_request; /* it runs only for this request, and takes no full copy; or 0 */
+    bool restarts; /* it takes a full copy even if it could resume */
     bool is_first_copy;
     struct client_resp
         first; /* the connection that a link takes over; its last reply is that of INFO */
@@ -49,7 +50,7 @@ struct follower {
 };
 
 /* Follows until a signal, a request or a failure ends it. The target is open. False: it has complained. */
-bool follower_run(struct follower *self, bool restarts);
+bool follower_run(struct follower *self);
 /* Commits the commands that have arrived from one shard, for a moment, but none behind the offset `limit`. */
 enum err follower_apply(struct follower *self, size_t index, uint64_t limit) MUST_CHECK;
 /* Measures and reports the lag, and looks for requests. `waits`: first waits a moment for the links. */

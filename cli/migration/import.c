@@ -187,11 +187,10 @@ static bool check_bucket(struct import *self, uint64_t bucket)
     return target_check_empty(&self->target, bucket, ", or add to it with --merge");
 }
 
-static bool open_target(struct import *self, struct operator_input *input)
+static bool read_position(void *ctx)
 {
+    struct import *self = ctx;
     const struct migration *state = &self->target.state;
-    if (!target_open(&self->target, input)) return false;
-    self->target.advice = "mend that, and run this command again";
     if (state->phase == MIGRATION_IMPORTING && state->position.size == sizeof self->position)
         memcpy(&self->position, state->position.at, sizeof self->position);
     return state->phase <= MIGRATION_IMPORTING ||
@@ -200,9 +199,17 @@ static bool open_target(struct import *self, struct operator_input *input)
             (int)state->source.size, state->source.at);
 }
 
+static bool open_target(struct import *self, struct operator_input *input)
+{
+    if (!target_open(&self->target, input)) return false;
+    self->target.advice = "fix that, and run this command again";
+    return read_position(self);
+}
+
 static bool begin(struct import *self)
 {
     struct target *target = &self->target;
+    if (!target_claim(target, read_position, self)) return false;
     if (target->state.locked != 0 && !target_clear(target)) return false;
     if (self->position.fingerprint != self->loader.fingerprint)
         self->position = (struct import_position){.fingerprint = self->loader.fingerprint};

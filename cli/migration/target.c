@@ -19,6 +19,7 @@ enum {
     RETRY_US = 20000,
     PATIENCE_S = 120,
     PATIENCE_AFTER_SIGNAL_S = 1,
+    CLAIM_TRIES = 8,
     QUIET_S = 3, /* of trouble, before the user is told */
 };
 
@@ -342,6 +343,16 @@ bool target_read(struct target *target, bool with_state)
     return sound ||
         cli_complain("the record of the migration cannot be read; use the version of duramen that "
                      "the nodes run");
+}
+
+/* The last batch of a killed process may commit between the read and the write. */
+bool target_claim(struct target *target, bool (*adopt)(void *ctx), void *ctx)
+{
+    for (unsigned tries = 1; target_read(target, true) && adopt(ctx); tries++) {
+        enum client_outcome outcome = apply(target, 0, 0);
+        if (!target->fenced || tries == CLAIM_TRIES) return judge(target, outcome);
+    }
+    return false;
 }
 
 bool target_count_keys(struct target *target, uint64_t bucket, uint64_t *keys_out)

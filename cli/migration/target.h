@@ -66,6 +66,9 @@ bool target_open(struct target *target, struct operator_input *input);
 void target_close(struct target *target);
 /* Reads the request, and `with_state` the record. The texts of the older record are no longer valid then. */
 bool target_read(struct target *target, bool with_state);
+/* Takes the record over: a process that has run before cannot write from then on. adopt() sees the current record in
+ * target->state, and may change it or refuse. It may be called several times. */
+bool target_claim(struct target *target, bool (*adopt)(void *ctx), void *ctx);
 /* Runs an idempotent command with one more argument, which may be NULL. Its reply is in target->resp. */
 bool target_ask(struct target *target, const char *command, const char *argument);
 /* Sends commands, and has take() receive their replies. Both are repeated after an error that may pass. */

@@ -112,6 +112,19 @@ def test_commands_are_not_repeated_after_a_kill() -> None:
         check(client.must("INCR", "n") == 3001)
 
 
+def test_the_last_batch_of_a_killed_import_does_not_stop_the_next() -> None:
+    commands = encode(["INCR", "n"]) * 3000
+    with Node(args=SMALL) as node, Background(node, "import", "-") as second:
+        client = node.client()
+        second.until(lambda: b"cmd=migration" in client.must("CLIENT", "LIST"), "it has read the record")
+        with Background(node, "import", "-") as first:
+            feed(first, commands)
+            first.until(lambda: client.must("MIGRATION", "COUNT", 0) == 1, "some commands have run")
+        second.process.communicate(commands, 120)
+        second.ends(0, "commands: 3000")
+        check(client.must("INCR", "n") == 3001)
+
+
 def test_pieces_and_batches_run_once() -> None:
     def piece(token: str, number: int, *expiry: int) -> Any:
         return client.cmd("MIGRATION", "PIECE", "list", token, number, b"\x01\x09\x00" + b"\x01x" * 2000, *expiry)
