@@ -89,6 +89,14 @@ static void on_relayed(
     (void)before;
 }
 
+/* Mostly tiny, so that faults meet a copy. A bucket that is spread sends each stored reply to all ranges: with many
+ * ranges a tiny slice would hold one reply, and each would cost a round through all of them. */
+static uint32_t regroup_slice(const struct machine *machine)
+{
+    uint32_t ranges = node_ranges(machine->node);
+    return (64u << machine->io.seed % 12) + (ranges > 16 ? 256 * ranges : 0);
+}
+
 void door_open(struct machine *machine)
 {
     commands_register();
@@ -103,7 +111,7 @@ void door_open(struct machine *machine)
         .script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS,
         .script_memory = 1 << 20,
         .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
-        .regroup_slice = 64u << machine->io.seed % 12,
+        .regroup_slice = regroup_slice(machine),
         .slice_steps = 64u << machine->io.seed / 12 % 6,
         .deadline_ns = (uint64_t)NODE_DEADLINE_MS * MILLISECOND,
         .wake = on_wake,
