@@ -19,6 +19,7 @@ With --build FOLDER it builds elsewhere, and with --no-build it takes what was b
 import argparse
 import concurrent.futures
 import glob
+import itertools
 import os
 import re
 import shutil
@@ -34,7 +35,7 @@ from self_test import self_test
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 FOLDER = os.path.join(SOURCE, "tests", "bugs")
-SEEDS_MAX = 400
+SEARCH_SECONDS = 300  # for a seed that shows a bug
 RACES = 5  # that a check may run until it fails: some bugs only show when processes meet in an unlucky way
 
 
@@ -78,9 +79,12 @@ def fails(command, bug, build, seconds):
 def judge_simulated(command, number, build):
     """A seed that shows a bug no longer does when the code around it has changed: then a later one will."""
     first = int(re.search(r"--seed (\d+)", command).group(1))
-    for seed in range(first, first + SEEDS_MAX):
+    deadline = time.monotonic() + SEARCH_SECONDS
+    for seed in itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(first)):
         with_seed = command.replace("--seed %d" % first, "--seed %d" % seed)
         if fails(with_seed, number, build, 60):
+            if seed != first:
+                print("%d: seed %d no longer shows it, but %d does" % (number, first, seed), flush=True)
             return "the check fails without any bug" if fails(with_seed, 0, build, 300) else "caught"
     return "MISSED"
 

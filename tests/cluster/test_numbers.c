@@ -136,6 +136,24 @@ Test(numbers, what_an_old_bucket_has_left_goes_although_nobody_writes)
     end();
 }
 
+Test(numbers, a_leader_that_hands_over_removes_nothing_for_a_backup)
+{
+    uint16_t id;
+    begin_with_numbers(1);
+    cr_assert_eq(create("anna", BUCKET_LEADER, &id), OK);
+    put_into(id, "old");
+    drop(id);
+    cr_assert_eq(create("ben", BUCKET_LEADER, &id), OK);
+    world.node->handing_over = true;
+    cr_assert_not(numbers_are_clean(world.node, 1));
+    world.node->handing_over = false;
+    settle();
+    cr_assert_not(numbers_are_clean(world.node, 1), "only this call removes the old key");
+    settle();
+    cr_assert(numbers_are_clean(world.node, 1));
+    end();
+}
+
 Test(numbers, who_keeps_a_number_is_told_what_it_stands_for)
 {
     uint16_t id, next;

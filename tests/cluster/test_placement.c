@@ -30,20 +30,28 @@ static void commit(const struct members_decision *decision)
     settle();
 }
 
-static void join(uint16_t number)
+/* Under the name and address of member `place`. */
+static void join_as(uint16_t number, uint16_t place)
 {
     struct members_identity identity = {.store_id = {(uint8_t)number},
         .starts = {.count = 1, .boots = {number}},
         .program = release_own};
-    snprintf(identity.name, sizeof identity.name, "n%u", number);
-    snprintf(identity.peer, sizeof identity.peer, "10.0.0.%u:1", number);
-    struct members_alive nobody = {.count = 0};
+    snprintf(identity.name, sizeof identity.name, "n%u", place);
+    snprintf(identity.peer, sizeof identity.peer, "10.0.0.%u:1", place);
+    uint16_t numbers[MEMBERS_MAX];
+    struct members_alive alive = membership_alive(world.node, numbers);
     struct members_decision decision;
-    members_decide_join(&world.node->membership.table, &identity, false, nobody, &decision);
+    members_decide_join(
+        &world.node->membership.table, &identity, number != place, alive, &decision);
     cr_assert_eq(decision.number, number);
     commit(&decision);
     members_decide_restart(&world.node->membership.table, number, &identity, &decision);
     commit(&decision);
+}
+
+static void join(uint16_t number)
+{
+    join_as(number, number);
 }
 
 static void begin_with(uint16_t members, uint16_t ranges)
@@ -168,6 +176,19 @@ Test(placement, who_stays_dead_is_replaced_and_gets_copies_again)
     dead[3] = false;
     live(9000);
     cr_assert_eq(state_of(4), MEMBER_MEMBER, "switched off");
+    end();
+}
+
+Test(placement, a_replaced_member_goes_although_its_successor_answers_at_its_address)
+{
+    begin_with(4, 1);
+    dead[4] = true;
+    live(3000);
+    join_as(5, 4);
+    cr_assert_eq(state_of(4), MEMBER_LEAVING);
+    dead[4] = false;
+    live(5000);
+    cr_assert_eq(state_of(4), MEMBER_REMOVED);
     end();
 }
 

@@ -138,6 +138,33 @@ Test(channels, events_are_those_of_what_is_committed)
     close(subscriber);
 }
 
+Test(channels, a_leader_leaves_a_script_s_messages_to_the_node_of_its_client)
+{
+    int fd = dial(), subscriber = dial_subscriber();
+    struct node *node = fixture->node;
+    struct buffer reply = {0};
+    fake_node_leads_nothing(node);
+    fixture->server.op.script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS;
+    fixture->server.op.script_memory = 1 << 20;
+    say(fd, "EVAL \"return redis.call('PUBLISH', 'c', 1)\" 1 a\r\n");
+    while (node->request_count > 0) {
+        struct node_execution execution = {.range = node->requests[0]->range,
+            .body = buffer_view(&node->requests[0]->body),
+            .reply = &reply};
+        node->serves[execution.range] = true;
+        cr_assert(op_execute(&fixture->server.op, &execution));
+        node->serves[execution.range] = false;
+        turn();
+        EXPECT(subscriber, "");
+        fake_node_reply(node, buffer_view(&reply));
+        buffer_deinit(&reply);
+        turn();
+    }
+    EXPECT(subscriber, "*" MESSAGE("1"));
+    close(fd);
+    close(subscriber);
+}
+
 Test(channels, what_a_script_publishes_elsewhere_comes_back_with_its_answer)
 {
     int fd = dial(), subscriber = dial_subscriber();
