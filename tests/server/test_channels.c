@@ -1,6 +1,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "exec/dispatch/execute.h"
 #include "tests/server/played_server.h"
 
 /* When a message leaves, and where it stands among a subscriber's replies. */
