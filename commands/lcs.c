@@ -88,8 +88,9 @@ static bool compute(struct call *call, struct work *work, struct lcs *lcs)
     lcs->words = (lcs->second.size + 63) / 64;
     uint64_t size = ((uint64_t)lcs->first.size + BYTE_VALUES) * lcs->words * sizeof *lcs->rows;
     if (size > VALUE_SIZE_MAX) {
-        return answer_error(&call->answer, ANSWER_TOO_LARGE,
+        answer_error(&call->answer, ANSWER_TOO_LARGE,
             "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
+        return false;
     }
     lcs->rows = work_take(work, size);
     if (lcs->rows != NULL) fill_rows(lcs, lcs->rows + lcs->first.size * lcs->words);

@@ -532,7 +532,10 @@ static void draw_sort_store(const struct draw *draw)
     say(draw->command, draw->other->name);
     for (size_t i = 0; i < draw->key->elements.count; i++)
         insert(&result, i, draw->key->elements.at[i]);
-    qsort(result.elements.at, result.elements.count, sizeof *result.elements.at, descending_values);
+    if (result.elements.at != NULL) {
+        qsort(result.elements.at, result.elements.count, sizeof *result.elements.at,
+            descending_values);
+    }
     store_result(draw, draw->other, &result);
 }
 

@@ -96,7 +96,7 @@ static enum said ask(
     if (err == OK) return SAID_YES;
     if (status == 409) return SAID_NO;
     if (status >= 400 && status < 500 && status != 429) return SAID_WRONG;
-    input->current = (input->current + 1) % input->node_count;
+    operator_next_node(input);
     return SAID_NOTHING;
 }
 

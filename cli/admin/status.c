@@ -94,7 +94,7 @@ static void look_anew(struct operator_input *input, struct look *look)
         operator_node(input));
     json_decref(look->status);
     look->status = NULL;
-    input->current = (input->current + 1) % input->node_count;
+    operator_next_node(input);
 }
 
 static bool is_ok(const struct look *look)

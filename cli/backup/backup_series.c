@@ -34,7 +34,7 @@ struct fate {
 
 struct round {
     struct backup_input *input;
-    char *dir; /* absolute */
+    const char *dir; /* absolute */
     int fd; /* of the folder; holds the lock */
     struct backup_folder older;
     struct backup_info info;
@@ -104,7 +104,7 @@ static bool fill(struct round *round, struct partial *partial)
         enum fetched fetched = partial_fill(partial, nodes, round->input->key, &round->info);
         if (fetched != FETCH_BROKE_OFF) return fetched == FETCHED;
         if (tried == NODES_TRIED || nodes->node_count == 1) return false;
-        nodes->current = (nodes->current + 1) % nodes->node_count;
+        operator_next_node(nodes);
         cli_complain("the backup starts over through another node");
     }
 }
@@ -291,7 +291,8 @@ int backup_series_round(struct series *series, bool *made_out)
     struct round round = {
         .input = series->input, .fd = -1, .removed = json_array(), .kept = json_array()};
     int code = CLI_FAILED;
-    round.dir = make_folder(round.input->dir);
+    char *dir = make_folder(round.input->dir);
+    round.dir = dir;
     *made_out = round.dir != NULL && lock_folder(&round) && make_backup(&round);
     if (*made_out) {
         memcpy(series->cluster_id, round.info.cluster_id, sizeof series->cluster_id);
@@ -307,7 +308,7 @@ int backup_series_round(struct series *series, bool *made_out)
     json_decref(round.kept);
     free(round.drops);
     free(round.path);
-    free(round.dir);
+    free(dir);
     return code;
 }
 

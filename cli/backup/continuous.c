@@ -56,11 +56,6 @@ static void on_signal(int number)
     alarm(LAST_PIECE_S);
 }
 
-static void try_next_node(struct shipper *self)
-{
-    self->nodes->current = (self->nodes->current + 1) % self->nodes->node_count;
-}
-
 static bool stall(struct shipper *self, const char *code, const char *why)
 {
     if (!self->is_stalled) cli_fail(code, "the log is not being backed up: %s; trying again", why);
@@ -219,7 +214,7 @@ static enum err fetch_entries(struct shipper *self, struct piece_writer *piece)
             (void)stall(self, request.code, request.detail);
             err = ERR_REPLIED;
         }
-        if (request.err != OK) try_next_node(self);
+        if (request.err != OK) operator_next_node(self->nodes);
         buffer_deinit(&request.answer);
     }
     buffer_deinit(&wanted);
@@ -407,7 +402,7 @@ int backup_continuous(struct series *series, const char *place)
     for (unsigned round = 0, wait_ms = 0;; round++) {
         bool is_last = is_stopping != 0;
         double began_s = cli_now_s();
-        if (self.is_stalled) try_next_node(&self);
+        if (self.is_stalled) operator_next_node(self.nodes);
         if (self.is_stalled || round % LEARN_EVERY == 0) backup_series_choose_node(series);
         bool shipped = ship(&self);
         if (is_last && !shipped) fputs(unfinished, stderr);

@@ -228,7 +228,7 @@ static void give_up_node(struct prompt_session *session)
 {
     struct operator_input *input = session->input;
     drop(session);
-    input->current = (input->current + 1) % input->node_count;
+    operator_next_node(input);
 }
 
 /* A single command has no state that its user could miss on the new connection. */

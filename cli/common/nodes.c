@@ -22,6 +22,11 @@ struct identity {
     char resp[OPTION_ADDRESS_SIZE], http[OPTION_ADDRESS_SIZE];
 };
 
+void operator_next_node(struct operator_input *input)
+{
+    if (++input->current >= input->node_count) input->current = 0;
+}
+
 enum client_outcome operator_in_turn(
     struct operator_input *input, struct client_resp *resp, operator_attempt attempt, void *ctx)
 {
@@ -40,7 +45,7 @@ enum client_outcome operator_in_turn(
             text_append(all, sizeof all, "%s%.500s", used > 0 ? "; " : "", resp->detail);
             advised = advised || resp->advised;
         }
-        input->current = (input->current + 1) % input->node_count;
+        operator_next_node(input);
         if (tried >= input->node_count) break;
     }
     if (!advised) {

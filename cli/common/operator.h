@@ -101,6 +101,8 @@ enum client_outcome operator_http(
 /* Connects to the RESP door of the first node that answers, whichever of its addresses was given, logs in, and enters
  * input->bucket, which must exist. False: resp->detail says why not, and what to do. */
 bool operator_connect(struct operator_input *input, struct client_resp *resp);
+/* The next request goes first to the node after the current one. */
+void operator_next_node(struct operator_input *input);
 /* Appends the addresses of the other members at the same kind of `door`, as the node that `resp` has knocked at names
  * them, unless it shows that they would mean something else from here. False: ask again at another time. */
 bool operator_learn(struct operator_input *input, struct client_resp *resp, enum client_door door);

@@ -99,7 +99,7 @@ static enum client_outcome exchange(struct target *target, const struct buffer *
         if (!told && waited_s > QUIET_S)
             fprintf(stderr, "waiting for the cluster: %s\n", resp->detail);
         told = waited_s > QUIET_S;
-        target->input->current = (target->input->current + 1) % target->input->node_count;
+        operator_next_node(target->input);
     }
 }
 

@@ -269,6 +269,7 @@ static void plan(struct replica_host *host)
         double bytes = (double)kept_max(host) / CHECKPOINT_PART * MARGIN_S;
         limit_to(throttle, (struct allowance){.bytes = bytes});
     }
+    /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): throttle_turn() unlinks a laggard before it frees it */
     LIST_EACH (&throttle->laggards, struct laggard, link, laggard) {
         if (outgoing_state(host, laggard->range, laggard->peer, &copy) && copy.running)
             left += copy.left;
