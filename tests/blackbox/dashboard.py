@@ -342,7 +342,7 @@ def take_picture(path):
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps test installs it, and $CHROMIUM may name another")
+        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
         sys.exit(77)
     if sys.argv[1:2] == ["--picture"]:
         take_picture(sys.argv[2])

@@ -124,6 +124,6 @@ def test_it_can_be_read_anywhere():
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps test installs it, and $CHROMIUM may name another")
+        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
         sys.exit(77)
     sys.exit(main())

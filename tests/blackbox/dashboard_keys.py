@@ -141,6 +141,6 @@ def test_ownership_offers_buckets_and_keys():
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps test installs it, and $CHROMIUM may name another")
+        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
         sys.exit(77)
     main()

@@ -101,7 +101,7 @@ def test_the_reports_agree():
 
 def test_the_page_agrees_with_them():
     if find_browser() is None:
-        return print("skipped: there is no Chromium; scripts/install-deps test installs it, and $CHROMIUM may name another")
+        return print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
     browser = address = None
     with contextlib.ExitStack() as stack:
         for situation in situations():
