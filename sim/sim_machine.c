@@ -417,10 +417,27 @@ void machine_stop(struct machine *machine, uint64_t down_ns)
     machine->restart_ns = down_ns;
 }
 
+/* Only without faults does every leader have its range's newest configuration. */
+static void check_has_no_vote(const struct machine *machine, const struct machine *other)
+{
+    struct sim_cluster *cluster = machine->cluster;
+    if (!cluster->nemesis.scenario.planned || other->state != MACHINE_RUNNING) return;
+    for (uint16_t id = 0; id <= cluster->ranges; id++) {
+        struct node_range range = {0};
+        if (node_serves(other->node, id)) node_range_status(other->node, id, &range);
+        for (uint32_t i = 0; i < range.replica_count; i++) {
+            if (range.replicas[i].number != machine->number || !range.replicas[i].voter) continue;
+            sim_cluster_violation(cluster, "m%u leaves, but votes in range %u", machine->index, id);
+        }
+    }
+}
+
 /* The operator has this member removed, and its data is with others: server/server.c ends the process then. */
 static void leave_if_removed(struct machine *machine)
 {
     if (machine->state != MACHINE_RUNNING || !node_may_leave(machine->node)) return;
+    for (unsigned i = 0; i < machine->cluster->machine_count; i++)
+        check_has_no_vote(machine, &machine->cluster->machines[i]);
     machine_stop(machine, prng_below(&machine->cluster->prng, (uint64_t)2000 * MILLISECOND));
     machine->leaves = true;
 }

@@ -389,8 +389,9 @@ void node_range_status(const struct node *node, uint16_t range, struct node_rang
     *out = (struct node_range){.id = range, .catching_up = 1};
     struct group *group = group_of(&node->host, range);
     const struct range_report *report = &node->host.reports[range];
-    /* who was left out has the old configuration, and may have raised the term since in vain */
-    bool told = group != NULL && report->count > 0 &&
+    /* A node that was left out has the old configuration, and may have raised the term since in vain. A replica
+     * learns of a change from its log before the next report comes. */
+    bool told = group != NULL && report->count > 0 && is_current(group, report) &&
         (report->term >= group->raft.term || report->config_index > group->raft.config_index);
     if (group != NULL && (group->raft.role == RAFT_LEADER || !told)) {
         out->replica_count = replicas_of(group, out->replicas);
