@@ -38,7 +38,7 @@ static bool has_copies(const struct node *node, uint16_t number)
     for (uint32_t r = 0; r < node->host.group_slots; r++) {
         struct node_range range;
         node_range_status(node, (uint16_t)r, &range);
-        if (range.leader == 0) return true; /* who knows */
+        if (range.leader == 0 || !range.config_committed) return true; /* who knows */
         /* a copy of the meta group's data goes when the member has gone */
         for (uint32_t k = 0; k < range.replica_count; k++) {
             const struct node_replica *replica = &range.replicas[k];

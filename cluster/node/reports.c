@@ -396,9 +396,11 @@ void node_range_status(const struct node *node, uint16_t range, struct node_rang
     if (group != NULL && (group->raft.role == RAFT_LEADER || !told)) {
         out->replica_count = replicas_of(group, out->replicas);
         out->config_index = group->raft.config_index;
+        out->config_committed = group->raft.config_index <= group->raft.commit;
     } else {
         out->replica_count = report->count;
         out->config_index = report->config_index;
+        out->config_committed = report->settled;
         memcpy(out->replicas, report->replicas, sizeof out->replicas);
     }
     bool fresh = report->heard_ns != 0 &&

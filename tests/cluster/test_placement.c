@@ -192,6 +192,26 @@ Test(placement, a_replaced_member_goes_although_its_successor_answers_at_its_add
     end();
 }
 
+Test(placement, no_member_goes_by_a_configuration_that_is_not_committed)
+{
+    begin_with(4, 1);
+    dead[4] = true;
+    live(3000);
+    silence(false);
+    add_voter(2);
+    silence(true);
+    struct raft_config next = group()->raft.config;
+    cr_assert(group_propose_config(group(), &next));
+    join_as(5, 4);
+    live(500);
+    cr_assert(node_serves(world.node, 1));
+    cr_assert_eq(state_of(4), MEMBER_LEAVING);
+    silence(false);
+    live(3000);
+    cr_assert_eq(state_of(4), MEMBER_REMOVED);
+    end();
+}
+
 Test(placement, nobody_is_replaced_where_the_others_have_no_room)
 {
     begin_with(4, 8);
