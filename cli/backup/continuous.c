@@ -172,7 +172,7 @@ static enum err write_block(struct piece_writer *piece, struct bytes raw)
     return written ? OK : ERR_REPLIED;
 }
 
-/* ERR_UNSUPPORTED: an entry replaces a quorum or gossip bucket, so the log must end before it. */
+/* ERR_UNSUPPORTED: an entry replaces a quorum or gossip bucket, so this piece must not be stored. */
 static enum err take_entries(struct shipper *self, struct piece_writer *piece, struct bytes raw)
 {
     struct log_entry entry;

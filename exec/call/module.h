@@ -40,6 +40,8 @@ struct module {
      * open transaction before the keys are removed; false: no room. flushed() is called after the commit. */
     bool (*flushing)(struct op_host *host, uint16_t range, uint16_t bucket);
     void (*flushed)(struct op_host *host);
+    /* Before those two, in a transaction of its own: a flush begins to delete the keys of a quorum or gossip bucket. */
+    bool (*emptying)(struct op_host *host, uint16_t range, uint16_t bucket);
 
     /* False: the module has unfinished work on the bucket in this range, so its keys must stay there for now. */
     bool (*may_regroup)(struct op_host *host, uint16_t range, uint16_t bucket);
@@ -64,7 +66,8 @@ void module_register(struct module *module);
 void modules_set_closing_order(const struct module *const *modules);
 /* Returns the function for a kind of request; NULL: no module has that kind. */
 module_request *module_find_request(enum forward_kind kind);
-/* Call flushing() and flushed() of all modules. False: no room. */
+/* Call emptying(), flushing() and flushed() of all modules. False: no room. */
+bool modules_emptying(struct op_host *host, uint16_t range, uint16_t bucket);
 bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket);
 void modules_flushed(struct op_host *host);
 /* Returns whether may_regroup() of all modules holds. */

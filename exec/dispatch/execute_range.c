@@ -278,6 +278,20 @@ static bool answer_bucket(
     return true;
 }
 
+static enum err begin_emptying(struct op_host *host, uint16_t range, uint16_t first, uint16_t last)
+{
+    enum { RECORD_SIZE = 4096 };
+    TRY(node_admit_removal(host->node, RECORD_SIZE));
+    node_txn_begin(host->node);
+    for (uint16_t id = first; id <= last; id++) {
+        if (bucket_has(host->node, id, MODE_LEADERS) || modules_emptying(host, range, id)) continue;
+        node_txn_abort(host->node);
+        return ERR_FULL;
+    }
+    (void)node_txn_commit(host->node);
+    return OK;
+}
+
 /* FLUSHDB and FLUSHALL: deletes the keys without leaders one by one, and then all others in one transaction. */
 static bool clear_range(struct op_host *host, uint16_t bucket, struct codec_reader *reader,
     struct node_execution *execution)
@@ -298,9 +312,11 @@ static bool clear_range(struct op_host *host, uint16_t bucket, struct codec_read
     }
     uint16_t first = all ? NODE_BUCKETS_NUMBERED : bucket;
     uint16_t last = all ? (uint16_t)(node_bucket_count(node) - 1) : bucket;
-    if (id != 0 && coordinator != NULL &&
-        !coordinator->clear(host, execution, id, begun, first, last, &done))
-        return done;
+    if (id != 0 && coordinator != NULL) {
+        enum err err = begun ? OK : begin_emptying(host, execution->range, first, last);
+        if (err != OK) return execution_refuse(execution, err);
+        if (!coordinator->clear(host, execution, id, begun, first, last, &done)) return done;
+    }
     if (!answer_clear(host, bucket, execution)) return false;
     if (coordinator != NULL) coordinator->cleared(host, execution, id);
     modules_flushed(host);

@@ -145,6 +145,15 @@ static void on_told(void *ctx, uint16_t from, struct bytes message)
     if (module != NULL) module->message(host, from, message);
 }
 
+bool modules_emptying(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    for (uint8_t i = 0; i < table.count; i++) {
+        const struct module *module = table.all[i];
+        if (module->emptying != NULL && !module->emptying(host, range, bucket)) return false;
+    }
+    return true;
+}
+
 bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     for (uint8_t i = 0; i < table.count; i++) {

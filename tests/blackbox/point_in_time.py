@@ -255,7 +255,7 @@ def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
     def step(query: str) -> Any:
         return json.loads(node.http("POST", f"/restore/bucket-{number}-test?{query}")[2])
 
-    with Node(args=SMALL) as node:
+    with Node(args=SMALL + ["--ranges", "1"]) as node:
         live, number = with_key(node, "q", "quorum"), 0
         number = step("bucket=duramen-restore.q&kind=2")["bucket"]
         for flush in ("FLUSHDB", "FLUSHALL"):
@@ -264,6 +264,15 @@ def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
             live.must("SET", "k", flush)
             refusal = step("step=replace&bucket=q")
             check("were flushed" in str(refusal) and live.must("GET", "k") == flush.encode(), refusal)
+        # nor does one whose flush has only begun
+        check("error" not in step("step=begin") and "error" not in step("step=end&done=0"))
+        spare, flusher = node.client(), node.client()
+        spare.pipeline([("SELECT", "duramen-restore.q"), *(("SET", i, "restored") for i in range(20000))])
+        flusher.must("SELECT", "duramen-restore.q")
+        flusher.send("FLUSHDB")
+        while spare.must("EXISTS", 0):
+            pass
+        check("were flushed" in str(step("step=replace&bucket=q")))
 
 
 def test_the_log_does_not_lead_past_a_replaced_quorum_bucket() -> None:
