@@ -373,7 +373,7 @@ def descriptions(target):
 
 @listed(HEAVY)
 def list_of_clients(target):
-    for _ in range(target.crowd):
+    for _ in range(min(target.crowd, 8500)):  # 2.7 MB; CLIENT_MEMORY allows no reply above 3 MB
         target.dial(target.resp)
     return target.repeat(["CLIENT", "LIST"])
 
