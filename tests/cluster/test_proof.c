@@ -79,10 +79,8 @@ static void a_copy_is_given_up_only_if_the_others_are_whole(void)
     raft_set_passive(filling, false);
     world_wait(2500);
     struct join_result result;
-    /* if the first request was repeated, further refusals of it wait in the queue */
-    uint64_t end_ns = world_now_ns() + PATIENCE_NS;
-    while (world_ask(&machines[3], &request, &result) != OK)
-        world_give_up_after(end_ns, result.detail);
+    request.store_id[0]++; /* the joiner then ignores late refusals of the first request */
+    if (world_ask(&machines[3], &request, &result) != OK) world_fail(result.detail);
     world_end();
 }
 
