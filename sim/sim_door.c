@@ -89,8 +89,8 @@ static void on_relayed(
     (void)before;
 }
 
-/* Mostly tiny, so that faults meet a copy. A bucket that is spread sends each stored reply to all ranges: with many
- * ranges a tiny slice would hold one reply, and each would cost a round through all of them. */
+/* Most slices are tiny, so that a regrouping lasts long enough for faults to hit it. Spreading a bucket sends each
+ * stored reply to all ranges, so with many ranges a slice must be larger to hold several replies. */
 static uint32_t regroup_slice(const struct machine *machine)
 {
     uint32_t ranges = node_ranges(machine->node);

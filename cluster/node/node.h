@@ -467,7 +467,7 @@ struct node_range {
     struct node_replica replicas[16];
     uint32_t replica_count;
     uint64_t config_index; /* of the entry that made them the replicas */
-    bool config_committed; /* else the next leader may go back to the replicas before */
+    bool config_committed; /* if false, the next leader may roll this configuration back */
     bool changing; /* a leader's own range: another membership is under way and not yet committed */
     double catching_up; /* 0..1: progress of a snapshot coming in here; 1: none */
 };

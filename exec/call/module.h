@@ -40,7 +40,7 @@ struct module {
      * open transaction before the keys are removed; false: no room. flushed() is called after the commit. */
     bool (*flushing)(struct op_host *host, uint16_t range, uint16_t bucket);
     void (*flushed)(struct op_host *host);
-    /* Before those two, in a transaction of its own: a flush begins to delete the keys of a quorum or gossip bucket. */
+    /* A flush calls this in a separate transaction, before it deletes the first key of a quorum or gossip bucket. */
     bool (*emptying)(struct op_host *host, uint16_t range, uint16_t bucket);
 
     /* False: the module has unfinished work on the bucket in this range, so its keys must stay there for now. */

@@ -264,7 +264,7 @@ def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
             live.must("SET", "k", flush)
             refusal = step("step=replace&bucket=q")
             check("were flushed" in str(refusal) and live.must("GET", "k") == flush.encode(), refusal)
-        # nor does one whose flush has only begun
+        # a bucket whose flush is still running replaces nothing either
         check("error" not in step("step=begin") and "error" not in step("step=end&done=0"))
         spare, flusher = node.client(), node.client()
         spare.pipeline([("SELECT", "duramen-restore.q"), *(("SET", i, "restored") for i in range(20000))])

@@ -30,7 +30,7 @@ static void commit(const struct members_decision *decision)
     settle();
 }
 
-/* Under the name and address of member `place`. */
+/* The new member has the name and address of member `place`. */
 static void join_as(uint16_t number, uint16_t place)
 {
     struct members_identity identity = {.store_id = {(uint8_t)number},
