@@ -191,6 +191,7 @@ static bool read_position(void *ctx)
 {
     struct import *self = ctx;
     const struct migration *state = &self->target.state;
+    self->position = (struct import_position){0};
     if (state->phase == MIGRATION_IMPORTING && state->position.size == sizeof self->position)
         memcpy(&self->position, state->position.at, sizeof self->position);
     return state->phase <= MIGRATION_IMPORTING ||

@@ -125,6 +125,24 @@ def test_the_last_batch_of_a_killed_import_does_not_stop_the_next() -> None:
         check(client.must("INCR", "n") == 3001)
 
 
+def test_an_import_does_not_resume_one_that_has_finished_since() -> None:
+    data = b"REDIS0009" + b"".join(b"\x00\x05%05d\x1e" % i + b"old" * 10 for i in range(60000)) + b"\xff" + bytes(8)
+    with Node(args=SMALL) as node, Background(node, "import", "-") as first:
+        client = node.client()
+        feed(first, data[:-100])
+        first.until(lambda: b"importing" in node.http("GET", "/status")[2], "it has begun")
+        newest = node.client().must("CLIENT", "ID")
+        with Background(node, "import", "-") as second:
+            second.until(lambda: b"cmd=migration" in client.must("CLIENT", "LIST", "ID", *range(newest + 1, newest + 9)),
+                         "it has read the record")
+            first.process.communicate(data[-100:], 120)
+            first.ends(0, "imported 60000 keys")
+            client.must("SET", "00005", "new")
+            second.process.communicate(data, 120)
+            second.ends(1, "not empty")
+        check(client.must("GET", "00005") == b"new")
+
+
 def test_pieces_and_batches_run_once() -> None:
     def piece(token: str, number: int, *expiry: int) -> Any:
         return client.cmd("MIGRATION", "PIECE", "list", token, number, b"\x01\x09\x00" + b"\x01x" * 2000, *expiry)
