@@ -371,8 +371,8 @@ static bool ship(struct shipper *self)
                 ? "the backup has fallen too far behind: the nodes no longer have the log"
                 : "a quorum or gossip bucket has been replaced",
             self->last.text[0] != '\0' ? chain_time_text(self->last.time_ms).text : "its start");
-        return make_cut(self) && point_is_of(&self->chain.point, &self->cut.header) &&
-            begin_anew(self);
+        return !is_stopping && make_cut(self) &&
+            point_is_of(&self->chain.point, &self->cut.header) && begin_anew(self);
     }
     if (err == OK && self->has_base && !self->is_clock_behind) tell_cluster(self, cut_s);
     return err == OK || (err != ERR_REPLIED && stall(self, NULL, err_text(err)));

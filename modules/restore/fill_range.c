@@ -590,7 +590,7 @@ static bool is_restored(struct op_host *host, uint16_t range, uint16_t bucket)
 }
 
 struct module restore_module = {.requests = {[FORWARD_FILL] = fill_execute},
-    .emptying = forget,
+    .emptying = fill_forget,
     .flushing = on_flushing,
     .may_regroup = may_regroup,
     .is_restored = is_restored};

@@ -9,6 +9,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import sys
 import threading
 import time
@@ -251,6 +252,18 @@ def with_key(node: Node, bucket: str, mode: str) -> Client:
     return client
 
 
+def begin_a_long_flush(node: Node, bucket: str) -> Client:
+    """Returns the client that waits for the flush, which stops when that client disconnects."""
+    reader = node.client()
+    flusher: Client = node.client()
+    reader.pipeline([("SELECT", bucket), *(("SET", i, "restored") for i in range(20000))])
+    flusher.must("SELECT", bucket)
+    flusher.send("FLUSHDB")
+    while reader.must("EXISTS", 0):
+        pass
+    return flusher
+
+
 def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
     def step(query: str) -> Any:
         return json.loads(node.http("POST", f"/restore/bucket-{number}-test?{query}")[2])
@@ -266,13 +279,20 @@ def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
             check("were flushed" in str(refusal) and live.must("GET", "k") == flush.encode(), refusal)
         # a bucket whose flush is still running replaces nothing either
         check("error" not in step("step=begin") and "error" not in step("step=end&done=0"))
-        spare, flusher = node.client(), node.client()
-        spare.pipeline([("SELECT", "duramen-restore.q"), *(("SET", i, "restored") for i in range(20000))])
-        flusher.must("SELECT", "duramen-restore.q")
-        flusher.send("FLUSHDB")
-        while spare.must("EXISTS", 0):
-            pass
-        check("were flushed" in str(step("step=replace&bucket=q")))
+        with begin_a_long_flush(node, "duramen-restore.q"):
+            check("were flushed" in str(step("step=replace&bucket=q")))
+
+
+def test_a_restore_does_not_resume_after_half_a_flush() -> None:
+    with Node(args=SMALL + ["--ranges", "1"]) as node:
+        check(all(node.http("POST", "/restore/abc?" + query)[0] == 200 for query in ("step=begin", "bucket=q&kind=2")))
+        node.client().must("SET", "k", "restored")
+        check(node.http("POST", "/restore/abc?step=begin")[0] == 200)
+        with begin_a_long_flush(node, "q"):
+            node.kill9()
+        node.start()
+        reply = node.http("POST", "/restore/abc?step=begin")
+        check(reply[0] == 409, reply)
 
 
 def test_the_log_does_not_lead_past_a_replaced_quorum_bucket() -> None:
@@ -290,6 +310,19 @@ def test_the_log_does_not_lead_past_a_replaced_quorum_bucket() -> None:
         live = with_key(node, "q", "leader")
         duramen(node, *replace, code=1, says="mode")
         check(live.must("GET", "k") == b"leader")
+
+
+def test_a_backup_that_stops_at_a_gap_says_so() -> None:
+    place = temp_folder()
+    with Node(args=SMALL) as node:
+        with_key(node, "q", "quorum")
+        with Background(node, "backup", "--continuous", "--dir", place) as backup:
+            shipped(backup, node)
+            backup.process.send_signal(signal.SIGSTOP)
+            duramen(node, "restore", "--in", place, "--bucket", "q", "--replace")
+            backup.process.terminate()
+            backup.process.send_signal(signal.SIGCONT)
+            backup.ends(0, "the newest writes may not be in the backup")
 
 
 def test_a_new_key_a_lost_folder_and_swapped_backups() -> None:
