@@ -109,7 +109,7 @@ static enum answer_error use_keys(const struct command *command, uint32_t argc,
         return ANSWER_NOT_IN_MODE;
     }
     if (!command_keys(command, argc, argv, &keys)) {
-        *text_out = "this command has no keys that could be owned";
+        *text_out = "a directory bucket takes only commands that name their keys";
         return ANSWER_NOT_IN_MODE;
     }
     for (uint32_t i = 0; i < keys.count; i++) {
