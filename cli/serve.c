@@ -17,6 +17,7 @@
 #include "server/config/paths.h"
 #include "server/core/tls.h"
 #include "server/observe/settings.h"
+#include "server/peer.h"
 #include "server/security/secret_file.h"
 #include "server/server.h"
 #include "storage/folder.h"
@@ -324,14 +325,22 @@ static int check_files(const struct config *config)
     return code;
 }
 
+/* A peer name that cannot be resolved gives only a warning: the settings may be for another machine. */
+static int check_config(struct config *config)
+{
+    bool has_password =
+        config->password_file != NULL || (config->password != NULL && config->password[0] != '\0');
+    if (config_check_tls(config) != OK || peer_check(&config->server, has_password) == EXIT_USAGE)
+        return CLI_USAGE;
+    return check_files(config);
+}
+
 static int run_config(const struct command_line *line)
 {
     enum { CHECK, SHOW, LIST, RELOAD };
     if (line->action == RELOAD) subcommand_refuse(line, "write reload before its flags");
     int code = line->action == LIST ? CLI_DONE : complete_config(line->values);
-    if (code == CLI_DONE && line->action == CHECK && config_check_tls(line->values) != OK)
-        code = CLI_USAGE;
-    if (code == CLI_DONE && line->action == CHECK) code = check_files(line->values);
+    if (code == CLI_DONE && line->action == CHECK) code = check_config(line->values);
     if (code == CLI_DONE && line->action == CHECK) {
         code = result_done("all settings are valid");
     } else if (code == CLI_DONE && output_json()) {

@@ -79,11 +79,6 @@ static int cut_seeds(struct server *server)
 /* A password that a process on the same machine gets round by posing as a node would guard nothing. */
 static int stay_alone(const struct server_config *config)
 {
-    if (config->join != NULL)
-        return SERVER_FAIL(EXIT_USAGE,
-            "--join %s: with a password the nodes need a secret that all of them "
-            "share: set --cluster-secret-file",
-            config->join);
     log_warn("the peer port is off, because there is a password but no secret for the nodes; set "
              "cluster-secret-file to let other nodes join",
         "peer=%s", config->peer);
@@ -104,16 +99,10 @@ static int open_net(struct server *server, struct net_nng_config net_config)
     return address_refuse_unbound(server, "peer", text, err == ERR_BUSY ? NULL : why);
 }
 
-int peer_open(struct server *server)
+int peer_check(const struct server_config *config, bool has_password)
 {
-    const struct server_config *config = &server->config;
     const char *text = config->peer;
     bool loopback, wildcard;
-    server->peers = calloc(1, sizeof *server->peers);
-    if (server->peers == NULL) return EXIT_FAILED;
-    int code = cut_seeds(server);
-    if (code != 0) return code;
-    snprintf(server->peer_text, sizeof server->peer_text, "off");
     if (address_is_off(text)) {
         if (config->join == NULL) return 0;
         return SERVER_FAIL(EXIT_USAGE,
@@ -121,21 +110,39 @@ int peer_open(struct server *server)
             "nodes reach this one by",
             config->join);
     }
-    code = address_check("peer", text, &loopback, &wildcard);
+    int code = address_check("peer", text, &loopback, &wildcard);
     if (code != 0) return code;
     if (wildcard)
         return SERVER_FAIL(EXIT_USAGE,
             "--peer %s: other nodes have to be told an address that they reach this one "
             "by; write that instead",
             text);
-    struct net_nng_config net_config = {.listen = text};
-    if (config->cluster_secret_file != NULL) {
-        code = read_secrets(server, &net_config);
-    } else if (!loopback) {
-        code = SERVER_FAIL(EXIT_USAGE,
+    if (config->cluster_secret_file != NULL) return 0;
+    if (!loopback)
+        return SERVER_FAIL(EXIT_USAGE,
             "--peer %s can be reached from other machines, so it needs a secret that all "
             "nodes share: set --cluster-secret-file, or use 127.0.0.1",
             text);
+    if (has_password && config->join != NULL)
+        return SERVER_FAIL(EXIT_USAGE,
+            "--join %s: with a password the nodes need a secret that all of them "
+            "share: set --cluster-secret-file",
+            config->join);
+    return 0;
+}
+
+int peer_open(struct server *server)
+{
+    const struct server_config *config = &server->config;
+    server->peers = calloc(1, sizeof *server->peers);
+    if (server->peers == NULL) return EXIT_FAILED;
+    snprintf(server->peer_text, sizeof server->peer_text, "off");
+    int code = cut_seeds(server);
+    if (code == 0) code = peer_check(config, config->password_hash != NULL);
+    if (code != 0 || address_is_off(config->peer)) return code;
+    struct net_nng_config net_config = {.listen = config->peer};
+    if (config->cluster_secret_file != NULL) {
+        code = read_secrets(server, &net_config);
     } else if (config->password_hash != NULL) {
         return stay_alone(config);
     }
