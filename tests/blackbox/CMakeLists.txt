@@ -147,7 +147,9 @@ script_test(abuse/folders.py NAME abuse_folders LABELS "quick;once")
 script_test(abuse/guards.py NAME abuse ARGS test_strangers test_slow_clients_without_a_password test_heavy_commands
   test_the_first_right_password_gets_in_among_guesses test_sliced_commands_mean_the_same LABELS once)
 script_test(abuse/guards.py NAME abuse_all LABELS "cluster;long")
-script_test(abuse/timed.py NAME abuse_timed SERIAL LABELS "cluster;once;long")
+script_test(abuse/timed.py NAME abuse_timed ARGS test_strangers test_strangers_at_the_ports_of_tls test_without_a_password
+  SERIAL LABELS "once;long")
+script_test(abuse/timed.py NAME abuse_timed_cluster ARGS test_through_three_nodes SERIAL LABELS "cluster;once;long")
 script_test(machines.py LABELS "cluster;once")
 script_test(cluster_founding.py LABELS "cluster;once")
 script_test(containers.py NAME containers_all LABELS "cluster;once;long")

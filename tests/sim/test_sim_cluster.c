@@ -1,8 +1,14 @@
+#define _GNU_SOURCE
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
+#include "base/check.h"
 #include "base/logger.h"
 #include "sim/sim_cluster.h"
 
@@ -13,25 +19,29 @@
  *
  *   test_sim_cluster [seeds per scenario]      DURAMEN_SIM_SEEDS overrides */
 
-enum { TICKS = 1000 };
+enum { TICKS = 1000, WORKERS = 2 };
 
-static uint64_t faults[SIM_FAULTS], seen[SIM_SEEN], simulated_ms;
+/* The worker processes share the runs, and this memory. */
+static struct {
+    _Atomic uint64_t faults[SIM_FAULTS], seen[SIM_SEEN], simulated_ms;
+    _Atomic uint64_t runs; /* that a process has begun */
+} * totals;
 
 static int run(
     uint64_t seed, const char *scenario, uint32_t nodes, struct sim_cluster_result *result)
 {
     struct sim_cluster_options options = {
         .seed = seed, .nodes = nodes, .ticks = TICKS, .scenario = scenario};
-    /* an assertion of the node ends the campaign: the line above it says where */
-    printf("nodes %" PRIu32 " seed %" PRIu64 " scenario %s\n", nodes, seed,
-        scenario == NULL ? "drawn" : scenario);
+    /* an assertion of the node ends the process: its last line says where */
+    printf("process %d: nodes %" PRIu32 " seed %" PRIu64 " scenario %s\n", (int)getpid(), nodes,
+        seed, scenario == NULL ? "drawn" : scenario);
     fflush(stdout);
     sim_cluster_run(&options, result);
     for (int i = 0; i < SIM_FAULTS; i++)
-        faults[i] += result->faults[i];
+        totals->faults[i] += result->faults[i];
     for (int i = 0; i < SIM_SEEN; i++)
-        seen[i] += result->seen[i];
-    simulated_ms += result->simulated_ms;
+        totals->seen[i] += result->seen[i];
+    totals->simulated_ms += result->simulated_ms;
     if (result->outcome == SIM_OK) return 0;
     printf("FAIL (%s) seed %" PRIu64 " scenario %s: %s\n  replay: duramen sim --nodes %" PRIu32
            " --seed %" PRIu64 " --ticks %d%s%s\n",
@@ -75,20 +85,21 @@ static int check_coverage(uint64_t seeds)
     /* a campaign of a few seeds cannot promise that everything happens */
     if (seeds < 8) return 0;
     for (int i = 0; i < SIM_FAULT_LOST_DATA; i++)
-        failures += must_have_happened(sim_fault_text((enum sim_fault)i), faults[i]);
-    failures += must_have_happened(sim_fault_text(SIM_FAULT_ROLLBACK), faults[SIM_FAULT_ROLLBACK]);
-    for (int i = SIM_FAULT_STAYS_FULL; i < SIM_FAULTS; i++)
-        failures += must_have_happened(sim_fault_text((enum sim_fault)i), faults[i]);
-    /* each is rare: the cluster must be whole before it may be damaged again */
-    uint64_t lost = faults[SIM_FAULT_LOST_DATA] + faults[SIM_FAULT_LOST_LOG] +
-        faults[SIM_FAULT_LOST_END] + faults[SIM_FAULT_LOST_STORE];
-    failures += must_have_happened("lost parts of folders", lost);
+        failures += must_have_happened(sim_fault_text((enum sim_fault)i), totals->faults[i]);
     failures +=
-        must_have_happened(sim_fault_text(SIM_FAULT_UNREADABLE), faults[SIM_FAULT_UNREADABLE]);
+        must_have_happened(sim_fault_text(SIM_FAULT_ROLLBACK), totals->faults[SIM_FAULT_ROLLBACK]);
+    for (int i = SIM_FAULT_STAYS_FULL; i < SIM_FAULTS; i++)
+        failures += must_have_happened(sim_fault_text((enum sim_fault)i), totals->faults[i]);
+    /* each is rare: the cluster must be whole before it may be damaged again */
+    uint64_t lost = totals->faults[SIM_FAULT_LOST_DATA] + totals->faults[SIM_FAULT_LOST_LOG] +
+        totals->faults[SIM_FAULT_LOST_END] + totals->faults[SIM_FAULT_LOST_STORE];
+    failures += must_have_happened("lost parts of folders", lost);
+    failures += must_have_happened(
+        sim_fault_text(SIM_FAULT_UNREADABLE), totals->faults[SIM_FAULT_UNREADABLE]);
     for (size_t i = 0; i < sizeof wanted / sizeof wanted[0]; i++)
-        failures += must_have_happened(sim_seen_text(wanted[i]), seen[wanted[i]]);
+        failures += must_have_happened(sim_seen_text(wanted[i]), totals->seen[wanted[i]]);
     for (int i = 0; i < SIM_SEEN; i++)
-        printf("  (seen) %-37s %" PRIu64 "\n", sim_seen_text((enum sim_seen)i), seen[i]);
+        printf("  (seen) %-37s %" PRIu64 "\n", sim_seen_text((enum sim_seen)i), totals->seen[i]);
     return failures;
 }
 
@@ -112,26 +123,53 @@ static uint64_t seeds_of(const char *scenario, uint64_t seeds)
     return seeds;
 }
 
-int main(int argc, char **argv)
+/* False: another process has begun this run. */
+static bool claim(uint64_t number)
 {
-    const char *wanted = getenv("DURAMEN_SIM_SEEDS");
-    uint64_t seeds = strtoull(wanted != NULL ? wanted : argc > 1 ? argv[1] : "8", NULL, 10);
-    logger_setup(LOG_NONE, false);
+    return atomic_compare_exchange_strong(&totals->runs, &number, number + 1);
+}
+
+static int run_unclaimed(uint64_t seeds)
+{
     int failures = 0;
     uint64_t runs = 0;
     struct sim_cluster_result result;
     for (const char *const *name = sim_cluster_scenarios(); *name != NULL; name++) {
         uint64_t most = seeds_of(*name, seeds);
         bool guests = strcmp(*name, "guests") == 0; /* there are none where all have a copy */
-        for (uint64_t seed = 1; seed <= most; seed++, runs++)
-            failures += run(seed, *name, guests ? 7 : seed % 4 == 0 ? 5 : 3, &result);
+        for (uint64_t seed = 1; seed <= most; seed++, runs++) {
+            if (claim(runs))
+                failures += run(seed, *name, guests ? 7 : seed % 4 == 0 ? 5 : 3, &result);
+        }
     }
     const char *longer = getenv("DURAMEN_LONG");
     uint64_t fresh = fresh_seed();
-    for (uint64_t i = 0; longer != NULL && i < seeds; i++, runs++)
-        failures += run(fresh + i, NULL, 3, &result);
+    for (uint64_t i = 0; longer != NULL && i < seeds; i++, runs++) {
+        if (claim(runs)) failures += run(fresh + i, NULL, 3, &result);
+    }
+    return failures;
+}
+
+int main(int argc, char **argv)
+{
+    const char *wanted = getenv("DURAMEN_SIM_SEEDS");
+    uint64_t seeds = strtoull(wanted != NULL ? wanted : argc > 1 ? argv[1] : "8", NULL, 10);
+    logger_setup(LOG_NONE, false);
+    totals = mmap(NULL, sizeof *totals, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    ASSERT(totals != MAP_FAILED);
+    for (int i = 0; i < WORKERS; i++) {
+        pid_t worker = fork();
+        ASSERT(worker >= 0);
+        if (worker == 0) return run_unclaimed(seeds) == 0 ? 0 : 1;
+    }
+    int failures = 0, status;
+    for (pid_t worker; (worker = wait(&status)) > 0;) {
+        if (status != 0) printf("FAIL: process %d has wait status %d\n", (int)worker, status);
+        failures += status != 0;
+    }
     failures += same_twice(7, "all") + same_twice(8, "membership");
-    printf("%" PRIu64 " runs, %" PRIu64 " s simulated\n", runs, simulated_ms / 1000);
+    printf(
+        "%" PRIu64 " runs, %" PRIu64 " s simulated\n", totals->runs, totals->simulated_ms / 1000);
     failures += check_coverage(seeds);
     return failures == 0 ? 0 : 1;
 }
