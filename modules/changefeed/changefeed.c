@@ -372,6 +372,7 @@ static bool is_stalled(const struct changefeed *feed)
 {
     const struct op_host *host = feed->request.host;
     if (feed->stage != STAGE_RUNS) return true;
+    if (node_bucket_access(host->node, feed->request.bucket) == NODE_ACCESS_OVERDUE) return true;
     if (feed->failing_since_ns != 0 && now_of(feed) - feed->failing_since_ns > host->deadline_ns)
         return true;
     for (uint32_t i = 0; i < feed->position.count; i++) {
@@ -407,7 +408,8 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
     bool has_moved = feed->position.switched != node_bucket_switched(node, bucket) ||
         (feed->position.count > 1 && node_bucket_range(node, bucket) != 0);
     if (feed->stage == STAGE_RUNS && has_moved) begin_anew(feed, misfit(feed));
-    if (feed->stage == STAGE_RUNS) {
+    /* a bucket that is closed here may have switched already, and the logs then have changes of its new layout */
+    if (feed->stage == STAGE_RUNS && node_bucket_access(node, bucket) == NODE_ACCESS_OPEN) {
         *kind_out = EVENT_CHANGE;
         if (find(feed, found)) return true;
         found->change = (struct change){.kind = CHANGE_CLEAR, .key = feed->request.prefix};
