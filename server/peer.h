@@ -9,7 +9,7 @@
 /* The way to the other nodes: the network, and how a new folder becomes a member's. Failures are told to the operator
  * in one sentence; what is returned is the process's exit code, 0 to go on. */
 
-/* Checks that --peer, --join, the password and the secret fit together. EXIT_FAILED: the name cannot be resolved now. */
+/* Checks that --peer, --join, the password and the secret fit together. EXIT_FAILED: the name does not resolve. */
 int peer_check(const struct server_config *config, bool has_password);
 /* Checks --peer and the secret, and listens; fills in server->io.net and peer_text. */
 int peer_open(struct server *server);
