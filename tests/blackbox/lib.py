@@ -116,14 +116,15 @@ def in_time(condition, message, *details):
 def eventually(predicate, seconds=60.0, what="condition"):
     """Calls predicate() until it returns something true, which is returned."""
     seconds = max(seconds, PATIENCE)
-    end = time.monotonic() + seconds
+    began = time.monotonic()
     while True:
         result = predicate()
         if result:
             return result
-        if time.monotonic() > end:
+        waited = time.monotonic() - began
+        if waited > seconds:
             raise WaitRanOut("not within %.1f s: %s" % (seconds, what))
-        time.sleep(0.005)
+        time.sleep(min(max(0.005, waited / 10), 0.05))  # polling takes CPU time from the nodes
 
 
 def temp_folder(prefix="duramen-test-"):
