@@ -374,7 +374,7 @@ def check_names(root, paths):
             continue
         pieces = [(match.start(), match.group(1), True) for match in re.finditer(r"`([^`]+)`", text)]
         if comments:
-            pieces += [(match.start(), match.group(0), False) for match in re.finditer(r"[^\n]+", text)]
+            pieces += [(match.start(), match.group(0), False) for match in re.finditer(r"\S[^\n]*", text)]
         found = set()
         for start, piece, quoted in pieces:
             found.update((text.count("\n", 0, start) + 1, name) for name in names.missing(piece, quoted))
