@@ -11,6 +11,7 @@
 #   epoll     in the default run once more, with io_uring forbidden; in the long run all are, but for those with `once`
 #   threads   the same, with 4 I/O threads
 #   races     in the long run also under ThreadSanitizer, with 4 I/O threads
+#   disk      in the long run, keeps its files on a disk and not in memory, as do those with `crash` and all C programs
 #   search    computes much: under the sanitizers only in the long run, as those with `sim`
 
 # seconds after which a test hangs, on however busy a machine

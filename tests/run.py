@@ -2,6 +2,7 @@
 """Builds, runs and judges the tests; scripts/test calls this when what is needed is installed.
 
     tests/run.py [default|quick|long [NAME...]]     all that belongs to it, or the tests of these names
+    tests/run.py long BUILD...                      the long run's tests of these builds, such as `dev fuzz`
     tests/run.py long --minutes N                   the next part of the long run: no test starts after N minutes
     tests/run.py long --again                       the long run from its beginning
 
@@ -17,6 +18,7 @@ lines: it is a fault to mend, of the test or of the program. How a test says so:
 
 import argparse
 import concurrent.futures
+import ctypes
 import functools
 import json
 import math
@@ -68,6 +70,8 @@ POSIX = {"DURAMEN_NO_URING": "1"}
 THREADS = {"DURAMEN_IO_THREADS": "4"}
 RACES = {**THREADS, "TSAN_OPTIONS": "halt_on_error=1"}
 LONG = {"DURAMEN_LONG": "1"}  # larger sizes and fresh seeds
+CONFINED = {**LONG, "CONFINE_NODES": "1"}  # under the packaged service's filter, as in production
+ON_DISK = "unit|stress|crash|disk"
 BANK = Part("bugs", "bank")
 PARTS = {
     "quick": [Part("release", "unit|fuzz|quick", "long")],
@@ -80,8 +84,8 @@ PARTS = {
         Part("stress", "stress", "long|search"),
     ],
     "long": [
-        # as in production: on a disk, and under the packaged service's filter
-        Part("release", "", environment={**LONG, "CONFINE_NODES": "1"}, on_disk=True),
+        Part("release", ON_DISK, environment=CONFINED, on_disk=True),
+        Part("release", "", ON_DISK, CONFINED),
         # the posix back ends of log and loop serve what io_uring serves; tests of what is far from both run once
         Part("release", "blackbox", "crash|once", POSIX),
         Part("release", "blackbox", "crash|once", THREADS),
@@ -119,6 +123,12 @@ class Test:
     def is_in(self, part):
         return any(re.search(part.only, label) for label in self.labels) and \
             not any(re.search(part.without, label) for label in self.labels)
+
+    def is_subset_of(self, other):
+        """Whether this test runs only some functions of a script that `other` runs whole, in the same way."""
+        script, *words = self.command or [None]
+        return bool(words) and all(word.startswith("test_") for word in words) and other.command == [script] and \
+            (self.part, self.properties.get("ENVIRONMENT")) == (other.part, other.properties.get("ENVIRONMENT"))
 
     def settings(self):
         return {**self.part.environment, **({} if self.part.on_disk else files_in_memory())}
@@ -202,6 +212,16 @@ def files_in_memory():
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     fits = memory >= 15 * GIB and room and room.f_bavail * room.f_frsize >= 7 * GIB
     return {"TMPDIR": MEMORY} if fits and "TMPDIR" not in os.environ else {}
+
+
+def mount_huge_pages():
+    """Gives this run its own tmpfs with huge pages, where it may mount one. Nodes fill WAL files there in less than half
+    the CPU time, and the files of a killed test vanish with the run."""
+    clone_newns, recursive_slave = 0x20000, 0x4000 | 0x80000
+    libc = ctypes.CDLL(None)
+    if files_in_memory() and not SOURCE.startswith(MEMORY) and libc.unshare(clone_newns) == 0 and \
+            libc.mount(b"none", b"/", None, recursive_slave, None) == 0:
+        libc.mount(b"tmpfs", os.fsencode(MEMORY), b"tmpfs", 0, b"huge=within_size")
 
 
 running = set()
@@ -373,7 +393,8 @@ def run_short(which, names):
 
 def long_tests(name):
     """The long run's tests of one build. They have no commands until their programs are built."""
-    return [test for part in PARTS["long"] if part.build == name for test in listed(part) if test.is_in(part)]
+    tests = [test for part in PARTS["long"] if part.build == name for test in listed(part) if test.is_in(part)]
+    return [test for test in tests if not any(test.is_subset_of(other) for other in tests)]
 
 
 def run_stages(stages, tests_of, build_of, report, deadline):
@@ -401,7 +422,7 @@ def run_long(names, deadline):
                            check=True)
         tests_of[name] = long_tests(name)
     tests = [test for some in tests_of.values() for test in some]
-    stages = [lambda test: test.name in names] if names else open_stages(recorded, tests)
+    stages = [lambda test: test.name in names or test.part.build in names] if names else open_stages(recorded, tests)
     run_stages(stages, tests_of, lambda name: long_tests(name) if build(name, "long", report) else [], report, deadline)
     if names:
         return report, report.counts["passed"] > 0
@@ -418,6 +439,7 @@ def main():
     arguments, began = parser.parse_args(), time.monotonic()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, stop)
+    mount_huge_pages()
     if arguments.again and os.path.exists(RESULTS):
         os.unlink(RESULTS)
     if arguments.which == "long":

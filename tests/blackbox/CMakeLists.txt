@@ -42,14 +42,14 @@ script_test(prompt.py NAME prompt_faults ARGS test_nodes_die_hang_and_want_a_pas
 script_test(restart.py ARGS test_addresses_and_settings_come_back test_what_was_protected_stays_so
   test_a_damaged_note_is_said test_a_start_that_needs_no_address_from_the_folder_is_taken_at_its_word
   test_a_remembered_address_is_no_way_round_tls_or_in_the_way_of_a_rescue LABELS once)
-script_test(restart.py NAME restart_all LABELS "cluster;long")
+script_test(restart.py NAME restart_all LABELS "cluster;long;disk")
 script_test(dashboard_keys.py LABELS "cluster;once;long")
 script_test(dashboard_truth.py ARGS test_the_reports_agree LABELS "cluster;once")
 script_test(dashboard_truth.py NAME dashboard_truth_page ARGS test_the_page_agrees_with_them LABELS "cluster;once;long")
 script_test(process.py LABELS quick)
 script_test(idle.py ARGS test_an_empty_node_takes_little_disk_space test_an_idle_node_seldom_wakes_up
-  test_a_short_command_may_write_more_than_a_small_slot_takes LABELS once)
-script_test(idle.py NAME idle_long LABELS "long;epoll")
+  test_a_short_command_may_write_more_than_a_small_slot_takes LABELS "once;disk")
+script_test(idle.py NAME idle_long LABELS "long;epoll;disk")
 script_test(optimize.py LABELS long)
 script_test(rights.py ARGS test_the_matrix test_through_a_node_that_sends_commands_on test_each_route_needs_its_rights
   test_answers_are_the_same_whether_other_keys_exist test_lists_get_past_any_number_of_other_keys
@@ -120,7 +120,7 @@ script_test(redis_suite.sh NAME redis_suite_cluster ARGS --cluster SERIAL LABELS
 script_test(clients.sh LABELS long)
 script_test(backup.py ARGS test_a_quiet_store_comes_back_equal test_a_backup_under_load_is_the_state_of_one_moment
   test_one_flipped_byte_is_refused_with_exit_3 test_restore_never_touches_data LABELS "quick;once")
-script_test(backup.py NAME backup_all LABELS long)
+script_test(backup.py NAME backup_all LABELS "long;disk")
 script_test(backup_series.py ARGS test_only_old_good_backups_of_this_cluster_go test_the_command_after_and_the_last_success
   test_encrypted_backups test_two_loops_outlive_their_node_and_end_on_a_signal LABELS once)
 script_test(backup_series.py NAME backup_series_drops ARGS test_the_last_backup_before_a_sharp_drop_stays
@@ -130,18 +130,18 @@ script_test(backup_series.py NAME backup_series_faults ARGS test_the_loop_follow
 script_test(packages.py ARGS test_make_installs_and_uninstalls test_systemd_accepts_the_units LABELS once)
 script_test(packages.py NAME packages_all ARGS test_the_program_runs_from_its_tarball test_the_sources_build_from_their_tarball
   test_lintian_finds_no_error test_the_package_is_installed_upgraded_removed_and_purged SERIAL LABELS "once;long")
-script_test(golden_folders.py ARGS test_nodes_that_were_killed test_backups LABELS once)
+script_test(golden_folders.py ARGS test_nodes_that_were_killed test_backups LABELS "once;disk")
 script_test(golden_folders.py NAME golden_members ARGS test_nodes_that_were_stopped test_members LABELS "cluster;once;long")
 script_test(golden_folders.py NAME golden_types ARGS test_all_types LABELS once)
 script_test(restore_whole.py LABELS long)
-script_test(compact.py LABELS long)
-script_test(parts.py LABELS long)
-script_test(corruption.py ARGS --trials 5 LABELS long)
+script_test(compact.py LABELS "long;disk")
+script_test(parts.py LABELS "long;disk")
+script_test(corruption.py ARGS --trials 5 LABELS "long;disk")
 script_test(front.py LABELS long)
 script_test(bounds.py LABELS "quick;epoll;threads")
 script_test(io_threads.py LABELS "once;races")
-script_test(cold_reads.py ARGS test_on_one_node LABELS "once;races")
-script_test(cold_reads.py NAME cold_reads_cluster ARGS test_through_another_node LABELS "cluster;once;long")
+script_test(cold_reads.py ARGS test_on_one_node LABELS "once;races;disk")
+script_test(cold_reads.py NAME cold_reads_cluster ARGS test_through_another_node LABELS "cluster;once;long;disk")
 script_test(replication_calls.py LABELS "cluster;once;races")
 script_test(abuse/folders.py NAME abuse_folders LABELS "quick;once")
 script_test(abuse/guards.py NAME abuse ARGS test_strangers test_slow_clients_without_a_password test_heavy_commands
@@ -202,7 +202,7 @@ script_test(cluster_leaving.py LABELS "cluster;once;long")
 script_test(cluster_many.py LABELS "cluster;once;long")
 script_test(cluster_placement.py LABELS "cluster;once;long")
 script_test(cluster_chord.py LABELS "cluster;once;long")
-script_test(cluster_linear.py LABELS cluster)
+script_test(cluster_linear.py LABELS "cluster;disk")
 script_test(cluster_own.py ARGS test_the_queue_is_served_in_order test_a_waiter_that_is_gone test_exclusive_sections
   LABELS "cluster;once")
 script_test(cluster_own.py NAME cluster_own_all LABELS "cluster;once;long")
@@ -218,21 +218,21 @@ script_test(jobs_dir.py LABELS "cluster;once;long")
 script_test(cluster_upgrade.py ARGS test_one_by_one LABELS "cluster;once")
 script_test(cluster_upgrade.py NAME cluster_upgrade_often ARGS test_to_and_fro LABELS "cluster;once;long")
 script_test(cluster_secret.py NAME cluster_secret_all LABELS "cluster;once;long")
-script_test(cluster_killall.py LABELS cluster)
-script_test(cluster_damage.py LABELS "cluster;long")
-script_test(cluster_faults.py LABELS "cluster;long")
+script_test(cluster_killall.py LABELS "cluster;disk")
+script_test(cluster_damage.py LABELS "cluster;long;disk")
+script_test(cluster_faults.py LABELS "cluster;long;disk")
 script_test(runbooks.py LABELS long)
-script_test(cluster_figures.py LABELS "cluster;long" SERIAL)
-script_test(cluster_disk.py LABELS "cluster;long")
+script_test(cluster_figures.py LABELS "cluster;long;disk" SERIAL)
+script_test(cluster_disk.py LABELS "cluster;long;disk")
 script_test(cluster_backup.py LABELS "cluster;long")
 script_test(series.py)
 script_test(page_patches.py ARGS test_a_small_change_logs_few_bytes_and_survives_a_kill
-  test_the_patches_of_one_command_may_be_larger_than_a_value LABELS once)
+  test_the_patches_of_one_command_may_be_larger_than_a_value LABELS "once;disk")
 script_test(page_patches.py NAME page_patches_upgrade ARGS test_a_rolling_upgrade_under_load
   test_older_members_go_on_with_the_pages_of_a_newer_leader LABELS "cluster;once;long")
 script_test(cluster_collections.py LABELS "cluster;long")
 script_test(cluster_records.py LABELS "cluster;once;long")
-script_test(cluster_catchup.py LABELS "cluster;once;long")
+script_test(cluster_catchup.py LABELS "cluster;once;long;disk")
 script_test(cluster_moves.py LABELS "cluster;once;long")
 script_test(cluster_fill.py ARGS test_steps_are_refused_out_of_turn test_what_was_cleared_in_part_comes_again
   test_what_was_done_after_the_backup_is_not_done_after_the_restore test_a_restore_that_goes_on_forgets_no_numbered_write

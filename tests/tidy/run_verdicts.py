@@ -129,6 +129,17 @@ def test_the_long_run_goes_on_where_it_stopped():
     check(summary == ["long run of build two: 3 of 3 tests passed, 0 skipped, 0 still open"], summary)
 
 
+def test_the_long_run_leaves_out_only_what_another_test_repeats():
+    whole, some = run_of(["a.py"]), run_of(["a.py", "test_one", "test_two"])
+    check(some.is_subset_of(whole) and not whole.is_subset_of(some) and not whole.is_subset_of(whole))
+    check(not some.is_subset_of(run_of(["b.py"])), "another script")
+    check(not run_of(["a.py", "--cluster"]).is_subset_of(whole), "a flag changes what the script does")
+    check(not some.is_subset_of(run_of(["a.py"], ENVIRONMENT=["DURAMEN=confined"])), "another program")
+    check(not run_of(None).is_subset_of(whole), "a test whose program is not built yet")
+    whole.part = run.Part("release", "", environment=run.POSIX)
+    check(not some.is_subset_of(whole), "another part")
+
+
 def test_a_changed_file_makes_another_build():
     folder, hashes = temp_folder(), set()
     for name, text in (("a", "1"), ("a", "2"), ("b", "2"), ("a", "1")):
