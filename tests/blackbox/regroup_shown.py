@@ -134,26 +134,51 @@ def test_layouts_over_http_and_the_command_line() -> None:
         check(node.run("bucket", "info", "c").out.endswith(" spread\n"))
 
 
-def test_a_full_disk_is_noted_and_fails_a_regrouping() -> None:
+def small_disk() -> str | None:
     folder = temp_folder("duramen-full-")
-    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder], check=False).returncode:
-        print("skipped: needs a mount of its own")
+    if private() and not subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder], check=False).returncode:
+        return folder
+    print("skipped: needs a mount of its own")
+    return None
+
+
+def fill_up(folder: str) -> None:
+    subprocess.run(["dd", "if=/dev/zero", f"of={folder}/ballast", "bs=1M"], stderr=subprocess.DEVNULL, check=False)
+
+
+def test_a_full_disk_is_noted() -> None:
+    if not (folder := small_disk()):
         return
     with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
         small, other = cluster.add(data=os.path.join(folder, "data")), cluster.add()
         cluster.settle(replicas=2)
-        client, filler = other.client(), other.enter("filler")
-        eventually(lambda: client.cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
-        client.pipeline([("SET", i, os.urandom(200000)) for i in range(20)])
-        check(notes(other, f"must fit on {small.name}") == [] and other.run("move", "pause").code == 0)
-        client.must("BUCKET", "SET", 0, "TOGETHER")
-        subprocess.run(["dd", "if=/dev/zero", f"of={folder}/ballast", "bs=1M"], stderr=subprocess.DEVNULL, check=False)
+        eventually(lambda: other.client().cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
+        check(notes(other, f"must fit on {small.name}") == [])
+        fill_up(folder)
         eventually(lambda: notes(other, f"bucket 1 is in one range and must fit on {small.name}"), what="the note")
-        eventually(lambda: filler.cmd("SET", time.monotonic(), os.urandom(1000000)) != "OK", 60, "the end of its reserves")
-        check(other.run("move", "resume").code == 0)
-        eventually(lambda: other.status()["regroupings"][0]["state"] == "failed", what="the failure")
+
+
+def test_a_full_disk_fails_a_regrouping() -> None:
+    """On one node: a full member of a cluster would hand its ranges over, and the regrouping would wait for it."""
+    if not (folder := small_disk()):
+        return
+    with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
+        node = cluster.add(data=os.path.join(folder, "data"))
+        client, filler = node.client(), node.enter("filler")
+        check(client.pipeline([("SET", i, os.urandom(200000)) for i in range(20)]) == ["OK"] * 20)
+        check(node.run("move", "pause").code == 0)
+        client.must("BUCKET", "SET", 0, "TOGETHER")
+        fill_up(folder)
+
+        def stays_full() -> bool:
+            """A refusal starts a checkpoint, which frees some reserved space."""
+            wal = node.status()["wal"]
+            return filler.cmd("SET", time.monotonic(), os.urandom(1000000)) != "OK" and wal["checkpoint"] == wal["last"]
+        eventually(stays_full, 60, "the end of its reserves")
+        check(node.run("move", "resume").code == 0)
+        eventually(lambda: node.status()["regroupings"][0]["state"] == "failed", what="the failure")
         for words in (("status",), ("move", "list")):
-            check("bucket 0 was not regrouped: a node lacked the disk space" in other.run(*words).out, other.run(*words))
+            check("bucket 0 was not regrouped: a node lacked the disk space" in node.run(*words).out, node.run(*words))
 
 
 def test_a_saturated_leader_is_noted() -> None:
