@@ -259,6 +259,13 @@ class RedisCli:
         return self.report
 
 
+def install_node_clients():
+    why = subprocess.run([os.path.join(SOURCE, "tests", "clients", "install.sh"), os.path.join(BUILD, "clients")],
+                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    if why.returncode != 0:
+        print("skipped: " + why.stdout.decode().strip())
+
+
 def start_clients(cluster):
     """Those that this machine has."""
     loads, ports = [], [str(node.resp_port) for node in cluster]
@@ -316,10 +323,6 @@ def judge(cluster, report):
 
 
 def test_clients_follow_the_leaders():
-    why = subprocess.run([os.path.join(SOURCE, "tests", "clients", "install.sh"), os.path.join(BUILD, "clients")],
-                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    if why.returncode != 0:
-        print("skipped: " + why.stdout.decode().strip())
     with Cluster(3, ranges=8, args=DIRECT) as cluster:
         spread(cluster)
         known(cluster)
@@ -360,4 +363,5 @@ def test_the_benchmark_finds_the_leaders():
         check(running.returncode == 0 and b"rror" not in out, out[-2000:])
 
 
+install_node_clients()  # first: a cluster has a network namespace of its own, from which npm reaches no registry
 main()
