@@ -166,6 +166,10 @@ class Test:
         """Those of a script that did not pass the last time. None, which means all, if it did not get to its end."""
         return [] if self.late else re.findall(r"^(?:FAIL|slow) (test_\w+)", self.output, re.M)
 
+    def skip_reasons(self):
+        """A script may leave out some of its checks and still pass."""
+        return sorted(set(re.findall(r"^ *skipped: (.*)$", self.output, re.M)))
+
     def repeat(self):
         """The command that does the same again, from the top folder."""
         seeds = re.findall(r"^(\w*SEED=\d+)$", self.output, re.M)
@@ -272,6 +276,7 @@ class Report:
     def take(self, test):
         verdict = "failed" if test.verdict == "slow" else test.verdict
         self.add(verdict, "failed: %s\n    %s" % (test, test.repeat()) if verdict == "failed" else "")
+        self.lines += ["skipped in %s: %s" % (test, reason) for reason in test.skip_reasons()]
         if self.recorded:
             self.recorded.record(str(test), verdict, test.seconds)
 

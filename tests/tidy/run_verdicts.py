@@ -72,6 +72,11 @@ def test_a_wrong_value_fails_at_once():
     check(re.search(r" SEED=\d+ ", repeat) and repeat.endswith("script.py wrong test_slow test_wrong"), report.lines)
 
 
+def test_checks_that_a_passing_test_skipped_are_reported():
+    report = judged(run_of(["printf", r"skipped: no npm\nok   test_a\n  skipped: no npm\n"]))
+    check(report.counts["passed"] == 1 and report.lines == ["skipped in release one: no npm"], report.lines)
+
+
 def test_a_test_that_hangs_is_ended():
     report = judged(run_of(["sleep", "60"], TIMEOUT=0.2))
     check(report.counts["failed"] == 1 and "did not end" in report.lines[0], report.lines)
