@@ -160,7 +160,10 @@ script_test(from_redis.py NAME from_redis_all LABELS "cluster;once;long")
 script_test(import_export.py ARGS test_the_files_of_three_servers test_a_bad_file_changes_nothing
   test_an_interrupted_import_leaves_no_half_key_and_runs_again test_commands_are_not_repeated_after_a_kill
   test_pieces_and_batches_run_once test_redis_loads_what_is_exported test_what_the_servers_write_differently LABELS "cluster;once")
-script_test(import_export.py NAME import_export_all LABELS "cluster;once;long")
+script_test(import_export.py NAME import_export_more ARGS test_the_last_batch_of_a_killed_import_does_not_stop_the_next
+  test_an_import_does_not_resume_one_that_has_finished_since test_an_export_is_of_one_moment LABELS "cluster;once;long")
+script_test(import_export.py NAME import_export_large ARGS test_five_million_members_and_a_long_stream_go_in_and_out
+  LABELS "cluster;once;long")
 script_test(follow.py ARGS test_recorded_streams test_a_followed_bucket_changes_only_with_its_source
   test_a_source_that_cannot_resume_is_copied_again test_the_switch test_refusals_of_the_source_and_tls
   test_random_commands_while_all_is_killed LABELS "cluster;once")
