@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "types/collection/stream.h"
 #include "types/rdb/rdb.h"
 
 /* Any bytes as a payload of RESTORE, but for the checksum, which is added: they are refused, or what is read is written
@@ -17,22 +18,38 @@ static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE]
     memset(id_out, 0, VALUE_ID_SIZE);
 }
 
-static bool rewrite_in(struct work *work, const struct rdb_payload *payload, struct buffer *out)
+/* A stream removes expired iids only when it adds another one, so the next read may drop them. */
+static bool has_expired_iids(struct collection *stream)
+{
+    struct stream_dedup dedup = stream_dedup_get(stream);
+    return dedup.number != 0 &&
+        stream_iid_count(stream, &dedup) <
+        stream_pending_count(stream, dedup.number, STREAM_ANY_CONSUMER);
+}
+
+struct rewritten {
+    struct buffer payload;
+    bool may_shrink;
+};
+
+static bool rewrite_in(struct work *work, const struct rdb_payload *payload, struct rewritten *out)
 {
     struct collection_store store = {.new_id = new_id};
     struct bytes string;
     if (payload->type == TYPE_STRING) {
         if (rdb_read_string(work, payload, &string) != OK) return false;
-        rdb_write_string(out, string);
+        rdb_write_string(&out->payload, string);
         return true;
     }
     struct collection *collection =
         collection_open(work, &store, &(struct value){.flags = payload->type});
-    return rdb_read_collection(work, payload, collection) == OK && collection_exists(collection) &&
-        rdb_write_collection(out, collection, WRITTEN_MAX);
+    if (rdb_read_collection(work, payload, collection) != OK || !collection_exists(collection))
+        return false;
+    out->may_shrink = payload->type == TYPE_STREAM && has_expired_iids(collection);
+    return rdb_write_collection(&out->payload, collection, WRITTEN_MAX);
 }
 
-static bool rewrite(struct bytes bytes, struct buffer *out)
+static bool rewrite(struct bytes bytes, struct rewritten *out)
 {
     struct rdb_payload payload;
     void *spare = NULL;
@@ -52,16 +69,19 @@ static bool rewrite(struct bytes bytes, struct buffer *out)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct buffer given = {0}, once = {0}, twice = {0};
+    struct buffer given = {0};
+    struct rewritten once = {0}, twice = {0};
     uint64_t crc = rdb_crc64(bytes_of(data, size));
     ASSERT(
         buffer_append(&given, data, size) == OK && buffer_append(&given, &crc, sizeof crc) == OK);
     if (rewrite(buffer_view(&given), &once)) {
         /* the order of members may differ: a hash that has lost expired fields may be small now */
-        ASSERT(rewrite(buffer_view(&once), &twice) && twice.size == once.size);
+        ASSERT(rewrite(buffer_view(&once.payload), &twice));
+        ASSERT(twice.payload.size == once.payload.size ||
+            (once.may_shrink && twice.payload.size < once.payload.size));
     }
     buffer_deinit(&given);
-    buffer_deinit(&once);
-    buffer_deinit(&twice);
+    buffer_deinit(&once.payload);
+    buffer_deinit(&twice.payload);
     return 0;
 }
