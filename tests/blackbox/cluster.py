@@ -36,7 +36,7 @@ from lib import (  # noqa: E402
 __all__ = [
     "Cluster", "Client", "ConnectionLost", "NodeExited", "RespError", "Result", "answered", "check", "eventually",
     "in_time", "main", "take_seed", "temp_folder", "number", "key_of_range", "range_of", "can_cut", "private", "Clock", "Prober", "KNOWN_ERRORS",
-    "Failures"]
+    "Failures", "small_disk"]
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 MS_REC, MS_SLAVE = 0x4000, 0x80000
@@ -113,6 +113,16 @@ def _get_network():
 def private():
     """The test has namespaces of its own: mounts and addresses are nobody else's."""
     return _get_network().private
+
+
+def small_disk(megabytes: int = 420) -> str | None:
+    """A folder with a file system of this size. None, and a line that says so, where the test cannot mount one."""
+    folder = temp_folder("duramen-full-")
+    mount = ["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder]
+    if private() and subprocess.run(mount, check=False).returncode == 0:
+        return folder
+    print("skipped: a full disk needs a mount of its own")
+    return None
 
 
 def can_cut():

@@ -11,7 +11,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Clock, Cluster, RespError, check, eventually, in_time, main, private, temp_folder  # noqa: E402
+from cluster import Clock, Cluster, RespError, check, eventually, in_time, main, private, small_disk, temp_folder  # noqa: E402
 
 RANGES = 8
 REFUSALS = ("OOM", "UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")
@@ -59,12 +59,7 @@ def check_stored(node, stored, value):
 
 
 def test_full_disk():
-    if not private():
-        print("skipped: needs a mount of its own")
-        return
-    folder = temp_folder("duramen-full-")
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1000m", "tmpfs", folder]).returncode != 0:
-        print("skipped: cannot mount")
+    if not (folder := small_disk(1000)):
         return
     ballast = os.path.join(folder, "ballast")
     value = b"v" * 20000
@@ -110,9 +105,7 @@ def test_full_disk():
 
 
 def test_a_right_without_space_for_it():
-    folder = temp_folder("duramen-full-")
-    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder]).returncode != 0:
-        print("skipped: needs a mount of its own")
+    if not (folder := small_disk()):
         return
     with Cluster(0) as cluster:
         node = cluster.add(data=os.path.join(folder, "data"), args=["--log-bytes", "256MiB"])
@@ -146,9 +139,7 @@ def test_a_right_without_space_for_it():
 
 
 def test_removals_from_collections_without_space():
-    folder = temp_folder("duramen-full-")
-    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder]).returncode != 0:
-        print("skipped: needs a mount of its own")
+    if not (folder := small_disk()):
         return
     with Cluster(0) as cluster:
         node = cluster.add(data=os.path.join(folder, "data"), args=["--log-bytes", "256MiB"])

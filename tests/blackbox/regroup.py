@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from cluster import (
-    Cluster, ClusterNode, NodeExited, RespError, check, eventually, in_time, key_of_range, main, private, take_seed,
-    temp_folder)
+    Cluster, ClusterNode, NodeExited, RespError, check, eventually, in_time, key_of_range, main, small_disk,
+    take_seed, temp_folder)
 from lib import SOURCE, Client
 
 RANGES = 8
@@ -377,9 +377,7 @@ def test_a_joining_node_is_told_of_paused_moves() -> None:
 
 
 def test_without_disk_space_nothing_is_gathered_and_nobody_joins() -> None:
-    folder = temp_folder("duramen-full-")
-    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder], check=False).returncode:
-        print("skipped: needs a mount of its own")
+    if not (folder := small_disk()):
         return
     with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
         first = cluster.add(data=os.path.join(folder, "data"))

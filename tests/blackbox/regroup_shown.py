@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from cluster import Cluster, ClusterNode, check, eventually, key_of_range, main, private, temp_folder
+from cluster import Cluster, ClusterNode, check, eventually, key_of_range, main, small_disk
 
 RANGES = 8
 A, B = key_of_range(2, RANGES), key_of_range(5, RANGES)
@@ -134,14 +134,6 @@ def test_layouts_over_http_and_the_command_line() -> None:
         check(node.run("bucket", "info", "c").out.endswith(" spread\n"))
 
 
-def small_disk() -> str | None:
-    folder = temp_folder("duramen-full-")
-    if private() and not subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", folder], check=False).returncode:
-        return folder
-    print("skipped: needs a mount of its own")
-    return None
-
-
 def fill_up(folder: str) -> None:
     subprocess.run(["dd", "if=/dev/zero", f"of={folder}/ballast", "bs=1M"], stderr=subprocess.DEVNULL, check=False)
 
@@ -152,7 +144,8 @@ def test_a_full_disk_is_noted() -> None:
     with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
         small, other = cluster.add(data=os.path.join(folder, "data")), cluster.add()
         cluster.settle(replicas=2)
-        eventually(lambda: other.client().cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
+        client = other.client()
+        eventually(lambda: client.cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
         check(notes(other, f"must fit on {small.name}") == [])
         fill_up(folder)
         eventually(lambda: notes(other, f"bucket 1 is in one range and must fit on {small.name}"), what="the note")

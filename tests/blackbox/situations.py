@@ -13,7 +13,7 @@ import threading
 import time
 from dataclasses import dataclass, field
 
-from cluster import Clients, Cluster, ClusterNode, RespError, check, eventually, key_of_range, private, temp_folder
+from cluster import Clients, Cluster, ClusterNode, RespError, check, eventually, key_of_range, small_disk
 
 RANGES = 16
 KEYS = 400
@@ -91,9 +91,7 @@ class Filler(Clients):
 
 
 def _of_a_full_disk():
-    folder = temp_folder("duramen-full-")
-    if not private() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=280m", "tmpfs", folder]).returncode != 0:
-        print("skipped: a full disk needs a mount of its own")
+    if not (folder := small_disk(280)):
         return
     try:
         with Cluster(0, ranges=RANGES) as cluster:

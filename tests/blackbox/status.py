@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, can_cut, check, eventually, in_time, key_of_range, main, private, temp_folder  # noqa: E402
+from cluster import Cluster, can_cut, check, eventually, in_time, key_of_range, main, small_disk  # noqa: E402
 from lib import DURAMEN, Node, own_environment, run  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
@@ -217,9 +217,8 @@ def test_watch_goes_on_through_other_members():
 
 
 def test_full_disks():
-    folders = [temp_folder("duramen-full-") for _ in range(2)]
-    if not private() or any(subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", each]).returncode for each in folders):
-        print("skipped: needs a mount of its own")
+    folders = [small_disk(), small_disk()]
+    if not all(folders):
         return
     with Cluster(0, ranges=4, args=["--memory", "16MiB"], settle=False) as cluster:
         for folder in folders:
