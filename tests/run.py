@@ -113,6 +113,7 @@ class Test:
         self.labels = self.properties.get("LABELS", [])
         self.verdict = self.output = ""
         self.late = False  # it was ended at its timeout
+        self.skip_reasons = set()  # of all tries: a script may leave out some of its checks and still pass
         self.seconds = self.processor_seconds = 0.0
 
     def __str__(self):
@@ -151,6 +152,7 @@ class Test:
         if self.late:
             self.output += "\nslow: it did not end within %d s\n" % patience
         self.seconds, self.processor_seconds = time.monotonic() - began, usage.ru_utime + usage.ru_stime
+        self.skip_reasons.update(re.findall(r"^ *skipped: (.*)$", self.output, re.M))
         self.verdict = self.judge(code, self.late)
         return self
 
@@ -165,10 +167,6 @@ class Test:
     def functions(self):
         """Those of a script that did not pass the last time. None, which means all, if it did not get to its end."""
         return [] if self.late else re.findall(r"^(?:FAIL|slow) (test_\w+)", self.output, re.M)
-
-    def skip_reasons(self):
-        """A script may leave out some of its checks and still pass."""
-        return sorted(set(re.findall(r"^ *skipped: (.*)$", self.output, re.M)))
 
     def repeat(self):
         """The command that does the same again, from the top folder."""
@@ -276,7 +274,7 @@ class Report:
     def take(self, test):
         verdict = "failed" if test.verdict == "slow" else test.verdict
         self.add(verdict, "failed: %s\n    %s" % (test, test.repeat()) if verdict == "failed" else "")
-        self.lines += ["skipped in %s: %s" % (test, reason) for reason in test.skip_reasons()]
+        self.lines += ["skipped in %s: %s" % (test, reason) for reason in sorted(test.skip_reasons)]
         if self.recorded:
             self.recorded.record(str(test), verdict, test.seconds)
 
