@@ -38,6 +38,8 @@ static void open_store(struct store *store, bool create)
 static struct store *store_new(void)
 {
     struct store *store = calloc(1, sizeof *store);
+    /* These tests count blocks. The runner's tmpfs has huge pages, and may free one only with a later hole. */
+    unsetenv("TMPDIR");
     cr_assert(temp_folder(store->parent, sizeof store->parent, "space"));
     snprintf(store->folder, sizeof store->folder, "%s/db", store->parent);
     store->bytes = malloc(SIZE_MAX_HERE);
