@@ -250,7 +250,8 @@ def test_the_package_is_installed_upgraded_removed_and_purged():
         edited = read(machine.root + settings)
         with machine.start_node() as node:
             Client(6379).must("SET", "written", "before the upgrade")
-            check(machine.install(package()) == ["try-restart duramen.service"])
+            told = machine.install(package())
+            check(told == ["try-restart duramen.service duramen-backup-continuous.service"], told)
             check(node.term() == 0)
         check(read(machine.root + settings) == edited)
         check(machine.run("stat", "-c", "%U:%G %a", settings, "/etc/duramen/backup.conf") == "root:duramen 640\nroot:root 600\n")
