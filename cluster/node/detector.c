@@ -21,13 +21,28 @@ void detector_send(struct node *node)
     }
 }
 
-static void hint_down(struct node *node, uint16_t number)
+static void hint_groups(struct node *node, uint16_t number)
 {
     for (uint32_t i = 0; i < node->host.group_slots; i++) {
         struct group *group = node->host.groups[i];
         if (group == NULL || group->raft.leader != number) continue;
         group_hint_down(group, number);
     }
+}
+
+/* A killed leader's last frames may arrive after the news that its connection has closed. They make a follower believe
+ * in that leader again and ignore vote requests for an election timeout, so the hint is repeated. */
+void detector_after_frame(struct node *node, const struct peer *peer)
+{
+    enum { LATE_MS = 100 };
+    if (peer->up || peer->down_ns == 0 || node->host.failed) return;
+    if (node->host.now_ns - peer->down_ns < (uint64_t)LATE_MS * 1000000)
+        hint_groups(node, peer->number);
+}
+
+static void hint_down(struct node *node, uint16_t number)
+{
+    hint_groups(node, number);
     routing_peer_down(node, number);
     requests_peer_down(node, number);
     catchup_peer_down(&node->host, number);
@@ -96,7 +111,10 @@ void membership_event(struct node *node, uint16_t number, enum net_event event)
         swim_hint(&node->membership.swim, number, true);
         break;
     case NET_PEER_DOWN:
-        if (peer != NULL) peer->up = false;
+        if (peer != NULL) {
+            peer->up = false;
+            peer->down_ns = node->host.now_ns;
+        }
         swim_hint(&node->membership.swim, number, false);
         hint_down(node, number);
         break;

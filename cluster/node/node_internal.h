@@ -33,6 +33,7 @@ struct peer {
     bool addressed; /* membership.c: the transport knows where it is */
     /* detector.c */
     bool up;
+    uint64_t down_ns; /* when its connection last closed */
     bool strange; /* a node of another cluster is where it should be */
     uint64_t refused_ns; /* it says that another process speaks for our number, since */
     /* receive.c */
@@ -493,6 +494,8 @@ bool level_note_use(struct node *node, uint16_t range, uint32_t level);
 /* The level that the range or the records of this node have noted, or 0. Range 0: a bucket is or was together. */
 uint32_t level_used(struct node *node, uint16_t range);
 void membership_event(struct node *node, uint16_t number, enum net_event event);
+/* After the messages of a frame were handled. */
+void detector_after_frame(struct node *node, const struct peer *peer);
 void membership_table_changed(struct node *node);
 /* Updates membership.alone. */
 void membership_note_alone(struct node *node);

@@ -190,6 +190,7 @@ static void on_frame(
     while ((err = message_next(&frame, &message)) == OK)
         dispatch(node, peer, lane, &message);
     if (err != ERR_NOT_FOUND) wire_dropped(&node->host, NODE_DROP_MALFORMED);
+    detector_after_frame(node, peer);
 }
 
 static void on_event(void *receiver, uint16_t number, enum net_event event)
