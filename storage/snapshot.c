@@ -15,7 +15,8 @@
  * end; what was written meanwhile is in the log, and applying it over any of these states gives the same result.
  * For the same reason, values written after the snapshot's index are left out: the log brings them. So a snapshot is
  * never larger than its range was at the start, however fast the range grows. Pages of collections are the exception:
- * the log may bring only patches for them. They grow by no more than the log does.
+ * the log may bring only patches for them. They grow by no more than the log does. Nothing is left out of range 0: a
+ * node loads members, buckets and users from it before the log has come, and would take a missing record for deleted.
  *
  * One thread makes chunks ahead, a few for each snapshot, taking turns. Chunks are in a ring: `made` counts what
  * the worker finished, `taken` what the owner has asked for; the last one taken stays in place until the next
@@ -104,6 +105,11 @@ static bool may_be_patched(struct bytes key)
     return bucket - bucket % NODE_BUCKETS_MAX == NODE_PART_BUCKETS;
 }
 
+static bool is_left_out(const struct snapshot *snapshot, struct bytes key, uint64_t version)
+{
+    return snapshot->range != 0 && version > snapshot->index && !may_be_patched(key);
+}
+
 /* ERR_NOT_FOUND: the range has no more. ERR_AGAIN: all values so far were left out.
  * *kind_out says what the chunk became. */
 static enum err fill_entries(
@@ -119,7 +125,7 @@ static enum err fill_entries(
     if ((err == OK || err == ERR_CORRUPT) && from.size > 0 && bytes_equal(key, from))
         err = ops->cursor_next(cursor, &key, &value);
     for (size_t skipped = 0; err == OK && skipped < SKIP_BYTES_MAX;) {
-        if (value.version > snapshot->index && !may_be_patched(key)) {
+        if (is_left_out(snapshot, key, value.version)) {
             skipped += key.size + value.bytes.size;
         } else if (!range_chunk_add(chunk, key, &value)) {
             if (chunk->entries > 0) break;

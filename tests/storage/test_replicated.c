@@ -826,6 +826,37 @@ Test(replicated, a_damaged_source_stops_its_snapshot)
     replica_destroy(&source);
 }
 
+/* The range has two keys. The second is written again while the snapshot is still at the first. */
+static uint64_t entries_sent_after_a_rewrite(uint16_t range)
+{
+    struct replica source = big_log;
+    replica_create(&source);
+    replica_put_value(&source, range, "a", random_bytes(6 * SNAPSHOT_CHUNK_MAX, 1), 0);
+    replica_put(&source, range, "b", "1");
+    replica_checkpoint(&source);
+    struct range_meta meta;
+    struct snapshot *snapshot;
+    cr_assert_eq(snapshot_open(source.engine, range, &meta, &snapshot), OK);
+    replica_put(&source, range, "b", "2");
+    replica_checkpoint(&source);
+    struct bytes chunk;
+    enum err err;
+    while ((err = next_chunk(&source, snapshot, &chunk)) == OK)
+        continue;
+    cr_assert_eq(err, ERR_NOT_FOUND);
+    uint64_t entries, bytes;
+    snapshot_progress(snapshot, &entries, &bytes);
+    snapshot_close(snapshot);
+    replica_destroy(&source);
+    return entries;
+}
+
+Test(replicated, a_snapshot_of_range_0_has_rewritten_records)
+{
+    cr_assert_eq(entries_sent_after_a_rewrite(0), 2);
+    cr_assert_eq(entries_sent_after_a_rewrite(2), 1, "the log brings the other one");
+}
+
 Test(replicated, what_cannot_be_a_source_says_so)
 {
     struct replica source = {0};
