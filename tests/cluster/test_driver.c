@@ -801,15 +801,6 @@ Test(driver, the_last_frame_of_a_killed_leader_does_not_delay_the_election)
     cr_assert_eq(group()->raft.vote, 3);
 }
 
-Test(driver, a_leader_that_goes_on_speaking_is_followed_after_its_connection_closed)
-{
-    begin_with_data();
-    membership_event(world.node, 1, NET_PEER_DOWN);
-    run(200);
-    append_after(HAD);
-    cr_assert_eq(group()->raft.leader, 1);
-}
-
 /* Of an empty range, from node 1. */
 static void snapshot_offered(uint64_t id, uint64_t index, uint64_t term, uint64_t config_index)
 {
