@@ -68,19 +68,24 @@ static void note(const struct actor *actor, const char *verb, struct bytes text)
         excerpt(text, room));
 }
 
-void actor_send(struct actor *actor, const char *const *words)
+struct connection *actor_connect(struct actor *actor)
 {
-    struct sim_cluster *cluster = actor->cluster;
-    struct buffer command = {0};
     if (actor->connection == NULL) { /* even numbers speak RESP2 */
-        actor->connection = connection_new(&cluster->machines[actor->machine],
+        actor->connection = connection_new(&actor->cluster->machines[actor->machine],
             (UINT64_C(1) << 46) + 2 * ++actor->all->connections);
         actor->connection->client.bucket = ACTOR_BUCKET;
     }
+    return actor->connection;
+}
+
+void actor_send(struct actor *actor, const char *const *words)
+{
+    struct connection *connection = actor_connect(actor);
+    struct buffer command = {0};
     command_write_words(&command, words);
     note(actor, "sends", buffer_view(&command));
     actor->awaited++;
-    connection_send(actor->connection, buffer_view(&command));
+    connection_send(connection, buffer_view(&command));
     buffer_deinit(&command);
 }
 

@@ -44,7 +44,10 @@ extern const struct actor_kind pubsub_kind; /* sim_pubsub.c */
 extern const struct actor_kind quota_kind; /* sim_quota.c */
 extern const struct actor_kind regrouper_kind; /* sim_regrouper.c */
 
-/* Sends one command: its words, with NULL at the end. */
+/* Returns the actor's connection, which is opened if there is none. */
+struct connection *actor_connect(struct actor *actor);
+/* Sends one command: its words, with NULL at the end. The machine may freeze in this call while other actors go on, so
+ * the caller updates their shared state first. */
 void actor_send(struct actor *actor, const char *const *words);
 /* Ends the connection, and picks a machine for the next. */
 void actor_move(struct actor *actor);

@@ -55,7 +55,7 @@ struct listening {
 
 struct pubsub_actors {
     ARRAY(struct sent) messages;
-    uint32_t next_reply[PUBLISHERS]; /* the message that each publisher's next reply is about */
+    uint32_t next_reply[PUBLISHERS]; /* where to look for the message of the next reply */
     struct listening subscriptions[ACTORS][TOPICS];
     bool changing[ACTORS]; /* the subscriber waits for a confirmation */
     bool wants_read; /* a script's message has arrived: */
@@ -97,7 +97,8 @@ static void publish(struct actor *actor)
     struct pubsub_actors *all = actor->state;
     char payload[PADDING_MAX + 12], key[KEY_BYTES];
     unsigned number = (unsigned)all->messages.count;
-    struct sent message = {.sent_ns = actor->cluster->now_ns,
+    struct sent message = {.connection = actor_connect(actor)->client.id,
+        .sent_ns = actor->cluster->now_ns,
         .channel = (unsigned)prng_below(actor->prng, CHANNELS),
         .scripted = prng_chance(actor->prng, 1, 4)};
     const char *command = message.channel == SHARD_CHANNEL ? "SPUBLISH" : "PUBLISH";
@@ -105,6 +106,9 @@ static void publish(struct actor *actor)
     int padding = prng_chance(actor->prng, 1, 20) ? PADDING_MAX : 0;
     snprintf(payload, sizeof payload, "%-10u%*s", number, padding, "");
     snprintf(key, sizeof key, "sent%u", number);
+    struct sent *added = ARRAY_ADD(&all->messages);
+    ASSERT(added != NULL);
+    *added = message;
     if (message.scripted) {
         actor_send(actor,
             (const char *[]){"EVAL",
@@ -113,10 +117,6 @@ static void publish(struct actor *actor)
     } else {
         actor_send(actor, (const char *[]){command, channel, payload, NULL});
     }
-    message.connection = actor->connection->client.id;
-    struct sent *added = ARRAY_ADD(&all->messages);
-    ASSERT(added != NULL);
-    *added = message;
 }
 
 static void change_subscription(struct actor *actor)
@@ -180,7 +180,10 @@ static int64_t audience(const struct pubsub_actors *all, const struct sent *mess
 static const char *take_published(struct actor *actor, enum answer_error error, struct bytes reply)
 {
     struct pubsub_actors *all = actor->state;
-    struct sent *message = &all->messages.at[all->next_reply[actor->which]++];
+    uint32_t *next = &all->next_reply[actor->which];
+    while (all->messages.at[*next].connection != actor->connection->client.id)
+        ++*next;
+    struct sent *message = &all->messages.at[(*next)++];
     struct answer_piece count;
     if (error == ANSWER_UNKNOWN) return NULL;
     message->state = error == ANSWER_SOUND ? MESSAGE_PUBLISHED : MESSAGE_REFUSED;
