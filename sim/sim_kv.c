@@ -20,6 +20,7 @@ enum {
     EXPIRY_FRONT = 10,
     NAME_MAX_BYTES = FRONT + EXPIRY_FRONT + KEY_MAX,
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
+    CLEARED_DISK_ROOM = 8 << 20,
     AT_ONCE = 16 << 20,
 };
 
@@ -64,7 +65,7 @@ struct store {
     uint64_t commits;
     uint64_t fail_after;
     enum err fail_with;
-    bool full, is_cold;
+    bool full, is_cleared, is_cold;
     uint64_t taken; /* its room on the disk; what it once took it keeps */
     uint64_t moves; /* of room to where a transaction wanted it */
 };
@@ -665,6 +666,11 @@ void sim_kv_set_full(struct sim_kv_world *world, const char *name, bool full)
     store_find(world, name)->full = full;
 }
 
+void sim_kv_clear_disk(struct sim_kv_world *world, const char *name)
+{
+    store_find(world, name)->is_cleared = true;
+}
+
 void sim_kv_set_cold(struct sim_kv_world *world, const char *name)
 {
     store_find(world, name)->is_cold = true;
@@ -683,7 +689,8 @@ static uint64_t sim_reserve(struct kv *kv, uint64_t wanted)
     uint64_t used = sim_map_bytes(store->root);
     /* a snapshot asks for what it writes at once; others ask far ahead */
     if (!store->full && wanted < AT_ONCE) return wanted;
-    if (wanted > SMALL_DISK_ROOM) wanted = SMALL_DISK_ROOM;
+    uint64_t room = store->is_cleared ? CLEARED_DISK_ROOM : SMALL_DISK_ROOM;
+    if (wanted > room) wanted = room;
     if (!store->full && store->taken < used + wanted) store->taken = used + wanted;
     return store->taken > used ? store->taken - used : 0;
 }

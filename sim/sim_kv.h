@@ -41,6 +41,8 @@ void sim_kv_copy(struct sim_kv_world *world, const char *from, const char *to);
 void sim_kv_fail_commit(struct sim_kv_world *world, const char *name, uint64_t after, enum err err);
 /* From now on the disk has no more room than the store has taken; or it has again. */
 void sim_kv_set_full(struct sim_kv_world *world, const char *name, bool full);
+/* An operator frees space: from now on a small disk has room for a copy of a bucket, unless it is set full. */
+void sim_kv_clear_disk(struct sim_kv_world *world, const char *name);
 /* From now on the store reports page faults, so commands wait for the disk reader. */
 void sim_kv_set_cold(struct sim_kv_world *world, const char *name);
 /* Flips bit `bit` (mod size) of what is stored for the key. */
