@@ -86,6 +86,7 @@ void membership_installed(struct replica_host *host)
     if (node->host.groups[META_RANGE]->applied < node->membership.copied) return;
     members_init(&node->membership.table); /* records that are gone are not in the snapshot */
     if (membership_load(node) != OK) host_fail(&node->host, "the member table cannot be read");
+    node->membership.epoch++;
     membership_table_changed(node);
 }
 
@@ -145,10 +146,23 @@ void membership_note_alone(struct node *node)
     node->membership.alone = alone;
 }
 
+/* A snapshot or a copy of the table may lack a member that this node never saw as removed. */
+static void forget_missing(struct node *node)
+{
+    struct swim *swim = &node->membership.swim;
+    for (uint32_t i = swim->peer_count; i-- > 0;) {
+        uint16_t number = swim->peers[i].node;
+        if (members_by_number(&node->membership.table, number) != NULL) continue;
+        membership_set_address(node, number, NULL);
+        swim_remove_member(swim, number);
+    }
+}
+
 void membership_table_changed(struct node *node)
 {
     ASSERT(!node->host.opening && node->membership.table.count <= MEMBERS_MAX);
     node->membership.placed_epoch = node->membership.epoch;
+    forget_missing(node);
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
         const struct member *member = &node->membership.table.at[i];
         bool gone = member->state == MEMBER_REMOVED;

@@ -1,5 +1,3 @@
-#include <stdlib.h>
-
 #include "cluster/node/membership_internal.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
@@ -156,18 +154,6 @@ void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body)
 
 /* ---- taking ---- */
 
-/* A member that the new table does not even have as removed. */
-static void forget_missing(struct node *node, const struct members *before)
-{
-    for (uint32_t i = 0; i < before->count; i++) {
-        uint16_t number = before->at[i].number;
-        if (members_by_number(&node->membership.table, number) != NULL) continue;
-        if (number == node->config.number) continue;
-        membership_set_address(node, number, NULL);
-        swim_remove_member(&node->membership.swim, number);
-    }
-}
-
 static bool is_sound(struct bytes effects)
 {
     struct effect effect;
@@ -191,17 +177,12 @@ bool table_copy_on_table(struct node *node, struct bytes body)
         wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
         return true;
     }
-    struct members *before = malloc(sizeof *before);
-    if (before == NULL) return true;
-    *before = node->membership.table;
     members_init(&node->membership.table);
     starts_logged(&node->host, body);
     membership_take(node, index, effects);
     users_copied(node, effects);
     node->membership.copied = index;
     node->host.stats.table_copies++;
-    forget_missing(node, before);
-    free(before);
     membership_table_changed(node);
     return true;
 }

@@ -166,3 +166,20 @@ Test(announce, a_leader_is_named_to_clients_only_while_it_can_be_reached)
     peer_of(world.node, 2)->up = false;
     cr_assert_eq(node_leader_elsewhere(world.node, 1), 0, "its process may be gone");
 }
+
+Test(announce, a_member_that_a_snapshot_no_longer_has_is_forgotten)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    /* in memory only, so the store is like an installed snapshot that lacks the member */
+    struct members *table = &world.node->membership.table;
+    table->at[table->count++] =
+        (struct member){.number = 2, .state = MEMBER_MEMBER, .name = "n2", .peer = "10.0.0.2:1"};
+    membership_table_changed(world.node);
+    cr_assert(peer_of(world.node, 2)->addressed);
+    uint64_t placement = node_placement_version(world.node);
+    membership_installed(&world.node->host);
+    cr_assert_not(peer_of(world.node, 2)->addressed);
+    cr_assert_eq(world.node->membership.swim.peer_count, 0);
+    cr_assert_neq(node_placement_version(world.node), placement);
+}
