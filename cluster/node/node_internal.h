@@ -494,7 +494,7 @@ bool level_note_use(struct node *node, uint16_t range, uint32_t level);
 /* The level that the range or the records of this node have noted, or 0. Range 0: a bucket is or was together. */
 uint32_t level_used(struct node *node, uint16_t range);
 void membership_event(struct node *node, uint16_t number, enum net_event event);
-/* After the messages of a frame were handled. */
+/* After the messages of a frame: if the peer's connection has just closed, tells the Raft groups so again. */
 void detector_after_frame(struct node *node, const struct peer *peer);
 void membership_table_changed(struct node *node);
 /* Updates membership.alone. */
