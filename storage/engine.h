@@ -227,7 +227,7 @@ enum err snapshot_open(struct engine *engine, uint16_t range, struct range_meta 
  * more), or why it failed (ERR_CORRUPT: the source is damaged; ERR_CLOSED: the range was replaced meanwhile). */
 enum err snapshot_next(struct snapshot *snapshot, struct bytes *chunk_out) MUST_CHECK;
 /* About the most bytes that all its chunks can have. Of values written after the meta's index, only pages of
- * collections are in them, and those that are new come on top. */
+ * collections and records of range 0 are in them, and those that are new come on top. */
 uint64_t snapshot_size_max(const struct snapshot *snapshot);
 /* How much was read so far. */
 void snapshot_progress(const struct snapshot *snapshot, uint64_t *entries_out, uint64_t *bytes_out);

@@ -142,6 +142,7 @@ static void meta_duties(struct node *node)
 
 void membership_tick(struct node *node)
 {
+    membership_finish_load(node);
     if (!node->membership.alone && node->host.now_ns >= node->membership.reconcile_ns)
         membership_note_alone(node);
     if (node->membership.alone) marks_store(node);

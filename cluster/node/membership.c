@@ -11,6 +11,7 @@
 void membership_open(struct node *node)
 {
     members_init(&node->membership.table);
+    node->membership.awaits_buckets = true;
     struct move_settings moves;
     move_settings_init(&moves);
     moves_set(&node->host, &moves);
@@ -33,34 +34,65 @@ static void take_record(
             "error=%s", err_name(err));
 }
 
-static bool load_one(void *ctx, struct bytes key, const struct value *value)
+static bool load_member(void *ctx, struct bytes key, const struct value *value)
 {
     struct node *node = ctx;
     uint16_t bucket = load_u16_be(key.at);
     if (bucket != META_BUCKET && bucket != MEMBER_BUCKET) return true;
-    if (value->version > node->membership.version) node->membership.version = value->version;
+    if (value->version > node->membership.newest) node->membership.newest = value->version;
     struct bytes name = bytes_of(key.at + 2, key.size - 2);
-    if (bucket == META_BUCKET) bucket_load(node, name, value->bytes);
     if (bucket == META_BUCKET) users_loaded(node, name, value->bytes);
     if (bucket == MEMBER_BUCKET) take_record(node, value->version, name, &value->bytes);
     return true;
 }
 
-enum err membership_load(struct node *node)
+static bool load_bucket(void *ctx, struct bytes key, const struct value *value)
 {
-    enum err err =
-        engine_scan(node->host.engine, META_RANGE, bytes_of(NULL, 0), false, load_one, node);
+    if (load_u16_be(key.at) == META_BUCKET)
+        bucket_load(ctx, bytes_of(key.at + 2, key.size - 2), value->bytes);
+    return true;
+}
+
+static enum err scan(struct node *node, bool (*each)(void *, struct bytes, const struct value *))
+{
+    enum err err = engine_scan(node->host.engine, META_RANGE, bytes_of(NULL, 0), false, each, node);
     engine_read_done(node->host.engine);
     return err;
 }
 
-void membership_take(struct node *node, uint64_t index, struct bytes effects)
+/* A snapshot or an interrupted checkpoint leaves records from beyond its index in the store, and replay overwrites them
+ * with older ones first. With an old layout beside the count of a later switch, a node would use the wrong set of keys.
+ * So it keeps the buckets that it knows, like any node that lags, until the store is one state that is no older. */
+static bool may_load_buckets(const struct node *node)
+{
+    const struct group *meta = node->host.groups[META_RANGE];
+    if (meta == NULL) return true;
+    if (node->host.opening && raft_is_sole_voter(&meta->raft)) return true; /* no more will come */
+    if (!health_trusts_data(meta->health) || meta->apply_paused) return false;
+    /* without a vote, whole_from may be an entry that was never committed */
+    uint64_t whole_from = meta->vote_suspended ? node->membership.newest : meta->whole_from;
+    return meta->applied >= whole_from && meta->applied >= node->membership.version;
+}
+
+enum err membership_load(struct node *node)
+{
+    struct node_membership *membership = &node->membership;
+    membership->newest = 0;
+    TRY(scan(node, load_member));
+    membership->awaits_buckets = !may_load_buckets(node);
+    if (membership->awaits_buckets) return OK;
+    if (membership->newest > membership->version) membership->version = membership->newest;
+    return scan(node, load_bucket);
+}
+
+void membership_take(struct node *node, uint64_t index, struct bytes effects, bool with_buckets)
 {
     struct effect effect;
     while (effect_next(&effects, &effect) == OK) {
-        if (effect.bucket == META_BUCKET || effect.bucket == MEMBER_BUCKET)
-            node->membership.version = index;
-        if (effect.bucket == META_BUCKET && effect.kind == EFFECT_PUT)
+        if (effect.bucket != META_BUCKET && effect.bucket != MEMBER_BUCKET) continue;
+        if (index > node->membership.newest) node->membership.newest = index;
+        if (with_buckets) node->membership.version = index;
+        if (with_buckets && effect.bucket == META_BUCKET && effect.kind == EFFECT_PUT)
             bucket_load(node, effect.key, effect.value);
         if (effect.bucket != MEMBER_BUCKET) continue;
         node->membership.epoch++;
@@ -74,7 +106,8 @@ void membership_applied(struct replica_host *host, struct bytes effects)
     ASSERT(node->host.groups[META_RANGE] != NULL);
     uint64_t index = node->host.groups[META_RANGE]->applied + 1;
     if (index <= node->membership.copied) return; /* a copy had that, and what came after */
-    membership_take(node, index, effects);
+    bool with_buckets = !node->membership.awaits_buckets && index > node->membership.version;
+    membership_take(node, index, effects, with_buckets);
     users_applied(node, effects);
     if (node->membership.epoch != node->membership.placed_epoch && !node->host.opening)
         membership_table_changed(node);
@@ -88,6 +121,12 @@ void membership_installed(struct replica_host *host)
     if (membership_load(node) != OK) host_fail(&node->host, "the member table cannot be read");
     node->membership.epoch++;
     membership_table_changed(node);
+}
+
+void membership_finish_load(struct node *node)
+{
+    if (node->membership.awaits_buckets && may_load_buckets(node))
+        membership_installed(&node->host);
 }
 
 void membership_set_address(struct node *node, uint16_t number, const char *address)

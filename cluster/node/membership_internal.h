@@ -32,8 +32,10 @@ bool membership_is_changed(const struct members_decision *decision);
 /* Logs what was decided; 0: nothing to log, or not now. */
 ticket_t membership_propose(struct node *node, const struct members_decision *decision);
 
-/* Effects of range 0 up to entry `index`: on the table and the names of buckets. */
-void membership_take(struct node *node, uint64_t index, struct bytes effects);
+/* Effects of range 0 up to entry `index`: on the table, and if `with_buckets` on the records of buckets. */
+void membership_take(struct node *node, uint64_t index, struct bytes effects, bool with_buckets);
+/* Loads the buckets that membership_load() had to leave out, if the log has caught up. */
+void membership_finish_load(struct node *node);
 
 /* level.c */
 /* Prepares the folder, makes and learns of new levels. */

@@ -31,11 +31,18 @@ uint32_t node_bucket_layout(const struct node *node, uint16_t bucket)
         node_bucket_range(node, bucket);
 }
 
+/* Whoever uses range 0 expects the buckets in memory to match it. */
+static bool is_loading(const struct node *node, uint16_t range)
+{
+    return range == META_RANGE && node->membership.awaits_buckets;
+}
+
 bool node_serves(const struct node *node, uint16_t range)
 {
     struct group *group = group_of(&node->host, range);
     /* of its own records nobody else can take care: these it serves until it ends */
     bool handed_over = node->handing_over && range != node_local_range(node);
+    if (is_loading(node, range)) return false;
     return group != NULL && !node->host.failed && !handed_over && group_serves(group) &&
         !is_mistaken(node) && !numbers_ahead(node, group) && !together_ahead(node, group);
 }
@@ -49,6 +56,7 @@ uint64_t node_term(const struct node *node, uint16_t range)
 bool node_has(const struct node *node, uint16_t range)
 {
     const struct group *group = group_of(&node->host, range);
+    if (is_loading(node, range)) return false;
     return group != NULL && group_readable(group) && group->applied > 0 && group->stale_ns == 0 &&
         (raft_config_is_voter(&group->raft.config, node->config.number) ||
             raft_config_is_learner(&group->raft.config, node->config.number));

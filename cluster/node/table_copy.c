@@ -171,6 +171,7 @@ bool table_copy_on_table(struct node *node, struct bytes body)
     struct bytes effects = in.rest; /* the message is padded to 8, as effects are */
     if (index == 0 || !is_sound(effects)) return false;
     if (index <= node->membership.version || is_replicating(node)) return true;
+    if (index < node->membership.newest) return true; /* the members would go back */
     buffer_reset(&node->membership.copy, SIZE_MAX);
     if (buffer_append(&node->membership.copy, body.at, body.size) != OK) {
         buffer_deinit(&node->membership.copy);
@@ -179,7 +180,7 @@ bool table_copy_on_table(struct node *node, struct bytes body)
     }
     members_init(&node->membership.table);
     starts_logged(&node->host, body);
-    membership_take(node, index, effects);
+    membership_take(node, index, effects, true);
     users_copied(node, effects);
     node->membership.copied = index;
     node->host.stats.table_copies++;

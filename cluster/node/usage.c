@@ -120,7 +120,8 @@ static void forget(struct node *node, const struct group *group, uint16_t bucket
 
 void node_use_tidy(struct node *node)
 {
-    if (!node_knows_level(node) || node_level(node) < LEVEL_USERS) return;
+    bool knows_quotas = node->membership.version > 0;
+    if (!knows_quotas || !node_knows_level(node) || node_level(node) < LEVEL_USERS) return;
     for (uint32_t range = 1; range <= node->config.ranges; range++) {
         if (!node_serves(node, (uint16_t)range)) continue;
         const struct group *group = group_of(&node->host, (uint16_t)range);

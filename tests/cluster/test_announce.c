@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 
 #include "cluster/node/join.h"
+#include "cluster/node/membership_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* What one driver does when a member tells of a start, or another tells of it. */
@@ -182,4 +183,72 @@ Test(announce, a_member_that_a_snapshot_no_longer_has_is_forgotten)
     cr_assert_not(peer_of(world.node, 2)->addressed);
     cr_assert_eq(world.node->membership.swim.peer_count, 0);
     cr_assert_neq(node_placement_version(world.node), placement);
+}
+
+/* Encodes the effect that sets the count of closings, which must never be ahead of the buckets' records. */
+static struct bytes closings_effect(uint8_t data[64], uint32_t closings)
+{
+    struct effect effect = {
+        .kind = EFFECT_PUT, .bucket = META_BUCKET, .key = bytes_of_text(META_CLOSINGS_KEY)};
+    store_u32(effect_encode(data, &effect, sizeof closings), closings);
+    return bytes_of(data, effect_size(effect.key.size, sizeof closings));
+}
+
+static void commit_closings(uint32_t closings)
+{
+    uint8_t count[sizeof closings];
+    store_u32(count, closings);
+    struct value value = {.bytes = bytes_of(count, sizeof count)};
+    node_txn_begin(world.node);
+    bool put = node_put_value(
+        world.node, META_RANGE, META_BUCKET, bytes_of_text(META_CLOSINGS_KEY), &value);
+    cr_assert_neq(node_txn_end(world.node, put), 0);
+    run(100);
+    cr_assert_eq(world.node->buckets.closings, closings);
+}
+
+Test(announce, buckets_are_not_loaded_until_the_log_has_reached_the_newest_record_of_a_snapshot)
+{
+    uint8_t data[64];
+    begin(SELF_LEADS, false);
+    run(1500);
+    commit_closings(7);
+    struct group *meta = world.node->host.groups[META_RANGE];
+    uint64_t applied = meta->applied, newest = node_table_version(world.node);
+    /* the node lags, and its store is a snapshot with a record from beyond its index */
+    world.node->buckets.closings = 5;
+    world.node->membership.version = meta->applied = newest - 2;
+    meta->whole_from = newest;
+    membership_installed(&world.node->host);
+    membership_applied(&world.node->host, closings_effect(data, 6));
+    membership_finish_load(world.node);
+    cr_assert_eq(world.node->buckets.closings, 5);
+    cr_assert_eq(node_table_version(world.node), newest - 2);
+    uint8_t older_copy[sizeof(uint64_t)];
+    store_u64(older_copy, newest - 1);
+    meta->raft.config.voter_count = 0; /* copies are only taken while the replica gets nothing */
+    cr_assert(table_copy_on_table(world.node, bytes_of(older_copy, sizeof older_copy)));
+    meta->raft.config.voter_count = 1;
+    cr_assert_eq(world.node->membership.copied, 0);
+    meta->applied = applied;
+    meta->whole_from = 0;
+    cr_assert_not(node_serves(world.node, META_RANGE), "it would decide by old records");
+    run(100);
+    cr_assert_eq(world.node->buckets.closings, 7);
+    cr_assert_eq(node_table_version(world.node), newest);
+    cr_assert(node_serves(world.node, META_RANGE));
+}
+
+Test(announce, a_replica_that_is_filled_again_does_not_go_back_to_older_buckets)
+{
+    uint8_t data[64];
+    begin(SELF_LEADS, false);
+    run(1500);
+    commit_closings(7);
+    struct group *meta = world.node->host.groups[META_RANGE];
+    uint64_t applied = meta->applied;
+    meta->applied = 1;
+    membership_applied(&world.node->host, closings_effect(data, 6));
+    meta->applied = applied;
+    cr_assert_eq(world.node->buckets.closings, 7);
 }
