@@ -121,8 +121,10 @@ static void take_answer(struct node *node)
     struct range_hint *hint = &routing->hints[answer->request];
     uint16_t range = (uint16_t)answer->request, leader = (uint16_t)answer->value;
     /* the ring's owner may be a node that hears of a new leader late */
-    if (answer->from == node->config.number || !may_lead(node, leader))
-        leader = node_range_leader(node, range);
+    uint16_t reported = node_range_leader(node, range);
+    bool is_refuted = leader == hint->denied_by && may_lead(node, reported);
+    if (answer->from == node->config.number || !may_lead(node, leader) || is_refuted)
+        leader = reported;
     if (!may_lead(node, leader)) leader = somebody_with(node, range);
     hint->attempt = 0;
     hint->heard_ms = node->host.now_mono_ms;
@@ -251,7 +253,8 @@ void routing_denied(struct node *node, uint16_t range, uint16_t from, uint16_t n
         /* Who names itself was just elected, or hands over; and who names nobody, or one that is gone, may have heard
          * less than this node. What is forgotten here is not said again until the next report. */
         uint16_t *leader = &node->host.reports[range].leader;
-        if (group_of(&node->host, range) != NULL) return;
+        const struct group *group = group_of(&node->host, range);
+        if (group != NULL && group->stale_ns == 0) return; /* a replica hears from its leader */
         if (*leader == from) *leader = 0;
         if (may_lead(node, newer)) *leader = newer;
         return;

@@ -244,3 +244,32 @@ Test(ring_routing, by_the_map_a_request_waits_while_the_reported_leader_is_gone,
     run(300);
     cr_assert_eq(sent_to(OWNER, ids), 1);
 }
+
+Test(ring_routing, a_report_counts_more_than_an_answer_that_was_just_denied, .fini = end)
+{
+    uint64_t ids[8];
+    open_ring();
+    start(1);
+    answer(1);
+    deny(1, 0);
+    struct range_report *report = &world.node->host.reports[1];
+    report->leader = OWNER;
+    report->heard_ns = world.node->host.now_ns;
+    answer(1);
+    cr_assert_eq(sent_to(1, ids), 0);
+    cr_assert_eq(sent_to(OWNER, ids), 1);
+}
+
+Test(ring_routing, by_the_map_a_replica_that_was_left_out_follows_a_denial, .fini = end)
+{
+    uint64_t ids[8];
+    open_ring();
+    world.node->config.chord = false;
+    group_make(&world.node->host, 1)->stale_ns = world.node->host.now_ns;
+    struct range_report *report = &world.node->host.reports[1];
+    report->leader = 1;
+    report->heard_ns = world.node->host.now_ns;
+    start(1);
+    deny(1, OWNER);
+    cr_assert_eq(sent_to(OWNER, ids), 1);
+}
