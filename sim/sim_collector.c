@@ -299,7 +299,6 @@ static void ask(struct collector *collector, struct machine *machine)
 static void note_applied(struct collectors *all, const struct machine *machine)
 {
     for (uint16_t range = 1; range <= (uint16_t)all->cluster->ranges; range++) {
-        if (!node_has(machine->node, range)) continue;
         uint64_t applied = engine_range_applied(node_engine(machine->node), range);
         if (applied > all->applied[range]) all->applied[range] = applied;
     }
