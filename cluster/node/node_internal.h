@@ -257,8 +257,7 @@ struct node_membership {
     struct members table;
     uint64_t epoch, placed_epoch; /* counts changes seen here; and those that were acted on */
     uint64_t version; /* the newest entry of range 0 known here that changed members or buckets */
-    bool
-        awaits_buckets; /* membership_load() left them out; entries do not raise `version` meanwhile */
+    bool awaits_buckets; /* membership_load() left them out, and entries do not raise `version` */
     uint64_t newest; /* like `version`, but it also counts what was left out */
     bool alone;
     /* last_backup.c */
