@@ -316,6 +316,8 @@ def test_kubernetes():
         for node in (first, second):
             node.stop(signal.SIGKILL)
             deployment.lose_volume(node)
+        # as long as the third leads range 0 it refuses them, and they exit
+        eventually(lambda: deployment.status(third)["meta"]["leader"] != third.env["DURAMEN_NAME"], 60, "the third steps down")
         asks_in_vain(deployment, [first.start(), second.start()])
         # the operator gives that one up, too, and restores
         third.stop(signal.SIGKILL)
