@@ -422,9 +422,9 @@ class Node:
 
     def processor_seconds(self):
         """What the process has used: what others do on this machine is not in it."""
-        with open("/proc/%d/stat" % self.pid, encoding="ascii") as stat:
-            fields = stat.read().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        clock = ctypes.c_int()  # /proc/PID/stat counts in steps of 10 ms, too coarse for an idle node
+        check(ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)) == 0, "the process runs")
+        return time.clock_gettime(clock.value)
 
     def signal(self, number):
         os.kill(self.process.pid, number)
