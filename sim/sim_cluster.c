@@ -590,8 +590,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     if (cluster->workers != NULL) workers_enter(cluster->workers, WORKERS_SERVE);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
-    /* the clients of a quota flush their bucket until they finish, and each flush begins a new attempt */
-    if (!cluster->nemesis.scenario.quotas) demand_layouts(cluster);
+    demand_layouts(cluster);
     demand_elements(cluster);
     demand_actors(cluster);
     demand_layouts(cluster);

@@ -84,6 +84,7 @@ bool order_draw(struct caller *caller, bool programs)
         uint8_t step = programs ? jobs[prng_below(prng, sizeof jobs)]
                                 : keyspace[prng_below(prng, sizeof keyspace)];
         if (programs && i == 0) step = STEP_DEFINE;
+        if (step == STEP_CLEAR && !regrouper_allows_flush(workload->cluster)) step = STEP_DEL;
         ask_step(caller, (enum step)step, (uint32_t)prng_below(prng, ORDER_KEYS));
     }
     return true;

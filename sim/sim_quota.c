@@ -124,7 +124,7 @@ static void write_something(struct actor *actor)
     const char *const rare[][5] = {
         {"LTRIM", list, "-3", "-1"}, {"LTRIM", list, "0", "2"}, {"RENAME", list, key}, {"FLUSHDB"}};
     uint64_t dice = prng_below(prng, 100);
-    if (dice < 3) {
+    if (dice < 3 && regrouper_allows_flush(actor->cluster)) {
         actor_send(actor, rare[prng_below(prng, sizeof rare / sizeof *rare)]);
     } else if (dice < 40) {
         grow(actor, dice < 28 ? "RPUSH" : "HSET", dice < 28 ? list : key, dice >= 28);

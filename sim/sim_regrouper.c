@@ -216,6 +216,11 @@ bool regrouper_rest(struct sim_cluster *cluster, char *why, size_t why_size)
     return true;
 }
 
+bool regrouper_allows_flush(const struct sim_cluster *cluster)
+{
+    return cluster->regrouper == NULL || !cluster->regrouper->resting;
+}
+
 static bool finish(struct sim_cluster *cluster, void *state)
 {
     (void)cluster;

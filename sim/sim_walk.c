@@ -53,7 +53,7 @@ void walk_draw(struct caller *caller)
         char pattern[KEY_BYTES + 1];
         snprintf(pattern, sizeof pattern, "%s*", walk->prefix);
         send(caller, PART_KEYS, (const char *[]){"KEYS", pattern, NULL});
-    } else if (what < 9) {
+    } else if (what < 9 || !regrouper_allows_flush(workload->cluster)) {
         send(caller, PART_RANDOM, (const char *[]){"RANDOMKEY", NULL});
     } else {
         caller->bucket = NOISE_BUCKET;

@@ -161,7 +161,7 @@ static void draw_command(struct watchers *all, struct buffer *out)
     snprintf(text, sizeof text, "%" PRIu64, ++all->serial);
     struct bytes key = key_of(number, first), neighbour = key_of(number ^ 1, second);
     struct bytes value = bytes_of(text, 8 + prng_below(&all->prng, sizeof text - 8));
-    if (what == 0) {
+    if (what == 0 && regrouper_allows_flush(all->cluster)) {
         put_command(out, 1, (struct bytes[]){bytes_of_text("FLUSHDB")});
     } else if (what < 20) {
         put_command(out, 2, (struct bytes[]){bytes_of_text("DEL"), key});
