@@ -175,9 +175,10 @@ for entry in $units; do
         failed=1
     fi
 done
-if ! kill -0 "${started[@]}" 2>/dev/null; then
-    echo "a node died:"
-    tail -n 20 "$logs"/node*
+for ((i = 1; i <= nodes; i++)); do
+    kill -0 "${started[i - 1]}" 2>/dev/null && continue
+    echo "node $i died:"
+    tail -n 100 "$logs/node$i"
     failed=1
-fi
+done
 exit $failed
