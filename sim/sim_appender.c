@@ -17,7 +17,7 @@ enum { APPENDERS = 6, TAGS = 3, KEYS_EACH = 3, APPENDS_MAX = 24, OPERATIONS_MAX 
 enum form {
     FORM_COMMAND, /* a single command */
     FORM_MULTI,
-    FORM_WATCH, /* WATCH and read some keys; then MULTI */
+    FORM_WATCH, /* WATCH and read some keys; then MULTI, which may be empty */
     FORM_SCRIPT,
     FORM_UNDECLARED, /* a script that declares one key at most; drawn where the scenario `spans` */
     FORMS
@@ -105,7 +105,7 @@ static void draw_transaction(
     own->form = (enum form)prng_below(prng, may_span ? FORMS : FORM_UNDECLARED);
     own->spans = may_span && own->form != FORM_COMMAND && prng_chance(prng, 1, 2);
     uint32_t count = own->form == FORM_COMMAND ? 1 : 2 + (uint32_t)prng_below(prng, 3);
-    if (own->form == FORM_WATCH) own->watched = 1 + (uint32_t)prng_below(prng, count - 1);
+    if (own->form == FORM_WATCH) own->watched = 1 + (uint32_t)prng_below(prng, count);
     for (uint32_t i = 0; i < count; i++) {
         uint64_t slot = prng_below(prng, KEYS_EACH);
         if (own->spans) tag = (uint32_t)prng_below(prng, TAGS);

@@ -256,8 +256,11 @@ static struct plan run_transaction(struct context *context)
 {
     struct node_execution *execution = context->execution;
     PLAN_TRY(queue_commands(context));
+    struct bytes name = bytes_of_text("exec");
     struct call exec = call_of(context, 0);
-    exec.command = command_find(bytes_of_text("exec"));
+    exec.command = command_find(name);
+    exec.argc = 1;
+    exec.argv = &name;
     struct plan plan = dispatch(&exec, &context->origin);
     if (plan.action != PLAN_RUN) return plan;
     if (may_wait_for_disk(context) && prefetch_must_wait(&exec)) return plan_of(PLAN_WAIT);

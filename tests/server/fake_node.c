@@ -129,7 +129,7 @@ uint64_t node_prefetch(struct node *node)
 
 bool node_is_cold(const struct node *node)
 {
-    return node->thrashes;
+    return node->cold || node->thrashes;
 }
 
 bool node_has_read(const struct node *node, uint64_t number)

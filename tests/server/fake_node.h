@@ -42,6 +42,7 @@ struct node {
     uint32_t read_tickets; /* asked for */
     enum err admits;
     enum err reads; /* not OK: what looking at any key comes to */
+    bool cold; /* commands check whether their pages are in memory */
     bool thrashes; /* every page is evicted again before it is used */
     uint64_t disk_reads;
     uint32_t aborts; /* transactions that were dropped */

@@ -510,6 +510,19 @@ Test(routing, watched_keys_are_watched_where_they_are_led)
     cr_assert(exec_fails_after("SET {w}a 2\r\n"));
 }
 
+Test(routing, a_leader_that_reads_from_disk_runs_a_transaction_without_keys)
+{
+    int fd = dial();
+    fake_node_leads_nothing(fixture->node);
+    fixture->node->cold = true;
+    say(fd, "WATCH a\r\n");
+    answer_all();
+    say(fd, "MULTI\r\nPING\r\nEXEC\r\n");
+    answer_all();
+    EXPECT(fd, "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
+    close(fd);
+}
+
 Test(routing, a_watched_absent_key_that_came_and_went_is_a_change)
 {
     int fd = dial(), other = dial();
