@@ -2,13 +2,14 @@
 """Changefeeds and tracked keys through any node, while nodes are killed, and beyond what memory has."""
 
 import os
+import pathlib
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import tracking  # noqa: E402
 from cluster import Cluster, Failures, answered, check, main  # noqa: E402
-from lib import Node, PushReply  # noqa: E402
+from lib import Node, PushReply, eventually  # noqa: E402
 from watch import Watch, kinds_of_events  # noqa: E402
 
 KEYS = 40
@@ -97,9 +98,19 @@ def memory_of(node):
         return int(client.must("INFO", "clients").split(b"client_memory:")[1].split()[0])
 
 
+def with_full_size_wal(node):
+    """A new node reuses its small WAL files while it makes the full-size ones, and a watcher then gets `reset`."""
+    with node.client() as client:
+        client.pipeline([("SET", "filler", "v" * 20000)] * 200)
+    folder = pathlib.Path(node.data, "wal")
+    eventually(lambda: sum(slot.stat().st_size == 64 << 20 for slot in folder.glob("slot-????")) >= 2,
+               what="the WAL has two full-size files")
+    return node
+
+
 def test_a_slow_watcher_is_read_for_from_the_log():
     value = "v" * 20000
-    with Node(args=("--memory", "32MB")) as node, node.client() as client, Watch(node) as watch:
+    with Node(args=("--memory", "32MB")) as node, node.client() as client, Watch(with_full_size_wal(node)) as watch:
         for first in range(0, 4000, 100):
             client.pipeline([("SET", "k%d" % i, value) for i in range(first, first + 100)])
         check(memory_of(node) < 2 << 20, memory_of(node))
