@@ -367,6 +367,7 @@ def test_backups_have_quotas():
         with Node(data=folder + "/data") as alone:
             for there in alone.client(), cluster.client(1):
                 check(there.must("DBSIZE") == 50 and is_over(there.cmd("SET", "new", "v")))
+                eventually(lambda: "max_bytes" in info(there, "cache"), what="this node has applied the restored quota")
                 cache = info(there, "cache")
                 check((cache["max_bytes"], cache["eviction"]) == (1 << 20, b"allkeys-lfu"), cache)
                 there.close()
