@@ -37,10 +37,27 @@ def test_events_are_those_of_redis_7_0():
             if count >= COMMANDS and len(seen) > 30:  # some kinds of events are rare
                 break
             command = draw(rng)
+            if command[0] == "BITFIELD" and "FAIL" in command:
+                continue  # see test_events_of_a_refused_bitfield
             mine, their = ours.events_of(command), theirs.events_of(command)
             check(mine == their, "seed %d: events differ (ours, Redis)" % SEED, command, mine, their)
             seen.update(event for channel, event in mine if channel.startswith(b"__keyspace"))
     check(len(seen) > 30 or COMMANDS < 10000, "few kinds of events", seen)
+
+
+def test_events_of_a_refused_bitfield():
+    """A refused write can still extend the string. Redis 7.0 sends no event for that change; Duramen does."""
+    setbit = [[b"__keyspace@0__:k", b"setbit"], [b"__keyevent@0__:setbit", b"k"]]
+    with Redis() as redis, Node(args=["--http", "off"]) as node:
+        ours, theirs = Observed(node.resp_port), Observed(redis.port)
+        for writes, mine, their in (("SET u4 0 16", setbit, []),  # creates the key
+                                    ("SET u4 0 16", [], []),
+                                    ("SET u4 8 16", setbit, []),  # extends it
+                                    ("SET u4 0 16 SET u4 0 1", setbit, setbit)):
+            command = ["BITFIELD", "k", "OVERFLOW", "FAIL", *writes.split()]
+            events = ours.events_of(command), theirs.events_of(command)
+            check(events == (mine, their), command, events)
+            check(ours.client.must("GET", "k") == theirs.client.must("GET", "k"), command)
 
 
 if __name__ == "__main__":
