@@ -10,18 +10,21 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "blackbox"))
-from lib import DURAMEN, SOURCE, check, main, temp_folder  # noqa: E402
+from lib import DURAMEN, SOURCE, check, main  # noqa: E402
+
+DISK = os.environ.get("TMPDIR", "/var/tmp")  # the scripts refuse a tmpfs, which /tmp often is
+TWO_RATES = r".* [1-9][\d,]*/s .* [1-9][\d,]*/s"
 
 
 def check_measures(script: str, result: str, *flags: str) -> None:
-    command = [os.path.join(SOURCE, "scripts", script), "--rounds", "1", "--seconds", "0.5", "--dir", temp_folder(), *flags]
+    command = [os.path.join(SOURCE, "scripts", script), "--rounds", "1", "--seconds", "0.5", "--dir", DISK, *flags]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     check(done.returncode == 0 and "not measured" not in done.stdout, script, done.stdout, done.stderr)
     check(re.search(result, done.stdout), "no result", done.stdout)
 
 
 def test_peers() -> None:
-    check_measures("bench-peers", r"set-1 .*\d/s .*\d/s", "--program", DURAMEN, "--quick", "--only", "set-1")
+    check_measures("bench-peers", "set-1" + TWO_RATES, "--program", DURAMEN, "--quick", "--only", "set-1")
 
 
 def test_cluster() -> None:
@@ -29,15 +32,15 @@ def test_cluster() -> None:
 
 
 def test_tls() -> None:
-    check_measures("bench-tls", r"valkey .*\d/s .*\d/s", "--program", DURAMEN, "--valkey", "redis-server", "valkey")
+    check_measures("bench-tls", "valkey" + TWO_RATES, "--program", DURAMEN, "--valkey", "redis-server", "valkey")
 
 
 def test_programs() -> None:
-    check_measures("bench-programs", r"xadd .*\d/s .*\d/s", "--program", DURAMEN, "--valkey", "redis-server", "xadd")
+    check_measures("bench-programs", "xadd" + TWO_RATES, "--program", DURAMEN, "--valkey", "redis-server", "xadd")
 
 
 def test_versions() -> None:
-    check_measures("bench-versions", r"set-1 .*\d/s .*\d/s", DURAMEN, "--after", DURAMEN, "--keys", "2000", "--only", "set-1")
+    check_measures("bench-versions", "set-1" + TWO_RATES, DURAMEN, "--after", DURAMEN, "--keys", "2000", "--only", "set-1")
 
 
 if __name__ == "__main__":
