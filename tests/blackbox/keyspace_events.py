@@ -53,6 +53,8 @@ def test_events_of_a_refused_bitfield():
         for writes, mine, their in (("SET u4 0 16", setbit, []),  # creates the key
                                     ("SET u4 0 16", [], []),
                                     ("SET u4 8 16", setbit, []),  # extends it
+                                    ("INCRBY u4 0 16", [], []),
+                                    ("INCRBY u4 0 15", setbit, setbit),
                                     ("SET u4 0 16 SET u4 0 1", setbit, setbit)):
             command = ["BITFIELD", "k", "OVERFLOW", "FAIL", *writes.split()]
             events = ours.events_of(command), theirs.events_of(command)
