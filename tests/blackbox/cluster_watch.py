@@ -2,13 +2,13 @@
 """Changefeeds and tracked keys through any node, while nodes are killed, and beyond what memory has."""
 
 import os
-import pathlib
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import tracking  # noqa: E402
 from cluster import Cluster, Failures, answered, check, main  # noqa: E402
+from idle import full_slots  # noqa: E402
 from lib import Node, PushReply, eventually  # noqa: E402
 from watch import Watch, kinds_of_events  # noqa: E402
 
@@ -102,9 +102,7 @@ def with_full_size_wal(node):
     """A new node reuses its small WAL files while it makes the full-size ones, and a watcher then gets `reset`."""
     with node.client() as client:
         client.pipeline([("SET", "filler", "v" * 20000)] * 200)
-    folder = pathlib.Path(node.data, "wal")
-    eventually(lambda: sum(slot.stat().st_size == 64 << 20 for slot in folder.glob("slot-????")) >= 2,
-               what="the WAL has two full-size files")
+    eventually(lambda: full_slots(node) >= 2, what="the WAL has two full-size files")
     return node
 
 
