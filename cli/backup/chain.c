@@ -309,3 +309,47 @@ enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position)
     (void)chain_path(chain, base.name);
     return err;
 }
+
+struct event_check {
+    const struct backup_point *point;
+    bool is_before;
+};
+
+static enum err check_event(void *ctx, const struct log_entry *entry)
+{
+    struct event_check *check = ctx;
+    if (entry->range > check->point->header.ranges) return ERR_CORRUPT;
+    if (entry->index <= check->point->ranges[entry->range].index) check->is_before = false;
+    return OK;
+}
+
+/* Whether the chain's point precedes every flush and drop in the piece. The point moves to the piece's end. */
+static enum err precedes_events(struct chain *chain, const struct backup_name *piece, bool *yes_out)
+{
+    struct event_check check = {&chain->point, true};
+    struct backup_name previous;
+    chain->on_events = check_event;
+    chain->ctx = &check;
+    enum err err = chain_read_piece(chain, piece, false, &previous);
+    chain->on_events = NULL;
+    chain->ctx = NULL;
+    *yes_out = check.is_before;
+    return err;
+}
+
+enum err chain_seek_within(struct chain *chain, const struct backup_name *piece)
+{
+    log_replay_free(chain->replay);
+    chain->replay = NULL;
+    for (size_t i = 0; i < chain->own.names.count; i++) {
+        const struct backup_name *name = &chain->own.names.at[i];
+        struct chain_base base;
+        bool is_before = false;
+        if (name->time_ms > piece->time_ms) continue;
+        TRY(chain_read_base(chain, name, &base));
+        if (base.position <= piece->from) break;
+        if (base.position < piece->to) TRY(precedes_events(chain, piece, &is_before));
+        if (is_before) return chain_read_base(chain, name, &base);
+    }
+    return ERR_NOT_FOUND;
+}

@@ -65,6 +65,9 @@ enum err chain_explain_missing(
 /* Reads up to the last point that is neither later than `time_ms` nor beyond `position`. Then `path` has its full
  * backup, and `replay` the log behind that. */
 enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position) MUST_CHECK;
+/* Like chain_seek(), but finds the newest full backup that was made within the piece, before all its flushes and
+ * drops. ERR_NOT_FOUND: there is none. */
+enum err chain_seek_within(struct chain *chain, const struct backup_name *piece) MUST_CHECK;
 
 /* A time in RFC 3339, with milliseconds. */
 struct figure chain_time_text(int64_t time_ms);

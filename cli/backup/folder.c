@@ -114,6 +114,25 @@ static int open_place(struct restore_input *input)
         input->file);
 }
 
+/* No full backup leads to the start of the piece, as `failure` says: --keep may have left only one from within it.
+ * That is the last resort, because the flush may have begun in a removed piece, and because it deletes quorum and
+ * gossip keys before its entry is in the log. */
+static enum err fall_back_within(
+    struct chain *chain, const struct backup_name *piece, enum err failure)
+{
+    char why[sizeof chain->detail];
+    memcpy(why, chain->detail, sizeof why);
+    enum err err = chain_seek_within(chain, piece);
+    if (err == OK)
+        fprintf(stderr,
+            "warning: the log before the flush or drop is gone, so %s is restored alone; buckets "
+            "lack keys if the flush had already begun\n",
+            chain->path);
+    if (err != ERR_NOT_FOUND) return err;
+    memcpy(chain->detail, why, sizeof why);
+    return failure;
+}
+
 /* Reads the log up to the point that the flags ask for, and says which that is. Returns the exit code. */
 static int choose_point(struct restore_input *input, int64_t time_ms)
 {
@@ -128,6 +147,8 @@ static int choose_point(struct restore_input *input, int64_t time_ms)
     const char *cluster = piece != NULL ? piece->cluster : input->cluster;
     enum err err = cluster != NULL ? chain_select(chain, cluster) : chain_select_at(chain, time_ms);
     if (err == OK) err = chain_seek(chain, time_ms, piece != NULL ? piece->from : UINT64_MAX);
+    if (piece != NULL && (err == ERR_NOT_FOUND || err == ERR_GAP))
+        err = fall_back_within(chain, piece, err);
     if (err != OK) return cli_error(exit_code_of(err), "%s", chain->detail);
     input->file = chain->path;
     if (!output_json())

@@ -277,5 +277,6 @@ script_test(top.py NAME top_all LABELS "cluster;once;long")
 script_test(point_in_time.py ARGS test_the_page_about_flushall test_each_time_has_its_state test_a_bad_piece_is_named
   test_one_bucket_is_restored_while_others_serve test_a_replacement_ends_with_a_flush_and_with_its_cluster
   test_a_flushed_quorum_bucket_replaces_nothing test_the_log_does_not_lead_past_a_replaced_quorum_bucket
-  test_the_simulator_restores_under_faults test_s3_fails_in_many_ways LABELS "cluster;once")
+  test_the_simulator_restores_under_faults test_s3_fails_in_many_ways
+  test_before_takes_a_backup_inside_the_piece_of_the_flush LABELS "cluster;once")
 script_test(point_in_time.py NAME point_in_time_all LABELS "cluster;once;long")

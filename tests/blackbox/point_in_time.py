@@ -410,6 +410,39 @@ def test_the_wal_is_kept_for_a_backup_but_not_without_bounds() -> None:
     must("verify", place, says="gap")
 
 
+def test_before_takes_a_backup_inside_the_piece_of_the_flush() -> None:
+    """While the log is not shipped, one full backup is made before the flush and one after it."""
+    def state_before_flush() -> Any:
+        with restored(place, "--before", flush) as copy:
+            return snapshot(copy)
+
+    place = temp_folder()
+    with Node(args=SMALL) as node, Background(node, "backup", "--continuous", "--dir", place) as backup:
+        client = node.client()
+        shipped(backup, node)
+        client.must("SET", "early", 1)
+        shipped(backup, node)
+        backup.kill()
+        early, pieces = snapshot(client), glob.glob(place + "/*.log")
+        client.must("MSET", *KEYS)
+        late = snapshot(client)
+        duramen(node, "backup", "--dir", place)
+        client.must("FLUSHDB")
+        client.must("SET", "afterwards", 1)
+        duramen(node, "backup", "--dir", place)
+        backup.start()
+        shipped(backup, node)
+    flush, (*older, inside, _) = listed(place)["events"][0]["id"], sorted(glob.glob(place + "/*.backup"))
+    check_same(state_before_flush(), early)  # the log is preferred
+    for paths in (pieces, older):  # as --keep does; an older backup may stay for an earlier flush
+        for path in paths:
+            os.remove(path)
+        check_same(state_before_flush(), late)
+    must("restore", "--in", place, "--before", flush, "--data", temp_folder() + "/data", says="if the flush had already begun")
+    os.remove(inside)
+    must("restore", "--in", place, "--before", flush, "--data", temp_folder() + "/data", code=1, says="nothing as old as that")
+
+
 def check_keeping(place: str) -> None:
     """--keep removes old pieces, but not those up to a flush."""
     with Node(args=SMALL) as node:
