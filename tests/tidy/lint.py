@@ -2,6 +2,7 @@
 """Linters for files that are new: all but those that older_files.txt names. Exit 1 if one finds something.
 
     tests/tidy/lint.py                what is new in the repository
+    tests/tidy/lint.py PATH...        only the new files among these files and folders; also after --fix
     tests/tidy/lint.py --analyze      clang-tidy with the static analyzer, which takes seconds a file: the long run
     tests/tidy/lint.py --analyze K N  of that, the Kth of N slices of the files
     tests/tidy/lint.py --fix          the first, after clang-tidy and clang-format have mended what they can
@@ -127,7 +128,10 @@ def main():
     paths = new_files()
     if ANALYZES and sys.argv[2:]:
         paths = paths[int(sys.argv[2]) - 1::int(sys.argv[3])]
-    if sys.argv[1:] == ["--fix"]:
+    named = [os.path.abspath(word) + "/" for word in sys.argv[1:] if not ANALYZES and word != "--fix"]
+    if named:
+        paths = [path for path in paths if os.path.join(SOURCE, path, "").startswith(tuple(named))]
+    if "--fix" in sys.argv:
         for path in paths:
             fix(SOURCE, path)
     found = lint_all(SOURCE, paths)
