@@ -30,8 +30,8 @@ PACKAGES = {
     "rq": "python3-rq",
     "rails-cache": "ruby-activesupport ruby-redis", "redis-rb": "ruby-redis-namespace", "redis-store": "ruby-redis-activesupport",
     "sidekiq": "ruby-sidekiq ruby-redis-namespace",
-    "phpredis": "php8.2-cli php-redis", "predis": "php8.2-cli php-nrk-predis",
-    "symfony": "php8.2-cli php-redis php-symfony-redis-messenger php-symfony-cache php-symfony-lock",
+    "phpredis": "php-cli php-redis", "predis": "php-cli php-predis",
+    "symfony": "php-cli php-redis php-symfony-redis-messenger php-symfony-cache php-symfony-lock",
     "hiredis": "gcc libhiredis-dev libevent-dev", "perl-redis": "libredis-perl",
     "redigo": "golang-go golang-github-gomodule-redigo-dev",
 }
