@@ -319,7 +319,7 @@ static void run_stage(const struct sort *sort, struct collection *source, struct
     } else if (sort->destination != NULL) {
         struct collection *list = build_target(call, *sort->destination, TYPE_LIST);
         for (; list != NULL && progress->position < count && build_goes_on(call, 0);
-             progress->position++) {
+            progress->position++) {
             collection_insert(
                 list, progress->position, value_at(sort, progress, first, progress->position));
         }

@@ -108,7 +108,7 @@ void reply_entries(struct call *call, struct collection *stream, struct stream_s
     struct stream_entry entry;
     uint64_t count = 0;
     for (; count < most && !call_too_long(call, mark) && stream_take(stream, &span, flags, &entry);
-         count++)
+        count++)
         reply_entry(call, &entry, 0);
     answer_array_end(&call->answer, array, count);
 }

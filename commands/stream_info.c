@@ -140,8 +140,8 @@ static void show_pending(
     answer_text(answer, "pending");
     size_t array = answer_array_begin(answer);
     for (; count < report->most && has_room(report) &&
-         stream_pending_take(report->stream, group, consumer, &span, 0, &pending);
-         count++) {
+        stream_pending_take(report->stream, group, consumer, &span, 0, &pending);
+        count++) {
         answer_array(answer, any ? 4 : 3);
         reply_id(report->call, pending.id);
         if (pending.consumer == STREAM_NO_CONSUMER) {

@@ -352,7 +352,7 @@ static void run_xautoclaim(struct call *call)
     bool more;
     for (uint64_t looks = 0; (more = stream_pending_take(claim.stream, claim.group.number,
                                   STREAM_ANY_CONSUMER, &span, 0, &pending));
-         looks++) {
+        looks++) {
         if (looks == most * LOOKS_FOR_EACH || claim.count + deleted_count == most) break;
         if (call_too_long(call, mark)) break;
         if (claim_entry(call, &claim, &pending) == CLAIM_DELETED)

@@ -279,8 +279,8 @@ static uint64_t claim_idle(struct reading *reading, const struct source *source,
     uint64_t count = 0;
     fill_queue(reading, source);
     for (struct candidate *at = find_idle(reading, source); at != NULL &&
-         wants_more(reading, count) && stream_find(source->stream, at->pending.id, &entry);
-         at = at->next, count++) {
+        wants_more(reading, count) && stream_find(source->stream, at->pending.id, &entry);
+        at = at->next, count++) {
         struct stream_pending *pending = &at->pending;
         reply_delivered(
             reading, &entry, ms_since(call, pending->delivered_ms), pending->deliveries);
@@ -326,8 +326,8 @@ static uint64_t deliver_again(
     uint64_t count = 0, group = source->group->number;
     size_t array = answer_array_begin(&call->answer);
     for (; wants_more(reading, count) &&
-         stream_pending_take(source->stream, group, consumer, &span, 0, &pending);
-         count++) {
+        stream_pending_take(source->stream, group, consumer, &span, 0, &pending);
+        count++) {
         if (stream_find(source->stream, pending.id, &entry)) {
             pending.delivered_ms = node_now_ms(call->node);
             count_delivery(&pending);

@@ -98,7 +98,7 @@ static void answer_entries(struct call *call, struct collection *stream, size_t 
     struct stream_entry entry;
     uint64_t count = 0;
     for (; answer_size(&call->answer) - mark <= most && stream_take(stream, &span, 0, &entry);
-         count++)
+        count++)
         reply_entry(call, &entry, 0);
     answer_array_end(&call->answer, array, count);
 }

@@ -153,7 +153,7 @@ static void unite(struct call *call, struct combination *all)
         if (all->drops) dropped = all->count;
         collection_walk(input->collection, 0, 0);
         for (uint64_t i = 0; i < input->count && collection_next(input->collection, &element);
-             i++) {
+            i++) {
             double score = zero_if_nan(weighted(all, input, &element));
             struct scored *member = &all->members[distinct_index(&seen, element.member)];
             if (all->count == seen.count) score = aggregated(all->aggregate, member->score, score);

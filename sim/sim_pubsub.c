@@ -239,7 +239,7 @@ static bool has_gap(const struct actor *actor, unsigned topic, const struct sent
     bool linked = before != NULL && before->sent_ns > subscription->known_ns &&
         actor->cluster->now_ns - before->sent_ns < (uint64_t)KEPT_MS * MILLISECOND;
     for (const struct sent *other = before != NULL && before >= first ? before + 1 : first;
-         other < message; other++) {
+        other < message; other++) {
         if (other->connection == message->connection && other->state == MESSAGE_PUBLISHED &&
             matches(topic, other) && (linked || in_stage(all, other->sent_ns, RELIABLE_MS)))
             return true;

@@ -239,7 +239,7 @@ static struct cell centre_cell(const struct shape *shape, struct bounds bounds)
     /* cells are narrower near the poles */
     int level = -1 - (fabs(centre.latitude) > 66) - (fabs(centre.latitude) > 80);
     for (double reach_m = shape_reach_m(shape, bounds);
-         reach_m < HALF_EQUATOR_M && level < LEVEL_FINEST; reach_m *= 2)
+        reach_m < HALF_EQUATOR_M && level < LEVEL_FINEST; reach_m *= 2)
         level++;
     if (level <= 1) return cell_of(centre, 1);
     struct cell cell = cell_of(centre, level);

@@ -56,7 +56,7 @@ static void raise_to(uint8_t *place, uint32_t rank)
 static void merge_dense(struct hll *hll, const uint8_t *at)
 {
     for (uint8_t *four = hll->registers; four < hll->registers + HLL_REGISTERS;
-         four += 4, at += 3) {
+        four += 4, at += 3) {
         uint32_t bits = load_u16(at) | (uint32_t)at[2] << 16;
         raise_to(four, bits & 63);
         raise_to(four + 1, bits >> 6 & 63);

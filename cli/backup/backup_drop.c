@@ -52,7 +52,7 @@ static bool read_mark(struct backup_drops *drops, const char *mark)
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
         drops->buckets[id].dropped = false;
     for (struct bytes rest = bytes_of(content, err == OK ? size : 0), text;
-         text_line(&rest, &text);) {
+        text_line(&rest, &text);) {
         uint64_t id;
         if (bytes_have_prefix(text, bytes_of_text(MARK_LINE)) &&
             bytes_decimal(bytes_skip(text, sizeof MARK_LINE - 1), NODE_BUCKETS_MAX - 1, &id))

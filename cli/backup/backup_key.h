@@ -7,10 +7,8 @@
 
 /* The row for a table of struct operator_input. */
 #define BACKUP_KEY_OPTION(what)                                                                    \
-    {                                                                                              \
-        "key-file", "FILE", OPTION_TEXT, INPUT(key_file), "",                                      \
-            what "; also DURAMEN_BACKUP_KEY_FILE", .variable = "DURAMEN_BACKUP_KEY_FILE"           \
-    }
+    {"key-file", "FILE", OPTION_TEXT, INPUT(key_file), "", what "; also DURAMEN_BACKUP_KEY_FILE",  \
+        .variable = "DURAMEN_BACKUP_KEY_FILE"}
 
 /* Reads the key into `room`, and returns that; NULL if `path` is. Ends the process if the file has no key. */
 const struct encryption_key *backup_key_read(const char *path, struct encryption_key *room);

@@ -194,7 +194,7 @@ static enum err fetch_entries(struct shipper *self, struct piece_writer *piece)
     enum err err = OK;
     double progressed_s = cli_now_s();
     for (size_t gaps = 0; err == OK && point_put_wanted(&self->fetched, &self->cut, &wanted);
-         wanted.size = 0) {
+        wanted.size = 0) {
         /* small answers hold up the node's clients less, and large ones catch up faster */
         bool is_behind = cli_wall_ms() - self->last.time_ms > PIECE_MS * 3 / 2;
         snprintf(path, sizeof path, "/backup/log?cluster=%s%s", self->series->cluster_id,

@@ -365,7 +365,7 @@ enum err s3_abort_uploads(
     add_parameter(query, "uploads", "");
     enum err err = send_request(&request);
     for (struct bytes rest = buffer_view(&request.answer), upload;
-         err == OK && xml_next(&rest, "Upload", &upload);) {
+        err == OK && xml_next(&rest, "Upload", &upload);) {
         if (strlen(xml_text(upload, "Key", text, sizeof text)) <= skipped ||
             !is_stale(ctx, text + skipped))
             continue;

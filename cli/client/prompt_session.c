@@ -488,7 +488,7 @@ static const char *last_select(const struct prompt_session *session)
 {
     const char *last = "";
     for (struct bytes rest = buffer_view(&session->selects); rest.size > 0;
-         rest = bytes_skip(rest, strlen((const char *)rest.at) + 1)) {
+        rest = bytes_skip(rest, strlen((const char *)rest.at) + 1)) {
         if (rest.at[0] != '\0') last = (const char *)rest.at;
     }
     return last;

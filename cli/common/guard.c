@@ -281,7 +281,7 @@ static void watched_signals(sigset_t *set)
     sigfillset(set);
     for (const int *each =
              (const int[]){SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH, SIGURG, SIGPIPE, 0};
-         *each != 0; each++)
+        *each != 0; each++)
         sigdelset(set, *each);
 }
 

@@ -87,7 +87,7 @@ static struct result result_of(struct bytes reply, enum digest digest)
     }
     uint64_t chain = hash_piece(0, &piece, digest, false);
     for (bool is_second = false; reply_take(&reply, &piece);
-         is_second = !is_second, label = piece.text) {
+        is_second = !is_second, label = piece.text) {
         if (digest == AS_SET || (digest == AS_HASH && !is_second)) {
             result.digest += chain;
             chain = 0;

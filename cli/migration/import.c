@@ -82,7 +82,7 @@ static bool add_listed_parts(struct import *self, const char *folder, struct byt
     bool sound = true, opened = true;
     resp_parser_init(&parser);
     for (size_t size = 0; manifest.size > 0 && sound && opened;
-         manifest = bytes_skip(manifest, size)) {
+        manifest = bytes_skip(manifest, size)) {
         char name[NAME_MAX + 1] = "", type[3] = "";
         const struct bytes *argv;
         const char *error;

@@ -52,7 +52,7 @@ static enum err ask_all(struct promotion *self, const char *words)
 {
     enum err err = OK;
     for (struct feed *feed = self->follower->feeds;
-         feed < self->follower->feeds + self->follower->count; feed++) {
+        feed < self->follower->feeds + self->follower->count; feed++) {
         if (source_ask(&feed->control, words) != CLIENT_DONE)
             err = refuse_for(self, &feed->control);
     }

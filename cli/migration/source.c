@@ -58,7 +58,7 @@ enum client_outcome source_await(struct client_resp *resp)
     enum { STEP_MS = 100 };
     enum err err = ERR_AGAIN;
     for (int waited = 0; err == ERR_AGAIN && waited < SOURCE_TIMEOUT_MS && !migration_interrupted;
-         waited += STEP_MS)
+        waited += STEP_MS)
         err = client_resp_receive(resp, STEP_MS);
     if (err == ERR_AGAIN) client_resp_fail(resp, CLIENT_UNAVAILABLE, "does not answer");
     if (err != OK) client_resp_close(resp);
@@ -189,7 +189,7 @@ bool source_discover(struct client_resp *resp, struct topology *topology)
         *shard = (struct shard){.slots = master.slots, .node_count = 1};
         memcpy(shard->nodes[0], master.address, sizeof master.address);
         for (struct bytes others = all;
-             next_node(&others, resp->node, &node) && shard->node_count < SHARD_NODES_MAX;) {
+            next_node(&others, resp->node, &node) && shard->node_count < SHARD_NODES_MAX;) {
             if (bytes_equal(node.master, master.id))
                 memcpy(shard->nodes[shard->node_count++], node.address, sizeof node.address);
         }

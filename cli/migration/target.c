@@ -50,7 +50,7 @@ static size_t put_words(struct buffer *request, const char *words)
 {
     size_t count = 0;
     for (struct bytes rest = bytes_of_text(words), word; text_next_word(&rest, " ", &word);
-         count++) {
+        count++) {
         if (request != NULL) resp_bulk(request, word);
     }
     return count;

@@ -19,7 +19,7 @@ static uint8_t *pack_message(const struct message *message, uint8_t *at)
     at += varint_put(at, rest.size);
     uint8_t *count_at = at++, count = 0;
     for (; count < WORDS_MAX && rest.size >= WORD && load_u64(rest.at) >> SHORT_BITS == 0;
-         count++) {
+        count++) {
         at += varint_put(at, load_u64(rest.at));
         rest = bytes_skip(rest, WORD);
     }

@@ -70,7 +70,7 @@ static bool next_number(struct store *store, long long *number_out)
 {
     store->sequence++;
     for (time_t until = time(NULL) + PATIENCE_SECONDS; !store->final && time(NULL) <= until;
-         usleep(PAUSE_US)) {
+        usleep(PAUSE_US)) {
         if (store->context != NULL || connect_next(store)) {
             redisReply *reply = redisCommand(store->context,
                 "DURAMEN.ONCE %llu %llu INCR invoice:number", store->id, store->sequence);

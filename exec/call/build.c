@@ -144,7 +144,7 @@ bool builds_hold(const struct op_host *host, uint16_t bucket, struct bytes key)
         struct codec_reader reader = {.rest = buffer_view(&build->sources)};
         uint16_t held_bucket;
         for (struct bytes held;
-             build->stage <= STAGE_READY && next_source(&reader, &held_bucket, &held);) {
+            build->stage <= STAGE_READY && next_source(&reader, &held_bucket, &held);) {
             if (held_bucket == bucket && bytes_equal(held, key)) return true;
         }
     }

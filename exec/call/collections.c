@@ -266,7 +266,7 @@ static bool begin_own_build(struct call *call)
     struct buffer sources = {0};
     call->collections->may_build = false;
     for (const struct opened *opened = call->collections->first; opened != NULL;
-         opened = opened->next) {
+        opened = opened->next) {
         if (!opened->replaces) build_add_source(&sources, opened->parts.bucket, opened->parts.key);
     }
     return begin_build(call, request_of(call), &sources);
@@ -386,7 +386,7 @@ static void store_all(struct call *call, size_t before)
     bool stored = true;
     call->answer.out = &error;
     for (struct opened *opened = call->collections->first; opened != NULL && stored;
-         opened = opened->next) {
+        opened = opened->next) {
         if (!opened->replaces && !opened->moved && !collection_is_changed(opened->collection))
             continue;
         ASSERT(command_has(call->command, COMMAND_WRITE));
@@ -429,7 +429,7 @@ void call_close_collections(struct call *call, size_t before)
         node_txn_effects(call->node) != call->effects_before)
         call->abort = true;
     for (const struct opened *opened = all->first; opened != NULL && work_saw_expired(all->work);
-         opened = opened->next)
+        opened = opened->next)
         node_note_expired(call->node, opened->parts.range, node_now_ms(call->node));
     call->steps += work_steps(all->work);
     call->collections = NULL;

@@ -115,7 +115,7 @@ static uint16_t issuer_of(const struct node *node, uint64_t id)
 {
     if (id == 0 || node_level(node) < LEVEL_ANY_NODE) return 0;
     for (uint64_t number = (id - 1) / CURSORS_PER_NODE; number <= node_joined(node);
-         number += NODE_MEMBERS_MAX) {
+        number += NODE_MEMBERS_MAX) {
         if (number != 0 && number != node_number(node) && node_reaches(node, (uint16_t)number))
             return (uint16_t)number;
     }

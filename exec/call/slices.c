@@ -25,7 +25,7 @@ uint32_t slices_next(struct slices *slices, const struct bytes **argv_out)
 {
     uint32_t first = slices->taken;
     for (size_t bytes = 0;
-         !slices_done(slices) && slices->taken - first < SLICE_ARGUMENTS && bytes < SLICE_BYTES;)
+        !slices_done(slices) && slices->taken - first < SLICE_ARGUMENTS && bytes < SLICE_BYTES;)
         bytes += slices->argv[slices->taken++].size;
     *argv_out = slices->argv == NULL ? NULL : slices->argv + first;
     return slices->taken - first;

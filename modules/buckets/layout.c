@@ -337,7 +337,7 @@ static bool layout_execute(
             "the restored keys were flushed or dropped before they could replace the bucket");
     }
     for (uint16_t id = 0;
-         execution->range == MIGRATION_RANGE && id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
+        execution->range == MIGRATION_RANGE && id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
         struct plan plan = plan_for_lock(host->node, id, true);
         if (plan.action == PLAN_REFUSE && bucket_set_has(&change.buckets, id))
             return execution_fail(execution, plan.error, plan.text);

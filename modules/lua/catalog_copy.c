@@ -169,7 +169,7 @@ static bool take_libraries(struct catalog_copy *copy, struct bytes libraries, ui
     if (libraries.size == 0) return true;
     if (buffer_append(&copy->libraries, libraries.at, libraries.size) != OK) return false;
     for (struct bytes rest = buffer_view(&copy->libraries); catalog_next_library(&rest, &library);
-         figures->libraries++) {
+        figures->libraries++) {
         struct copy_function one = {.text = library.text};
         script_sha(library.text, one.sha.digits);
         while (catalog_next_function(&library.functions, &function)) {

@@ -126,7 +126,7 @@ static enum err on_entries(struct backup_check *check, struct bytes entries)
 static void touch(struct rdb_export *self, uint64_t offset, uint64_t size)
 {
     for (uint64_t window = offset >> WINDOW_SHIFT; window <= (offset + size) >> WINDOW_SHIFT;
-         window++) {
+        window++) {
         size_t i = self->window_count;
         while (i > 0 && self->windows[i - 1] != window)
             i--;

@@ -181,7 +181,7 @@ static bool sample(struct evictor *evictor)
     struct node_position *hand = &evictor->hand;
     uint64_t before = evictor->seen;
     for (int ranges = ledger->last - ledger->first + 2;
-         ranges > 0 && evictor->seen < before + SAMPLES;) {
+        ranges > 0 && evictor->seen < before + SAMPLES;) {
         struct quota_amount use = {0};
         bool done = true;
         if (node_serves(node, hand->only_range))

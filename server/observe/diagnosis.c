@@ -138,11 +138,11 @@ static bool is_leaving(const struct diagnosis_member *member)
 #define TLS_TESTS(name, part)                                                                      \
     static bool has_untimely_##name(const struct diagnosis_member *member)                         \
     {                                                                                              \
-        return is_up(member) && (member->tls_untimely >> (part)&1) != 0;                           \
+        return is_up(member) && (member->tls_untimely >> (part) & 1) != 0;                         \
     }                                                                                              \
     static bool has_ending_##name(const struct diagnosis_member *member)                           \
     {                                                                                              \
-        return is_up(member) && ((member->tls_ending & ~member->tls_untimely) >> (part)&1) != 0;   \
+        return is_up(member) && ((member->tls_ending & ~member->tls_untimely) >> (part) & 1) != 0; \
     }
 TLS_TESTS(chain, 0)
 TLS_TESTS(ca, 1)

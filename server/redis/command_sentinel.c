@@ -154,7 +154,7 @@ static void run_masters(struct call *call)
     size_t mark = answer_array_begin(&call->answer);
     uint64_t count = 0;
     for (const char *at = call_server(call)->config.sentinel_names; at != NULL && *at != 0;
-         count++) {
+        count++) {
         size_t size = strcspn(at, ",");
         reply_master(call, instances, master, bytes_of(at, size));
         at += size + (at[size] == ',');

@@ -24,7 +24,7 @@ struct run {
         size_t begin, end; /* of the range's records */
         struct bytes rest;
         struct backup_entry next; /* with an empty key: there is none */
-    } * cursors; /* by range */
+    } *cursors; /* by range */
     bool is_mapped;
 };
 

@@ -12,7 +12,7 @@ extern struct fixture {
     struct server server;
     struct node *node;
     bool ends_turns; /* false: sessions keep their output */
-} * fixture;
+} *fixture;
 
 /* Of a suite. */
 void start(void);

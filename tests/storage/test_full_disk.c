@@ -98,7 +98,7 @@ static enum err put(unsigned number, uint32_t size)
     return err;
 }
 
-static void delete (unsigned number)
+static void delete(unsigned number)
 {
     uint8_t at[4];
     struct effect effect = {

@@ -44,9 +44,9 @@ def is_python(root, path):
 # Arrays of pointers (base/array.h) look like a mistaken sizeof.
 LINTERS = (
     (lambda root, path: path.endswith((".c", ".h")),
-     ["clang-format-14", "--dry-run", "--Werror", "--style=file:" + os.path.join(SOURCE, ".clang-format")]),
+     ["clang-format-19", "--dry-run", "--Werror", "--style=file:" + os.path.join(SOURCE, ".clang-format")]),
     (lambda root, path: path.endswith(".c") and path not in WITHOUT_HEADERS,
-     ["clang-tidy-14", "--quiet", "--warnings-as-errors=*", "--checks=" + CHECKS,
+     ["clang-tidy", "--quiet", "--warnings-as-errors=*", "--checks=" + CHECKS,
       "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$",
       "--extra-arg=-std=c17", "--extra-arg=-I" + SOURCE, '--extra-arg=-DDURAMEN_VERSION=""']),
     (is_shell, ["shellcheck"]),
@@ -58,7 +58,7 @@ LINTERS = (
 
 def lint(root, command, paths):
     """What a linter says of some files: (path, its words). It is asked about each only if it objects to all together."""
-    end = ["--"] if command[0] == "clang-tidy-14" else []
+    end = ["--"] if command[0] == "clang-tidy" else []
     done = subprocess.run(command + paths + end, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if done.returncode == 0:
         return []
@@ -83,7 +83,7 @@ def lint_all(root, paths):
 
 def fix(root, path):
     """clang-tidy would break the macros of a header, so it gets only the files that it checks."""
-    formats, tidies = ["clang-format-14", "-i", path], LINTERS[1][1] + ["--fix", path, "--"]
+    formats, tidies = ["clang-format-19", "-i", path], LINTERS[1][1] + ["--fix", path, "--"]
     for (is_meant, _), command in ((LINTERS[0], formats), (LINTERS[1], tidies), (LINTERS[0], formats)):
         if is_meant(root, path):
             subprocess.run(command, cwd=root, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -97,8 +97,8 @@ def new_files():
 
 
 PLANTED = {
-    "format.c": ("int  two_spaces;\n", "clang-format-14"),
-    "tidy.c": ("int add(int a, int b);\n\nint add(int a, int c)\n{\n    return a + c;\n}\n", "clang-tidy-14"),
+    "format.c": ("int  two_spaces;\n", "clang-format-19"),
+    "tidy.c": ("int add(int a, int b);\n\nint add(int a, int c)\n{\n    return a + c;\n}\n", "clang-tidy"),
     "quotes.sh": ("#!/bin/sh\nls $1\n", "shellcheck"),
     "unused.py": ("import os\n", "flake8"),
     "scripts/types.py": ('def add(number: int) -> str:\n    return number\n', "mypy"),

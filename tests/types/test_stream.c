@@ -192,7 +192,7 @@ static void change_consumer(struct model *model, struct collection *stream,
         if (wanted->owners[place] == owner) wanted->owners[place] = NOBODY;
     }
     for (uint32_t place = first; kind > 0 && place < first + 3 * batch && place < ENTRIES;
-         place++) {
+        place++) {
         struct stream_pending pending = {.id = id_at(place),
             .consumer = consumer.number,
             .delivered_ms = place,

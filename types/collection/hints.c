@@ -225,7 +225,7 @@ void hints_correct(struct parts *parts, const struct page *leaf, struct bytes me
     struct hints *hints = hints_of(parts, &scope);
     uint64_t seed = seed_of(parts, scope);
     for (const struct page *page = leaf; hints != NULL && page->parent != NULL;
-         page = page->parent) {
+        page = page->parent) {
         uint64_t tag = tag_of(seed, page->parent->part), *way = find_tag(set_of(hints, tag), tag);
         uint64_t child = way == NULL ? 0 : child_for(&hints->nodes[way - hints->tags], member);
         if (child != 0 && child != page->part) *way = 0;

@@ -129,7 +129,7 @@ void parts_write_changes(struct parts *parts)
 {
     uint8_t key[PART_KEY_SIZE];
     for (const struct part_change *change = parts->changes;
-         change != NULL && parts->work->err == OK; change = change->next) {
+        change != NULL && parts->work->err == OK; change = change->next) {
         if (change->string.size > 0) {
             uint8_t *at = room_for(parts, change->part, change->string.size);
             if (at != NULL) memcpy(at, change->string.at, change->string.size);

@@ -666,8 +666,8 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count)
         if (tree->leaf == NULL) return;
         struct page *branch = tree->leaf; /* the largest that begins here, and goes as a whole */
         for (struct page *page = tree->leaf;
-             page->parent != NULL && page->index == 0 && total_of(tree, page) <= most;
-             page = page->parent)
+            page->parent != NULL && page->index == 0 && total_of(tree, page) <= most;
+            page = page->parent)
             branch = page;
         uint32_t here = tree->leaf->count - tree->leaf->index;
         if (total_of(tree, branch) > tree->leaf->count) {

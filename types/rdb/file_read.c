@@ -231,7 +231,7 @@ static void read_elements(struct file *file, const struct rdb_form *form)
 {
     bool plain = form->packing == PACKED_NOT;
     for (uint64_t left = form_is_counted(form) ? count_of(file) : 1; left > 0 && file->err == OK;
-         left--) {
+        left--) {
         (void)next(file, PIECE_UNTAGGED);
         if (form->code == FORM_LIST_LISTPACKS ||
             (plain && (form->number == EXPIRY || form->number == EXPIRY_FROM_FIRST)))

@@ -310,7 +310,7 @@ static void read_dedup(struct reading *reading)
     struct reader *reader = &reading->reader;
     begin_dedup(reading);
     for (uint64_t producers = reader_length(reader); producers > 0 && goes_on(reading);
-         producers--) {
+        producers--) {
         begin_producer(reading);
         for (uint64_t count = reader_length(reader); count > 0 && goes_on(reading); count--)
             read_iid(reading);

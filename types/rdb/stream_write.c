@@ -198,7 +198,7 @@ static void put_ids(struct rdb_writer *writer, struct collection *stream, uint64
         writer->out, (exists ? stream_pending_count(stream, group, consumer) : 0) + released);
     if (exists) put_pending(writer, stream, group, consumer);
     for (; released > 0 && writer_goes_on(writer) && stream_queue_next(stream, group, &pending);
-         released--)
+        released--)
         put_raw_id(writer->out, pending.id);
 }
 
