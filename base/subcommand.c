@@ -33,7 +33,7 @@ static const char *const synonyms[][3] = {{"p|port|host|address|addr|bind", "nod
     {"secret|cluster-secret", "cluster-secret-file"}, {"j|o|format|output", "json"}};
 
 /* Abbreviations that a release accepted and that a later flag made ambiguous. They keep their meaning; the first row
- * that fits counts. tests/blackbox/interface.py names the rows that a new flag makes necessary. */
+ * that fits counts. tests/blackbox/upgrades/interface.py names the rows that a new flag makes necessary. */
 static const struct {
     const char *commands; /* NULL: each command that has the flag */
     const char *typed, *flag;

@@ -16,7 +16,7 @@ import socket
 import time
 
 import abuses
-import tls
+from security import tls
 import tls_abuses
 from abuses import CLIENT_MEMORY, PASSWORD, Target, head, info, resident
 from cluster import Cluster

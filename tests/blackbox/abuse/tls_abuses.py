@@ -5,7 +5,7 @@ import os
 import ssl
 
 import abuses
-import tls
+from security import tls
 from abuses import BEARER, MANY, PASSWORD, TWO, listed, offer
 from lib import check
 

@@ -1,4 +1,4 @@
-"""What the archives *-types.tar.xz hold. make.py writes each entry, and tests/blackbox/golden_folders.py asks for it.
+"""What the archives *-types.tar.xz hold. make.py writes each entry, and tests/blackbox/upgrades/golden_folders.py asks for it.
 
 Expected answers are computed here, never recorded from a node. Round "a" is written before a clean stop, so it lies in
 the store. Round "b" is written after the restart and followed by kill -9, so it lies in the log alone; it also changes

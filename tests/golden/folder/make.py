@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes data folders and a backup with a given program, for every later one to open (tests/blackbox/golden_folders.py):
+"""Makes data folders and a backup with a given program, for every later one to open (tests/blackbox/upgrades/golden_folders.py):
 
     DURAMEN=PROGRAM tests/golden/folder/make.py VERSION             # as VERSION-*.tar.xz: a node that was stopped, one that was
                                                                     # killed, the members of a cluster, a backup, and all types

@@ -1,0 +1,286 @@
+#!/usr/bin/env python3
+"""A restore leaves every collection whole or absent, whatever is removed meanwhile and whichever request comes again;
+`verify` and the scrub find collections that are not whole, and nothing else."""
+
+import http.server
+import json
+import os
+import random
+import re
+import struct
+import sys
+import threading
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from lib import Node, check, eventually, main, run, take_seed, temp_folder  # noqa: E402
+
+ARGS = ["--ranges", "2", "--memory", "16MiB"]
+FAR = 4102444800000
+PARTS, LARGE = 2048, 0x80
+READS = {"hash": ("HGETALL",), "set": ("SMEMBERS",), "list": ("LRANGE", 0, -1), "zset": ("ZRANGE", 0, -1),
+         "stream": ("XRANGE", "-", "+")}
+
+
+def adding(key, kind, numbers):
+    words = ["%050d" % number for number in numbers]
+    if kind == "stream":
+        return [("XADD", key, "*", "f", word) for word in words]
+    command = {"hash": "HSET", "set": "SADD", "list": "RPUSH", "zset": "ZADD"}[kind]
+    return [(command, key, *[each for word in words for each in ((1, word) if kind == "zset" else
+                                                                 (word, 1) if kind == "hash" else (word,))])]
+
+
+def fill(client):
+    for kind in READS:
+        client.pipeline(adding(kind, kind, range(600)))
+    client.must("HPEXPIREAT", "hash", FAR, "FIELDS", 1, "%050d" % 1)
+
+
+def content(client):
+    """Fails if a collection cannot be read."""
+    return {kind: client.must(read[0], kind, *read[1:]) for kind, read in READS.items()}
+
+
+def back_up(node):
+    file = os.path.join(temp_folder(), "backup")
+    check(run("backup", "--out", file, "--node", node.http_address).code == 0)
+    return file
+
+
+def metric(node, name):
+    return sum(map(float, re.findall(r"\nduramen_%s(?:{.*})? (\S+)" % name, node.http("GET", "/metrics")[2].decode())))
+
+
+def await_scrub(node):
+    rounds = metric(node, "scrub_rounds_total")
+    eventually(lambda: metric(node, "scrub_rounds_total") >= rounds + 2, what="a whole round of the scrub")
+
+
+def await_garbage_collection(node):
+    def entries():
+        return json.loads(run("verify", "--json", back_up(node)).out)["backup"]["entries"]
+
+    eventually(lambda: entries() < 30, what="all pages are gone")
+
+
+def entries_of(body):
+    """(bucket, flags, bytes) of each entry in the body of a request."""
+    while body:
+        _, key_size, value_size, flags, expires = struct.unpack_from("<HHIBB", body)
+        head = 16 + 8 * expires
+        yield int.from_bytes(body[head:head + 2], "big"), flags, body[:head + key_size + value_size]
+        body = body[head + key_size + value_size:]
+
+
+def record_restore():
+    """The content of a node, and the requests by which `duramen restore` brings it to another."""
+    requests = []
+    with Node(args=ARGS) as source, Node(args=ARGS) as target:
+        class Recorder(http.server.BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def relay(self):
+                request = (self.command, self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))))
+                requests.append(request)
+                status, _, answer = target.http(*request)
+                self.send_response(status)
+                self.send_header("Content-Length", str(len(answer)))
+                self.end_headers()
+                self.wfile.write(answer)
+
+            do_GET = do_PUT = do_POST = relay
+
+            def log_message(self, *_):
+                pass
+
+        fill(source.client())
+        with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Recorder) as proxy:
+            threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
+            done = run("restore", "--in", back_up(source), "--node", "127.0.0.1:%d" % proxy.server_port)
+            proxy.shutdown()
+        check(done.code == 0 and "step=end" in requests[-1][1], done)
+        return content(source.client()), [each for each in requests if each[1].startswith("/restore/")]
+
+
+def send(node, requests):
+    for request in requests:
+        status, _, answer = node.http(*request)
+        check(status == 200, request[:2], answer)
+
+
+def has_headers(request):
+    return any(flags & LARGE for _, flags, _ in entries_of(request[2]))
+
+
+def stop_and_verify(node):
+    check(node.term() == 0)
+    return run("verify", node.data)
+
+
+def test_requests_that_come_again_bring_back_no_part_of_a_removed_collection():
+    def evict(client):
+        client.must("CONFIG", "SET", "maxmemory", 1, "maxmemory-policy", "allkeys-lru")
+        eventually(lambda: client.must("DBSIZE") == 0, what="eviction")
+        client.must("CONFIG", "SET", "maxmemory", 0)
+
+    def expire(client):
+        client.pipeline([("PEXPIRE", kind, 1) for kind in READS])
+        eventually(lambda: client.must("DBSIZE") == 0, what="expiry")
+
+    def expire_fields(client):
+        client.must("HPEXPIRE", "hash", 1, "FIELDS", 400, *["%050d" % number for number in range(400)])
+        eventually(lambda: client.must("HLEN", "hash") == 200, what="expiry of fields")
+
+    expected, requests = record_restore()
+    puts = [each for each in requests[1:-1] if "check" not in each[1]]
+    for remove in (evict, expire, expire_fields):
+        with Node(args=ARGS) as node:
+            client = node.client()
+            send(node, requests[:-1])
+            check(content(client) == expected)
+            remove(client)
+            left = content(client)
+            send(node, filter(has_headers, puts))
+            if remove != expire_fields:
+                await_garbage_collection(node)
+            send(node, filter(has_headers, puts))
+            check(content(client) == left, remove.__name__)
+            send(node, requests[1:])
+            check(content(client) == left, remove.__name__)
+            verified = stop_and_verify(node)
+            check(verified.code == 0, remove.__name__, verified)
+
+
+def test_a_restore_that_starts_over_after_all_was_removed_is_whole():
+    expected, requests = record_restore()
+    with Node(args=ARGS) as node:
+        send(node, requests[:-1])
+        node.client().must("DEL", *READS)
+        await_garbage_collection(node)
+        send(node, requests)
+        check(content(node.client()) == expected)
+
+
+def test_a_restore_into_a_bucket_that_evicts():
+    def restore(file, target):
+        target.client().must("FLUSHALL")
+        target.client().must("CONFIG", "SET", "maxmemory", "150kb", "maxmemory-policy", "allkeys-lru")
+        done = run("restore", "--in", file, "--node", target.http_address)
+        check(done.code == 0, done)
+        return done
+
+    with Node(args=ARGS) as source, Node(args=ARGS) as target:
+        client = source.client()
+        fill(client)
+        client.pipeline([("SET", number, "x" * 100) for number in range(3000)])
+        expected = content(client)
+        file = back_up(source)
+        # eviction runs in the background, so a fast restore may end before it begins
+        eventually(lambda: "evicted" in restore(file, target).err, what="a restore meets eviction")
+        check(all(found in (expected[kind], []) for kind, found in content(target.client()).items()))
+        check(run("verify", back_up(target)).code == 0)
+
+        # the quota of the backup replaces the smaller one, which must evict nothing before that
+        client.must("CONFIG", "SET", "maxmemory", "100mb")
+        restore(back_up(source), target)
+        check(content(target.client()) == expected and target.client().must("DBSIZE") == 3005)
+
+
+def test_a_missing_page_is_found_everywhere():
+    _, requests = record_restore()
+    method, path, body = next(each for each in requests if each[2])
+    entries = list(entries_of(body))
+    lost = [each for each in entries if each[0] == PARTS][-1]
+    with Node(args=ARGS) as node, Node(args=ARGS) as other:
+        send(node, [requests[0], (method, path, b"".join(each[2] for each in entries if each is not lost))])
+        check(run("verify", back_up(node)).code == 0, "pages without a header are normal during a restore")
+        check(stop_and_verify(node).code == 0)
+        node.start()
+        await_scrub(node)
+        check(metric(node, "orphaned_pages") == 0)
+
+        send(node, [each for each in requests if has_headers(each)] + requests[-1:])
+        file = back_up(node)
+        verified = stop_and_verify(node)
+        keys = re.findall(r'bucket 0, key "(\w+)": a page of the collection is missing', verified.err)
+        check(verified.code == 3 and len(keys) == 1, verified)
+        for words in (("verify", file), ("restore", "--in", file, "--data", os.path.join(temp_folder(), "data")),
+                      ("restore", "--in", file, "--node", other.http_address)):
+            done = run(*words)
+            check(done.code == 3 and '"%s"' % keys[0] in done.err, done)
+        check(other.client().must("DBSIZE") == len(READS))
+        other.client().must("SET", keys[0], "sound")
+        done = run("restore", "--in", file, "--node", other.http_address, "--bucket", 0, "--replace")
+        check(done.code == 1 and other.client().cmd("GET", keys[0]) == b"sound", done)
+
+        node.start()
+        await_scrub(node)
+        check(metric(node, "broken_collections") == 1 and node.stderr().count("key=%s " % keys[0]) == 1, node.stderr())
+        eventually(lambda: "broken collections" in run("status", "--node", node.http_address).out, what="the verdict")
+        node.client().must("DEL", keys[0])
+        node.term()
+        node.start()
+        eventually(lambda: run("status", "--node", node.http_address).code == 0, what="the verdict")
+        await_scrub(node)
+        check(metric(node, "broken_collections") == 0)
+
+
+def test_a_missing_page_is_found_under_the_staged_numbers():
+    _, requests = record_restore()
+    method, path, body = next(each for each in requests if each[2])
+    entries = list(entries_of(body))
+    lost = [each for each in entries if each[0] == PARTS][-1]
+    with Node(args=ARGS) as node:
+        node.client().must("BUCKET", "SET", 0, "TOGETHER")
+        send(node, [requests[0], (method, path, b"".join(each[2] for each in entries if each is not lost)),
+                    *filter(has_headers, requests), requests[-1]])
+        client = node.client()
+        client.must("SELECT", 1)
+        fill(client)  # these come first in the store
+        eventually(lambda: run("verify", back_up(node)).code == 3, what="the end of the regrouping")
+        for verified in (run("verify", back_up(node)), stop_and_verify(node)):
+            found = re.findall(r'bucket (\d+), key "\w+": a page of the collection is missing', verified.err)
+            check(verified.code == 3 and found == ["0"], verified)
+        node.start()
+        await_scrub(node)
+        check(metric(node, "broken_collections") == 1 and "bucket=0 key=" in node.stderr(), node.stderr())
+
+
+def test_orphaned_pages_are_found():
+    _, requests = record_restore()
+    with Node(args=ARGS) as node:
+        data = next(each for each in requests if each[2])
+        send(node, [requests[0], data, requests[-1]])
+        pages = sum(bucket == PARTS for bucket, _, _ in entries_of(data[2]))
+        for verified in (run("verify", back_up(node)), stop_and_verify(node)):
+            found = sum(map(int, re.findall(r"bucket 0: (\d+) orphaned pages", verified.err)))
+            check(verified.code == 3 and found == pages > 0, pages, verified)
+        node.start()
+        await_scrub(node)
+        check(metric(node, "orphaned_pages") == pages and "orphaned" in node.stderr())
+
+
+def test_no_alarm_while_collections_change():
+    """With little memory checkpoints are frequent, so the scrub and kill -9 meet ranges that are half written."""
+    chance = random.Random(take_seed())
+    with Node(args=ARGS) as node:
+        for _ in range(int(os.environ.get("ROUNDS", 3))):
+            client = node.client()
+            for _ in range(150):
+                kind = chance.choice(list(READS))
+                key, other = ("{%s}%d" % (kind, chance.randrange(3)) for _ in range(2))
+                first = chance.randrange(5000)
+                client.pipeline(adding(key, kind, range(first, first + (200 if kind == "stream" else 1500))) + [
+                    chance.choice([("DEL", other), ("RENAME", other, key + "x"), ("LTRIM", other, 900, -900),
+                                   ("XTRIM", other, "MAXLEN", 5), ("ZPOPMIN", other, 700), ("PEXPIRE", other, 20)]),
+                    ("SET", "filler", "x" * 200000)])
+            check(run("verify", back_up(node)).code == 0)
+            check(metric(node, "broken_collections") == metric(node, "orphaned_pages") == 0, node.stderr())
+            check("orphaned" not in node.stderr() and "broken" not in node.stderr(), node.stderr())
+            node.kill9()
+            verified = run("verify", node.data)
+            check(verified.code == 0, verified)
+            node.start()
+
+
+main()

@@ -1,0 +1,62 @@
+#!/usr/bin/env python3
+"""A regrouping that takes many seconds ends at its first attempt, whatever a healthy cluster does meanwhile."""
+
+import os
+import sys
+import threading
+import time
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import Cluster, check, eventually, main  # noqa: E402
+from lib import Client  # noqa: E402
+
+
+def is_regrouping(cluster: Cluster) -> bool:
+    return bool(cluster.status()["regroupings"])
+
+
+def check_one_attempt(cluster: Cluster) -> None:
+    eventually(lambda: not is_regrouping(cluster), what="the end of the regrouping")
+    check(not any("a regrouping begins again" in node.stderr() for node in cluster))
+
+
+def test_leaders_stay_until_it_ends() -> None:
+    with Cluster(3) as cluster:
+        client = cluster.client(0)
+        client.must("MSET", *[word for i in range(100) for word in (i, i)])
+        check(cluster[0].run("move", "pause").code == 0)
+        eventually(lambda: client.cmd("BUCKET", "SET", 0, "TOGETHER") == "OK", what="the level")
+        time.sleep(8)  # leaders begin to go to their home nodes 5 s after a join
+        check(is_regrouping(cluster))
+        check(cluster[0].run("move", "resume").code == 0)
+        check_one_attempt(cluster)
+        eventually(lambda: min(cluster.leaders().values()) > 0, what="a leader on each node")
+
+
+def test_writers_do_not_outrun_it() -> None:
+    stop = threading.Event()
+    replies: set[str] = set()
+
+    def write(client: Client, name: int) -> None:
+        batch = [("SET", f"{name} {i}", b"x" * 100_000) for i in range(20)]
+        while not stop.is_set():
+            replies.update(str(reply) for reply in client.pipeline(batch))
+
+    with Cluster(1, args=("--memory", "64MiB", "--log-bytes", "256MiB")) as cluster:
+        client = cluster.client(0)
+        eventually(lambda: client.cmd("BUCKET", "SET", 0, "TOGETHER") == "OK", what="the level")
+        writers = [threading.Thread(target=write, args=(cluster.client(0), i), daemon=True) for i in range(8)]
+        for writer in writers:
+            writer.start()
+        try:
+            eventually(lambda: client.must("DBSIZE") == 160, what="the first writes")
+            client.must("BUCKET", "SET", 0, "SPREAD")
+            check_one_attempt(cluster)
+        finally:
+            stop.set()
+            for writer in writers:
+                writer.join()
+        check(replies == {"OK"}, replies)
+
+
+main()

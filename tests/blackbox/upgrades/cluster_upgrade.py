@@ -1,0 +1,122 @@
+#!/usr/bin/env python3
+"""Three nodes are upgraded one by one while clients use them: nothing is lost, and no request fails.
+
+The older program is this build, the newer one plays the next release (tests/next). Others are taken from the environment:
+
+    OLDER=/opt/duramen-0.2.0/duramen NEWER=build/release/duramen tests/blackbox/upgrades/cluster_upgrade.py test_one_by_one
+"""
+
+import os
+import subprocess
+import sys
+import time
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import Cluster, NodeExited, check, eventually, main, number  # noqa: E402
+from lib import DURAMEN, Node  # noqa: E402
+from upgrade_load import UpgradeLoad  # noqa: E402
+
+BUILD = os.environ.get("BUILD") or os.path.dirname(DURAMEN)
+OLDER = os.environ.get("OLDER") or DURAMEN
+NEWER = os.environ.get("NEWER") or os.path.join(BUILD, "tests", "next", "duramen_next")
+PLAYED = "NEWER" not in os.environ
+
+
+def version_of(program):
+    return subprocess.run([program, "--version"], stdout=subprocess.PIPE, check=True).stdout.decode().split()[1]
+
+
+def level_of(node):
+    return node.status().get("level", 1)
+
+
+def lead(cluster, node):
+    """The node leads range 0."""
+    other = next(other for other in cluster if other is not node)
+
+    def leads():
+        if cluster.status(cluster.nodes.index(other))["meta"]["leader"] == node.name:
+            return True
+        other.run("leader", "transfer", node.name, "--range", 0)
+        return False
+
+    eventually(leads, what="%s leads range 0" % node.name)
+
+
+def change(cluster, load, node, program):
+    """What an operator does with each node in turn."""
+    lead(cluster, node)
+    load.leave(node)
+    node.program = program
+    load.make_bucket(next(other for other in cluster if other is not node), "b%d" % len(load.buckets))
+    node.start()
+    cluster.settle()
+
+
+def refused(node, program, *texts):
+    """The node does not start with this program, and says why in one sentence."""
+    check(node.term() == 0)
+    node.program = program
+    try:
+        node.start()
+        code, said = node.wait(60), node.stderr()
+    except NodeExited as error:
+        code, said = error.code, error.stderr
+    check(code in (1, 2), "an exit code that tells of no damage", code, said)
+    last = said.strip().splitlines()[-1]
+    # a real older release may be stopped by its folder, and cannot know which version that is of
+    told = all(text in last for text in texts) or (not PLAYED and "newer version" in last)
+    check(told, "the last line names", texts, last)
+
+
+def look_between(cluster, newer, level):
+    shown = cluster[0].run("member", "list").out
+    check(newer in shown, "member list shows versions", shown)
+    check("between versions" in cluster[0].run("status").out, "the status says so")
+    check(any("runs another version" in node.stderr() for node in cluster), "and so does a log")
+    check(level_of(cluster[0]) == level, "the level waits for all", level_of(cluster[0]), level)
+
+
+def upgraded(rounds):
+    """Two of three nodes are upgraded and go back, so often; then all are upgraded."""
+    older, newer = version_of(OLDER), version_of(NEWER)
+    Node.program = OLDER
+    with Cluster(3) as cluster:
+        level = level_of(cluster[0])
+        # one of 0.2.0 still takes connections over HTTP when it is about to end
+        with UpgradeLoad(cluster, losses=2 if older == "0.2.0" else 1) as load:
+            for _ in range(rounds):
+                for node in cluster[:2]:
+                    if node.program != NEWER:
+                        change(cluster, load, node, NEWER)
+                look_between(cluster, newer, level)
+                change(cluster, load, cluster[1], OLDER)
+            for node in cluster[1:]:
+                change(cluster, load, node, NEWER)
+            for node in cluster:
+                eventually(lambda node=node: level_of(node) > level, what="the level rises")
+            time.sleep(1)  # the load goes on with what is new
+        if PLAYED:
+            logs = "".join(node.stderr() for node in cluster)
+            check("not supported" in logs, "until then it was told that others cannot do it")
+            check("a record of a further kind is written" in logs, "then the new release does something new")
+        print(load.judge(cluster.client(0)))
+        refused(cluster[2], OLDER, newer, *([older] if PLAYED else []))
+        cluster[2].program = NEWER
+        cluster[2].start()
+        cluster.settle()
+        check("between versions" not in cluster[0].run("status").out)
+
+
+def test_one_by_one():
+    upgraded(1)
+
+
+def test_to_and_fro():
+    upgraded(int(number("ROUNDS", 8)))
+
+
+if not os.access(NEWER, os.X_OK):
+    print("no program at %s: build duramen_next, or set NEWER" % NEWER)
+    sys.exit(77)
+main()
