@@ -1,5 +1,5 @@
 /* The one source that sees libseccomp. The list is a part of what packaging/duramen.service allows, and every black-box
- * test runs its nodes with a filter that kills (tests/blackbox/security/process.py, lib.py). Several names stand for one call on
+ * test runs its nodes with a filter that kills (tests/blackbox/lib.py). Several names stand for one call on
  * different machines and C libraries; those that this machine lacks are left out. */
 
 #define _GNU_SOURCE

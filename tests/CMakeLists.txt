@@ -2,17 +2,9 @@
 # filter that matches nothing fails.
 #   unit_test(test_record USES wal SUITES record)      Criterion
 #   plain_test(stress_wal USES wal)                    a main() of its own: runs under ThreadSanitizer too
-#   script_test(kill9.py LABELS crash)                 drives the built program, path in $DURAMEN; CONFINED: under the
-#                                                      rules of the packaged service (tests/lib/confined)
+#   script_test(clients.sh LABELS long)                a script without test functions; the program's path is in $DURAMEN
 #
-# LABELS say when a test runs (tests/run.py). One without any is in the default run and in the long one.
-#   long      only in the long run
-#   quick     in the quick run, too
-#   epoll     in the default run once more, with io_uring forbidden; in the long run all are, but for those with `once`
-#   threads   the same, with 4 I/O threads
-#   races     in the long run also under ThreadSanitizer, with 4 I/O threads
-#   disk      in the long run, keeps its files on a disk and not in memory, as do those with `crash` and all C programs
-#   search    computes much: under the sanitizers only in the long run, as those with `sim`
+# LABELS say in which runs a test is. tests/catalog.py lists them.
 
 # seconds after which a test hangs, on however busy a machine
 set(patience 600)
@@ -52,7 +44,7 @@ function(unit_test name)
   target_link_libraries(${name} PRIVATE ${T_USES} PkgConfig::CRITERION)
   needed_by(unit_tests ${name} "${T_LABELS}")
   foreach(suite ${T_SUITES})
-    add_test(NAME ${name}.${suite} COMMAND ${name} --filter ${suite}/* -j1)
+    add_test(NAME ${name}.${suite} COMMAND ${name} --filter ${suite}/* -j1 --verbose)
     set_tests_properties(${name}.${suite} PROPERTIES
       TIMEOUT ${patience} LABELS "unit;${T_LABELS}" FAIL_REGULAR_EXPRESSION "Tested: 0 "
       ENVIRONMENT "ASAN_OPTIONS=abort_on_error=1;UBSAN_OPTIONS=print_stacktrace=1")
@@ -79,17 +71,13 @@ function(plain_run name program)
 endfunction()
 
 function(script_test script)
-  cmake_parse_arguments(T "SERIAL;CONFINED" "NAME" "LABELS;ARGS" ${ARGN})
+  cmake_parse_arguments(T "" "NAME" "LABELS;ARGS" ${ARGN})
   if(NOT T_NAME)
     get_filename_component(T_NAME ${script} NAME_WE)
   endif()
-  set(program ${PROJECT_BINARY_DIR}/duramen)
-  if(T_CONFINED)
-    set(program ${PROJECT_SOURCE_DIR}/tests/lib/confined)
-  endif()
   add_test(NAME ${T_NAME} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${T_ARGS})
   set_tests_properties(${T_NAME} PROPERTIES TIMEOUT ${patience} LABELS "blackbox;${T_LABELS}" SKIP_RETURN_CODE 77
-    RUN_SERIAL ${T_SERIAL} ENVIRONMENT "DURAMEN=${program};SOURCE=${PROJECT_SOURCE_DIR};BUILD=${PROJECT_BINARY_DIR};CONFINED=${PROJECT_BINARY_DIR}/duramen")
+    ENVIRONMENT "DURAMEN=${PROJECT_BINARY_DIR}/duramen;SOURCE=${PROJECT_SOURCE_DIR};BUILD=${PROJECT_BINARY_DIR}")
 endfunction()
 
 # a fuzz target: a libFuzzer program in the fuzz preset; elsewhere a plain test that replays the corpus
@@ -116,6 +104,6 @@ function(fuzz_target name)
   endif()
 endfunction()
 
-foreach(folder next base wal storage cluster types resp exec modules server contract crash stress fuzz sim lib bench tidy blackbox apps nemesis)
+foreach(folder next base wal storage cluster types resp exec modules server contract stress fuzz sim lib bench tidy blackbox nemesis)
   add_subdirectory(${folder})
 endforeach()

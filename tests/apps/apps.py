@@ -10,16 +10,12 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Node, check, in_time, main  # noqa: E402
+from lib import Node, check, in_time, labels, main  # noqa: E402
 
 AT_A_TIME = 4
 BUCKETS = 16
 ONLY_LONG = ["bottleneck", "celery", "django-redis", "graphql-redis-subscriptions", "redigo", "redis-semaphore",
              "socket.io-redis-streams-adapter"]
-
-
-def chosen():
-    return [name for name in RUNNABLE if os.environ.get("DURAMEN_LONG") or name not in ONLY_LONG]
 
 
 def run_all(names, nodes, db, meanwhile=None):
@@ -35,32 +31,30 @@ def run_all(names, nodes, db, meanwhile=None):
 
 
 def check_all(nodes, db, meanwhile=None):
-    """Libraries have clocks of their own, for locks and windows, which a busy machine upsets: wrong is what fails alone, too."""
-    failures = run_all(chosen(), nodes, db, meanwhile)
-    again = [name for name in failures if run_all([name], nodes, db, meanwhile)]
-    check(not again, "failed twice:", again)
-    in_time(not failures, "failed once:", failures)
-    print("%d programs passed" % len(chosen()))
+    programs.check_failures(run_all(RUNNABLE, nodes, db, meanwhile))
+    print("%d programs passed" % len(RUNNABLE))
 
 
+@labels("long", "threads")
 def test_on_one_node():
     with Node() as node:
         check_all([node], 0)
 
 
+@labels("long", "threads")
 def test_through_each_of_three_nodes():
     with Cluster(3, ranges=4) as cluster:
         for db, node in enumerate(cluster):
             check_all([node], db)
 
 
+@labels("long", "threads")
 def test_each_is_the_first_to_use_its_bucket():
     """In the other tests one program has the bucket gathered for all."""
-    names = chosen()
-    for first in range(0, len(names), BUCKETS):
+    for first in range(0, len(RUNNABLE), BUCKETS):
         with Cluster(3, ranges=4) as cluster, concurrent.futures.ThreadPoolExecutor(AT_A_TIME) as pool:
-            failures = pool.map(lambda db, name: run_all([name], [cluster[db % 3]], db), range(BUCKETS), names[first:])
-            in_time(not any(list(failures)), "programs have failed")
+            failures = pool.map(lambda db, name: run_all([name], [cluster[db % 3]], db), range(BUCKETS), RUNNABLE[first:])
+            programs.check_failures({name: line for failed in failures for name, line in failed.items()})
 
 
 def test_while_the_leader_is_killed_and_comes_back():
@@ -81,6 +75,7 @@ def test_while_the_leader_is_killed_and_comes_back():
         in_time(cluster.ranges in kills, "the node never led all ranges when it was killed", kills)
 
 
+@labels("long", "threads")
 def test_clients_of_sentinel_take_the_next_node():
     """Each counts in a key of its own, says with which node it speaks, and does both again when it is told to."""
     names = programs.runnable(sorted(os.listdir(os.path.join(programs.HERE, "sentinel"))))
@@ -101,7 +96,8 @@ def test_clients_of_sentinel_take_the_next_node():
                 programs.end(client)
 
 
-RUNNABLE = programs.runnable(programs.NAMES)  # first: a cluster has a network of its own, without registries
+# first: a cluster has a network of its own, without registries
+RUNNABLE = programs.runnable([name for name in programs.NAMES if os.environ.get("DURAMEN_LONG") or name not in ONLY_LONG])
 if not RUNNABLE:
     sys.exit(77)
 main()

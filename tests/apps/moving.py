@@ -9,7 +9,7 @@ from typing import Any
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
-from lib import check, eventually, main, temp_folder  # noqa: E402
+from lib import check, eventually, labels, main, temp_folder  # noqa: E402
 from redis_peers import PEERS, Background, Peer, duramen, read  # noqa: E402
 
 
@@ -41,6 +41,7 @@ def move(peer: Peer, cluster: Cluster, started: list[Any]) -> None:
     print(len(jobs(b"added")), "jobs were added,", len(waiting), "of them were done after the switch, and none was lost")
 
 
+@labels("long")
 def test_bullmq_moves() -> None:
     for program in PEERS if RUNNABLE else ():
         started: list[Any] = []

@@ -10,10 +10,14 @@ import fcntl
 import filecmp
 import functools
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
+from lib import check, in_time, skip_part  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
@@ -22,6 +26,8 @@ FOLDER = os.path.join(os.environ.get("BUILD") or os.path.join(SOURCE, "build", "
 NAMES = sorted(os.listdir(os.path.join(HERE, "programs")))
 SECONDS = 90  # after which a program gives up
 NODE_LEAST = 20
+ERROR_REPLY = re.compile(r"\b(ERR|UNKNOWN|CLUSTERDOWN|TRYAGAIN|CROSSSLOT|MOVED|OOM|BUSY|EXECABORT|WRONGTYPE|NO[A-Z]{4,})\b"
+                         r"|no majority|outcome is not known|hash to the same slot")  # some libraries drop the first word
 
 # Debian's packages, by library. All others are for Node.js, and in package.json.
 PACKAGES = {
@@ -81,7 +87,7 @@ def runnable(names):
         missing = [package for package in PACKAGES.get(name, "").split() if package not in installed]
         why = "not installed: " + " ".join(missing) if missing else None if name in PACKAGES else no_node
         if why:
-            print("skipped: %s: %s" % (name, why), flush=True)
+            skip_part("%s: %s" % (name, why))
         else:
             found.append(name)
     return found
@@ -113,6 +119,13 @@ def run(name, port, db, environment=()):
         return "failed: no end after %d s" % SECONDS
     finally:
         end(process)
+
+
+def check_failures(lines):
+    """Takes the closing lines of failed programs. The programs measure time, in locks, rate windows and expiries, so the
+    test may be repeated, but never after an error reply."""
+    check(not any(map(ERROR_REPLY.search, lines.values())), "programs got error replies:", lines)
+    in_time(not lines, "programs have failed:", lines)
 
 
 def main():

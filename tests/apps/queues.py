@@ -22,6 +22,8 @@ import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from lib import check, eventually, main, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 # RQ starts a process for each job
 JOBS = {library: int(os.environ.get("JOBS", jobs)) for library, jobs in (("bullmq", 20000), ("rq", 2500), ("sidekiq", 20000))}
 KILL_EVERY = float(os.environ.get("KILL_EVERY", 10))

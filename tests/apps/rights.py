@@ -16,9 +16,11 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, in_time, main  # noqa: E402
+from lib import Client, Node, check, main, skip  # noqa: E402
 from pki import Pki, tls_port  # noqa: E402
 from tunnel import Tunnel  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 AT_A_TIME = 3
 PKI = Pki()
@@ -52,15 +54,11 @@ def failures_among(names, servers):
         line, refused = run.result()
         if refused or not line.startswith("ok"):
             print("%s: %s; refused: %s" % (name, line, refused), flush=True)
-    return [name for name, run in runs.items() if not run.result()[0].startswith("ok")]
+    return {name: run.result()[0] for name, run in runs.items() if not run.result()[0].startswith("ok")}
 
 
 def check_all(servers):
-    """As in apps.py, wrong is what fails alone, too."""
-    failures = failures_among(RUNNABLE, servers)
-    again = [name for name in failures if failures_among([name], servers)]
-    check(not again, "failed twice:", again)
-    in_time(not failures, "failed once:", failures)
+    programs.check_failures(failures_among(RUNNABLE, servers))
     print("%d programs passed" % len(RUNNABLE))
 
 
@@ -95,7 +93,7 @@ def test_on_three_nodes():
 
 def test_on_redis():
     if not shutil.which("redis-server"):
-        return print("skipped: redis-server is not installed")
+        skip("redis-server is not installed")
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
         port, admin_port = one.getsockname()[1], other.getsockname()[1]
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(admin_port), "--tls-port", str(port), "--tls-auth-clients", "no",

@@ -13,7 +13,9 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
 from cluster import private  # noqa: E402
-from lib import SOURCE, Node, check, main, temp_folder  # noqa: E402
+from lib import SOURCE, Node, check, main, skip, temp_folder  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 PHPREDIS = os.path.join(os.path.dirname(programs.FOLDER), "php-redis-suite")
 PHPREDIS_ELSEWHERE = ["testUnixSocket", "testHighPorts", "testConnectException", "testTlsConnect"]
@@ -75,6 +77,5 @@ RUNNABLE = programs.runnable(["phpredis", "redigo"])
 if "phpredis" in RUNNABLE and subprocess.run([os.path.join(SOURCE, "tests", "lib", "debian-source"), "php-redis", PHPREDIS]).returncode:
     RUNNABLE.remove("phpredis")
 if not RUNNABLE or not private():
-    print("skipped: the suites need their libraries, and a network of their own")
-    sys.exit(77)
+    skip("the suites need their libraries, and a network of their own")
 main()

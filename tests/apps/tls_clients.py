@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(
 import browser  # noqa: E402
 import programs  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import SOURCE, Node, check, main, temp_folder  # noqa: E402
+from lib import SOURCE, Node, check, labels, main, skip, skip_part, temp_folder  # noqa: E402
 from pki import Pki, tls_port  # noqa: E402
 
 PKI = Pki()
@@ -100,7 +100,7 @@ def build_hiredis():
     fetched = subprocess.run([os.path.join(SOURCE, "tests", "lib", "debian-source"), "redis", cache], capture_output=True, text=True)
     found = glob.glob(os.path.join(cache, "**", "deps", "hiredis"), recursive=True)
     if fetched.returncode != 0 or not found:
-        print("skipped: hiredis: %s" % fetched.stdout.strip())
+        skip_part("hiredis: %s" % fetched.stdout.strip())
         return None
     program = os.path.join(temp_folder(), "hiredis")
     sources = [os.path.join(found[0], name + ".c") for name in ("alloc", "async", "hiredis", "net", "read", "sds", "ssl")]
@@ -140,10 +140,12 @@ def test_a_sample():
     check_matrix(tools(), [("server", "required")], VERSIONS[1:])
 
 
+@labels("long")
 def test_tools():
     check_matrix(tools())
 
 
+@labels("long")
 def test_libraries():
     names = programs.runnable(["ioredis", "node-redis", "redis-py", "phpredis"])
     paths = {name: os.path.join(programs.FOLDER, "tls", name) for name in names}
@@ -151,6 +153,7 @@ def test_libraries():
     check_matrix({name: functools.partial(library, path) for name, path in paths.items() if path})
 
 
+@labels("long")
 def test_older_versions_are_refused():
     with Node(args=PKI.serve()) as node:
         for door in ("resp", "http"):
@@ -165,10 +168,11 @@ def pin_of(certificate):
     return base64.b64encode(hashlib.sha256(base64.b64decode("".join(pem.splitlines()[1:-1]))).digest()).decode()
 
 
+@labels("long")
 def test_the_dashboard_as_a_user():
     """PICTURE=FILE.png keeps what it looks like."""
     if not browser.find_browser():
-        return print("skipped: there is no browser")
+        skip("there is no browser")
     with Cluster(2, ranges=4, args=PKI.serve()) as cluster:
         admin = cluster.client()
         admin.must("ACL", "SETUSER", "viewer", "on", ">secret", "+info")

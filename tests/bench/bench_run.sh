@@ -1,7 +1,6 @@
 #!/bin/sh
 # The bench against a running node: loads keys, reads them back, and writes JSON and a picture.
 set -eu
-[ -x "$DURAMEN" ] || exit 77
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/bench-run.XXXXXX")
 server=
 finish() {
@@ -82,3 +81,8 @@ code=0
 "$DURAMEN" bench --node "$node" --scan 2>"$folder/error" || code=$?
 [ "$code" = 2 ]
 grep -q 'measures an engine' "$folder/error"
+
+# the node has survived, and stops cleanly
+kill "$server"
+wait "$server"
+server=

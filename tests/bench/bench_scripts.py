@@ -12,6 +12,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "blackbox"))
 from lib import DURAMEN, SOURCE, check, main  # noqa: E402
 
+TEST_LABELS = ["long", "serial", "disk"]
+
 DISK = os.environ.get("TMPDIR", "/var/tmp")  # the scripts refuse a tmpfs, which /tmp often is
 TWO_RATES = r".* [1-9][\d,]*/s .* [1-9][\d,]*/s"
 

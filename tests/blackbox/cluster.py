@@ -115,19 +115,21 @@ def private():
     return _get_network().private
 
 
-def small_disk(megabytes: int = 420) -> str | None:
-    """A folder with a file system of this size. None, and a line that says so, where the test cannot mount one."""
+def small_disk(megabytes: int = 420) -> str:
+    """A folder with a file system of this size. The test is skipped where it cannot mount one."""
     folder = temp_folder("duramen-full-")
     mount = ["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder]
     if private() and subprocess.run(mount, check=False).returncode == 0:
         return folder
-    print("skipped: a full disk needs a mount of its own")
-    return None
+    lib.skip("a full disk needs a mount of its own")
 
 
 def can_cut():
-    """links=True is possible here: root, nftables, namespaces."""
-    return _get_network().can_cut()
+    """links=True is possible here: root, nftables, namespaces. If not, the test counts as skipped."""
+    possible = _get_network().can_cut()
+    if not possible:
+        lib.skip_part("cutting links needs root, namespaces and nftables")
+    return possible
 
 
 class Place:
@@ -257,6 +259,10 @@ class ClusterNode(Node):
         done = subprocess.run(
             command + ["--node", self.http_address], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
             stderr=subprocess.PIPE, timeout=timeout)
+        if args[:2] == ("member", "remove") and done.returncode == 0:
+            for node in self.cluster:
+                if node.name in args[2:]:
+                    node.expected_codes.add(lib.EXIT_USAGE)
         return Result(done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace"))
 
     def freeze(self):
@@ -460,6 +466,7 @@ class Cluster:
         """Drops what `source` sends to `target`; the other direction is another cut()."""
         if (source, target) not in self.cuts:
             self.cuts.add((source, target))
+            lib.expect_outage()
             source.place.nft("add rule inet cut out ip daddr %s drop" % target.place.address)
 
     def isolate(self, node):
@@ -538,30 +545,15 @@ def answered(client, *command):
     return eventually(ask, what="an answer to %s" % " ".join(map(str, command)))[0]
 
 
-class Failures:
-    """Requests that failed although the cluster promises to serve them, from any thread.
-
-    A request that has used up the default deadline may only mean a busy machine: the test ends as slow, and is run again
-    alone. Every other failure, such as an early -UNKNOWN, is wrong at once."""
-
-    LATE_SECONDS = 1.5  # a leader gives up waiting at three quarters of the deadline
-    LATE_WORDS = KNOWN_ERRORS + ("unknown", "unavailable")  # also the codes of HTTP
-
-    def __init__(self):
-        self.wrong, self.late = [], []
-
-    def __bool__(self):
-        return bool(self.wrong or self.late)
+class Failures(list):
+    """Requests that failed although the cluster promises to serve them, from any thread."""
 
     def add(self, began, *what):
         """began: time.monotonic() when the request was sent."""
-        waited = time.monotonic() - began
-        late = waited >= self.LATE_SECONDS and any(word in repr(what) for word in self.LATE_WORDS)
-        (self.late if late else self.wrong).append(("sent at %.3f, failed after %.3f s" % (began, waited),) + what)
+        self.append(("sent at %.3f, failed after %.3f s" % (began, time.monotonic() - began),) + what)
 
     def check(self, *details):
-        check(not self.wrong, "%d requests failed:" % len(self.wrong), self.wrong[:8], *details)
-        in_time(not self.late, "%d requests ran into the deadline:" % len(self.late), self.late[:8], *details)
+        check(not self, "%d requests failed:" % len(self), self[:8], *details)
 
 
 class Clients:

@@ -177,7 +177,7 @@ class Load(Clients):
         end = time.monotonic() + seconds
         for i, key in enumerate(sorted(self.used)):
             while not self._read(clients[i % len(clients)], key):
-                in_time(time.monotonic() < end, "a key cannot be read", key)
+                check(time.monotonic() < end, "a key cannot be read", key)
 
     def _read(self, client, key):
         with self.history.begin(self._name(), key, "GET") as operation:

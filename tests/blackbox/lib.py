@@ -17,6 +17,13 @@ build/release. A node started here dies with the test, whatever ends the test.
 
 Replies: simple strings are str, bulk strings bytes, integers int, nil None, errors RespError objects
 (returned, not raised), arrays lists, RESP3 maps dict, sets a SetReply list, pushes a PushReply list.
+
+tests/run.py finds the functions by itself. @labels("long") on one, or TEST_LABELS = ["long"] for a whole script, says
+in which runs it is (tests/catalog.py). A test that cannot run here calls skip(reason).
+
+Whatever a test checks, it also fails if:
+- a node or a command crashes, or a node ends although the test has not signalled it, removed it or waited for its end;
+- a client gets -UNKNOWN or -CLUSTERDOWN before the test has stopped or cut off a node, or called expect_outage().
 """
 
 import atexit
@@ -24,6 +31,7 @@ import ctypes
 import http.client
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -32,7 +40,8 @@ import sys
 import tempfile
 import threading
 import time
-import traceback
+
+from verdict import CheckFailed, TooSlow, fail_later, labels, run_functions, skip, skip_part  # noqa: F401
 
 SOURCE = os.environ.get("SOURCE") or os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 DURAMEN = os.environ.get("DURAMEN") or os.path.join(SOURCE, "build", "release", "duramen")
@@ -40,13 +49,23 @@ CONFINED = os.path.join(SOURCE, "tests", "lib", "confined")
 
 EXIT_DONE, EXIT_FAILED, EXIT_USAGE, EXIT_DAMAGED, EXIT_DURABILITY = 0, 1, 2, 3, 4
 
-# how a test ends that failed only because a wait ran out (tests/run.py)
-EXIT_SLOW = 75
-# seconds that every wait for an event has at least: on a busy machine all takes long. A planted bug may make it run out.
-PATIENCE = 0 if os.environ.get("DURAMEN_BUG", "0") != "0" else 60
+CRASH_SIGNALS = (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGSYS)
+CRASH_LINE = re.compile(r"duramen: bug: .*|\w+Sanitizer: .*|\S+ runtime error: .*")
+# The least timeout of a wait for an event, in seconds. The bank of planted bugs sets DURAMEN_BUG with and without a bug.
+PATIENCE = 15 if "DURAMEN_BUG" in os.environ else 60
 
 _nodes = []
 _folders = []
+_outage_expected = False
+_files_read = set()  # relative to SOURCE; the long run reopens a test when a document among them changes
+
+
+def _note_open(event, arguments):
+    if event == "open" and isinstance(arguments[0], str) and arguments[0].startswith(SOURCE):
+        _files_read.add(os.path.relpath(arguments[0], SOURCE))
+
+
+sys.addaudithook(_note_open)
 
 
 class RespError(Exception):
@@ -83,22 +102,20 @@ class NodeExited(Exception):
         self.stderr = stderr
 
 
-class CheckFailed(Exception):
-    pass
-
-
 class WaitRanOut(CheckFailed):
-    """What was waited for did not happen in time, which says nothing of any value."""
+    """An event that the test waited for did not happen."""
 
 
-class NodeLate(NodeExited, WaitRanOut):
-    """The process was ended because it did not become ready."""
+def expect_outage():
+    """Allows -UNKNOWN and -CLUSTERDOWN, and their HTTP forms, until the test's last node is closed. Stopping a node or
+    cutting a link calls this. A test that causes an outage in another way calls it, and says how."""
+    global _outage_expected
+    _outage_expected = True
 
 
-def _is_wait(error):
-    """Also of a node that waited for others, and says so."""
-    told = isinstance(error, RespError) and error.word in ("UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")
-    return told or isinstance(error, (WaitRanOut, TimeoutError, subprocess.TimeoutExpired))
+def _note_outage(reply):
+    if not _outage_expected:
+        fail_later("the test has caused no outage, but a client got %r" % reply)
 
 
 def check(condition, message="", *details):
@@ -108,9 +125,10 @@ def check(condition, message="", *details):
 
 
 def in_time(condition, message, *details):
-    """For a test whose processes got so little done that it proves nothing: the machine was slow, and no value wrong."""
+    """check() of a measured time or rate, which a busy machine may spoil: the test is repeated once, alone. Never use it
+    for a reply or a value."""
     if not condition:
-        raise WaitRanOut(" ".join([message] + [repr(detail) for detail in details]))
+        raise TooSlow(" ".join([str(message)] + [repr(detail) for detail in details]))
 
 
 def eventually(predicate, seconds=60.0, what="condition"):
@@ -218,6 +236,14 @@ class Client:
         finally:
             sender.join(timeout=60)
 
+    def must_all(self, commands):
+        """pipeline(), but the first error reply is raised."""
+        replies = self.pipeline(commands)
+        for reply in replies:
+            if isinstance(reply, RespError):
+                raise reply
+        return replies
+
     def send(self, *args):
         """Sends one command without waiting for its reply."""
         self.send_raw(encode(args))
@@ -273,6 +299,8 @@ class Client:
         if kind == b"+":
             return rest.decode("latin-1")
         if kind == b"-":
+            if rest.startswith((b"UNKNOWN ", b"CLUSTERDOWN ")):
+                _note_outage(line)
             return RespError(rest.decode("latin-1"))
         if kind == b":":
             return int(rest)
@@ -339,6 +367,7 @@ class Node:
         self.wrapper = list(wrapper)
         self.ready_seconds = ready_seconds
         self.process = None
+        self.expected_codes = set()  # the exit codes of this process that the test has asked for
         self.ready = {}
         self.resp_port = self.http_port = self.peer_port = None
         self.log_path = os.path.join(temp_folder("duramen-log-"), "stderr")
@@ -362,12 +391,14 @@ class Node:
     def start(self):
         """Starts (again) on the same data and waits for the ready line. NodeExited if it ends first."""
         check(self.process is None or self.process.poll() is not None, "the node runs already")
+        self.check_end()
+        self.expected_codes = set()
         environment = own_environment()
         environment["DURAMEN_SECCOMP"] = "kill"  # so that every test shows that the filter fits
         environment.update({name: str(value) for name, value in self.env.items()})
         command = self.command()
         # what is preloaded would count and stop the calls of the wrapper, too
-        if os.environ.get("CONFINE_NODES") and self.program != CONFINED and "LD_PRELOAD" not in environment:
+        if environment.get("CONFINE_NODES") and self.program != CONFINED and "LD_PRELOAD" not in environment:
             environment["CONFINED"] = self.program
             command = [CONFINED if word == self.program else word for word in command]
         with open(self.log_path, "ab") as log:
@@ -395,9 +426,8 @@ class Node:
                     threading.Thread(target=self._drain, args=(self.process.stdout,), daemon=True).start()
                     return line
         finally:
-            late = timer.finished.is_set()
             timer.cancel()
-        raise (NodeLate if late else NodeExited)(self.process.wait(), self.stderr())
+        raise NodeExited(self.wait(), self.stderr())
 
     @staticmethod
     def _drain(stream):
@@ -426,15 +456,41 @@ class Node:
         check(ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)) == 0, "the process runs")
         return time.clock_gettime(clock.value)
 
+    def check_end(self):
+        """Fails the test if the process has ended, and not in a way that the test asked for. The log shows a crash that
+        a kill has overtaken, and a sanitizer's report, whose exit code is an ordinary one."""
+        if self.process is None or self.process.poll() is None or self not in _nodes:
+            return
+        code, log = self.process.returncode, self.stderr()
+        crash = CRASH_LINE.search(log)
+        if crash or code not in self.expected_codes:
+            fail_later("the node on %s ended unexpectedly with %s:\n%s" % (
+                self.data, signal.Signals(-code).name if code < 0 else "exit code %d" % code,
+                log[crash.start():][:4000] if crash else log[-1500:]))
+
     def signal(self, number):
-        os.kill(self.process.pid, number)
+        """Sends a signal, unless the process has ended."""
+        if not self.alive():
+            return
+        if number in (signal.SIGTERM, signal.SIGINT):
+            self.expected_codes.add(EXIT_DONE)
+        elif number == signal.SIGKILL or number in CRASH_SIGNALS:
+            self.expected_codes.add(-number)
+        if number not in (signal.SIGHUP, signal.SIGCONT):
+            expect_outage()
+        self.process.send_signal(number)
 
     def wait(self, seconds=120.0):
-        """Waits for the process to end by itself; returns its exit code (negative: killed by that signal)."""
-        return self.process.wait(timeout=seconds)
+        """Waits for the process to end by itself; returns its exit code (negative: killed by that signal), which the
+        caller checks."""
+        code = self.process.wait(timeout=seconds)
+        if code >= 0:
+            self.expected_codes.add(code)
+        return code
 
     def kill9(self):
         """Kills the process at once, and whatever it started; returns when it is gone."""
+        self.signal(signal.SIGKILL)
         try:
             os.killpg(self.process.pid, signal.SIGKILL)
         except ProcessLookupError:
@@ -443,8 +499,7 @@ class Node:
 
     def term(self, seconds=120.0):
         """SIGTERM, as an operator stops a node; returns the exit code."""
-        if self.process.poll() is None:
-            self.process.terminate()
+        self.signal(signal.SIGTERM)
         return self.process.wait(timeout=seconds)
 
     def restart(self):
@@ -453,11 +508,15 @@ class Node:
 
     def close(self):
         """Ends the process and removes a temporary data folder."""
+        global _outage_expected
         if self.process is not None:
             self.kill9()
             self.process.stdout.close()
+            self.check_end()
         if self in _nodes:
             _nodes.remove(self)
+        if not _nodes:
+            _outage_expected = False
         if self.own_folder:
             _remove(os.path.dirname(self.data))
         _remove(os.path.dirname(self.log_path))
@@ -471,7 +530,10 @@ class Node:
         try:
             connection.request(method, path, body=body, headers=headers or {})
             response = connection.getresponse()
-            return response.status, {name.lower(): value for name, value in response.getheaders()}, response.read()
+            reply = response.read()
+            if response.status == 504 or (response.status == 503 and b'"code":"unavailable"' in reply):
+                _note_outage(reply)
+            return response.status, {name.lower(): value for name, value in response.getheaders()}, reply
         finally:
             connection.close()
 
@@ -488,6 +550,8 @@ class Result:
 
     def __init__(self, code, out, err):
         self.code, self.out, self.err = code, out, err
+        if -code in CRASH_SIGNALS:
+            fail_later("a command has crashed: %r" % self)
 
     def __repr__(self):
         return "exit %s, out %r, err %r" % (self.code, self.out[-800:], self.err[-800:])
@@ -543,37 +607,21 @@ def _cleanup():
         _remove(folder)
 
 
-def _run_one(name, function):
-    """Whether it passed, failed or was slow."""
-    began = time.monotonic()
-    try:
-        function()
-        print("ok   %s (%.1f s)" % (name, time.monotonic() - began), flush=True)
-        return "ok"
-    except Exception as error:
-        traceback.print_exc()
-        for node in list(_nodes):
-            if node.process is not None:
-                print("stderr of the node on %s:\n%s" % (node.data, node.stderr()[-2000:]), flush=True)
-            node.close()
-        verdict = "slow" if _is_wait(error) else "FAIL"
-        print("%s %s: %s" % (verdict, name, error), flush=True)
-        return verdict
+def _end_test(failed):
+    """Closes the nodes that a test has left, so that each test answers for its own."""
+    global _outage_expected
+    for node in list(_nodes):
+        if failed and node.process is not None:
+            print("stderr of the node on %s:\n%s" % (node.data, node.stderr()[-2000:]), flush=True)
+        node.close()
+    _outage_expected = False
 
 
 def main():
-    """Runs the caller's test_* functions in order (or those named on the command line); exit 1 if one fails, 75 if only
-    waits ran out, 77 if there is no program to test."""
+    """Runs the caller's test_* functions in order (or those named on the command line); exit 1 if one fails, else 75 if
+    one was slow, else 77 if one was skipped."""
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, lambda received, _frame: sys.exit(128 + received))
     if not os.access(DURAMEN, os.X_OK):
-        print("no program at %s: build it, or set DURAMEN" % DURAMEN)
-        sys.exit(77)
-    tests = {name: function for name, function in vars(sys.modules["__main__"]).items()
-             if name.startswith("test_") and callable(function)}
-    wanted = [name for name in sys.argv[1:] if name.startswith("test_")]
-    verdicts = {_run_one(name, function) for name, function in tests.items() if not wanted or name in wanted}
-    if not set(wanted) <= set(tests):
-        print("no such test: %s" % ", ".join(sorted(set(wanted) - set(tests))))
-        verdicts.add("FAIL")
-    sys.exit(1 if "FAIL" in verdicts else EXIT_SLOW if "slow" in verdicts else 0)
+        sys.exit("no program at %s: build it, or set DURAMEN" % DURAMEN)
+    sys.exit(run_functions(_end_test, _files_read))

@@ -1,19 +1,18 @@
 #!/usr/bin/env python3
 """The bank of planted bugs: the tests of the tests.
 
-Each bug in the text files beside this program (planted.py says how to read them) must make its check fail, and
-without it the same check must pass. A copy of the sources, in build/bugs, has all bugs; the environment variable
-DURAMEN_BUG chooses one at run time. Prints a table; exit 1 if a bug goes unnoticed.
+Each bug in the text files beside this program (planted.py says how to read them) must make its check fail. Without the
+bug the same check must pass, as often and under the same time limits. A copy of the sources, in build/bugs, has all
+bugs; the environment variable DURAMEN_BUG chooses one at run time. Prints a table; exit 1 if a bug goes unnoticed.
 
     tests/bugs/bank.py [NUMBER ...]     all, or some
-    tests/bugs/bank.py --sample         some of each folder, and those in functions that the last release did not have so
+    tests/bugs/bank.py --sample         some of each folder, and some in functions that have changed since the last release
     tests/bugs/bank.py --slice K N      the Kth of N slices, which together have all bugs
     tests/bugs/bank.py --names          only whether each bug has its place and its check; builds nothing
-    tests/bugs/bank.py --build-only [TARGET ...]
-                                        only the copy and its build, for `ctest --test-dir build/bugs -L unit`
+    tests/bugs/bank.py --configure      only makes the copy, and configures its build
     tests/bugs/bank.py --self-test      whether --names finds what it should, and a planted bug is one
 
-With --build FOLDER it builds elsewhere, and with --no-build it takes what was built.
+With --build FOLDER it builds elsewhere, with --build-only it runs no check, and with --no-build it takes what was built.
 """
 
 import argparse
@@ -29,13 +28,17 @@ import tempfile
 import time
 
 sys.dont_write_bytecode = True
+sys.path.append(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 import planted
+import releases
 import sample
 from self_test import self_test
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 FOLDER = os.path.join(SOURCE, "tests", "bugs")
 SEARCH_SECONDS = 300  # for a seed that shows a bug
+CHECK_SECONDS, SIM_SECONDS = 300, 60
+EXIT_SLOW, EXIT_SKIPPED = 75, 77
 RACES = 5  # that a check may run until it fails: some bugs only show when processes meet in an unlucky way
 
 
@@ -53,8 +56,13 @@ def command_of(check):
     raise ValueError("there is no kind of check '%s'" % kind)
 
 
-def fails(command, bug, build, seconds):
-    """Whether the check fails; one that does not end within so many seconds does. Without a bug it tells why."""
+class CannotRun(Exception):
+    """The check was skipped, so it says nothing about its bugs."""
+
+
+def fails(command, bug, build, seconds, may_repeat=True):
+    """Whether the check fails; one that does not end within so many seconds does. Without a bug it tells why. As in a
+    test run, a check that only misses a measured bound is repeated once."""
     environment = dict(os.environ, DURAMEN=os.path.join(build, "duramen"), SOURCE=SOURCE, BUILD=build)
     environment["DURAMEN_BUG"] = str(bug)
     # A check that crashes or is killed leaves its files. They would fill TMPDIR, and a check that fails for lack of
@@ -64,16 +72,20 @@ def fails(command, bug, build, seconds):
     try:
         done = subprocess.run("exec " + command, shell=True, cwd=build, env=environment, timeout=seconds,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        failed, output = done.returncode != 0, done.stdout
+        code, output = done.returncode, done.stdout
     except subprocess.TimeoutExpired as late:
-        failed, output = True, (late.stdout or b"") + b"\nit does not end within %d s" % seconds
+        code, output = 1, (late.stdout or b"") + b"\nit does not end within %d s" % seconds
     finally:
         shutil.rmtree(environment["TMPDIR"], ignore_errors=True)
+    if code == EXIT_SLOW and may_repeat:
+        return fails(command, bug, build, seconds, may_repeat=False)
+    if code == EXIT_SKIPPED:
+        raise CannotRun
     if b"Tested: 0 " in output:
         sys.exit("no such test: " + command)
-    if failed and bug == 0:
+    if code != 0 and bug == 0:
         print("%s\n%s" % (command, output[-4000:].decode("utf-8", "replace")), flush=True)
-    return failed
+    return code != 0
 
 
 def judge_simulated(command, number, build):
@@ -82,10 +94,20 @@ def judge_simulated(command, number, build):
     deadline = time.monotonic() + SEARCH_SECONDS
     for seed in itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(first)):
         with_seed = command.replace("--seed %d" % first, "--seed %d" % seed)
-        if fails(with_seed, number, build, 60):
+        if fails(with_seed, number, build, SIM_SECONDS):
             if seed != first:
                 print("%d: seed %d no longer shows it, but %d does" % (number, first, seed), flush=True)
-            return "the check fails without any bug" if fails(with_seed, 0, build, 300) else "caught"
+            return "the check fails without any bug" if fails(with_seed, 0, build, SIM_SECONDS) else "caught"
+    return "MISSED"
+
+
+def judge_one(command, number, build, seconds):
+    """The check has passed once without a bug, within `seconds`. It must pass once more for each further try that the bug
+    needed, or a flaky check would catch any bug."""
+    for further_tries in range(RACES):
+        if fails(command, number, build, seconds):
+            is_flaky = any(fails(command, 0, build, seconds) for _ in range(further_tries))
+            return "the check fails without any bug" if is_flaky else "caught"
     return "MISSED"
 
 
@@ -94,12 +116,13 @@ def judge(command, numbers, build):
     if " --seed " in command:
         return [(number, judge_simulated(command, number, build)) for number in numbers]
     began = time.monotonic()
-    if fails(command, 0, build, 300):
-        return [(number, "the check fails without any bug") for number in numbers]
-    patience = 30 + 5 * (time.monotonic() - began)
-    return [
-        (number, "caught" if any(fails(command, number, build, patience) for _ in range(RACES)) else "MISSED")
-        for number in numbers]
+    try:
+        if fails(command, 0, build, CHECK_SECONDS):
+            return [(number, "the check fails without any bug") for number in numbers]
+        seconds = 30 + 5 * (time.monotonic() - began)
+        return [(number, judge_one(command, number, build, seconds)) for number in numbers]
+    except CannotRun:
+        return [(number, "skipped") for number in numbers]
 
 
 def text_of(pattern):
@@ -126,8 +149,8 @@ def quietly(command):
         sys.exit("%s\n%s" % (" ".join(command), done.stdout[-8000:].decode("utf-8", "replace")))
 
 
-def build_copy(build, bugs, targets):
-    """Builds a copy with bugs that have their places. It has the checks that look at everything (no NDEBUG). It is
+def configure_copy(build, bugs):
+    """Makes a copy with bugs that have their places. It has the checks that look at everything (no NDEBUG). It is
     built with -O1 and without debug information, because the build takes longer than the default run's checks, and
     without warnings: a mistake may leave something unused."""
     copy = os.path.join(build, "source")
@@ -137,12 +160,11 @@ def build_copy(build, bugs, targets):
         os.unlink(cache)  # the folder was built from other sources
     quietly(["cmake", "-S", copy, "-B", build, "-G", "Ninja",
              "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1 -D_FORTIFY_SOURCE=2 -w"])
-    quietly(["cmake", "--build", build, *(["--target", *targets] if targets else [])])
 
 
 def run(bugs, misplaced, build):
     """Judges the bugs, two at a time for each CPU because many checks wait, and prints a table."""
-    by_command, missed = {}, [misplaced[number] for number in bugs if number in misplaced]
+    by_command, skipped, missed = {}, 0, [misplaced[number] for number in bugs if number in misplaced]
     for number, bug in bugs.items():
         if number in misplaced:
             continue
@@ -152,11 +174,14 @@ def run(bugs, misplaced, build):
             for number, verdict in verdicts:
                 line = "%2d  %-7s %s\n      by %s" % (number, verdict, bugs[number].what, bugs[number].check)
                 print(line, flush=True)
-                if verdict != "caught":
+                if verdict == "skipped":
+                    skipped += 1
+                    print("skipped: the check of bug %d cannot run here" % number)
+                elif verdict != "caught":
                     missed.append(line)
     if missed:
         print("not caught:\n" + "\n".join(missed))
-    print("%d planted bugs, %d caught" % (len(bugs), len(bugs) - len(missed)))
+    print("%d planted bugs, %d caught" % (len(bugs), len(bugs) - len(missed) - skipped))
     return 1 if missed else 0
 
 
@@ -167,12 +192,13 @@ def main():
     parser.add_argument("--sample", action="store_true")
     parser.add_argument("--slice", nargs=2, type=int, metavar=("K", "N"))
     parser.add_argument("--build", default=os.path.join(SOURCE, "build", "bugs"))
-    parser.add_argument("--build-only", nargs="*", metavar="TARGET")
+    parser.add_argument("--configure", action="store_true")
+    parser.add_argument("--build-only", action="store_true")
     parser.add_argument("--no-build", action="store_true")
     parser.add_argument("numbers", nargs="*", type=int)
     arguments = parser.parse_args()
     if arguments.self_test:
-        return self_test(text_of("tests/bugs/choose.c"), fails)
+        return self_test(text_of("tests/bugs/choose.c"), fails, judge)
     bugs = planted.read_bugs(FOLDER)
     misplaced = planted.misplaced(bugs, planted.read_functions(SOURCE))
     if arguments.names:
@@ -180,12 +206,13 @@ def main():
         print("\n".join(wrong) or "%d planted bugs, each with its place and its check" % len(bugs))
         return 1 if wrong else 0
     fitting = {number: bug for number, bug in bugs.items() if number not in misplaced}
-    if arguments.build_only is not None:
-        build_copy(arguments.build, fitting, arguments.build_only)
+    if not arguments.no_build:
+        configure_copy(arguments.build, fitting)
+    if arguments.configure:
         return 0
     numbers = arguments.numbers or sorted(bugs)
     if arguments.sample:
-        numbers, told = sample.choose(SOURCE, bugs)
+        numbers, told = sample.choose(SOURCE, bugs, releases.PREVIOUS)
         print("%d of %d planted bugs: %s" % (len(numbers), len(bugs), told), flush=True)
     if arguments.slice:
         # bugs with the same check stay together, so that the check runs once without a bug
@@ -193,8 +220,8 @@ def main():
         numbers = [number for number in numbers if bugs[number].check in checks]
     chosen = {number: bugs[number] for number in sorted(numbers)}
     if not arguments.no_build:
-        build_copy(arguments.build, fitting, sorted({command_of(bug.check)[0] for bug in chosen.values()}))
-    return run(chosen, misplaced, arguments.build)
+        quietly(["cmake", "--build", arguments.build, "--target", *sorted({command_of(bug.check)[0] for bug in chosen.values()})])
+    return 0 if arguments.build_only else run(chosen, misplaced, arguments.build)
 
 
 if __name__ == "__main__":

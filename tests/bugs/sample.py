@@ -1,4 +1,4 @@
-"""What `bank.py --sample` judges: some bugs of each folder, and those in functions that have changed since the last
+"""What `bank.py --sample` judges: some bugs of each folder, and some in functions that have changed since the last
 release."""
 
 import subprocess
@@ -6,6 +6,7 @@ import subprocess
 import planted
 
 OF_A_FOLDER = 2
+CHANGED_MAX = 12  # or the default run would grow until the next release
 SLOW = {10, 41, 105, 254, 518}  # their checks wait for what does not come, or calculate for seconds
 
 
@@ -46,14 +47,15 @@ def fixed(bugs):
     return chosen
 
 
-def choose(source, bugs):
+def choose(source, bugs, release):
     """The numbers of the sample, and a sentence that tells what it is."""
     chosen, told = fixed(bugs), "a sample of each folder"
-    release = (git(source, "describe", "--tags", "--abbrev=0", "--match", "v*") or "").strip()
-    if not release:
-        return chosen, told + "; there is no release to compare with"
+    if git(source, "cat-file", "-e", release) is None:
+        return chosen, told + "; git does not have the last release"
     by_name = planted.read_functions(source)
     changed = changed_since(source, release, by_name)
     new = {bug.number for bug in bugs.values() for place in bug.places
            if any((function.path, function.first) in changed for function in by_name.get(place.function, ()))}
-    return chosen | new, "%s, and %d bugs in functions that have changed since %s" % (told, len(new), release)
+    quick = sorted(number for number in new - SLOW if bugs[number].check.startswith("unit "))[-CHANGED_MAX:]
+    return chosen | set(quick), "%s, and %d of the %d bugs in functions that have changed since %.8s" % (
+        told, len(quick), len(new), release)

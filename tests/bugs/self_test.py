@@ -3,6 +3,7 @@
 import os
 import subprocess
 import tempfile
+import unittest.mock
 
 import planted
 import sample
@@ -84,11 +85,12 @@ def wrong_programs(root):
 
 def wrong_samples(root):
     """What else is in the sample when a function of two has changed since the release."""
-    write(root, "tests/bugs/wal.txt", (RIGHT + SECOND).replace("by x", "by blackbox x"))
+    write(root, "tests/bugs/wal.txt", (RIGHT + SECOND).replace("by x", "by unit x"))
     for words in (["init", "-q"], ["add", "wal"], ["commit", "-q", "-m", "release"], ["tag", "v1"]):
         sample.git(root, "-c", "user.name=test", "-c", "user.email=test@localhost", *words)
     write(root, "wal/one.c", SOURCE.replace("int result = a;", "int result = b;"))
-    chosen, told = sample.choose(root, read(root))
+    with unittest.mock.patch.object(sample, "fixed", lambda bugs: set()):
+        chosen, told = sample.choose(root, read(root), "v1")
     if chosen != {2}:
         yield "the sample has %s: %s" % (sorted(chosen), told)
 
@@ -104,13 +106,31 @@ def wrong_leftovers(root, fails):
         yield "the files of a failed check were not removed"
 
 
-def self_test(choose, fails):
+def wrong_verdicts(root, judge):
+    """Each check is a shell command, in which $n counts its runs."""
+    checks = {
+        "exit $DURAMEN_BUG": "caught",
+        "true": "MISSED",
+        "false": "the check fails without any bug",
+        "test $n -le 2": "the check fails without any bug",  # it breaks by itself, in the bug's second try
+        "test $n != 2 || exit 75": "MISSED",  # a busy machine, once
+        "exit $((DURAMEN_BUG * 75))": "caught",
+        "exit $((DURAMEN_BUG * 77))": "skipped",
+    }
+    for check, expected in checks.items():
+        write(root, "runs", "")
+        (_, verdict), = judge("sh -c 'echo >>runs; n=$(wc -l <runs); %s'" % check, [1], root)
+        if verdict != expected:
+            yield "the verdict on `%s` is: %s" % (check, verdict)
+
+
+def self_test(choose, fails, judge):
     with tempfile.TemporaryDirectory() as root:
         write(root, "base/check.c", CHECK)
         write(root, "tests/bugs/choose.c", choose)
         write(root, "wal/one.c", SOURCE)
         write(root, "storage/two.c", "void twice(int x)\n{\n    x++;\n    x++;\n}\n")
         wrong = list(wrong_places(root)) + list(wrong_programs(root)) + list(wrong_samples(root))
-        wrong += wrong_leftovers(root, fails)
+        wrong += [*wrong_leftovers(root, fails), *wrong_verdicts(root, judge)]
     print("\n".join(wrong) or "the bank finds what does not fit")
     return 1 if wrong else 0

@@ -25,9 +25,7 @@ _Noreturn void world_fail(const char *what)
 
 void world_give_up_after(uint64_t end_ns, const char *what)
 {
-    if (world_now_ns() <= end_ns) return;
-    fprintf(stderr, "slow: %s\n", what);
-    exit(75); /* tests/run.py */
+    if (world_now_ns() > end_ns) world_fail(what);
 }
 
 uint64_t world_now_ns(void)

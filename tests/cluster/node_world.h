@@ -42,7 +42,7 @@ void world_begin(void);
 void world_end(void);
 _Noreturn void world_fail(const char *what);
 uint64_t world_now_ns(void);
-/* A wait for an event has an end, which says nothing of any value: the test ends as one that was slow. */
+/* Fails the test if `end_ns` has passed. */
 void world_give_up_after(uint64_t end_ns, const char *what);
 /* One turn of every node that runs. */
 void world_turn(void);

@@ -11,7 +11,9 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "blackbox"))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
-from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, RespError, check, eventually, main, run, skip, temp_folder  # noqa: E402
+
+TEST_LABELS = ["long", "disk"]
 
 
 def mount_tmpfs(folder, megabytes):
@@ -55,8 +57,7 @@ def fill_by_clients(client, size):
 def test_full_disk_refuses_and_recovers():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 420):
-        print("skipped: cannot mount")
-        sys.exit(77)
+        skip("cannot mount")
     try:
         ballast = os.path.join(folder, "ballast")
         with Node(data=os.path.join(folder, "data"), args=["--memory", "16MiB"]) as node:
@@ -101,8 +102,7 @@ def test_full_disk_refuses_and_recovers():
 def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 90):
-        print("skipped: cannot mount")
-        sys.exit(77)
+        skip("cannot mount")
     try:
         with Node(data=os.path.join(folder, "data")) as node:
             client = node.client()
@@ -119,8 +119,7 @@ def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
 def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 420):
-        print("skipped: cannot mount")
-        sys.exit(77)
+        skip("cannot mount")
     try:
         with Node(data=os.path.join(folder, "data"), args=["--memory", "16MiB"]) as node:
             client = node.client()
@@ -167,8 +166,7 @@ def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
 def test_buckets_without_leaders_refuse_and_delete():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 300):
-        print("skipped: cannot mount")
-        sys.exit(77)
+        skip("cannot mount")
     try:
         with Node(data=os.path.join(folder, "data"), args=["--memory", "64MiB"]) as node:
             client = node.client()
@@ -202,17 +200,16 @@ def test_buckets_without_leaders_refuse_and_delete():
 def test_a_node_with_holes_in_its_file_lives_on_a_full_disk():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 600):
-        print("skipped: cannot mount")
-        sys.exit(77)
+        skip("cannot mount")
     try:
         with Node(data=os.path.join(folder, "data"), args=["--memory", "16MiB"]) as node:
             client = node.client()
             for size, count in ((20000, 4000), (300, 40000)):
                 for start in range(0, count, 500):
-                    client.pipeline([("SET", "k%d:%d" % (size, i), b"v" * size) for i in range(start, start + 500)])
+                    client.must_all([("SET", "k%d:%d" % (size, i), b"v" * size) for i in range(start, start + 500)])
             check(run("compact", "--node", node.http_address).code == 0)
             for start in range(0, 3600, 400):
-                client.pipeline([("DEL", "k20000:%d" % i) for i in range(start, start + 400)])
+                client.must_all([("DEL", "k20000:%d" % i) for i in range(start, start + 400)])
             before = os.statvfs(folder).f_bavail
             done = run("compact", "--node", node.http_address)
             check(done.code == 0, done)
@@ -243,8 +240,7 @@ def test_a_node_with_holes_in_its_file_lives_on_a_full_disk():
 
 def test_a_disk_that_is_full_again_after_a_compaction():
     if not can_cut_power():
-        print("skipped: cannot mount")
-        sys.exit(77)
+        skip("cannot mount")
     with LoopFileSystem(500) as disk:
         disk.mount()
         with Node(data=os.path.join(disk.mountpoint, "data"), args=["--memory", "16MiB"]) as node:

@@ -9,12 +9,15 @@ The default run takes every twelfth step; STEP=N takes one alone.
 import os
 import shutil
 import subprocess
+import signal
 import sys
 
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder) for folder in ("../lib", "../blackbox")]
 import lib  # noqa: E402
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
-from lib import DURAMEN, Node, NodeExited, check, main, run, temp_folder  # noqa: E402
+from lib import DURAMEN, Node, NodeExited, check, main, run, skip, temp_folder  # noqa: E402
+
+TEST_LABELS = ["long", "disk"]
 
 LIBRARY = os.path.join(os.environ.get("BUILD") or os.path.dirname(DURAMEN), "stop_at.so")
 ONLY = int(os.environ.get("STEP") or 0)
@@ -50,6 +53,7 @@ def start_until(node, env):
         return False
     finally:
         node.env = plain
+        node.expected_codes |= {-signal.SIGKILL, lib.EXIT_DURABILITY}  # the step may also come after the ready line
 
 
 def expect_a_start(node, step):
@@ -89,8 +93,7 @@ def test_a_first_start_on_a_disk_that_gets_full():
 
 def test_a_first_start_in_a_power_cut():
     if not can_cut_power():
-        print("  skipped: power cuts need root, loop devices and ext4's shutdown ioctl")
-        return
+        skip("power cuts need root, loop devices and ext4's shutdown ioctl")
     with LoopFileSystem(700) as disk:
         disk.mount()
 
@@ -191,8 +194,7 @@ def test_a_restore_on_a_disk_that_gets_full():
 
 def test_a_restore_in_a_power_cut():
     if not can_cut_power():
-        print("  skipped: power cuts need root, loop devices and ext4's shutdown ioctl")
-        return
+        skip("power cuts need root, loop devices and ext4's shutdown ioctl")
     # room for several nodes' logs: that of a killed one may be given back late on a busy machine
     with LoopFileSystem(3000) as disk:
         disk.mount()

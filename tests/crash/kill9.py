@@ -11,12 +11,13 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from ledger import Load  # noqa: E402
-from lib import Node, check, in_time, main, take_seed  # noqa: E402
+from lib import Node, check, in_time, labels, main, take_seed  # noqa: E402
 
 ROUNDS = int(os.environ.get("ROUNDS") or (150 if os.environ.get("DURAMEN_LONG") else 25))
 WRITERS = int(os.environ.get("WRITERS") or 4)
 
 
+@labels("disk")
 def test_kill9_loses_nothing():
     seed = take_seed()
     print("%d rounds, %d writers" % (ROUNDS, WRITERS), flush=True)

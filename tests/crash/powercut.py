@@ -15,11 +15,12 @@ import time
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder) for folder in (".", "../lib")]
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from ledger import Load  # noqa: E402
-from lib import Node, check, in_time, main, take_seed  # noqa: E402
+from lib import Node, check, in_time, labels, main, skip, take_seed  # noqa: E402
 
 CUTS = int(os.environ.get("CUTS") or (60 if os.environ.get("DURAMEN_LONG") else 12))
 
 
+@labels("disk")
 def test_power_cuts_lose_nothing():
     seed = take_seed()
     chance = random.Random(seed)
@@ -46,6 +47,5 @@ def test_power_cuts_lose_nothing():
 
 
 if not can_cut_power():
-    print("skipped: power cuts need root, loop devices and ext4's shutdown ioctl")
-    sys.exit(77)
+    skip("power cuts need root, loop devices and ext4's shutdown ioctl")
 main()

@@ -12,7 +12,9 @@ import time
 
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder) for folder in ("../blackbox", "../lib")]
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
-from lib import ConnectionLost, Node, RespError, check, encode, eventually, in_time, main, take_seed  # noqa: E402
+from lib import ConnectionLost, Node, RespError, check, encode, eventually, in_time, labels, main, skip, take_seed  # noqa: E402
+
+TEST_LABELS = ["disk"]
 
 ROUNDS = int(os.environ.get("ROUNDS") or 10)
 ELEMENTS = int(os.environ.get("ELEMENTS") or 4000)
@@ -124,15 +126,16 @@ def test_one_kill9():
         crash_often(node, node.kill9, 1, 1500)
 
 
+@labels("long")
 def test_kill9():
     with Node(args=ARGS) as node:
         crash_often(node, node.kill9)
 
 
+@labels("long")
 def test_power_cuts():
     if not can_cut_power():
-        print("skipped: power cuts need root, loop devices and ext4's shutdown ioctl")
-        sys.exit(77)
+        skip("power cuts need root, loop devices and ext4's shutdown ioctl")
     with LoopFileSystem(700) as disk:
         disk.mount()
         with Node(data=os.path.join(disk.mountpoint, "data"), args=ARGS) as node:

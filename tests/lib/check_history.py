@@ -11,6 +11,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import history  # noqa: E402
 from lib import check, main  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 PROGRAM = os.path.join(os.environ["BUILD"], "duramen-check")
 
 

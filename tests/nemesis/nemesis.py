@@ -43,6 +43,7 @@ counts, violations, lock = collections.Counter(), collections.defaultdict(list),
 stop, drained = threading.Event(), threading.Event()
 SURE = ("CLUSTERDOWN", "TRYAGAIN", "OOM", "EXECABORT", "NOSCRIPT", "LOADING")  # errors after which nothing has changed
 PATIENCE = 20.0
+REMOVED = 2  # the exit code of a node that is no longer a member
 
 
 def count(name, n=1):
@@ -86,6 +87,20 @@ class Member(Node):
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
+    def check_end(self, expected):
+        code = self.process.returncode
+        if code != expected and not (self.leaving and code == REMOVED):
+            violation("node-ended", f"{self.name} with {code}: {self.tail()}")
+
+    def kill(self):
+        super().kill()
+        if self.process:
+            self.check_end(-signal.SIGKILL)
+
+    def stop(self, wait=20):
+        super().stop(wait)
+        self.check_end(0)
+
     def start(self, wait=30.0):
         if not A.valkey:
             return super().start(wait)
@@ -128,7 +143,7 @@ class World:
             if node.alive():
                 continue
             node.harmed.append([now() - 5, now()])
-            if node.leaving and node.process.returncode >= 0:
+            if node.leaving and node.process.returncode == REMOVED:
                 self.nodes = [n for n in self.nodes if n is not node]
             else:
                 violation("node-ended", f"{node.name} with {node.process.returncode}: {node.tail()}")

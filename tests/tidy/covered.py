@@ -11,30 +11,29 @@ import sys
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [os.path.join(SOURCE, "tests"), os.path.join(SOURCE, "tests", "bugs")]
+import catalog  # noqa: E402
 import planted  # noqa: E402
-import run  # noqa: E402
 
 LEAST_PERCENT = 85
 
 
-def runs_check(name, functions, check):
-    """Whether the test of this name does what a bug's check does, and perhaps more. Without `functions` it runs all."""
+def runs_check(name, function, check):
+    """Whether the test of this name does what a bug's check does, and perhaps more."""
     kind, program, *words = check.split()
+    if kind == "blackbox":
+        return name + ".py" == program.removeprefix("../") and words in ([], [function])
     program = os.path.splitext(os.path.basename(program))[0]
     if kind == "unit":
         return name == "%s.%s" % (program, words[0].split("/")[0]) if words else name.startswith(program + ".")
-    if kind == "blackbox" and functions and words and words[0] not in functions:
-        return False
     # a number is how many seeds are searched: the default run has fewer
     return kind != "sim" and name == program and not (kind == "run" and words and words[0].isdigit())
 
 
 def main():
-    build = run.Part(os.path.basename(os.environ.get("BUILD", "release")), "")
-    tests = {test.name: [word for word in test.command or [] if word.startswith("test_")]
-             for test in run.in_default(run.listed(build))}
+    tests = [(test.name, test.function) for test in catalog.all_tests(os.path.basename(os.environ.get("BUILD", "release")))
+             if any(part.selects(test.labels) for part in catalog.RUNS["default"])]
     bugs = planted.read_bugs(os.path.join(SOURCE, "tests", "bugs"))
-    missing = [bug for bug in bugs.values() if not any(runs_check(*test, bug.check) for test in tests.items())]
+    missing = [bug for bug in bugs.values() if not any(runs_check(*test, bug.check) for test in tests)]
     if "--missing" in sys.argv:
         for bug in missing:
             print("%d: %s\n      by %s" % (bug.number, bug.what, bug.check))

@@ -8,6 +8,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import EXIT_FAILED, Node, NodeExited, check, main, run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 NOBODY = 65534
 PRECIOUS = b"somebody else's file\n"
 

@@ -8,7 +8,9 @@ import abuses
 import tls_abuses
 from abuses import BEARER, CLIENT_MEMORY, HTTP_PLACES, PASSWORD, STRANGERS_BUDGET, TWO, Target, head, info
 from cluster import Cluster
-from lib import Node, RespError, check, eventually, main
+from lib import Node, RespError, check, eventually, labels, main
+
+TEST_LABELS = ["io"]
 
 
 def withstand(node, catalogue, locked, most):
@@ -42,6 +44,7 @@ def test_strangers():
         withstand(node, abuses.STRANGERS, True, 2 * STRANGERS_BUDGET + (2 << 20))
 
 
+@labels("long")
 def test_strangers_at_the_ports_of_tls():
     with tls_abuses.node() as node:
         withstand(node, tls_abuses.ALL, True, CLIENT_MEMORY // 2 + 2 * STRANGERS_BUDGET)
@@ -68,6 +71,7 @@ def test_the_first_right_password_gets_in_among_guesses():
             check(one.recv(12)[9:] in (b"401", b"429"))
 
 
+@labels("long")
 def test_health_is_told_when_all_places_are_streams():
     with Node() as node, Target(node, 0) as target:
         for i in range(HTTP_PLACES):
@@ -121,6 +125,7 @@ def test_sliced_commands_mean_the_same():
         check(client.pipeline([["MULTI"], ["EXEC"]])[1] == [])
 
 
+@labels("long")
 def test_through_three_nodes():
     with Cluster(3, args=abuses.LIMITS) as cluster:
         for i, node in enumerate(cluster):
@@ -130,6 +135,7 @@ def test_through_three_nodes():
         withstand(cluster[2], abuses.HEAVY, False, CLIENT_MEMORY)
 
 
+@labels("long")
 def test_the_body_of_a_refused_stranger_is_not_waited_for():
     with Node(args=abuses.LOCKED) as node, Target(node, 0) as target:
         one = target.dial(target.http)

@@ -22,6 +22,8 @@ from abuses import CLIENT_MEMORY, PASSWORD, Target, head, info, resident
 from cluster import Cluster
 from lib import Node, check, eventually, main
 
+TEST_LABELS = ["long", "serial"]
+
 FLOOR_MS = 1.5
 SECONDS = float(os.environ.get("SECONDS_EACH", 2))
 ONLY = [name for name in os.environ.get("ONLY", "").split(",") if name]

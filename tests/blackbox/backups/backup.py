@@ -11,7 +11,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib
-from lib import Client, Node, check, dump, eventually, main, run, temp_folder
+from lib import Client, Node, check, dump, eventually, labels, main, run, temp_folder
+
+TEST_LABELS = ["disk", "confined"]
 
 ARGS = ["--ranges", "8", "--memory", "64MiB", "--name", "original"]
 
@@ -25,6 +27,7 @@ def fill(client, count, size=200):
         check(all(reply == "OK" for reply in replies))
 
 
+@labels("quick")
 def test_a_quiet_store_comes_back_equal():
     with Node(args=ARGS) as node:
         client = node.client()
@@ -66,7 +69,7 @@ def forget(path):
 def test_what_is_not_in_memory_is_read_ahead():
     # a file system in memory would have all of it there
     with tempfile.TemporaryDirectory(dir="/var/tmp", prefix="duramen-test-") as parent:
-        with Node(data=os.path.join(parent, "data"), args=ARGS) as node:
+        with Node(data=os.path.join(parent, "data"), args=ARGS, env={"CONFINE_NODES": 1}) as node:
             fill(node.client(), 60000)
             check(node.term() == 0)
             store = os.path.join(node.data, "db", "data.mdb")
@@ -109,6 +112,7 @@ class Writer(threading.Thread):
             self.error = error
 
 
+@labels("quick")
 def test_a_backup_under_load_is_the_state_of_one_moment():
     with Node(args=ARGS) as node:
         fill(node.client(), 20000)
@@ -156,6 +160,7 @@ def small_backup(folder):
     return file
 
 
+@labels("quick")
 def test_one_flipped_byte_is_refused_with_exit_3():
     folder = temp_folder()
     file = small_backup(folder)
@@ -176,6 +181,7 @@ def test_one_flipped_byte_is_refused_with_exit_3():
         check(sorted(os.listdir(folder)) == ["backup", "damaged"], os.listdir(folder))
 
 
+@labels("quick")
 def test_restore_never_touches_data():
     folder = temp_folder()
     file = small_backup(folder)
@@ -192,6 +198,7 @@ def test_restore_never_touches_data():
     check(not os.path.exists(target))
 
 
+@labels("long")
 def test_a_backup_goes_to_standard_output_too():
     folder = temp_folder()
     with Node(args=ARGS) as node:
@@ -204,6 +211,7 @@ def test_a_backup_goes_to_standard_output_too():
         check(run("verify", file).code == 0)
 
 
+@labels("long")
 def test_verify_names_the_damage_of_a_folder():
     with Node(args=ARGS) as node:
         client = node.client()
@@ -231,6 +239,7 @@ def test_verify_names_the_damage_of_a_folder():
         check(b"damaged" in node.http("GET", "/status")[2])
 
 
+@labels("long")
 def test_a_slow_reader_gets_all_of_it():
     rng = random.Random(9)
     with Node(args=ARGS) as node:
@@ -250,6 +259,7 @@ def test_a_slow_reader_gets_all_of_it():
         check(result.code == 0, result)
 
 
+@labels("long")
 def test_a_client_that_goes_away_leaves_a_healthy_node():
     with Node(args=ARGS) as node:
         fill(node.client(), 20000, size=2000)
@@ -267,6 +277,7 @@ def test_a_client_that_goes_away_leaves_a_healthy_node():
         check(node.term() == 0)
 
 
+@labels("long")
 def test_a_backup_cut_off_by_the_end_of_the_node_is_no_backup():
     with Node(args=ARGS) as node:
         fill(node.client(), 20000, size=4000)

@@ -14,7 +14,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
-from lib import Node, check, dump, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, check, dump, eventually, labels, main, run, skip, temp_folder  # noqa: E402
 
 ARGS = ["--ranges", "2", "--memory", "64MiB"]
 METRIC = "duramen_backup_last_success_timestamp_seconds"
@@ -127,9 +127,10 @@ def test_only_old_good_backups_of_this_cluster_go():
 
 
 def put(node, bucket, numbers, *options):
-    node.client().pipeline([("SELECT", bucket)] + [("SET", "key:%d" % i, "value", *options) for i in numbers])
+    node.client().must_all([("SELECT", bucket)] + [("SET", "key:%d" % i, "value", *options) for i in numbers])
 
 
+@labels("long")
 def test_the_last_backup_before_a_sharp_drop_stays():
     folder, key = temp_folder(), write(os.path.join(temp_folder(), "key"), os.urandom(32))
     os.chmod(key, 0o600)
@@ -164,6 +165,7 @@ def test_the_last_backup_before_a_sharp_drop_stays():
         check(len(glob.glob(os.path.join(folder, "*.keep"))) == 3, "those of the kept ones, and of the deleted one")
 
 
+@labels("long")
 def test_a_drop_in_one_bucket_counts_and_expiry_does_not():
     with Node(args=ARGS) as node:
         client = node.client()
@@ -171,12 +173,12 @@ def test_a_drop_in_one_bucket_counts_and_expiry_does_not():
         put(node, 0, range(3000))
         put(node, "orders", range(20))
         put(node, 1, range(20))
-        client.pipeline([("SELECT", 2), ("SET", "small", 1), ("RPUSH", "large", *range(5000))])
+        client.must_all([("SELECT", 2), ("SET", "small", 1), ("RPUSH", "large", *range(5000))])
         for name, commands in (("1", [("SELECT", 1), ("FLUSHDB",), ("SET", "heartbeat", 1)]),
                                ("2", [("SELECT", 2), ("DEL", "large")]), ("orders", [("BUCKET", "DROP", "orders")])):
             keep = ("--dir", temp_folder(), "--keep", 3)
             full = back_up(node, *keep)["file"]
-            client.pipeline(commands)
+            client.must_all(commands)
             eventually(lambda: name != "2" or back_up(node, "--dir", temp_folder())["entries"] < 3080, what="no pages")
             made = [back_up(node, *keep) for _ in range(4)]
             check("bucket %s shrank" % name in made[0]["said"] and made[1]["said"] == "", made)
@@ -190,6 +192,7 @@ def test_a_drop_in_one_bucket_counts_and_expiry_does_not():
         check(back_up(node, *keep)["said"] == "" and len(os.listdir(keep[1])) == 1)
 
 
+@labels("long")
 def test_each_flush_is_one_line_of_the_log():
     def logged(nodes):
         return [line for node in nodes for line in node.stderr().splitlines() if "flush" in line or "dropped" in line]
@@ -206,7 +209,7 @@ def test_each_flush_is_one_line_of_the_log():
     with Node(args=ARGS) as node:
         client = node.client()
         client.must("SET", "k", "v")
-        client.pipeline([("MULTI",), ("FLUSHALL",), ("DISCARD",), ("WATCH", "k"), ("SET", "k", 1), ("MULTI",), ("FLUSHALL",),
+        client.must_all([("MULTI",), ("FLUSHALL",), ("DISCARD",), ("WATCH", "k"), ("SET", "k", 1), ("MULTI",), ("FLUSHALL",),
                          ("EXEC",), ("FLUSHALL", "nonsense"), ("BUCKET", "DROP", "absent")])
         expect([node], "command=FLUSHALL bucket=* client=127.0.0.1:", lambda: client.must("FLUSHALL"))
         expect([node], "FLUSHDB bucket=3", lambda: client.pipeline([("MULTI",), ("SELECT", 3), ("FLUSHDB",), ("EXEC",)]))
@@ -311,6 +314,7 @@ def test_two_loops_outlive_their_node_and_end_on_a_signal():
 
 # ---- the long run ----
 
+@labels("long")
 def test_the_loop_follows_its_cluster():
     folder = temp_folder()
     with Cluster(3, ranges=4) as cluster:
@@ -330,10 +334,11 @@ def test_the_loop_follows_its_cluster():
             eventually(lambda: (node.status()["last_backup_ms"] or 0) >= began, what="the last success on " + node.name)
 
 
+@labels("long")
 def test_a_signal_at_any_moment_leaves_whole_backups():
     folder, dice = temp_folder(), random.Random(lib.take_seed())
     with Node(args=ARGS) as node:
-        node.client().pipeline([("SET", i, dice.randbytes(100000)) for i in range(100)])
+        node.client().must_all([("SET", i, dice.randbytes(100000)) for i in range(100)])
         for _ in range(2):
             back_up(node, "--dir", folder)
         for turn in range(30):
@@ -351,10 +356,10 @@ def test_a_signal_at_any_moment_leaves_whole_backups():
                 check(run("verify", file).code == 0, file)
 
 
+@labels("long")
 def test_a_full_disk_removes_nothing():
     if not private():
-        print("skipped: a small disk needs root and namespaces")
-        return
+        skip("a small disk needs root and namespaces")
     folder, dice = temp_folder(), random.Random(1)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", folder], check=True)
     try:

@@ -12,7 +12,7 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import DURAMEN, Cluster, check, eventually, key_of_range, main, temp_folder  # noqa: E402
-from lib import Node  # noqa: E402
+from lib import Node, labels  # noqa: E402
 
 RANGES = ["--ranges", "8"]
 BUCKETS = (0, 3, "stock", "a.b-c_d")
@@ -60,6 +60,7 @@ def compare(cluster, expected):
             check(not wrong, "differs from the backup", bucket, len(keys), len(found), len(wrong), wrong[:3])
 
 
+@labels("long")
 def test_three_nodes_get_all_of_a_single_one():
     dice = random.Random(1)
     file, expected = backup(temp_folder(), large=[dice.randbytes(16 << 20), dice.randbytes(3 << 20)])
@@ -79,6 +80,7 @@ def test_three_nodes_get_all_of_a_single_one():
         compare(cluster, expected)
 
 
+@labels("long")
 def test_nothing_is_restored_over_data():
     folder = temp_folder()
     file, expected = backup(folder, count=300)
@@ -227,6 +229,7 @@ def keys_of(cluster, index=0):
     return reply if isinstance(reply, int) else 0
 
 
+@labels("long")
 def test_what_was_broken_off_goes_on():
     file, expected = backup(temp_folder(), count=60000, size=2000)
     total = len(expected[0])

@@ -11,7 +11,8 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
-from cluster import KNOWN_ERRORS, Cluster, RespError, check, eventually, in_time, key_of_range, main, temp_folder  # noqa: E402
+from cluster import Cluster, RespError, check, eventually, key_of_range, main, temp_folder  # noqa: E402
+from lib import labels  # noqa: E402
 
 RANGES = 16
 
@@ -70,7 +71,6 @@ def test_five_nodes_under_load_become_one_and_three():
     expected = {b"k:%05d" % i: dice.randbytes(dice.randrange(300)) for i in range(6000)}
     with Cluster(5, ranges=RANGES) as cluster:
         for reply in cluster.client(1).pipeline([("SET", key, value) for key, value in expected.items()]):
-            in_time(getattr(reply, "word", None) not in KNOWN_ERRORS, "the keys are written within the deadline", reply)
             check(reply == "OK", reply)
         check(sum(led > 0 for led in cluster.leaders().values()) > 1, "the test wants several leaders", cluster.leaders())
         chains = [Chain(cluster, i) for i in range(8)]
@@ -82,8 +82,6 @@ def test_five_nodes_under_load_become_one_and_three():
             chain.stopping = True
         for chain in chains:
             chain.join(30)
-            # a leader that gets no time loses its lead
-            in_time(not any(word in str(chain.error) for word in KNOWN_ERRORS), "each write has a known outcome", chain.error)
             check(chain.error is None, chain.error)
     check(any("nodes" in said for _, _, said in taken), "it came from several nodes", taken[0][2])
     for i, (file, least, _) in enumerate(taken):
@@ -110,6 +108,7 @@ def grow(target, expected, chains, least, nodes):
         check(not wrong, "keys are lost or wrong", len(wrong), wrong[:3])
 
 
+@labels("long")
 def test_a_node_stops_well_while_its_backup_waits_for_others():
     dice = random.Random(1)
     with Cluster(3, ranges=RANGES) as cluster:
@@ -145,6 +144,7 @@ def leads(cluster, node, range_id):
     return any(part["id"] == range_id and part["leader"] == node.name for part in cluster.status()["ranges"])
 
 
+@labels("long")
 def test_a_leader_that_dies_while_it_sends_ends_the_backup_with_a_reason():
     dice = random.Random(1)
     with Cluster(5, ranges=RANGES) as cluster:

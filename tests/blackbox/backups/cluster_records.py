@@ -11,6 +11,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import Cluster, RespError, can_cut, check, eventually, main, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 RANGES = 8
 KEPT = 40  # what a writer has written before that, it deletes
 MODES = ("quorum", "gossip")

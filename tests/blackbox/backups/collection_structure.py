@@ -12,7 +12,7 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import Node, check, eventually, main, run, take_seed, temp_folder  # noqa: E402
+from lib import Node, check, eventually, labels, main, run, take_seed, temp_folder  # noqa: E402
 
 ARGS = ["--ranges", "2", "--memory", "16MiB"]
 FAR = 4102444800000
@@ -32,7 +32,7 @@ def adding(key, kind, numbers):
 
 def fill(client):
     for kind in READS:
-        client.pipeline(adding(kind, kind, range(600)))
+        client.must_all(adding(kind, kind, range(600)))
     client.must("HPEXPIREAT", "hash", FAR, "FIELDS", 1, "%050d" % 1)
 
 
@@ -124,7 +124,7 @@ def test_requests_that_come_again_bring_back_no_part_of_a_removed_collection():
         client.must("CONFIG", "SET", "maxmemory", 0)
 
     def expire(client):
-        client.pipeline([("PEXPIRE", kind, 1) for kind in READS])
+        client.must_all([("PEXPIRE", kind, 1) for kind in READS])
         eventually(lambda: client.must("DBSIZE") == 0, what="expiry")
 
     def expire_fields(client):
@@ -172,7 +172,7 @@ def test_a_restore_into_a_bucket_that_evicts():
     with Node(args=ARGS) as source, Node(args=ARGS) as target:
         client = source.client()
         fill(client)
-        client.pipeline([("SET", number, "x" * 100) for number in range(3000)])
+        client.must_all([("SET", number, "x" * 100) for number in range(3000)])
         expected = content(client)
         file = back_up(source)
         # eviction runs in the background, so a fast restore may end before it begins
@@ -260,6 +260,7 @@ def test_orphaned_pages_are_found():
         check(metric(node, "orphaned_pages") == pages and "orphaned" in node.stderr())
 
 
+@labels("long")
 def test_no_alarm_while_collections_change():
     """With little memory checkpoints are frequent, so the scrub and kill -9 meet ranges that are half written."""
     chance = random.Random(take_seed())
@@ -270,7 +271,7 @@ def test_no_alarm_while_collections_change():
                 kind = chance.choice(list(READS))
                 key, other = ("{%s}%d" % (kind, chance.randrange(3)) for _ in range(2))
                 first = chance.randrange(5000)
-                client.pipeline(adding(key, kind, range(first, first + (200 if kind == "stream" else 1500))) + [
+                client.must_all(adding(key, kind, range(first, first + (200 if kind == "stream" else 1500))) + [
                     chance.choice([("DEL", other), ("RENAME", other, key + "x"), ("LTRIM", other, 900, -900),
                                    ("XTRIM", other, "MAXLEN", 5), ("ZPOPMIN", other, 700), ("PEXPIRE", other, 20)]),
                     ("SET", "filler", "x" * 200000)])

@@ -19,7 +19,8 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
-from lib import SOURCE, Client, ConnectionLost, Node, Result, check, eventually, in_time, main, run, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    SOURCE, Client, ConnectionLost, Node, Result, check, eventually, in_time, labels, main, run, skip, temp_folder)
 from redis_peers import SMALL, Background, check_same, duramen, fill_large, read, shipped, snapshot  # noqa: E402
 
 KEYS = [f"key:{i}" for i in range(20)]
@@ -78,7 +79,7 @@ def last_write(client: Client) -> int:
 def fill(client: Client) -> None:
     for command in ("RPUSH list W", "SADD set W", "HSET hash W N", "ZADD zset N W", "XADD stream * word W", "SET W N EX 9999"):
         count = 60 if "EX" in command else 1200
-        client.pipeline([command.replace("W", f"member-{i:020}").replace("N", str(i)).split() for i in range(count)])
+        client.must_all([command.replace("W", f"member-{i:020}").replace("N", str(i)).split() for i in range(count)])
     client.must("HEXPIRE", "hash", 9999, "FIELDS", 1, f"member-{0:020}")
 
 
@@ -111,7 +112,7 @@ def test_each_time_has_its_state() -> None:
     with Node(args=SMALL) as node:
         client = node.client()
         fill_large(client, 1200)
-        client.pipeline([("BUCKET", "CREATE", "votes", "MODE", "quorum"), ("SELECT", "votes"), ("SET", "k", "old"), ("SELECT", 0)])
+        client.must_all([("BUCKET", "CREATE", "votes", "MODE", "quorum"), ("SELECT", "votes"), ("SET", "k", "old"), ("SELECT", 0)])
         with Background(node, "backup", "--continuous", "--dir", place, "--key-file", key) as backup:
             for commands in ("PING", "ZADD zset 3 a; HSET hash secret-field 1; LPOP list 9; DEL set; ZADD zset 4 a; BUCKET SET 0 TOGETHER",
                              "FLUSHDB; SET a 1; FLUSHDB; SET b 1; BUCKET DROP votes; ACL SETUSER ann on"):
@@ -190,8 +191,8 @@ def test_one_bucket_is_restored_while_others_serve() -> None:
             cluster[0].enter(mode).must("SET", "k", "old")
         wanted = snapshot(client)
         duramen(cluster[0], "backup", "--out", path)
-        cache.pipeline([("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "cached")])
-        client.pipeline([("DURAMEN.ONCE", "c", 1, "INCR", "n"), ("ZREMRANGEBYRANK", "zset", 0, 600), ("DEL", "hash")])
+        cache.must_all([("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "cached")])
+        client.must_all([("DURAMEN.ONCE", "c", 1, "INCR", "n"), ("ZREMRANGEBYRANK", "zset", 0, 600), ("DEL", "hash")])
         restore(0, code=1, says="--replace")
         restore("absent", code=1, says="no bucket absent")
         restore(3, "--replace", code=1, says="no keys in bucket 3")
@@ -207,7 +208,7 @@ def test_one_bucket_is_restored_while_others_serve() -> None:
         restore(0, "--as", 5)
         check_same(snapshot(client), {**wanted, "keys": wanted["keys"] + [{**key, "db": 5} for key in wanted["keys"]]})
         for mode in modes:
-            cluster[0].enter(mode).pipeline([("SET", "k", "new"), ("SET", "more", 1)])
+            cluster[0].enter(mode).must_all([("SET", "k", "new"), ("SET", "more", 1)])
             restore(mode, "--as", mode + "-copy", says=" 1 keys")
             restore(mode, "--replace")
             for name in (mode, mode + "-copy"):
@@ -226,21 +227,21 @@ def test_a_replacement_ends_with_a_flush_and_with_its_cluster() -> None:
     folder = temp_folder()
     with Node(args=SMALL) as node:
         client, restore = node.client(), ("restore", "--in", folder + "/old", "--replace", "--bucket")
-        client.pipeline([("SELECT", 2), ("SET", "k", 2, "PX", 1000), ("SELECT", 1), ("SET", "k", 1), ("SELECT", 0), ("SET", "k", 0)])
+        client.must_all([("SELECT", 2), ("SET", "k", 2, "PX", 1000), ("SELECT", 1), ("SET", "k", 1), ("SELECT", 0), ("SET", "k", 0)])
         duramen(node, "backup", "--out", folder + "/old")
         client.must("FLUSHALL")
         duramen(node, "move", "pause")
         with Background(node, *restore, 0) as first, Background(node, *restore, 1) as second:
             first.until(lambda: node.http("GET", "/status")[2].count(b'"replacing"') == 2, "the last step of both")
             duramen(node, "backup", "--out", folder + "/meanwhile")
-            client.pipeline([("SELECT", "duramen-restore.0"), ("FLUSHDB",)])
+            client.must_all([("SELECT", "duramen-restore.0"), ("FLUSHDB",)])
             check_given_up(node)
             first.ends(1, "given up")
             second.ends(0, "restored bucket 1")
         must("restore", "--in", folder + "/meanwhile", "--data", folder + "/data")
         with Node(data=folder + "/data", args=SMALL) as other:
             check_given_up(other)
-        client.pipeline([("SELECT", 2), ("SET", "live", 1), ("BLPOP", "until k has expired", 1)])
+        client.must_all([("SELECT", 2), ("SET", "live", 1), ("BLPOP", "until k has expired", 1)])
         duramen(node, *restore, 2, code=1, says="changed")
         duramen(node, *restore, "absent", "--dry-run", code=1, says="no bucket absent")
         check(client.must("GET", "live") == b"1")
@@ -256,7 +257,7 @@ def begin_a_long_flush(node: Node, bucket: str) -> Client:
     """Returns the client that waits for the flush, which stops when that client disconnects."""
     reader = node.client()
     flusher: Client = node.client()
-    reader.pipeline([("SELECT", bucket), *(("SET", i, "restored") for i in range(20000))])
+    reader.must_all([("SELECT", bucket), *(("SET", i, "restored") for i in range(20000))])
     flusher.must("SELECT", bucket)
     flusher.send("FLUSHDB")
     while reader.must("EXISTS", 0):
@@ -273,7 +274,7 @@ def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
         number = step("bucket=duramen-restore.q&kind=2")["bucket"]
         for flush in ("FLUSHDB", "FLUSHALL"):
             check("error" not in step("step=begin") and "error" not in step("step=end&done=0"))
-            node.client().pipeline([("SELECT", "duramen-restore.q"), ("SET", "k", "restored"), (flush,)])
+            node.client().must_all([("SELECT", "duramen-restore.q"), ("SET", "k", "restored"), (flush,)])
             live.must("SET", "k", flush)
             refusal = step("step=replace&bucket=q")
             check("were flushed" in str(refusal) and live.must("GET", "k") == flush.encode(), refusal)
@@ -283,6 +284,7 @@ def test_a_flushed_quorum_bucket_replaces_nothing() -> None:
             check("were flushed" in str(step("step=replace&bucket=q")))
 
 
+@labels("long")
 def test_a_restore_does_not_resume_after_half_a_flush() -> None:
     with Node(args=SMALL + ["--ranges", "1"]) as node:
         check(all(node.http("POST", "/restore/abc?" + query)[0] == 200 for query in ("step=begin", "bucket=q&kind=2")))
@@ -312,6 +314,7 @@ def test_the_log_does_not_lead_past_a_replaced_quorum_bucket() -> None:
         check(live.must("GET", "k") == b"leader")
 
 
+@labels("long")
 def test_a_backup_that_stops_at_a_gap_says_so() -> None:
     place = temp_folder()
     with Node(args=SMALL) as node:
@@ -325,6 +328,7 @@ def test_a_backup_that_stops_at_a_gap_says_so() -> None:
             backup.ends(0, "the newest writes may not be in the backup")
 
 
+@labels("long")
 def test_a_new_key_a_lost_folder_and_swapped_backups() -> None:
     folder = temp_folder()
     place, keys = folder + "/place", [("--key-file", f"{folder}/key{i}") for i in range(2)]
@@ -353,14 +357,15 @@ def test_a_new_key_a_lost_folder_and_swapped_backups() -> None:
     must("verify", place, *key, code=3, says="swapped")
 
 
+@labels("long")
 def test_a_replaced_bucket_is_whole_at_any_time() -> None:
     path = temp_folder() + "/file"
     with Cluster(3, args=SMALL) as cluster:
         client, keys = cluster.client(0), [f"k{i}" for i in range(60000)]
-        client.pipeline([("SET", key, "old" * 30) for key in keys])
+        client.must_all([("SET", key, "old" * 30) for key in keys])
         duramen(cluster[0], "backup", "--out", path)
         for delay in (0.2, 0.6, 1, 1.5):
-            client.pipeline([("DEL", key) for key in keys[:100]])
+            client.must_all([("DEL", key) for key in keys[:100]])
             with Background(cluster[0], "restore", "--in", path, "--bucket", 0, "--replace") as restore:
                 time.sleep(delay)
                 cluster[1].kill9()
@@ -374,6 +379,7 @@ def test_a_replaced_bucket_is_whole_at_any_time() -> None:
             cluster.settle()
 
 
+@labels("long")
 def test_kills_a_failover_and_moves_leave_no_gap() -> None:
     place, moments = temp_folder(), []
     with Cluster(3, args=SMALL) as cluster, writing(cluster[2]) as times:
@@ -392,6 +398,7 @@ def test_kills_a_failover_and_moves_leave_no_gap() -> None:
             in_time(times[min(last + 1, len(times) - 1)] >= moment - 2, "the state is too old")
 
 
+@labels("long")
 def test_the_wal_is_kept_for_a_backup_but_not_without_bounds() -> None:
     place = temp_folder()
     with Node(args=["--memory", "64MiB", "--log-bytes", "1GiB"]) as node:
@@ -447,10 +454,10 @@ def check_keeping(place: str) -> None:
     """--keep removes old pieces, but not those up to a flush."""
     with Node(args=SMALL) as node:
         client = node.client()
-        client.pipeline([("SET", i, os.urandom(1 << 20)) for i in range(20)])
+        client.must_all([("SET", i, os.urandom(1 << 20)) for i in range(20)])
         with Background(node, "backup", "--continuous", "--every", "3s", "--keep", 2, "--dir", place) as backup:
             backup.until(lambda: b"removed" in read(backup.log), "a backup is removed")
-            client.pipeline([("SET", i, os.urandom(1 << 20)) for i in range(10, 30)])
+            client.must_all([("SET", i, os.urandom(1 << 20)) for i in range(10, 30)])
             wanted = snapshot(client)
             shipped(backup, node)
             client.must("FLUSHALL")
@@ -465,16 +472,17 @@ def check_keeping(place: str) -> None:
         check_same(snapshot(copy), wanted)
 
 
+@labels("long")
 def test_keeping_in_a_folder_and_in_s3() -> None:
     check_keeping(temp_folder())
     with s3_servers.mock():
         check_keeping("s3://bucket")
 
 
+@labels("long")
 def test_seaweedfs() -> None:
     if SEAWEED is None:
-        print("skipped: SeaweedFS is not installed, and micromamba cannot get it")
-        return
+        skip("SeaweedFS is not installed, and micromamba cannot get it")
     with s3_servers.seaweed(SEAWEED):
         check_keeping("s3://bucket/a/b.c/")
 
@@ -489,7 +497,7 @@ def check_s3_faults(*first: Any) -> None:
     with Node(args=SMALL) as node, s3_servers.mock() as s3:
         s3.fault = fault
         for count in (1, 1, 1, 1, 1, 9):
-            node.client().pipeline([("SET", i, os.urandom(1 << 20)) for i in range(count)])
+            node.client().must_all([("SET", i, os.urandom(1 << 20)) for i in range(count)])
             duramen(node, "backup", "--dir", place)
         s3.fault = lambda method, target: (200, b"rot", {}) if method == "GET" and "?" not in target else None
         duramen(node, "backup", "--dir", place, "--keep", 1, code=1, says="discarded")
@@ -510,10 +518,11 @@ def test_s3_fails_in_many_ways() -> None:
     check_s3_faults()
 
 
+@labels("long")
 def test_s3_hangs() -> None:
     check_s3_faults("hang")
 
 
-SEAWEED = s3_servers.find_seaweed() if sys.argv[1:] in ([], ["test_seaweedfs"]) else None
+SEAWEED = s3_servers.find_seaweed() if not sys.argv[1:] or "test_seaweedfs" in sys.argv else None
 private()
 main()

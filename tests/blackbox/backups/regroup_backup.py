@@ -16,7 +16,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, key_of_range, main, temp_folder  # noqa: E402
-from lib import Client, Node, Result, run  # noqa: E402
+from lib import Client, Node, Result, labels, run  # noqa: E402
 
 ARGS = ["--ranges", "4"]
 FAR = 4102444800000
@@ -41,7 +41,7 @@ def set_layout(client: Client, wish: str, bucket: object = 0) -> None:
 
 
 def fill(client: Client, items: int = 600) -> None:
-    client.pipeline([("SET", f"string {i}", i) for i in range(200)])
+    client.must_all([("SET", f"string {i}", i) for i in range(200)])
     for name in "abcd":
         words = [f"{i:0200}" for i in range(items)]
         client.must("RPUSH", f"list {name}", *words)
@@ -136,6 +136,7 @@ def stop_half_way(node: Node, wish: str, bucket: object = 0) -> None:
     check(info(node.client(), bucket)["regrouping"] == 1)
 
 
+@labels("long")
 def test_during_a_regrouping() -> None:
     with Node(args=ARGS) as node:
         client = node.client()
@@ -164,6 +165,7 @@ def switch(client: Client) -> str:
     return wish
 
 
+@labels("long")
 def test_between_the_switch_and_the_removal_of_the_old_keys() -> None:
     file = os.path.join(temp_folder(), "backup")
     with Node(args=ARGS) as node:
@@ -183,6 +185,7 @@ def test_between_the_switch_and_the_removal_of_the_old_keys() -> None:
             check_restores(file, contents(client), (wish.lower(), together))
 
 
+@labels("long")
 def test_a_cluster_gets_the_layouts_of_the_backup() -> None:
     wanted = {0: ("auto", True), 1: ("auto", True), 2: ("spread", False), 3: ("together", True), 4: ("auto", False),
               5: ("together", True), "queue": ("auto", True)}
@@ -263,6 +266,7 @@ def restore_with(file: str, target: Node, before: Callable[[str, str], None]) ->
     return done
 
 
+@labels("long")
 def test_a_bucket_that_is_spread_before_its_keys_come() -> None:
     with Node(args=ARGS) as source, Node(args=ARGS) as target:
         fill(source.client())
@@ -281,6 +285,7 @@ def test_a_bucket_that_is_spread_before_its_keys_come() -> None:
         verified(back_up(target))
 
 
+@labels("long")
 def test_a_gather_that_begins_during_a_restore_takes_all_along() -> None:
     with Node(args=ARGS) as source, Node(args=ARGS) as target:
         fill(source.client())
@@ -296,6 +301,7 @@ def test_a_gather_that_begins_during_a_restore_takes_all_along() -> None:
         check(metric(target, "collection_chores") == metric(source, "collection_chores") == 4, "the expiry of fields is lost")
 
 
+@labels("long")
 def test_a_bucket_that_is_dropped_half_way_leaves_no_damage() -> None:
     with Node(args=ARGS) as node:
         client = node.client()
@@ -312,6 +318,7 @@ def test_a_bucket_that_is_dropped_half_way_leaves_no_damage() -> None:
             eventually(lambda: verified(back_up(node))["entries"] < 60, what="the removal of both copies")
 
 
+@labels("long")
 def test_older_programs_get_no_newer_streams() -> None:
     if "OLDER" not in os.environ:
         print("no OLDER program")
@@ -336,6 +343,7 @@ def test_older_programs_get_no_newer_streams() -> None:
         check(contents(older.client()) == expected)
 
 
+@labels("long")
 def test_the_marks_of_a_single_node_go_along() -> None:
     with Node(args=ARGS) as node:
         client = node.client()
@@ -354,6 +362,7 @@ def test_the_marks_of_a_single_node_go_along() -> None:
             check([layout(cluster.client(0), bucket)[1] for bucket in (0, "queue", 1)] == [True, True, False])
 
 
+@labels("long")
 def test_only_the_backup_of_an_older_single_node_is_gathered() -> None:
     if "OLDER" not in os.environ:
         print("no OLDER program")
@@ -377,6 +386,7 @@ def test_only_the_backup_of_an_older_single_node_is_gathered() -> None:
             check(layout(grown.client(0)) == ("auto", count == 1), count)
 
 
+@labels("long")
 def test_only_a_backup_with_a_layout_has_format_7() -> None:
     for wish in ("SPREAD", "TOGETHER"):
         with Node(args=ARGS) as node:
@@ -388,6 +398,7 @@ def test_only_a_backup_with_a_layout_has_format_7() -> None:
             check(format_of(file) == 7 and "format 6\n" in identity.read())
 
 
+@labels("long")
 def test_a_stream_needs_format_7() -> None:
     """It may have released entries or idempotent ids, which 0.7.0 would misread."""
     with Node(args=["--ranges", "1"]) as node:
@@ -396,6 +407,7 @@ def test_a_stream_needs_format_7() -> None:
             check(format_of(back_up(node)) == wanted, command)
 
 
+@labels("long")
 def test_a_sorted_set_with_stale_members_needs_format_7() -> None:
     """0.7.0 would find the members of a range that was removed."""
     with Node(args=["--ranges", "1"]) as node:
@@ -405,6 +417,7 @@ def test_a_sorted_set_with_stale_members_needs_format_7() -> None:
             check(format_of(back_up(node)) == wanted, last)
 
 
+@labels("long")
 def test_a_regrouping_is_no_sharp_drop() -> None:
     with Node(args=ARGS) as node:
         client, folder = node.client(), temp_folder()
@@ -421,6 +434,7 @@ def test_a_regrouping_is_no_sharp_drop() -> None:
         check(len(kept()) == 1)
 
 
+@labels("long")
 def test_a_leader_too_waits_with_a_local_backup_until_its_range_knows_of_the_switch() -> None:
     """It may have been deposed before the copies came. A range notes the switch when it removes the old keys."""
     file = os.path.join(temp_folder(), "backup")
@@ -435,6 +449,7 @@ def test_a_leader_too_waits_with_a_local_backup_until_its_range_knows_of_the_swi
             check(verified(file)["entries"] < 1.1 * entries and verified(file)["keys"] == 212)
 
 
+@labels("long")
 def test_a_local_backup_does_not_mix_two_layouts() -> None:
     file = os.path.join(temp_folder(), "backup")
     with Cluster(3, ranges=4) as cluster:

@@ -8,7 +8,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, main, number, temp_folder  # noqa: E402
-from lib import Node, run  # noqa: E402
+from lib import Node, labels, run  # noqa: E402
 
 # together in the backup: 1 and "queue"; only where it is restored: 2; in both, with other slots: 1
 BUCKETS = (0, 1, 2, "plain", "queue")
@@ -140,6 +140,7 @@ def test_only_a_backup_that_older_programs_would_misread_has_the_new_format():
                     check(file.read(9)[8] == form, write_first)
 
 
+@labels("long")
 def test_long_keys_without_a_leader_need_the_new_format_too():
     def back_up_as(node, form):
         name = back_up(node)[0]
@@ -161,6 +162,7 @@ def test_long_keys_without_a_leader_need_the_new_format_too():
         back_up_as(node, 5)
 
 
+@labels("long")
 def test_from_three_nodes_into_one_and_five():
     with Cluster(3, ranges=8) as cluster:
         prepare_source(cluster.client(0))
@@ -171,6 +173,7 @@ def test_from_three_nodes_into_one_and_five():
         restore_twice(file, expected, cluster[4])
 
 
+@labels("long")
 def test_a_numbered_write_is_not_done_again_where_its_bucket_is_together():
     writes = [("DURAMEN.ONCE", "client%d" % i, 1, "RPUSH", "list%d" % i, "once") for i in range(8)]
     with Node(args=["--ranges", "8"]) as node:
@@ -182,6 +185,7 @@ def test_a_numbered_write_is_not_done_again_where_its_bucket_is_together():
         check(target.client().pipeline(writes) == [1] * 8)
 
 
+@labels("long")
 def test_collections_of_a_directory_arrive_where_clients_have_looked_for_them():
     def enter(node):
         node.client().must("BUCKET", "CREATE", "way", "MODE", "directory")
@@ -219,6 +223,7 @@ def test_what_expires_meanwhile_leaves_nothing():
         eventually(lambda: target.client().cmd("DBSIZE") == 4 and back_up(target)[1] < 30, what="all of it is gone")
 
 
+@labels("long")
 def test_a_sweep_of_the_same_collection_takes_nothing_from_it():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()

@@ -14,6 +14,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 MODES = {"plain": "leader", "empty": "leader", "way": "directory", "votes": "quorum", "talk": "gossip"}
 KEYS = ["order:%d" % i for i in range(40)] + ["{pair}:a", "{pair}:b", "late"]
 

@@ -10,6 +10,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, main  # noqa: E402
 from lib import Node  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 MODES = ("leader", "directory", "quorum", "gossip")
 
 

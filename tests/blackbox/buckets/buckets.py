@@ -5,7 +5,7 @@ import os
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, RespError, check, eventually, labels, main, run, temp_folder  # noqa: E402
 
 MODES = ("leader", "directory", "quorum", "gossip")
 NAMED = 1008  # buckets with names that there may be at once
@@ -19,6 +19,7 @@ def use_all_numbers(client, made=0):
     check("no room for another bucket" in str(client.cmd("BUCKET", "CREATE", "last", "MODE", "leader")))
 
 
+@labels("long")
 def test_a_number_that_is_used_again():
     """All numbers were used, so that the next bucket gets that of the one that was dropped: nobody gets in from there, and nothing comes
     along, nor by way of a backup."""
@@ -56,6 +57,7 @@ def test_a_number_that_is_used_again():
                     check(there.must("GET", "secret") == value, name)
 
 
+@labels("long")
 def test_jobs_that_wait_come_with_a_backup():
     """Their buckets have other numbers there, which were used as often or not."""
     with Node(args=["--ranges", "4"]) as node, Node(args=["--ranges", "4"]) as new:
@@ -78,6 +80,7 @@ def test_jobs_that_wait_come_with_a_backup():
         check(set(there.must("MGET", *keys)) == {b"2"})
 
 
+@labels("quick")
 def test_a_transaction_in_a_bucket_that_is_dropped():
     with Node() as node:
         client, other = node.client(), node.client()
@@ -92,6 +95,7 @@ def test_a_transaction_in_a_bucket_that_is_dropped():
         check(client.must("SET", "a", "1") == "OK")
 
 
+@labels("quick")
 def test_all_buckets_are_emptied():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()
@@ -123,6 +127,7 @@ def test_all_buckets_are_emptied():
         check(client.must("EXEC") == ["OK"], "there is nothing that a transaction could not empty")
 
 
+@labels("quick")
 def test_a_scan_tells_sets_from_strings():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()
@@ -137,6 +142,7 @@ def test_a_scan_tells_sets_from_strings():
             check(cursor == b"0" and sorted(found) == keys, options, found)
 
 
+@labels("quick")
 def test_a_job_is_defined_behind_a_write_without_a_leader():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()
@@ -146,6 +152,7 @@ def test_a_job_is_defined_behind_a_write_without_a_leader():
         check(answers[:2] == ["OK", "OK"] and answers[2].strip() == b"return 1" and answers[3] == b"1", answers)
 
 
+@labels("quick")
 def test_a_transaction_tells_of_a_bucket_in_its_place():
     with Node(args=["--ranges", "4"]) as node:
         client = node.client()

@@ -11,7 +11,7 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KNOWN_ERRORS, Cluster, Node, RespError, check, eventually, main, temp_folder  # noqa: E402
-from lib import dump, run  # noqa: E402
+from lib import dump, labels, run  # noqa: E402
 
 LEADERS = 3
 
@@ -71,6 +71,7 @@ def together(clients, work):
     return results
 
 
+@labels("quick")
 def test_keys_and_bytes_on_one_node():
     with Node() as node, node.client() as client:
         check(fill(client, names(3000)) == 3000)
@@ -86,7 +87,7 @@ def test_keys_and_bytes_on_one_node():
         replies = client.pipeline([("MULTI",), ("SET", "a", "1"), ("SET", "b", "2"), ("EXEC",)])
         check(is_over(replies[-1]) and client.must("EXISTS", "a", "b") == 0, replies)
         client.must("SET", "a", "1")
-        client.pipeline([("SELECT", "1"), ("SET", "c", "1")])
+        client.must_all([("SELECT", "1"), ("SET", "c", "1")])
         check(is_over(client.cmd("COPY", "c", "c", "DB", "0")))
         status, _, body = node.http("PUT", "/kv/new", "v")
         check(status == 507 and json.loads(body)["error"]["code"] == "over_quota", status, body)
@@ -114,7 +115,7 @@ def test_keys_and_bytes_on_one_node():
             check(info(again, "sized")["bytes"] == 0)
             again.must("BUCKET", "DROP", "sized")
             again.must("BUCKET", "SET", "0", "MAXKEYS", "0")
-            again.pipeline([("SELECT", "0")])
+            again.must_all([("SELECT", "0")])
             again.must("SET", "new", "v")
             again.must("BUCKET", "CREATE", "q", "MODE", "quorum")
             for command in ("SET q MAXKEYS 5", "CREATE g MODE gossip MAXKEYS 5", "SET 0 MAXKEYS -1", "SET none MAXKEYS 1",
@@ -122,6 +123,7 @@ def test_keys_and_bytes_on_one_node():
                 check(again.cmd("BUCKET", *command.split()).word == "ERR", command)
 
 
+@labels("quick")
 def test_eviction_on_one_node():
     with Node() as node, node.client() as client, node.client() as listener:
         client.must("CONFIG", "SET", "maxmemory", "50kb", "maxmemory-policy", "allkeys-lru", "notify-keyspace-events", "Ee")
@@ -142,7 +144,7 @@ def test_eviction_on_one_node():
         check(client.must("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"])
         client.must("BUCKET", "SET", "1", "MAXKEYS", "100", "EVICTION", "allkeys-lfu")
         fill(client, hot)
-        client.pipeline([("MGET", *hot)] * 20)
+        client.must_all([("MGET", *hot)] * 20)
         check(fill(client, names(1000)) == 1000 and client.must("EXISTS", *hot) == 50)
         check(client.must("OBJECT", "FREQ", hot[0]) > 5)
 
@@ -153,7 +155,7 @@ def test_eviction_on_one_node():
 
         client.must("SELECT", "2")
         client.must("BUCKET", "SET", "2", "MAXKEYS", "20", "EVICTION", "volatile-ttl")
-        client.pipeline([("SET", f"t{i}", "v", "EX", 1000 * 3**i) for i in range(10)])
+        client.must_all([("SET", f"t{i}", "v", "EX", 1000 * 3**i) for i in range(10)])
         check(fill(client, names(15)) == 15 and sorted(client.must("KEYS", "t*")) == [b"t%d" % i for i in range(5, 10)])
         check(fill(client, names(15, "more")) == 5, "keys without an expiry stay")
 
@@ -164,6 +166,7 @@ def test_eviction_on_one_node():
         check(8 <= client.must("DBSIZE") <= 10 and info(client, "3")["bytes"] <= 1 << 20, info(client, "3"))
 
 
+@labels("quick")
 def test_rate_and_connections_of_a_user():
     with Node() as node, node.client() as admin, node.client() as first, node.client() as second:
         admin.must("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "maxconnections:1")
@@ -216,6 +219,7 @@ def near(used, quota, write=1, below=0):
     check(quota - below <= used <= quota + quota // 100 + (LEADERS - 1) * write, "not within the bound", used, quota)
 
 
+@labels("long")
 def test_the_bound_through_three_nodes():
     """A write that is forgotten while it waits goes on at three quarters of its deadline: here, too late for its client."""
     with Cluster(3, ranges=64, args=["--deadline-ms", 60000]) as cluster, cluster.client(1) as client:
@@ -237,7 +241,7 @@ def test_the_bound_through_three_nodes():
         client.must("SELECT", "cache")
         hot = names(30, "hot")
         fill(client, hot)
-        client.pipeline([("MGET", *hot)] * 30)
+        client.must_all([("MGET", *hot)] * 30)
         check(sum(hammer(cluster, "cache", lambda n, c: fill(c, names(150, f"c{n}-")), 9)) == 9 * 150)
         check(fill(client, names(400, "{one}")) == 400)
         eventually(lambda: 290 <= client.must("DBSIZE") <= 300, what="it is at its quota")
@@ -248,6 +252,7 @@ def test_the_bound_through_three_nodes():
         check(sum(written) == 6 * 70 * 16)
 
 
+@labels("long")
 def test_all_ways_of_writing_through_three_nodes():
     def transactions(number, client):
         for i in range(20):
@@ -286,6 +291,7 @@ def test_all_ways_of_writing_through_three_nodes():
         eventually(lambda: 1950 <= info(client, "4")["keys"] <= 2000, what="it is at its quota")
 
 
+@labels("long")
 def test_hot_keys_survive_a_writer_through_another_node():
     with Cluster(3, ranges=64) as cluster, cluster[0].enter("5") as writer, cluster[1].enter("5") as reader:
         spread(cluster)
@@ -302,6 +308,7 @@ def test_hot_keys_survive_a_writer_through_another_node():
         check(sum(int(field(node.client(), "evicted_keys")) for node in cluster) == 12100 - reader.must("DBSIZE"))
 
 
+@labels("long")
 def test_the_bound_through_failovers_restarts_and_moves():
     def write(number, client, prefix):
         for start in range(0, 300, 30):
@@ -336,6 +343,7 @@ def test_the_bound_through_failovers_restarts_and_moves():
         is_full(5000)
 
 
+@labels("long")
 def test_what_is_written_while_a_bucket_is_counted():
     def write(number, client):
         chance = random.Random(number)
@@ -343,7 +351,7 @@ def test_what_is_written_while_a_bucket_is_counted():
             if number == 0 and step == 10:
                 client.must("BUCKET", "SET", "0", "MAXBYTES", "1gb")
             keys = [f"k{chance.randrange(400000):06}" for _ in range(100)]
-            client.pipeline([("DEL", key) if chance.random() < 0.3 else ("SET", key, "x" * chance.randrange(50))
+            client.must_all([("DEL", key) if chance.random() < 0.3 else ("SET", key, "x" * chance.randrange(50))
                              for key in keys])
 
     with Node(args=["--ranges", "1"]) as node, node.client() as client:
@@ -356,6 +364,7 @@ def test_what_is_written_while_a_bucket_is_counted():
         check(info(client, "0")["keys"] == len(keys))
 
 
+@labels("long")
 def test_backups_have_quotas():
     with Cluster(3) as cluster, Node() as node, node.client() as client:
         folder = temp_folder()

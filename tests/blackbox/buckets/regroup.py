@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import (  # noqa: E402
     Cluster, ClusterNode, NodeExited, RespError, check, eventually, in_time, key_of_range, main, small_disk,
     take_seed, temp_folder)
-from lib import SOURCE, Client  # noqa: E402
+from lib import SOURCE, Client, labels, skip  # noqa: E402
 
 RANGES = 8
 LONG = bool(os.environ.get("DURAMEN_LONG"))
@@ -51,7 +51,7 @@ def fill(client: Client) -> None:
         client.must("HSET", f"hash {name}", *[word for item in items for word in (item, item)])
         client.must("HEXPIRE", f"hash {name}", 9000, "FIELDS", 1, items[0])
         client.must("ZADD", f"zset {name}", *[word for i, item in enumerate(items) for word in (i, item)])
-        client.pipeline([("XADD", f"stream {name}", f"{i + 1}-0", "field", item) for i, item in enumerate(items)])
+        client.must_all([("XADD", f"stream {name}", f"{i + 1}-0", "field", item) for i, item in enumerate(items)])
 
 
 def contents(client: Client) -> dict[bytes, Any]:
@@ -139,6 +139,7 @@ class Writer(threading.Thread):
         self.failure = None if whole else "the list differs"
 
 
+@labels("long")
 def test_clients_see_nothing_of_it() -> None:
     seed = take_seed()
     with ready_cluster() as cluster:
@@ -189,6 +190,7 @@ def refusal(client: Client) -> str:
     return str(reply)
 
 
+@labels("long")
 def test_what_does_not_gather() -> None:
     with ready_cluster(args=("--gather-limit", "64KiB")) as cluster:
         client = cluster.client(0)
@@ -210,6 +212,7 @@ def test_what_does_not_gather() -> None:
         check(reader.must("JOB", "RUN", "both", "KEYS", 2, A, B) == 1)
 
 
+@labels("long")
 def test_a_few_large_values_do_not_make_a_bucket_too_large() -> None:
     with ready_cluster(args=("--gather-limit", "8MiB")) as cluster:
         client = cluster.client(0)
@@ -220,6 +223,7 @@ def test_a_few_large_values_do_not_make_a_bucket_too_large() -> None:
             check(client.cmd("MSETNX", A, 1, B, 2) == 1, bucket)
 
 
+@labels("long")
 def test_the_limit_holds_for_gathers_that_begin_at_once() -> None:
     with ready_cluster(args=("--gather-limit", "64KiB")) as cluster:
         clients = [node.enter(bucket) for bucket, node in enumerate(cluster)]
@@ -234,6 +238,7 @@ def test_the_limit_holds_for_gathers_that_begin_at_once() -> None:
         check(replies.count([]) == 1 and str(replies).count("--gather-limit") == 2, replies)
 
 
+@labels("long")
 def test_the_cures_of_errors_work_at_once() -> None:
     with ready_cluster(args=("--gather-limit", "1KiB")) as cluster:
         clients = [node.client() for node in cluster]
@@ -261,6 +266,7 @@ def test_the_cures_of_errors_work_at_once() -> None:
         check(reply == ["OK"] * 4, reply)
 
 
+@labels("long")
 def test_without_a_majority_nothing_waits_for_a_gather() -> None:
     with ready_cluster(args=("--deadline-ms", "500")) as cluster:
         cluster[1].kill9()
@@ -272,6 +278,7 @@ def test_without_a_majority_nothing_waits_for_a_gather() -> None:
             in_time(time.monotonic() - began < 0.95, time.monotonic() - began)
 
 
+@labels("long")
 def test_submitted_jobs_do_not_hold_up_a_regrouping() -> None:
     with ready_cluster() as cluster:
         client, stop = cluster.client(0), threading.Event()
@@ -301,14 +308,14 @@ def test_growing_changes_nothing() -> None:
         for bucket, (commands, _) in enumerate(SPANNING):
             client.must("SELECT", bucket)
             client.must("SET", A, 1)
-            client.pipeline(commands)
+            client.must_all(commands)
         client.must("SELECT", 9)
         client.must("MSET", A, 1, B, 2)
         client.must("COPY", A, f"{{{A}}}")
         client.must("SELECT", 10)
         set_layout(client, "TOGETHER", 11)
         across = [("MULTI",), ("SET", A, 1), ("SELECT", 11), ("SET", A, 1), ("SELECT", 12), ("EXEC",)]
-        client.pipeline(across)
+        client.must_all(across)
         client.must("SET", "moved", 1)
         check(client.must("MOVE", "moved", 0) == 1)  # only the reply of a write waits for the fsync of its mark
         cluster[0].kill9()
@@ -322,6 +329,7 @@ def test_growing_changes_nothing() -> None:
         check(info(client, 11)["layout"] == b"together")
 
 
+@labels("long")
 def test_the_last_member_behaves_as_one_node_at_once() -> None:
     with ready_cluster(2) as cluster:
         client = cluster.client(0)
@@ -335,6 +343,7 @@ def test_the_last_member_behaves_as_one_node_at_once() -> None:
         client.must("RENAME", A, B)
 
 
+@labels("long")
 def test_nobody_joins_an_old_folder_before_its_upgrade() -> None:
     root = temp_folder()
     subprocess.run(["tar", "-C", root, "-xJf", f"{SOURCE}/tests/golden/folder/0.7.0-stopped.tar.xz"], check=True)
@@ -351,11 +360,11 @@ def test_nobody_joins_an_old_folder_before_its_upgrade() -> None:
         check("together" in info(first.client()) and "BUCKET SET" in second.stderr(), second.stderr())
 
 
+@labels("long")
 def test_each_gather_is_waited_for_anew() -> None:
     """Commands wait for one gather for at most 20 seconds."""
     if not LONG:
-        print("skipped: needs DURAMEN_LONG=1")
-        return
+        skip("needs DURAMEN_LONG=1")
     with ready_cluster() as cluster:
         client, end = cluster.client(0), time.monotonic() + 22
         while time.monotonic() < end:
@@ -364,6 +373,7 @@ def test_each_gather_is_waited_for_anew() -> None:
             client.must("BUCKET", "SET", 0, "AUTO")
 
 
+@labels("long")
 def test_a_joining_node_is_told_of_paused_moves() -> None:
     with ready_cluster(1) as cluster, ThreadPoolExecutor() as pool:
         cluster.client(0).must("MSETNX", A, 1, B, 2)
@@ -378,13 +388,13 @@ def test_a_joining_node_is_told_of_paused_moves() -> None:
         check("together" in info(cluster.client(1)))
 
 
+@labels("long")
 def test_without_disk_space_nothing_is_gathered_and_nobody_joins() -> None:
-    if not (folder := small_disk()):
-        return
+    folder = small_disk()
     with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
         first = cluster.add(data=os.path.join(folder, "data"))
         client = first.client()
-        client.pipeline([("SET", i, os.urandom(200000)) for i in range(20)])
+        client.must_all([("SET", i, os.urandom(200000)) for i in range(20)])
         client.must("MSETNX", A, 1, B, 2)
         eventually(lambda: first.status()["wal"]["bytes"] > 128 << 20, what="the log has grown")
         with open(f"{folder}/ballast", "wb") as ballast:

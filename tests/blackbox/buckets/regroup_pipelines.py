@@ -11,6 +11,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, key_of_range, main  # noqa: E402
 from lib import Client  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 RANGES = 8
 A, B = key_of_range(2, RANGES), key_of_range(5, RANGES)
 READ_ARGUMENT = "redis.call('incr', KEYS[1]) return ARGV[1] and redis.call('get', ARGV[1])"
@@ -88,7 +90,7 @@ def test_known_scripts_are_overtaken() -> None:
             check(node.metric("duramen_forwarded_total") - before < 150, "the scripts were sent one by one")
             client.must("SET", B, "early")
             # the MGET puts the script in flight, even on the node that leads its range
-            client.pipeline([("MGET", A, B), ("EVAL", READ_ARGUMENT, 1, A)])
+            client.must_all([("MGET", A, B), ("EVAL", READ_ARGUMENT, 1, A)])
             replies = client.pipeline([("MGET", A, B), ("EVAL", READ_ARGUMENT, 1, A, B), ("SET", B, "late"), ("GET", A)])
             refused = is_error(replies[1], "TRYAGAIN")
             check(replies[2:] == ["OK", b"1"] if refused else replies[1:] == [b"early", "OK", b"2"], replies)
@@ -171,7 +173,7 @@ def test_scripts_in_multi_mark_their_bucket() -> None:
         client = cluster.client(0)
         for bucket, commands in enumerate(([("INCR", A), second], [first, second], [("INCR", A), first])):
             client.must("SELECT", bucket)
-            client.pipeline([("MULTI",), *commands, ("EXEC",)])
+            client.must_all([("MULTI",), *commands, ("EXEC",)])
         cluster.add()
         check([b"together" in info(client, bucket) for bucket in range(3)] == [True, True, False])
 

@@ -12,6 +12,8 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ClusterNode, check, eventually, key_of_range, main, small_disk  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 RANGES = 8
 A, B = key_of_range(2, RANGES), key_of_range(5, RANGES)
 
@@ -100,7 +102,7 @@ def test_crossslot_is_noted_on_every_node() -> None:
 def test_writes_over_several_ranges_are_counted() -> None:
     with ready_cluster() as cluster:
         client = cluster.client(1)
-        client.pipeline([("MSET", A, 1, B, 2), ("MGET", A, B), ("DEL", A, B), ("DEL", A)])
+        client.must_all([("MSET", A, 1, B, 2), ("MGET", A, B), ("DEL", A, B), ("DEL", A)])
         check(client.must("BUCKET", "INFO", 0)[-6:] == [b"layout", b"auto", b"regrouping", 0, b"split_writes", 2])
 
 
@@ -141,8 +143,7 @@ def fill_up(folder: str) -> None:
 
 
 def test_a_full_disk_is_noted() -> None:
-    if not (folder := small_disk()):
-        return
+    folder = small_disk()
     with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
         small, other = cluster.add(data=os.path.join(folder, "data")), cluster.add()
         cluster.settle(replicas=2)
@@ -155,8 +156,7 @@ def test_a_full_disk_is_noted() -> None:
 
 def test_a_full_disk_fails_a_regrouping() -> None:
     """On one node: a full member of a cluster would hand its ranges over, and the regrouping would wait for it."""
-    if not (folder := small_disk()):
-        return
+    folder = small_disk()
     with Cluster(0, ranges=RANGES, args=["--memory", "16MiB"], settle=False) as cluster:
         node = cluster.add(data=os.path.join(folder, "data"))
         client, filler = node.client(), node.enter("filler")
@@ -184,7 +184,7 @@ def test_a_saturated_leader_is_noted() -> None:
         check(notes(cluster[0], "one CPU core") == [])
 
         def noted() -> bool:
-            client.pipeline([("EVAL", spin, 1, A)] * 50)
+            client.must_all([("EVAL", spin, 1, A)] * 50)
             return all(notes(node, "one CPU core") for node in cluster)
         eventually(noted, 60, "the note")
         eventually(lambda: not notes(cluster[1], "one CPU core"), what="the end of the note")

@@ -11,7 +11,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import (  # noqa: E402
     KNOWN_ERRORS, Cluster, ConnectionLost, RespError, answered, check, eventually, main, take_seed)
-from lib import Node, run  # noqa: E402
+from lib import Node, labels, run  # noqa: E402
 
 KEYS = ["key%d" % i for i in range(20)]
 
@@ -92,6 +92,7 @@ def test_one_redis_through_any_node():
             eventually(lambda: node.client().cmd("MSETNX", "a", 1, "b", 2) == 0, what="the setting is kept")
 
 
+@labels("long")
 def test_a_cluster_client_sorts_by_other_keys_in_a_transaction():
     sort = ("SORT", "ids", "BY", "weight:*", "GET", "#", "GET", "item:*->name")
     with Cluster(3, ranges=8) as cluster:
@@ -183,6 +184,7 @@ def race(cluster, dice, bucket, victim):
     return reply == "OK"
 
 
+@labels("long")
 def test_no_write_is_lost_in_the_change():
     dice = random.Random(take_seed())
     with Cluster(3, ranges=8) as cluster:
@@ -194,6 +196,7 @@ def test_no_write_is_lost_in_the_change():
         print("the change won %d of %d races" % (sum(won), len(won)))
 
 
+@labels("long")
 def test_a_node_that_has_slept_through_the_change_loses_nothing():
     with Cluster(3, ranges=8) as cluster:
         eventually(lambda: cluster.client(0).cmd("BUCKET", "SET", 0, "TOGETHER") == "OK")
@@ -211,12 +214,13 @@ def test_a_node_that_has_slept_through_the_change_loses_nothing():
                 check(answered(reader, "EXISTS", key) == (reply == "OK"), key, reply)
 
 
+@labels("long")
 def test_a_node_that_has_not_heard_refuses_no_keys():
     # what the frozen node had begun must outlast the freeze, which lasts until the others have changed the bucket
     with Cluster(3, ranges=8, args=("--deadline-ms", "20000")) as cluster:
         late = cluster[2]
         single, queued, waiting = (late.enter(1) for _ in range(3))
-        queued.pipeline([("MULTI",), ("SET", "c", 1), ("SET", "d", 1)])
+        queued.must_all([("MULTI",), ("SET", "c", 1), ("SET", "d", 1)])
         late.freeze()
         single.send("MSETNX", "a", 1, "b", 1)
         queued.send("EXEC")
@@ -233,6 +237,7 @@ def test_a_node_that_has_not_heard_refuses_no_keys():
         check(replies == ["OK", 1], replies)
 
 
+@labels("long")
 def test_members_without_range_0_hear_of_it_and_leads_are_spread():
     with Cluster(1, ranges=32) as cluster:
         for bucket in range(7):

@@ -17,6 +17,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 COMMANDS = re.findall(r"^  (\w+) +\S", run("--help").out, re.M) if os.access(lib.DURAMEN, os.X_OK) else []
 
 
@@ -511,7 +513,7 @@ def test_backup_restore_verify():
     restored = os.path.join(folder, "restored")
     with Node() as node:
         client = node.client()
-        client.pipeline([("SET", "key:%d" % i, "value %d" % i) for i in range(2000)])
+        client.must_all([("SET", "key:%d" % i, "value %d" % i) for i in range(2000)])
         client.must("SET", "short", "life", "PX", "100000000")
         before = lib.dump(client)
         result = run("backup", "--node", node.ready["http"], "--out", out)
@@ -542,7 +544,7 @@ def test_damaged_backup_is_exit_3():
     folder = temp_folder()
     out = os.path.join(folder, "node.backup")
     with Node() as node:
-        node.client().pipeline([("SET", "key:%d" % i, os.urandom(20).hex()) for i in range(3000)])
+        node.client().must_all([("SET", "key:%d" % i, os.urandom(20).hex()) for i in range(3000)])
         check(run("backup", "--node", node.ready["http"], "--out", out).code == 0)
     with open(out, "rb") as file:
         good = file.read()

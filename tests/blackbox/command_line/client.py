@@ -16,7 +16,7 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import DURAMEN, Node, check, eventually, main, own_environment, run, temp_folder  # noqa: E402
+from lib import DURAMEN, Node, check, eventually, labels, main, own_environment, run, temp_folder  # noqa: E402
 from pki import Pki, tls_port  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
@@ -123,6 +123,7 @@ class Watcher:
         return self.process.wait(60), self.process.stderr.read().decode()
 
 
+@labels("quick")
 def test_keys_and_values_through_both_doors():
     with Node() as node:
         client = node.client()
@@ -145,6 +146,7 @@ def test_keys_and_values_through_both_doors():
         check("level=warn" not in node.stderr().partition("ready")[2], node.stderr())
 
 
+@labels("quick")
 def test_wrong_usage():
     fails(2, "get KEY", "get")
     fails(2, "set KEY VALUE", "set", "k")
@@ -155,6 +157,7 @@ def test_wrong_usage():
     fails(2, "neither a port nor", "get", "k", "--node", "x" * 64)  # too long for any resolver to be asked
 
 
+@labels("quick")
 def test_the_password():
     path = os.path.join(temp_folder(), "password")
     with open(path, "w", encoding="ascii") as file:
@@ -165,6 +168,7 @@ def test_the_password():
             check(run("set", "k", "v", "--node", door, "--password-file", path).out == "OK\n", door)
 
 
+@labels("quick")
 def test_finding_a_node_is_no_error():
     path = os.path.join(temp_folder(), "password")
     with open(path, "w", encoding="ascii") as file:
@@ -180,6 +184,7 @@ def test_finding_a_node_is_no_error():
             check(metrics["duramen_" + name] == "0", name, metrics["duramen_" + name])
 
 
+@labels("quick")
 def test_nodes_are_tried_in_turn():
     with Node() as node, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -210,6 +215,7 @@ def test_nodes_are_tried_in_turn():
                 check(run("get", "k", "--node", other + "," + node.ready["resp"]).out == "v\n", connections)
 
 
+@labels("long")
 def test_values_from_pipes_and_files():
     path = os.path.join(temp_folder(), "value")
     with open(path, "wb") as file:
@@ -247,6 +253,7 @@ def test_values_from_pipes_and_files():
     fails(2, "0 to 15", "get", "k", "-b", "a/b")
 
 
+@labels("long")
 def test_a_typo_in_a_bucket_is_noticed():
     with Node() as node:
         for name, door in zip(("one", "one.more"), doors(node)):
@@ -258,11 +265,12 @@ def test_a_typo_in_a_bucket_is_noticed():
             fails(5, "no such key", "get", "k", "-b", "3", "--node", door)
 
 
+@labels("long")
 def test_scan_gives_each_key_once_and_in_order():
     keys = sorted([b"", b"a*", b"a*\n\xff", b"a[", b"ab"] + [b"n:%d" % i for i in range(2500)])
     with Node() as node:
         client = node.client()
-        client.pipeline([("SET", key, key) for key in keys])
+        client.must_all([("SET", key, key) for key in keys])
         client.must("HSET", "z", "f", "v")
         for door, other in (doors(node), doors(node)[::-1]):
             found = lines("scan", "--json", "--values", "--node", door)
@@ -290,6 +298,7 @@ def test_scan_gives_each_key_once_and_in_order():
             check(isinstance(client.cmd("DURAMEN.PAGE", "", *words), lib.RespError), words)
 
 
+@labels("long")
 def test_watch_goes_on_where_it_was():
     with Node() as node:
         client = node.client()
@@ -317,6 +326,7 @@ def test_watch_goes_on_where_it_was():
             fails(1, "no position", "watch", "w:", "--from", "nonsense", "--node", door)
 
 
+@labels("long")
 def test_any_address_of_a_node_will_do():
     secret = os.path.join(temp_folder(), "secret")
     with open(os.open(secret, os.O_CREAT | os.O_WRONLY, 0o600), "w", encoding="ascii") as file:
@@ -352,6 +362,7 @@ def test_any_address_of_a_node_will_do():
         check("error" in later, "another cluster is shown in its place")
 
 
+@labels("long")
 def test_restore_and_the_environment():
     folder = temp_folder()
     with Node() as node, Node() as empty:
@@ -364,6 +375,7 @@ def test_restore_and_the_environment():
         check(out("get", "k", env=env) == b"v\n")
 
 
+@labels("long")
 def test_one_door_alone_with_tls_and_the_largest_value():
     pki, value = Pki(), os.urandom(16 << 20)
     for door, flag in (("resp", "--tls-listen"), ("http", "--tls-http")):
@@ -383,6 +395,7 @@ def test_one_door_alone_with_tls_and_the_largest_value():
         out("member", "ls", "--node", "rediss://localhost:%d" % tls_port(node), "--ca", pki.ca)
 
 
+@labels("long")
 def test_scan_gets_past_keys_out_of_sight():
     with Node() as node:
         client = node.client()
@@ -394,11 +407,12 @@ def test_scan_gets_past_keys_out_of_sight():
             check(lines("scan", "--user", "u", "--node", door) == [b"a.seen", b"z.seen"], door)
 
 
+@labels("long")
 def test_three_nodes_of_which_one_dies_or_hangs():
     keys = sorted(b"k%d" % i for i in range(3000))
     with Cluster(3) as cluster:
         first = cluster[0]
-        cluster.client().pipeline([("SET", key, "v") for key in keys])
+        cluster.client().must_all([("SET", key, "v") for key in keys])
         for door in ("resp", "http"):
             env = {"DURAMEN_NODE": ",".join(node.ready[door] for node in cluster)}
             for harm, mend in ((first.kill9, first.start), (first.freeze, first.thaw)):
@@ -421,6 +435,7 @@ def test_three_nodes_of_which_one_dies_or_hangs():
             check(code == 1 and "--from " in said, code, said)
 
 
+@labels("long")
 def test_buckets_of_each_mode():
     with Node() as node:
         client = node.client()
@@ -445,6 +460,7 @@ def test_buckets_of_each_mode():
                 check(code == 1 and "no bucket" in said, code, said)
 
 
+@labels("long")
 def test_nodes_that_do_not_forward():
     with Cluster(3, args=["--redis-cluster", "yes"]) as cluster:
         env = {"DURAMEN_NODE": cluster[0].ready["resp"]}

@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import SOURCE, Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import SOURCE, Node, RespError, check, eventually, labels, main, run, temp_folder  # noqa: E402
 
 # setting: a value as typed, and as it is shown
 CHANGES = {
@@ -109,6 +109,7 @@ def test_changes_take_effect():
         check("CONFIG SET maxclients 5" in lines and ">secret" not in lines, lines)
 
 
+@labels("long")
 def test_deadline_and_replacement_in_a_cluster():
     flags = ["--ranges", 1, "--replace-after", "off", "--deadline-ms", 60000]  # CONFIG SET lowers both
     nodes = [Node(args=flags + ["--name", "n0"])]

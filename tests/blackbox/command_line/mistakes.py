@@ -16,7 +16,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import private  # noqa: E402
-from lib import DURAMEN, Node, check, main, own_environment, run, temp_folder  # noqa: E402
+from lib import DURAMEN, Node, check, main, own_environment, run, skip, temp_folder  # noqa: E402
 
 SMALL = "--ranges 2 --log-bytes 256MiB --memory 16MiB"
 SERVE = "serve --listen 0 --http 0 --peer 0 " + SMALL
@@ -273,8 +273,7 @@ def test_each_mistake_gets_one_sentence():
     with prepare() as addresses:
         make_all(MISTAKES, addresses, {"DURAMEN_NODE": addresses["http"]})
         if not own:
-            print("skipped: the default ports and a full disk need namespaces")
-            return
+            skip("the default ports and a full disk need namespaces")
         os.mkdir("full")
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64k", "none", "full"], check=True)
         try:

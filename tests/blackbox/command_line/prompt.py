@@ -11,7 +11,8 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import pki  # noqa: E402
-from lib import DURAMEN, EXIT_FAILED, EXIT_USAGE, Node, check, eventually, main, own_environment, run, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    DURAMEN, EXIT_FAILED, EXIT_USAGE, Node, check, eventually, labels, main, own_environment, run, temp_folder)
 from terminal import Terminal  # noqa: E402
 
 UP, LEFT, CTRL_A, CTRL_C, CTRL_D, CTRL_Z = "\x1b[A", "\x1b[D", "\x01", "\x03", "\x04", "\x1a"
@@ -200,6 +201,7 @@ def test_help_has_the_arguments_of_every_command():
         check(shown.code == 0 and len(names) > 250 and not bare, bare, shown.err)
 
 
+@labels("long")
 def test_nodes_die_hang_and_want_a_password():
     files, home = pki.Pki(), temp_folder()
     with Node(args=SMALL + files.serve() + ["--requirepass", "sesame"]) as first, \
@@ -223,6 +225,7 @@ def test_nodes_die_hang_and_want_a_password():
             check(prompt.wait() == 0 and prompt.is_as_found())
 
 
+@labels("long")
 def test_a_subscription_goes_on_at_the_next_node():
     with Node(args=SMALL) as first, Node(args=SMALL) as second:
         command = [DURAMEN, "cli", "--json", "--node", "%d,%d" % (first.resp_port, second.resp_port), "SUBSCRIBE", "news"]

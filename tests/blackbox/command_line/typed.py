@@ -8,7 +8,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import Node, NodeExited, RespError, check, eventually, in_time, main, run, temp_folder  # noqa: E402
+from lib import Node, NodeExited, RespError, check, eventually, in_time, labels, main, run, skip, temp_folder  # noqa: E402
 
 MARK = b"\xef\xbb\xbf"
 
@@ -40,6 +40,7 @@ def write(folder, name, content, mode=0o600):
 SETTINGS = "name = alpha\ndata = %s/data\nmemory = 64MiB\nallowed-hosts = a.example,b.example\n"
 
 
+@labels("long")
 def test_a_configuration_file_means_what_its_writer_sees():
     folder = temp_folder()
     text = SETTINGS % folder
@@ -65,6 +66,7 @@ class NodeOfEnvironment(Node):
         return [word for word in super().command() if word not in ("--data", self.data)]
 
 
+@labels("quick")
 def test_no_spelling_of_a_path_is_a_new_folder():
     """The data is found, or nothing is made."""
     folder = temp_folder()
@@ -91,6 +93,7 @@ def test_no_spelling_of_a_path_is_a_new_folder():
     check(os.listdir(folder) == ["data"], os.listdir(folder))
 
 
+@labels("quick")
 def test_a_folder_that_was_made_with_the_remark_in_its_name_is_found():
     folder = temp_folder()
     typed = os.path.join(folder, "data   # the fast disk")
@@ -103,6 +106,7 @@ def test_a_folder_that_was_made_with_the_remark_in_its_name_is_found():
     check(found.code == 2 and "both are there" in found.err, found)
 
 
+@labels("long")
 def test_nodes_and_commands_read_the_same_password():
     folder = temp_folder()
     for password, content in (("correct horse", MARK + b"correct horse\r\n"), ('a "b" #c', b'a "b" #c\nnot this\n')):
@@ -131,6 +135,7 @@ def test_nodes_and_commands_read_the_same_password():
         check(node.client().cmd("AUTH", "secret") == "OK")
 
 
+@labels("quick")
 def test_a_password_of_the_release_before_still_opens():
     folder = temp_folder()
     hashed = run("passwd", stdin=b"secret\n").out.strip()
@@ -143,6 +148,7 @@ def test_a_password_of_the_release_before_still_opens():
                 check((node.client().cmd("AUTH", given) == "OK") == (given in right), typed, given)
 
 
+@labels("long")
 def test_a_command_reads_only_the_first_line_of_its_password():
     pipe = os.path.join(temp_folder(), "pipe")
     os.mkfifo(pipe)
@@ -156,6 +162,7 @@ def test_a_command_reads_only_the_first_line_of_its_password():
 JOB = "# counts\nif exists(KEY[1]) {\n  fail 'it is there'\n}\nset KEY[1], ARG[1]\nreturn 'a\nb', 2\n"
 
 
+@labels("long")
 def test_a_job_is_the_same_however_it_was_saved():
     with Node(args=["--memory", "64MiB"]) as node:
         client = node.client()
@@ -175,6 +182,7 @@ def test_a_job_is_the_same_however_it_was_saved():
         check(status == 400 and b"UTF-16" in answer, status, answer)
 
 
+@labels("long")
 def test_an_executable_that_cannot_run_says_why():
     folder = temp_folder()
     os.chmod(folder, 0o755)
@@ -202,6 +210,7 @@ def unused_address():
         return "127.0.0.1:%d" % server.getsockname()[1]
 
 
+@labels("quick")
 def test_a_folder_keeps_its_name_and_its_cluster():
     with Node(args=["--name", "a"]) as first, Node(args=["--name", "b"]) as other:
         join = ["--join", "127.0.0.1:%d" % first.peer_port]
@@ -217,6 +226,7 @@ def test_a_folder_keeps_its_name_and_its_cluster():
             eventually(lambda: len(json.loads(member.http("GET", "/status")[2])["members"]) == 2, what="it is a member")
 
 
+@labels("long")
 def test_a_join_line_that_leads_nowhere_delays_no_start():
     """All nodes may have the same file, which names each of them: also the one that starts first, and alone."""
     with Node(args=["--memory", "64MiB"]) as node:
@@ -231,6 +241,7 @@ def test_a_join_line_that_leads_nowhere_delays_no_start():
             check(("no node at --join" in node.stderr()) == (seeds == nowhere), "it may be another cluster", node.stderr())
 
 
+@labels("long")
 def test_a_restored_folder_takes_the_name_that_it_is_given():
     folder = temp_folder()
     backup, data = os.path.join(folder, "backup"), os.path.join(folder, "restored")
@@ -245,9 +256,10 @@ def test_a_restored_folder_takes_the_name_that_it_is_given():
         check("name is g" in node.stderr(), node.stderr())
 
 
+@labels("long")
 def test_a_secret_may_be_mounted_as_kubernetes_does():
     if os.geteuid() != 0:
-        return
+        skip("it needs root")
     folder = temp_folder()
     os.mkdir(os.path.join(folder, "..data"))
     file = write(os.path.join(folder, "..data"), "secret", "a secret of the cluster\n", 0o440)
@@ -261,6 +273,7 @@ def test_a_secret_may_be_mounted_as_kubernetes_does():
         refused_to_start(None, args, "can be read by other users")
 
 
+@labels("long")
 def test_cli_says_that_its_input_is_utf16():
     with Node(args=["--ranges", "2"]) as node:
         for flags in ([], ["--eval", "-"]):
@@ -268,6 +281,7 @@ def test_cli_says_that_its_input_is_utf16():
             check(result.code != 0 and "is UTF-16" in result.err and not result.out, flags, result)
 
 
+@labels("long")
 def test_a_file_of_redis_is_called_so():
     folder = temp_folder()
     for text in ("# comment\nbind 127.0.0.1 -::1\nport 6379\nrequirepass aHVudGVyMg==\n", "\ufeffREQUIREPASS\taHVudGVyMg==\r\n",
@@ -277,6 +291,7 @@ def test_a_file_of_redis_is_called_so():
         check("aHVudGVyMg" not in result.err, result)
 
 
+@labels("long")
 def test_no_error_repeats_a_secret():
     folder, secret = temp_folder(), "Xq7zzTop"
     key = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----" % secret
@@ -300,6 +315,7 @@ def test_no_error_repeats_a_secret():
         check(path in run("get", "k", "--password-file", path).err, "a path is named", path)
 
 
+@labels("long")
 def test_invisible_characters_part_no_nodes_and_lose_no_backup():
     folder, text = temp_folder(), b"0123456789abcdef0123456789abcdef"
     plain, marked, blank = (write(folder, name, content) for name, content in
@@ -314,6 +330,7 @@ def test_invisible_characters_part_no_nodes_and_lose_no_backup():
         check(run("verify", out, "--key-file", write(folder, "other", text + b"0")).code == 1)
 
 
+@labels("long")
 def test_every_address_of_a_long_join_list_is_asked():
     with Node(args=["--ranges", "2"]) as first:
         seeds = [unused_address() for _ in range(17)] + [first.ready["peer"]]

@@ -8,6 +8,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, RespError, check, main  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 MOST = 2**24
 
 
@@ -38,7 +40,7 @@ def test_limits():
 def test_what_changes_nothing_is_no_write():
     with Node(args=["--http", "off"]) as node:
         client, other = node.client(), node.client()
-        client.pipeline([["SET", "k", "\x7f"], ["PFADD", "h", "a"]])
+        client.must_all([["SET", "k", "\x7f"], ["PFADD", "h", "a"]])
 
         def writes(*command):
             client.must("WATCH", "k", "h", "absent")
@@ -55,7 +57,7 @@ def test_a_cached_count_is_believed_until_the_registers_change():
     with Node(args=["--http", "off"]) as node:
         client = node.client()
         for change in (["PFADD", "h", "b"], ["PFMERGE", "h", "other"]):
-            client.pipeline([["DEL", "h"], ["PFADD", "h", "a"], ["PFADD", "other", "b"], ["SETRANGE", "h", 8, (77).to_bytes(8, "little")]])
+            client.must_all([["DEL", "h"], ["PFADD", "h", "a"], ["PFADD", "other", "b"], ["SETRANGE", "h", 8, (77).to_bytes(8, "little")]])
             check(client.must("PFCOUNT", "h") == 77 and client.must("PFCOUNT", "h", "h") == 1)
             client.must(*change)
             check(client.must("PFCOUNT", "h") == 2, change)

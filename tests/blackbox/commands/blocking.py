@@ -11,7 +11,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, key_of_range, main, number  # noqa: E402
-from lib import Node, encode  # noqa: E402
+from lib import Node, encode, labels  # noqa: E402
+
+TEST_LABELS = ["io"]
 
 
 def blocked(node):
@@ -146,6 +148,7 @@ EVERYWHERE = (in_the_order_of_their_coming, however_the_key_comes, other_types_a
               waits_end, nothing_is_popped_for_who_has_gone, once, buckets)
 
 
+@labels("quick", "epoll")
 def test_who_waits_leaves_room():
     with Node(args=("--connections", "20")) as node:
         def is_refused(count):
@@ -165,6 +168,7 @@ def test_who_waits_leaves_room():
         is_refused(2)
 
 
+@labels("quick", "epoll")
 def test_on_one_node():
     with Node() as node:
         for each in EVERYWHERE:
@@ -179,6 +183,7 @@ def test_on_one_node():
         check(one.closed_by_server())
 
 
+@labels("long")
 def test_through_three_nodes():
     with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         for each in EVERYWHERE:
@@ -187,6 +192,7 @@ def test_through_three_nodes():
         eventually(lambda: staying(cluster) == 0)
 
 
+@labels("long")
 def test_who_waits_is_not_idle():
     with Node(args=("--idle-timeout", "1")) as node:
         one = waiter(node, "BLPOP", "q", 0)
@@ -200,6 +206,7 @@ def test_who_waits_is_not_idle():
 # ---- nodes come and go
 
 
+@labels("long")
 def test_a_single_node_is_joined():
     with Cluster(1, ranges=4) as cluster:
         keys = [key_of_range(i + 1, 4) for i in range(4)]
@@ -213,6 +220,7 @@ def test_a_single_node_is_joined():
             expect(one.read()[1], b"x")
 
 
+@labels("long")
 def test_places_are_kept_and_the_dead_get_nothing():
     with Cluster(3, ranges=4) as cluster:
         for end in (lambda node: node.kill9(), lambda node: node.term()):
@@ -282,14 +290,17 @@ def queues_outlive(go, back):
         check(sorted(taken) == sorted(pushed), len(taken), len(pushed))
 
 
+@labels("long")
 def test_leaders_are_killed():
     queues_outlive(lambda node: node.kill9(), lambda node: node.start())
 
 
+@labels("long")
 def test_leaders_hang():
     queues_outlive(lambda node: node.freeze(), lambda node: node.thaw())
 
 
+@labels("long")
 def test_thousands_cost_no_time():
     count, seconds = int(number("WAITERS", 10000)), 5
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

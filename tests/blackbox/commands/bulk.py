@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered, range_of  # noqa: E402
-from lib import Node, RespError, check, eventually, in_time, main, run, temp_folder  # noqa: E402
+from lib import Node, RespError, check, eventually, in_time, labels, main, run, temp_folder  # noqa: E402
 
 COUNT = 1000000
 HALF = COUNT // 2
@@ -111,6 +111,7 @@ def test_a_build_notices_a_new_source_and_holds_writers():
         check(client.read() == count + 2 and client.must("SMISMEMBER", "u", 2, "x") == [0, 1])
 
 
+@labels("long", "serial")
 def test_a_result_without_room_stops_counting_at_once():
     def used():
         return int(client.must("INFO", "memory").split(b"used_memory:")[1].split()[0]) >> 20
@@ -185,6 +186,7 @@ def use_lists_and_streams(client, beside):
     check(client.must("XLEN", "{t}x") == 10 == client.must("XPENDING", "{t}x", "g")[0])
 
 
+@labels("long", "serial")
 def test_on_one_node():
     with Node() as node:
         with node.client(SECONDS) as client:
@@ -201,6 +203,7 @@ def roles(cluster):
     return (leader, *(node for node in cluster if node is not leader))
 
 
+@labels("long", "serial")
 def test_through_three_nodes():
     with Cluster() as cluster:
         leader, first, second = roles(cluster)
@@ -209,6 +212,7 @@ def test_through_three_nodes():
         use_lists_and_streams(leader.client(SECONDS), first)
 
 
+@labels("long", "serial")
 def test_the_leader_dies_during_a_union():
     with Cluster() as cluster:
         leader, first, _ = roles(cluster)
@@ -247,6 +251,7 @@ def restore_during_a_purge(leader, entry):
     verify(leader)
 
 
+@labels("long", "serial")
 def test_a_restore_restarts_a_purge():
     for count in (1, 3):
         with Cluster(count) as cluster:
@@ -254,6 +259,7 @@ def test_a_restore_restarts_a_purge():
             restore_during_a_purge(nodes[0], nodes[-1])
 
 
+@labels("long", "serial")
 def test_long_commands_wait_for_their_turn_without_working():
     for count in (1, 3):
         with Cluster(count) as cluster:
@@ -273,17 +279,19 @@ def test_long_commands_wait_for_their_turn_without_working():
             check(union.read() == COUNT and removal.read() == HALF)
 
 
+@labels("long", "serial")
 def test_many_inputs():
     keys = ["s%d" % i for i in range(10000)]
     script = "local a = {} for i = 1, 100 do a[i] = 'm' .. 10000000 + ARGV[1] + i - 1 end redis.call('sadd', KEYS[1], unpack(a))"
     with Node() as node, node.client(60) as client:
-        client.pipeline([("EVAL", script, 1, key, 100 * i) for i, key in enumerate(keys)])
+        client.must_all([("EVAL", script, 1, key, 100 * i) for i, key in enumerate(keys)])
         check(timed(client, "SUNIONSTORE", "u", *keys) == COUNT)
         check(timed(client, "SDIFFSTORE", "d", "u", *keys[1:5001], "absent") == HALF)
         check(client.must("SMISMEMBER", "d", "m10000099", "m10000100", "m10500099", "m10500100") == [1, 0, 0, 1])
         check(timed(client, "ZDIFF", len(keys), "u", *keys[1:], "WITHSCORES")[-2:] == [b"m10000099", b"1"])
 
 
+@labels("long", "serial")
 def test_refusals_give_their_reason():
     script = "local t = redis.call('time') return redis.call('zrangestore', 'o', 'z', '-inf', t[1] .. t[2], 'byscore')"
     with Node(args=("--memory", "64MiB")) as node, node.client(SECONDS) as client:

@@ -12,6 +12,7 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import KNOWN_ERRORS, Cluster, RespError, answered, check, eventually, main, number, temp_folder  # noqa: E402
+from lib import labels  # noqa: E402
 
 SCALE = number("SCALE", 0.004)
 HASHES, LISTS, MEMBERS = (max(int(count * SCALE), 1) for count in (1000000, 100000, 5000000))
@@ -98,6 +99,7 @@ def replace(cluster, node):
     node.start()
 
 
+@labels("long")
 def test_collections_stay_the_same():
     file = os.path.join(temp_folder(), "backup")
     with Cluster(3) as cluster:

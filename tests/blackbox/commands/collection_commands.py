@@ -10,7 +10,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered  # noqa: E402
-from lib import Node, RespError, check, eventually, in_time, main, take_seed  # noqa: E402
+from lib import Node, RespError, check, eventually, in_time, labels, main, take_seed  # noqa: E402
 
 SEED = take_seed()
 
@@ -33,6 +33,7 @@ def fill(client, members):
     client.must("ZADD", "z", *[word for member in members for word in (len(member), member)])
 
 
+@labels("quick")
 def test_picks_are_different_and_fair():
     with Node() as node, node.client() as client:
         for size, count in ((10, 3), (300, 20), (300, 100)):  # small; large and drawn; large and walked
@@ -62,6 +63,7 @@ def scan(client, command, key, *options, between=lambda: None):
     return pages
 
 
+@labels("quick")
 def test_a_scan_meets_what_stays():
     rng = random.Random(SEED)
     stays = [b""] + names(300) + names(30, b"p" * 300) + names(30, b"q" * 5000)  # the last share more than a cursor holds
@@ -84,6 +86,7 @@ def test_a_scan_meets_what_stays():
         check(len(scan(client, "HSCAN", "h")) == 1, "as in Redis, few are one page")
 
 
+@labels("quick")
 def test_fields_expire():
     with Node() as node, node.client() as client:
         for members in (names(5), names(500)):
@@ -103,6 +106,7 @@ def test_fields_expire():
             eventually(lambda: client.cmd("DBSIZE") == 2, what="the key goes with its last field, unasked")
 
 
+@labels("quick")
 def test_a_hash_is_gone_with_its_last_field():
     with Node() as node, node.client() as client:
         def look():
@@ -115,6 +119,7 @@ def test_a_hash_is_gone_with_its_last_field():
             check(seen == [0, 0, -2], seen)
 
 
+@labels("quick")
 def test_too_many_fields_are_an_error_that_names_the_limit():
     with Node() as node, node.client() as client:
         reply = client.cmd("HSET", "h", *[b"f"] * 2**20)
@@ -122,6 +127,7 @@ def test_too_many_fields_are_an_error_that_names_the_limit():
         check(client.cmd("EXISTS", "h") == 0, "the connection goes on")
 
 
+@labels("quick")
 def test_encodings_are_those_of_valkey():
     with Node() as node, node.client() as client:
         def encoding(command, *words):
@@ -139,6 +145,7 @@ def test_encodings_are_those_of_valkey():
         check(encoding("RPUSH", 1, 2) == "listpack" and encoding("RPUSH", 1, 2, 3) == "quicklist")
 
 
+@labels("quick")
 def test_small_sets_of_integers_are_sorted():
     with Node() as node, node.client() as client:
         for count in (20, 500):
@@ -147,6 +154,7 @@ def test_small_sets_of_integers_are_sorted():
             check(client.cmd("SMEMBERS", "s") == client.cmd("SUNION", "s", "none") == client.cmd("SINTER", "s", "s") == numbers)
 
 
+@labels("quick")
 def test_other_modes_refuse_in_a_sentence():
     with Node() as node, node.client() as client:
         for mode in ("gossip", "quorum", "directory"):
@@ -163,6 +171,7 @@ def test_other_modes_refuse_in_a_sentence():
                 refused(client.cmd(*command.split()), "mode")
 
 
+@labels("long")
 def test_too_much_is_refused_and_changes_nothing():
     with Node(args=PATIENT) as node, node.client() as client:
         fill(client, [b"a", b"x" * (1 << 20)])
@@ -182,6 +191,7 @@ def transact(client, commands):
     return client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
 
 
+@labels("long")
 def test_a_transaction_logs_each_page_once():
     """The pages that these commands write, one after the other, are more than a record of the log."""
     members = names(25000)
@@ -196,6 +206,7 @@ def test_a_transaction_logs_each_page_once():
         check(node.client().must("ZRANGE", "z", 0, -1) == sorted(members[5000:], key=scores.get))
 
 
+@labels("long")
 def test_the_work_of_a_transaction_is_limited():
     costly = ("SRANDMEMBER", "{s}", -4194000)  # pays nearly all steps beforehand, and so ends at once
     with Cluster(3) as cluster:
@@ -206,6 +217,7 @@ def test_the_work_of_a_transaction_is_limited():
             check(answered(client, "EXISTS", "{s}t") == 0)
 
 
+@labels("long")
 def test_a_sweep_does_not_dawdle():
     """With ten slices in a second this would take 40 seconds."""
     with Node() as node, node.client() as client:
@@ -221,6 +233,7 @@ def test_a_sweep_does_not_dawdle():
         in_time(time.monotonic() - began < 25, "the sweep took", time.monotonic() - began)
 
 
+@labels("long")
 def test_a_long_list_is_not_walked():
     """A walk over it would be over the limit of steps."""
     with Node(args=PATIENT) as node, node.client() as client:

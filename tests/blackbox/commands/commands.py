@@ -9,6 +9,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import ConnectionLost, Node, RespError, check, eventually, in_time, main  # noqa: E402
 
+TEST_LABELS = ["quick", "io", "confined"]
+
 NODE = ["--http", "off"]
 
 
@@ -131,7 +133,7 @@ def test_increments_of_many_connections_all_count():
         def work():
             with node.client() as client:
                 for _ in range(20):
-                    client.pipeline([("INCR", "k")] * 50)
+                    client.must_all([("INCR", "k")] * 50)
 
         threads = [threading.Thread(target=work) for _ in range(8)]
         for thread in threads:
@@ -149,7 +151,7 @@ def test_transactions_are_seen_whole_or_not_at_all():
         def write():
             with node.client() as client:
                 while not stop.is_set():
-                    client.pipeline([("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",)])
+                    client.must_all([("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",)])
 
         thread = threading.Thread(target=write)
         thread.start()
@@ -166,7 +168,7 @@ def test_transactions_are_seen_whole_or_not_at_all():
 def test_a_transaction_survives_kill9_whole():
     with Node(args=NODE) as node:
         client = node.client()
-        client.pipeline([("MULTI",)] + [("SET", "k%d" % number, "v") for number in range(500)] + [("EXEC",)])
+        client.must_all([("MULTI",)] + [("SET", "k%d" % number, "v") for number in range(500)] + [("EXEC",)])
         node.kill9()
         node.start()
         check(node.client().cmd("DBSIZE") == 500)
@@ -238,7 +240,7 @@ def test_scan_meets_every_key_that_stays_exactly_once():
     with Node(args=NODE) as node:
         client = node.client()
         stay = {b"stay:%d" % number for number in range(3000)}
-        client.pipeline([("SET", key, "v") for key in stay])
+        client.must_all([("SET", key, "v") for key in stay])
         keys, cursor = [], "0"
         extra = 0
         while True:
@@ -246,7 +248,7 @@ def test_scan_meets_every_key_that_stays_exactly_once():
             keys += page
             if cursor == b"0":
                 break
-            client.pipeline([("SET", "extra:%d" % (extra + number), "v") for number in range(20)] +
+            client.must_all([("SET", "extra:%d" % (extra + number), "v") for number in range(20)] +
                             [("DEL", "extra:%d" % (extra - number)) for number in range(10)])
             extra += 20
         found = [key for key in keys if key.startswith(b"stay:")]
@@ -265,7 +267,7 @@ def test_scan_of_pending_keys_misses_none():
 def test_scan_options_filter_without_losing_the_place():
     with Node(args=NODE) as node:
         client = node.client()
-        client.pipeline([("SET", "key:%d" % number, "v") for number in range(1000)])
+        client.must_all([("SET", "key:%d" % number, "v") for number in range(1000)])
         keys, calls = scan_all(client, "MATCH", "key:1??", "COUNT", 50)
         check(len(keys) == len(set(keys)) == 100 and calls >= 20, len(keys), calls)
         check(scan_all(client, "TYPE", "list")[0] == [])
@@ -275,7 +277,7 @@ def test_scan_options_filter_without_losing_the_place():
 def test_a_cursor_can_be_used_again_and_an_unknown_one_is_refused():
     with Node(args=NODE) as node:
         client = node.client()
-        client.pipeline([("SET", "key:%d" % number, "v") for number in range(100)])
+        client.must_all([("SET", "key:%d" % number, "v") for number in range(100)])
         cursor, _ = client.must("SCAN", 0)
         check(client.must("SCAN", cursor) == client.must("SCAN", cursor), "a cursor is a place")
         check(client.must("SCAN", 0)[0] == cursor, "the same place has the same cursor")
@@ -289,7 +291,7 @@ def test_a_cursor_can_be_used_again_and_an_unknown_one_is_refused():
 def test_cursors_that_were_not_used_for_long_are_forgotten_first():
     with Node(args=NODE) as node:
         client = node.client()
-        client.pipeline([("SET", "key:%05d" % number, "v") for number in range(17500)])
+        client.must_all([("SET", "key:%05d" % number, "v") for number in range(17500)])
         first, _ = client.must("SCAN", 0, "COUNT", 1)
         kept, cursor = None, first
         for _ in range(175):
@@ -323,7 +325,7 @@ def test_keys_with_many_stars_is_quick():
 def test_randomkey_reaches_every_key():
     with Node(args=NODE) as node:
         client = node.client()
-        client.pipeline([("SET", "k%d" % number, "v") for number in range(20)])
+        client.must_all([("SET", "k%d" % number, "v") for number in range(20)])
         seen = set(client.pipeline([("RANDOMKEY",)] * 1000))
         check(len(seen) == 20, "keys seen", len(seen))
 
@@ -352,7 +354,7 @@ def test_a_bucket_by_name_is_made_once_and_outlives_a_restart():
 def test_a_bucket_made_in_a_transaction_holds_what_the_transaction_wrote():
     with Node(args=NODE) as node:
         client = node.client()
-        client.pipeline([("MULTI",), ("SELECT", "made"), ("SET", "k", "v"), ("EXEC",)])
+        client.must_all([("MULTI",), ("SELECT", "made"), ("SET", "k", "v"), ("EXEC",)])
         check(client.cmd("GET", "k") == b"v")
         node.kill9()
         node.start()
@@ -502,7 +504,7 @@ def test_a_dying_connection_takes_its_transaction_along():
     with Node(args=NODE) as node:
         for _ in range(20):
             client = node.client()
-            client.pipeline([("WATCH", "a", "b"), ("MULTI",), ("SET", "a", "v"), ("SET", "b", "v")])
+            client.must_all([("WATCH", "a", "b"), ("MULTI",), ("SET", "a", "v"), ("SET", "b", "v")])
             client.close()
         check(node.client().cmd("EXISTS", "a", "b") == 0)
         check(node.alive())

@@ -9,6 +9,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, main  # noqa: E402
 from lib import Client, Node  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 KEYS_MAX = 100000
 
 
@@ -29,7 +31,7 @@ def fill(client: Client, bucket: int, shift: int) -> None:
         client.must("HSET", keys[3], *[word for item in items for word in (item, item)])
         client.must("HEXPIRE", keys[3], 9000, "FIELDS", 1, items[0])
         client.must("ZADD", keys[4], *[word for i, item in enumerate(items) for word in (i, item)])
-        client.pipeline([("XADD", keys[5], f"{i + 1}-0", "field", item) for i, item in enumerate(items)])
+        client.must_all([("XADD", keys[5], f"{i + 1}-0", "field", item) for i, item in enumerate(items)])
         client.must("EXPIRE", keys[1], 9000)
 
 
@@ -54,15 +56,15 @@ def check_values(client: Client, one: int, other: int) -> None:
 def check_others(client: Client, waiter: Client, watcher: Client) -> None:
     """Blocked clients, WATCH, tracking and the expiry of fields follow the keys."""
     for queue, command in ((b"swapped", ("SWAPDB", 6, 7)), (b"moved", ("MOVE", "moved", 7))):
-        client.pipeline([("SELECT", 6), ("RPUSH", queue, "a", "b")])
-        watcher.pipeline([("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("SELECT", 7), ("WATCH", queue), ("LLEN", queue)])
+        client.must_all([("SELECT", 6), ("RPUSH", queue, "a", "b")])
+        watcher.must_all([("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("SELECT", 7), ("WATCH", queue), ("LLEN", queue)])
         waiter.must("SELECT", 7)
         waiter.send("BLPOP", queue, 0)
         client.must(*command)
         check(waiter.read() == [queue, b"a"], command)
         check(watcher.read() == [b"invalidate", [queue]], command)
         check(watcher.pipeline([("MULTI",), ("EXEC",)])[-1] is None, command)
-    client.pipeline([("HSET", "hash", "field", 1), ("HPEXPIRE", "hash", 300, "FIELDS", 1, "field"), ("SWAPDB", 6, 8), ("SELECT", 8)])
+    client.must_all([("HSET", "hash", "field", 1), ("HPEXPIRE", "hash", 300, "FIELDS", 1, "field"), ("SWAPDB", 6, 8), ("SELECT", 8)])
     eventually(lambda: client.must("DBSIZE") == 0, what="the removal of the hash")
 
 
@@ -74,7 +76,7 @@ def test_on_one_node() -> None:
         check_values(client, 2, 3)
         check_others(client, node.client(), node.client())
         for bucket in range(16):
-            client.pipeline([("SELECT", bucket), ("DEL", "none", *contents(client, bucket))])
+            client.must_all([("SELECT", bucket), ("DEL", "none", *contents(client, bucket))])
         eventually(lambda: not any(json.loads(node.http("GET", "/status")[2])["collections"].values()), what="the removal of all pages")
 
 
@@ -103,7 +105,7 @@ def test_events_and_quotas() -> None:
         client.must("CONFIG", "SET", "notify-keyspace-events", "EAn")
         client.must("MSET", "a", 1, "b", 2)
         listener.must("PSUBSCRIBE", "*")
-        client.pipeline([("SWAPDB", 0, 1), ("SELECT", 1), ("MOVE", "a", 0)])
+        client.must_all([("SWAPDB", 0, 1), ("SELECT", 1), ("MOVE", "a", 0)])
         check([listener.read()[2] for _ in range(3)] == [b"__keyevent@0__:new", b"__keyevent@1__:move_from", b"__keyevent@0__:move_to"])
         client.must("SET", "c", 3)
         client.must("BUCKET", "SET", 0, "MAXKEYS", 1)
@@ -115,16 +117,16 @@ def test_events_and_quotas() -> None:
 def test_limits() -> None:
     with Node() as node:
         client = node.client()
-        client.pipeline([("MSET", *[word for i in range(first, first + 1000) for word in (i, i)]) for first in range(0, KEYS_MAX, 1000)])
+        client.must_all([("MSET", *[word for i in range(first, first + 1000) for word in (i, i)]) for first in range(0, KEYS_MAX, 1000)])
         client.must("SWAPDB", 0, 1)
         client.must("SET", "one more", 1)
         refused(client.cmd("SWAPDB", 0, 1), "too large for SWAPDB")
         check(client.must("DBSIZE") == 1)
         client.must("FLUSHALL")
-        client.pipeline([("SETRANGE", i, 1 << 20, "x") for i in range(16)])
+        client.must_all([("SETRANGE", i, 1 << 20, "x") for i in range(16)])
         refused(client.cmd("SWAPDB", 0, 1), "too large for SWAPDB")
         client.must("FLUSHALL")
-        client.pipeline([("RPUSH", f"list {i % 40}", *["x" * 1000] * 900) for i in range(40)] * 2)
+        client.must_all([("RPUSH", f"list {i % 40}", *["x" * 1000] * 900) for i in range(40)] * 2)
         check(isinstance(client.cmd("SWAPDB", 0, 1), RespError))
         check(isinstance(client.pipeline([("MULTI",), ("SWAPDB", 0, 1), ("EXEC",)])[-1], RespError))
         check(client.must("DBSIZE") == 40 and contents(client, 1) == {})

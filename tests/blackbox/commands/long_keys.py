@@ -11,7 +11,7 @@ import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered  # noqa: E402
-from lib import Node, RespError, check, dump, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, RespError, check, dump, eventually, labels, main, run, temp_folder  # noqa: E402
 
 LONGEST = 4096
 HEAD = 478  # what the store's name of a long key has of it
@@ -64,6 +64,7 @@ def back_up(node):
     return file
 
 
+@labels("quick")
 def test_they_outlive_restarts_and_a_backup():
     keys = some_keys()
     with Node() as node:
@@ -90,17 +91,19 @@ def test_they_outlive_restarts_and_a_backup():
             check(expect(node, keys) == before)
 
 
+@labels("quick")
 def test_they_expire_in_memory_and_in_the_store():
     with Node() as node:
         keys = [SHARED + b"%06d" % i for i in range(600)]
-        node.client().pipeline([("SET", key, "v", "PX", 1000) for key in keys[:300]])
+        node.client().must_all([("SET", key, "v", "PX", 1000) for key in keys[:300]])
         check(node.term() == 0)
         node.start()
         client = node.client()
-        client.pipeline([("SET", key, "v", "PX", 50) for key in keys[300:]])
+        client.must_all([("SET", key, "v", "PX", 50) for key in keys[300:]])
         eventually(lambda: client.must("DBSIZE") == 0, what="all are removed")
 
 
+@labels("quick")
 def test_both_doors_and_their_limits():
     key = SHARED + b"\xff" * 6
     with Node() as node, node.client() as client, node.client() as other:
@@ -127,6 +130,7 @@ def test_both_doors_and_their_limits():
             check(isinstance(reply, RespError) and "400 bytes" in str(reply), reply)
 
 
+@labels("long")
 def test_three_nodes_and_all_modes():
     keys = some_keys()
     with Cluster(3, ranges=4) as cluster:
@@ -151,6 +155,7 @@ def test_three_nodes_and_all_modes():
         check(pages(node, bucket="/buckets/gossip") == ends)
 
 
+@labels("long")
 def test_values_are_mended_when_no_replica_is_whole():
     values = {SHARED + b"%06d" % i: b"the value of replica %d" % i for i in range(3)}
     with Cluster(3, ranges=1) as cluster:

@@ -13,7 +13,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster, answered, key_of_range  # noqa: E402
-from lib import Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, RespError, check, eventually, labels, main, run, temp_folder  # noqa: E402
 
 RANGES = 4
 SMALL = ["--memory", "64MiB"]
@@ -152,7 +152,7 @@ def test_on_one_node():
         check(status == 200 and json.loads(body)["answers"] == [1, sha("")], body)
         check(client.must("EVALSHA", sha(""), 0) is None)
         # generated scripts push each other out, and leave those that were loaded
-        client.pipeline([["EVAL", "return %d" % i, 0] for i in range(501)])
+        client.must_all([["EVAL", "return %d" % i, 0] for i in range(501)])
         known = client.must("SCRIPT", "EXISTS", sha(INCR), sha("return 0"), sha("return 1"), sha(UNDECLARED))
         check(known == [0, 0, 1, 1], known)
 
@@ -194,6 +194,7 @@ def test_through_every_node():
             check(answered(client, "FCALL", "lib_f", 0) == 5)
 
 
+@labels("long")
 def test_scripts_outlast_all_nodes_and_need_no_round_trip():
     with Cluster(5, ranges=RANGES, args=SMALL) as cluster:
         keys = every_range()
@@ -214,6 +215,7 @@ def test_scripts_outlast_all_nodes_and_need_no_round_trip():
         check(questions <= 5 * (20 * (time.monotonic() - began) + 10), questions)
 
 
+@labels("long")
 def test_readers_use_the_copy_and_what_is_known_needs_no_catalog():
     with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
         read = "return redis.call('get', KEYS[1])"
@@ -262,6 +264,7 @@ def sent_again_and_again(nodes, command_of):
     check(not wrong, wrong[:3])
 
 
+@labels("long")
 def test_scripts_that_never_end_hold_up_few_requests_of_others():
     """Each run holds up one request of another client, who makes a thousand a second. Runs are counted, as the times of
     requests would be those of the machine."""
@@ -293,6 +296,7 @@ def test_scripts_that_never_end_hold_up_few_requests_of_others():
             check(client.must("DBSIZE") == 0, way)
 
 
+@labels("long")
 def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
     slow = "local began = os.clock() while os.clock() < began + 0.02 do end return 1 --%s"
     with Cluster(3, ranges=RANGES, args=SMALL + PATIENT) as cluster:
@@ -311,6 +315,7 @@ def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
             check(client.must("FUNCTION", "LOAD", "REPLACE", library(turn) + " for i = 1, 2e6 do end") == b"lib")
 
 
+@labels("long")
 def test_modes_of_buckets():
     with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
         for mode in "directory", "quorum", "gossip":
@@ -332,6 +337,7 @@ def test_modes_of_buckets():
             check(refused(client.cmd("EVAL", "return redis.call('keys', '*')", 0), "CROSSSLOT"))
 
 
+@labels("long")
 def test_functions_come_through_backups():
     file, folder = os.path.join(temp_folder(), "backup"), os.path.join(temp_folder(), "restored")
     with Node(args=SMALL) as node:

@@ -11,6 +11,8 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, eventually, main, take_seed  # noqa: E402
 
+TEST_LABELS = ["io"]
+
 Command = tuple[Any, ...]
 READS: dict[str, Command] = {
     "list": ("LRANGE", "list", 0, -1), "hash": ("HGETALL", "hash"), "set": ("SMEMBERS", "set"),
@@ -99,7 +101,7 @@ def test_blocked_clients_and_subscribers_see_each_command() -> None:
         check(worker.read() == [b"list", b"a"])
         client.must("CONFIG", "SET", "notify-keyspace-events", "Kz")
         subscriber.must("SUBSCRIBE", "__keyspace@0__:zset")
-        client.pipeline([("ZADD", "zset", 1, "a")] * 3 + [("ZREM", "zset", "a")])
+        client.must_all([("ZADD", "zset", 1, "a")] * 3 + [("ZREM", "zset", "a")])
         check([subscriber.read()[2] for _ in range(2)] == [b"zadd", b"zrem"], "a ZADD that changed nothing has an event")
 
 

@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster  # noqa: E402
-from lib import Node, RespError, check, main  # noqa: E402
+from lib import Node, RespError, check, labels, main  # noqa: E402
 
 
 def same(got, wanted):
@@ -114,6 +114,7 @@ def test_keys_through_three_nodes():
             refused(client.cmd(*words("SORT {t}z BY {t}*")), "NOTINMODE")
 
 
+@labels("long")
 def test_what_goes_through_too_many_members_is_refused():
     count = 600000
     with Node(args=["--http", "off"]) as node, node.client() as client:

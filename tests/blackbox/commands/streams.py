@@ -9,7 +9,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster, answered  # noqa: E402
 from collection_doors import job, refused, same  # noqa: E402
-from lib import Node, RespError, check, eventually, main  # noqa: E402
+from lib import Node, RespError, check, eventually, labels, main  # noqa: E402
 
 
 def fields(reply):
@@ -102,10 +102,10 @@ def check_approximate_trimming(client):
         for limit in ([], ["LIMIT", 1], ["LIMIT", 7], ["LIMIT", 99], ["LIMIT", 0]):
             for threshold in (lambda i: ["MAXLEN", "~", 10], lambda i: ["MINID", "~", max(0, i - 9)]):
                 client.must("DEL", "near")
-                client.pipeline([("XADD", "near", *threshold(i), *limit, i, "f", "x" * size) for i in range(1, count)])
+                client.must_all([("XADD", "near", *threshold(i), *limit, i, "f", "x" * size) for i in range(1, count)])
                 length = client.must("XLEN", "near")
                 check(10 <= length <= 10 + 2 * batch, size, limit, threshold(0), length)
-    client.pipeline([("XADD", "backlog", i, "f", "v") for i in range(1, 400)])
+    client.must_all([("XADD", "backlog", i, "f", "v") for i in range(1, 400)])
     same(client.pipeline([("XTRIM", "backlog", "MAXLEN", "~", 10, "LIMIT", 30)] * 2), [30, 30])
 
 
@@ -115,7 +115,7 @@ def check_progress(client):
                              ("XTRIM p MINID 4,XREADGROUP GROUP g c COUNT 1 STREAMS p >", (4, 1)), ("XDEL p 3", (1, None)),
                              ("XCLAIM p g c 0 1 LASTID 3", (3, 2)), ("XSETID p 9 ENTRIESADDED 50", (1, 4)),
                              ("XGROUP SETID p g $ ENTRIESREAD 99,XADD p 6 f v", (5, 1))):
-        client.pipeline([("DEL", "p")] + [("XADD", "p", i, "f", "v") for i in range(1, 6)])
+        client.must_all([("DEL", "p")] + [("XADD", "p", i, "f", "v") for i in range(1, 6)])
         for command in ["XGROUP CREATE p g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS p >"] + commands.split(","):
             client.must(*command.split())
         group = fields(client.must("XINFO", "GROUPS", "p")[0])
@@ -123,7 +123,7 @@ def check_progress(client):
 
 
 def check_newest_entry(client):
-    client.pipeline([("XADD", "n", i, "f", "v") for i in (1, 2, 3)])
+    client.must_all([("XADD", "n", i, "f", "v") for i in (1, 2, 3)])
     for command in (("XDEL", "n", 3), ("XSETID", "n", 9)):
         client.must(*command)
         same(client.must("XREAD", "BLOCK", 5000, "STREAMS", "n", "+"), [[b"n", [[b"2-0", [b"f", b"v"]]]]])
@@ -131,8 +131,8 @@ def check_newest_entry(client):
 
 def check_references_to_deleted_entries(client):
     for threshold, left in (("MAXLEN 2", [6, 7]), ("MAXLEN 0", []), ("MINID 5", [5, 6, 7]), ("MINID 2", [2, 3, 4, 5, 6, 7])):
-        client.pipeline([("DEL", "r"), ("XGROUP", "CREATE", "r", "g", 0, "MKSTREAM")] + [("XADD", "r", i, "f", "v") for i in range(1, 8)])
-        client.pipeline([("XREADGROUP", "GROUP", "g", "c", "STREAMS", "r", ">"), ("XDEL", "r", 1, 3, 5)])
+        client.must_all([("DEL", "r"), ("XGROUP", "CREATE", "r", "g", 0, "MKSTREAM")] + [("XADD", "r", i, "f", "v") for i in range(1, 8)])
+        client.must_all([("XREADGROUP", "GROUP", "g", "c", "STREAMS", "r", ">"), ("XDEL", "r", 1, 3, 5)])
         client.must("XTRIM", "r", *threshold.split(), "DELREF")
         same([id_of(pending[0])[0] for pending in client.must("XPENDING", "r", "g", "-", "+", 10)], left)
 
@@ -148,7 +148,7 @@ def claimed(reply):
 
 def check_blocked_claims(node, client):
     """No write wakes the second client. It does not wait behind the first, who asks for a longer idle time."""
-    client.pipeline([("DEL", "jobs"), ("XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM")])
+    client.must_all([("DEL", "jobs"), ("XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM")])
     with node.client() as plain, node.client() as patient, node.client() as eager, node.client() as observer:
         plain.send("XREADGROUP", "GROUP", "g", "plain", "BLOCK", 0, "STREAMS", "jobs", ">")
         wait_blocked(observer, 1)
@@ -165,7 +165,7 @@ def check_blocked_claims(node, client):
 
 
 def check_order_of_releases_is_dumped(client):
-    client.pipeline([("XADD", "order", i, "f", "v") for i in (1, 2, 3)] + [("XGROUP", "CREATE", "order", "g", "$")])
+    client.must_all([("XADD", "order", i, "f", "v") for i in (1, 2, 3)] + [("XGROUP", "CREATE", "order", "g", "$")])
     client.must("XNACK", "order", "g", "FAIL", "IDS", 3, 2, 3, 1, "FORCE")
     client.must("RESTORE", "order", 0, client.must("DUMP", "order"), "REPLACE")
     same(claimed(client.must(*claim("order", 3600000))), [(2, 0), (3, 0), (1, 0)])
@@ -183,6 +183,7 @@ def check_ids_that_are_given_out_again(client):
     check(len({add(3), add(4), add(1), add(2), first}) == 5, "both iids of the id have made room")
 
 
+@labels("quick")
 def test_on_one_node():
     with Node() as node, node.client() as client:
         check_times(client)
@@ -199,6 +200,7 @@ def test_on_one_node():
         check_ids_that_are_given_out_again(client)
 
 
+@labels("long")
 def test_limits():
     with Node() as node, node.client() as client:
         most = b"x" * 2**23
@@ -208,7 +210,7 @@ def test_limits():
         same(client.must("XRANGE", "s", "-", "+"), [[b"1-0", [b"f", most]]])
         check(2**23 < client.must("MEMORY", "USAGE", "s") < 2**23 + 1000)
         for _ in range(30):
-            client.pipeline([("MULTI",)] + [("XADD", "long", "*", "f", "v")] * 10000 + [("EXEC",)])
+            client.must_all([("MULTI",)] + [("XADD", "long", "*", "f", "v")] * 10000 + [("EXEC",)])
         client.must("XGROUP", "CREATE", "long", "g", 0)
         pieces = [reply[0][1] for reply in client.pipeline([("XREADGROUP", "GROUP", "g", "c", "STREAMS", "long", ">")] * 8) if reply]
         check(50000 < len(pieces[0]) < 300000 and sum(pieces, []) == client.must("XRANGE", "long", "-", "+"), *map(len, pieces))
@@ -219,9 +221,10 @@ def test_limits():
         eventually(lambda: b"\nduramen_collection_parts 3\n" in node.http("GET", "/metrics")[2], what="all else is swept")
 
 
+@labels("long")
 def test_claims_among_many_pending_entries():
     with Node() as node, node.client() as client:
-        client.pipeline([("MULTI",)] + [("XADD", "s", i + 1, "f", "v") for i in range(35000)] + [("EXEC",)])
+        client.must_all([("MULTI",)] + [("XADD", "s", i + 1, "f", "v") for i in range(35000)] + [("EXEC",)])
         client.must("XGROUP", "CREATE", "s", "g", 0)
         same(len(client.must("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")[0][1]), 35000)
         client.must("XCLAIM", "s", "g", "c", 0, 34000, "IDLE", 7200000)
@@ -238,6 +241,7 @@ def test_claims_among_many_pending_entries():
         check(client.must("MEMORY", "USAGE", "s") < 1000, "the claim queue is empty too")
 
 
+@labels("long")
 def test_idempotent_ids_expire():
     with Node() as node, node.client() as client:
         def add(producer):
@@ -259,6 +263,7 @@ def test_idempotent_ids_expire():
         check(client.must("MEMORY", "USAGE", "s") < 15000, "and the others are removed")
 
 
+@labels("long")
 def test_iids_and_releases_outlive_leaders():
     with Cluster(3, ranges=4) as cluster:
         keys = ["stream %d" % i for i in range(8)]
@@ -293,6 +298,7 @@ def test_iids_and_releases_outlive_leaders():
             same([entry[0], entry[3], client.must("XLEN", key)], [id, 2**63 - 1, 2])
 
 
+@labels("long")
 def test_other_modes():
     with Cluster(3, ranges=4) as cluster:
         for mode in ("directory", "quorum", "gossip"):
@@ -317,6 +323,7 @@ def test_other_modes():
         refused(clients[0].cmd("XREAD", "BLOCK", 0, "STREAMS", "s", "$"), "NOTINMODE")
 
 
+@labels("long")
 def test_waiting_through_each_node():
     with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         first = cluster.client()
@@ -335,7 +342,7 @@ def test_waiting_through_each_node():
                 first.must("XGROUP", "DESTROY", "{s}1", "g")
                 refused(worker.read(), "NOGROUP")
                 for change, error in ((("DEL", "lost"), "NOGROUP No such key 'lost'"), (("SET", "lost", 1), "WRONGTYPE")):
-                    first.pipeline([("DEL", "lost"), ("XGROUP", "CREATE", "lost", "g", 0, "MKSTREAM")])
+                    first.must_all([("DEL", "lost"), ("XGROUP", "CREATE", "lost", "g", 0, "MKSTREAM")])
                     worker.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "lost", ">")
                     wait_blocked(observer, 1)
                     first.must(*change)
@@ -343,6 +350,7 @@ def test_waiting_through_each_node():
             check_blocked_claims(node, first)
 
 
+@labels("long")
 def test_each_entry_is_delivered_once_while_leaders_die():
     """Clients are on a node that lives, so what it forwards is done exactly once."""
     with Cluster(3, ranges=4) as cluster:

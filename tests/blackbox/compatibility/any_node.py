@@ -9,6 +9,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, main  # noqa: E402
 from lib import Node  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 
 def expect(got, wanted, *details):
     check(got == wanted, got, "instead of", wanted, *details)
@@ -44,7 +46,7 @@ def test_a_pipeline_serves_blocked_clients_after_each_command():
                                        ("XREAD BLOCK 5000 STREAMS q $", "XADD q 1-1 f v",
                                         [[b"q", [[b"1-1", [b"f", b"v"]]]]])):
                 one = waiter(node, wait)
-                client.pipeline(commands(write + "; DEL q"))
+                client.must_all(commands(write + "; DEL q"))
                 expect(one.read(), reply, node.name)
 
 
@@ -108,10 +110,10 @@ def keyspace(client, section="keyspace"):
 def test_info_counts_the_expiring_keys_of_each_database():
     with Node() as node:
         with node.client() as client:
-            client.pipeline(commands("SET a 1; HSETEX h EX 999 FIELDS 1 f v; SELECT 3; SET a 1 EX 999; SET b 1 EX 999"))
+            client.must_all(commands("SET a 1; HSETEX h EX 999 FIELDS 1 f v; SELECT 3; SET a 1 EX 999; SET b 1 EX 999"))
             expect(keyspace(client), ["db0:keys=2,expires=0", "db3:keys=2,expires=2"])
-            client.pipeline(commands("PERSIST a; EXPIRE b 888; SELECT 5"))
-            client.pipeline([("SET", i, 1, *(("EX", 999) if i < 9000 else ())) for i in range(30000)])
+            client.must_all(commands("PERSIST a; EXPIRE b 888; SELECT 5"))
+            client.must_all([("SET", i, 1, *(("EX", 999) if i < 9000 else ())) for i in range(30000)])
             wanted = ["db0:keys=2,expires=0", "db3:keys=2,expires=1", "db5:keys=30000,expires=9000"]
             expect(keyspace(client), wanted)
         node.restart()
@@ -181,7 +183,7 @@ def test_a_write_right_after_an_expiry_does_not_hide_its_event():
         client.must("CONFIG", "SET", "notify-keyspace-events", "KAn")
         listener.must("SUBSCRIBE", "__keyspace@0__:k")
         for fill, look, write, wanted in cases * 3:
-            client.pipeline(commands("MULTI; DEL k; %s; PUBLISH __keyspace@0__:k begin; EXEC" % fill))
+            client.must_all(commands("MULTI; DEL k; %s; PUBLISH __keyspace@0__:k begin; EXEC" % fill))
             while client.must(*look.split()) != 0:
                 pass
             client.must(*write.split())

@@ -52,5 +52,11 @@ else
     echo "skipped: libhiredis-dev is not installed"
 fi
 
+if ! kill "$node" || ! wait "$node"; then
+    echo "the node has died, or did not stop cleanly:"
+    cat "$data/log"
+    exit 1
+fi
+node=
 [ "$ran" -gt 0 ] || exit 77
 exit $failed

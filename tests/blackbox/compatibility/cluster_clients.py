@@ -12,7 +12,9 @@ import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KNOWN_ERRORS, Cluster, RespError, check, eventually, in_time, main, range_of  # noqa: E402
-from lib import SOURCE, Client, Node  # noqa: E402
+from lib import SOURCE, Client, Node, skip, skip_part  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 BUILD = os.environ.get("BUILD") or os.path.join(SOURCE, "build", "release")
 DIRECT = ["--redis-cluster", "yes"]
@@ -264,7 +266,7 @@ def install_node_clients():
     why = subprocess.run([os.path.join(SOURCE, "tests", "clients", "install.sh"), os.path.join(BUILD, "clients")],
                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if why.returncode != 0:
-        print("skipped: " + why.stdout.decode().strip())
+        skip_part(why.stdout.decode().strip())
 
 
 def start_clients(cluster):
@@ -278,11 +280,11 @@ def start_clients(cluster):
             loads.append(Load([python, os.path.join(here, "load.py")] + ports))
             break
     else:
-        print("skipped: python3-redis is not installed")
+        skip_part("python3-redis is not installed")
     if shutil.which("redis-cli"):
         loads.append(RedisCli(cluster.nodes))
     else:
-        print("skipped: redis-cli is not installed")
+        skip_part("redis-cli is not installed")
     return loads
 
 
@@ -347,8 +349,7 @@ def test_clients_follow_the_leaders():
 
 def test_the_benchmark_finds_the_leaders():
     if not shutil.which("redis-benchmark"):
-        print("skipped: redis-benchmark is not installed")
-        return
+        skip("redis-benchmark is not installed")
     with Cluster(3, ranges=8, args=DIRECT) as cluster:
         spread(cluster)
         known(cluster)

@@ -17,7 +17,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
-from lib import Client, Node, RespError, check, main, take_seed  # noqa: E402
+from lib import Client, Node, RespError, check, labels, main, skip, take_seed  # noqa: E402
 
 SEED = take_seed()
 COMMANDS = int(os.environ.get("COMMANDS") or 10000)
@@ -266,6 +266,7 @@ def same_transaction(queued, ours, theirs):
     return len(ours) == len(theirs) == len(queued) and all(same(*each) for each in zip(queued, ours, theirs))
 
 
+@labels("quick")
 def test_random_commands_are_answered_as_redis_7_0_answers_them():
     rng = random.Random(SEED)
     with Redis() as redis, Node(args=["--http", "off"]) as node:
@@ -305,6 +306,5 @@ def test_random_commands_are_answered_as_redis_7_0_answers_them():
 if __name__ == "__main__":
     found = shutil.which("redis-server")
     if not found or " v=7.0." not in subprocess.run([found, "--version"], capture_output=True, text=True).stdout:
-        print("skipped: no redis-server 7.0 is installed")
-        sys.exit(77)
+        skip("no redis-server 7.0 is installed")
     main()

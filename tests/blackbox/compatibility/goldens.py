@@ -165,6 +165,7 @@ def compare(path, node):
         lib.check(not wrong, "RESP%d, %s:\n%s\n" % (version, os.path.basename(path), "\n".join(wrong)))
 
 
+@lib.labels("quick", "io", "epoll")
 def test_replies_are_those_of_redis_7_0_15():
     paths = sorted(glob.glob(os.path.join(FOLDER, "*.txt")))
     lib.check(len(paths) >= 5, "golden files are missing in", FOLDER)

@@ -35,7 +35,7 @@ def check_monitor(node, password):
     check(client.cmd("GET", "of a stranger").word == "NOAUTH")
     address = "%s:%d" % client.socket.getsockname()
     client.must("AUTH", password)
-    client.pipeline([
+    client.must_all([
         ("HELLO", 2, "SETNAME", "auth", "AUTH", "default", password), ("NOSUCH",), ("CONFIG", "GET", "save"), ("SELECT", 3),
         ("MULTI",), ("SET", "k", b'a"\\\r\n\xff\0'), ("EXEC",), ("SET", "long", "x" * 20000, "GET")])
     check(shown(monitor) == (0, address, '"AUTH" "(redacted)"'))
@@ -45,7 +45,7 @@ def check_monitor(node, password):
                    (3, '"SET" "long" "%s... (3623 more bytes)" "... (1 more arguments)"' % ("x" * 16377))):
         got = shown(monitor)
         check(got[::2] == wanted, "shown", got[2][-80:], wanted[1][-80:])
-    client.pipeline([("SET", "k", "v"), ("INFO", "cpu"), ("PING",)])
+    client.must_all([("SET", "k", "v"), ("INFO", "cpu"), ("PING",)])
     check([shown(monitor)[2] for _ in range(3)] == ['"SET" "k" "v"', '"INFO" "cpu"', '"PING"'], "what has to wait is shown once")
     script = "return redis.call('get', KEYS[1])"
     client.must("EVAL", script, 1, "k")
@@ -103,7 +103,7 @@ def test_one_node():
 
 def test_client_filters():
     with Node() as node, node.client() as admin, node.client() as worker, node.client() as listener:
-        worker.pipeline([("CLIENT", "SETNAME", "w"), ("CLIENT", "SETINFO", "LIB-NAME", "lib"), ("CLIENT", "SETINFO", "LIB-VER", "1"),
+        worker.must_all([("CLIENT", "SETNAME", "w"), ("CLIENT", "SETINFO", "LIB-NAME", "lib"), ("CLIENT", "SETINFO", "LIB-VER", "1"),
                          ("CLIENT", "NO-EVICT", "ON"), ("CLIENT", "CAPA", "redirect"), ("SELECT", "shop"), ("MULTI",)])
         ids = dict(zip("wal", (int(re.search(rb"id=(\d+) \S+ \S+ \S+ name=w ", admin.must("CLIENT", "LIST"))[1]),
                                admin.must("CLIENT", "ID"), listener.must("CLIENT", "ID"))))
@@ -167,13 +167,13 @@ def test_expiry_is_counted_and_waits_for_the_end_of_a_pause():
         listener.must("SUBSCRIBE", "__keyevent@0__:expired")
         listener.must("SUBSCRIBE", "__keyevent@0__:del")
         for classes, event in (("Egx", b"del"), ("Ex", b"expired")):
-            client.pipeline([("CONFIG", "SET", "notify-keyspace-events", classes), ("SET", classes, 1), ("EXPIRE", classes, -1)])
+            client.must_all([("CONFIG", "SET", "notify-keyspace-events", classes), ("SET", classes, 1), ("EXPIRE", classes, -1)])
             check(listener.read()[1:] == [b"__keyevent@0__:" + event, classes.encode()], "a time in the past", classes)
-        client.pipeline([("HSETEX", "hash", "PX", 0, "FIELDS", 1, "a", 1), ("HSETEX", "hash", "PX", 1, "FIELDS", 1, "b", 1)])
+        client.must_all([("HSETEX", "hash", "PX", 0, "FIELDS", 1, "a", 1), ("HSETEX", "hash", "PX", 1, "FIELDS", 1, "b", 1)])
         eventually(lambda: is_in_info(client, "expired_fields:2") and is_in_info(client, "expired_keys:2"))
 
         client.must("CONFIG", "RESETSTAT")
-        client.pipeline([("MULTI",), ("SET", "brief", 1, "PX", 1), ("CLIENT", "PAUSE", 600000, "WRITE"), ("EXEC",)])
+        client.must_all([("MULTI",), ("SET", "brief", 1, "PX", 1), ("CLIENT", "PAUSE", 600000, "WRITE"), ("EXEC",)])
         time.sleep(0.25)  # two rounds of expiry
         check(client.must("GET", "brief") is None and is_in_info(client, "expired_keys:0"))
         client.must("CLIENT", "UNPAUSE")
@@ -237,7 +237,7 @@ def test_every_node_is_sentinel_and_master():
         monitor, first = cluster[0].client(), clients[0]
         monitor.must("MONITOR")
         keys = [key_of_range(part, 4) for part in range(1, 5)]
-        first.pipeline(("GET", key) for key in keys)
+        first.must_all(("GET", key) for key in keys)
         check([shown(monitor)[2] for _ in keys] == ['"GET" "%s"' % key for key in keys], "what is forwarded is shown")
 
         def flags():

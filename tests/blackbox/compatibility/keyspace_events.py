@@ -12,7 +12,9 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from differential import COMMANDS, SEED, Redis, draw  # noqa: E402
-from lib import Client, Node, check, main  # noqa: E402
+from lib import Client, Node, check, main, skip  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 
 class Observed:
@@ -65,6 +67,5 @@ def test_events_of_a_refused_bitfield():
 if __name__ == "__main__":
     found = shutil.which("redis-server")
     if not found or " v=7.0." not in subprocess.run([found, "--version"], capture_output=True, text=True).stdout:
-        print("skipped: no redis-server 7.0 is installed")
-        sys.exit(77)
+        skip("no redis-server 7.0 is installed")
     main()

@@ -20,6 +20,8 @@ import lib  # noqa: E402
 from differential import Redis  # noqa: E402
 from lib import Client, Node, RespError, check, main  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 FOLDER = os.path.join(lib.SOURCE, "tests", "golden", "payloads")
 LATER = 4102444800000
 BAD = RespError("ERR Bad data format")

@@ -22,7 +22,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 import sequences  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, main  # noqa: E402
+from lib import Client, Node, check, labels, main  # noqa: E402
 
 FOLDER = os.path.join(lib.SOURCE, "tests", "golden", "sequences")
 SEQUENCES = 8
@@ -107,16 +107,19 @@ def replay(port, indexes):
                 check(False, "\n".join(told))
 
 
+@labels("quick")
 def test_the_first_two_on_one_node():
     with Node(args=["--http", "off"]) as node:
         replay(node.resp_port, range(2))
 
 
+@labels("long")
 def test_the_others_on_one_node():
     with Node(args=["--http", "off"]) as node:
         replay(node.resp_port, range(2, SEQUENCES))
 
 
+@labels("long")
 def test_all_through_each_of_three_nodes():
     with Cluster(3, ranges=4) as cluster:
         for first, node in enumerate(cluster):

@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import SOURCE, check, main, temp_folder  # noqa: E402
+from lib import SOURCE, check, labels, main, skip, temp_folder  # noqa: E402
 from security.tls import free_port, issue, path, port_of, tls_node  # noqa: E402
 
 # unit, and how many of its tests have to pass
@@ -29,6 +29,7 @@ if os.environ.get("DURAMEN_IO_THREADS"):
 CACHE = os.path.join(os.environ.get("BUILD", os.path.join(SOURCE, "build", "release")), "redis-suite")
 
 
+@labels("long", "io")
 def test_units():
     tree = temp_folder()
     shutil.copytree(os.path.join(CACHE, "tree", "tests"), os.path.join(tree, "tests"))
@@ -58,6 +59,5 @@ def test_units():
 if __name__ == "__main__":
     if subprocess.run(["sh", "-c", "echo 'exit [catch {package require tls}]' | tclsh"]).returncode != 0 or \
             subprocess.run([os.path.join(SOURCE, "tests", "lib", "debian-source"), "redis", CACHE]).returncode != 0:
-        print("skipped: it needs tclsh, tcl-tls and the source of Redis")
-        sys.exit(77)
+        skip("it needs tclsh, tcl-tls and the source of Redis")
     main()

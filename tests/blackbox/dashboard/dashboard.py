@@ -13,8 +13,10 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import Cluster, check, eventually, main  # noqa: E402
-from lib import Node  # noqa: E402
+from lib import Node, skip  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 ARCS = "document.querySelectorAll('#ring a.range').length"
 # the lowest contrast of any text with what is behind it, and which text that is
@@ -324,8 +326,8 @@ def take_picture(path):
         def work(node, seed):
             dice, client = random.Random(seed), node.client()
             while not stop.is_set():
-                client.pipeline([("SET", "k%d" % int(dice.paretovariate(0.6) % 100000), "x" * 100) for _ in range(40)])
-                client.pipeline([("GET", "k%d" % dice.randrange(1000)) for _ in range(40)])
+                client.must_all([("SET", "k%d" % int(dice.paretovariate(0.6) % 100000), "x" * 100) for _ in range(40)])
+                client.must_all([("GET", "k%d" % dice.randrange(1000)) for _ in range(40)])
                 time.sleep(0.02)
 
         workers = [threading.Thread(target=work, args=(node, seed)) for seed, node in enumerate(cluster)]
@@ -342,8 +344,7 @@ def take_picture(path):
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
-        sys.exit(77)
+        skip("there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
     if sys.argv[1:2] == ["--picture"]:
         take_picture(sys.argv[2])
         sys.exit(0)

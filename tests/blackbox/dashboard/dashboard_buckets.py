@@ -8,8 +8,11 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import Cluster, check, eventually, main  # noqa: E402
+from lib import skip  # noqa: E402
 from dashboard import CONTRAST, page_of  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 JOBS = "document.getElementById('jobs').innerText"
 
@@ -124,6 +127,5 @@ def test_it_can_be_read_anywhere():
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
-        sys.exit(77)
+        skip("there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
     sys.exit(main())

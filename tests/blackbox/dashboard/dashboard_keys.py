@@ -8,7 +8,10 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import Cluster, check, main  # noqa: E402
+from lib import skip  # noqa: E402
 from dashboard import check_readable, page_of, text_of, views  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 KEYS = "[...document.querySelectorAll('#key-rows .key')].map((one) => one.textContent)"
 MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>'
@@ -65,7 +68,7 @@ def test_pages_of_keys_and_values_of_any_kind():
         pages = [search(browser, "page:"), listed(browser, "#key-next"), listed(browser, "#key-next")]
         check(sum(pages, []) == ["page:%02d" % i for i in range(45)] and browser.run("document.getElementById('key-next').disabled"), pages)
         check(listed(browser, "#key-back") == pages[1])
-        client.pipeline([("SET", "mebibyte:%d" % i, b"m" * (1 << 20)) for i in range(3)])
+        client.must_all([("SET", "mebibyte:%d" % i, b"m" * (1 << 20)) for i in range(3)])
         check(len(search(browser, "mebibyte:")) == 3, "large values do not cut a page short")
         check(search(browser, "nothing") == [] and browser.run(text_of("key-state")).startswith("No key begins"))
 
@@ -101,7 +104,7 @@ def test_it_shows_what_its_user_may_read():
     with Cluster(1, ranges=4) as cluster:
         node = cluster[0]
         admin = node.client()
-        admin.pipeline([("SET", "mine:1", "my value"), ("HSET", "mine:2", "field", "hidden"), ("SET", "theirs", "hidden")])
+        admin.must_all([("SET", "mine:1", "my value"), ("HSET", "mine:2", "field", "hidden"), ("SET", "theirs", "hidden")])
         admin.must("ACL", "SETUSER", "reader", "on", ">secret", "+info", "+scan", "+get", "%R~mine:*")
         admin.must("ACL", "SETUSER", "viewer", "on", ">secret", "+info")
         admin.must("ACL", "SETUSER", "default", "off")
@@ -141,6 +144,5 @@ def test_ownership_offers_buckets_and_keys():
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
-        sys.exit(77)
+        skip("there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
     main()

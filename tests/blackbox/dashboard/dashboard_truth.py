@@ -13,6 +13,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import ConnectionLost, check, main  # noqa: E402
+from lib import labels, skip  # noqa: E402
 from dashboard import check_readable, page_of, views  # noqa: E402
 from situations import KEYS, agreed_report, situations  # noqa: E402
 
@@ -70,7 +71,7 @@ def readers(cluster):
         dice = random.Random(node.name)
         with contextlib.suppress(ConnectionLost, OSError), node.client() as client:
             while not stop.wait(0.05):
-                client.pipeline([("STRLEN", "user:%d" % dice.randrange(KEYS)) for _ in range(dice.randrange(20, 60))])
+                client.must_all([("STRLEN", "user:%d" % dice.randrange(KEYS)) for _ in range(dice.randrange(20, 60))])
 
     threads = [threading.Thread(target=read, args=(node,)) for node in cluster.running()]
     for thread in threads:
@@ -99,9 +100,10 @@ def test_the_reports_agree():
         agreed_report(situation)
 
 
+@labels("long")
 def test_the_page_agrees_with_them():
     if find_browser() is None:
-        return print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
+        skip("there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
     browser = address = None
     with contextlib.ExitStack() as stack:
         for situation in situations():

@@ -12,8 +12,10 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import Cluster, check, main  # noqa: E402
 from dashboard import CONTRAST, page_of  # noqa: E402
-from lib import eventually, run, temp_folder  # noqa: E402
+from lib import eventually, run, skip, temp_folder  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 STATE = "document.getElementById('own-state').textContent"
 OWNER = "document.querySelector('#tree .owns')?.dataset.machine"
@@ -229,8 +231,7 @@ def take_picture(path):
 
 if __name__ == "__main__":
     if find_browser() is None:
-        print("skipped: there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
-        sys.exit(77)
+        skip("there is no Chromium; scripts/install-deps suites installs it, and $CHROMIUM may name another")
     if sys.argv[1:2] == ["--picture"]:
         take_picture(sys.argv[2])
         sys.exit(0)

@@ -91,8 +91,7 @@ class Filler(Clients):
 
 
 def _of_a_full_disk():
-    if not (folder := small_disk(280)):
-        return
+    folder = small_disk(280)
     try:
         with Cluster(0, ranges=RANGES) as cluster:
             node = cluster.add(data=os.path.join(folder, "data"))

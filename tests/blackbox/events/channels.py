@@ -8,7 +8,9 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KNOWN_ERRORS, Cluster, RespError, check, eventually, key_of_range, main, number  # noqa: E402
-from lib import Node, PushReply  # noqa: E402
+from lib import Node, PushReply, labels  # noqa: E402
+
+TEST_LABELS = ["io"]
 
 RANGES = 16
 SAYS = "redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'news', ARGV[1]) if ARGV[2] then error('no') end"
@@ -44,6 +46,7 @@ def saying(count, key):
             [("EVAL", SAYS, 1, key, "failed", "fails"), ("EVAL", SAYS, 1, key, count)]][count % 3]
 
 
+@labels("quick")
 def test_one_node_through_both_doors():
     with Node(args=["--notify-keyspace-events", "Exh"]) as node, node.client() as client:
         old, new = subscribed(node, "news", "more"), node.client()
@@ -122,6 +125,7 @@ def test_through_any_node():
             check(events == [b"rpush", b"lset", b"lpop", b"del"], "in the order of the key's changes", events)
 
 
+@labels("long")
 def test_while_nodes_die_and_hang():
     with Cluster(3, ranges=RANGES) as cluster:
         client = cluster[0].client()
@@ -158,6 +162,7 @@ def test_while_nodes_die_and_hang():
             reaches(client, subscribers)
 
 
+@labels("long")
 def test_nothing_is_lost_with_a_leader():
     """Each message of a client whose own node lives comes once, and its write is there by then."""
     with Cluster(3, ranges=RANGES) as cluster:
@@ -209,6 +214,7 @@ def test_nothing_is_lost_with_a_leader():
         check(not any(thread.is_alive() for thread in threads), "a client hangs")
 
 
+@labels("long")
 def test_a_fast_publisher_and_a_slow_subscriber():
     with Cluster(3, ranges=RANGES) as cluster:
         slow, quick = subscribed(cluster[1], "news"), subscribed(cluster[1], "news")
@@ -216,7 +222,7 @@ def test_a_fast_publisher_and_a_slow_subscriber():
         client, payload = cluster[0].client(), b"x" * 100000
         cluster[2].freeze()
         for _ in range(16):
-            client.pipeline([("PUBLISH", "news", payload)] * 50)
+            client.must_all([("PUBLISH", "news", payload)] * 50)
             check(all(quick.read()[2] == payload for _ in range(50)))
             queued = cluster[0].metric("duramen_messages_queued_bytes")
             check(queued < 12 << 20, "what waits for other nodes is bounded", queued)

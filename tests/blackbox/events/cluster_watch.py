@@ -12,6 +12,8 @@ from server.idle import full_slots  # noqa: E402
 from lib import Node, PushReply, eventually  # noqa: E402
 from watch import Watch, kinds_of_events  # noqa: E402
 
+TEST_LABELS = ["long", "io"]
+
 KEYS = 40
 
 
@@ -66,9 +68,9 @@ def test_five_nodes_with_kills():
         with Watch(cluster[4], "c", watch.position) as watch, cluster[2].client() as client:
             counters.heed(watch)
             for flush in ("FLUSHDB", "FLUSHALL", "FLUSHDB"):
-                client.pipeline([("SET", "c%d" % key, "old") for key in range(3)])
+                client.must_all([("SET", "c%d" % key, "old") for key in range(3)])
                 client.must(flush)
-                client.pipeline([("SET", "c%d" % key, "new") for key in range(KEYS)])
+                client.must_all([("SET", "c%d" % key, "new") for key in range(KEYS)])
                 check([event.get("value") for event in watch.take(4 + KEYS)] == ["old"] * 3 + [None] + ["new"] * KEYS)
 
 
@@ -79,7 +81,7 @@ def test_tracking_through_another_node():
                 part(cluster[2], writer)
         with tracking.tracked(cluster[2]) as client, cluster[1].client() as writer:
             keys = [b"k%d" % i for i in range(KEYS)]
-            client.pipeline([("GET", key) for key in keys[:2]])
+            client.must_all([("GET", key) for key in keys[:2]])
             cluster[0].kill9()
             answered(writer, "SET", keys[0], 1)
             check(tracking.told(client) in (keys[:1], None))
@@ -101,7 +103,7 @@ def memory_of(node):
 def with_full_size_wal(node):
     """A new node reuses its small WAL files while it makes the full-size ones, and a watcher then gets `reset`."""
     with node.client() as client:
-        client.pipeline([("SET", "filler", "v" * 20000)] * 200)
+        client.must_all([("SET", "filler", "v" * 20000)] * 200)
     eventually(lambda: full_slots(node) >= 2, what="the WAL has two full-size files")
     return node
 
@@ -110,7 +112,7 @@ def test_a_slow_watcher_is_read_for_from_the_log():
     value = "v" * 20000
     with Node(args=("--memory", "32MB")) as node, node.client() as client, Watch(with_full_size_wal(node)) as watch:
         for first in range(0, 4000, 100):
-            client.pipeline([("SET", "k%d" % i, value) for i in range(first, first + 100)])
+            client.must_all([("SET", "k%d" % i, value) for i in range(first, first + 100)])
         check(memory_of(node) < 2 << 20, memory_of(node))
         keys = set()
         for _ in range(4000):

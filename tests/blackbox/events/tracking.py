@@ -8,6 +8,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, key_of_range  # noqa: E402
 from lib import Node, PushReply, check, eventually, main  # noqa: E402
 
+TEST_LABELS = ["io"]
+
 
 def tracked(node, *options):
     client = node.client(60)
@@ -24,7 +26,7 @@ def told(client):
 
 def what_is_told(node, writer):
     with tracked(node) as client:
-        client.pipeline([("GET", "a"), ("MULTI",), ("HLEN", "h"), ("EXEC",), ("GET", "e")])
+        client.must_all([("GET", "a"), ("MULTI",), ("HLEN", "h"), ("EXEC",), ("GET", "e")])
         for command in (("SET", "unread", 1), ("SET", "a", 1), ("SET", "a", 2), ("HSET", "h", "f", 1)):
             writer.must(*command)
         check(sorted([told(client), told(client)]) == [[b"a"], [b"h"]])
@@ -39,7 +41,7 @@ def what_is_told(node, writer):
 
 def scripts(node, writer):
     with tracked(node) as client:
-        client.pipeline([("EVAL", "return 1", 1, "{s}unread"), ("EVAL", "return redis.call('get', KEYS[1])", 1, "{s}read"),
+        client.must_all([("EVAL", "return 1", 1, "{s}unread"), ("EVAL", "return redis.call('get', KEYS[1])", 1, "{s}read"),
                          ("MULTI",), ("GET", "{s}queued"), ("EVAL", "return 1", 1, "{s}queued"), ("EXEC",)])
         writer.must("MSET", "{s}unread", 1, "{s}read", 1, "{s}queued", 1)
         check([told(client), told(client)] == [[b"{s}read"], [b"{s}queued"]])
@@ -65,7 +67,7 @@ def derived_keys(node, writer):
         with tracked(node) as client:
             client.must("EVAL_RO", DERIVE, 1, tag, "a")
             client.must("EVAL", "return redis.call('mget', ARGV[1], ARGV[2])", 0, tag + b"b", tag + b"c")
-            client.pipeline([("FCALL_RO", "derive", 1, tag, "d"), ("FCALL", "derive", 1, tag, "e"), ("GET", tag + b"end"),
+            client.must_all([("FCALL_RO", "derive", 1, tag, "d"), ("FCALL", "derive", 1, tag, "e"), ("GET", tag + b"end"),
                              ("MULTI",), ("EVAL", DERIVE, 1, tag, "f"), ("FCALL", "derive", 1, tag, "g"), ("EXEC",),
                              ("DURAMEN.ONCE", tag, 1, "EVAL", DERIVE, 1, tag, "h"),
                              ("SORT_RO", tag + b"list", "BY", tag + b"i*", "GET", tag + b"j*->field"),
@@ -86,8 +88,8 @@ def derived_keys_by_choice(node, writer):
             with tracked(node, mode) as client:
                 front, choose = tag + mode.encode(), ("CLIENT", "CACHING", word)
                 a, b, c, d = (("EVAL_RO", DERIVE, 1, front, name) for name in "abcd")
-                client.pipeline([a, choose, b, choose, ("MULTI",), c, ("EXEC",), d])
-                client.pipeline([choose] * (mode == "OPTIN") + [("GET", front + b"z")])
+                client.must_all([a, choose, b, choose, ("MULTI",), c, ("EXEC",), d])
+                client.must_all([choose] * (mode == "OPTIN") + [("GET", front + b"z")])
                 for name in b"a b c d z".split():
                     writer.must("SET", front + name, 1)
                 check(bytes(key[-1] for key in told_until(client, front + b"z")) == expected, mode)
@@ -130,18 +132,18 @@ def never_stale(node, writer):
 
 def in_transactions(node, writer):
     with tracked(node, "OPTIN") as client:
-        client.pipeline([("MULTI",), ("CLIENT", "CACHING", "YES"), ("GET", "t"), ("EXEC",)])
+        client.must_all([("MULTI",), ("CLIENT", "CACHING", "YES"), ("GET", "t"), ("EXEC",)])
         writer.must("SET", "t", 1)
         check(told(client) == [b"t"])
-        client.pipeline([("CLIENT", "CACHING", "YES"), ("CLIENT", "ID"), ("GET", "u")])
+        client.must_all([("CLIENT", "CACHING", "YES"), ("CLIENT", "ID"), ("GET", "u")])
         writer.must("SET", "u", 1)
         check(told(client) == [b"u"])
         client.must("CLIENT", "TRACKING", "OFF")
-        client.pipeline([("MULTI",), ("CLIENT", "TRACKING", "ON"), ("GET", "t"), ("EXEC",)])
+        client.must_all([("MULTI",), ("CLIENT", "TRACKING", "ON"), ("GET", "t"), ("EXEC",)])
         check(told(client) is None)
     with tracked(node, "OPTOUT") as client:
         for key in (b"t%d" % i for i in range(8)):  # in a cluster some are led elsewhere
-            client.pipeline([("CLIENT", "CACHING", "NO"), ("MULTI",), ("GET", key), ("EXEC",), ("GET", key)])
+            client.must_all([("CLIENT", "CACHING", "NO"), ("MULTI",), ("GET", key), ("EXEC",), ("GET", key)])
             writer.must("SET", key, 1)
             check(told(client) == [key])
 

@@ -9,7 +9,7 @@ import time
 import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import Node, PushReply, check, in_time, main  # noqa: E402
+from lib import Node, PushReply, check, labels, main  # noqa: E402
 
 
 class Watch:
@@ -51,7 +51,7 @@ class Watch:
     def next(self):
         end = time.monotonic() + 60
         while not (event := self.block()) or event["event"] == "stalled":
-            in_time(time.monotonic() < end, "no event comes")
+            check(time.monotonic() < end, "no event comes")
         return event
 
     def until_clear(self):
@@ -101,7 +101,7 @@ def resuming_from_every_event(node, client):
     with Watch(node, "r") as watch:
         start = watch.position
         client.must("MSET", "r{1}a", 1, "r{1}b", 2, "r2", 3)
-        client.pipeline([("MULTI",), ("SET", "r3", "cleared"), ("FLUSHDB",), ("SET", "r3", "kept"), ("SET", "r{1}a", 4), ("EXEC",)])
+        client.must_all([("MULTI",), ("SET", "r3", "cleared"), ("FLUSHDB",), ("SET", "r3", "kept"), ("SET", "r{1}a", 4), ("EXEC",)])
         events = watch.take(7)
     check([event["event"] for event in events] == ["put"] * 4 + ["clear"] + ["put"] * 2, events)
     check(max(len(event["id"]) for event in events) < 200)
@@ -148,7 +148,7 @@ def over_resp(node, client):
                     pass
                 return message
 
-            client.pipeline([("SET", "p", "v"), ("DEL", "p"), ("SADD", "p", "m"), ("FLUSHDB",)])
+            client.must_all([("SET", "p", "v"), ("DEL", "p"), ("SADD", "p", "m"), ("FLUSHDB",)])
             put, delete, add, clear = [pushed() for _ in range(4)]
             check(put[1::2] == [b"put", b"p", b"string"] and put[6] == b"v", put)
             check(delete[1::2] == [b"delete", b"p"] and delete[4] > put[4], delete)
@@ -163,7 +163,7 @@ def over_resp(node, client):
 def resuming_after_a_restart(node, client):
     with Watch(node, "s") as watch:
         position = watch.position
-    client.pipeline([("SET", "s%d" % (i % 50), i) for i in range(300)])
+    client.must_all([("SET", "s%d" % (i % 50), i) for i in range(300)])
     check(node.term() == 0)  # with a checkpoint: the log is trimmed
     node.start()
     with Watch(node, "s", position) as watch:
@@ -171,6 +171,7 @@ def resuming_after_a_restart(node, client):
     check([int(event["value"]) for event in events] == sorted(range(300), key=lambda i: "s%d" % (i % 50)))
 
 
+@labels("io")
 def test_one_node():
     with Node() as node, node.client() as client:
         for part in (kinds_of_events, resuming_from_every_event, refusals, over_resp, resuming_after_a_restart):

@@ -17,8 +17,10 @@ import yaml
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Client, answered, can_cut, check, eventually, main, private, temp_folder  # noqa: E402
-from lib import SOURCE  # noqa: E402
+from lib import SOURCE, skip, skip_part  # noqa: E402
 from runtime import FILES, Container, Image, Names  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 KEYS = ["key:%d" % i for i in range(200)]  # in most ranges
 NAMESPACE = "as-long-as-a-namespace-may-be-32"
@@ -197,7 +199,7 @@ class Kubernetes(Deployment):
 
 def possible():
     if not can_cut():
-        print("skipped: containers need root, namespaces and nftables")
+        skip_part("containers need root, namespaces and nftables")
     return can_cut()
 
 
@@ -353,7 +355,7 @@ def test_what_only_kubernetes_would_notice():
 
 def by_tool(*command):
     if not shutil.which(command[0]):
-        print("skipped: %s is not installed" % command[0])
+        skip_part("%s is not installed" % command[0])
         return
     done = subprocess.run(command, cwd=SOURCE, capture_output=True, text=True, timeout=120, check=False)
     check(done.returncode == 0, command, done.stdout, done.stderr)
@@ -369,8 +371,7 @@ def test_an_api_server_takes_the_manifest():
     """Strictly, and with the pod security standard "restricted". It has no kubelet, so no pod runs."""
     missing = [tool for tool in ("etcd", "kube-apiserver", "kubectl") if not shutil.which(tool)]
     if missing or not private():
-        print("skipped: needs root, etcd, kube-apiserver and kubectl")
-        return
+        skip("needs root, etcd, kube-apiserver and kubectl")
     folder = temp_folder()
     subprocess.run(["openssl", "genrsa", "-out", "key", "2048"], cwd=folder, check=True, capture_output=True)
     with open(os.path.join(folder, "tokens"), "w", encoding="ascii") as file:

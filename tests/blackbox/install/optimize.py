@@ -8,6 +8,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import DURAMEN, check, main, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 
 def optimize(program):
     """Returns what the script said. `echo` stands in for CMake."""

@@ -16,7 +16,9 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import private  # noqa: E402
-from lib import SOURCE, Client, Node, check, main, temp_folder  # noqa: E402
+from lib import SOURCE, Client, Node, check, labels, main, skip, skip_part, temp_folder  # noqa: E402
+
+TEST_LABELS = ["docs"]
 
 BUILD = os.environ.get("BUILD") or os.path.join(SOURCE, "build", "release")
 UNITS = ("duramen.service", "duramen-backup.service", "duramen-backup.timer", "duramen-backup-continuous.service")
@@ -33,7 +35,7 @@ def call(*command, code=0, **more):
 def has(*programs):
     missing = [program for program in programs if not shutil.which(program)]
     if missing:
-        print("skipped: it needs %s (scripts/install-deps docs)" % ", ".join(missing))
+        skip_part("it needs %s (scripts/install-deps docs)" % ", ".join(missing))
     return not missing
 
 
@@ -117,6 +119,7 @@ def test_systemd_accepts_the_units():
 
 # ---- the long run ----
 
+@labels("long", "serial")
 def test_the_program_runs_from_its_tarball():
     if not has("patchelf"):
         return
@@ -133,6 +136,7 @@ def test_the_program_runs_from_its_tarball():
     check(any(name.startswith("liblmdb") and path.startswith(root) for name, path in found.items()), found)
 
 
+@labels("long", "serial")
 def test_the_sources_build_from_their_tarball():
     """With a compiler, make, CMake and pkg-config alone."""
     if not has("make", "git") or not os.path.exists(SOURCE + "/.git"):
@@ -181,6 +185,7 @@ def older_package():
     return tree + ".deb"
 
 
+@labels("long", "serial")
 def test_lintian_finds_no_error():
     if has("lintian", "scdoc", "dpkg-shlibdeps", "file"):
         call("lintian", "--fail-on", "error", package())
@@ -238,12 +243,12 @@ class Machine:
         return node.start()
 
 
+@labels("long", "serial")
 def test_the_package_is_installed_upgraded_removed_and_purged():
     if not has("dpkg", "scdoc", "dpkg-shlibdeps", "file", "setpriv"):
         return
     if not private() or os.path.exists("/etc/duramen") or os.path.exists("/var/lib/duramen"):
-        print("skipped: it needs root, namespaces, and a machine on which Duramen is not installed")
-        return
+        skip("it needs root, namespaces, and a machine on which Duramen is not installed")
     settings, enabled = "/etc/duramen/duramen.conf", "/etc/systemd/system/timers.target.wants/duramen-backup.timer"
     with contextlib.ExitStack() as stack:
         machine = Machine(stack)

@@ -21,7 +21,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import MS_REC, Place, Result, _call, _libc, check, temp_folder  # noqa: E402
-from lib import DURAMEN, SOURCE, _die_with_parent  # noqa: E402
+from lib import DURAMEN, SOURCE, _die_with_parent, expect_outage, fail_later  # noqa: E402
 
 FILES = os.path.join(SOURCE, "packaging", "container")
 MS_RDONLY, MS_REMOUNT, MS_BIND = 1, 32, 4096
@@ -116,6 +116,7 @@ class Container:
         """To its process 1."""
         first = subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True, text=True, check=False).stdout
         check(first, "the container runs", self.log())
+        expect_outage()
         os.kill(int(first), number)
 
     def wait(self):
@@ -134,7 +135,8 @@ class Container:
     def close(self):
         if self.place is not None:
             self.process.kill()
-            self.wait()
+            if (code := self.wait()) != -signal.SIGKILL:
+                fail_later("a container ended unexpectedly with %d:\n%s" % (code, self.log()[-1500:]))
 
 
 def _mount(source, target, flags, kind=None):

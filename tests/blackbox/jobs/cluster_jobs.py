@@ -16,6 +16,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import (  # noqa: E402
     KNOWN_ERRORS, Clients, Cluster, ConnectionLost, RespError, answered, can_cut, check, eventually, in_time, main,
     number, range_of, take_seed)
+from lib import labels  # noqa: E402
 from cluster_trouble import Trouble  # noqa: E402
 
 RANGES = 8
@@ -63,6 +64,7 @@ def test_a_new_text_is_what_every_node_runs():
             check(refused(run(client, "tell", ["k"]), "no job 'tell'"))
 
 
+@labels("long")
 def test_what_a_job_returns_is_its_answer():
     with start(3) as cluster:
         for node in cluster:
@@ -123,6 +125,7 @@ def test_a_key_that_is_given_twice_is_one_key():
         check(client.must("GET", "own") == b"100", "money from nowhere", client.must("GET", "own"))
 
 
+@labels("long")
 def test_a_program_without_keys_computes_anywhere():
     with start(3) as cluster:
         cluster.client().must("JOB", "DEFINE", "add", "return ARG[1] + ARG[2], KEYS")
@@ -144,6 +147,7 @@ def test_a_program_without_keys_computes_anywhere():
             check(client.must("EXEC") == [[5, 0], "OK"])
 
 
+@labels("long")
 def test_others_notice_what_a_job_writes():
     with start(3) as cluster:
         clients = [node.client() for node in cluster]
@@ -157,6 +161,7 @@ def test_others_notice_what_a_job_writes():
                     check(client.must("EXEC") is None, "a write that WATCH did not see")
 
 
+@labels("long")
 def test_jobs_go_through_every_door():
     with start(3) as cluster:
         client = cluster.client()
@@ -179,6 +184,7 @@ def test_jobs_go_through_every_door():
             check(refused(run(client, "add", ["k"], 1, how=how), "NOTINMODE"))
 
 
+@labels("long")
 def test_jobs_run_where_their_data_is():
     with start(3) as cluster:
         clients = [node.client() for node in cluster]
@@ -232,6 +238,7 @@ def noted(client, key):
     return text.decode().split(",")[:-1] if isinstance(text, bytes) else []
 
 
+@labels("long")
 def test_a_submitted_job_tells_how_it_stands():
     with start(3) as cluster:
         clients = [node.client() for node in cluster]
@@ -259,6 +266,7 @@ def test_a_submitted_job_tells_how_it_stands():
         check(refused(run(clients[0], "unknown", ["k"], how="SUBMIT"), "no job 'unknown'"))
 
 
+@labels("long")
 def test_too_many_jobs_are_refused():
     with start(1) as cluster:
         client = cluster.client()
@@ -308,6 +316,7 @@ def frozen(node):
     return node.thaw
 
 
+@labels("long")
 def test_jobs_of_a_leader_that_is_gone_happen_once():
     with start(3) as cluster:
         cluster.client().must("JOB", "DEFINE", "note", NOTE % 10000)
@@ -317,6 +326,7 @@ def test_jobs_of_a_leader_that_is_gone_happen_once():
             in_time(any(left), "nothing was left to do")
 
 
+@labels("long")
 def test_jobs_run_in_order_whichever_node_took_them():
     """Submitted through one node after the other, while the lead of their range moves and some are cancelled."""
     with start(3) as cluster:
@@ -403,6 +413,7 @@ class Bank(Clients):
                 check(sum(money) == self.ACCOUNTS * self.MONEY and min(money) >= 0, tag, money)
 
 
+@labels("long")
 def test_transfers_while_nodes_fail():
     seed = take_seed()
     with start(3) as cluster:

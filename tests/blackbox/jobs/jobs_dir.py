@@ -11,6 +11,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, main, range_of, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long", "confined"]
+
 RANGES = 8
 
 SCRIPTS = {

@@ -10,6 +10,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, in_time, main  # noqa: E402
 from lib import SOURCE  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 
 def start(cluster, name, *words):
     nodes = ",".join(node.http_address for node in cluster)

@@ -15,7 +15,7 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered, check, main, temp_folder  # noqa: E402
-from lib import SOURCE, Node, own_environment  # noqa: E402
+from lib import SOURCE, Node, labels, own_environment, skip_part  # noqa: E402
 
 EXAMPLES = os.path.join(SOURCE, "examples")
 PASSWORD = "correct horse"
@@ -176,7 +176,7 @@ class Lossy(threading.Thread):
 def command_of(example):
     command = example.prepare()
     if not command:
-        print("skipped: %s, whose packages are missing (scripts/install-deps suites; Node.js and npm)" % example.__name__)
+        skip_part("%s, whose packages are missing (scripts/install-deps suites; Node.js and npm)" % example.__name__)
     return command
 
 
@@ -232,14 +232,17 @@ def test_python():
     on_one_node(Payments)
 
 
+@labels("long")
 def test_node():
     on_one_node(Orders)
 
 
+@labels("long")
 def test_go():
     on_one_node(Links)
 
 
+@labels("long")
 def test_php():
     on_one_node(Cart)
 
@@ -248,6 +251,7 @@ def test_c():
     on_one_node(Invoices)
 
 
+@labels("long")
 def test_the_lines_of_the_index():
     if not all(map(command_of, (Payments, Orders, Links, Cart, Invoices))):
         return
@@ -263,6 +267,7 @@ def test_the_lines_of_the_index():
             check(done.returncode == 0 and re.fullmatch(re.escape(printed).replace("…", ".+"), done.stdout), line, done)
 
 
+@labels("long")
 def test_their_node_dies_or_hangs():
     """The last one: a cluster takes this process into a network of its own, from which npm reaches no registry."""
     for example in filter(command_of, (Payments, Orders, Links, Cart, Invoices)):

@@ -16,6 +16,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -23,7 +24,8 @@ import urllib.error
 import urllib.request
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import DURAMEN, SOURCE, CheckFailed, _die_with_parent, check, eventually, main, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    DURAMEN, SOURCE, CheckFailed, _die_with_parent, check, eventually, fail_later, labels, main, skip, temp_folder)
 
 PAGES = os.path.join(SOURCE, "docs", "operations")
 MACHINES = "abcdefg"
@@ -68,16 +70,19 @@ class Machine:
 
     def stop(self):
         self.process.terminate()
+        self.check_end(0)
+
+    def check_end(self, expected):
         code = self.process.wait(timeout=60)
         removed = code == 2 and "was removed from the cluster" in self.log()
-        check(code == 0 or removed, self.name, "ended with", code, self.log())
+        if code != expected and not removed:
+            fail_later("%s ended with %d:\n%s" % (self.name, code, self.log()))
         self.process = None
 
     def kill(self):
         if self.process is not None:
             self.process.kill()
-            self.process.wait()
-        self.process = None
+            self.check_end(-signal.SIGKILL)
 
     def log(self):
         with open(os.path.join(self.root, "log"), encoding="utf-8", errors="replace") as log:
@@ -215,6 +220,7 @@ def read_page(name):
         return file.read()
 
 
+@labels("long", "docs")
 def test_every_command_of_the_page_does_what_it_says():
     # the majority is lost, and comes back, between the replacement of a node and the upgrade
     first, second = read_page("cluster.md").split("## Upgrade a cluster\n")
@@ -233,6 +239,5 @@ def test_every_command_of_the_page_does_what_it_says():
 
 for needed in ("bash", "jq"):
     if shutil.which(needed) is None:
-        print("no %s" % needed)
-        sys.exit(77)
+        skip("%s is not installed" % needed)
 main()

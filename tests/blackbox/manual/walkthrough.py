@@ -25,7 +25,7 @@ import urllib.request
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import check, eventually, in_time, main, private  # noqa: E402
-from lib import DURAMEN, SOURCE, own_environment, temp_folder  # noqa: E402
+from lib import DURAMEN, SOURCE, labels, own_environment, skip, temp_folder  # noqa: E402
 
 CLONE = "git clone <repository-url> duramen && cd duramen"
 END = "-- ended with"
@@ -184,6 +184,7 @@ def test_the_tutorial():
     walk_with_the_built_program("docs/TUTORIAL.md")
 
 
+@labels("long", "serial")
 def test_the_readme_from_a_fresh_clone():
     began = time.monotonic()
     walk("README.md", "git clone -q %s duramen && cd duramen" % SOURCE, "/usr/bin:/bin")
@@ -193,6 +194,5 @@ def test_the_readme_from_a_fresh_clone():
 
 if __name__ == "__main__":
     if not private():
-        print("the ports of the pages can only be used in a network namespace, which needs root")
-        sys.exit(77)
+        skip("the ports of the pages can only be used in a network namespace, which needs root")
     sys.exit(main())

@@ -15,7 +15,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, private  # noqa: E402
-from lib import Client, Node, RespError, check, encode, eventually, main, run, take_seed, temp_folder  # noqa: E402
+from lib import Client, Node, RespError, check, encode, eventually, labels, main, run, take_seed, temp_folder  # noqa: E402
 from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, fill_large, free_port, golden, read,  # noqa: E402
                          refused, snapshot)
 
@@ -100,7 +100,7 @@ def test_a_followed_bucket_changes_only_with_its_source() -> None:
     with Peer() as peer, Cluster(3, args=SMALL) as cluster, Background(cluster[0], "follow", peer.url) as follower:
         cluster[0].enter(9).must("SET", "mine", 1)
         peer.client.must("DEBUG", "SET-ACTIVE-EXPIRE", 0)
-        peer.client.pipeline([("SET", "brief", 1, "PX", 50), ("RPUSH", "list", 1)])
+        peer.client.must_all([("SET", "brief", 1, "PX", 50), ("RPUSH", "list", 1)])
         follower.catch_up(peer)
         cluster.client(0).must("BUCKET", "SET", 0, "MAXKEYS", 1, "EVICTION", "allkeys-random")
         peer.client.must("SET", "more", 1)
@@ -123,6 +123,7 @@ def test_a_followed_bucket_changes_only_with_its_source() -> None:
         check(cluster.client(0).must("GET", "brief") is None)
 
 
+@labels("long")
 def test_expired_fields_wait_for_the_source() -> None:
     commands = encode(["HSET", "brief", "a", 1]) + encode(["HPEXPIREAT", "brief", 1000, "FIELDS", 1, "a"])
     with Node(args=SMALL) as node, recorded(read(GOLDEN[1] + "/changes.psync") + commands, []) as url:
@@ -140,7 +141,7 @@ def test_a_source_that_cannot_resume_is_copied_again() -> None:
     with Peer("--repl-backlog-size", 16384, "--repl-diskless-sync", "no") as peer, Node(args=SMALL) as node:
         with Background(node, "follow", peer.url) as follower:
             client, own = node.client(), node.client()
-            own.pipeline([("SELECT", 9), ("SET", "mine", 1)])
+            own.must_all([("SELECT", 9), ("SET", "mine", 1)])
             peer.client.must("SET", "gone", 1)
             follower.catch_up(peer)
             follower.process.terminate()
@@ -180,7 +181,7 @@ def test_the_switch() -> None:
         counts: list[int | None] = []
         duramen(node, "follow", "--promote", code=1, says="follows no source")
         fill_large(peer.client, 1500)
-        peer.client.pipeline([("HSET", "small", "a", 1, "b", 2), ("DEBUG", "POPULATE", 2000), ("CONFIG", "SET", "requirepass", "p@ss")])
+        peer.client.must_all([("HSET", "small", "a", 1, "b", 2), ("DEBUG", "POPULATE", 2000), ("CONFIG", "SET", "requirepass", "p@ss")])
         for side, name, password in ((peer.client, "new", ">a"), (peer.client, "old", ">a"), (client, "old", ">b")):
             side.must("ACL", "SETUSER", name, "on", password, "~*", "+get", "(~it's +set)")
         with Background(node, "follow", peer.url.replace("//", "//:p%40ss@")) as follower:
@@ -201,16 +202,18 @@ def test_the_switch() -> None:
         check(client.cmd("AUTH", "old", "a") == "OK", pasted)
 
 
+@labels("long")
 def test_promote_without_a_follower_while_keys_expire() -> None:
     with Peer() as peer, Node(args=SMALL) as node, Background(node, "follow", peer.url) as follower:
         follower.catch_up(peer)
         follower.process.terminate()
         follower.ends(0, "stopped")
-        peer.client.pipeline([("SET", "late", 1)] + [("SET", ms, 1, "PX", ms) for ms in range(10, 5000, 10)])
+        peer.client.must_all([("SET", "late", 1)] + [("SET", ms, 1, "PX", ms) for ms in range(10, 5000, 10)])
         duramen(node, "follow", "--promote", says="promoted")
         check(node.client().must("INCR", "late") == 2)
 
 
+@labels("long")
 def test_large_transactions_and_a_switch_while_fields_expire() -> None:
     for program in PEERS:
         with Peer("--repl-backlog-size", "256mb", program=program) as peer, Node(args=SMALL) as node:
@@ -223,7 +226,7 @@ def test_large_transactions_and_a_switch_while_fields_expire() -> None:
                 follower.start()
                 follower.catch_up(peer)
                 check(client.must("GET", "n") == b"200000" and peer.info("sync_full") == "1")
-                peer.client.pipeline([("HSETEX", i % 20, "PX", i + 1, "FIELDS", 1, i, 1) for i in range(6000)])
+                peer.client.must_all([("HSETEX", i % 20, "PX", i + 1, "FIELDS", 1, i, 1) for i in range(6000)])
                 duramen(node, "follow", "--promote", "--pause", says="promoted")
 
 
@@ -233,7 +236,7 @@ def test_refusals_of_the_source_and_tls() -> None:
     tls = ["--tls-port", port, "--tls-cert-file", folder + "/source.crt", "--tls-key-file", folder + "/source.key"]
     with Peer(*tls, "--tls-auth-clients", "no") as peer, Node(args=SMALL) as node:
         client = node.client()
-        peer.client.pipeline([("SET", "k", 1), ("ACL", "SETUSER", "reader", "on", ">a", "+@read", "+ping"),
+        peer.client.must_all([("SET", "k", 1), ("ACL", "SETUSER", "reader", "on", ">a", "+@read", "+ping"),
                               ("ACL", "SETUSER", "replica", "on", ">a", "+psync", "+replconf"), ("CONFIG", "SET", "requirepass", "right")])
         for login, text in (("", "password"), (":secret@", "password"), ("reader:a@", "+psync")):
             said = duramen(node, "follow", peer.url.replace("//", "//" + login), code=1, says=text).err
@@ -248,6 +251,7 @@ def test_refusals_of_the_source_and_tls() -> None:
             check(client.must("GET", "k") == b"1")
 
 
+@labels("long")
 def test_a_source_that_drops_every_copy() -> None:
     with Node(args=SMALL) as node, recorded(read(GOLDEN[0] + "/changes.psync")[:400], [], hangs_up=True) as url:
         duramen(node, "follow", url, code=1, says="client-output-buffer-limit")
@@ -280,7 +284,7 @@ def test_random_commands_while_all_is_killed() -> None:
                             cluster.settle()
                 time.sleep(0.6)  # all short times to live end
                 for database in (2, 1, 0):  # and the source notices that
-                    peer.client.pipeline([("SELECT", database), ("EXISTS", *(kind + str(i) for kind in "SLEHZXP" for i in range(8)))])
+                    peer.client.must_all([("SELECT", database), ("EXISTS", *(kind + str(i) for kind in "SLEHZXP" for i in range(8)))])
                 snapshot(peer.client)
                 follower.catch_up(peer)
                 sides = [snapshot(cluster.client(1)), snapshot(peer.client)]
@@ -291,10 +295,11 @@ def test_random_commands_while_all_is_killed() -> None:
                 print(program, peer.info("total_commands_processed"), "commands;", duramen(cluster[2], "follow", "--promote").out[:50])
 
 
+@labels("long")
 def test_a_redis_cluster() -> None:
     def write_and_wait(masters: list[Peer]) -> None:
         for master in masters:
-            master.client.pipeline([("INCR", key) for key in keys])
+            master.client.must_all([("INCR", key) for key in keys])
         replies = zip(*(master.client.pipeline([("GET", key) for key in keys]) for master in masters))
         wanted = [next(reply for reply in each if not isinstance(reply, RespError)) for each in replies]
         follower.until(lambda: client.cmd("MGET", *keys) == wanted, "the keys of all masters")

@@ -13,7 +13,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Client, RespError, answered, check, eventually, main, temp_folder  # noqa: E402
-from lib import SOURCE, Node  # noqa: E402
+from lib import SOURCE, Node, labels, skip_part  # noqa: E402
 
 PEERS = [program for program in ("redis-server", "valkey-server") if shutil.which(program)] + os.environ.get("PEERS", "").split()
 SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
@@ -61,7 +61,7 @@ def peer(program, *flags):
 
 def peers():
     if not PEERS:
-        print("skipped: redis-server is not installed")
+        skip_part("redis-server is not installed")
     for program in PEERS:
         with peer(program) as client:
             print("against", client.version)
@@ -90,7 +90,7 @@ def test_the_page_is_true():
     for theirs in peers():
         section = "Missing from " + theirs.version
         if section not in SECTIONS:
-            print("skipped: the page has no list for", theirs.version)
+            skip_part("the page has no list for %s" % theirs.version)
             continue
         listed = first_column("Missing from Redis 7.0") + first_column(section)
         # of a command that is missing as a whole, the subcommands are not named
@@ -103,6 +103,7 @@ def test_the_page_is_true():
             check(not unnamed and all(fnmatch.filter(settings, pattern) for pattern in first_column("Settings")), unnamed)
 
 
+@labels("long")
 def test_users_are_made_from_the_lines_of_acl_list():
     with Node(args=SMALL) as node:
         client = node.client()

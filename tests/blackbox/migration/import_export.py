@@ -14,7 +14,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, private  # noqa: E402
-from lib import Node, check, encode, eventually, main, temp_folder  # noqa: E402
+from lib import Node, check, encode, eventually, labels, main, temp_folder  # noqa: E402
 from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, empty, fill_large, golden, read,  # noqa: E402
                          refused, snapshot)
 
@@ -112,6 +112,7 @@ def test_commands_are_not_repeated_after_a_kill() -> None:
         check(client.must("INCR", "n") == 3001)
 
 
+@labels("long")
 def test_the_last_batch_of_a_killed_import_does_not_stop_the_next() -> None:
     commands = encode(["INCR", "n"]) * 3000
     with Node(args=SMALL) as node, Background(node, "import", "-") as second:
@@ -125,6 +126,7 @@ def test_the_last_batch_of_a_killed_import_does_not_stop_the_next() -> None:
         check(client.must("INCR", "n") == 3001)
 
 
+@labels("long")
 def test_an_import_does_not_resume_one_that_has_finished_since() -> None:
     data = b"REDIS0009" + b"".join(b"\x00\x05%05d\x1e" % i + b"old" * 10 for i in range(60000)) + b"\xff" + bytes(8)
     with Node(args=SMALL) as node, Background(node, "import", "-") as first:
@@ -216,6 +218,7 @@ def test_what_the_servers_write_differently() -> None:
                     check_same(snapshot(peer.client), wanted)
 
 
+@labels("long")
 def test_an_export_is_of_one_moment() -> None:
     def write() -> None:
         while not done.is_set():
@@ -236,6 +239,7 @@ def test_an_export_is_of_one_moment() -> None:
         check(counts[0] > 0)
 
 
+@labels("long")
 def test_five_million_members_and_a_long_stream_go_in_and_out() -> None:
     with Peer() as source, Node() as node:
         for first in range(0, 5_000_000, 100_000):

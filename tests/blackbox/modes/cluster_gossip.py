@@ -14,7 +14,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Clock, Cluster, ConnectionLost, can_cut, check, eventually, in_time, main, number  # noqa: E402
-from lib import SOURCE, encode  # noqa: E402
+from lib import SOURCE, encode, skip  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 BUCKET = "g"
 LONG = bool(os.environ.get("DURAMEN_LONG"))
@@ -190,8 +192,7 @@ def part_and_meet(count):
 
 def test_halves_that_were_apart_have_the_same():
     if not can_cut():
-        print("skipped: links cannot be cut here")
-        return
+        skip("links cannot be cut here")
     for count in (3, 5):
         part_and_meet(count)
 
@@ -199,8 +200,7 @@ def test_halves_that_were_apart_have_the_same():
 def test_who_adds_wins_over_who_removes():
     """And who removes has removed only what it has seen."""
     if not can_cut():
-        print("skipped: links cannot be cut here")
-        return
+        skip("links cannot be cut here")
     with Cluster(3, True, ranges=4) as cluster:
         make_bucket(cluster)
         clients = [node.enter(BUCKET) for node in cluster]
@@ -313,8 +313,7 @@ def test_a_clock_an_hour_ahead():
     """What is written there does not win over what is written later."""
     clock = Clock()
     if not clock.installed:
-        print("skipped: faketime is not installed")
-        return
+        skip("faketime is not installed")
     with Cluster(2, ranges=4) as cluster:
         ahead = cluster.add(start=False)
         ahead.env.update(clock.env)
@@ -385,8 +384,7 @@ def test_clients_use_the_buckets_unchanged():
             if subprocess.run([python, "-c", "import redis"], stderr=subprocess.DEVNULL).returncode == 0:
                 break
         else:
-            print("skipped: python3-redis is not installed")
-            return
+            skip("python3-redis is not installed")
         for mode in ("gossip", "quorum"):
             cluster[0].client().must("BUCKET", "CREATE", mode, "MODE", mode)
             for node in cluster:

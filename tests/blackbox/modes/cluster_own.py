@@ -19,6 +19,7 @@ import lib  # noqa: E402
 from cluster import (  # noqa: E402
     KNOWN_ERRORS, Clients, Cluster, ConnectionLost, RespError, can_cut, check, eventually, in_time, main, number, range_of,
     take_seed, temp_folder)
+from lib import labels  # noqa: E402
 from cluster_trouble import Trouble  # noqa: E402
 
 FAULT_SECONDS = number("CLUSTER_SECONDS", 60 if os.environ.get("DURAMEN_LONG") else 20)
@@ -196,6 +197,7 @@ def is_succeeded(cluster, fault, lost, ttl_ms=3000):
     check(enter(lost).must("GET", key) == b"acknowledged")
 
 
+@labels("long")
 def test_an_owner_that_is_gone():
     with start(3) as cluster:
         make_directory(cluster)
@@ -203,6 +205,7 @@ def test_an_owner_that_is_gone():
             is_succeeded(cluster, fault, cluster[i % 3])
 
 
+@labels("long")
 def test_keys_are_spread():
     """Each key has a tree of its own, and no vertex is the first one of many more than the others."""
     count = int(number("OWN_KEYS", 1200))
@@ -235,6 +238,7 @@ def key_that_two_take_away(cluster):
     raise AssertionError("no such key")
 
 
+@labels("long")
 def test_it_says_who_must_come_back():
     with start(5) as cluster:
         make_directory(cluster)
@@ -274,6 +278,7 @@ def test_a_waiter_that_is_gone():
 # ---- a key that nobody needs ----
 
 
+@labels("long")
 def test_a_key_without_a_value_is_forgotten_however_old_it_was():
     with start(1) as cluster:
         make_directory(cluster)
@@ -461,6 +466,7 @@ class Counting(threading.Thread):
             self.unknown[key] -= not isinstance(reply, RespError) or reply.word != "UNKNOWN"
 
 
+@labels("long")
 def test_counters():
     clients, total = 9, 30000
     with start(3) as cluster:
@@ -506,6 +512,7 @@ def check_values(nodes):
             check(client.must("GET", "v%d" % i) == b"%d" % i, "lost", i, node.name)
 
 
+@labels("long")
 def test_ranges_move_and_a_node_is_replaced():
     with start(5, "--replace-after", "2s") as cluster:
         make_directory(cluster)
@@ -520,6 +527,7 @@ def test_ranges_move_and_a_node_is_replaced():
 # ---- backup ----
 
 
+@labels("long")
 def test_a_backup_keeps_fences():
     file, target = (os.path.join(temp_folder(), name) for name in ("backup", "data"))
     with start(3) as cluster:

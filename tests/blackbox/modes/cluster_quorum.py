@@ -14,8 +14,11 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Prober, RespError, can_cut, check, in_time, main, number, take_seed  # noqa: E402
+from lib import skip  # noqa: E402
 from cluster_load import KEYS_OF_A_KIND, Load  # noqa: E402
 from cluster_trouble import Trouble  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 BUCKET = "q"
 FAULT_SECONDS = number("CLUSTER_SECONDS", 20)
@@ -109,8 +112,7 @@ def test_linearizable_under_faults():
 def test_linearizable_while_ranges_move():
     """One node leaves, one dies for good, and a new one takes over."""
     if not MOVES:
-        print("  left out: CLUSTER_MOVES is not set", flush=True)
-        return
+        skip("CLUSTER_MOVES is 0")
     with Cluster(5, can_cut(), ["--memory", "64MiB", "--replace-after", "2s"]) as cluster:
         make_bucket(cluster)
         with QuorumLoad(cluster, 15, take_seed("CLUSTER_SEED"), "m") as load:

@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, main  # noqa: E402
-from lib import SOURCE  # noqa: E402
+from lib import SOURCE, labels  # noqa: E402
 
 MODES = ["leader", "directory", "quorum", "gossip"]
 # of a text `t`, a number `n` and a set `s`; keys in braces share a right
@@ -47,6 +47,7 @@ def answer(client, command):
     return client.cmd(*command.split(), *ARGUMENTS.get(command, "t").split())
 
 
+@labels("long")
 def test_the_table_of_commands():
     with Cluster(3) as cluster:
         for mode in MODES:

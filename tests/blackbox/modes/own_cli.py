@@ -11,7 +11,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, can_cut  # noqa: E402
-from lib import DURAMEN, Node, check, eventually, in_time, main, run, temp_folder  # noqa: E402
+from lib import DURAMEN, Node, check, eventually, in_time, labels, main, run, temp_folder  # noqa: E402
 
 
 def make_directory(node):
@@ -53,6 +53,7 @@ def ends(process, code, says="", seconds=15):
 STAYS = "echo $$; trap '' TERM; while :; do sleep 0.1; done"
 
 
+@labels("long")
 def test_buckets_on_the_command_line():
     with Node() as node:
         def bucket(*words):
@@ -72,6 +73,7 @@ def test_buckets_on_the_command_line():
         check(result.code == 1 and "bucket create" in result.err, result)
 
 
+@labels("long")
 def test_a_command_that_has_the_right():
     with Node() as node:
         make_directory(node)
@@ -96,6 +98,7 @@ def test_a_command_that_has_the_right():
         ends(second, 0)
 
 
+@labels("long")
 def test_signals_reach_the_command():
     with Node() as node:
         make_directory(node)
@@ -158,6 +161,7 @@ def test_nothing_runs_on_without_the_right():
         os.kill(left, signal.SIGKILL)
 
 
+@labels("long")
 def test_members_that_listen_on_all_addresses():
     if not can_cut():
         return
@@ -186,6 +190,7 @@ def test_members_that_listen_on_all_addresses():
         ends(process, 0, seconds=60)
 
 
+@labels("long")
 def test_a_command_outlives_the_node_that_it_asked():
     with Cluster(3) as cluster:
         make_directory(cluster[1])

@@ -7,7 +7,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Node, RespError, check, eventually, in_time, main  # noqa: E402
+from lib import Node, RespError, check, eventually, in_time, main, skip  # noqa: E402
+
+TEST_LABELS = ["quick"]
 
 
 def directory(node, name="jobs", **kind):
@@ -214,8 +216,7 @@ def test_two_keys_with_one_epoch_are_told_apart():
             if keys_by_epoch.setdefault(epoch, key) != key:
                 break
         else:
-            print("skipped: the disk is too slow for equal epochs")
-            return
+            skip("the disk is too slow for equal epochs")
         twin = keys_by_epoch[epoch]
         for each in (twin, key):
             client.must("OWN.RENEW", each, epoch, "TTL", 60000)

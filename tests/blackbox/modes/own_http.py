@@ -12,6 +12,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
 from lib import Node, check, eventually, main  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 
 def ask(node, method, path, body=None, **options):
     """Status and JSON (None: no body)."""
@@ -292,7 +294,7 @@ def test_the_keys_in_use_are_listed():
             client = last.enter("jobs")
             check(listed(last) == ([], None))
             client.must("OWN", "held", "TTL", 600000)
-            client.pipeline([("SET", key, "v") for key in ("a1", "a2", "{tag}x", "{tag}y")])
+            client.must_all([("SET", key, "v") for key in ("a1", "a2", "{tag}x", "{tag}y")])
             check(listed(first) == (["a1", "a2", "held", "tag"], None), "each once, also one without a value:", listed(first))
             keys, cursor = listed(last, "?prefix=a&limit=1")
             check(keys == ["a1"] and listed(last, "?prefix=a&cursor=" + cursor) == (["a2"], None), keys)

@@ -7,6 +7,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, RespError, check, main  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 
 def registers(node):
     client = node.client()

@@ -17,7 +17,7 @@ import yaml
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered, check, eventually, main, temp_folder  # noqa: E402
-from lib import SOURCE, Node, run  # noqa: E402
+from lib import SOURCE, Node, labels, run, skip_part  # noqa: E402
 from redis_peers import Background  # noqa: E402
 
 FILES = os.path.join(SOURCE, "packaging", "monitoring")
@@ -73,7 +73,7 @@ CASES = [
 
 def installed(tool):
     if not shutil.which(tool):
-        print("skipped: %s is not installed (scripts/install-deps deploy)" % tool)
+        skip_part("%s is not installed (scripts/install-deps deploy)" % tool)
     return shutil.which(tool)
 
 
@@ -109,6 +109,7 @@ def test_every_metric_exists():
             eventually(lambda: not missing(), 60, "the keys are counted, and the backup has a point")
 
 
+@labels("long")
 def test_each_alert_fires_and_is_silent():
     check({case[0] for case in CASES} == set(RULES), "every rule has a case")
     if not installed("promtool"):
@@ -135,6 +136,7 @@ def test_each_alert_fires_and_is_silent():
     promtool("check", "config", "--syntax-only", os.path.join(FILES, "prometheus.yaml"))
 
 
+@labels("long")
 def test_a_real_prometheus():
     """With the example's configuration and user: every panel has data, and verdict and alerts follow the nodes' deaths."""
     if not installed("prometheus"):

@@ -14,7 +14,7 @@ from threading import Thread
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, can_cut, check, eventually, in_time, key_of_range, main, small_disk  # noqa: E402
-from lib import DURAMEN, Node, own_environment, run  # noqa: E402
+from lib import DURAMEN, Node, labels, own_environment, run, skip  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
 LABELS = {"OK": "ok", "DEGRADED": "degraded", "NO WRITES": "no_writes"}
@@ -142,6 +142,7 @@ def test_a_removal_that_leaves_two_warns():
         check("either" in comes(cluster[0], "OK", "both nodes"))
 
 
+@labels("long")
 def test_nodes_that_hang():
     with Cluster(3, ranges=4) as cluster:
         comes(cluster[0], "OK")
@@ -156,10 +157,10 @@ def test_nodes_that_hang():
         check(len({comes(node, "OK").split("\n")[0] for node in cluster}) == 1)
 
 
+@labels("long")
 def test_a_node_that_is_cut_off():
     if not can_cut():
-        print("skipped: links cannot be cut here")
-        return
+        skip("links cannot be cut here")
     with Cluster(3, ranges=4, links=True) as cluster:
         cluster.isolate(cluster[0])
         comes(cluster[0], "NO WRITES", "n1 is cut off")
@@ -170,6 +171,7 @@ def test_a_node_that_is_cut_off():
             comes(node, "OK", seconds=60)
 
 
+@labels("long")
 def test_hand_overs_and_a_rolling_restart_refuse_nothing():
     with Cluster(3, ranges=16) as cluster:
         comes(cluster[0], "OK")
@@ -194,6 +196,7 @@ def test_hand_overs_and_a_rolling_restart_refuse_nothing():
             check(waiting.communicate(timeout=90)[0].startswith(b"OK") and waiting.returncode == 0)
 
 
+@labels("long")
 def test_watch_goes_on_through_other_members():
     with Cluster(3, ranges=4) as cluster:
         watch = subprocess.Popen([DURAMEN, "status", "--watch=200ms", "--node", cluster[0].http_address], stdout=subprocess.PIPE, text=True)
@@ -216,10 +219,9 @@ def test_watch_goes_on_through_other_members():
             watch.wait()
 
 
+@labels("long")
 def test_full_disks():
     folders = [small_disk(), small_disk()]
-    if not all(folders):
-        return
     with Cluster(0, ranges=4, args=["--memory", "16MiB"], settle=False) as cluster:
         for folder in folders:
             cluster.add(data=os.path.join(folder, "data"))
@@ -251,6 +253,7 @@ def test_full_disks():
         subprocess.run(["umount", "-l", folder], check=False)
 
 
+@labels("long")
 def test_damage_shows_until_it_is_gone():
     value = b"a value that is going to be damaged"
     with Node(args=["--name", "n1", "--ranges", "4"]) as node:
@@ -269,12 +272,13 @@ def test_damage_shows_until_it_is_gone():
         check(result.code == 0 and "is repaired" in result.out, result)
 
 
+@labels("long")
 def test_five_nodes_count_each_key_once_and_repair():
     with Cluster(5, ranges=16, args=["--replace-after", "8s"]) as cluster:
         client = cluster[0].client()
-        client.pipeline([("SET", "k%d" % i, i) for i in range(5000)])
+        client.must_all([("SET", "k%d" % i, i) for i in range(5000)])
         client.must("BUCKET", "CREATE", "q", "MODE", "quorum")
-        cluster[0].enter("q").pipeline([("SET", "k%d" % i, i) for i in range(100)])
+        cluster[0].enter("q").must_all([("SET", "k%d" % i, i) for i in range(100)])
         for node in cluster:
             eventually(lambda node=node: node.status()["cluster_keys"] == 5100, what="the keys at " + node.name)
             check(node.status()["keys"] < 5100)
@@ -291,6 +295,7 @@ def test_five_nodes_count_each_key_once_and_repair():
         check(cluster.status()["cluster_keys"] is None)
 
 
+@labels("long")
 def test_followers_count_keys_while_clients_write():
     with Cluster(3, ranges=64) as cluster:
         client = cluster[0].client()
@@ -298,11 +303,12 @@ def test_followers_count_keys_while_clients_write():
         eventually(lambda: cluster[2].status()["cluster_keys"] == 0, what="no keys")
         unknown, end = 0, time.monotonic() + 6
         while time.monotonic() < end:
-            client.pipeline([("SET", "k%d" % i, i) for i in range(200)])
+            client.must_all([("SET", "k%d" % i, i) for i in range(200)])
             unknown += cluster[2].status()["cluster_keys"] is None
         in_time(unknown == 0, "times that the keys were not known", unknown)
 
 
+@labels("long")
 def test_a_node_that_only_forwards_has_a_load():
     with Cluster(3, ranges=1) as cluster:
         leader = cluster.busiest()
@@ -322,9 +328,10 @@ def test_a_node_that_only_forwards_has_a_load():
             eventually(lambda: loads()[other.name]["commands_per_second"] == 0, what="nothing")
 
 
+@labels("long")
 def test_estimates_of_moves_come_true():
     with Cluster(3, ranges=16) as cluster:
-        cluster[0].client().pipeline([("SET", "k%d" % i, os.urandom(1000)) for i in range(8000)])
+        cluster[0].client().must_all([("SET", "k%d" % i, os.urandom(1000)) for i in range(8000)])
         check(cluster[0].run("move", "limit", "256KiB").code == 0 and cluster[0].run("move", "pause").code == 0)
         cluster.add()
         total = eventually(lambda: (lambda now: now["copies"] == 12 and now)(cluster.status()["moves_total"]), what="all is counted")
@@ -344,6 +351,7 @@ def test_estimates_of_moves_come_true():
         in_time(errors[len(errors) * 3 // 4] < 3, "seconds by which the end was missed", errors)
 
 
+@labels("long")
 def test_a_node_without_a_verdict_is_judged_by_its_figures():
     """As an older one answers: the same, without what is new."""
 

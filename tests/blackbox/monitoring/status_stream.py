@@ -4,6 +4,7 @@
 import http.client
 import json
 import os
+import signal
 import random
 import socket
 import sys
@@ -12,6 +13,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import key_of_range  # noqa: E402
 from lib import Node, check, eventually, main  # noqa: E402
+
+TEST_LABELS = ["quick", "io"]
 
 
 class Stream:
@@ -83,7 +86,7 @@ def test_a_stopping_node_ends_its_streams():
     with Node(args=["--ranges", 4]) as node, socket.create_connection(("127.0.0.1", node.http_port), 30) as listener:
         listener.sendall(b"GET /status/stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
         got = listener.recv(65536)
-        node.process.terminate()
+        node.signal(signal.SIGTERM)
         while part := listener.recv(65536):
             got += part
         check(got.startswith(b"HTTP/1.1 200 ") and got.endswith(b"\r\n0\r\n\r\n"), "it was cut off, not ended:", got[-40:])
@@ -111,7 +114,7 @@ def test_listeners_cost_little():
         eventually(lambda: Stream(node).response.status == 503, 20, "no more than 128")
         client, most = node.client(), 0
         for turn in range(5):
-            client.pipeline([("SET", "k%d" % random.randrange(100000), turn) for _ in range(3000)])
+            client.must_all([("SET", "k%d" % random.randrange(100000), turn) for _ in range(3000)])
             time.sleep(1)
             most = max(most, held())
         check(most - idle < 64 << 20, "bytes for listeners that do not read:", most - idle)

@@ -16,7 +16,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, range_of  # noqa: E402
-from lib import DURAMEN, ConnectionLost, Node, check, eventually, main, own_environment, run, temp_folder  # noqa: E402
+from lib import DURAMEN, ConnectionLost, Node, check, eventually, labels, main, own_environment, run, skip, temp_folder  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
 FAST = ["--interval", "100ms"]
@@ -49,7 +49,7 @@ class Load:
             for number in range(number + 1, number + 1 + self.batch):
                 commands += [("GET", "cold:%d" % number), ("GET", self.key), ("SET", "other:%d" % number, 1)]
             try:
-                self.client.pipeline(commands)
+                self.client.must_all(commands)
             except ConnectionLost:
                 return
 
@@ -80,7 +80,7 @@ def test_what_a_node_counts_and_who_may_see_it():
         began = time.monotonic()
         monitor.must("MONITOR")
         long_keys = [b"k" * 4000 + end for end in (b"1", b"2")]
-        client.pipeline([("MULTI",), ("SELECT", 3), ("SET", "queued", 1), ("EXEC",), ("SELECT", 0), ("GET", EVIL),
+        client.must_all([("MULTI",), ("SELECT", 3), ("SET", "queued", 1), ("EXEC",), ("SELECT", 0), ("GET", EVIL),
                          ("MSET", long_keys[0], "value", long_keys[1], "value")])
         node.http("PUT", "/kv/web", b"1")
         check("MULTI" in monitor.read(), "a monitor is served meanwhile")
@@ -114,7 +114,7 @@ def test_what_a_node_counts_and_who_may_see_it():
 def node_with_a_slow_command():
     """The only one in its slow log, however slow the machine is."""
     node = Node(args=["--slowlog-us", "0"])
-    node.client().pipeline([("EVAL", SLOW, 0), ("CONFIG", "SET", "slowlog-log-slower-than", -1)])
+    node.client().must_all([("EVAL", SLOW, 0), ("CONFIG", "SET", "slowlog-log-slower-than", -1)])
     return node
 
 
@@ -197,6 +197,7 @@ def test_three_nodes_add_up_and_one_hangs():
             cluster[2].thaw()
 
 
+@labels("long")
 def test_a_key_shows_under_full_load_and_is_forgotten():
     with Node() as node:
         activity(node)
@@ -215,6 +216,7 @@ def test_a_key_shows_under_full_load_and_is_forgotten():
         check(activity(node)["keys"] == [], "also by a node that has stood still")
 
 
+@labels("long")
 def test_moves_and_a_password():
     password = os.path.join(temp_folder(), "password")
     with open(os.open(password, os.O_CREAT | os.O_WRONLY, 0o600), "w") as file:
@@ -224,16 +226,17 @@ def test_moves_and_a_password():
         check(result.code == 1 and "password" in json.loads(result.out)["error"]["message"], "without it", result)
         check(frame_of(node.http_address, "--password-file", password)["nodes"][0]["not_counted"] is None, "with it")
     with Cluster(1, ranges=4) as cluster:
-        cluster.client().pipeline([("SET", i, os.urandom(50000)) for i in range(400)])
+        cluster.client().must_all([("SET", i, os.urandom(50000)) for i in range(400)])
         check(cluster[0].run("move", "limit", "200KiB").code == 0)
         cluster.add()
         with Terminal(["top", "--node", cluster[0].resp_port]) as terminal:
             terminal.wait_for(r"^Copies to move: \d.* about \d", r"^MOVES.*\nrange \d +n1 +n2 .* \d+ (s|min) ")
 
 
+@labels("long")
 def test_with_an_older_member():
     if not os.environ.get("OLDER"):
-        return print("skipped: OLDER names no program")
+        skip("OLDER names no program")
     with Cluster(0, settle=False) as cluster:
         older = cluster.add(start=False)
         older.program = os.environ["OLDER"]

@@ -12,6 +12,9 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import (  # noqa: E402
     Cluster, ClusterNode, ConnectionLost, NodeExited, RespError, check, eventually, in_time, key_of_range, main, number,
     private, range_of)
+from lib import skip  # noqa: E402
+
+TEST_LABELS = ["long", "confined"]
 
 GOOD_ROLES = ("voter", "learner")
 
@@ -121,7 +124,7 @@ def test_any_node_answers():
             reply = one.cmd(*command)
             check(isinstance(reply, RespError) and reply.word == "CROSSSLOT", command, reply)
         check(two.must("MULTI") == "OK")
-        two.cmd("SET", left, 1), two.cmd("SET", right, 1)
+        two.must("SET", left, 1), two.must("SET", right, 1)
         reply = two.cmd("EXEC")
         check(isinstance(reply, RespError) and reply.word in ("CROSSSLOT", "EXECABORT"), reply)
         check(one.must("GET", left) == b"0" and one.must("GET", right) is None, "none of it was applied")
@@ -517,8 +520,7 @@ def test_secret():
     """Off loopback a secret is needed; who has another is nobody."""
     from cluster import can_cut
     if not can_cut():
-        print("skipped: needs namespaces")
-        return
+        skip("needs namespaces")
     with Cluster(3, links=True, ranges=16) as cluster:
         before = set(cluster.members(0))
         stranger = ClusterNode(cluster, "n4", [cluster[0].peer], args=["--join-timeout", "3s"])

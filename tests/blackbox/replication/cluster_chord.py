@@ -10,6 +10,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Prober, RespError, check, eventually, key_of_range, main, range_of  # noqa: E402
 from lib import Node  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 
 def route(node, key, bucket=None):
     path = ("/buckets/%s" % bucket if bucket else "") + "/route/" + urllib.parse.quote(key, safe="")

@@ -15,6 +15,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ConnectionLost, NodeExited, RespError, check, eventually, main, number, take_seed  # noqa: E402
 
+TEST_LABELS = ["long", "disk"]
+
 PAGE = 4096
 RANGES = 8
 KEYS = 4000

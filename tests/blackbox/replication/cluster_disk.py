@@ -12,6 +12,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Clock, Cluster, RespError, check, eventually, in_time, main, private, small_disk, temp_folder  # noqa: E402
+from lib import skip, skip_part  # noqa: E402
+
+TEST_LABELS = ["long", "disk", "io"]
 
 RANGES = 8
 REFUSALS = ("OOM", "UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")
@@ -59,8 +62,7 @@ def check_stored(node, stored, value):
 
 
 def test_full_disk():
-    if not (folder := small_disk(1000)):
-        return
+    folder = small_disk(1000)
     ballast = os.path.join(folder, "ballast")
     value = b"v" * 20000
     with Cluster(1, ranges=RANGES, args=["--memory", "16MiB"]) as cluster:
@@ -105,8 +107,7 @@ def test_full_disk():
 
 
 def test_a_right_without_space_for_it():
-    if not (folder := small_disk()):
-        return
+    folder = small_disk()
     with Cluster(0) as cluster:
         node = cluster.add(data=os.path.join(folder, "data"), args=["--log-bytes", "256MiB"])
         client = node.client()
@@ -139,8 +140,7 @@ def test_a_right_without_space_for_it():
 
 
 def test_removals_from_collections_without_space():
-    if not (folder := small_disk()):
-        return
+    folder = small_disk()
     with Cluster(0) as cluster:
         node = cluster.add(data=os.path.join(folder, "data"), args=["--log-bytes", "256MiB"])
         client, owner = node.client(), node.client()
@@ -180,7 +180,7 @@ def throttle(device, node, operations):
                 file.write(task)
         return group
     except OSError as error:
-        print("skipped: no control group for block devices (%s)" % error)
+        skip_part("no control group for block devices (%s)" % error)
         if os.path.isdir(group):
             os.rmdir(group)
         return None
@@ -225,8 +225,7 @@ class Timing:
 
 def test_slow_disk():
     if not private():
-        print("skipped: needs a mount of its own")
-        return
+        skip("needs a mount of its own")
     folder = temp_folder("duramen-slow-")
     image = os.path.join(folder, "image")
     mount = os.path.join(folder, "mount")
@@ -235,8 +234,7 @@ def test_slow_disk():
         file.truncate(700 << 20)
     if subprocess.run(["mkfs.ext4", "-qF", image]).returncode != 0 or \
             subprocess.run(["mount", "-o", "loop", image, mount]).returncode != 0:
-        print("skipped: cannot mount")
-        return
+        skip("cannot mount")
     group = None
     try:
         with Cluster(1, ranges=RANGES, args=["--memory", "16MiB"]) as cluster:
@@ -284,8 +282,7 @@ def test_slow_disk():
 def test_clock_jumps():
     clock = Clock()
     if not clock.installed:
-        print("skipped: faketime is not installed")
-        return
+        skip("faketime is not installed")
     with Cluster(2, ranges=RANGES) as cluster:
         jumpy = cluster.add(start=False)
         jumpy.env.update(clock.env)

@@ -17,8 +17,11 @@ import time
 
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder) for folder in ("..", "../../lib")]
 from cluster import Cluster, NodeExited, check, eventually, main, number, take_seed, temp_folder  # noqa: E402
+from lib import skip  # noqa: E402
 from cluster_load import Load  # noqa: E402
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
+
+TEST_LABELS = ["long", "disk", "io"]
 
 LONG = bool(os.environ.get("DURAMEN_LONG"))
 ROUNDS = int(number("FAULTS", 2 if LONG else 1))
@@ -180,8 +183,7 @@ def test_rollback():
 
 def test_power_cut():
     if not can_cut_power():
-        print("skipped: power cuts need root, loop devices and ext4's shutdown ioctl")
-        return
+        skip("power cuts need root, loop devices and ext4's shutdown ioctl")
     with LoopFileSystem(500) as disk, Cluster(2, ranges=RANGES, args=ARGS) as cluster:
         disk.mount()
         victim = cluster.add(data=os.path.join(disk.mountpoint, "data"))

@@ -17,6 +17,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ConnectionLost, Prober, RespError, check, in_time, main, number  # noqa: E402
 
+TEST_LABELS = ["long", "serial", "disk", "io"]
+
 RANGES = 64
 
 

@@ -13,17 +13,19 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, main, number, take_seed  # noqa: E402
+from lib import labels  # noqa: E402
 from cluster_load import Load  # noqa: E402
 
 
 def kill_all(cluster):
     """Within a millisecond, not one after the other has gone."""
     for node in cluster:
-        os.killpg(node.pid, signal.SIGKILL)
+        node.signal(signal.SIGKILL)
     for node in cluster:
         node.wait()
 
 
+@labels("disk", "io")
 def test_all_killed_at_once():
     rounds = int(number("CLUSTER_ROUNDS", 6 if os.environ.get("DURAMEN_LONG") else 3))
     seed = take_seed("CLUSTER_SEED")

@@ -11,12 +11,14 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, can_cut, main, number, take_seed  # noqa: E402
+from lib import labels  # noqa: E402
 from cluster_load import Load  # noqa: E402
 from cluster_trouble import Trouble  # noqa: E402
 
 OPERATIONS = 13000
 
 
+@labels("disk", "io")
 def test_linearizable_under_faults():
     seconds = number("CLUSTER_SECONDS", 45 if os.environ.get("DURAMEN_LONG") else 20)
     seed = take_seed("CLUSTER_SEED")

@@ -6,6 +6,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, main  # noqa: E402
+from lib import labels  # noqa: E402
 
 NODES = 9
 INFORMED = 5  # voters of range 0 and its observers
@@ -25,6 +26,7 @@ def knows_all(node, names, ranges):
             and all(part["leader"] in names and len(part["replicas"]) >= 3 for part in status["ranges"] + [status["meta"]]))
 
 
+@labels("long")
 def test_nine_nodes():
     with Cluster(NODES, ranges=32, settle=False) as cluster:
         names = {node.name for node in cluster}

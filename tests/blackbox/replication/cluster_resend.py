@@ -9,6 +9,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Failures, check, eventually, main, number  # noqa: E402
 
+TEST_LABELS = ["long", "io"]
+
 
 class Worker:
     """Does step(1), step(2), ... until it is stopped or one fails."""

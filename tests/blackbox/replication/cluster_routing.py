@@ -11,7 +11,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, in_time, main, range_of  # noqa: E402
-from lib import encode, run  # noqa: E402
+from lib import encode, labels, run  # noqa: E402
+
+TEST_LABELS = ["io"]
 
 CROSSSLOT = ("CROSSSLOT Keys in request don't hash to the same slot: bucket 0 is too large to gather itself (--gather-limit); "
              "run BUCKET SET 0 TOGETHER")
@@ -30,6 +32,7 @@ def spread(cluster):
                                cluster.nodes[0].http_address).code == 0, 20, "range %d moves" % index)
 
 
+@labels("quick")
 def test_every_command_works_through_every_node():
     with Cluster(3, args=STAY_SPREAD) as cluster:
         for node, client in each_client(cluster):
@@ -54,6 +57,7 @@ def test_every_command_works_through_every_node():
             check(client.cmd("WAIT", 1, 100) == 1)
 
 
+@labels("quick")
 def test_several_keys_may_be_anywhere():
     with Cluster(3) as cluster:
         spread(cluster)
@@ -102,6 +106,7 @@ def while_leaders_die(work):
         check(counts[True] > 10 * counts[False] and counts[True] > 500, counts)
 
 
+@labels("long")
 def test_a_pipeline_keeps_its_order_while_leaders_die():
     """What is read in a pipeline is what was written just before, or an error."""
     def work(client, number, count):
@@ -117,6 +122,7 @@ def test_a_pipeline_keeps_its_order_while_leaders_die():
     while_leaders_die(work)
 
 
+@labels("long")
 def test_many_keys_at_once_while_leaders_die():
     """MSET is there when it was answered; when it was not, each key has its old value or the new one."""
     values = {}
@@ -138,6 +144,7 @@ def test_many_keys_at_once_while_leaders_die():
     while_leaders_die(work)
 
 
+@labels("quick")
 def test_transactions_within_a_hash_tag_go_through_every_node():
     with Cluster(3, args=STAY_SPREAD) as cluster:
         for count, (node, client) in enumerate(each_client(cluster), 1):
@@ -156,6 +163,7 @@ def test_transactions_within_a_hash_tag_go_through_every_node():
             check(client.pipeline([("MULTI",), ("SET", "{t}y", 1), ("EXEC",)])[-1] is None, "came and went", node.name)
 
 
+@labels("long")
 def test_a_transaction_is_answered_whole_also_through_another_node():
     with Cluster(3) as cluster:
         leader = cluster.node(cluster.status()["ranges"][range_of("k", cluster.ranges) - 1]["leader"])
@@ -169,6 +177,7 @@ def test_a_transaction_is_answered_whole_also_through_another_node():
         check([client.read() for _ in range(3)][:2] == ["OK", "QUEUED"])
 
 
+@labels("long")
 def test_a_scan_through_any_node_meets_every_key_once():
     with Cluster(3) as cluster:
         client = cluster.client()
@@ -184,6 +193,7 @@ def test_a_scan_through_any_node_meets_every_key_once():
             check(len(met) == 300 and set(met) == wanted, node.name, len(met))
 
 
+@labels("long")
 def test_buckets_are_the_same_everywhere():
     with Cluster(3) as cluster:
         for node, client in each_client(cluster):
@@ -210,6 +220,7 @@ def own_writes(client, key):
     check(answers == wanted, answers)
 
 
+@labels("long")
 def test_a_connection_sees_its_own_writes():
     with Cluster(3, ranges=16) as cluster:
         for mode in "quorum", "gossip":
@@ -232,6 +243,7 @@ def test_a_connection_sees_its_own_writes():
                 check([client.must("SET", "own", i), client.must("GET", "own")] == ["OK", b"%d" % i])
 
 
+@labels("long")
 def test_a_bucket_that_was_made_or_dropped_is_so_everywhere():
     with Cluster(3) as cluster:
         clients = [node.client() for node in cluster.nodes]
@@ -249,6 +261,7 @@ def test_a_bucket_that_was_made_or_dropped_is_so_everywhere():
             check("h%d" % i in names, "a bucket is missing", names)
 
 
+@labels("long")
 def test_requests_behind_each_other_see_what_was_written():
     def request(method, path, body=b""):
         return b"%s %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (method, path, len(body), body)
@@ -271,6 +284,7 @@ def test_requests_behind_each_other_see_what_was_written():
                     check(answers[3].startswith(b"204") and key not in answers[4], answers)
 
 
+@labels("quick")
 def test_http_goes_through_every_node():
     with Cluster(3) as cluster:
         for index, node in enumerate(cluster.nodes):
@@ -304,6 +318,7 @@ def test_http_goes_through_every_node():
             check(keys == sorted(name.name + str(i) for name in cluster.nodes for i in range(12)), node.name, keys)
 
 
+@labels("long")
 def test_commands_as_json_go_through_every_node():
     def post(node, **body):
         status, _, answer = node.http("POST", "/txn", json.dumps(body).encode())
@@ -327,6 +342,7 @@ def test_commands_as_json_go_through_every_node():
         check(cluster.nodes[1].client().cmd("GET", keys[3]) == b"3")
 
 
+@labels("long")
 def test_a_write_with_a_number_is_run_once_through_any_node():
     with Cluster(3) as cluster:
         for sequence in range(1, 25):
@@ -350,6 +366,7 @@ def test_a_write_with_a_number_is_run_once_through_any_node():
         check(cluster.nodes[1].http("DELETE", "/kv/d", b"", headers)[0] == 204)
 
 
+@labels("long")
 def test_a_readonly_connection_may_see_what_is_old_and_others_never():
     with Cluster(3) as cluster:
         stale = [node.client() for node in cluster.nodes]
@@ -366,6 +383,7 @@ def test_a_readonly_connection_may_see_what_is_old_and_others_never():
             eventually(lambda: client.cmd("GET", "k") == b"49", 5, "a replica catches up")
 
 
+@labels("long")
 def test_leaders_move_where_they_are_told_and_commands_follow():
     with Cluster(3) as cluster:
         spread(cluster)
@@ -385,6 +403,7 @@ def test_leaders_move_where_they_are_told_and_commands_follow():
         check(refused.code == 1 and "there is no " in refused.err, refused)
 
 
+@labels("long")
 def test_without_a_majority_everything_says_so_in_time():
     with Cluster(3) as cluster:
         left = cluster.nodes[2]
@@ -424,6 +443,7 @@ def test_without_a_majority_everything_says_so_in_time():
         check(cluster.nodes[0].client().cmd("GET", "k") == b"x")
 
 
+@labels("long")
 def test_a_planned_stop_fails_no_request_at_other_nodes():
     with Cluster(3) as cluster:
         first = cluster.nodes[0]

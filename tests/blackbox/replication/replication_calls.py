@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Node, check, main  # noqa: E402
+from lib import Node, check, labels, main, skip  # noqa: E402
 
 WRITES = 1000
 
@@ -17,11 +17,11 @@ def read_calls(node: Node) -> int:
         return int(re.findall(r"syscr: (\d+)", file.read())[0])
 
 
+@labels("races")
 def test_followers_make_no_read_call_for_a_write() -> None:
     with Node() as node:
         if not re.search(rb'"io": ?"uring"', node.http("GET", "/status")[2]):
-            print("skipped: io_uring is not allowed here")
-            sys.exit(77)
+            skip("io_uring is not allowed here")
     with Cluster(3, ranges=1, args=("--log-io", "ring-link")) as cluster:
         leader = cluster.busiest()
         client = leader.client()

@@ -12,7 +12,9 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from compatibility.differential import SEED, Redis  # noqa: E402
-from lib import Client, Node, RespError, check, main  # noqa: E402
+from lib import Client, Node, RespError, check, main, skip  # noqa: E402
+
+TEST_LABELS = ["quick"]
 
 ROUNDS = int(os.environ.get("ROUNDS") or (1500 if os.environ.get("DURAMEN_LONG") else 80))
 
@@ -71,7 +73,7 @@ def test_refusals_are_logged():
         client.cmd("AUTH", "u", "wrong")
         client.must("AUTH", "u", "right")
         client.must("CLIENT", "SETNAME", "worker")
-        client.pipeline([("GET", "other"), ("INCR", "mine"), ("GET", "other"), ("PUBLISH", "news", "x"), ("SELECT", 1),
+        client.must_all([("GET", "other"), ("INCR", "mine"), ("GET", "other"), ("PUBLISH", "news", "x"), ("SELECT", 1),
                          ("EVAL", "return redis.call('incr', 'mine')", 0), ("MULTI",), ("INCR", "mine"), ("DISCARD",),
                          ("GET", "k" * 4000)])
         log = [fields(entry) for entry in admin.must("ACL", "LOG")]
@@ -85,7 +87,7 @@ def test_refusals_are_logged():
         counted = dict(re.findall(rb"acl_access_denied_(\w+):(\d+)", admin.must("INFO", "stats")))
         check(counted == {b"auth": b"1", b"cmd": b"3", b"key": b"3", b"channel": b"1", b"bucket": b"1", b"db": b"0"}, counted)
 
-        client.pipeline(("GET", i) for i in range(300))
+        client.must_all(("GET", i) for i in range(300))
         check([len(admin.must("ACL", "LOG", *count)) for count in ([], [1000], [-1])] == [10, 128, 0])
         admin.must("CONFIG", "SET", "acllog-max-len", 2)
         check([fields(entry)[b"object"] for entry in admin.must("ACL", "LOG")] == [b"299", b"298"])
@@ -125,7 +127,7 @@ def test_categories():
             like_redis = name == b"exec" or name.startswith(b"script|")
             check("write" not in info[2] or "write" in categories or like_redis, "-@write must forbid it", name)
     if not has_redis():
-        return
+        skip("no redis-server 7.0 is installed")
     with Redis() as redis, Client(redis.port) as client:
         theirs = categories_of(client)
     both = ours.keys() & theirs.keys()
@@ -135,7 +137,7 @@ def test_categories():
 
 def test_key_flags():
     if not has_redis():
-        return
+        skip("no redis-server 7.0 is installed")
     # These need other permissions than in Redis, or Redis 7.0 reports no flags for them.
     forms = [form for form in FORMS if "K" in form and form[0] not in ("pfcount", "watch", "spublish", "ssubscribe")]
     batch = [("COMMAND", "GETKEYSANDFLAGS", *form) for form in forms + [["get", "a", "b"], ["ping", "x"], ["nosuch", "x"]]]
@@ -187,7 +189,7 @@ def without_commands(reply):
 
 def test_random_rules_allow_what_they_do_in_redis():
     if not has_redis():
-        return
+        skip("no redis-server 7.0 is installed")
     rng = random.Random(SEED)
     verdicts = {}
     with Node() as node, Redis() as redis, node.client() as ours, Client(redis.port) as theirs:

@@ -15,7 +15,9 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Node, NodeExited, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, NodeExited, check, eventually, main, run, skip, temp_folder  # noqa: E402
+
+TEST_LABELS = ["quick"]
 
 PASSWORD, VALUE = "a-password-of-alice", "a-value-that-is-private"
 
@@ -43,14 +45,14 @@ def basic(user, password):
 def test_each_event_has_its_line():
     with Audited() as node:
         admin, alice = node.client(), node.client()
-        admin.pipeline([
+        admin.must_all([
             ("SET", "k", VALUE), ("GET", "k"), ("ACL", "SETUSER", "alice", "on", ">" + PASSWORD, "~a:*", "+set", "+eval"),
             ("ACL", "SETUSER", "alice", PASSWORD), ("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 3), ("FLUSHDB",),
             ("SWAPDB", 5, 6), ("BUCKET", "CREATE", "b", "MODE", "leader"), ("MULTI",), ("FLUSHALL",), ("DISCARD",),
             ("MULTI",), ("SET", "k", VALUE), ("MGET", "k", "l"), ("SELECT", 4), ("FLUSHDB",), ("CONFIG", "SET", "nonsense", PASSWORD),
             ("CONFIG", "SET", "slowlog-max-len", 8), ("EXEC",), ("EVAL", "return redis.call('flushall')", 0),
             ("ACL", "LOG"), ("ACL", "LOG", "RESET"), ("MULTI",), ("ACL", "SETUSER", "bob", "~" + "x" * 300), ("EXEC",)])
-        alice.pipeline([
+        alice.must_all([
             ("AUTH", "alice", VALUE), ("AUTH", PASSWORD, "alice"), ("AUTH", "alice", PASSWORD), ("SET", "a:1", VALUE),
             ("SET", "b\nevent=change", VALUE), ("FLUSHALL",), ("EVAL", "redis.call('set', 'c', ARGV[1])", 0, VALUE)])
         connection = node.http_connection()
@@ -116,7 +118,7 @@ def test_changes_in_pipelines_and_wrappers():
                 client.must("ACL", "SETUSER", name, "on", "nopass", "~*", "+@all")
                 client.must("AUTH", name, "any")
                 with contextlib.suppress(lib.ConnectionLost):  # the last command deletes this user
-                    client.pipeline([each for command in commands for each in [("SET", i, "v") for i in range(8)] + [command]])
+                    client.must_all([each for command in commands for each in [("SET", i, "v") for i in range(8)] + [command]])
             wanted += [(name, request) for request in (
                 "JOB DEFINE %sa" % name, "JOB DEFINE %sb" % name, "JOB DEFINE %sc" % name, "JOB DROP %sa" % name,
                 "FUNCTION LOAD", "FUNCTION DELETE " + name, "SCRIPT FLUSH", "ACL DELUSER " + name)]
@@ -209,8 +211,7 @@ def test_a_target_that_fails_stops_no_client():
 def test_syslog():
     """In a mount namespace whose /dev/log is the test's."""
     if subprocess.run(["unshare", "-m", "true"], stderr=subprocess.DEVNULL).returncode != 0:
-        print("skipped: no mount namespace")
-        return
+        skip("no mount namespace")
     folder = temp_folder()
     path = os.path.join(folder, "log")
     script = 'cp -a /dev/null /dev/urandom "$0" && mkdir "$0/shm" && mount --bind /dev/shm "$0/shm" && mount --rbind "$0" /dev'

@@ -11,6 +11,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, eventually, main, temp_folder  # noqa: E402
 
+TEST_LABELS = ["quick", "io"]
+
 PASSWORD = "correct horse battery staple %s" % os.urandom(8).hex()
 
 
@@ -188,7 +190,7 @@ def test_nothing_secret_is_logged():
     with node_with_password() as node:
         client = node.client()
         client.cmd("AUTH", "guess-one")
-        client.cmd("AUTH", PASSWORD)
+        client.must("AUTH", PASSWORD)
         node.http("GET", "/status", None, bearer(PASSWORD))
         node.http("GET", "/status", None, bearer("guess-two"))
         node.http("PUT", "/kv/secret-key", b"secret-value", bearer(PASSWORD))

@@ -17,6 +17,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Clients, Cluster, Failures, NodeExited, check, eventually, main, temp_folder  # noqa: E402
 from lib import DURAMEN, Client, Node, run  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 OLDER = os.environ.get("OLDER")
 FIRST = b"a secret of two lines,\nwith a byte \xff that is no text\n"
 

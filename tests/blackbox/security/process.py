@@ -12,7 +12,9 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
-from lib import Node, NodeExited, check, main, run, temp_folder  # noqa: E402
+from lib import Node, NodeExited, check, main, run, skip, skip_part, temp_folder  # noqa: E402
+
+TEST_LABELS = ["quick", "io"]
 
 SECRET = "a-password-that-nobody-guesses"
 
@@ -32,7 +34,7 @@ def threads(node):
 
 def is_root():
     if os.geteuid() != 0:
-        print("skipped: it needs root")
+        skip_part("it needs root")
     return os.geteuid() == 0
 
 
@@ -94,8 +96,7 @@ def test_no_thread_gains_privileges_or_makes_other_calls():
         check(node.client().cmd("SET", "k", "v") == "OK")
         check(all(thread["NoNewPrivs"] == "1" for thread in threads(free) + threads(node)))
         if "not supported here" in node.stderr():
-            print("skipped: this build or kernel takes no filter")
-            return
+            skip("this build or kernel takes no filter")
         outer = int(threads(free)[0]["Seccomp_filters"])
         check(all(int(thread["Seccomp_filters"]) == outer + 1 for thread in threads(node)), threads(node))
 
@@ -143,7 +144,7 @@ def test_a_password_shows_nowhere():
         monitor, client = node.client(), node.client()
         monitor.must("AUTH", SECRET)
         monitor.must("MONITOR")
-        client.pipeline([
+        client.must_all([
             ("AUTH", SECRET), ("AUTH", "default", SECRET), ("AUTH", SECRET, "swapped"), ("HELLO", 2, "AUTH", "default", SECRET),
             ("ACL", "SETUSER", "u", ">" + SECRET), ("ACL", "SETUSER", "u", "<" + SECRET, "nonsense"),
             ("MULTI",), ("ACL", "SETUSER", "v", ">" + SECRET), ("EXEC",), ("CONFIG", "SET", "requirepass", SECRET),

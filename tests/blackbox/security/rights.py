@@ -14,7 +14,7 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import rights_table  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Client, ConnectionLost, Node, PushReply, RespError, check, eventually, main, temp_folder  # noqa: E402
+from lib import Client, ConnectionLost, Node, PushReply, RespError, check, eventually, labels, main, skip, temp_folder  # noqa: E402
 from rights_table import ACCESS  # noqa: E402
 from events.watch import Watch  # noqa: E402
 
@@ -190,7 +190,7 @@ def matrix(nodes, share):
         known = describe(admin)
         cells = cells_of(known)
         secrets = ["{t}s%d" % i for i in range(1, 12)]
-        admin.pipeline(("SET", key, "secret") for key in secrets)
+        admin.must_all(("SET", key, "secret") for key in secrets)
         counts, wrong = collections.Counter(), []
         for turn, (user, (rules, _)) in enumerate(USERS.items()):
             make(nodes[0], user, rules + " (+%s)" % " +".join(FOR_DOORS))
@@ -211,6 +211,7 @@ def test_the_matrix():
         matrix(cluster, 3)
 
 
+@labels("long")
 def test_the_whole_matrix_on_every_node():
     with Node() as node:
         matrix([node], 1)
@@ -218,11 +219,11 @@ def test_the_whole_matrix_on_every_node():
         matrix(cluster, 1)
 
 
+@labels("long")
 def test_the_table_is_that_of_redis():
     program = os.environ.get("REDIS_SERVER") or shutil.which("redis-server")
     if not program:
-        print("skipped: there is no redis-server")
-        return
+        skip("there is no redis-server")
     with Node() as node, node.client() as ours:
         known, port = describe(ours), node.resp_port
     server = subprocess.Popen([program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", temp_folder()],
@@ -289,7 +290,7 @@ def test_each_route_needs_its_rights():
     missing = [path for path in paths if not any(path in tried for _, tried, _ in ROUTES)]
     check(len(paths) > 20 and not missing, "say what these routes need:", missing)
     with Node() as node, node.client() as admin:
-        admin.pipeline([("BUCKET", "CREATE", "b", "MODE", "leader"), ("BUCKET", "CREATE", "d", "MODE", "directory")])
+        admin.must_all([("BUCKET", "CREATE", "b", "MODE", "leader"), ("BUCKET", "CREATE", "d", "MODE", "directory")])
         admin.must("HSET", "hash", "f", "v")
         for method, path, needs in ROUTES:
             for lacking in needs.split():
@@ -357,7 +358,7 @@ def nothing_shows(nodes, buckets):
         for bucket, kind in buckets.items():
             admin.must("BUCKET", "CREATE", bucket, "MODE", *kind.split())
         for bucket in ["0", *buckets]:
-            admin.pipeline([("SELECT", bucket)] + [("SET", key, "v") for key in OWN_KEYS])
+            admin.must_all([("SELECT", bucket)] + [("SET", key, "v") for key in OWN_KEYS])
             all_it_is_told(nodes[0], bucket)  # its transaction gathers the bucket, which changes the order of SCAN
             before = [all_it_is_told(node, bucket) for node in nodes]
             check(set(admin.pipeline(("SET", key, "secret") for key in OTHER_KEYS)) == {"OK"})
@@ -375,7 +376,7 @@ def test_lists_get_past_any_number_of_other_keys():
     with Node(args=("--ranges", "1")) as node, node.client() as admin:
         make(node, "u", "+@all ~*own")
         # more than a page ever passes over: a drawn number below 65,536, and the rest of a step of 10,000
-        admin.pipeline(["MSET"] + [word for i in range(1000) for word in ("secret%d.%d" % (part, i), "")] for part in range(80))
+        admin.must_all(["MSET"] + [word for i in range(1000) for word in ("secret%d.%d" % (part, i), "")] for part in range(80))
         admin.must("MSET", "a-own", "v", "z-own", "v")
         with login(node, "u") as client:
             pages = scan(client)
@@ -408,10 +409,10 @@ def transactions(admin, node):
             refused(client, "EXEC")
             check(admin.must("EXISTS", "{t}a") == 0 and "without MULTI" in str(client.cmd("EXEC")))
         make(node, "u", "+@all ~{t}a* bucket:0")
-        client.pipeline([("MULTI",), ("EVAL", "return redis.pcall('set', '{t}s', 'v')", 1, "{t}a"),
+        client.must_all([("MULTI",), ("EVAL", "return redis.pcall('set', '{t}s', 'v')", 1, "{t}a"),
                          ("EVAL", "return redis.pcall('select', 1)", 1, "{t}a")])
         check(list(map(is_refusal, client.must("EXEC"))) == [True, True])
-        client.pipeline([("WATCH", "{t}a"), ("MULTI",)])
+        client.must_all([("WATCH", "{t}a"), ("MULTI",)])
         admin.must("ACL", "SETUSER", "u", "resetkeys", "~*", "bucket:1")
         admin.must("ACL", "SETUSER", "u", "resetbuckets", "bucket:1")
         refused(client, "EXEC")
@@ -427,11 +428,11 @@ def replies_and_jobs(admin, node):
     make(node, "v", "+@all ~{t}v*")
     with login(node, "u") as mine, login(node, "v") as other:
         for client, key in ((admin, "{t}s"), (mine, "{t}a"), (other, "{t}v")):
-            admin.pipeline([("SET", key, key), ("RPUSH", key + "list", key)])
+            admin.must_all([("SET", key, key), ("RPUSH", key + "list", key)])
             for _ in range(2):
                 check(client.must("DURAMEN.ONCE", "id", 1, "GETDEL", key) == key.encode(), "the reply to another user")
                 check(client.must("DURAMEN.ONCE", "id", 2, "BLPOP", key + "list", 0)[1] == key.encode())
-        admin.pipeline([("JOB", "DEFINE", "show", "return get(KEY[1])"), ("SET", "{t}a", "mine")])
+        admin.must_all([("JOB", "DEFINE", "show", "return get(KEY[1])"), ("SET", "{t}a", "mine")])
         job = mine.must("JOB", "SUBMIT", "show", "KEYS", 1, "{t}a")
         for client in (mine, admin):
             check(client.must("JOB", "WAIT", job, 60000) == client.must("JOB", "RESULT", job) == [b"finished", b"mine"])
@@ -453,13 +454,13 @@ def waiting(admin, node):
         admin.must("ACL", "SETUSER", "u", "resetkeys", "~{t}q2")
         eventually(lambda: b"blocked_clients:1" in near.must("INFO", "clients"), 5)
         check(is_refusal(loses.read()))
-        admin.pipeline([("RPUSH", "{t}q1", "v"), ("RPUSH", "{t}q2", "v")])
+        admin.must_all([("RPUSH", "{t}q1", "v"), ("RPUSH", "{t}q2", "v")])
         check(keeps.read() == [b"{t}q2", b"v"] and admin.must("LPOP", "{t}q1") == b"v")
 
 
 def owning(admin, node):
     """OWN over both protocols."""
-    admin.pipeline([("BUCKET", "CREATE", "locks", "MODE", "directory"), ("SELECT", "locks")])
+    admin.must_all([("BUCKET", "CREATE", "locks", "MODE", "directory"), ("SELECT", "locks")])
     admin.must("OWN", "k", "TTL", 60000)
     for loss in ("resetkeys", "-own", "resetbuckets", "off"):
         make(node, "u", "+@all ~k")
@@ -550,7 +551,7 @@ def test_jobs_and_backups_end_with_their_permissions():
             eventually(lambda: b"cmd=job|run" in admin.must("CLIENT", "LIST"))
             admin.must("ACL", "SETUSER", "u", "resetkeys")
             check("lost its permissions" in str(runs.read()))
-        admin.pipeline([("SET", i, os.urandom(1 << 20)) for i in range(32)])  # more than the sockets hold
+        admin.must_all([("SET", i, os.urandom(1 << 20)) for i in range(32)])  # more than the sockets hold
         make(node, "u", "+@all ~*")
         with contextlib.closing(node.http_connection()) as http:
             http.request("GET", "/backup", headers=basic("u"))
@@ -589,12 +590,12 @@ def listening(admin, node):
     make(node, "u", "+@all ~{t}e* %W~{t}w* &* bucket:0")
     admin.must("CONFIG", "SET", "notify-keyspace-events", "KE$")
     events, tracked, told, feed = (login(node, "u", "HELLO 3") for _ in range(4))
-    events.cmd("PSUBSCRIBE", "__key*")
-    tracked.pipeline([("CLIENT", "TRACKING", "ON"), ("GET", "{t}s"), ("GET", "{t}e1"), ("GET", "{t}e")])
+    events.must("PSUBSCRIBE", "__key*")
+    tracked.must_all([("CLIENT", "TRACKING", "ON"), ("GET", "{t}s"), ("GET", "{t}e1"), ("GET", "{t}e")])
     told.must("CLIENT", "TRACKING", "ON", "BCAST")
     feed.must("DURAMEN.WATCH", "")
     with Watch(node, headers=basic("u")) as watch:
-        admin.pipeline([("SET", "{t}s", "v"), ("SET", "{t}w", "v"), ("SELECT", 1), ("SET", "{t}e1", "v"), ("SELECT", 0)])
+        admin.must_all([("SET", "{t}s", "v"), ("SET", "{t}w", "v"), ("SELECT", 1), ("SET", "{t}e1", "v"), ("SELECT", 0)])
         admin.must("SET", "{t}e", "v")
         check(watch.next()["key"] == "{t}e")
         check([events.read()[2:] for _ in range(2)] == [[b"__keyspace@0__:{t}e", b"set"], [b"__keyevent@0__:set", b"{t}e"]])
@@ -603,7 +604,7 @@ def listening(admin, node):
             check(isinstance(push, PushReply))
         check(push[3] == b"{t}e", push)
         admin.must("CONFIG", "SET", "notify-keyspace-events", "")
-        told.cmd("SUBSCRIBE", "kept")
+        told.must("SUBSCRIBE", "kept")
         with node.client() as other:
             other.must("SUBSCRIBE", "__keyspace@0__:{t}s")
             check(tracked.must("PUBSUB", "CHANNELS") == [b"kept"])
@@ -638,6 +639,7 @@ def test_a_monitor_ends_with_its_right():
 LASTING = (transactions, replies_and_jobs, waiting, listening, owning, watching, streaming)
 
 
+@labels("long")
 def test_ways_that_last_on_one_node():
     with Node() as node, node.client() as admin:
         for part in LASTING:

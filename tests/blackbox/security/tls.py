@@ -14,8 +14,11 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import (EXIT_FAILED, EXIT_USAGE, PATIENCE, Client, ConnectionLost, Node, RespError, check, encode, eventually,  # noqa: E402
-                 main, run, temp_folder)
+from lib import (  # noqa: E402
+    EXIT_FAILED, EXIT_USAGE, PATIENCE, Client, ConnectionLost, Node, RespError, check, encode, eventually, labels, main, run,
+    temp_folder)
+
+TEST_LABELS = ["io"]
 
 SMALL = ["--ranges", "4", "--log-bytes", "256MiB"]
 KINDS = {"ec": ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"], "rsa": ["rsa:2048"], "weak": ["rsa:1024"],
@@ -300,6 +303,7 @@ def test_an_expired_certificate_stops_no_start_and_replaces_no_valid_one():
         check(shown_name(node) == "server")
 
 
+@labels("long")
 def test_what_config_set_can_change():
     issue("alice", issue("ca"))
     for kind in ("crt", "key"):
@@ -363,6 +367,7 @@ def test_clients_with_tls_are_told_addresses_with_tls():
         check(told == wanted, told, wanted)
 
 
+@labels("long")
 def test_kinds_of_keys_chains_and_mounted_secrets():
     issue("middle", issue("ca"), extension="basicConstraints=critical,CA:true")
     for kind in ("rsa", "ed25519"):
@@ -375,6 +380,7 @@ def test_kinds_of_keys_chains_and_mounted_secrets():
     refused("--tls-listen", "127.0.0.1:0", *files(issue("weak", "ca", kind="weak")), says="too small")
 
 
+@labels("long")
 def test_a_revoked_certificate_is_refused_after_a_reload():
     issue("alice", issue("ca"))
     issue("thief", "ca")
@@ -391,6 +397,7 @@ def test_a_revoked_certificate_is_refused_after_a_reload():
         check(is_served(node, context("alice")) and not is_served(node, context("thief")))
 
 
+@labels("long")
 def test_renegotiation_is_refused_and_keys_may_be_updated():
     with tls_node() as node:
         for version, letter, says in (("-tls1_2", b"R", b"no renegotiation"), ("-tls1_3", b"K", b"+PONG")):
@@ -406,6 +413,7 @@ def test_renegotiation_is_refused_and_keys_may_be_updated():
                     check(False, "never said", says)
 
 
+@labels("long")
 def test_silent_connections_keep_nobody_out():
     with tls_node("--client-memory", "1MiB") as node:  # eight places
         silent = [socket.create_connection(("127.0.0.1", port_of(node)), timeout=120) for _ in range(20)]
@@ -417,6 +425,7 @@ def test_silent_connections_keep_nobody_out():
             check(read_to_end(sock) == b"", "each is ended, at the latest by the deadline")
 
 
+@labels("long")
 def test_a_pool_may_connect_before_it_logs_in():
     """Together they hold more than the budget of strangers. It is counted, and given back."""
     with tls_node("--client-memory", "16MiB", "--requirepass", "secret") as node, node.client() as watcher:
@@ -434,6 +443,7 @@ def test_a_pool_may_connect_before_it_logs_in():
         eventually(lambda: counted() < 100 << 10, what="it is given back")
 
 
+@labels("long")
 def test_an_open_plain_address_is_warned_of():
     with tls_node("--listen", "0.0.0.0:0", "--tls-http", "0.0.0.0:0", "--requirepass", "a long secret") as node:
         warnings = [line for line in node.stderr().splitlines() if "without TLS" in line]

@@ -15,7 +15,8 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import EXIT_FAILED, EXIT_USAGE, Client, ConnectionLost, Node, RespError, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    EXIT_FAILED, EXIT_USAGE, Client, ConnectionLost, Node, RespError, check, eventually, main, run, skip, temp_folder)
 
 SMALL = ["--ranges", "4", "--log-bytes", "256MiB"]
 VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
@@ -221,8 +222,7 @@ def test_clients_are_told_names_that_they_can_verify():
     pki = Authority()
     pki.issue("named", "root", "subjectAltName=DNS:localhost,DNS:db.example")
     if socket.getaddrinfo("localhost", 0, flags=socket.AI_PASSIVE)[0][4][0] != "127.0.0.1":
-        print("skipped: localhost is not 127.0.0.1 first")
-        return
+        skip("localhost is not 127.0.0.1 first")
     named = {"name": "named", "host": "localhost"}
     with pki.serve("--listen", "localhost:0", **named) as first, \
             pki.serve("--listen", "localhost:0", "--join", first.ready["peer"], **named) as second:

@@ -9,7 +9,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Node, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from pki import Pki, cert, tls_port  # noqa: E402
 
 PKI = Pki()
@@ -125,6 +125,7 @@ def test_each_refusal_says_what_to_do():
              "--password", "secret")
 
 
+@labels("long")
 def test_the_secret_of_nodes_with_tls_alone():
     file, new = (os.path.join(temp_folder(), name) for name in ("secret", "new"))
     done("secret", "new", file)
@@ -137,6 +138,7 @@ def test_the_secret_of_nodes_with_tls_alone():
         check(done("secret", "status", *at(first, "http"), *login).count(fingerprint) == 2)
 
 
+@labels("long")
 def test_every_command_on_three_nodes():
     """The default user may nothing, so that no command gets by without saying who it is."""
     login = TRUST + ["--user", "admin", "--password-file", password_file("secret")]

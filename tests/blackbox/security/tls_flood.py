@@ -13,7 +13,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import check, eventually, main  # noqa: E402
+from lib import check, eventually, labels, main  # noqa: E402
 from tls import connect, context, issue, port_of, tls_node  # noqa: E402
 
 FLOOR_MS = 0.5
@@ -52,6 +52,7 @@ def failures(node):
     return json.loads(node.http("GET", "/status")[2])["tls"]["failures"]
 
 
+@labels("long", "serial", "io")
 def test_others_are_not_hurt():
     print("%-5s %10s %10s %6s %13s %14s" % ("key", "quiet p99", "p99 (ms)", "ratio", "handshakes/s", "newcomer (ms)"))
     slow = []

@@ -13,7 +13,8 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, can_cut  # noqa: E402
-from lib import ConnectionLost, Node, NodeExited, RespError, check, eventually, in_time, main, run, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    ConnectionLost, Node, NodeExited, RespError, check, eventually, labels, main, run, skip, temp_folder)
 
 ALL = ("~*", "&*", "+@all")
 
@@ -92,7 +93,7 @@ def test_every_way_to_log_in():
         check(kept.cmd("ACL", "DELUSER", "ann", "nobody") == 1 and is_closed(kept) and is_closed(gone))
         end = time.monotonic() + 60
         while stream.recv(1 << 16):
-            in_time(time.monotonic() < end, "the stream of a deleted user goes on")
+            check(time.monotonic() < end, "the stream of a deleted user goes on")
         node.kill9()
         for folder, _, files in os.walk(node.data):
             for name in files:
@@ -197,6 +198,7 @@ def replace_in_backup(path, old, new):
         file.write(made)
 
 
+@labels("long")
 def test_a_record_that_cannot_be_read_allows_nothing():
     with Node() as node, node.client() as admin:
         admin.must("ACL", "SETUSER", "root", "on", ">root", *ALL)
@@ -215,6 +217,7 @@ def test_a_record_that_cannot_be_read_allows_nothing():
         check(got == ["OK", "OK", "OK", None, "NOPERM"], got)
 
 
+@labels("long")
 def test_an_executable_gets_only_its_users_keys():
     folder = temp_folder()
     with open(os.open(os.path.join(folder, "put"), os.O_WRONLY | os.O_CREAT, 0o755), "w", encoding="ascii") as file:
@@ -265,6 +268,7 @@ def change_in_transactions(client, other):
     check(client.must("ACL", "LIST") == users and client.must("GET", "k") is None, "half a transaction")
 
 
+@labels("long")
 def test_the_number_of_users_is_bounded():
     with Node() as node, node.client() as admin:
         make = ["ACL SETUSER u%d" % i for i in range(10001)]
@@ -296,9 +300,10 @@ def test_a_change_holds_on_every_node_at_once():
             eventually(lambda node=node: once(node, "AUTH root root", "PING") == ["OK", "PONG"])
 
 
+@labels("long")
 def test_newer_rules_wait_for_an_older_member():
     if not os.environ.get("OLDER"):
-        return print("skipped: OLDER does not name release 0.7.0")
+        skip("OLDER does not name release 0.7.0")
     with Cluster(0, settle=False) as cluster:
         for older in (True, False):
             node = cluster.add(start=False)
@@ -313,6 +318,7 @@ def test_newer_rules_wait_for_an_older_member():
         check(old.must("ACL", "DRYRUN", "u", "GET", "k") == "OK")
 
 
+@labels("long")
 def test_members_without_a_replica_of_range_0():
     with Cluster(7, ranges=2, settle=False) as cluster:
         eventually(lambda: once(cluster[0], "ACL SETUSER root on >root ~* &* +@all") == ["OK"], what="the level rises")
@@ -320,7 +326,7 @@ def test_members_without_a_replica_of_range_0():
                    all(list(cluster.members(i).values()) == ["alive"] * 7 for i in range(7)), what="two have copies only")
 
         def make(node, first):
-            node.client().pipeline([("ACL", "SETUSER", "u%d" % i, "on", ">p", "~%d:*" % i) for i in range(first, 1200, 6)])
+            node.client().must_all([("ACL", "SETUSER", "u%d" % i, "on", ">p", "~%d:*" % i) for i in range(first, 1200, 6)])
 
         threads = [threading.Thread(target=make, args=(cluster[i], i)) for i in range(6)]
         for thread in threads:
@@ -342,6 +348,7 @@ def test_members_without_a_replica_of_range_0():
         eventually(lambda: once(outer, "PING", "AUTH root root") == ["NOAUTH", "OK"])
 
 
+@labels("long")
 def test_nodes_that_stand_still_or_start_alone():
     with Cluster(3, ranges=2) as cluster:
         eventually(lambda: once(cluster[0], "ACL SETUSER ann on >one ~* +@all") == ["OK"], what="the level rises")
@@ -362,10 +369,10 @@ def test_nodes_that_stand_still_or_start_alone():
         eventually(lambda: once(cluster[0], "PING") == once(cluster[1], "PING") == ["PONG"])
 
 
+@labels("long")
 def test_an_open_default_is_not_for_other_machines():
     if not can_cut():
-        print("skipped: no network namespaces")
-        return
+        skip("no network namespaces")
     with Cluster(1, links=True, ranges=2) as cluster:
         node = cluster[0]
         check(once(node, "ACL SETUSER default >one") == ["OK"])

@@ -10,6 +10,8 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, encode, eventually, main  # noqa: E402
 
+TEST_LABELS = ["quick", "io", "epoll", "threads"]
+
 VALUE = 16 << 20
 PATIENT = ["--deadline-ms", "60000"]  # a write of 16 MiB may take a busy machine long
 
@@ -66,7 +68,7 @@ def test_patterns_cost_a_little_each():
     """A class as long as this costs a third of a millisecond for each name it is held against."""
     pattern = "[" + "a" * 300000 + "]*"
     with Node(args=PATIENT) as node, node.client() as client:
-        client.pipeline([("SET", "key%d" % i, "v") for i in range(20000)])
+        client.must_all([("SET", "key%d" % i, "v") for i in range(20000)])
         scan = ["SCAN", "0", "COUNT", "1000000", "MATCH", pattern]
         page, spent = cost(node, *scan)
         check(page[0] != b"0" and spent < 0.5, page, spent)
@@ -81,7 +83,7 @@ def test_patterns_cost_a_little_each():
 def test_others_have_their_turns_beside_a_long_pipeline():
     """KEYS takes turns by itself; that any pipeline does is seen by session/a_long_pipeline_lets_others_go_first."""
     with Node(args=PATIENT) as node, node.client() as busy, node.client() as other:
-        busy.pipeline([("SET", "key%d" % i, "v") for i in range(20000)])
+        busy.must_all([("SET", "key%d" % i, "v") for i in range(20000)])
         work = [("KEYS", "*a*b*")] * 300
         turns = 0
         worker = threading.Thread(target=busy.pipeline, args=(work,))

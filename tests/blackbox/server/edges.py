@@ -9,6 +9,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Node, NodeExited, RespError, check, eventually, main, range_of, temp_folder  # noqa: E402
 from pki import cert  # noqa: E402
 
+TEST_LABELS = ["long", "io"]
+
 MIB = 1 << 20
 
 

@@ -14,6 +14,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import (DURAMEN, EXIT_DONE, EXIT_FAILED, EXIT_USAGE, Client, ConnectionLost, Node, NodeExited, RespError, check,  # noqa: E402
                  encode, eventually, main, temp_folder)
 
+TEST_LABELS = ["long", "io"]
+
 POSIX = {"DURAMEN_NO_URING": "1"}
 
 
@@ -105,7 +107,7 @@ def test_a_node_that_stops_takes_no_connection_over_http():
         with socket.create_connection(("127.0.0.1", node.http_port)) as half:
             half.sendall(b"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf")
             check(node.http("GET", "/health/live")[0] == 200)
-            node.process.terminate()
+            node.signal(signal.SIGTERM)
 
             def refuses():
                 try:

@@ -15,6 +15,8 @@ import urllib.parse
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, check, eventually, main, run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["quick", "io", "confined"]
+
 
 def error_code(body):
     return json.loads(body)["error"]["code"]
@@ -577,7 +579,7 @@ def test_backup_streams_and_restores():
     with Node() as node:
         client = node.client()
         for start in range(0, 20000, 1000):
-            client.pipeline([("SET", "b%05d" % number, os.urandom(50).hex() * 4) for number in range(start, start + 1000)])
+            client.must_all([("SET", "b%05d" % number, os.urandom(50).hex() * 4) for number in range(start, start + 1000)])
         expected = client.must("GET", "b12345")
         status, headers, body = node.http("GET", "/backup", timeout=120)
         check(status == 200 and headers["content-type"] == "application/octet-stream" and len(body) > 100_000, status, len(body))
@@ -595,7 +597,7 @@ def test_backup_streams_and_restores():
 def test_backup_under_writes_and_a_client_that_leaves():
     with Node() as node:
         client = node.client()
-        client.pipeline([("SET", "b%05d" % number, os.urandom(1000)) for number in range(20000)])
+        client.must_all([("SET", "b%05d" % number, os.urandom(1000)) for number in range(20000)])
         stop, failed = threading.Event(), []
 
         def write():

@@ -10,6 +10,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, check, in_time, main  # noqa: E402
 
+TEST_LABELS = ["quick", "io", "epoll", "threads", "races"]
+
 OPEN, CLOSED = False, True
 HOST = b"Host: localhost\r\n"
 

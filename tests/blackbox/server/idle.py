@@ -9,7 +9,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Node, check, eventually, in_time, main  # noqa: E402
+from lib import Node, check, eventually, in_time, labels, main  # noqa: E402
+
+TEST_LABELS = ["disk", "io"]
 
 MIB = 1 << 20
 
@@ -59,13 +61,14 @@ def test_an_empty_node_takes_little_disk_space():
 def test_an_idle_node_seldom_wakes_up():
     with Node() as node:
         client, waiter = node.client(), node.client()
-        client.pipeline([("SET", i, i, "EX", 1000) for i in range(5000)] + [("HSET", "hash", i, i) for i in range(500)])
+        client.must_all([("SET", i, i, "EX", 1000) for i in range(5000)] + [("HSET", "hash", i, i) for i in range(500)])
         waiter.send("BLPOP", "queue", 1000)
         expect_quiet(node, "after writes, with distant timers")
         client.must("LPUSH", "queue", "job")
         check(waiter.read() == [b"queue", b"job"])
 
 
+@labels("long")
 def test_the_log_grows_ahead_of_the_writes():
     with Node() as node:
         client = node.client()
@@ -78,6 +81,7 @@ def test_the_log_grows_ahead_of_the_writes():
         eventually(lambda: full_slots(node) == 2, 60, "two spare slots, long before the first small one is full")
 
 
+@labels("long")
 def test_a_member_of_a_cluster_does_not_stay_small():
     with Cluster(2) as cluster:
         eventually(lambda: all(full_slots(node) == 2 for node in cluster.nodes), 60, "two spare slots without a write")
@@ -98,6 +102,7 @@ def expect_prompt(what, limit_ms, lateness, delays_ms=(1000, 1080, 1160)):
         in_time(any(1000 * lateness(delay_ms) < limit_ms for _ in range(4)), what + " is late on an idle node", delay_ms)
 
 
+@labels("long")
 def test_a_timeout_is_prompt():
     def lateness(delay_ms):
         began = time.monotonic()
@@ -109,6 +114,7 @@ def test_a_timeout_is_prompt():
         expect_prompt("the timeout of BLPOP", 80, lateness)
 
 
+@labels("long")
 def test_a_short_timeout_interrupts_a_long_tick():
     def lateness(delay_ms):
         client.must("PING")
@@ -133,7 +139,7 @@ def expect_prompt_expiry(stored):
         listener = node.client()
         listener.must("CONFIG", "SET", "notify-keyspace-events", "Ex")
         time.sleep(max(0, due - delay_ms / 1000 - time.time()))
-        listener.cmd("SUBSCRIBE", "__keyevent@0__:expired")
+        listener.must("SUBSCRIBE", "__keyevent@0__:expired")
         if time.time() > due - 0.9:
             return 1
         check(listener.read()[2] == b"key")
@@ -143,10 +149,12 @@ def expect_prompt_expiry(stored):
         expect_prompt("expiry", 150, lateness)
 
 
+@labels("long")
 def test_expiry_is_prompt():
     expect_prompt_expiry(stored=False)
 
 
+@labels("long")
 def test_expiry_of_a_checkpointed_key_is_prompt():
     expect_prompt_expiry(stored=True)
 

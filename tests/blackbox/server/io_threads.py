@@ -13,6 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, check, encode, eventually, main, run  # noqa: E402
 
+TEST_LABELS = ["races"]
+
 TWO = ("--io-threads", "2")
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Client, Node, NodeExited, check, eventually, main, private, temp_folder  # noqa: E402
-from lib import SOURCE, run  # noqa: E402
+from lib import SOURCE, run, skip  # noqa: E402
 
 SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
 MS_BIND = 4096
@@ -42,7 +42,7 @@ def zombies_of(process: int) -> int:
 
 def test_process_1_collects_what_others_leave() -> None:
     if not private():
-        return
+        skip("it needs root and namespaces")
     space = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
     with Node(wrapper=space, args=SMALL + ["--jobs-dir", folder_of_jobs()]) as node:
         listed = subprocess.run(["pgrep", "-P", str(node.pid)], capture_output=True, text=True, check=True)
@@ -65,7 +65,7 @@ def test_a_caller_that_ignores_the_end_of_children() -> None:
 
 def test_an_address_that_comes_late() -> None:
     if not private():
-        return
+        skip("it needs root and namespaces")
     password = write(os.path.join(temp_folder(), "password"), "correct horse\n")
     late = ["--listen", "10.77.0.1:0", "--password-file", password]
     data = os.path.join(temp_folder(), "data")
@@ -123,7 +123,7 @@ def add_up(host: str, others: str) -> None:
 
 def test_loopback_of_either_kind() -> None:
     if not private():
-        return
+        skip("it needs root and namespaces")
     add_up("[::1]", "[::1]")
     # a machine whose network has IPv4 alone, and then one that has IPv6 alone
     ip("link", "add", "only", "type", "bridge")
@@ -149,7 +149,7 @@ def test_all_addresses_of_both_kinds() -> None:
 
 def test_names_with_several_addresses() -> None:
     if not private():
-        return
+        skip("it needs root and namespaces")
     hosts = write(os.path.join(temp_folder(), "hosts"), "::1 localhost\n127.0.0.1 both\n::1 both\n", 0o644)
     check(ctypes.CDLL(None).mount(hosts.encode(), b"/etc/hosts", None, MS_BIND, None) == 0)
     add_up("localhost", "localhost")

@@ -8,7 +8,10 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import pki  # noqa: E402
-from lib import EXIT_DAMAGED, EXIT_FAILED, EXIT_USAGE, Node, NodeExited, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    EXIT_DAMAGED, EXIT_FAILED, EXIT_USAGE, Node, NodeExited, check, eventually, labels, main, run, skip, temp_folder)
+
+TEST_LABELS = ["disk"]
 
 
 class Bare(Node):
@@ -105,6 +108,7 @@ def test_a_damaged_note_is_said():
         check(node.ready == node.again().ready)
 
 
+@labels("long")
 def test_a_line_that_leaves_the_file_holds_no_more():
     addresses = "listen = 0\nhttp = 0\n"
     with Bare(args=["--config", write("a.conf", addresses + "weight = 3\n"), "--peer", "off"]) as node:
@@ -139,12 +143,14 @@ def test_a_remembered_address_is_no_way_round_tls_or_in_the_way_of_a_rescue():
         check(shown(node, "listen", *files.serve()) == address)
 
 
+@labels("long")
 def test_memory_is_remembered_as_it_was_asked_for():
     """The next machine may have more."""
     with Bare(args=ANY + ["--memory", "1024GiB", "--ranges", "1"]) as node:
         check("given memory 1024GiB\n" in node.note() and shown(node, "memory") != "1024GiB", node.note())
 
 
+@labels("long")
 def test_tls_comes_back():
     files = pki.Pki()
     with Bare(args=ANY + files.serve(clients="required")) as node:
@@ -155,6 +161,7 @@ def test_tls_comes_back():
         check("tls-resp" not in node.again("--tls-listen", "off", "--tls-http", "off").ready)
 
 
+@labels("long")
 def test_three_nodes_with_a_secret_find_each_other():
     flags = ANY + ["--cluster-secret-file", write("secret", "a secret of all three nodes, long enough\n")]
     with Bare(args=flags) as first, Bare(args=flags + ["--join", first.ready["peer"]]) as second, \
@@ -168,6 +175,7 @@ def test_three_nodes_with_a_secret_find_each_other():
         eventually(lambda: second.client().cmd("GET", "k") == b"v")
 
 
+@labels("long")
 def test_a_restored_folder_remembers_nothing():
     with Bare(args=ANY) as node:
         backup, data = os.path.join(temp_folder(), "backup"), os.path.join(temp_folder(), "data")
@@ -176,10 +184,10 @@ def test_a_restored_folder_remembers_nothing():
         check("last-start" not in run("config", "show", "--data", data).out)
 
 
+@labels("long")
 def test_root_opens_nothing_that_the_user_names():
     if os.geteuid() != 0:
-        print("skipped: only root can become another user")
-        return
+        skip("only root can become another user")
     above, password = temp_folder(), write("password", "correct horse\n")
     os.chmod(above, 0o755)
     with Bare(os.path.join(above, "data"), ANY + ["--user", "65534", "--password-file", password]) as node:

@@ -11,7 +11,9 @@ from collections.abc import Callable
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, eventually  # noqa: E402
-from lib import Client, Node, check, main  # noqa: E402
+from lib import Client, Node, check, labels, main, skip  # noqa: E402
+
+TEST_LABELS = ["disk"]
 
 KEYS, ROUND = 40000, 300
 ARGS = ("--memory", "16MiB", "--scrub", "no")
@@ -25,7 +27,7 @@ def value(i: int) -> bytes:
 def fill(client: Client) -> None:
     for first in range(0, KEYS, 1000):
         some = range(first, first + 1000)
-        client.pipeline([("SET", f"k{i}", value(i)) for i in some])
+        client.must_all([("SET", f"k{i}", value(i)) for i in some])
         client.must("HSET", "hash", *[word for i in some for word in (i, value(i + 1)[:200])])
 
 
@@ -38,8 +40,7 @@ def page_out(node: Node) -> None:
         for start, _ in maps:
             vector = (ctypes.c_size_t * 2)(int(start, 16), os.path.getsize(path))
             if ctypes.CDLL(None).syscall(PROCESS_MADVISE, process.fileno(), vector, 1, MADV_PAGEOUT, 0) < 0:
-                print("skipped: paging out another process needs CAP_SYS_NICE")
-                sys.exit(77)
+                skip("paging out another process needs CAP_SYS_NICE")
         os.posix_fadvise(store.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
@@ -93,11 +94,13 @@ def check_reads(entry: Node, leader: Node) -> None:
     check(client.must("HLEN", "hash") == KEYS - ROUND)
 
 
+@labels("races")
 def test_on_one_node() -> None:
     with Node(args=(*ARGS, "--ranges", "2")) as node:
         check_reads(node, node)
 
 
+@labels("long")
 def test_through_another_node() -> None:
     with Cluster(3, ranges=1, args=ARGS) as cluster:
         eventually(lambda: cluster.client().cmd("HSET", "hash", 0, 0) == 1, what="the level")

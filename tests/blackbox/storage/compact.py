@@ -11,6 +11,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from lib import Node, check, main, run  # noqa: E402
 
+TEST_LABELS = ["long", "disk"]
+
 MIB = 1 << 20
 
 
@@ -39,7 +41,7 @@ def test_removed_data_gives_its_space_back():
         for key in keep:
             keep[key] = client.must("GET", key)
         for start in range(0, 20000, 1000):
-            client.pipeline([("DEL", "k:%06d" % i) for i in range(start, start + 1000) if i % 50])
+            client.must_all([("DEL", "k:%06d" % i) for i in range(start, start + 1000) if i % 50])
         stop, errors = threading.Event(), []
 
         def work():

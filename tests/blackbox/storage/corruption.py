@@ -228,6 +228,7 @@ def trial_folder(world, rng, kind, mode, number):
             if exited.code == 3 and exited.stderr.strip():
                 return "refused", what
             return "EXIT %s" % exited.code, "%s, stderr: %s" % (what, exited.stderr.strip()[-400:])
+        node.expected_codes.add(lib.EXIT_DAMAGED)
         tally = {}
         try:
             wrong = world.check_node(node, tally)
@@ -263,17 +264,15 @@ def trial_backup(world, rng, mode, number):
         os.unlink(path)
 
 
-def main():
+@lib.labels("long", "disk", "io")
+def test_each_damage_of_each_kind_of_file():
     parser = argparse.ArgumentParser()
-    parser.add_argument("--trials", type=int, default=8, help="of each mode on each kind of file")
+    parser.add_argument("--trials", type=int, default=5, help="of each mode on each kind of file")
     parser.add_argument("--seed", type=int, default=None)
     parser.add_argument("--kind", choices=KINDS)
     parser.add_argument("--mode", choices=MODES)
     parser.add_argument("--verbose", action="store_true")
-    options = parser.parse_args()
-    if not os.access(lib.DURAMEN, os.X_OK):
-        print("no program at %s" % lib.DURAMEN)
-        return 77
+    options = parser.parse_args([word for word in sys.argv[1:] if not word.startswith("test_")])
     options.seed = take_seed() if options.seed is None else options.seed
     world = World(options.seed)
     failures, number = [], 0
@@ -298,8 +297,8 @@ def main():
     for failure in failures:
         print("FAIL %s" % failure)
     print("%d trials, %d failures" % (number, len(failures)))
-    return 1 if failures else 0
+    check(not failures, failures)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    lib.main()

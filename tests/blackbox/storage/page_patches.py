@@ -11,7 +11,7 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered, number, range_of  # noqa: E402
-from lib import DURAMEN, ConnectionLost, Node, RespError, check, eventually, main, take_seed  # noqa: E402
+from lib import DURAMEN, ConnectionLost, Node, RespError, check, eventually, labels, main, take_seed  # noqa: E402
 
 ELEMENTS = int(number("ELEMENTS", 10000))
 OLDER = os.environ.get("OLDER") or DURAMEN
@@ -88,6 +88,7 @@ def logged_for(client, commands):
     return 32 + (so_far() - before) // len(commands)
 
 
+@labels("disk")
 def test_a_small_change_logs_few_bytes_and_survives_a_kill():
     model = Model()
     with Node(args=["--http", "off"]) as node:
@@ -107,6 +108,7 @@ def test_a_small_change_logs_few_bytes_and_survives_a_kill():
         check("damaged" not in node.stderr(), node.stderr())
 
 
+@labels("long")
 def test_a_rolling_upgrade_under_load():
     model, stop, failures = Model(), threading.Event(), []
 
@@ -143,6 +145,7 @@ def test_a_rolling_upgrade_under_load():
             check("damaged" not in node.stderr() and "differs" not in node.stderr(), node.stderr())
 
 
+@labels("long")
 def test_older_members_go_on_with_the_pages_of_a_newer_leader():
     model = Model()
     Node.program = OLDER
@@ -166,6 +169,7 @@ def test_older_members_go_on_with_the_pages_of_a_newer_leader():
         model.compare(cluster.client(2), "on the older members")
 
 
+@labels("disk")
 def test_the_patches_of_one_command_may_be_larger_than_a_value():
     def fields(first, end):
         return [word for i in range(first, end) for word in (b"field:%024d" % i, os.urandom(200))]

@@ -14,6 +14,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, NodeExited, check, main, run, temp_folder
 from corruption import copy_tree
 
+TEST_LABELS = ["long", "disk", "io"]
+
 KEYS = 120
 ARGS = ["--ranges", "4", "--memory", "16MiB"]
 

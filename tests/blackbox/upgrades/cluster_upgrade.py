@@ -13,7 +13,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, NodeExited, check, eventually, main, number  # noqa: E402
-from lib import DURAMEN, Node  # noqa: E402
+from lib import DURAMEN, Node, labels  # noqa: E402
 from upgrade_load import UpgradeLoad  # noqa: E402
 
 BUILD = os.environ.get("BUILD") or os.path.dirname(DURAMEN)
@@ -112,6 +112,7 @@ def test_one_by_one():
     upgraded(1)
 
 
+@labels("long")
 def test_to_and_fro():
     upgraded(int(number("ROUNDS", 8)))
 

@@ -15,7 +15,7 @@ sys.path[:0] = [os.path.join(HERE, folder) for folder in ("..", "../../lib", "..
 import content  # noqa: E402
 import lib  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Node, check, eventually, main, run, temp_folder  # noqa: E402
+from lib import Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from questions import ask_all  # noqa: E402
 
 GOLDEN = os.path.join(lib.SOURCE, "tests", "golden", "folder")
@@ -70,14 +70,17 @@ def try_alone(kind):
         ask_twice(os.path.join(root, "data"), questions)
 
 
+@labels("long")
 def test_nodes_that_were_stopped():
     try_alone("stopped")
 
 
+@labels("disk")
 def test_nodes_that_were_killed():
     try_alone("killed")
 
 
+@labels("long")
 def test_members():
     for path in sorted(glob.glob(os.path.join(GOLDEN, "*-members.tar.xz"))):
         root, questions = unpack(os.path.basename(path)[: -len(".tar.xz")])
@@ -102,6 +105,7 @@ def test_members():
             ask_all(cluster.client(2), questions)
 
 
+@labels("disk")
 def test_backups():
     for path in sorted(glob.glob(os.path.join(GOLDEN, "*-backup.tar.xz"))):
         name = os.path.basename(path)[: -len(".tar.xz")]

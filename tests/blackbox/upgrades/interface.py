@@ -18,6 +18,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import SOURCE, Node, check, eventually, main, run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["quick"]
+
 LISTS = os.path.join(SOURCE, "tests", "golden", "interface")
 
 # A fact that was a fault, and why it may go.
@@ -207,7 +209,7 @@ def node_facts():
         client = node.client()
         for mode in ("directory", "quorum", "gossip"):
             client.must("BUCKET", "CREATE", mode, "MODE", mode)
-        client.pipeline([("SET", "key:%d" % i, "v" * 1000, "EX", 1000) for i in range(2000)])
+        client.must_all([("SET", "key:%d" % i, "v" * 1000, "EX", 1000) for i in range(2000)])
         client.cmd("GET")
         client.must("SLOWLOG", "GET")
         facts = set(command_facts(client)) | set(info_facts(client)) | set(route_facts(node))

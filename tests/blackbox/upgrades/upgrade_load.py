@@ -162,7 +162,7 @@ class UpgradeLoad(Clients):
         for visitor in self.visitors:
             for node in self.nodes:
                 if visitor.breaks.count(node) > self.stops.count(node):
-                    self.failures.wrong.append("%s lost %s %d times, not %d" % (
+                    self.failures.append("%s lost %s %d times, not %d" % (
                         visitor.name, node.name, visitor.breaks.count(node), self.stops.count(node)))
         if self.failures:  # what the nodes say of that time
             for node in self.nodes:

@@ -17,7 +17,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import DURAMEN, SOURCE, Node, RespError, check, main, own_environment, temp_folder  # noqa: E402
+from lib import DURAMEN, SOURCE, Node, RespError, check, labels, main, own_environment, temp_folder  # noqa: E402
 
 FILES = os.path.join(SOURCE, "tests", "golden", "uses")
 # Answers that were wrong, and why they are others now.
@@ -162,6 +162,7 @@ def record(path):
         file.write("\n".join(lines).strip() + "\n")
 
 
+@labels("quick")
 def test_the_manuals_of_earlier_releases_hold():
     files = sorted(glob.glob(os.path.join(FILES, "*.txt")))
     check(files, "there are no recorded uses")

@@ -117,7 +117,7 @@ bool wait_for(struct end *ends[], size_t count, bool (*done)(void *ctx), void *c
     uint64_t end = now_in_ms() + PATIENCE_MS;
     while (!done(ctx)) {
         if (now_in_ms() >= end) {
-            fprintf(stderr, "slow: nothing came in %d s\n", PATIENCE_MS / 1000);
+            fprintf(stderr, "nothing came in %d s\n", PATIENCE_MS / 1000);
             return false;
         }
         if (poll_all(ends, count) == 0) sleep_until_called(ends, count);

@@ -1,0 +1,96 @@
+"""Runs a script's test functions, and decides whether each has passed, failed, was skipped or was slow.
+
+A function fails if it raises, if one of its threads raises, or if fail_later() was called, which no `except` of the test
+can undo. Tests import these names from lib.
+"""
+
+import json
+import os
+import sys
+import threading
+import time
+import traceback
+from typing import Callable, NoReturn
+
+EXIT_SLOW, EXIT_SKIPPED = 75, 77
+# tests/run.py reads one line of JSON for each function from this file. A script that the test starts must not write there.
+_REPORT = os.environ.pop("TEST_REPORT", None)
+
+_failures: list[str] = []
+_skips: list[str] = []
+
+
+class CheckFailed(Exception):
+    pass
+
+
+class TooSlow(CheckFailed):
+    """A measured time or rate has missed its bound. This is the only failure after which a test is repeated."""
+
+
+def labels(*_names: str) -> Callable:
+    """Says in which runs a test function is. tests/catalog.py lists the labels, and reads them from the source."""
+    return lambda function: function
+
+
+def skip_part(reason: str) -> None:
+    """The test goes on without some of its checks, and counts as skipped unless it fails. A call before main() applies
+    to all tests of the script."""
+    print("skipped: " + reason, flush=True)
+    _skips.append(reason)
+
+
+def skip(reason: str) -> NoReturn:
+    """Ends a test that cannot run here. A call before main() ends the script."""
+    skip_part(reason)
+    sys.exit(EXIT_SKIPPED)
+
+
+def fail_later(reason: str) -> None:
+    """Makes the running test fail when it ends. Any thread may call this."""
+    _failures.append(reason)
+
+
+def _run_one(function: Callable, clean_up: Callable[[bool], None]) -> tuple[str, list[str]]:
+    """Returns the verdict and its reasons."""
+    slow, script_skips = [], len(_skips)
+    try:
+        function()
+    except SystemExit as end:
+        if end.code != EXIT_SKIPPED or len(_skips) == script_skips:
+            raise
+    except Exception as error:
+        traceback.print_exc()
+        (slow if isinstance(error, TooSlow) else _failures).append("%s: %s" % (type(error).__name__, error))
+    clean_up(bool(_failures or slow))
+    found = (("failed", _failures[:3]), ("slow", slow), ("skipped", _skips[:]))
+    del _failures[:], _skips[script_skips:]
+    return next((pair for pair in found if pair[1]), ("passed", []))
+
+
+def run_functions(clean_up: Callable[[bool], None], files_read: set[str]) -> int:
+    """Runs the script's test_* functions, or those that the command line names, and returns the exit code. After each,
+    clean_up() is told whether it has failed."""
+    tests = {name: function for name, function in vars(sys.modules["__main__"]).items()
+             if name.startswith("test_") and callable(function)}
+    wanted = [name for name in sys.argv[1:] if name.startswith("test_")] or list(tests)
+    if not wanted or not set(wanted) <= set(tests):
+        print("no such test: %s" % ", ".join(sorted(set(wanted) - set(tests))))
+        return 1
+    threading.excepthook = _thread_failed
+    verdicts = set()
+    for name in wanted:
+        began = time.monotonic()
+        verdict, reasons = _run_one(tests[name], clean_up)
+        seconds = time.monotonic() - began
+        print("%-7s %s (%.1f s)" % (verdict, name, seconds), *reasons, sep="\n    ", flush=True)
+        verdicts.add(verdict)
+        if _REPORT:
+            with open(_REPORT, "a", encoding="utf-8") as report:
+                print(json.dumps([name, verdict, reasons, seconds, sorted(files_read)]), file=report)
+    return 1 if "failed" in verdicts else EXIT_SLOW if "slow" in verdicts else EXIT_SKIPPED if "skipped" in verdicts else 0
+
+
+def _thread_failed(failure: threading.ExceptHookArgs) -> None:
+    threading.__excepthook__(failure)
+    fail_later("a thread of the test ended with %r" % failure.exc_value)

@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""tests/run.py itself: each test makes a small project with the real runner and a few tests, and looks at the summary."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import textwrap
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
+from lib import DURAMEN, SOURCE, check, main, temp_folder  # noqa: E402
+
+TEST_LABELS = ["quick"]
+
+RUNNER = ("run.py", "catalog.py", "job.py", "results.py", "tidy/tidy.py", "blackbox/lib.py", "blackbox/verdict.py")
+HEAD = """#!/usr/bin/env python3
+import os, signal, sys, threading
+import lib
+from lib import *
+TEST_LABELS = ["quick"]
+
+def runs(name):
+    with open("build/" + name, "a") as file:
+        file.write("x")
+        return file.tell()
+
+def small_node():
+    return Node(args=["--ranges", 1])
+"""
+
+
+class Project:
+    """`cmake` and `ctest` are stand-ins, so nothing is compiled."""
+
+    def __init__(self, script: str = "", end: str = "main()") -> None:
+        self.root, self.programs, self.output = temp_folder(), [], ""
+        for name in RUNNER:
+            self.write("tests/" + name, "")
+            shutil.copyfile(os.path.join(SOURCE, "tests", name), os.path.join(self.root, "tests", name))
+        for name in ("build/bin/cmake", "tests/bugs/bank.py", "tests/releases.py"):
+            self.write(name, "#!/bin/sh\n")
+        self.write("build/bin/ctest", "#!/bin/sh\ncat build/programs.json\n")
+        self.write("build/release/compile_commands.json", "[]")
+        os.symlink(os.path.abspath(DURAMEN), os.path.join(self.root, "build/release/duramen"))
+        if script:
+            self.write("tests/blackbox/one.py", HEAD + textwrap.dedent(script) + end)
+
+    def write(self, name: str, text: str) -> str:
+        path = os.path.join(self.root, name)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, "w", encoding="utf-8") as file:
+            file.write(text)
+        os.chmod(path, 0o755 if text.startswith("#!") else 0o644)
+        return path
+
+    def add_program(self, name: str, shell: str, labels: str = "blackbox quick", timeout: float = 60) -> None:
+        properties = {"LABELS": labels.split(), "WORKING_DIRECTORY": self.root, "TIMEOUT": timeout}
+        self.programs.append({"name": name, "command": [self.write("build/bin/" + name.split(".")[0], "#!/bin/sh\n" + shell)],
+                              "properties": [{"name": key, "value": value} for key, value in properties.items()]})
+
+    def run(self, *arguments: str, passed: int = 0, failed: int = 0, skipped: int = 0, red: bool = False) -> None:
+        self.write("build/programs.json", json.dumps({"tests": self.programs}))
+        environment = {"PATH": self.root + "/build/bin:" + os.environ["PATH"], "TMPDIR": temp_folder(), "PYTHONDONTWRITEBYTECODE": "1"}
+        done = subprocess.run([sys.executable, "tests/run.py", *arguments], cwd=self.root, env=environment, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+        self.output = done.stdout
+        self.says(r"^tests: %d passed, %d failed, %d skipped\n\Z" % (passed, failed, skipped))
+        check(done.returncode == int(red or failed > 0), self.output, done.returncode)
+
+    def says(self, *patterns: str) -> None:
+        for pattern in patterns:
+            check(re.search(pattern, self.output, re.M), "no line matches %s in:\n%s" % (pattern, self.output))
+
+    def runs(self, name: str) -> int:
+        return os.path.getsize(os.path.join(self.root, "build", name))
+
+
+def test_a_node_that_ends_unasked_turns_the_run_red() -> None:
+    project = Project("""
+        def end(node, number):
+            os.kill(node.pid, number)
+            eventually(lambda: not node.alive())
+            return node
+
+        def test_aborts():
+            with small_node() as node:
+                end(node, signal.SIGABRT)
+
+        def test_is_killed_before_the_kill_and_restarted():
+            node = end(small_node(), signal.SIGKILL)
+            node.kill9()
+            node.start()
+
+        def test_exits_and_is_never_closed():
+            end(small_node(), signal.SIGTERM)
+
+        def test_crashes_at_a_start_that_may_fail():
+            try:
+                Node(wrapper=["sh", "-c", "kill -SEGV $$"])
+            except NodeExited:
+                pass
+
+        def test_crashes_and_is_slow():
+            end(small_node(), signal.SIGABRT)
+            in_time(runs("slow") > 1, "late")
+
+        def test_asks():
+            with small_node() as node:
+                node.kill9()
+                node.start().term()
+        """)
+    project.run("quick", passed=1, failed=5)
+    project.says("^failed: release one test_aborts: .* with SIGABRT", "^failed: .*_restarted: .* with SIGKILL",
+                 "^failed: .*_never_closed: .* with exit code 0", "^failed: .*_may_fail: .* with SIGSEGV")
+    check(project.runs("slow") == 1)
+
+
+def test_an_unexpected_error_reply_turns_the_run_red_at_once() -> None:
+    project = Project("""
+        def failing(word):
+            return "EVAL", "return redis.error_reply('%s this is a test')" % word, 0
+
+        def test_expects_it():
+            expect_outage()
+            small_node().client().cmd(*failing("UNKNOWN"))
+
+        def test_ignores_it():
+            small_node().client().cmd(*failing("CLUSTERDOWN"))
+
+        def test_would_pass_a_second_time():
+            if runs("raised") == 1:
+                small_node().client().must(*failing("UNKNOWN"))
+
+        def test_gets_it_in_a_thread():
+            thread = threading.Thread(target=small_node().client().must_all, args=[[failing("TRYAGAIN")]])
+            thread.start()
+            thread.join()
+        """)
+    project.run("quick", passed=1, failed=3)
+    project.says("^failed: .*_ignores_it: .*-CLUSTERDOWN", "^failed: .*_second_time: .*-UNKNOWN", "^failed: .*_thread: .*TRYAGAIN")
+    check(project.runs("raised") == 1)
+
+
+def test_a_test_that_no_run_selects_turns_the_run_red() -> None:
+    project = Project("""
+        @labels("lnog")
+        def test_label(): pass
+        @labels("long")
+        def test_twice(): pass
+        def test_twice(): pass
+        """)
+    project.write("tests/blackbox/no_main.py", HEAD + "def test_a(): pass\n")
+    project.write("tests/blackbox/below_main.py", HEAD + "main()\ndef test_a(): pass\n")
+    project.write("tests/blackbox/forgotten.sh", "#!/bin/sh\n")
+    project.write("tests/wal/test_forgotten.c", "")
+    project.add_program("no_kind", "", labels="long")
+    project.add_program("test_unit.named", r"printf 'named: 1 test\nunnamed: 2 tests\n'", labels="unit")
+    project.run("quick", passed=3, failed=8)
+    project.says("unknown label lnog", "test_twice is defined twice", "no_main test_a: its process did not run it",
+                 "^failed: release below_main test_a", "registers tests/blackbox/forgotten.sh", "registers tests/wal/test_forgotten.c",
+                 "no_kind has no label", "the suite unnamed is not")
+    Project().run("quick", "misspelt", failed=1)
+
+
+def test_only_a_measured_time_is_repeated() -> None:
+    project = Project("""
+        def test_fine():
+            runs("fine")
+
+        def test_slow_once():
+            in_time(runs("once") > 1, "late")
+
+        def test_slow_always():
+            in_time(not runs("always"), "late")
+
+        def test_waits_in_vain():
+            take_seed()
+            lib.PATIENCE = 0
+            eventually(lambda: runs("waits") > 1, -1)
+        """)
+    project.add_program("claims_to_be_slow", "printf x >>build/claims; exit 75")
+    project.add_program("hangs", "exec sleep 60", timeout=0.2)
+    project.run("quick", passed=2, failed=4)
+    check([project.runs(name) for name in ("fine", "once", "always", "waits", "claims")] == [1, 2, 2, 1, 1])
+    project.says("^repeated alone: release one test_slow_once: .*late", "^ +SEED=1 .*one.py test_waits_in_vain$",
+                 "^failed: release hangs: .*no progress")
+
+
+def test_what_cannot_run_counts_as_skipped() -> None:
+    project = Project("""
+        def test_whole(): skip("no root")
+        def test_in_part(): skip_part("no npm")
+        def test_fine(): pass
+        """)
+    project.write("tests/blackbox/two.py", HEAD + "def test_a(): pass\nskip('no browser')\n")
+    project.add_program("script", "echo 'skipped: no tclsh'")
+    project.add_program("unit", "echo '[SKIP] a::b: no io_uring'")
+    project.run("quick", passed=1, skipped=5)
+    project.says("^skipped: release one test_in_part: no npm$", "^skipped: release two test_a: no browser$")
+
+
+def test_a_process_that_ends_early_or_badly_fails() -> None:
+    project = Project("def test_a(): pass\n", end="try:\n    main()\nfinally:\n    os._exit(3)")
+    project.write("tests/blackbox/two.py", HEAD + "def test_a(): sys.exit(0)\ndef test_b(): pass\nmain()")
+    project.add_program("empty", "echo 'Tested: 0 '")
+    project.run("quick", failed=4)
+
+
+def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
+    project = Project("""
+        def test_plain(): pass
+        @labels("long", "io")
+        def test_sockets(): runs("sockets" + os.environ.get("DURAMEN_NO_URING", "") + os.environ.get("DURAMEN_IO_THREADS", ""))
+        def test_fails_once(): check(runs("fails") > 1)
+        """)
+    project.write("tests/blackbox/two.py", HEAD + "def test_reads(): open(SOURCE + '/README.md')\nmain()")
+    project.add_program("links", "", labels="blackbox docs")
+    project.write("README.md", "one")
+    total = 7 + 8  # with the slices of the bank
+    project.run("long", passed=total - 1, failed=1)
+    check([project.runs("sockets" + how) for how in ("", "1", "4")] == [1, 1, 1])
+    project.run("long", "--minutes", "0", red=True)
+    project.says(r"^failed on this build \(1\): release one test_fails_once")
+    project.run("long", passed=1)
+    project.write("docs/OTHER.md", "new")
+    project.run("long", passed=1)
+    project.write("README.md", "two")
+    project.run("long", passed=2)
+    project.says("^passed +release two", "%d of %d tests passed, 0 skipped, 0 still open" % (total, total))
+    project.write("wal/wal.c", "new")
+    project.run("long", passed=total)
+
+
+main()
