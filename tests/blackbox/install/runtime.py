@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """As much of a container runtime as the files of packaging/container need, for machines that have none.
 
 A Container is a process with namespaces of its own. It is process 1, runs as the image's user on a read-only root, may
