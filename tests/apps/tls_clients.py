@@ -97,7 +97,7 @@ def curl(node, version, cert, login):
 def build_hiredis():
     """Debian 12's is too old for TLS, but Redis' source package has a newer one. None if that cannot be had."""
     cache = os.path.join(os.path.dirname(programs.FOLDER), "redis-suite")
-    fetched = subprocess.run([os.path.join(SOURCE, "tests", "lib", "debian-source"), "redis", cache], capture_output=True, text=True)
+    fetched = subprocess.run([SOURCE + "/tests/lib/debian-source", "redis", cache, "bookworm"], capture_output=True, text=True)
     found = glob.glob(os.path.join(cache, "**", "deps", "hiredis"), recursive=True)
     if fetched.returncode != 0 or not found:
         skip_part("hiredis: %s" % fetched.stdout.strip())

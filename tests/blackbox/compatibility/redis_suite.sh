@@ -6,7 +6,7 @@
 # With --cluster against the last of three nodes, which leads nothing and so hands every command on. The
 # suite's databases gather themselves there.
 #
-# The suite is not part of this repository. It is taken from Debian's source package of redis,
+# The suite is not part of this repository. It is taken from Debian 12's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
 # Tests of commands that are not ours are skipped by name, each with its reason, in
 # redis_suite_skips.txt. The units run from a copy, in which the blocks
@@ -18,7 +18,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 source=${SOURCE:-$(cd "$here/../../.." && pwd)}
 build=${BUILD:-$source/build/release}
 program=${DURAMEN:-$build/duramen}
-suite=redis release=()
+suite=redis release=bookworm
 
 # unit, and how many of its tests have to pass
 units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/keyspace:40 unit/protocol:19 unit/multi:28
@@ -45,7 +45,7 @@ if [ "${1:-}" = --cluster ]; then
     nodes=3
     shift
 elif [ "${1:-}" = --valkey ]; then
-    suite=valkey release=(sid) older_encodings='' one_database=''
+    suite=valkey release=sid older_encodings='' one_database=''
     # The suite's other units need a server of their own, or test only internals.
     units="unit/type/string:101 unit/type/incr:27 unit/type/hash:82 unit/type/list:251 unit/type/list-2:2
         unit/type/list-3:11 unit/type/set:113 unit/type/zset:317 unit/type/stream:73 unit/type/stream-cgroups:57
@@ -60,7 +60,7 @@ cache=$build/$suite-suite
 
 command -v tclsh >/dev/null || skip "tclsh is not installed"
 [ -x "$program" ] || { echo "no program at $program: build it first"; exit 1; }
-why=$("$source/tests/lib/debian-source" $suite "$cache" "${release[@]}") || skip "$why"
+why=$("$source/tests/lib/debian-source" $suite "$cache" $release) || skip "$why"
 [ $suite = redis ] || grep -q 'VALKEY_VERSION "9\.1\.' "$cache/tree/src/version.h" ||
     skip "Debian sid no longer has Valkey 9.1; unpack its source as $cache/tree"
 

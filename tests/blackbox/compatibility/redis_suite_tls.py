@@ -58,6 +58,6 @@ def test_units():
 
 if __name__ == "__main__":
     if subprocess.run(["sh", "-c", "echo 'exit [catch {package require tls}]' | tclsh"]).returncode != 0 or \
-            subprocess.run([os.path.join(SOURCE, "tests", "lib", "debian-source"), "redis", CACHE]).returncode != 0:
+            subprocess.run([os.path.join(SOURCE, "tests", "lib", "debian-source"), "redis", CACHE, "bookworm"]).returncode != 0:
         skip("it needs tclsh, tcl-tls and the source of Redis")
     main()
