@@ -49,17 +49,8 @@ def _output(*command):
 
 def _install_node_packages():
     """Why they are not there; None if they are."""
-    if not shutil.which("npm") or int(_output("node", "--version").lstrip("v").split(".")[0] or 0) < NODE_LEAST:
-        return "Node.js %d and npm are not installed" % NODE_LEAST
-    wanted, installed = os.path.join(FOLDER, "package-lock.json"), os.path.join(FOLDER, "node_modules", ".installed")
-    if os.path.exists(installed) and filecmp.cmp(wanted, installed, shallow=False):
-        return None
-    with open(os.path.join(FOLDER, "npm.log"), "wb") as log:
-        command = ["timeout", "200", "npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline", "--fetch-retries=0"]
-        if subprocess.run(command, cwd=FOLDER, stdin=subprocess.DEVNULL, stdout=log, stderr=log).returncode != 0:
-            return "npm's packages cannot be installed (see %s)" % log.name
-    shutil.copy(wanted, installed)
-    return None
+    done = subprocess.run([SOURCE + "/tests/lib/npm-install", HERE, FOLDER, str(NODE_LEAST)], stdout=subprocess.PIPE, text=True)
+    return done.stdout.strip() if done.returncode else None
 
 
 def _copy_changed(source, target):

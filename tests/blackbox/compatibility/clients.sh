@@ -36,7 +36,7 @@ run() {
     timeout 120 "$@" || failed=1
 }
 
-if why=$("$source/tests/clients/install.sh" "$folder"); then
+if why=$("$source/tests/lib/npm-install" "$source/tests/clients" "$folder" 20); then
     run node "$folder/smoke.mjs" "$port"
 else
     echo "skipped: $why"
