@@ -1,33 +1,51 @@
-# Finds the libraries, and names all that are missing at once. docs/operations/setup.md has the same list.
+# Finds the libraries, and names all that are missing or too old at once. docs/operations/setup.md has the same list.
 find_package(PkgConfig)
 if(NOT PKG_CONFIG_FOUND)
   message(FATAL_ERROR "pkg-config is missing: install it (pkg-config or pkgconf), and run this again.")
 endif()
 find_package(Threads REQUIRED)
 
-set(missing "")
-# Defines PkgConfig::${name} by the first of the modules that is there.
-macro(library name debian)
-  pkg_search_module(${name} QUIET IMPORTED_TARGET ${ARGN})
+set(unusable "")
+# `found` is the version that is installed, or empty.
+function(refuse module debian needed found)
+  set(problem "is missing")
+  if(NOT found STREQUAL "")
+    set(problem "${found} is too old: ${needed} or newer is needed")
+    if(found VERSION_GREATER_EQUAL needed)
+      set(problem "${found} is incompatible or incomplete")
+    endif()
+  endif()
+  set(unusable "${unusable}  ${module} ${problem} (on Debian: ${debian})\n" PARENT_SCOPE)
+endfunction()
+
+# Defines PkgConfig::${name} by the first of the modules that is there and new enough.
+macro(library name debian needed)
+  set(modules ${ARGN})
+  list(TRANSFORM modules APPEND ">=${needed}")
+  pkg_search_module(${name} QUIET IMPORTED_TARGET ${modules})
   if(NOT ${name}_FOUND)
-    string(APPEND missing "  ${ARGV2} (on Debian: ${debian})\n")
+    execute_process(COMMAND ${PKG_CONFIG_EXECUTABLE} --modversion ${ARGV3}
+      OUTPUT_VARIABLE found OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
+    refuse(${ARGV3} ${debian} ${needed} "${found}")
   endif()
 endmacro()
 
-library(LMDB liblmdb-dev lmdb)
-library(URING liburing-dev liburing)
-library(JANSSON libjansson-dev jansson)
-library(SODIUM libsodium-dev libsodium)
-library(XXHASH libxxhash-dev libxxhash)
-library(ZSTD libzstd-dev libzstd)
-library(CURL libcurl4-openssl-dev libcurl)
-library(EDIT libedit-dev libedit)
-library(SECCOMP libseccomp-dev libseccomp)
-library(OPENSSL libssl-dev openssl>=3)
-library(LUA liblua5.1-0-dev lua5.1 lua-5.1 lua51)
-find_package(nng CONFIG QUIET)
+# Each comment names the feature that needs this version.
+library(LMDB liblmdb-dev 0.9.17 lmdb) # mdb_txn_id
+library(URING liburing-dev 2.3 liburing) # io_uring_prep_recv_multishot
+library(JANSSON libjansson-dev 2.7 jansson) # json_string_length
+library(SODIUM libsodium-dev 1.0.15 libsodium) # Argon2id in crypto_pwhash_str
+library(XXHASH libxxhash-dev 0.8.0 libxxhash) # the final hash values of XXH3
+library(ZSTD libzstd-dev 1.3.0 libzstd) # ZSTD_getFrameContentSize
+library(CURL libcurl4-openssl-dev 7.85 libcurl) # CURLOPT_PROTOCOLS_STR
+library(EDIT libedit-dev 3.1 libedit) # wide characters
+library(SECCOMP libseccomp-dev 2.5 libseccomp) # SCMP_FLTATR_CTL_SSB
+library(OPENSSL libssl-dev 3.0 openssl)
+library(LUA liblua5.1-0-dev 5.1 lua5.1 lua-5.1 lua51)
+find_package(nng 1.2 CONFIG QUIET) # nng_stream; this also refuses version 2, which has another API
 if(NOT nng_FOUND)
-  string(APPEND missing "  nng (on Debian: libnng-dev)\n")
+  list(POP_FRONT nng_CONSIDERED_VERSIONS found)
+  refuse(nng libnng-dev 1.2 "${found}")
 endif()
 
 # Who only wants the program need not have what the tests need; the presets ask for the tests.
@@ -42,12 +60,12 @@ if(NOT DEFINED DURAMEN_TESTS)
   set(DURAMEN_TESTS ON)
 endif()
 if(DURAMEN_TESTS AND DURAMEN_CRITERION)
-  library(CRITERION libcriterion-dev criterion)
+  library(CRITERION libcriterion-dev 2.3 criterion) # cr_skip_test
 endif()
 
-if(missing)
-  message(FATAL_ERROR "These libraries, or their headers, are missing:\n${missing}"
-    "Install them and run this again. On Debian scripts/install-deps does it; "
+if(unusable)
+  message(FATAL_ERROR "Duramen needs these libraries, with their headers:\n${unusable}"
+    "Install them and run this again. On Debian 12 and 13 scripts/install-deps does it; "
     "docs/operations/setup.md has their names on other systems.")
 endif()
 
