@@ -159,7 +159,7 @@ struct node_use {
     struct quota_amount drift[NODE_BUCKETS_MAX];
 };
 
-/* txn.c: keys whose time has passed */
+/* expiry.c: keys whose time has passed */
 enum { EXPIRY_URGENT_BYTES = 64 << 10 };
 struct node_expiry {
     bool urgent; /* a read has met a large expired value: remove it in this turn */
@@ -383,7 +383,7 @@ void node_check(const struct node *node);
 /* receive.c: what other nodes send */
 void receive_start(struct node *node);
 
-/* txn.c, read.c, bucket.c */
+/* txn.c, txn_admit.c, txn_effects.c, txn_commit.c, expiry.c, read.c, bucket.c */
 /* The open transaction, which was admitted, may take `size` more bytes. It is committed either way, so unlike
  * node_admit() this does not wait for a checkpoint, and allows 1 MiB on a full disk. */
 bool txn_can_grow(struct node *node, size_t size);

@@ -104,7 +104,7 @@ void use_note(struct node *node, const struct use_note *note);
 /* It has lost its effects from this one on. */
 void use_undo(struct node *node, size_t effects);
 
-/* ---- txn.c ---- */
+/* ---- txn_usage.c ---- */
 
 /* In the open transaction. False: no room. */
 bool txn_put_size(struct node *node, uint16_t range, uint16_t bucket, const struct use_size *size);

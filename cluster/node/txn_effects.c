@@ -1,0 +1,192 @@
+#include "cluster/node/chore.h"
+#include "cluster/node/txn_internal.h"
+#include "cluster/node/use_record.h"
+
+/* Puts, deletes and clears, with the effects on hidden records that each of them implies. */
+
+static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
+{
+    ASSERT(node->host.drafting);
+    struct group *group = group_of(&node->host, effect->range);
+    ASSERT(group != NULL);
+    if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
+        !numbers_enter(node, effect->range, effect->bucket))
+        return NULL;
+    if (!together_admits(node, effect)) return NULL;
+    return use_concerns(node, group, effect->bucket)
+        ? txn_append_counted(node, group, effect, value_size)
+        : txn_append(node, group, effect, value_size);
+}
+
+/* ---- large values ---- */
+
+/* The range may have parts or chores of the bucket, which is one of clients. Cheap: all writes ask. */
+static bool has_hidden(const struct node *node, uint16_t range, uint16_t bucket, uint16_t first)
+{
+    if (bucket >= NODE_BUCKETS_MAX || range == META_RANGE || range > node->config.ranges)
+        return false;
+    const struct group *group = group_of(&node->host, range);
+    uint16_t stored = stored_in(layout_of(node, range, bucket), (uint16_t)(first + bucket));
+    return lead_of(group)->parts_index > group->applied ||
+        engine_count_range(node->host.engine, range, stored) > 0;
+}
+
+/* Removes the chore for the expiring fields of a hash that has lost its key. False: no room. */
+static bool remove_field_expiry(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    uint8_t at[FIELD_EXPIRY_KEY_SIZE];
+    struct value value;
+    struct effect effect = {.kind = EFFECT_DELETE,
+        .flags = DELETE_BRIEF,
+        .range = range,
+        .bucket = (uint16_t)(NODE_CHORE_BUCKETS + bucket),
+        .key = chore_field_expiry_key(node, bucket, key, at)};
+    return node_get_in(node, NODE_PENDING, range, effect.bucket, effect.key, &value) ==
+        ERR_NOT_FOUND ||
+        txn_add_effect(node, &effect, 0) != NULL;
+}
+
+/* Adds an effect on a key, and a chore for the large value that the key loses by it, expired or not. The parts of one
+ * that is damaged stay until the bucket is cleared. The caller sets the field expiry of a new hash. */
+static uint8_t *replace(struct node *node, struct effect *effect, struct bytes bytes)
+{
+    struct value old;
+    uint16_t range = effect->range, bucket = effect->bucket;
+    bool found = (has_hidden(node, range, bucket, NODE_PART_BUCKETS) ||
+                     has_hidden(node, range, bucket, NODE_CHORE_BUCKETS)) &&
+        read_with_expired(node, NODE_PENDING, range, bucket, effect->key, &old) == OK;
+    bool lost = found && (old.flags & VALUE_LARGE) != 0 && old.bytes.size >= VALUE_ID_SIZE;
+    if (lost && (effect->flags & VALUE_LARGE) != 0)
+        lost = !bytes_have_prefix(bytes, bytes_of(old.bytes.at, VALUE_ID_SIZE));
+    uint8_t *at = txn_add_effect(node, effect, bytes.size);
+    if (at != NULL && found && value_type(old.flags) == TYPE_HASH &&
+        (effect->kind == EFFECT_DELETE || value_type(effect->flags) != TYPE_HASH) &&
+        !remove_field_expiry(node, range, bucket, effect->key))
+        return NULL;
+    if (at == NULL || !lost) return at;
+    uint8_t key[DELETED_KEY_SIZE];
+    struct effect chore = {.kind = EFFECT_PUT,
+        .flags = old.flags,
+        .range = range,
+        .bucket = (uint16_t)(NODE_CHORE_BUCKETS + bucket),
+        .expires_ms = node->now_ms,
+        .key = chore_deleted_key(old.bytes.at, key)};
+    uint8_t *room = txn_add_effect(node, &chore, old.bytes.size);
+    if (room == NULL) return NULL;
+    memcpy(room, old.bytes.at, old.bytes.size);
+    return at;
+}
+
+/* The index tells ids of one range apart, and the serial number those of one entry. A restored cluster counts its
+ * entries anew, but its time goes on. */
+void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_out[VALUE_ID_SIZE])
+{
+    uint64_t index = group_of(&node->host, range)->raft.last + 1;
+    uint32_t serial = node->txn.ids++;
+    store_u16_be(id_out, slot);
+    store_u64_be(id_out + 2, (uint64_t)node->now_ms << 16 | index >> 32);
+    store_u64_be(id_out + 10, index << 32 | serial);
+}
+
+/* ---- effects ---- */
+
+uint8_t *node_put_as(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    ASSERT(key.size <= EFFECT_KEY_MAX && value->bytes.size <= VALUE_SIZE_MAX);
+    struct effect effect = {
+        .kind = EFFECT_PUT,
+        .flags = value->flags,
+        .range = range,
+        .bucket = bucket,
+        .expires_ms = value->expires_ms,
+        .key = key,
+        .value = value->bytes,
+    };
+    size_t front = range == node_local_range(node) ? EFFECT_KEY_MAX - KEY_SIZE_MAX : 0;
+    bool is_new = value->flags != TYPE_STRING || key.size > front + KEY_SIZE_SHORT;
+    bool may_claim =
+        value_type(value->flags) == TYPE_STREAM && node_level(node) >= LEVEL_STREAM_CLAIMS;
+    bool purges = value->flags == CHORE_PURGES && node_is_of_collections(bucket);
+    uint16_t level = may_claim ? LEVEL_STREAM_CLAIMS : LEVEL_COLLECTIONS;
+    if (is_new && !level_note_use(node, range, purges ? LEVEL_BULK : level)) return NULL;
+    return replace(node, &effect, value->bytes);
+}
+
+bool node_put_value(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    uint8_t *at = node_put_as(node, range, bucket, key, value);
+    if (at != NULL && value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
+    return at != NULL;
+}
+
+uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, int64_t expires_ms)
+{
+    struct value value = {.bytes.size = value_size, .expires_ms = expires_ms};
+    return node_put_as(node, range, bucket, key, &value);
+}
+
+bool txn_put_u32(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint32_t number)
+{
+    uint8_t *at = node_put_in(node, range, bucket, key, sizeof number, 0);
+    if (at != NULL) store_u32(at, number);
+    return at != NULL;
+}
+
+uint8_t *node_put(
+    struct node *node, uint16_t bucket, struct bytes key, size_t value_size, int64_t expires_ms)
+{
+    return node_put_in(node, node_range_of(node, bucket, key), bucket, key, value_size, expires_ms);
+}
+
+bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    ASSERT(key.size <= EFFECT_KEY_MAX);
+    struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
+    const struct named_bucket *known = bucket_known(node, bucket);
+    bool evicts = known != NULL && quota_evicts(&known->settings.quota) && range != META_RANGE &&
+        range <= node->config.ranges;
+    if (evicts || node_is_of_collections(bucket)) effect.flags = DELETE_BRIEF;
+    return replace(node, &effect, bytes_of(NULL, 0)) != NULL;
+}
+
+bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct effect effect = {.kind = EFFECT_DELETE, .range = range, .bucket = bucket, .key = key};
+    return txn_add_effect(node, &effect, 0) != NULL &&
+        (!has_hidden(node, range, bucket, NODE_CHORE_BUCKETS) ||
+            remove_field_expiry(node, range, bucket, key));
+}
+
+size_t node_txn_effects(const struct node *node)
+{
+    return node->txn.effects.count;
+}
+
+bool node_delete(struct node *node, uint16_t bucket, struct bytes key)
+{
+    return node_delete_in(node, node_range_of(node, bucket, key), bucket, key);
+}
+
+bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
+{
+    bool all = range == NODE_ALL_RANGES;
+    uint32_t first = all ? 1 : range, last = all ? node->config.ranges : range;
+    for (uint32_t id = first; id <= last; id++) {
+        struct effect effect = {
+            .kind = EFFECT_CLEAR_BUCKET, .range = (uint16_t)id, .bucket = bucket};
+        if (txn_add_effect(node, &effect, 0) == NULL) return false;
+        static const uint16_t hidden[] = {NODE_PART_BUCKETS, NODE_CHORE_BUCKETS};
+        for (size_t i = 0; i < sizeof hidden / sizeof *hidden; i++) {
+            effect.bucket = (uint16_t)(hidden[i] + bucket);
+            if (has_hidden(node, effect.range, bucket, hidden[i]) &&
+                txn_add_effect(node, &effect, 0) == NULL)
+                return false;
+        }
+    }
+    return true;
+}

@@ -1,0 +1,26 @@
+#ifndef CLUSTER_NODE_TXN_INTERNAL_H
+#define CLUSTER_NODE_TXN_INTERNAL_H
+
+#include "cluster/node/node_internal.h"
+
+/* What the files of a transaction share. */
+
+enum { TIME_BYTES = 8 };
+
+/* txn_admit.c */
+bool txn_fits_log(struct node *node, size_t size);
+
+/* txn.c */
+uint8_t *txn_effect_take(struct node *node, size_t size);
+void txn_scratch_reset(struct node *node);
+uint8_t *txn_append(
+    struct node *node, struct group *group, struct effect *effect, size_t value_size);
+
+/* txn_usage.c */
+uint8_t *txn_append_counted(
+    struct node *node, struct group *group, struct effect *effect, size_t value_size);
+
+/* txn_commit.c */
+void txn_propose_time(struct group *group);
+
+#endif
