@@ -20,7 +20,6 @@
 #include "base/logger.h"
 #include "base/output.h"
 #include "base/signals.h"
-#include "cluster/net/nng.h"
 #include "cluster/node/join.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
@@ -37,325 +36,25 @@
 #include "server/observe/verdict.h"
 #include "server/opening.h"
 #include "server/peer.h"
-#include "server/peer_streams.h"
-#include "server/redis/batch.h"
 #include "server/redis/command.h"
 #include "server/rejoin.h"
 #include "server/reload.h"
 #include "server/security/audit.h"
 #include "server/security/login.h"
 #include "server/security/secret.h"
+#include "server/shutdown.h"
 #include "server/tls_ports.h"
+#include "server/turn.h"
 
-/* A node's life: opens everything in order, runs the loop, closes in reverse.
- *
- * A turn of the loop: the node takes the time; a wake reaps the log, which releases held replies; commands
- * run as their bytes arrive; at the end what was proposed leaves as one log write, and all output as one
- * send per connection; but see should_buffer(). When one client alone is active, the log write is made in this thread:
- * handing it to the log thread and back costs more than anybody else could gain from it.
- *
- * Signals come through a descriptor that the loop watches, so they need no global state. The first
- * SIGTERM or SIGINT stops accepting, hands over what this node leads while it still answers, then stops parsing, sends
- * what is owed, checkpoints and exits 0;
- * from then on the signals have their default action again, so the second one ends the process at once.
- * A member that the operator has removed stops in the same way when others have its data, and exits 2. */
+/* A node's life: opens everything in order, runs the loop, closes in reverse. */
 
 enum {
-    TICK_MS = 10, /* elections, heartbeats, deadlines; the log's idle marks */
-    ROUND_MS = 100, /* everything else that is periodic */
-    IDLE_AFTER_MS = 500, /* without an event; from then on a single node ticks less often: */
-    IDLE_TICK_MS = 20, /* while some timer is near */
-    SLEEP_TICK_MS = 250, /* while none is */
     EXIT_AGAIN = 1000, /* no exit: the folder was renewed, start again */
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
-    ALONE_AFTER_MS = 10,
-    STALL_MS = 500,
-    SHORT_TURN_NS = 400000,
-    STOP_WITHIN_MS = 2000,
-    HAND_OVER_WITHIN_MS = 3000,
-    LINGER_MS = 300, /* after the last range was handed over, or a member has said that it leaves */
-    LEAVE_WITHIN_MS = 10000, /* nobody has what is not told of by then */
     LEAD_WITHIN_MS = 5000, /* a node alone elects itself */
     LISTEN_BACKLOG = 4096,
     COMMAND_BYTES_MAX = 64 << 20,
 };
-
-/* ---- the loop ---- */
-
-static void on_tickets(void *ctx)
-{
-    struct server *server = CONTAINER_OF(ctx, struct server, op);
-    server->busy_ns = server->now_ns;
-    op_tickets(&server->op);
-    sessions_on_tickets(server);
-    server_run_waiters(server);
-}
-
-static void wake_loop(void *ctx)
-{
-    struct server *server = CONTAINER_OF(ctx, struct server, op);
-    loop_wake(server->loop);
-}
-
-static void on_turn_begin(void *ctx)
-{
-    struct server *server = ctx;
-    server->op.turn++;
-    server->now_ns = server_clock_ns(server);
-    users_turn_begins(&server->op);
-    node_turn_begin(server->node);
-}
-
-/* Nothing that the log could not make durable may be answered: the process ends here. */
-_Noreturn static void stop_poisoned(void)
-{
-    log_error("the log failed: the node stops, because further writes could be lost; check the "
-              "disk (dmesg) before you start it again",
-        "exit=%d", EXIT_DURABILITY);
-    output_exit_now(SERVER_FAIL(EXIT_DURABILITY,
-        "a write or sync of the log failed; what was acknowledged before is safe; check the "
-        "disk, then start again"));
-}
-
-_Noreturn static void stop_refused(const struct server *server)
-{
-    output_exit_now(
-        SERVER_FAIL(EXIT_USAGE, "the cluster refuses this node: %s", node_refusal(server->node)));
-}
-
-/* What is new cannot be brought into the store, and the log would fill up. */
-_Noreturn static void stop_damaged(struct server *server)
-{
-    output_exit_now(SERVER_FAIL(EXIT_DAMAGED,
-        "%s/db/data.mdb: damaged pages were met by a write; %s", server->config.data,
-        node_alone(server->node) ? "run duramen verify, and restore a backup into a new folder"
-                                 : "start the node again, and the other members give it its data"));
-}
-
-static void poll_node(struct server *server)
-{
-    server->peer_streams.has_news = false;
-    enum err err = node_poll(server->node);
-    if (err == ERR_PERMISSION) stop_refused(server);
-    if (err == ERR_UNREADABLE) stop_damaged(server);
-    if (err != OK) stop_poisoned();
-    op_turn(&server->op);
-}
-
-/* The second half of stopping: no connection is taken, and each ends where its client has all its answers. */
-static void stop_serving(struct server *server)
-{
-    uint64_t within_ms = server->leaving ? LEAVE_WITHIN_MS : STOP_WITHIN_MS;
-    server->stopping = true;
-    server->stop_by_ns = server->now_ns + within_ms * 1000000;
-    server->rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
-    tls_ports_stop(server);
-    http_stop(server);
-}
-
-static void hand_over(struct server *server)
-{
-    if (server->hand_over_by_ns == 0 || server->stopping) return;
-    bool late = server->now_ns >= server->hand_over_by_ns;
-    if (!node_hand_over(server->node)) {
-        server->handed_over_ns = 0;
-    } else if (server->handed_over_ns == 0) {
-        server->handed_over_ns = server->now_ns;
-    }
-    /* what others have sent here before they heard of the new leaders is still answered: with where to go */
-    uint64_t linger_ns = node_alone(server->node) ? 0 : LINGER_MS * 1000000ull;
-    bool done = server->handed_over_ns != 0 && server->now_ns - server->handed_over_ns >= linger_ns;
-    if (done || late) stop_serving(server);
-}
-
-static void on_wake(void *ctx)
-{
-    struct server *server = ctx;
-    server->busy_ns = server->now_ns;
-    poll_node(server);
-    auth_poll(server);
-    tls_ports_poll(server);
-    sessions_retry(server);
-    hand_over(server);
-}
-
-static bool is_alone(const struct server *server)
-{
-    return loop_turn_streams(server->loop) == 1 &&
-        server->now_ns - server->other_active_ns > ALONE_AFTER_MS * 1000000ull;
-}
-
-/* The others hear of it before the process ends, so none of them takes it for dead. */
-static void end_process(struct server *server)
-{
-    if (server->leaving && server->left_ns == 0) {
-        node_leave(server->node);
-        server->left_ns = server->now_ns;
-    }
-    if (server->leaving && server->now_ns - server->left_ns < LINGER_MS * 1000000ull) return;
-    if (peer_streams_disconnect(server)) loop_stop(server->loop);
-}
-
-static void set_tick(struct server *server, uint32_t tick_ms)
-{
-    server->tick_ms = tick_ms;
-    loop_set_tick(server->loop, tick_ms);
-}
-
-/* Small frames and WAL writes are most of a member's work. So after a short turn the replies go out first, and what
- * arrives meanwhile shares the frames and the WAL write of this turn. */
-static bool should_buffer(struct server *server)
-{
-    return !node_alone(server->node) && server->dirty.count > 0 && !server->is_buffering &&
-        !server->stopping && !is_alone(server) &&
-        server_clock_ns(server) - server->now_ns < SHORT_TURN_NS;
-}
-
-static bool on_turn_end(void *ctx)
-{
-    struct server *server = ctx;
-    if (loop_turn_streams(server->loop) > 0) server->busy_ns = server->now_ns;
-    peer_streams_turn(server);
-    batch_run(server);
-    http_turn(server);
-    monitors_update(server);
-    server->is_buffering = should_buffer(server);
-    if (server->is_buffering) {
-        node_turn_end_buffered(server->node);
-    } else {
-        node_turn_end(server->node, is_alone(server));
-    }
-    sessions_turn_end(server);
-    /* the event may have set a timer, or have made the node a member of a cluster */
-    if (server->tick_ms != TICK_MS && server->busy_ns == server->now_ns) set_tick(server, TICK_MS);
-    if (server->stopping) {
-        sessions_end(server, server->now_ns >= server->rest_by_ns);
-        sessions_turn_end(server);
-        bool late = server->now_ns >= server->stop_by_ns;
-        bool done = !http_busy(server) && op_has_spread(&server->op);
-        if (server->sessions.count == 0 && (late || done) && http_disconnect(server))
-            end_process(server);
-        if (late) sessions_close_all(server);
-    }
-    return server->is_buffering || http_has_work(server);
-}
-
-static void stop_listening(struct server *server)
-{
-    if (server->listen_fd < 0) return;
-    loop_unwatch(server->loop, server->listen_fd);
-    close(server->listen_fd);
-    server->listen_fd = -1;
-}
-
-static void begin_to_stop(struct server *server)
-{
-    server->hand_over_by_ns = server->now_ns + HAND_OVER_WITHIN_MS * 1000000ull;
-    stop_listening(server);
-    hand_over(server);
-}
-
-static void leave_if_removed(struct server *server)
-{
-    if (server->hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
-    log_info("leaving the cluster: others have the data", "clients=%zu", server->sessions.count);
-    server->leaving = true;
-    begin_to_stop(server);
-}
-
-/* Waking up is most of what an idle node does. A member of a cluster has heartbeats to send, and never slows down.
- * The long tick is taken only if no timer ends before the round after it, so none fires later for it. */
-static uint32_t next_tick_ms(struct server *server)
-{
-    if (!node_alone(server->node) || server->now_ns - server->busy_ns <= IDLE_AFTER_MS * 1000000ull)
-        return TICK_MS;
-    bool may_sleep = server->paused.count == 0 && server->hand_over_by_ns == 0 &&
-        auth_is_idle(server) && http_is_idle(server) &&
-        op_may_sleep(&server->op, SLEEP_TICK_MS + ROUND_MS);
-    return may_sleep ? SLEEP_TICK_MS : IDLE_TICK_MS;
-}
-
-/* True once in each period. Periods that were missed are not made up for. */
-static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t period_ms)
-{
-    uint64_t period_ns = period_ms * 1000000ull;
-    if (server->now_ns < *due_ns) return false;
-    *due_ns = (server->now_ns - *due_ns < period_ns / 2 ? *due_ns : server->now_ns) + period_ns;
-    return true;
-}
-
-static void on_tick(void *ctx)
-{
-    struct server *server = ctx;
-    /* After a stall in this turn, timeouts wait for the next tick: the peers' replies are still in the sockets. */
-    server->tick_skipped =
-        !server->tick_skipped && server_clock_ns(server) - server->now_ns > STALL_MS * 1000000ull;
-    if (server->tick_skipped) return;
-    if (server->io.net.ctx != NULL) net_nng_note_ready(&server->io.net);
-    poll_node(server);
-    auth_poll(server);
-    node_tick(server->node);
-    node_idle(server->node);
-    sessions_retry(server);
-    hand_over(server);
-    if (is_due(server, &server->second_ns, 1000)) {
-        report_tick(server);
-        report_note_timeline(server);
-        activity_tick(server);
-        audit_tick(server);
-    }
-    /* often: a member may be damaged in its first second, and needs them then */
-    if (is_due(server, &server->round_ns, ROUND_MS)) {
-        rejoin_note_peers(server, server->folder);
-        secret_tick(server);
-        leave_if_removed(server);
-        verdict_tick(server);
-        login_tick(server);
-        errands_collect_others(&server->op);
-        for (uint32_t ms = 0; ms < server->tick_ms; ms += ROUND_MS)
-            sessions_tick(server);
-        tls_ports_tick(server);
-        huge_heap_grow(&server->heap);
-    }
-    set_tick(server, next_tick_ms(server));
-}
-
-static void end_at_once(int number)
-{
-    _exit(128 + number);
-}
-
-static void on_signal(void *ctx)
-{
-    struct server *server = ctx;
-    struct signalfd_siginfo info;
-    if (read(server->signal_fd, &info, sizeof info) != (ssize_t)sizeof info) return;
-    server->busy_ns = server->now_ns;
-    if (info.ssi_signo == SIGHUP) {
-        struct buffer said = {0};
-        log_info("reloading", "signal=SIGHUP from_pid=%u", info.ssi_pid);
-        (void)server_reload(server, &said); /* it logs what came of it */
-        buffer_deinit(&said);
-        return;
-    }
-    if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
-        log_warn(
-            "a signal was ignored: only SIGTERM and SIGINT stop a node, and settings are read at "
-            "its start",
-            "signal=SIG%s from_pid=%u", sigabbrev_np((int)info.ssi_signo), info.ssi_pid);
-        return;
-    }
-    if (server->hand_over_by_ns != 0) return;
-    log_info("stopping", "signal=SIG%s from_pid=%u clients=%zu", sigabbrev_np((int)info.ssi_signo),
-        info.ssi_pid, server->sessions.count);
-    if (getpid() == 1) { /* which has no default action: the system protects it */
-        signal(SIGTERM, end_at_once);
-        signal(SIGINT, end_at_once);
-    }
-    sigset_t signals = SIGNAL_SET(SIGTERM, SIGINT);
-    pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
-    begin_to_stop(server);
-}
 
 /* ---- addresses ---- */
 
@@ -488,34 +187,6 @@ static void notify(const char *state)
     close(fd);
 }
 
-static int open_the_loop(struct server *server)
-{
-    const char *wanted = server->config.io;
-    struct loop_config config = {
-        .uring = strcmp(wanted, "posix") != 0,
-        .tick_ms = TICK_MS,
-        .ctx = server,
-        .on_turn_begin = on_turn_begin,
-        .on_turn_end = on_turn_end,
-        .on_wake = on_wake,
-        .on_tick = on_tick,
-    };
-    server->tick_ms = TICK_MS;
-    enum err err = loop_open(&config, &server->loop);
-    if (err == ERR_UNSUPPORTED && strcmp(wanted, "uring") == 0)
-        return SERVER_FAIL(EXIT_FAILED,
-            "--io uring: this system does not allow io_uring; use --io auto or --io posix");
-    if (err == ERR_UNSUPPORTED) {
-        log_info("io_uring is not allowed here; connections use epoll", "io=%s", "posix");
-        config.uring = false;
-        err = loop_open(&config, &server->loop);
-    }
-    if (err == OK) err = io_threads_start(server->loop, server->io_threads);
-    if (err == OK) err = loop_watch(server->loop, server->signal_fd, on_signal, server);
-    if (err == OK) return 0;
-    return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));
-}
-
 static int exit_code_of(enum err err)
 {
     if (err == ERR_CORRUPT || err == ERR_GAP || err == ERR_UNREADABLE) return EXIT_DAMAGED;
@@ -607,10 +278,10 @@ static struct node_config node_config_of(
         .background = true,
         .scrub = config->scrub,
         .checker = &structure_checker,
-        .on_tickets = on_tickets,
+        .on_tickets = turn_on_tickets,
         .execute = on_execute,
         .prepare = prepare_folder,
-        .wake = wake_loop,
+        .wake = turn_wake_loop,
     };
     op_configure_node(&server->op, &node_config);
     memcpy(node_config.cluster_id, folder->identity.cluster_id, sizeof node_config.cluster_id);
@@ -747,18 +418,6 @@ static void print_ready(const struct server *server)
     output_save("-", &line);
 }
 
-/* The kernel tells the loop itself about disk reads, WAL writes and the peers' packets, with no thread between. */
-static int watch_node(struct server *server)
-{
-    int read_event = engine_read_event(node_engine(server->node));
-    int write_event = disk_take_event(&server->io.disk);
-    enum err err = loop_watch(server->loop, read_event, on_wake, server);
-    if (err == OK && write_event >= 0) err = loop_watch(server->loop, write_event, on_wake, server);
-    if (err == OK) err = peer_streams_open(server, on_wake);
-    if (err == OK) return 0;
-    return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));
-}
-
 static int serve(struct server *server)
 {
     uint32_t count;
@@ -774,7 +433,7 @@ static int serve(struct server *server)
         return SERVER_FAIL(EXIT_USAGE,
             "--audit-log %s cannot be opened (%m); name a file that the node's user may write",
             server->config.audit_log);
-    int code = watch_node(server);
+    int code = turn_watch_node(server);
     if (code == 0) code = start_listening(server);
     if (code != 0) return code;
     const struct settings *settings = server->config.settings;
@@ -796,7 +455,7 @@ static int serve(struct server *server)
 static void close_all(struct server *server, bool checkpoint)
 {
     /* after a failed start there may be connections already */
-    if (server->loop != NULL && server->sessions.count == 0) stop_listening(server);
+    if (server->loop != NULL && server->sessions.count == 0) shutdown_stop_listening(server);
     tls_ports_close(server);
     if (server->http != NULL) http_close(server);
     if (server->auth != NULL) auth_close(server);
@@ -874,8 +533,8 @@ static int run_once(struct server_config *config, struct process *process)
     if (code == 0) code = open_folder(server, &folder);
     if (code == 0) code = peer_settle(server, &folder);
     if (code == 0) code = open_disks(server, &folder);
-    if (code == 0) code = open_the_loop(server);
-    if (code == 0) server->io.disk.set_wake(server->io.disk.ctx, wake_loop, &server->op);
+    if (code == 0) code = turn_open_loop(server);
+    if (code == 0) server->io.disk.set_wake(server->io.disk.ctx, turn_wake_loop, &server->op);
     if (code == 0) code = open_node(server, &folder);
     if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
     if (code == 0) code = serve(server);

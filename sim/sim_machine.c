@@ -436,7 +436,7 @@ static void check_has_no_vote(const struct machine *machine, const struct machin
     }
 }
 
-/* The operator has this member removed, and its data is with others: server/server.c ends the process then. */
+/* The operator has this member removed, and its data is with others: server/shutdown.c ends the process then. */
 static void leave_if_removed(struct machine *machine)
 {
     if (machine->state != MACHINE_RUNNING || !node_may_leave(machine->node)) return;

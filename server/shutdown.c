@@ -1,0 +1,123 @@
+#define _GNU_SOURCE
+#include "server/shutdown.h"
+
+#include <signal.h>
+#include <sys/signalfd.h>
+#include <unistd.h>
+
+#include "base/logger.h"
+#include "base/signals.h"
+#include "server/http/http.h"
+#include "server/peer_streams.h"
+#include "server/reload.h"
+#include "server/tls_ports.h"
+
+/* Signals come through a descriptor that the loop watches, so they need no global state. The first
+ * SIGTERM or SIGINT stops accepting, hands over what this node leads while it still answers, then stops parsing, sends
+ * what is owed, checkpoints and exits 0;
+ * from then on the signals have their default action again, so the second one ends the process at once.
+ * A member that the operator has removed stops in the same way when others have its data, and exits 2. */
+
+enum {
+    STOP_WITHIN_MS = 2000,
+    HAND_OVER_WITHIN_MS = 3000,
+    LINGER_MS = 300, /* after the last range was handed over, or a member has said that it leaves */
+    LEAVE_WITHIN_MS = 10000, /* nobody has what is not told of by then */
+};
+
+/* The second half of stopping: no connection is taken, and each ends where its client has all its answers. */
+static void stop_serving(struct server *server)
+{
+    uint64_t within_ms = server->leaving ? LEAVE_WITHIN_MS : STOP_WITHIN_MS;
+    server->stopping = true;
+    server->stop_by_ns = server->now_ns + within_ms * 1000000;
+    server->rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
+    tls_ports_stop(server);
+    http_stop(server);
+}
+
+void shutdown_hand_over(struct server *server)
+{
+    if (server->hand_over_by_ns == 0 || server->stopping) return;
+    bool late = server->now_ns >= server->hand_over_by_ns;
+    if (!node_hand_over(server->node)) {
+        server->handed_over_ns = 0;
+    } else if (server->handed_over_ns == 0) {
+        server->handed_over_ns = server->now_ns;
+    }
+    /* what others have sent here before they heard of the new leaders is still answered: with where to go */
+    uint64_t linger_ns = node_alone(server->node) ? 0 : LINGER_MS * 1000000ull;
+    bool done = server->handed_over_ns != 0 && server->now_ns - server->handed_over_ns >= linger_ns;
+    if (done || late) stop_serving(server);
+}
+
+/* The others hear of it before the process ends, so none of them takes it for dead. */
+void shutdown_end_process(struct server *server)
+{
+    if (server->leaving && server->left_ns == 0) {
+        node_leave(server->node);
+        server->left_ns = server->now_ns;
+    }
+    if (server->leaving && server->now_ns - server->left_ns < LINGER_MS * 1000000ull) return;
+    if (peer_streams_disconnect(server)) loop_stop(server->loop);
+}
+
+void shutdown_stop_listening(struct server *server)
+{
+    if (server->listen_fd < 0) return;
+    loop_unwatch(server->loop, server->listen_fd);
+    close(server->listen_fd);
+    server->listen_fd = -1;
+}
+
+static void begin_to_stop(struct server *server)
+{
+    server->hand_over_by_ns = server->now_ns + HAND_OVER_WITHIN_MS * 1000000ull;
+    shutdown_stop_listening(server);
+    shutdown_hand_over(server);
+}
+
+void shutdown_leave_if_removed(struct server *server)
+{
+    if (server->hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
+    log_info("leaving the cluster: others have the data", "clients=%zu", server->sessions.count);
+    server->leaving = true;
+    begin_to_stop(server);
+}
+
+static void end_at_once(int number)
+{
+    _exit(128 + number);
+}
+
+void shutdown_on_signal(void *ctx)
+{
+    struct server *server = ctx;
+    struct signalfd_siginfo info;
+    if (read(server->signal_fd, &info, sizeof info) != (ssize_t)sizeof info) return;
+    server->busy_ns = server->now_ns;
+    if (info.ssi_signo == SIGHUP) {
+        struct buffer said = {0};
+        log_info("reloading", "signal=SIGHUP from_pid=%u", info.ssi_pid);
+        (void)server_reload(server, &said); /* it logs what came of it */
+        buffer_deinit(&said);
+        return;
+    }
+    if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
+        log_warn(
+            "a signal was ignored: only SIGTERM and SIGINT stop a node, and settings are read at "
+            "its start",
+            "signal=SIG%s from_pid=%u", sigabbrev_np((int)info.ssi_signo), info.ssi_pid);
+        return;
+    }
+    if (server->hand_over_by_ns != 0) return;
+    log_info("stopping", "signal=SIG%s from_pid=%u clients=%zu", sigabbrev_np((int)info.ssi_signo),
+        info.ssi_pid, server->sessions.count);
+    if (getpid() == 1) { /* which has no default action: the system protects it */
+        signal(SIGTERM, end_at_once);
+        signal(SIGINT, end_at_once);
+    }
+    sigset_t signals = SIGNAL_SET(SIGTERM, SIGINT);
+    pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    begin_to_stop(server);
+}

@@ -1,0 +1,18 @@
+#ifndef SERVER_SHUTDOWN_H
+#define SERVER_SHUTDOWN_H
+
+#include "server/core/server.h"
+
+/* The orderly stop of a node, after a signal or its removal from the cluster. */
+
+/* Handles one signal from server->signal_fd; `ctx` is the server. */
+void shutdown_on_signal(void *ctx);
+/* Begins the shutdown if this member was removed and other members have its data. */
+void shutdown_leave_if_removed(struct server *server);
+/* Transfers leadership during a shutdown. Call it after each poll of the node. */
+void shutdown_hand_over(struct server *server);
+/* Disconnects the peers and stops the loop. Call it in each turn once all clients are gone. */
+void shutdown_end_process(struct server *server);
+void shutdown_stop_listening(struct server *server);
+
+#endif
