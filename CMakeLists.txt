@@ -93,7 +93,8 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/table exec/call/waiter exec/dispatch/dispatch
     exec/dispatch/execute exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire
     commands/hash commands/increment commands/list commands/string commands/zset server/core/clients server/core/share
-    server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session)
+    server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session
+    server/redis/session_input server/redis/session_memory server/redis/session_output)
   list(TRANSFORM way APPEND .c)
   set(folders base wal storage types resp cluster exec commands server)
   set_property(SOURCE ${way} DIRECTORY ${folders} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)

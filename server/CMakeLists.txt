@@ -12,6 +12,7 @@ layer(server_observe SOURCES observe/activity.c observe/activity_report.c observ
   USES modules_buckets modules_jobs modules_leaderless modules_lua modules_migration server_security)
 layer(server_redis
   SOURCES redis/accept.c redis/batch.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
+          redis/session_input.c redis/session_memory.c redis/session_output.c redis/session_timeouts.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
           redis/command_page.c redis/command_sync.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c

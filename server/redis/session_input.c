@@ -1,0 +1,271 @@
+#include "base/check.h"
+#include "base/logger.h"
+#include "cluster/node/prefetch.h"
+#include "exec/dispatch/block.h"
+#include "modules/acl/users_requests.h"
+#include "server/redis/batch.h"
+#include "server/redis/command.h"
+#include "server/redis/session_internal.h"
+#include "server/redis/tracking.h"
+
+/* Input. The connection queues parsed commands, and the session runs them for one slice of each turn. A command that
+ * cannot run yet stays first in the queue. A paused or blocked session throttles its connection. */
+
+enum {
+    ARGUMENT_NS = 200, /* what one costs beside the run of its command, here or on other nodes */
+    RETRIES_NS = 1000000, /* of a turn, for all that were paused */
+    /* A slice does not end within a transaction with so few replies: they would leave without that of EXEC. */
+    SHORT_MULTI_BYTES = 1 << 10,
+};
+
+void session_wait_for_retry(struct session *session)
+{
+    session->flags |= SESSION_PAUSED;
+    if (!list_is_linked(&session->in_paused))
+        list_append(&session->server->paused, &session->in_paused);
+}
+
+static void protocol_error(struct session *session, const char *error)
+{
+    session->server->counters.protocol_errors++;
+    log_info("protocol error", "client=%s error=\"%s\"", session->address, error);
+    op_refuse(&session->client, 0, NULL, error);
+    session->flags |= SESSION_CLOSE_AFTER;
+    session_mark_dirty(session);
+}
+
+/* It runs no command now. */
+static bool stopped(const struct session *session)
+{
+    enum { STOP = SESSION_PAUSED | SESSION_CLOSE_AFTER | SESSION_CLOSING };
+    return session->client.blocked || (session->flags & STOP) != 0;
+}
+
+/* Submits the first command of the queue. Returns how many commands were taken. */
+static uint32_t submit(struct session *session, const struct resp_command *command)
+{
+    const struct bytes *argv = resp_queue_argv(&session->conn.queue, command);
+    uint32_t argc = command->argc;
+    if (session->server->op.users_unsure && !op_sets_state(&session->client, argc, argv)) {
+        session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
+        return 1;
+    }
+    const struct user *user = session->client.user;
+    bool done, limited = user != NULL && (user != session->seat.user || user->acl->rate_max != 0);
+    if (limited && !session->client.comes_again && !session_admit(session, argc, argv, &done))
+        return done;
+    if (session->tracker != NULL) return tracking_submit(session, argc, argv, command->size);
+    return limited ? op_submit(&session->client, argc, argv, command->size)
+                   : op_submit_queued(&session->client, &session->conn.queue);
+}
+
+/* Runs queued commands for about `most_ns`, and adds the estimated cost of their arguments to *weight_ns. */
+static void run_commands(struct session *session, uint64_t most_ns, uint64_t *weight_ns)
+{
+    struct server *server = session->server;
+    struct resp_queue *queue = &session->conn.queue;
+    while (queue->input.size > 0 && !stopped(session)) {
+        if (session_output_crowded(session)) {
+            session_wait_for_retry(session);
+            break;
+        }
+        bool finishes_multi = session->open_bytes > 0 && session->open_bytes < SHORT_MULTI_BYTES;
+        if (session->client.ran_ns + *weight_ns >= most_ns && !finishes_multi) {
+            session_wait_for_retry(session);
+            loop_wake(server->loop); /* on with it when others have had their turn */
+            break;
+        }
+        if (server->op.users_unsure && users_state(&server->op) == USERS_AWAITED) {
+            session_wait_for_retry(session);
+            break;
+        }
+        if (!session->client.known) session_log_in(session);
+        if (session->pushes.size > 0) session_take_pushes(session);
+        bool parses = queue->next == queue->end;
+        const struct resp_command *command =
+            resp_queue_first(queue, &server->limits[session->client.known]);
+        if (command == NULL) return;
+        if (parses) batch_prefetch_own(session);
+        switch (command->result) {
+        case RESP_COMMAND:
+            *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
+            if (command->argc == 0) break;
+            uint32_t taken = submit(session, command);
+            if (taken == 0) {
+                session_wait_for_retry(session);
+                return;
+            }
+            server->counters.asked += taken;
+            session->commands += taken;
+            for (; taken > 1; taken--)
+                resp_queue_pop(queue);
+            if (!session->client.known) resp_queue_rewind(queue); /* it may have logged out */
+            break;
+        case RESP_REFUSED:
+            session_refuse(session, 0, NULL, queue->error);
+            break;
+        case RESP_ERROR:
+            protocol_error(session, queue->error);
+            resp_queue_deinit(queue);
+            return;
+        case RESP_FOREIGN:
+            server->counters.protocol_errors++;
+            log_warn("HTTP was sent to the RESP port; the connection was closed", "client=%s",
+                session->address);
+            session_close(session);
+            return;
+        case RESP_MORE:
+            UNREACHABLE();
+        }
+        resp_queue_pop(queue);
+    }
+}
+
+/* Runs queued commands within the session's fair share: all deliveries of one turn have one slice together. */
+static void run_slice(struct session *session)
+{
+    struct server *server = session->server;
+    if (share_rests(server, &session->share)) {
+        session_wait_for_retry(session);
+        return;
+    }
+    if (session->turn != server->op.turn) session->turn_ns = 0;
+    session->turn = server->op.turn;
+    uint64_t slice_ns = share_slice_ns(server, session->client.id), weight_ns = 0;
+    uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
+    session->client.ran_ns = 0;
+    share_begin(server, &session->share);
+    server->op.lap_ns = op_clock_ns(&server->op);
+    run_commands(session, left_ns, &weight_ns);
+    server->op.lap_ns = 0;
+    share_end(server, &session->share, session->client.ran_ns + weight_ns, weight_ns);
+    session->turn_ns += session->client.ran_ns + weight_ns;
+}
+
+bool session_save_input(struct session *session)
+{
+    if (resp_queue_save(&session->conn.queue)) return true;
+    log_error("no memory for a client's command, so it was disconnected; check the machine's "
+              "free memory",
+        "client=%s", session->address);
+    session_close(session);
+    return false;
+}
+
+/* Runs what can run now, and saves the rest of the input for later. */
+static void run_input(struct session *session)
+{
+    struct resp_queue *queue = &session->conn.queue;
+    /* a command that resumes its own client must not start a second run, in which it would be first again */
+    if ((session->flags & SESSION_RUNNING) != 0) return;
+    session->flags |= SESSION_RUNNING;
+    if (queue->input.size > 0 && !stopped(session)) run_slice(session);
+    session->flags &= ~(uint32_t)SESSION_RUNNING;
+    (void)session_save_input(session);
+}
+
+static void note_activity(struct session *session)
+{
+    struct server *server = session->server;
+    session->last_ns = server->now_ns;
+    if (server->active_session == session->client.id) return;
+    server->active_session = session->client.id;
+    server->other_active_ns = server->now_ns;
+}
+
+/* after input was taken: what follows from the flags it left */
+void session_settle(struct session *session)
+{
+    op_client_flush(&session->client);
+    bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
+    /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
+    if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
+    conn_throttle(&session->conn, waits);
+    if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) session_mark_dirty(session);
+    session_account(session);
+    if (!session->client.known) session_limit_strangers(session);
+}
+
+void session_take_input(struct session *session)
+{
+    run_input(session);
+    session_settle(session);
+    if (session_has_answered(session))
+        session->asked_ns = 0; /* a part of a command: the rest is awaited */
+}
+
+void session_on_input(struct conn *conn, size_t size, bool probed)
+{
+    struct session *session = session_of(conn);
+    struct server *server = session->server;
+    server->counters.net_in += size;
+    session->in_total += size;
+    note_activity(session);
+    if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_CLOSING)) != 0) {
+        resp_queue_deinit(&conn->queue);
+        return;
+    }
+    if (probed) {
+        struct answer answer = client_answer(&session->client);
+        answer_error(&answer, ANSWER_WRONG, "unknown command 'PROBE'");
+        session_replied(session, 0);
+    }
+    if (session->asked_ns == 0) session->asked_ns = server->now_ns;
+    if (client_over_budget(&session->client, conn->queue.input.size) && !stopped(session) &&
+        resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
+        server->op.throttled++;
+    if (!stopped(session) && batch_join(session)) return;
+    batch_run(server); /* those came first */
+    session_take_input(session);
+}
+
+/* If it waits for keys, nothing more is popped for it, and what it has sent behind that command is not run. Neither is
+ * a command that CLIENT PAUSE holds. */
+void session_abandon_wait(struct session *session)
+{
+    struct op_client *client = &session->client;
+    if (!pause_abandon(client) && !block_end(client, BLOCK_ABANDONED)) return;
+    session->flags |= SESSION_CLOSE_AFTER;
+    session_mark_dirty(session);
+}
+
+void session_on_end(struct conn *conn)
+{
+    struct session *session = session_of(conn);
+    batch_run(session->server);
+    session->flags |= SESSION_ENDED;
+    auth_hurry(session->server, &session->auth);
+    session_abandon_wait(session);
+    session_mark_dirty(session);
+}
+
+/* Runs commands again after a pause. */
+void session_continue(struct session *session)
+{
+    if ((session->flags & SESSION_CLOSING) != 0) return;
+    if ((session->flags & SESSION_ENDED) != 0) session_abandon_wait(session);
+    session->flags &= ~(uint32_t)SESSION_PAUSED;
+    list_remove(&session->in_paused);
+    run_input(session);
+    session_settle(session);
+}
+
+void sessions_retry(struct server *server)
+{
+    if (server->paused.count == 0) return;
+    uint64_t until_ns = op_clock_ns(&server->op) + RETRIES_NS;
+    /* each once: those that must wait on go to the end of the list */
+    for (size_t left = server->paused.count; left > 0 && server->paused.count > 0; left--) {
+        struct session *session = LIST_HEAD_OF(&server->paused, struct session, in_paused);
+        list_remove(&session->in_paused);
+        if (!node_has_read(server->node, session->client.disk_read)) {
+            list_append(&server->paused, &session->in_paused);
+            continue;
+        }
+        session_continue(session);
+        if (session->turn_ns > 0 && left > 1 && op_clock_ns(&server->op) > until_ns) {
+            loop_wake(server->loop);
+            return;
+        }
+    }
+}

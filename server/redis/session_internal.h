@@ -1,0 +1,36 @@
+#ifndef SERVER_REDIS_SESSION_INTERNAL_H
+#define SERVER_REDIS_SESSION_INTERNAL_H
+
+#include "server/redis/session.h"
+
+/* What the files of a session share. */
+
+static inline struct session *session_of(struct conn *conn)
+{
+    return CONTAINER_OF(conn, struct session, conn);
+}
+
+/* session_memory.c */
+void session_count(struct session *session, uint64_t bytes);
+void session_account(struct session *session);
+void session_limit_strangers(const struct session *grown);
+bool session_output_crowded(const struct session *session);
+void session_drop_slow_reader(struct session *session);
+void session_shrink(struct session *session);
+
+/* session_output.c */
+void session_mark_dirty(struct session *session);
+void session_replied(struct session *session, ticket_t ticket);
+void session_take_pushes(struct session *session);
+bool session_has_answered(const struct session *session);
+void session_on_sent(struct conn *conn);
+
+/* session_input.c */
+void session_wait_for_retry(struct session *session);
+void session_settle(struct session *session);
+void session_abandon_wait(struct session *session);
+void session_continue(struct session *session);
+void session_on_input(struct conn *conn, size_t size, bool probed);
+void session_on_end(struct conn *conn);
+
+#endif

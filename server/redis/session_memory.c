@@ -1,0 +1,104 @@
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/logger.h"
+#include "server/redis/session_internal.h"
+
+/* Memory. client_bytes adds up all buffers of all sessions. No reply is longer than the output limit (the dispatcher
+ * makes it an error, before anything is changed), and no command is run while half of that is waiting: so there
+ * is a bound for a peer that does not read, and one that reads is never cut off. The former is dropped when it has
+ * not taken a byte for STALLED_MAX_S.
+ * Over the budget for all clients, commands that are half here and big are refused (their bytes are
+ * skipped as they come), and sessions with more than CLIENT_LITTLE of output wait until it is taken.
+ *
+ * Strangers. Who has not given the password has a small budget of its own (stranger_bytes), so that nobody else is
+ * refused anything because of them. A command that comes whole, as a login does, needs nothing of it. When
+ * it is used up, those who have been strangers for longest and hold more than a login needs are disconnected. */
+
+enum {
+    OUT_UNAUTHENTICATED = 4 << 10,
+};
+
+/* Adds to the memory that it is known to use, between two accounts; modulo 2^64: may be less. */
+void session_count(struct session *session, uint64_t bytes)
+{
+    session->counted_bytes += bytes;
+    *session->counted_in += bytes;
+}
+
+void session_account(struct session *session)
+{
+    struct server *server = session->server;
+    ASSERT(session->client.awaits_own == (session->held.count > 0));
+    if (!list_is_linked(&session->in_visited)) list_append(&server->visited, &session->in_visited);
+    bool stranger = !session->client.known;
+    uint64_t *counted_in = stranger ? &server->stranger_bytes : &server->client_bytes;
+    if (counted_in != session->counted_in) {
+        if (session->counted_in != NULL) *session->counted_in -= session->counted_bytes;
+        session->counted_in = counted_in;
+        session->counted_bytes = 0;
+        list_remove(&session->in_strangers);
+        if (stranger && (session->flags & SESSION_CLOSING) == 0)
+            list_prepend(&server->strangers, &session->in_strangers);
+    }
+    uint64_t bytes = sizeof *session + conn_memory(&session->conn) + session->out.capacity +
+        session->pushes.capacity + session->held.capacity * sizeof(struct held) +
+        op_client_bytes(&session->client);
+    session_count(session, bytes - session->counted_bytes);
+}
+
+/* A login with TLS needs the memory of that, too: up to half of all that clients may have. */
+static bool holds_more_than_a_login(const struct session *session)
+{
+    const struct server *server = session->server;
+    bool room = server->stranger_bytes <= server->config.client_memory / 2;
+    size_t tls = room ? loop_stream_bytes(&session->conn.stream) : 0;
+    return session->counted_bytes > sizeof *session + STRANGER_LITTLE + tls;
+}
+
+/* This stranger may have got more memory. A quarter of the budget is freed at a time, so that the search is rare. */
+void session_limit_strangers(const struct session *grown)
+{
+    struct server *server = grown->server;
+    uint64_t budget = strangers_budget(server), held = 0;
+    if (server->stranger_bytes <= budget || !holds_more_than_a_login(grown)) return;
+    LIST_EACH (&server->strangers, struct session, in_strangers, session) {
+        if (!holds_more_than_a_login(session)) continue;
+        held += session->counted_bytes;
+        if (held <= budget / 4 * 3 || session == grown) continue;
+        server->counters.connections_rejected++;
+        session_close(session);
+    }
+}
+
+/* so much output waits for the peer that no further command is run for it */
+bool session_output_crowded(const struct session *session)
+{
+    uint64_t bytes = session_output_bytes(session);
+    if (!session->client.known) return bytes > OUT_UNAUTHENTICATED;
+    if (bytes <= CLIENT_LITTLE) return false;
+    return bytes > session->server->config.output_limit / 2 || clients_over_budget(session->server);
+}
+
+void session_drop_slow_reader(struct session *session)
+{
+    session->server->counters.slow_readers++;
+    log_warn("a client that does not read its replies was disconnected",
+        "client=%s id=%llu waiting_bytes=%llu", session->address,
+        (unsigned long long)session->client.id, (unsigned long long)session_output_bytes(session));
+    session_close(session);
+}
+
+/* gives back what an idle session does not need */
+void session_shrink(struct session *session)
+{
+    conn_trim(&session->conn);
+    if (session->out.size == session->out.head) buffer_deinit(&session->out);
+    if (session->pushes.size == 0) buffer_deinit(&session->pushes);
+    op_client_trim(&session->client);
+    if (session->held.count == 0) {
+        free(session->held.at);
+        memset(&session->held, 0, sizeof session->held);
+    }
+    session_account(session);
+}
