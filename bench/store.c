@@ -13,6 +13,8 @@
 #include "base/logger.h"
 #include "base/thread.h"
 #include "cluster/node/node.h"
+#include "cluster/node/read.h"
+#include "cluster/node/txn.h"
 #include "storage/folder.h"
 
 /* One lock around a single node: whoever holds it is the node's one thread. Who puts proposes under it, starts

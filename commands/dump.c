@@ -1,3 +1,4 @@
+#include "cluster/node/level.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
 #include "types/rdb/rdb.h"

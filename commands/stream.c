@@ -1,6 +1,7 @@
 #include "commands/stream.h"
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "commands/elements.h"
 #include "commands/families.h"
 #include "exec/call/mode.h"

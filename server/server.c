@@ -21,6 +21,7 @@
 #include "base/output.h"
 #include "base/signals.h"
 #include "cluster/node/join.h"
+#include "cluster/node/level.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/users_news.h"

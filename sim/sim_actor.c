@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/node/level.h"
 #include "sim/sim_command.h"
 
 enum { EXCERPT_SIZE = 100 };

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "base/units.h"
 #include "cluster/node/join.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/node.h"
 #include "exec/dispatch/op.h"
 #include "sim/sim_clock.h"

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/map/map.h"
+#include "cluster/node/level.h"
 #include "resp/reply.h"
 #include "sim/shelf.h"
 #include "sim/sim_cluster_internal.h"

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/buffer.h"
+#include "cluster/node/level.h"
 #include "modules/directory/own.h"
 #include "modules/directory/own/own.h"
 #include "modules/leaderless/leaderless.h"

@@ -1,6 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "sim/sim_actor.h"
 #include "sim/sim_command.h"

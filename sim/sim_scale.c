@@ -11,6 +11,7 @@
 #include "base/output.h"
 #include "base/prng.h"
 #include "cluster/node/join.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/node.h"
 #include "sim/sim_clock.h"
 #include "sim/sim_disk.h"

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "cluster/node/level.h"
 #include "exec/dispatch/block.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_command.h"

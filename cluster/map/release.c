@@ -7,7 +7,7 @@
  *   3  0.4.0: versioned get, put and delete are forwarded as commands
  *   4  0.5.0: hashes, lists, sets and sorted sets; longer keys; buckets in one range
  *   5  0.6.0: users with rights; quotas of buckets
- *   6  0.8.0: the features with level 6 in cluster/node/node.h
+ *   6  0.8.0: the features with level 6 in cluster/node/level.h
  * A program with another table is linked in place of this file: tests/next. */
 
 const struct release release_own = {.lowest = 1, .highest = 6, .version = DURAMEN_VERSION};

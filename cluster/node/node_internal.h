@@ -3,8 +3,14 @@
 
 #include "cluster/map/members.h"
 #include "cluster/map/place.h"
+#include "cluster/node/bucket.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/node.h"
 #include "cluster/node/queue.h"
+#include "cluster/node/read.h"
+#include "cluster/node/request.h"
+#include "cluster/node/txn.h"
 #include "cluster/replica/replica.h"
 #include "cluster/swim/swim.h"
 

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/node/read.h"
 
 /* Those who wait for different things of one key are in different queues, so a pass ends at the first for whom there is
  * nothing: a push costs the same whether ten wait or ten thousand.

@@ -2,6 +2,7 @@
 #define CLUSTER_NODE_QUEUE_H
 
 #include "cluster/node/node.h"
+#include "cluster/node/request.h"
 
 /* Queues of keys: who waits for which key, in which order, and whose turn it is. For the files of cluster/node.
  *

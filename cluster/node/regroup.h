@@ -1,6 +1,7 @@
 #ifndef CLUSTER_NODE_REGROUP_H
 #define CLUSTER_NODE_REGROUP_H
 
+#include "cluster/node/bucket.h"
 #include "cluster/node/node.h"
 
 /* Regrouping moves the keys of a bucket into one range (gathering) or back to the ranges of their hash slots

@@ -1,6 +1,7 @@
 #ifndef CLUSTER_NODE_SURVEY_H
 #define CLUSTER_NODE_SURVEY_H
 
+#include "cluster/node/membership.h"
 #include "cluster/node/node.h"
 
 /* What a node knows of members and ranges right now, for those who judge the cluster's health. Hints: nothing that must

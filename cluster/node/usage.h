@@ -1,7 +1,9 @@
 #ifndef CLUSTER_NODE_USAGE_H
 #define CLUSTER_NODE_USAGE_H
 
+#include "cluster/map/bucket_record.h"
 #include "cluster/node/node.h"
+#include "cluster/node/txn.h"
 
 /* What a bucket uses in each data range: its keys, and their bytes with those of their values, parts, field expiries,
  * stored replies and jobs. A range that counts a bucket has the figures among its data, and every transaction there

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/level.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"

@@ -1,6 +1,7 @@
 #include "exec/call/call.h"
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"

@@ -2,6 +2,8 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "exec/call/call.h"
 #include "exec/call/module.h"
 

@@ -1,6 +1,7 @@
 #include "exec/call/host.h"
 
 #include "base/logger.h"
+#include "cluster/node/bucket.h"
 
 uint64_t op_hash_seed(struct op_host *host)
 {

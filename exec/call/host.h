@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "base/table.h"
+#include "cluster/node/read.h"
 #include "exec/call/client.h"
 #include "exec/call/encoding.h"
 

@@ -1,6 +1,7 @@
 #ifndef EXEC_CALL_KEY_SIGHT_H
 #define EXEC_CALL_KEY_SIGHT_H
 
+#include "cluster/node/bucket.h"
 #include "exec/call/host.h"
 
 /* The filter that hides keys from a client in KEYS, SCAN and pages. The ACL module evaluates it: shared code asks

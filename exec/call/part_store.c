@@ -1,6 +1,7 @@
 #include "exec/call/part_store.h"
 
 #include "cluster/node/chore.h"
+#include "cluster/node/level.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/build.h"
 #include "exec/call/collections.h"

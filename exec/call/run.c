@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"

@@ -1,3 +1,6 @@
+#include "cluster/node/bucket.h"
+#include "cluster/node/level.h"
+#include "cluster/node/txn.h"
 #include "exec/call/command.h"
 
 #include <ctype.h>

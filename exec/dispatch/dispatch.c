@@ -1,6 +1,7 @@
 #include "exec/dispatch/dispatch.h"
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "exec/call/build.h"
 #include "exec/call/hooks.h"
 #include "exec/dispatch/op.h"

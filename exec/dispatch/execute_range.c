@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "cluster/node/users.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"

@@ -1,6 +1,7 @@
 #ifndef EXEC_DISPATCH_FORWARD_H
 #define EXEC_DISPATCH_FORWARD_H
 
+#include "cluster/node/level.h"
 #include "exec/call/call.h"
 #include "exec/call/rpc.h"
 #include "exec/wire/wire.h"

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/units.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/scatter.h"

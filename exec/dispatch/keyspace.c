@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/bucket_request.h"

@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "exec/call/hooks.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/node/level.h"
 #include "modules/acl/rights.h"
 
 /* As in Redis, only the newest entries are looked at for one that is alike. */

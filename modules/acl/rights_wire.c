@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "cluster/node/level.h"
 #include "modules/acl/rights.h"
 
 /* A user's rules go along as their text, and not as a name to be looked up. So a script is judged by the same rules as

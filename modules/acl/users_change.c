@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/users.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"

@@ -1,3 +1,4 @@
+#include "cluster/node/level.h"
 #include "cluster/node/users.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/user_record.h"

@@ -5,6 +5,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/users.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/bucket_request.h"

@@ -5,6 +5,7 @@
 #include "base/logger.h"
 #include "base/units.h"
 #include "cluster/map/map.h"
+#include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/layout.h"

@@ -5,6 +5,8 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/text.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/together.h"
 #include "modules/directory/own_view.h"

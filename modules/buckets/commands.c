@@ -1,3 +1,4 @@
+#include "cluster/node/membership.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/pipeline.h"
 #include "exec/dispatch/transaction.h"

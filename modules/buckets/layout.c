@@ -1,6 +1,7 @@
 #include "modules/buckets/layout.h"
 
 #include "cluster/map/map.h"
+#include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
 #include "exec/call/plan.h"

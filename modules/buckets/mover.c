@@ -9,6 +9,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/chore.h"
 #include "cluster/node/past.h"
+#include "cluster/node/txn.h"
 #include "exec/call/rpc.h"
 #include "storage/patch.h"
 

@@ -1,5 +1,6 @@
 #include "modules/buckets/quota_requests.h"
 
+#include "cluster/node/level.h"
 #include "cluster/node/usage.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"

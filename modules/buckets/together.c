@@ -1,6 +1,7 @@
 #include "modules/buckets/together.h"
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 

@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "base/units.h"
+#include "cluster/node/level.h"
 #include "exec/call/mode.h"
 #include "exec/call/rpc.h"
 #include "exec/call/waiter.h"

@@ -1,6 +1,7 @@
 #include "modules/changefeed/changes.h"
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
 #include "exec/call/mode.h"

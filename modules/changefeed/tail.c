@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/ring.h"
+#include "cluster/node/bucket.h"
 #include "cluster/node/past.h"
 #include "exec/call/module.h"
 #include "exec/call/rpc.h"

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/membership.h"
 
 struct own_view_request {
     struct op_host *host;

@@ -1,3 +1,4 @@
+#include "cluster/node/membership.h"
 #include "modules/leaderless/commands.h"
 #include "modules/leaderless/staged.h"
 

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "cluster/node/level.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 #include "modules/lua/eval_internal.h"

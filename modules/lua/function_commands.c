@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "cluster/node/level.h"
 #include "exec/call/collections.h"
 #include "exec/call/refuse.h"
 #include "modules/lua/eval.h"

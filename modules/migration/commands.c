@@ -1,3 +1,4 @@
+#include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "exec/call/hooks.h"
 #include "modules/acl/rights.h"

@@ -1,6 +1,7 @@
 #include "modules/migration/record.h"
 
 #include "base/codec.h"
+#include "cluster/node/bucket.h"
 
 enum { SILENT_MS = 3000 }; /* a running command writes its record every second */
 

@@ -2,6 +2,7 @@
 #define MODULES_MIGRATION_RECORD_H
 
 #include "cluster/node/node.h"
+#include "cluster/node/read.h"
 
 /* The state of the cluster's one migration from Redis. `duramen import` and `duramen follow` write it in the same
  * transaction as the data (docs/decisions/0086-migration-from-redis.md). */

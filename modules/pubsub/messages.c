@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "exec/call/slices.h"
 #include "modules/acl/sight.h"
 

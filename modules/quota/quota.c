@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cluster/node/level.h"
 #include "cluster/node/usage.h"
 #include "exec/call/mode.h"
 #include "exec/call/wait.h"

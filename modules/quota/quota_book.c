@@ -4,6 +4,8 @@
 
 #include "base/array.h"
 #include "base/units.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/usage.h"
 #include "exec/call/collections.h"
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/level.h"
 #include "modules/leaderless/leaderless.h"
 #include "modules/restore/fill_internal.h"
 

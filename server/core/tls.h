@@ -1,6 +1,7 @@
 #ifndef SERVER_CORE_TLS_H
 #define SERVER_CORE_TLS_H
 
+#include "cluster/node/membership.h"
 #include "server/core/server.h"
 #include "server/loop/gate.h"
 

@@ -2,6 +2,7 @@
 
 #include "base/base64.h"
 #include "base/text.h"
+#include "cluster/node/level.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/once.h"
 #include "exec/wire/versioned.h"

@@ -1,3 +1,4 @@
+#include "cluster/node/level.h"
 #include "server/http/internal.h"
 
 #include <arpa/inet.h>

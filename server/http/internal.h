@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "base/units.h"
 #include "cluster/node/backup.h"
+#include "cluster/node/membership.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/page.h"
 #include "modules/acl/user_limits.h"

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/text.h"
+#include "cluster/node/level.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"

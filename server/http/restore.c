@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "cluster/map/map.h"
+#include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
 #include "modules/buckets/layout.h"

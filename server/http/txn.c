@@ -4,6 +4,7 @@
 
 #include "base/base64.h"
 #include "base/text.h"
+#include "cluster/node/level.h"
 #include "exec/dispatch/transaction.h"
 #include "resp/reply.h"
 #include "server/http/internal.h"

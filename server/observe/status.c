@@ -2,6 +2,7 @@
 
 #include "base/json_writer.h"
 #include "cluster/node/backup.h"
+#include "cluster/node/level.h"
 #include "modules/buckets/bucket.h"
 #include "modules/migration/record.h"
 #include "server/core/tls.h"

@@ -1,3 +1,4 @@
+#include "cluster/node/level.h"
 #include "exec/call/mode.h"
 #include "exec/call/refuse.h"
 #include "exec/call/waiter.h"

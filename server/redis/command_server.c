@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include "cluster/node/level.h"
 #include "server/core/tls.h"
 #include "server/redis/command.h"
 #include "server/redis/config_tls.h"

@@ -2,6 +2,7 @@
 #define SERVER_REDIS_ENDPOINT_H
 
 #include "cluster/map/members.h"
+#include "cluster/node/membership.h"
 #include "server/redis/session.h"
 
 /* Members as they are named to clients of Redis Cluster and of Sentinel: where they are, and who. */

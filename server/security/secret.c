@@ -8,6 +8,8 @@
 #include "base/logger.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "exec/call/module.h"
 #include "server/security/secret_file.h"
 

@@ -9,6 +9,10 @@
 
 #include "base/buffer.h"
 #include "cluster/net/nng.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
+#include "cluster/node/read.h"
+#include "cluster/node/txn.h"
 #include "tests/cluster/net/counters.h"
 #include "tests/next/grow.h"
 #include "wal/wal.h"

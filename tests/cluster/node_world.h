@@ -3,6 +3,7 @@
 
 #include "cluster/node/join.h"
 #include "cluster/node/node.h"
+#include "cluster/node/request.h"
 
 /* Nodes of one process over the real log, store and network, each with its own folder, turned in a ring. The first has
  * founded the cluster. Whatever goes wrong ends the test. */

@@ -1,3 +1,4 @@
+#include "cluster/node/membership.h"
 #include "tests/cluster/node_world.h"
 
 #include <stdio.h>

@@ -8,6 +8,8 @@
 #include <unistd.h>
 
 #include "cluster/node/node.h"
+#include "cluster/node/read.h"
+#include "cluster/node/txn.h"
 #include "wal/wal.h"
 
 /* A node alone over real log and store, with clocks of the test's, and a disk that is full when the test says so. */

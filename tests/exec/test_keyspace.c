@@ -1,5 +1,6 @@
 #include <criterion/criterion.h>
 
+#include "cluster/node/level.h"
 #include "commands/families.h"
 #include "exec/dispatch/bucket_request.h"
 #include "exec/dispatch/execute.h"

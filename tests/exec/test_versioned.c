@@ -1,5 +1,6 @@
 #include <criterion/criterion.h>
 
+#include "cluster/node/level.h"
 #include "commands/families.h"
 #include "exec/dispatch/op.h"
 #include "exec/wire/versioned.h"

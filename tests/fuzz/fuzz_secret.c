@@ -4,6 +4,8 @@
 #include "base/json_writer.h"
 #include "base/logger.h"
 #include "cluster/net/nng.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "exec/call/module.h"
 #include "server/security/secret.h"
 #include "server/security/secret_file.h"

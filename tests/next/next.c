@@ -2,6 +2,7 @@
 
 #include "base/logger.h"
 #include "cluster/net/nng.h"
+#include "cluster/node/level.h"
 #include "cluster/node/node.h"
 #include "exec/dispatch/execute.h"
 #include "tests/next/grow.h"

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
+#include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"

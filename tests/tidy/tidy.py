@@ -23,7 +23,8 @@ STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h "
-CALL = STORE + TYPES + "resp exec/wire cluster/node/node.h cluster/node/past.h cluster/node/chore.h " \
+NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level membership read request txn".split())
+CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/past.h cluster/node/chore.h " \
     "cluster/node/prefetch.h " \
     "cluster/node/regroup.h cluster/node/usage.h cluster/node/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
@@ -66,9 +67,9 @@ FOLDERS = {
     "modules/acl": EXEC + "modules/acl/rules/acl.h modules/pubsub/core/pubsub.h",
     "modules/pubsub": EXEC + ACL + "modules/pubsub/core/pubsub.h",
     "modules/quota": EXEC + "modules/quota/ledger modules/pubsub",
-    "modules/directory/own": STORE + "exec/wire cluster/node/node.h modules/directory/trees",
+    "modules/directory/own": STORE + NODE_API + "exec/wire modules/directory/trees",
     "modules/directory": EXEC + "modules/directory/own/own.h modules/directory/own/record.h",
-    "modules/leaderless/replica": STORE + "exec/wire cluster/node/node.h modules/leaderless/gossip modules/leaderless/quorum",
+    "modules/leaderless/replica": STORE + NODE_API + "exec/wire modules/leaderless/gossip modules/leaderless/quorum",
     "modules/leaderless": EXEC + "modules/leaderless/gossip modules/leaderless/replica/leaderless.h",
     "modules/buckets": EXEC + ACL + "cluster/map/map.h modules/directory modules/quota",
     "modules/changefeed": EXEC + ACL,

@@ -1,6 +1,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/node/bucket.h"
+#include "cluster/node/txn.h"
 #include "modules/directory/own/internal.h"
 
 /* Messages from range to range, each taken once and in order, whatever becomes of leaders and connections.

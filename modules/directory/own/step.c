@@ -2,6 +2,8 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/node/bucket.h"
+#include "cluster/node/txn.h"
 #include "modules/directory/own/internal.h"
 
 /* A step of the trees: something happens to an object at a range, and what follows from it is stored and sent in the

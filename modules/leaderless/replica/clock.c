@@ -2,6 +2,8 @@
 
 #include "base/logger.h"
 #include "base/units.h"
+#include "cluster/node/membership.h"
+#include "cluster/node/txn.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* The time in stamps.

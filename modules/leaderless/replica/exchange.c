@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "cluster/node/membership.h"
 #include "exec/wire/wire.h"
 #include "modules/leaderless/replica/internal.h"
 

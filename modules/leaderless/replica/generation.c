@@ -1,3 +1,4 @@
+#include "cluster/node/bucket.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* A number of a dropped bucket is given to another one in a later generation of numbers (cluster/node/numbers.c). This

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/node/bucket.h"
 #include "modules/leaderless/replica/internal.h"
 
 bool leaderless_concerns(const struct node *node, uint16_t bucket)

@@ -1,3 +1,5 @@
+#include "cluster/node/bucket.h"
+#include "cluster/node/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 #include "base/codec.h"

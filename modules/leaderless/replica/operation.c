@@ -1,5 +1,7 @@
 #include <stdlib.h>
 
+#include "cluster/node/bucket.h"
+#include "cluster/node/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 #include "base/codec.h"

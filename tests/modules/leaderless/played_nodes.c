@@ -3,6 +3,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "cluster/node/bucket.h"
+#include "cluster/node/txn.h"
 
 struct played played;
 

@@ -2,6 +2,8 @@
 #define TESTS_MODULES_LEADERLESS_PLAYED_NODES_H
 
 #include "base/prng.h"
+#include "cluster/map/bucket_record.h"
+#include "cluster/node/membership.h"
 #include "modules/leaderless/replica/leaderless.h"
 
 /* Several nodes as modules/leaderless/replica sees them, in the hands of a test: who votes, what is durable, which

@@ -1,0 +1,184 @@
+#ifndef CLUSTER_NODE_MEMBERSHIP_H
+#define CLUSTER_NODE_MEMBERSHIP_H
+
+#include "cluster/map/move_settings.h"
+#include "cluster/node/node.h"
+
+/* Members, the placement of ranges, and the operator's changes to both. */
+
+struct node_request; /* cluster/node/request.h */
+
+/* ---- the cluster as this node knows it ---- */
+
+/* What is wrong with a member. */
+enum {
+    NODE_DAMAGED = 1, /* stored data fails its checksum */
+    NODE_WAS_DAMAGED = 2, /* some did, since it started */
+    NODE_STALLED = 4, /* a write of its log has waited for longer than a request does */
+    NODE_TLS_UNTIMELY = 8, /* shifted left by an enum tls_part: that part is not valid now */
+    NODE_BROKEN = 64, /* the scrub has found a broken collection */
+    NODE_SATURATED = 128, /* its event loop needs most of a core */
+    NODE_BEHIND = 256, /* engine_is_behind() */
+    NODE_CROSSSLOT = 1 << 16, /* times a bucket's id plus 1: it refuses commands of that bucket */
+};
+enum { NODE_TLS_PARTS = 3 };
+
+/* How a member is doing, in its own words, of about the last second. All zero: it has not said yet. */
+struct node_load {
+    uint64_t disk_free, disk_total; /* bytes, of the file system that has its data */
+    uint64_t store_bytes; /* of the bottom store, in use */
+    uint64_t memory_bytes; /* resident; 0: its version does not say */
+    uint32_t troubles; /* NODE_DAMAGED, ... */
+    uint32_t commands_per_second; /* of its own clients, wherever they run */
+    /* From a command's arrival to its last byte's departure, in microseconds; the commands of one delivery are one. */
+    uint32_t p50_us, p99_us;
+    uint32_t jobs; /* that wait there to be run */
+    uint64_t hints; /* records of buckets of mode gossip that other replicas have not confirmed */
+    uint32_t tls_expires_s[NODE_TLS_PARTS]; /* Unix time, by enum tls_part; 0: none */
+};
+
+/* What a member's clients do in a bucket, each second; without those of other members. */
+enum { NODE_BUSY_MAX = 16 };
+struct node_busy {
+    uint16_t bucket;
+    uint32_t reads, writes, errors;
+};
+
+enum node_state { NODE_STATE_ALIVE, NODE_STATE_SUSPECT, NODE_STATE_DEAD, NODE_STATE_LEFT };
+struct node_member {
+    uint16_t number;
+    enum node_state state;
+    uint16_t weight; /* in hundredths */
+    uint64_t starts; /* of its folder, as far as the table knows */
+    struct release program; /* all zero: it does not say */
+    char name[64];
+    char peer[NODE_TEXT_MAX], resp[NODE_TEXT_MAX], http[NODE_TEXT_MAX], zone[64];
+    char tls_resp[NODE_TEXT_MAX], tls_http[NODE_TEXT_MAX]; /* "": none */
+    struct node_load load; /* all zero: nothing was heard of that lately */
+};
+/* Returns how many there are; fills at most `max`. */
+uint32_t node_members(const struct node *node, struct node_member *out, uint32_t max);
+/* How many nodes have ever joined, as far as this one knows. */
+uint16_t node_joined(const struct node *node);
+/* How a member is doing, as this node sees it; *load_out is all zero if nothing was heard of that lately. */
+enum node_state node_member_state(
+    const struct node *node, uint16_t number, struct node_load *load_out);
+/* Tells this node how it is doing, about once a second; it tells the others. */
+void node_set_load(struct node *node, const struct node_load *load);
+/* The same of up to NODE_BUSY_MAX buckets, those that its clients use most. */
+void node_set_busy(struct node *node, const struct node_busy *buckets, uint32_t count);
+/* What the clients of all members do in a bucket, as far as these have told. */
+struct node_busy node_busy(const struct node *node, uint16_t bucket);
+/* Sum of node_load.hints, of all members that live. */
+uint64_t node_hints(const struct node *node);
+const char *node_member_name(const struct node *node, uint16_t number); /* NULL: unknown */
+/* Where a member takes RESP clients and peers, "host:port" or "off"; the texts live until the node's next turn. False:
+ * there is no such member. `tls`: for clients with TLS. */
+bool node_member_addresses(const struct node *node, uint16_t number, bool tls,
+    const char **resp_out, const char **peer_out);
+/* This node's own number. */
+uint16_t node_number(const struct node *node);
+/* The member lives, and this node is connected to it, or is it. */
+bool node_reaches(const struct node *node, uint16_t number);
+/* The ranges that a member shall lead, as the placement has it; 0: nobody knows. */
+uint16_t node_preferred_leader(const struct node *node, uint16_t range);
+/* Copies of each range, as the cluster wants them. */
+uint32_t node_replicas(const struct node *node);
+/* Both are in the same zone; members without one are in one. False: one is not known. */
+bool node_share_zone(const struct node *node, uint16_t a, uint16_t b);
+/* Changes with every change of the placement that is known here. */
+uint64_t node_placement_version(const struct node *node);
+
+struct node_range {
+    uint16_t id;
+    uint16_t leader; /* 0: none known */
+    uint64_t term, applied, committed;
+    struct node_replica replicas[16];
+    uint32_t replica_count;
+    uint64_t config_index; /* of the entry that made them the replicas */
+    bool config_committed; /* if false, the next leader may roll this configuration back */
+    bool changing; /* a leader's own range: another membership is under way and not yet committed */
+    double catching_up; /* 0..1: progress of a snapshot coming in here; 1: none */
+};
+void node_range_status(const struct node *node, uint16_t range, struct node_range *out);
+/* Voters of the data range that has fewest of them, as far as this node knows. */
+uint32_t node_copies(const struct node *node);
+/* Who leads the range as far as this node knows: if its own replica was left out, whoever reports to
+ * lead. 0: nobody known. */
+uint16_t node_range_leader(const struct node *node, uint16_t range);
+
+/* What is on its way to replicas that lack their range, all over the cluster; returns how many there are, and fills at
+ * most `max`. Where the operator or the leader of range 0 is cut off, as far as this node knows. */
+uint32_t node_moves(const struct node *node, struct node_move *out, uint32_t max);
+/* What this node itself sends, and what holds for that. */
+struct node_moving {
+    uint16_t self; /* the sender in what node_moves() says of them, which is first there */
+    struct move_settings settings;
+    uint64_t
+        rate; /* at present, bytes a second: less than settings.rate while clients would suffer; 0: no limit */
+    uint64_t finished, bytes; /* since the node was opened */
+};
+void node_moving(const struct node *node, struct node_moving *out);
+/* How a key's requests go from here. */
+enum { NODE_PATH_MAX = 34 };
+struct node_path {
+    uint32_t count;
+    uint16_t
+        at[NODE_PATH_MAX]; /* this node first, then those that are asked, the range's leader last */
+};
+struct node_route {
+    uint64_t identifier; /* the key's point on the ring: its hash slot in the top 14 bits */
+    uint16_t slot, range;
+    uint16_t leader; /* 0: none known */
+    bool chord; /* the second way is the one in use, whenever the leader is not known from before */
+    bool ring_known; /* the ring has answered lately; if not, `ring` lacks its part */
+    struct node_path map, ring; /* by the map of all leaders; by asking from node to node */
+};
+/* False: not all of it is known yet, and was asked for: try again in a later turn. */
+bool node_route(struct node *node, uint16_t bucket, struct bytes key, struct node_route *out);
+
+/* Whose majorities decide about a range, as this replica has applied it. */
+enum { NODE_VOTERS_MAX = 7 };
+struct node_voters {
+    uint64_t index; /* of the entry that brought them */
+    bool
+        last; /* its log has no others after them: these it may have applied already, before a restart */
+    uint8_t count, before_count;
+    uint16_t at[NODE_VOTERS_MAX];
+    uint16_t before[NODE_VOTERS_MAX]; /* those that they take over from: a majority of these, too */
+};
+
+/* False: this node has no vote there, or does not know of one yet. */
+bool node_voters(const struct node *node, uint16_t range, struct node_voters *out);
+/* Says something to another member's node_config.told: both parts, in one piece. It may get lost. The parts
+ * are copied once, into the frame that goes to the system. */
+void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes body);
+
+/* Counts since the node was opened. */
+void node_cluster_stats(const struct node *node, struct node_cluster_stats *out);
+
+/* ---- operator's changes: any node takes them; reply is one sentence, ok says which kind ---- */
+
+enum node_admin {
+    NODE_MEMBER_REMOVE,
+    NODE_MEMBER_REPLACE,
+    NODE_LEADER_TRANSFER,
+    NODE_MOVES_CHANGE,
+    NODE_BACKUP_VERIFIED, /* name: empty, or the age in ms of a continuous backup's newest moment */
+};
+/* name: of a member. LEADER_TRANSFER: all ranges move to it (range 0xffff) or one range. MOVES_CHANGE: name is
+ * what is to change (move_settings_change()). done()
+ * gets a reply whose first byte is '+' (done) or '-' (refused, the rest says why). */
+enum err node_admin_start(struct node *node, struct node_request *request, enum node_admin what,
+    const char *name, uint16_t range) MUST_CHECK;
+
+/* Planned stop: hands every led range over and lets what is under way finish; call until it says
+ * true (done or nothing to hand over) or patience ends. */
+bool node_hand_over(struct node *node);
+
+/* The operator has this member removed, and others have all that it had: the process is to answer its clients, say that
+ * it leaves, and end. Until then the others still know it. */
+bool node_may_leave(const struct node *node);
+void node_leave(struct node *node);
+
+#endif

@@ -1,0 +1,60 @@
+#ifndef CLUSTER_NODE_READ_H
+#define CLUSTER_NODE_READ_H
+
+#include "cluster/node/node.h"
+
+/* Reads and scans of the local replicas. */
+
+/* What a reply waits for that wrote nothing: that this node led the range at this moment; with NODE_PENDING, that what
+ * is proposed now is committed; and if it calls keys gone because they have expired, that this is so for the next
+ * leader, too. 0: nothing (group of one, valid lease; NODE_ALL_RANGES on a node that is not alone). */
+enum node_view { NODE_COMMITTED, NODE_PENDING };
+ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view);
+
+/* ERR_NOT_FOUND if absent or expired at node_expiry_ms(); ERR_CORRUPT if its stored bytes are damaged;
+ * ERR_TOO_LARGE for a key over KEY_SIZE_MAX (no such key can exist: callers check first). The value
+ * borrows until the turn ends (txn calls do not disturb it). */
+enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,
+    struct value *value_out) MUST_CHECK;
+/* Reads a record that node_put_in() has written. */
+enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out) MUST_CHECK;
+
+/* The pending view still stores the key, although it has expired. */
+bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
+/* What is answered now takes something in the range for expired at that time, as a read of a key would. */
+void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms);
+
+/* Walks the keys of a bucket in (range, key) order; absent and expired keys are left out. With
+ * several nodes each range is walked where it is led (only_range). */
+struct node_position {
+    uint16_t only_range; /* 0: all ranges of this node */
+    uint16_t range; /* 0: from the start */
+    uint16_t key_size;
+    uint8_t key[EFFECT_KEY_MAX]; /* the walk goes on after this key */
+};
+/* Behind this key of one range; behind the empty one are all others. */
+static inline struct node_position node_position_behind(uint16_t range, struct bytes key)
+{
+    struct node_position position = {
+        .only_range = range, .range = range, .key_size = (uint16_t)key.size};
+    if (key.size > 0) memcpy(position.key, key.at, key.size);
+    return position;
+}
+/* Visits up to `limit` entries from *position, which is advanced; *done_out at the end. each() may return
+ * false to stop after this entry. With NODE_PENDING, keys that are only pending come with the last page. */
+enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
+    struct node_position *position, uint64_t limit, bool *done_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
+/* In key order over all ranges of this node (only_range != 0: over one), committed view: keys that
+ * have `prefix` and are > `after` (.at NULL: all; the empty key is one too). */
+enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, struct bytes prefix,
+    struct bytes after, uint64_t limit, bool *more_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
+/* Whether node_count() is exact in this turn. If not, some more was found out about it: the loop is woken, and who
+ * counts asks again in the next turn. */
+bool node_counted(struct node *node);
+/* Keys of a bucket, expired ones not yet removed included; only_range as above. Never too low. */
+uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket);
+
+#endif
