@@ -101,7 +101,7 @@ def test_a_first_start_in_a_power_cut():
             with Node(data=os.path.join(disk.mountpoint, "data"), args=["--ranges", "2"], start=False) as node:
                 served = start_until(node, stopping(step, "cut", disk.mountpoint))
                 if served:
-                    disk.cut()
+                    disk.cut(node)
                     node.kill9()
                 disk.unmount()
                 disk.mount()

@@ -32,7 +32,7 @@ def test_power_cuts_lose_nothing():
             for _ in range(CUTS):
                 load.start(node)
                 time.sleep(chance.uniform(0.05, 0.6))  # how long the load lasts
-                disk.cut()
+                disk.cut(node)
                 node.kill9()
                 load.join()
                 disk.unmount()

@@ -141,7 +141,7 @@ def test_power_cuts():
         with Node(data=os.path.join(disk.mountpoint, "data"), args=ARGS) as node:
 
             def cut():
-                disk.cut()
+                disk.cut(node)
                 node.kill9()
                 disk.unmount()
                 disk.mount()

@@ -11,6 +11,7 @@ import tempfile
 
 EXT4_IOC_SHUTDOWN = 0x8004587D  # _IOR('X', 125, u32)
 GOING_FLAGS_NOLOGFLUSH = 2
+EXIT_DURABILITY = 4
 CLONE_NEWNS, MS_REC, MS_SLAVE = 0x00020000, 0x4000, 0x80000
 
 
@@ -33,7 +34,10 @@ class LoopFileSystem:
     def unmount(self):
         subprocess.run(["umount", self.mountpoint], check=True)
 
-    def cut(self):
+    def cut(self, *nodes):
+        """`nodes` run on this disk, and may notice the failing writes before the test kills them."""
+        for node in nodes:
+            node.expected_codes.add(EXIT_DURABILITY)
         handle = os.open(self.mountpoint, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.ioctl(handle, EXT4_IOC_SHUTDOWN, struct.pack("I", GOING_FLAGS_NOLOGFLUSH))

@@ -209,7 +209,7 @@ def test_each_flush_is_one_line_of_the_log():
     with Node(args=ARGS) as node:
         client = node.client()
         client.must("SET", "k", "v")
-        client.must_all([("MULTI",), ("FLUSHALL",), ("DISCARD",), ("WATCH", "k"), ("SET", "k", 1), ("MULTI",), ("FLUSHALL",),
+        client.pipeline([("MULTI",), ("FLUSHALL",), ("DISCARD",), ("WATCH", "k"), ("SET", "k", 1), ("MULTI",), ("FLUSHALL",),
                          ("EXEC",), ("FLUSHALL", "nonsense"), ("BUCKET", "DROP", "absent")])
         expect([node], "command=FLUSHALL bucket=* client=127.0.0.1:", lambda: client.must("FLUSHALL"))
         expect([node], "FLUSHDB bucket=3", lambda: client.pipeline([("MULTI",), ("SELECT", 3), ("FLUSHDB",), ("EXEC",)]))

@@ -13,7 +13,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster, answered, key_of_range  # noqa: E402
-from lib import Node, RespError, check, eventually, labels, main, run, temp_folder  # noqa: E402
+from lib import Node, RespError, check, eventually, expect_outage, labels, main, run, temp_folder  # noqa: E402
 
 RANGES = 4
 SMALL = ["--memory", "64MiB"]
@@ -74,6 +74,7 @@ def over_http(node, *commands):
 
 
 def error_text_decides_no_status(node, key):
+    expect_outage()  # the scripts return these words
     client = node.client()
     client.must("DEL", key)
     client.must("FUNCTION", "LOAD", "REPLACE", "#!lua name=words\nredis.register_function('words', function(KEYS, ARGV) %s end)" % RETURNS)

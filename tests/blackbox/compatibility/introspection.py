@@ -35,7 +35,7 @@ def check_monitor(node, password):
     check(client.cmd("GET", "of a stranger").word == "NOAUTH")
     address = "%s:%d" % client.socket.getsockname()
     client.must("AUTH", password)
-    client.must_all([
+    client.pipeline([
         ("HELLO", 2, "SETNAME", "auth", "AUTH", "default", password), ("NOSUCH",), ("CONFIG", "GET", "save"), ("SELECT", 3),
         ("MULTI",), ("SET", "k", b'a"\\\r\n\xff\0'), ("EXEC",), ("SET", "long", "x" * 20000, "GET")])
     check(shown(monitor) == (0, address, '"AUTH" "(redacted)"'))

@@ -67,7 +67,7 @@ def derived_keys(node, writer):
         with tracked(node) as client:
             client.must("EVAL_RO", DERIVE, 1, tag, "a")
             client.must("EVAL", "return redis.call('mget', ARGV[1], ARGV[2])", 0, tag + b"b", tag + b"c")
-            client.must_all([("FCALL_RO", "derive", 1, tag, "d"), ("FCALL", "derive", 1, tag, "e"), ("GET", tag + b"end"),
+            client.pipeline([("FCALL_RO", "derive", 1, tag, "d"), ("FCALL", "derive", 1, tag, "e"), ("GET", tag + b"end"),
                              ("MULTI",), ("EVAL", DERIVE, 1, tag, "f"), ("FCALL", "derive", 1, tag, "g"), ("EXEC",),
                              ("DURAMEN.ONCE", tag, 1, "EVAL", DERIVE, 1, tag, "h"),
                              ("SORT_RO", tag + b"list", "BY", tag + b"i*", "GET", tag + b"j*->field"),

@@ -479,7 +479,7 @@ def test_refusals():
             check(isinstance(reply, RespError) or reply == b"7", "a clone gives no stale answer", reply)
         except (ConnectionLost, OSError):
             pass  # it has ended
-        eventually(lambda: not copy.alive(), 20, "a copy of a running member's folder ends")
+        check(copy.wait(60) == 2, "a copy of a running member's folder ends")
         check("member replace n2" in copy.stderr(), copy.stderr()[-400:])
         copy.close()
         cluster.settle()

@@ -165,7 +165,7 @@ def one_trial(cluster, contents, dice, trial, tally):
             outcome = "died later"
     if not victim.alive():
         outcome = "died later" if outcome == "started" else outcome
-        code = victim.process.returncode
+        code = victim.wait()
         if outcome == "died later":
             check(code == 3 and "damaged" in victim.stderr(), "how it ended", code, victim.stderr()[-500:])
         again = start_damaged(victim) if outcome == "died later" else outcome

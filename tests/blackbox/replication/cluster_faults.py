@@ -190,7 +190,7 @@ def test_power_cut():
         cluster.settle()
 
         def power_cut(node, dice):
-            disk.cut()
+            disk.cut(node)
             node.kill9()
             time.sleep(dice.uniform(0.0, 1.0))
             disk.unmount()

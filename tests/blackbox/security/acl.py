@@ -73,7 +73,7 @@ def test_refusals_are_logged():
         client.cmd("AUTH", "u", "wrong")
         client.must("AUTH", "u", "right")
         client.must("CLIENT", "SETNAME", "worker")
-        client.must_all([("GET", "other"), ("INCR", "mine"), ("GET", "other"), ("PUBLISH", "news", "x"), ("SELECT", 1),
+        client.pipeline([("GET", "other"), ("INCR", "mine"), ("GET", "other"), ("PUBLISH", "news", "x"), ("SELECT", 1),
                          ("EVAL", "return redis.call('incr', 'mine')", 0), ("MULTI",), ("INCR", "mine"), ("DISCARD",),
                          ("GET", "k" * 4000)])
         log = [fields(entry) for entry in admin.must("ACL", "LOG")]
@@ -87,7 +87,7 @@ def test_refusals_are_logged():
         counted = dict(re.findall(rb"acl_access_denied_(\w+):(\d+)", admin.must("INFO", "stats")))
         check(counted == {b"auth": b"1", b"cmd": b"3", b"key": b"3", b"channel": b"1", b"bucket": b"1", b"db": b"0"}, counted)
 
-        client.must_all(("GET", i) for i in range(300))
+        client.pipeline(("GET", i) for i in range(300))
         check([len(admin.must("ACL", "LOG", *count)) for count in ([], [1000], [-1])] == [10, 128, 0])
         admin.must("CONFIG", "SET", "acllog-max-len", 2)
         check([fields(entry)[b"object"] for entry in admin.must("ACL", "LOG")] == [b"299", b"298"])

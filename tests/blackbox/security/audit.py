@@ -45,14 +45,14 @@ def basic(user, password):
 def test_each_event_has_its_line():
     with Audited() as node:
         admin, alice = node.client(), node.client()
-        admin.must_all([
+        admin.pipeline([
             ("SET", "k", VALUE), ("GET", "k"), ("ACL", "SETUSER", "alice", "on", ">" + PASSWORD, "~a:*", "+set", "+eval"),
             ("ACL", "SETUSER", "alice", PASSWORD), ("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 3), ("FLUSHDB",),
             ("SWAPDB", 5, 6), ("BUCKET", "CREATE", "b", "MODE", "leader"), ("MULTI",), ("FLUSHALL",), ("DISCARD",),
             ("MULTI",), ("SET", "k", VALUE), ("MGET", "k", "l"), ("SELECT", 4), ("FLUSHDB",), ("CONFIG", "SET", "nonsense", PASSWORD),
             ("CONFIG", "SET", "slowlog-max-len", 8), ("EXEC",), ("EVAL", "return redis.call('flushall')", 0),
             ("ACL", "LOG"), ("ACL", "LOG", "RESET"), ("MULTI",), ("ACL", "SETUSER", "bob", "~" + "x" * 300), ("EXEC",)])
-        alice.must_all([
+        alice.pipeline([
             ("AUTH", "alice", VALUE), ("AUTH", PASSWORD, "alice"), ("AUTH", "alice", PASSWORD), ("SET", "a:1", VALUE),
             ("SET", "b\nevent=change", VALUE), ("FLUSHALL",), ("EVAL", "redis.call('set', 'c', ARGV[1])", 0, VALUE)])
         connection = node.http_connection()
@@ -118,7 +118,7 @@ def test_changes_in_pipelines_and_wrappers():
                 client.must("ACL", "SETUSER", name, "on", "nopass", "~*", "+@all")
                 client.must("AUTH", name, "any")
                 with contextlib.suppress(lib.ConnectionLost):  # the last command deletes this user
-                    client.must_all([each for command in commands for each in [("SET", i, "v") for i in range(8)] + [command]])
+                    client.pipeline([each for command in commands for each in [("SET", i, "v") for i in range(8)] + [command]])
             wanted += [(name, request) for request in (
                 "JOB DEFINE %sa" % name, "JOB DEFINE %sb" % name, "JOB DEFINE %sc" % name, "JOB DROP %sa" % name,
                 "FUNCTION LOAD", "FUNCTION DELETE " + name, "SCRIPT FLUSH", "ACL DELUSER " + name)]
@@ -193,6 +193,7 @@ def test_the_file_is_rotated_and_members_are_told():
             eventually(lambda: wanted in node.text() + second.text(), what="whose script it was")
             eventually(lambda: node.http("POST", "/admin/member/remove?name=second")[0] == 200, what="the removal")
             eventually(lambda: 'request="member leaves" result=second' in node.text(), what="the leave")
+            check(second.wait() == 2, "a removed node exits")
         check("FLUSHALL" not in node.text() and "member" not in node.text(node.audit + ".1"))
 
 

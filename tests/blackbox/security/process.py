@@ -144,7 +144,7 @@ def test_a_password_shows_nowhere():
         monitor, client = node.client(), node.client()
         monitor.must("AUTH", SECRET)
         monitor.must("MONITOR")
-        client.must_all([
+        client.pipeline([
             ("AUTH", SECRET), ("AUTH", "default", SECRET), ("AUTH", SECRET, "swapped"), ("HELLO", 2, "AUTH", "default", SECRET),
             ("ACL", "SETUSER", "u", ">" + SECRET), ("ACL", "SETUSER", "u", "<" + SECRET, "nonsense"),
             ("MULTI",), ("ACL", "SETUSER", "v", ">" + SECRET), ("EXEC",), ("CONFIG", "SET", "requirepass", SECRET),

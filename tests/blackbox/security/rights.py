@@ -14,7 +14,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import rights_table  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from lib import Client, ConnectionLost, Node, PushReply, RespError, check, eventually, labels, main, skip, temp_folder  # noqa: E402
+from lib import (  # noqa: E402
+    Client, ConnectionLost, Node, PushReply, RespError, check, eventually, expect_outage, labels, main, skip, temp_folder)
 from rights_table import ACCESS  # noqa: E402
 from events.watch import Watch  # noqa: E402
 
@@ -549,6 +550,7 @@ def test_jobs_and_backups_end_with_their_permissions():
         with login(node, "u") as runs:
             runs.send("JOB", "RUN", "slow", "KEYS", 1, "k")
             eventually(lambda: b"cmd=job|run" in admin.must("CLIENT", "LIST"))
+            expect_outage()  # a job that is stopped midway gets -UNKNOWN
             admin.must("ACL", "SETUSER", "u", "resetkeys")
             check("lost its permissions" in str(runs.read()))
         admin.must_all([("SET", i, os.urandom(1 << 20)) for i in range(32)])  # more than the sockets hold
@@ -591,7 +593,7 @@ def listening(admin, node):
     admin.must("CONFIG", "SET", "notify-keyspace-events", "KE$")
     events, tracked, told, feed = (login(node, "u", "HELLO 3") for _ in range(4))
     events.must("PSUBSCRIBE", "__key*")
-    tracked.must_all([("CLIENT", "TRACKING", "ON"), ("GET", "{t}s"), ("GET", "{t}e1"), ("GET", "{t}e")])
+    tracked.pipeline([("CLIENT", "TRACKING", "ON"), ("GET", "{t}s"), ("GET", "{t}e1"), ("GET", "{t}e")])
     told.must("CLIENT", "TRACKING", "ON", "BCAST")
     feed.must("DURAMEN.WATCH", "")
     with Watch(node, headers=basic("u")) as watch:
