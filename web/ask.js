@@ -1,9 +1,12 @@
 // Questions to the node that serves the page.
 
+/** @import { JsonBytes } from './types.js' */
+
 const PATIENCE_MS = 10000;
 
 // `status` is that of HTTP, 0 if there was no answer. The message is a sentence for the page.
 export class Refusal extends Error {
+  /** @param {number} status @param {string} message */
   constructor(status, message) {
     super(message);
     this.status = status;
@@ -11,6 +14,7 @@ export class Refusal extends Error {
 }
 
 // The answer's JSON, null if it has none. Throws a Refusal.
+/** @param {string} path @param {RequestInit} [options] */
 export async function ask(path, options = {}) {
   let answer, text;
   try {
@@ -29,6 +33,7 @@ export async function ask(path, options = {}) {
 }
 
 // The reply to one command. An argument is a text, a number, or { base64 }.
+/** @param {string | null} bucket @param {...JsonBytes} words */
 export async function command(bucket, ...words) {
   const path = bucket === null ? '/txn' : `/buckets/${encodeURIComponent(bucket)}/txn`;
   const { answers: [reply] } = await ask(path, { method: 'POST', body: JSON.stringify({ then: [words] }) });
@@ -38,12 +43,15 @@ export async function command(bucket, ...words) {
 
 // Calls look() again and again, one call at a time, and only while somebody can see the section. look() returns how many
 // milliseconds the next call shall wait. From when it was last seen until the next answer, the section has the class "old".
+/** @param {Element} section @param {() => Promise<number>} look */
 export function whileInSight(section, look) {
   let inSight = false;
   let asking = false;
   let asked = false;
+  /** @type {number | null} */
   let timer = null;
   const isSeen = () => inSight && !document.hidden;
+  /** @param {number} ms */
   const lookIn = (ms) => {
     clearTimeout(timer);
     timer = setTimeout(async () => {

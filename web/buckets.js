@@ -2,8 +2,11 @@
 
 import { make } from './dom.js';
 import { count, short, some } from './format.js';
+/** @import { Cluster } from './cluster.js' */
+/** @import { Bucket } from './types.js' */
 
 // Hints come and go with every write; while a node is away they stay.
+/** @param {Bucket} bucket @param {boolean} away */
 function replicasOf(bucket, away) {
   if (bucket.hints === undefined) return [count(bucket.replicas)];
   const state = bucket.hints === 0 ? 'in sync' : some(bucket.hints, 'write to sync', 'writes to sync');
@@ -11,12 +14,14 @@ function replicasOf(bucket, away) {
 }
 
 // Nothing is said of the usual case, a bucket that is spread until a command needs more.
+/** @param {Bucket} bucket */
 function modeOf({ mode, together, range, layout }) {
   if (together) return `${mode}, together in range ${range}`;
   return layout === 'spread' ? `${mode}, spread` : mode;
 }
 
 // A narrow page has the mode below the name, and reads and writes in one.
+/** @param {Cluster} cluster */
 export function bucketRows(cluster) {
   const away = cluster.members.some((member) => !member.up);
   return (cluster.status.buckets || []).map((bucket) => make('tr', {},

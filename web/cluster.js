@@ -1,18 +1,24 @@
 // What the node tells, put together: the newest status, and what follows from it. No drawing here.
 
+/** @import { KeyRange, Member, Replica, Status } from './types.js' */
+
 const SLOTS = 16384;
 const NUMBERS_MAX = 128; // of ranges that changed in nothing but numbers, in one event: more take turns
 
 export class Cluster {
   constructor() {
+    /** @type {Status | null} */
     this.status = null;
-    this.ranges = new Map(); // by id: { now, at, rate }
+    /** @type {Map<number, { now: KeyRange, at: number, rate: number }>} */
+    this.ranges = new Map(); // by id
+    /** @type {Member[]} */
     this.members = [];
     this.heard = 0; // on the page's own clock
     this.heardAt = 0; // the time of day
   }
 
   // An event of /status/stream. `whole`: a report that stands alone.
+  /** @param {Status} report @param {boolean} whole @param {number} now */
   take(report, whole, now) {
     const told = report.ranges || [];
     const all = whole || told.length < NUMBERS_MAX;
@@ -47,11 +53,13 @@ export class Cluster {
     this.moves = this.status.moves;
   }
 
+  /** @param {number} id */
   slots(id) {
     const ranges = this.status.ranges.length;
     return [Math.floor((id - 1) * SLOTS / ranges), Math.floor(id * SLOTS / ranges) - 1];
   }
 
+  /** @param {number} id */
   rate(id) {
     return this.ranges.get(id).rate;
   }
@@ -61,28 +69,33 @@ export class Cluster {
     return loads.length === 0 ? null : loads.reduce((sum, member) => sum + member.load.commands_per_second, 0);
   }
 
+  /** @param {string} name */
   isDown(name) {
     return !this.byName.get(name)?.up;
   }
 
   // null: there is none, or none that answers.
+  /** @param {KeyRange} range */
   leader(range) {
     return range.leader === null || this.isDown(range.leader) ? null : range.leader;
   }
 
   // How far a copy is behind what is committed; null: its node is gone, or the leader has not said yet.
+  /** @param {KeyRange} range @param {Replica} replica */
   lag(range, replica) {
     if (this.isDown(replica.name) || this.leader(range) === null) return null;
     return replica.name === range.leader ? 0 : Math.max(0, range.committed - replica.match);
   }
 
   // What somebody should look at, in words. Empty: nothing.
+  /** @param {KeyRange} range */
   troubles(range) {
     const found = range.replicas.filter((replica) => replica.faulty).map((replica) => `the copy on ${replica.name} is damaged`);
     return this.leader(range) === null ? ['no leader', ...found] : found;
   }
 
   // Whose copies are out of reach: the range works without them.
+  /** @param {KeyRange} range */
   missing(range) {
     return range.replicas.map((replica) => replica.name).filter((name) => this.isDown(name));
   }

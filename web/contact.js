@@ -5,6 +5,7 @@
 // because its title is still read. So does a page whose stream is refused.
 
 import { ask } from './ask.js';
+/** @import { Status } from './types.js' */
 
 const SILENCE_MS = 3000; // news comes every second
 const GIVE_UP_MS = 7000; // after that; a large report may be on its way over a slow line
@@ -13,6 +14,7 @@ const HIDDEN_MS = 5000;
 
 export class Contact {
   // onNews(report, whole): the node has spoken. onLost(why): what it has said is old now; `why` is its refusal, or null.
+  /** @param {(report: Status, whole: boolean) => void} onNews @param {(why: string | null) => void} onLost */
   constructor(onNews, onLost) {
     this.onNews = onNews;
     this.onLost = onLost;
@@ -22,6 +24,7 @@ export class Contact {
     document.addEventListener('visibilitychange', () => this.begin());
   }
 
+  /** @param {number} ms @param {() => void} then */
   later(ms, then) {
     clearTimeout(this.timer);
     this.timer = setTimeout(then, ms);
@@ -40,6 +43,7 @@ export class Contact {
     else this.follow();
   }
 
+  /** @param {string | null} why */
   lose(why) {
     this.hangUp();
     this.onLost(why);
@@ -52,6 +56,7 @@ export class Contact {
       this.onLost(null);
       this.later(GIVE_UP_MS, () => this.begin());
     });
+    /** @param {MessageEvent<string>} event */
     const take = (event) => {
       this.onNews(JSON.parse(event.data), event.type === 'status');
       awaitNews();

@@ -14,10 +14,13 @@ import { moveRows, movesTotal, nodeDetail, ownFacts, rangeDetail, rangeRows, reg
 import { Ring } from './ring.js';
 import { showOtherSlowLogs } from './slow.js';
 import { showNoContact, showVerdict, withCode } from './verdict.js';
+/** @import { Status } from './types.js' */
 
 const cluster = new Cluster();
 const ring = new Ring(element('ring'));
-let lost = null; // { refusal } while the node is not heard
+/** @type {{ refusal: string | null } | null} */
+let lost = null; // set while the node is not heard
+/** @type {HTMLElement | null} */
 let opener = null; // what had the focus before the details
 
 // ---- showing ----
@@ -31,6 +34,7 @@ function named() {
   }
 }
 
+/** @param {string} name */
 function openDetail(name) {
   if (/^range-\d+$/.test(name)) return rangeDetail(cluster, Number(name.slice(6)));
   return name.startsWith('node-') ? nodeDetail(cluster, name.slice(5)) : null;
@@ -87,12 +91,14 @@ function showLost() {
   showHour(null);
 }
 
+/** @param {Status} report @param {boolean} whole */
 function onNews(report, whole) {
   lost = null;
   cluster.take(report, whole, performance.now());
   showAll();
 }
 
+/** @param {string | null} refusal */
 function onLost(refusal) {
   lost = { refusal };
   showLost();
@@ -100,9 +106,10 @@ function onLost(refusal) {
 
 // ---- using ----
 
+/** @param {boolean} table */
 function switchTo(table) {
-  element('as-ring').setAttribute('aria-pressed', !table);
-  element('as-table').setAttribute('aria-pressed', table);
+  element('as-ring').setAttribute('aria-pressed', String(!table));
+  element('as-table').setAttribute('aria-pressed', String(table));
   element('ring-view').hidden = table;
   element('table-view').hidden = !table;
   if (cluster.status && lost === null) showAll();
@@ -123,7 +130,7 @@ document.addEventListener('keydown', (event) => {
 });
 window.addEventListener('hashchange', () => {
   if (!cluster.status) return;
-  if (element('detail').hidden || !element('detail').contains(document.activeElement)) opener = document.activeElement;
+  if (element('detail').hidden || !element('detail').contains(document.activeElement)) opener = /** @type {HTMLElement} */ (document.activeElement);
   showDetail();
   if (element('detail').hidden) return;
   if (location.hash.startsWith('#range-')) ring.stopAt(Number(location.hash.slice(7)));

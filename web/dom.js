@@ -1,54 +1,68 @@
 // Elements in one call, and a page that changes only where it differs.
 
-export const element = (id) => document.getElementById(id);
+/** @import { Attributes, Child, ElementOf } from './types.js' */
 
-// A child may be a text, an element, or nothing.
+/** @template {string} Id @param {Id} id */
+export const element = (id) => /** @type {ElementOf<Id>} */ (document.getElementById(id));
+
+/** @param {Child} child @returns {(Node | string)[]} */
+const flattened = (child) => (Array.isArray(child) ? child.flatMap(flattened) : child === null || child === undefined ? [] : [child]);
+
+/** @template {Element} Made @param {Made} made @param {Attributes} attributes @param {Child[]} children */
 function fill(made, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
-    if (value !== null && value !== undefined && value !== false) made.setAttribute(name, value);
+    if (value !== null && value !== undefined && value !== false) made.setAttribute(name, String(value));
   }
-  made.append(...children.flat(Infinity).filter((child) => child !== null && child !== undefined));
+  made.append(...flattened(children));
   return made;
 }
 
+/** @param {string} name @param {Attributes} [attributes] @param {...Child} children */
 export function make(name, attributes = {}, ...children) {
   return fill(document.createElement(name), attributes, children);
 }
 
+/** @param {string} name @param {Attributes} [attributes] @param {...Child} children */
 export function draw(name, attributes = {}, ...children) {
   return fill(document.createElementNS('http://www.w3.org/2000/svg', name), attributes, children);
 }
 
+/** @param {Node[]} nodes */
 export const listed = (nodes) => nodes.flatMap((node, index) => (index === 0 ? [node] : [', ', node]));
 
 // The children of a <dl>, without those pairs that have no value.
+/** @param {[string, Child][]} pairs */
 export function facts(pairs) {
   return pairs.filter(([, value]) => value !== null && value !== undefined)
     .flatMap(([name, value]) => [make('dt', {}, name), make('dd', {}, value)]);
 }
 
+/** @param {number} value @param {number} most @param {string} text */
 export function bar(value, most, text) {
   return [text, make('progress', { max: 1, value: most > 0 ? Math.min(1, value / most).toFixed(3) : 0, 'aria-hidden': 'true' })];
 }
 
 // What is the same already is left alone: a screen reader says only what is new, and focus and selection stay.
+/** @param {Node} node @param {string} text */
 export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
 }
 
+/** @param {ChildNode} old @param {ChildNode} fresh */
 function patch(old, fresh) {
   if (old.nodeName !== fresh.nodeName) return old.replaceWith(fresh);
-  if (old.nodeType === Node.TEXT_NODE) {
-    if (old.data !== fresh.data) old.data = fresh.data;
+  if (!(old instanceof Element && fresh instanceof Element)) {
+    setText(old, fresh.textContent);
     return undefined;
   }
   for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of [...fresh.attributes]) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  if ('value' in fresh && old.value !== fresh.value) old.value = fresh.value;
+  if ('value' in old && 'value' in fresh && old.value !== fresh.value) old.value = fresh.value;
   return show(old, fresh.childNodes);
 }
 
 // Makes the children of `parent` equal to `children`.
+/** @param {Element} parent @param {Iterable<ChildNode>} children */
 export function show(parent, children) {
   const fresh = [...children];
   while (parent.childNodes.length > fresh.length) parent.lastChild.remove();

@@ -1,5 +1,8 @@
 // Numbers as people read them.
 
+/** @import { Member } from './types.js' */
+
+/** @param {number} value */
 export function bytes(value) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
   let unit = 0;
@@ -7,17 +10,21 @@ export function bytes(value) {
   return (unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)) + ' ' + units[unit];
 }
 
+/** @param {number} value */
 export function count(value) {
   return Math.round(value).toLocaleString('en');
 }
 
+/** @param {number} value @param {string} one @param {string} [many] */
 export const some = (value, one, many = one + 's') => `${count(value)} ${value === 1 ? one : many}`;
 
+/** @param {number} value */
 export function short(value) {
   if (value < 10000) return count(value);
   return value < 1e6 ? (value / 1e3).toFixed(value < 1e5 ? 1 : 0) + ' k' : (value / 1e6).toFixed(2) + ' M';
 }
 
+/** @param {number | null | undefined} value */
 export function micros(value) {
   if (value === null || value === undefined) return '–';
   if (value < 1000) return Math.round(value) + ' µs';
@@ -25,6 +32,7 @@ export function micros(value) {
   return (value / 1e6).toFixed(1) + ' s';
 }
 
+/** @param {number} exact */
 export function age(exact) {
   const seconds = Math.round(exact);
   if (seconds < 60) return seconds + ' s';
@@ -34,15 +42,18 @@ export function age(exact) {
 }
 
 // The time of day where the browser is.
+/** @param {number} ms */
 export const clock = (ms) => new Date(ms).toLocaleTimeString('en-GB');
 
 // Milliseconds since 1970, or since a simulation began.
+/** @param {number} ms */
 export function moment(ms) {
   if (ms < 1e11) return (ms / 1000).toFixed(3) + ' s';
   return clock(ms) + '.' + String(ms % 1000).padStart(3, '0');
 }
 
 // A member's address of HTTP, with TLS if this page came so or it has no other; null if it has none.
+/** @param {Member} member */
 export function addressOf(member) {
   const [plain, secure] = [member.http, member.tls_http].map((address) => address && address !== 'off' ? address : null);
   return location.protocol === 'https:' ? secure ?? plain : plain ?? secure;
@@ -50,6 +61,7 @@ export function addressOf(member) {
 
 // Where a browser finds a member. One that listens on all addresses is where its peers find it; if that is its machine alone,
 // where this page is from.
+/** @param {Member} member */
 export function siteOf(member) {
   const address = addressOf(member), scheme = address === member.tls_http ? 'https' : 'http';
   const host = address.replace(/:\d+$/, '');

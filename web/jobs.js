@@ -4,13 +4,16 @@
 import { command, whileInSight } from './ask.js';
 import { element, make, setText, show } from './dom.js';
 import { count } from './format.js';
+/** @import { Job } from './types.js' */
 
 const LOOK_MS = 2000;
 const SHARE = 20; // of the time, at most one part in so many is spent on asking
 const FAILED_SHOWN = 5;
 const STATES = ['waiting', 'finished', 'failed', 'cancelled'];
 
+/** @param {Job[]} jobs */
 function rowsOf(jobs) {
+  /** @type {Map<string, number[]>} */
   const numbers = new Map(); // by name: one for each state
   for (const [, name, state] of jobs) {
     if (!numbers.has(name)) numbers.set(name, STATES.map(() => 0));
@@ -20,6 +23,7 @@ function rowsOf(jobs) {
     make('td', { class: 'number' }, make('span', { class: STATES[index] === 'failed' && number > 0 ? 'trouble' : null }, count(number))))));
 }
 
+/** @param {Job[]} jobs @param {string} sentence */
 function showJobs(jobs, sentence) {
   const failed = jobs.filter(([, , state]) => state === 'failed').slice(-FAILED_SHOWN);
   element('job-table').hidden = jobs.length === 0;

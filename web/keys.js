@@ -6,6 +6,9 @@ import { escaped, inUrl, keyOf, sizeOfBase64, unescaped } from './binary.js';
 import { element, make, setText, show } from './dom.js';
 import { bytes, clock, some } from './format.js';
 import { cut, pathOf, readValue, timeToLive } from './value.js';
+/** @import { Refusal } from './ask.js' */
+/** @import { Cluster } from './cluster.js' */
+/** @import { Entry, KeyPage } from './types.js' */
 
 const PAGE_KEYS = 20;
 const PAGE_LETTERS = 32 << 20; // of values: the node's pages come with them, and end early for large ones
@@ -13,12 +16,16 @@ const KEY_LETTERS = 120; // in the list
 const NUMBERED_BUCKETS = 16;
 
 let bucketNames = '';
-let query = null; // { bucket, prefix } of the list
+/** @type {{ bucket: string, prefix: Uint8Array } | null} */
+let query = null; // of the list
+/** @type {(string | null)[]} */
 let cursors = []; // of the pages up to the one that is shown; the first is null
+/** @type {string | null} */
 let next = null;
 let listings = 0; // how many were asked for: only the answer to the last one counts
 let readings = 0;
 
+/** @param {Refusal} error */
 const refusalOf = (error) => (error.status === 403 ? 'Your user lacks a right: ' : 'Reading failed: ') + error.message + '.';
 
 function closeValue() {
@@ -27,6 +34,7 @@ function closeValue() {
   element('key-body').replaceChildren();
 }
 
+/** @param {string} bucket @param {Uint8Array} key */
 async function openValue(bucket, key) {
   const own = ++readings;
   element('key-value').hidden = false;
@@ -38,6 +46,7 @@ async function openValue(bucket, key) {
   element('h-key').focus();
 }
 
+/** @param {string} bucket @param {Entry} entry */
 function rowOf(bucket, entry) {
   const key = keyOf(entry);
   const button = make('button', { type: 'button', class: 'key' }, key.length === 0 ? make('em', {}, '(the empty key)') : make('code', {}, cut(escaped(key), KEY_LETTERS)));
@@ -46,6 +55,7 @@ function rowOf(bucket, entry) {
     make('td', { class: 'number broad' }, entry.type ? '' : bytes(sizeOfBase64(entry.value_base64))), make('td', {}, timeToLive(entry)));
 }
 
+/** @param {Element[]} rows @param {string} sentence @param {boolean} failed */
 function showPage(rows, sentence, failed) {
   element('key-table').hidden = rows.length === 0;
   element('key-rows').replaceChildren(...rows);
@@ -56,6 +66,7 @@ function showPage(rows, sentence, failed) {
   element('key-next').disabled = next === null;
 }
 
+/** @param {number} found */
 function sentenceOf(found) {
   const when = `, read at ${clock(Date.now())}.`;
   if (found > 0) return `Page ${cursors.length}: ${some(found, 'key')}` + when;
@@ -63,13 +74,14 @@ function sentenceOf(found) {
   return (cursors.length > 1 ? 'No more keys' : query.prefix.length > 0 ? 'No key begins with this prefix' : 'No keys') + when;
 }
 
-// -> { rows, cursor }
+/** @param {typeof query} query @param {string | null} from */
 async function readPage({ bucket, prefix }, from) {
   const rows = [];
   let cursor = from;
   let letters = 0;
   for (let more = true; more;) {
     const after = cursor === null ? '' : '&cursor=' + encodeURIComponent(cursor);
+    /** @type {KeyPage} */
     const page = await ask(`${pathOf(bucket)}?limit=${PAGE_KEYS - rows.length}&prefix=${inUrl(prefix)}${after}`);
     ({ cursor } = page);
     rows.push(...page.entries.map((entry) => rowOf(bucket, entry)));
@@ -100,6 +112,7 @@ function search() {
 }
 
 // There is news of the cluster. Directory buckets are left to Ownership: to read one of their keys moves the right to it.
+/** @param {Cluster} cluster */
 export function showKeyBuckets(cluster) {
   const used = cluster.status.buckets.filter((bucket) => bucket.mode !== 'directory').map((bucket) => bucket.name);
   const names = [...new Set(['0', ...used, ...Array.from({ length: NUMBERED_BUCKETS }, (_, number) => String(number))])];

@@ -9,6 +9,8 @@ import { otherPages } from './nodes.js';
 import { acquire, keysInUse, release, view } from './rights.js';
 import { parse, Scenario } from './scenario.js';
 import { Tree } from './tree.js';
+/** @import { Cluster } from './cluster.js' */
+/** @import { Directory, ScenarioPage, Step } from './types.js' */
 
 const LOOK_MS = 333;
 const SLOWEST_MS = 5000;
@@ -17,30 +19,42 @@ const LISTED = 100;
 const OFFER_MS = 3000;
 
 const tree = new Tree(element('tree'));
+/** @type {Cluster | null} */
 let cluster = null;
-let chosen = null; // { bucket, key }; null: none, or a trace
+/** @type {{ bucket: string, key: string } | null} */
+let chosen = null; // null: none, or a trace
+/** @type {Directory | null} */
 let report = null; // what is shown: the newest, or the one that is gone through
+/** @type {Step[]} */
 let steps = [];
+/** @type {number | null} */
 let at = null; // the step that is shown; null: how it is now
 let inSight = false;
 let asking = false;
 let pause = LOOK_MS;
+/** @type {number | null} */
 let timer = null;
+/** @type {number | null} */
 let player = null;
-let request = null; // { key, controller }: the button's, which waits
+/** @type {{ key: string, controller: AbortController } | null} */
+let request = null; // the button's, which waits
+/** @type {AbortController | null} */
 let script = null; // the controller of the scenario that runs
 let refusal = ''; // of what a button has asked for last
-const rights = new Map(); // by address of the key: { epoch, held } that this page was given
+/** @type {Map<string, { epoch: number, held: boolean }>} */
+const rights = new Map(); // by address of the key: the leases that this page was given
 
 // ---- words ----
 
 // The machine, and the group if that machine has several.
+/** @param {number} group */
 function nameOfGroup(group) {
   const { machine } = report.vertices.find((vertex) => vertex.group === group) || {};
   if (!machine) return 'group ' + group;
   return report.vertices.filter((vertex) => vertex.machine === machine).length === 1 ? machine : `${machine} (group ${group})`;
 }
 
+/** @param {Step} step */
 function sentence(step) {
   const to = nameOfGroup(step.to);
   if (step.kind === 'gets') return `${to} has the right, epoch ${step.epoch}`;
@@ -75,6 +89,7 @@ function factsNow() {
 
 // ---- showing ----
 
+/** @param {string | null} text */
 function complain(text) {
   element('own-trouble').hidden = text === null;
   setText(element('own-trouble'), text || '');
@@ -113,8 +128,8 @@ function showAll() {
   show(element('own-history'), steps.slice(Math.max(0, last + 1 - LISTED), last + 1).reverse().map((step) =>
     make('li', {}, make('time', {}, moment(step.at)), ' ', sentence(step))));
   element('own-replay').hidden = steps.length === 0;
-  element('own-step').max = steps.length - 1;
-  element('own-step').value = last;
+  element('own-step').max = String(steps.length - 1);
+  element('own-step').value = String(last);
   element('own-step').setAttribute('aria-valuetext', state);
   element('own-back').disabled = last <= 0;
   element('own-forward').disabled = element('own-now').disabled = at === null;
@@ -122,6 +137,7 @@ function showAll() {
   showMine();
 }
 
+/** @param {Directory} fresh */
 function take(fresh) {
   report = fresh;
   steps = stepsOf(fresh);
@@ -158,13 +174,16 @@ async function look() {
   lookIn(asked === chosen ? pause : 0);
 }
 
+/** @param {number} ms */
 function lookIn(ms) {
   clearTimeout(timer);
   timer = setTimeout(look, ms);
 }
 
+/** @param {typeof chosen} choice */
 const nameOf = ({ bucket, key }) => `#own-${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`;
 
+/** @param {typeof chosen} next */
 function choose(next) {
   goTo(null);
   chosen = next;
@@ -192,6 +211,7 @@ function onAddress() {
 // ---- what there is to choose from ----
 
 // The directory buckets, and the one that is wanted even if it is none: the node will say so.
+/** @param {string} wanted */
 function offerBuckets(wanted) {
   const known = (cluster?.status.buckets ?? []).filter((bucket) => bucket.mode === 'directory').map((bucket) => bucket.name);
   const names = [...new Set([...known, wanted])].filter(Boolean);
@@ -207,7 +227,7 @@ async function offerKeys() {
   const prefix = bucket === chosen?.bucket && typed === chosen.key ? '' : typed;
   let offer;
   try {
-    const { keys, more } = bucket === '' ? { keys: [] } : await keysInUse(bucket, prefix);
+    const { keys, more } = bucket === '' ? { keys: [], more: false } : await keysInUse(bucket, prefix);
     offer = [keys.length > 0 ? 'In use: ' : bucket === '' ? '' : `No key ${prefix === '' ? 'of this bucket' : 'that begins so'} is in use.`,
       keys.map(({ key, label }) => [make('a', { href: nameOf({ bucket, key }) }, label || '(the empty key)'), ' ']),
       more ? 'and more: type how the key begins.' : null];
@@ -226,6 +246,7 @@ function stop() {
 }
 
 // null: to how it is now.
+/** @param {number | null} step */
 function goTo(step) {
   if (step === null) stop();
   at = step === null || steps.length === 0 ? null : Math.max(0, Math.min(steps.length - 1, step));
@@ -262,11 +283,12 @@ async function openTrace() {
 
 // ---- the right itself ----
 
+/** @param {Event} event */
 async function onRequest(event) {
   event.preventDefault();
   const { bucket, key } = chosen;
   const name = nameOf(chosen);
-  const [hold, wait] = ['own-hold', 'own-wait'].map((id) => Math.round(element(id).value * 1000));
+  const [hold, wait] = [element('own-hold'), element('own-wait')].map((input) => Math.round(Number(input.value) * 1000));
   const controller = new AbortController();
   request = { key, controller };
   refusal = '';
@@ -300,8 +322,10 @@ async function onRelease() {
 
 // ---- scenarios ----
 
+/** @param {string} text */
 const say = (text) => element('own-log').append(make('li', {}, text));
 
+/** @param {Event} event */
 async function onScript(event) {
   event.preventDefault();
   if (script !== null) {
@@ -310,6 +334,7 @@ async function onScript(event) {
   }
   element('own-log').replaceChildren();
   const bucket = element('own-bucket').value;
+  /** @type {ScenarioPage} */
   const page = { bucket, say, node: () => cluster.status.node, member: (name) => cluster.byName.get(name),
     look: (key) => { location.hash = nameOf({ bucket, key }); } };
   script = new AbortController();
@@ -326,6 +351,7 @@ async function onScript(event) {
 // ---- the page ----
 
 // There is news of the cluster.
+/** @param {Cluster} news */
 export function showOwnership(news) {
   cluster = news;
   offerBuckets(element('own-bucket').value);

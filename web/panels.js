@@ -5,11 +5,15 @@ import { bar, facts, listed, make } from './dom.js';
 import { addressOf, age, bytes, count, micros, short, siteOf, some } from './format.js';
 import { chip, diskOf, nodeLink, stateOf } from './nodes.js';
 import { withCode } from './verdict.js';
+/** @import { Cluster } from './cluster.js' */
+/** @import { KeyRange, Move, Regrouping, Replica, Status } from './types.js' */
 
 const MOVES_LISTED = 6;
 
+/** @param {number} id */
 const rangeLink = (id) => make('a', { href: '#range-' + id }, String(id));
 
+/** @param {Cluster} cluster */
 export function rangeRows(cluster) {
   return cluster.status.ranges.map((range) => {
     const troubles = cluster.troubles(range);
@@ -29,6 +33,7 @@ export function rangeRows(cluster) {
 // ---- moves ----
 
 // A move has no time left of its own: moves of one sender share its rate, and most wait for their turn.
+/** @param {Move} move */
 function moveText(move) {
   const done = `${bytes(move.bytes_done)} of about ${bytes(move.bytes_done + move.bytes_left)}`;
   if (move.paused) return done + ', paused';
@@ -37,13 +42,15 @@ function moveText(move) {
 }
 
 // The node lists those that have begun first only for each sender.
+/** @param {Move[]} moves */
 export function moveRows(moves) {
-  return moves.toSorted((a, b) => (b.bytes_done > 0) - (a.bytes_done > 0)).slice(0, MOVES_LISTED).map((move) => make('li', {},
+  return moves.toSorted((a, b) => Number(b.bytes_done > 0) - Number(a.bytes_done > 0)).slice(0, MOVES_LISTED).map((move) => make('li', {},
     make('span', {}, 'Range ', move.range > 0 ? rangeLink(move.range) : '0', move.from ? [' from ', nodeLink(move.from)] : '', ' to ', nodeLink(move.to),
       move.repair ? ' (repair)' : null),
     make('span', { class: 'soft' }, bar(move.bytes_done, move.bytes_done + move.bytes_left, moveText(move)))));
 }
 
+/** @param {Regrouping[]} regroupings */
 export function regroupingRows(regroupings) {
   return regroupings.slice(0, MOVES_LISTED).map((one) => {
     if (one.state === 'failed') return make('li', {}, make('span', { class: 'trouble' }, `Bucket ${one.bucket} was not regrouped`), make('span', {}, withCode(one.reason)));
@@ -54,9 +61,11 @@ export function regroupingRows(regroupings) {
   });
 }
 
+/** @param {number} seconds */
 const rough = (seconds) => (seconds < 120 ? seconds : Math.round(seconds / 60) * 60);
 
 // All that is still to be moved, in a sentence.
+/** @param {Status} status */
 export function movesTotal({ moves, moves_total: total, move_settings: settings }) {
   const left = `${some(total.copies, 'copy', 'copies')} to go, about ${bytes(total.bytes_left)}`;
   if (settings.paused && moves.every((move) => move.paused)) return left + '; paused until `duramen move resume`';
@@ -66,6 +75,7 @@ export function movesTotal({ moves, moves_total: total, move_settings: settings 
 
 // ---- details ----
 
+/** @param {Cluster} cluster @param {KeyRange} range @param {Replica} replica */
 function behind(cluster, range, replica) {
   if (replica.faulty) return 'damaged, being copied again';
   if (cluster.isDown(replica.name)) return 'node is down';
@@ -76,6 +86,7 @@ function behind(cluster, range, replica) {
   return lag <= 10 + 3 * cluster.rate(range.id) ? 'up to date' : count(lag) + ' writes behind';
 }
 
+/** @param {Cluster} cluster @param {number} id */
 export function rangeDetail(cluster, id) {
   const range = cluster.status.ranges.find((each) => each.id === id);
   if (!range) return null;
@@ -102,6 +113,7 @@ export function rangeDetail(cluster, id) {
       make('a', { href: '#range-' + (id % ranges + 1) }, 'Next range'))] };
 }
 
+/** @param {Cluster} cluster @param {string} name */
 export function nodeDetail(cluster, name) {
   const member = cluster.byName.get(name);
   if (!member) return null;
@@ -133,6 +145,7 @@ export function nodeDetail(cluster, name) {
 
 // ---- this node ----
 
+/** @param {Cluster} cluster */
 export function ownFacts({ status, recordsASecond }) {
   const { wal, checkpoint, memory, store, disk, health } = status;
   const held = memory.memtable + memory.sealed;

@@ -6,22 +6,28 @@
 
 import { draw } from './dom.js';
 import { count, some } from './format.js';
+/** @import { Cluster } from './cluster.js' */
+/** @import { KeyRange, Member, RangeLink } from './types.js' */
 
 const TAU = 2 * Math.PI;
 const HUES = 8;
 
+/** @param {Member | undefined} member */
 export const hue = (member) => 'hue' + (member ? member.index % HUES : 'x');
 
 // What stands for a member where there is little room: its name, or its number in the list if names are long.
+/** @param {Member[]} members */
 export function marks(members) {
   const fits = members.every((member) => member.name.length <= 4);
   return new Map(members.map((member) => [member.name, fits ? member.name : String(member.index + 1)]));
 }
 
+/** @param {number} angle @param {number} radius */
 function point(angle, radius) {
   return `${(Math.sin(angle) * radius).toFixed(2)} ${(-Math.cos(angle) * radius).toFixed(2)}`;
 }
 
+/** @param {number} from @param {number} to @param {number} inner @param {number} outer @returns {string} */
 function sector(from, to, inner, outer) {
   const wide = to - from > Math.PI ? 1 : 0;
   if (to - from > TAU - 1e-3) { // a whole circle cannot be one arc
@@ -33,9 +39,12 @@ function sector(from, to, inner, outer) {
 }
 
 export class Ring {
+  /** @param {SVGSVGElement} svg */
   constructor(svg) {
     this.svg = svg;
+    /** @type {Map<number, RangeLink>} */
     this.links = new Map(); // by id of the range: its link, and what it was drawn from
+    /** @type {string | null} */
     this.chosen = null; // 'range-7', 'node-n1'
     this.current = 1; // the one range that the tab key stops at
     this.layout = '';
@@ -44,14 +53,15 @@ export class Ring {
     this.front = draw('g', { 'aria-hidden': 'true', class: 'front' });
     svg.append(this.back, this.sectors, this.front);
     svg.addEventListener('keydown', (event) => this.onKey(event));
-    svg.addEventListener('focusin', (event) => this.look(event.target.closest('a')));
+    svg.addEventListener('focusin', (event) => this.look(/** @type {Element} */ (event.target).closest('a')));
     svg.addEventListener('focusout', () => this.look(null));
-    svg.addEventListener('pointerover', (event) => this.look(event.target.closest('a')));
+    svg.addEventListener('pointerover', (event) => this.look(/** @type {Element} */ (event.target).closest('a')));
     svg.addEventListener('pointerleave', () => this.look(null));
   }
 
   // ---- where things are ----
 
+  /** @param {Cluster} cluster */
   measure(cluster) {
     const size = this.svg.clientWidth;
     const copies = Math.max(1, ...cluster.status.ranges.map((range) => range.replicas.length));
@@ -67,16 +77,19 @@ export class Ring {
     return { size, outer, inner, pitch, lanes, byMember, named, gap, ranges, step: (TAU - gap) / ranges };
   }
 
+  /** @param {number} id */
   angle(id) {
     return this.at.gap / 2 + (id - 1) * this.at.step;
   }
 
+  /** @param {Cluster} cluster @param {KeyRange} range @param {string} name @param {number} rank */
   laneOf(cluster, range, name, rank) {
     if (this.at.byMember) return cluster.byName.has(name) ? cluster.byName.get(name).index : null;
     return name === cluster.leader(range) ? 0 : rank;
   }
 
   // Inner and outer radius of a part of a lane; 0 to 1 is all of it.
+  /** @param {number} index @param {number} [from] @param {number} [to] */
   lane(index, from = 0, to = 1) {
     const top = this.at.outer - index * this.at.pitch;
     const thick = this.at.pitch * 0.86;
@@ -85,6 +98,7 @@ export class Ring {
 
   // ---- what never changes while the size is the same ----
 
+  /** @param {Cluster} cluster */
   drawBack(cluster) {
     const { size, outer, inner, gap, lanes, named } = this.at;
     const parts = [];
@@ -118,6 +132,7 @@ export class Ring {
 
   // ---- ranges ----
 
+  /** @param {Cluster} cluster @param {KeyRange} range */
   shapes(cluster, range) {
     const { outer, inner, size, step } = this.at;
     const pad = Math.min(0.8 / outer, step * 0.12);
@@ -146,6 +161,7 @@ export class Ring {
     return parts;
   }
 
+  /** @param {Cluster} cluster @param {KeyRange} range */
   describe(cluster, range) {
     const [first, last] = cluster.slots(range.id);
     const others = range.replicas.map((replica) => replica.name).filter((name) => name !== cluster.leader(range));
@@ -155,6 +171,7 @@ export class Ring {
       (others.length > 0 ? ', copies on ' + others.join(', ') : '') + (trouble.length > 0 ? '. ' + trouble.join('; ') : '');
   }
 
+  /** @param {Cluster} cluster @param {KeyRange} range */
   updateRange(cluster, range) {
     let link = this.links.get(range.id);
     if (!link) {
@@ -184,6 +201,7 @@ export class Ring {
 
   // ---- moves ----
 
+  /** @param {Cluster} cluster */
   drawMoves(cluster) {
     const parts = [];
     for (const move of this.at.byMember ? cluster.moves : []) {
@@ -211,6 +229,7 @@ export class Ring {
 
   // ---- all of it ----
 
+  /** @param {Cluster} cluster */
   update(cluster) {
     if (this.svg.clientWidth === 0) return;
     this.cluster = cluster;
@@ -234,6 +253,7 @@ export class Ring {
   }
 
   // Marks what is open: a range, or everything a node has.
+  /** @param {string | null} what */
   choose(what) {
     if (what === this.chosen && !this.redrawn) return;
     this.chosen = what;
@@ -244,13 +264,14 @@ export class Ring {
       link.node.classList.toggle('chosen', what === 'range-' + id);
       if (node === null && !link.marked) continue;
       link.marked = node !== null;
-      for (const arc of link.node.querySelectorAll('[data-node]')) arc.classList.toggle('of', arc.dataset.node === node);
+      for (const arc of link.node.querySelectorAll('[data-node]')) arc.classList.toggle('of', arc.getAttribute('data-node') === node);
     }
     if (this.cluster) this.say();
   }
 
   // ---- the middle tells what is looked at ----
 
+  /** @param {Element | null} link */
   look(link) {
     this.looked = link && link.classList.contains('range') ? Number(link.getAttribute('href').slice(7)) : null;
     if (this.cluster) this.say();
@@ -274,8 +295,10 @@ export class Ring {
 
   // ---- keys ----
 
+  /** @param {KeyboardEvent} event */
   onKey(event) {
     const last = this.at.ranges;
+    /** @type {Record<string, number>} */
     const steps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1, PageDown: Math.ceil(last / 8), PageUp: -Math.ceil(last / 8) };
     let next = this.current;
     if (event.key in steps) next = (this.current - 1 + steps[event.key] + last) % last + 1;
@@ -288,10 +311,11 @@ export class Ring {
   }
 
   // The tab key comes back to where one was.
+  /** @param {number} id */
   stopAt(id) {
     if (!this.links.has(id)) return;
-    if (this.links.has(this.current)) this.links.get(this.current).node.setAttribute('tabindex', -1);
+    if (this.links.has(this.current)) this.links.get(this.current).node.setAttribute('tabindex', '-1');
     this.current = id;
-    this.links.get(id).node.setAttribute('tabindex', 0);
+    this.links.get(id).node.setAttribute('tabindex', '0');
   }
 }

@@ -3,12 +3,16 @@
 
 import { draw } from './dom.js';
 import { hue, marks } from './ring.js';
+/** @import { Cluster } from './cluster.js' */
+/** @import { Picture, Point, QueuedVertex, Vertex, VertexShapes } from './types.js' */
 
 const GAP = 4; // between an arrow and a vertex
 
 export class Tree {
+  /** @param {SVGSVGElement} svg */
   constructor(svg) {
     this.svg = svg;
+    /** @type {Map<number, VertexShapes>} */
     this.parts = new Map(); // by group
     this.way = draw('path', { class: 'passed' });
     this.links = draw('g');
@@ -16,6 +20,7 @@ export class Tree {
     svg.append(this.way, this.links, this.vertices);
   }
 
+  /** @param {number} count */
   measure(count) {
     const { clientWidth: width, clientHeight: height } = this.svg;
     this.radius = Math.max(7, Math.min(24, (width + height) / (count * 2.2)));
@@ -25,13 +30,16 @@ export class Tree {
     this.svg.setAttribute('viewBox', `${-width / 2} ${-height / 2} ${width} ${height}`);
   }
 
+  /** @param {number} index @param {number} count */
   place(index, count) {
     const angle = 2 * Math.PI * index / count - (count === 2 ? Math.PI : Math.PI / 2);
     return { x: Math.cos(angle) * this.across, y: Math.sin(angle) * this.down - 6 };
   }
 
+  /** @param {number} group */
   partOf(group) {
     if (this.parts.has(group)) return this.parts.get(group);
+    /** @type {VertexShapes} */
     const part = { node: draw('g'), shaft: draw('path', { d: 'M0 0h1' }), head: draw('path', { class: 'head', d: 'M0 0l-9 -4.500v9z' }), turn: 0 };
     part.link = draw('g', { 'data-group': group }, part.shaft, part.head);
     this.links.append(part.link);
@@ -40,10 +48,11 @@ export class Tree {
     return part;
   }
 
+  /** @param {VertexShapes} part @param {Vertex} vertex @param {Point} from @param {Point | null} to */
   drawLink(part, vertex, from, to) {
     const length = to ? Math.hypot(to.x - from.x, to.y - from.y) - 2 * this.radius - 2 * GAP : 0;
     part.link.setAttribute('class', 'link' + (length > 0 ? '' : ' none'));
-    part.link.setAttribute('data-link', vertex.link);
+    part.link.setAttribute('data-link', String(vertex.link));
     if (length > 0) {
       const angle = Math.atan2(to.y - from.y, to.x - from.x) * 180 / Math.PI;
       part.turn += ((angle - part.turn) % 360 + 540) % 360 - 180; // the short way round
@@ -53,8 +62,17 @@ export class Tree {
     part.head.style.transform = `translate(${Math.max(0, length)}px, 0px)`;
   }
 
+  /**
+   * @param {VertexShapes} part
+   * @param {QueuedVertex} vertex
+   * @param {Point} place
+   * @param {boolean} owns
+   * @param {Cluster} cluster
+   * @param {Map<string, string>} names
+   */
   drawVertex(part, vertex, place, owns, cluster, names) {
     const { radius } = this;
+    /** @param {number} number */
     const line = (number) => (place.y < -0.6 * this.down ? -radius + 4 - 14 * number : radius + 3 + 14 * number); // arrows come from the middle
     const member = cluster.byName.get(vertex.machine);
     const name = names.get(vertex.machine) || vertex.machine || '?';
@@ -72,6 +90,7 @@ export class Tree {
     ].filter((child) => child !== null));
   }
 
+  /** @param {Picture} picture @param {Cluster} cluster */
   update(picture, cluster) {
     const { vertices, owner, way } = picture;
     if (this.svg.clientWidth === 0) return;

@@ -4,16 +4,20 @@ import { ask, command } from './ask.js';
 import { escaped, fromBase64, fromJson, hexDump, inUrl, keyOf, readable, sizeOfBase64, toBase64 } from './binary.js';
 import { facts, make } from './dom.js';
 import { age, bytes, clock, count, some } from './format.js';
+/** @import { Cell, Collection, Entry, JsonBytes, KeyPage } from './types.js' */
 
 const TEXT_MAX = 16383; // bytes; these two are whole groups of base64
 const BINARY_MAX = 1023;
 const ELEMENTS_MAX = 100;
 const LETTERS_MAX = 300; // of one element
 
+/** @param {JsonBytes[]} list */
 const numbered = (list) => list.map((one, index) => [index, one]);
+/** @param {JsonBytes[]} flat */
 const paired = (flat) => flat.flatMap((one, index) => (index % 2 === 0 ? [[one, flat[index + 1]]] : []));
 
 // For each type: the command that counts, the one that gives the first elements, and the rows of its reply and of the whole value.
+/** @type {Record<string, Collection>} */
 const COLLECTIONS = {
   hash: { columns: ['Field', 'Value'], unit: 'field', size: 'HLEN', first: ['HSCAN', 0, 'COUNT', ELEMENTS_MAX], ofFirst: ([, flat]) => paired(flat),
     rows: (all) => (Array.isArray(all) ? all : Object.entries(all)) },
@@ -25,15 +29,20 @@ const COLLECTIONS = {
     rows: (all) => all.map(([id, flat]) => [id, paired(flat)]) },
 };
 
+/** @param {string} bucket */
 export const pathOf = (bucket) => `/buckets/${encodeURIComponent(bucket)}/kv`;
+/** @param {string} text @param {number} most */
 export const cut = (text, most) => (text.length > most ? text.slice(0, most) + '…' : text);
+/** @param {Entry} entry */
 export const timeToLive = (entry) => (entry.ttl_ms === null ? 'never' : 'in ' + age(Math.ceil(entry.ttl_ms / 1000)));
 
+/** @param {Cell} value @returns {string} */
 function textOf(value) {
   if (Array.isArray(value)) return value.map((pair) => pair.map(textOf).join(' = ')).join(', ');
   return escaped(fromJson(value).subarray(0, LETTERS_MAX * 4));
 }
 
+/** @param {string} base64 */
 function stringOf(base64) {
   const size = sizeOfBase64(base64);
   const text = readable(fromBase64(base64, TEXT_MAX), size > TEXT_MAX);
@@ -45,6 +54,7 @@ function stringOf(base64) {
 }
 
 // A user or a mode that lacks the commands for pieces may still have the whole.
+/** @param {string} bucket @param {Uint8Array} key @param {Collection} kind */
 async function elementsOf(bucket, key, kind) {
   const name = { base64: toBase64(key) };
   try {
@@ -57,6 +67,7 @@ async function elementsOf(bucket, key, kind) {
   }
 }
 
+/** @param {string} bucket @param {Uint8Array} key @param {Collection} kind */
 async function collectionOf(bucket, key, kind) {
   const { size, rows } = await elementsOf(bucket, key, kind);
   const shown = rows.slice(0, ELEMENTS_MAX);
@@ -67,8 +78,10 @@ async function collectionOf(bucket, key, kind) {
 }
 
 // Reads the key anew, and returns the elements that show it. Throws a Refusal.
+/** @param {string} bucket @param {Uint8Array} key */
 export async function readValue(bucket, key) {
   // of all keys that begin so, it is the first; and only a page tells type, time to live and value with no other right than GET
+  /** @type {KeyPage} */
   const { entries: [entry] } = await ask(`${pathOf(bucket)}?limit=1&prefix=${inUrl(key)}`);
   if (!entry || keyOf(entry).length !== key.length) return [make('p', {}, 'This key no longer exists.')];
   const kind = COLLECTIONS[entry.type];

@@ -4,17 +4,24 @@
 import { element, make, setText, show } from './dom.js';
 import { age, clock, count, some } from './format.js';
 import { otherPages } from './nodes.js';
+/** @import { Cluster } from './cluster.js' */
+/** @import { Child } from './types.js' */
 
+/** @type {Record<string, string>} */
 const KINDS = { OK: 'ok', DEGRADED: 'degraded', 'NO WRITES': 'no-writes' };
 
+/** @param {string} state */
 export const kindOf = (state) => KINDS[state] ?? 'unknown';
 
 // A line may not break between the dashes of a flag and its name.
+/** @param {string} words */
 const code = (words) => make('code', {}, words.split(/(--[a-z-]+)/).map((part, index) => (index % 2 === 1 ? make('span', { class: 'flag' }, part) : part)));
 
 // The node's sentences have commands in backticks.
+/** @param {string} sentence */
 export const withCode = (sentence) => sentence.split('`').map((part, index) => (index % 2 === 1 ? code(part) : part));
 
+/** @param {string | null} node @param {{ state: string, why: Child, advice: Child, notes: Child[] }} verdict */
 function showBanner(node, { state, why, advice, notes }) {
   document.title = [state, node, 'Duramen'].filter(Boolean).join(' – ');
   element('verdict').className = kindOf(state);
@@ -26,12 +33,14 @@ function showBanner(node, { state, why, advice, notes }) {
   show(element('verdict-notes'), notes.map((note) => make('li', {}, note)));
 }
 
+/** @param {Cluster} cluster @param {number} now */
 function lastBackup({ status }, now) {
   if (!status.last_backup_ms) return 'no backup recorded';
   return `last backup ${age(Math.max(0, now - status.last_backup_ms) / 1000)} ago`;
 }
 
 // `now`: by the node's clock.
+/** @param {Cluster} cluster @param {number} now */
 export function showVerdict(cluster, now) {
   const { node, verdict, cluster_keys: keys } = cluster.status;
   showBanner(node, { state: verdict.state, why: withCode(verdict.why), advice: verdict.advice ? withCode(verdict.advice) : null,
@@ -43,6 +52,7 @@ export function showVerdict(cluster, now) {
 }
 
 // `refusal`: what the node answers instead of its status; null: nothing.
+/** @param {Cluster} cluster @param {string | null} refusal */
 export function showNoContact(cluster, refusal) {
   const node = cluster.status?.node ?? null;
   const links = otherPages(cluster);
