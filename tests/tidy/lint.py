@@ -1,145 +1,181 @@
 #!/usr/bin/env python3
-"""Linters for files that are new: all but those that older_files.txt names. Exit 1 if one finds something.
+"""Lints all files that older_files.txt does not name. Exits 1 if a linter finds something, or is missing.
 
-    tests/tidy/lint.py                what is new in the repository
-    tests/tidy/lint.py PATH...        only the new files among these files and folders; also after --fix
-    tests/tidy/lint.py --analyze      clang-tidy with the static analyzer, which takes seconds a file: the long run
-    tests/tidy/lint.py --analyze K N  of that, the Kth of N slices of the files
-    tests/tidy/lint.py --fix          the first, after clang-tidy and clang-format have mended what they can
+    tests/tidy/lint.py [PATH...]      the new files among these files and folders; by default, all new files
+    tests/tidy/lint.py --fix ...      the same, after the linters have fixed what they can
+    tests/tidy/lint.py --analyze ...  only clang-tidy, with the static analyzer, which takes seconds a file: the long run
+    tests/tidy/lint.py --slice K N    the Kth of N slices of the files
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
+
+ESLint and TypeScript come from npm, into build/linters: Debian's ESLint cannot parse `?.` and `??`.
 """
 
+import argparse
 import concurrent.futures
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+from typing import Callable, NamedTuple
 
 from tidy import listed
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
-SKIPPED = 77
-AT_ONCE = 25  # files: starting a linter takes longer than most files do
+NPM_FOLDER = os.path.join(SOURCE, "build", "linters")
+NPM_PROGRAMS = os.path.join(NPM_FOLDER, "node_modules", ".bin", "")
 WITHOUT_HEADERS = ("tests/apps/tls/hiredis.c",)  # Debian 12's hiredis has no TLS; its test builds a newer one
-ANALYZES = sys.argv[1:2] == ["--analyze"]
-CHECKS = "-bugprone-sizeof-expression" + ("" if ANALYZES else ",-clang-analyzer-*")
 
 
-def interpreter(root, path):
-    with open(os.path.join(root, path), "rb") as file:
+def interpreter(path):
+    with open(path, "rb") as file:
         return file.readline(60).rstrip() if file.read(2) == b"#!" else b""
 
 
-def is_shell(root, path):
-    return path.endswith(".sh") or interpreter(root, path).endswith(b"sh")
+def is_c(path):
+    return path.endswith((".c", ".h"))
 
 
-def is_python(root, path):
-    return path.endswith(".py") or b"python" in interpreter(root, path)
+def is_shell(path):
+    return path.endswith(".sh") or interpreter(path).endswith(b"sh")
 
 
-# What a linter is for, and how it is called with a file's path behind it. A C file needs no build to be looked at.
-# Arrays of pointers (base/array.h) look like a mistaken sizeof.
+def is_python(path):
+    return path.endswith(".py") or b"python" in interpreter(path)
+
+
+def is_javascript(path):
+    return path.endswith((".js", ".mjs")) or interpreter(path).endswith(b"node")
+
+
+class Linter(NamedTuple):
+    program: str
+    takes: Callable  # whether it is for the file with this path
+    flags: list = []  # before the paths
+    last_flags: list = []  # after them
+    batch: int = 1000  # files in one process: starting a linter takes longer than most files do
+
+    def run(self, paths):
+        """Returns its findings, or None."""
+        done = subprocess.run([self.program, *self.flags, *paths, *self.last_flags], stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, errors="replace")
+        return done.stdout if done.returncode else None
+
+
+STYLE = "--style=file:" + os.path.join(SOURCE, ".clang-format")
+FORMAT = Linter("clang-format-19", is_c, [STYLE, "--dry-run", "--Werror"])  # other versions lay code out differently
+# A header is compiled alone, like a source, so each finding is reported once, and none in an older header.
+ANALYZER = Linter(
+    "clang-tidy", lambda path: is_c(path) and path not in WITHOUT_HEADERS,
+    ["--quiet", "--warnings-as-errors=*", "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$"],
+    ["--", "-xc", "-std=c17", "-D_POSIX_C_SOURCE=200809L", "-fno-caret-diagnostics", "-I" + SOURCE, '-DDURAMEN_VERSION=""'], batch=1)
+TIDY = ANALYZER._replace(flags=ANALYZER.flags + ["--checks=-clang-analyzer-*"], batch=25)
 LINTERS = (
-    (lambda root, path: path.endswith((".c", ".h")),
-     ["clang-format-19", "--dry-run", "--Werror", "--style=file:" + os.path.join(SOURCE, ".clang-format")]),
-    (lambda root, path: path.endswith(".c") and path not in WITHOUT_HEADERS,
-     ["clang-tidy", "--quiet", "--warnings-as-errors=*", "--checks=" + CHECKS,
-      "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$",
-      "--extra-arg=-std=c17", "--extra-arg=-I" + SOURCE, '--extra-arg=-DDURAMEN_VERSION=""']),
-    (is_shell, ["shellcheck"]),
-    (is_python, ["flake8", "--config", os.path.join(SOURCE, ".flake8")]),
-    (lambda root, path: is_python(root, path) and not path.startswith("tests/"),
-     ["mypy", "--strict", "--ignore-missing-imports", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir=/dev/null"]),
+    FORMAT,
+    Linter("shellcheck", is_shell),
+    Linter("flake8", is_python, ["--config", os.path.join(SOURCE, ".flake8")]),
+    Linter("mypy", lambda path: is_python(path) and not path.startswith("tests/"),
+           ["--strict", "--ignore-missing-imports", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir=/dev/null"]),
+    Linter(NPM_PROGRAMS + "eslint", is_javascript, ["--max-warnings=0", "--config", os.path.join(NPM_FOLDER, "eslint.config.mjs")]),
+    Linter(NPM_PROGRAMS + "tsc", lambda path: path.startswith("web/") and path.endswith((".js", ".ts")),
+           ["--checkJs", "--noEmit", "--strict", "--strictNullChecks", "false", "--useUnknownInCatchVariables", "false",
+            "--target", "es2023", "--skipDefaultLibCheck", "--typeRoots", "web"]),
+    TIDY,
 )
+FORMATTER = FORMAT._replace(flags=[STYLE, "-i"])
+# clang-tidy's fixes would break the macros of a header.
+FIXERS = (FORMATTER, TIDY._replace(takes=lambda path: TIDY.takes(path) and path.endswith(".c"), flags=TIDY.flags + ["--fix"]), FORMATTER)
 
 
-def lint(root, command, paths):
-    """What a linter says of some files: (path, its words). It is asked about each only if it objects to all together."""
-    end = ["--"] if command[0] == "clang-tidy" else []
-    done = subprocess.run(command + paths + end, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    if done.returncode == 0:
-        return []
-    if len(paths) == 1:
-        return [(paths[0], done.stdout.decode("utf-8", "replace"))]
-    return [words for path in paths for words in lint(root, command, [path])]
+def why_missing(program):
+    """Returns None if the program is installed. Installs those that come from npm."""
+    if not program.startswith(NPM_PROGRAMS):
+        return None if shutil.which(program) else "it is not installed; run scripts/install-deps test"
+    done = subprocess.run([os.path.join(SOURCE, "tests", "lib", "npm-install"), HERE, NPM_FOLDER, "18"],
+                          stdout=subprocess.PIPE, text=True)
+    return done.stdout if done.returncode else None
 
 
-def lint_all(root, paths):
-    """For each file: (name of a linter, its words)."""
-    found, runs = {path: [] for path in paths}, []
+def lint(linters, paths):
+    """Returns (name of a linter, its findings) for each batch with findings, and for each linter that is needed but missing."""
+    found, runs = [], []
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        for is_meant, command in LINTERS[1:2] if ANALYZES else LINTERS:  # the default run has the other linters
-            meant = [path for path in paths if is_meant(root, path)]
-            step = 1 if ANALYZES else AT_ONCE  # the analyzer takes seconds a file, and a finding would repeat its batch
-            runs += [(command[0], pool.submit(lint, root, command, meant[i:i + step])) for i in range(0, len(meant), step)]
-    for name, run in runs:
-        for path, words in run.result():
-            found[path].append((name, words))
-    return found
+        for linter in linters:
+            name, taken = os.path.basename(linter.program), list(filter(linter.takes, paths))
+            reason = why_missing(linter.program) if taken else None
+            if reason is not None:
+                found.append((name, reason))
+                continue
+            runs += [(name, pool.submit(linter.run, taken[i:i + linter.batch])) for i in range(0, len(taken), linter.batch)]
+    return found + [(name, run.result()) for name, run in runs if run.result() is not None]
 
 
-def fix(root, path):
-    """clang-tidy would break the macros of a header, so it gets only the files that it checks."""
-    formats, tidies = ["clang-format-19", "-i", path], LINTERS[1][1] + ["--fix", path, "--"]
-    for (is_meant, _), command in ((LINTERS[0], formats), (LINTERS[1], tidies), (LINTERS[0], formats)):
-        if is_meant(root, path):
-            subprocess.run(command, cwd=root, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-
-def new_files():
+def new_files(among):
     with open(os.path.join(HERE, "older_files.txt"), encoding="utf-8") as file:
         older = set(file.read().split("\n"))
-    new = [path for path in listed(SOURCE) if path not in older and os.path.isfile(os.path.join(SOURCE, path))]
-    return [path for path in new if any(is_meant(SOURCE, path) for is_meant, _ in LINTERS)]
+    prefixes = tuple(os.path.join(path, "") for path in among)
+    return [path for path in listed(SOURCE) if path not in older and os.path.isfile(path) and
+            os.path.join(os.getcwd(), path, "").startswith(prefixes)]
 
 
+# path: its text, the one linter that must object, and a part of that finding
 PLANTED = {
-    "format.c": ("int  two_spaces;\n", "clang-format-19"),
-    "tidy.c": ("int add(int a, int b);\n\nint add(int a, int c)\n{\n    return a + c;\n}\n", "clang-tidy"),
-    "quotes.sh": ("#!/bin/sh\nls $1\n", "shellcheck"),
-    "unused.py": ("import os\n", "flake8"),
-    "scripts/types.py": ('def add(number: int) -> str:\n    return number\n', "mypy"),
+    "format.c": ("int  two_spaces;\n", "clang-format-19", "clang-format-violations"),
+    "names.c": ("int add(int a, int b);\n\nint add(int a, int c)\n{\n    return a + c;\n}\n", "clang-tidy", "parameter-name"),
+    "macro.h": ("#define TWICE(a) a * 2\n", "clang-tidy", "macro-parentheses"),
+    "inline.h": ("static inline double half(int a)\n{\n    return 1.0 + a / 2;\n}\n", "clang-tidy", "integer-division"),
+    "quotes.sh": ("#!/bin/sh\nls $1\n", "shellcheck", "SC2086"),
+    "unused.py": ("import os\n", "flake8", "F401"),
+    "scripts/returns.py": ("def add(number: int) -> str:\n    return number\n", "mypy", "return-value"),
+    "web/equal.js": ("export const empty = document.title == '';\n", "eslint", "eqeqeq"),
+    "tests/program": ("#!/usr/bin/env node\nprocess.exit(code);\n", "eslint", "'code' is not defined"),
+    "web/wrong.js": ("/** @param {number} size */\nexport const length = (size) => size.length;\n", "tsc", "TS2339"),
+    "web/untyped.js": ("export const same = (value) => value;\n", "tsc", "TS7006"),
 }
 
 
 def self_test():
+    """A missing linter comes first: it must be reported, and must not hide the others."""
     with tempfile.TemporaryDirectory() as root:
-        os.mkdir(os.path.join(root, "scripts"))
-        for path, (text, _) in PLANTED.items():
-            with open(os.path.join(root, path), "w", encoding="utf-8") as file:
+        os.chdir(root)
+        for path, (text, _, _) in PLANTED.items():
+            os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
+            with open(path, "w", encoding="utf-8") as file:
                 file.write(text)
-        found = lint_all(root, list(PLANTED))
-    wrong = [path for path, (_, linter) in PLANTED.items() if [name for name, _ in found[path]] != [linter]]
-    for path in wrong:
-        print("%s: expected a word of %s, and got %s" % (path, PLANTED[path][1], found[path]))
+        found = dict(lint((Linter("absent-linter", is_c), *LINTERS), list(PLANTED)))
+    wrong = ["%s: expected %s, from %s alone" % (path, part, linter) for path, (_, linter, part) in PLANTED.items()
+             if [name for name in found if path in found[name]] != [linter] or part not in found[linter]]
+    if "absent-linter" not in found:
+        wrong.append("a missing linter was not reported")
+    if wrong:
+        print(*wrong, *("%s:\n%s" % one for one in found.items()), sep="\n")
     return 1 if wrong else 0
 
 
 def main():
-    missing = [command[0] for _, command in LINTERS if shutil.which(command[0]) is None]
-    if missing:
-        print("skipped: not installed: " + " ".join(missing))
-        return SKIPPED
-    if sys.argv[1:] == ["--self-test"]:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("paths", nargs="*", type=os.path.realpath, default=[os.path.realpath(SOURCE)])
+    parser.add_argument("--slice", nargs=2, type=int, default=(1, 1), metavar=("K", "N"))
+    for flag in "--fix", "--analyze", "--self-test":
+        parser.add_argument(flag, action="store_true")
+    options = parser.parse_args()
+    if options.self_test:
         return self_test()
-    paths = new_files()
-    if ANALYZES and sys.argv[2:]:
-        paths = paths[int(sys.argv[2]) - 1::int(sys.argv[3])]
-    named = [os.path.abspath(word) + "/" for word in sys.argv[1:] if not ANALYZES and word != "--fix"]
-    if named:
-        paths = [path for path in paths if os.path.join(SOURCE, path, "").startswith(tuple(named))]
-    if "--fix" in sys.argv:
-        for path in paths:
-            fix(SOURCE, path)
-    found = lint_all(SOURCE, paths)
-    for path, complaints in found.items():
-        for linter, words in complaints:
-            print("%s, by %s:\n%s" % (path, linter, words))
-    print("%d new files, %d with something to mend" % (len(paths), sum(map(bool, found.values()))))
-    return 1 if any(found.values()) else 0
+    for path in options.paths:
+        if not os.path.exists(path):
+            parser.error("%s does not exist" % path)
+    os.chdir(SOURCE)
+    linters = [ANALYZER] if options.analyze else LINTERS
+    paths = [path for path in new_files(options.paths) if any(linter.takes(path) for linter in linters)]
+    paths = paths[options.slice[0] - 1::options.slice[1]]
+    for fixer in FIXERS if options.fix else ():
+        lint([fixer], paths)
+    found = lint(linters, paths)
+    for name, findings in found:
+        print("%s:\n%s" % (name, findings))
+    print("%d new files, %s" % (len(paths), "failed: " + " ".join(dict(found)) if found else "no findings"))
+    return 1 if found else 0
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Every shell script passes shellcheck; exit 77 (skipped) where that is not installed.
+# Every shell script passes shellcheck.
 set -euo pipefail
 cd "${SOURCE:-$(dirname "${BASH_SOURCE[0]}")/../..}"
-command -v shellcheck >/dev/null || exit 77
 files() {
     git ls-files -co --exclude-standard 2>/dev/null ||
         find . \( -name .git -o -name build -o -name node_modules \) -prune -o -type f -print
