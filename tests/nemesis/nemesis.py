@@ -1235,5 +1235,5 @@ if __name__ == "__main__":
     done = {name: counts[name + ".ok"] for name in A.workloads}
     print(f"{'FAILED' if violations else 'OK'} seed={A.seed} ok={sum(done.values())} {done} "
           f"unknown={sum(counts[n + '.info'] for n in A.workloads)} "
-          f"faults={sum(of('fault.').values())} {of('fault.')} violations={ {k: len(v) for k, v in violations.items()} }", flush=True)
+          f"faults={sum(of('fault.').values())} {of('fault.')} violations={({k: len(v) for k, v in violations.items()})}", flush=True)
     os._exit(1 if violations else 2 if min(done.values()) < 100 else 0)

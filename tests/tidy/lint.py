@@ -75,8 +75,10 @@ LINTERS = (
     FORMAT,
     Linter("shellcheck", is_shell),
     Linter("flake8", is_python, ["--config", os.path.join(SOURCE, ".flake8")]),
+    # Older files and installed libraries count as untyped, so that the verdict does not depend on them.
     Linter("mypy", lambda path: is_python(path) and not path.startswith("tests/"),
-           ["--strict", "--ignore-missing-imports", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir=/dev/null"]),
+           ["--strict", "--no-site-packages", "--ignore-missing-imports",
+            "--follow-imports=skip", "--scripts-are-modules", "--cache-dir=/dev/null"]),
     Linter(NPM_PROGRAMS + "eslint", is_javascript, ["--max-warnings=0", "--config", os.path.join(NPM_FOLDER, "eslint.config.mjs")]),
     Linter(NPM_PROGRAMS + "tsc", lambda path: path.startswith("web/") and path.endswith((".js", ".ts")),
            ["--checkJs", "--noEmit", "--strict", "--strictNullChecks", "false", "--useUnknownInCatchVariables", "false",
