@@ -9,8 +9,10 @@ import os
 import sys
 import time
 
-import redis  # type: ignore[import]
-from redis.sentinel import Sentinel  # type: ignore[import]
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+from redis.sentinel import Sentinel
 
 PATIENCE_SECONDS = 30
 PAY = """
@@ -32,14 +34,15 @@ def connect() -> redis.Redis:
     """Every node is a Sentinel that names itself, so the library goes to the next node when its own has died."""
     nodes = [address.rpartition(":") for address in os.environ.get("DURAMEN_NODE", "127.0.0.1:7379").split(",")]
     # a node answers within two seconds, if only with an error; one that takes longer hangs
-    options = {"password": os.environ.get("DURAMEN_PASSWORD"), "socket_timeout": 3}
+    options = {"password": os.environ.get("DURAMEN_PASSWORD"), "socket_timeout": 3,
+               "retry": Retry(NoBackoff(), 0)}  # pay() retries; redis-py 6 would also retry a wrong password or a dead node
     sentinel = Sentinel([(host.strip("[]") or "127.0.0.1", int(port)) for host, _, port in nodes], sentinel_kwargs=options, **options)
     return sentinel.master_for("mymaster", decode_responses=True)
 
 
 def may_pass(error: redis.RedisError) -> bool:
     """Whether another try can succeed."""
-    if isinstance(error, redis.AuthenticationError):
+    if "AuthenticationError" in repr(error):  # also when the Sentinel client only quotes it
         return False
     passing = (redis.ConnectionError, redis.TimeoutError, redis.exceptions.ClusterDownError, redis.exceptions.TryAgainError)
     return isinstance(error, passing) or str(error).startswith(("UNKNOWN", "CLUSTERDOWN", "TRYAGAIN"))
