@@ -29,8 +29,8 @@ class Pki:
         for name in ("ca", "server", "alice"):
             for end in (".crt", ".key"):
                 shutil.copy(os.path.join(other, name + end), os.path.join(self.folder, "foreign-" + name + end))
-        self._sign_anew("server", "expired-server", -1, "IP:127.0.0.1")
-        self._sign_anew("alice", "expired-alice", -1, "DNS:alice")
+        self._sign_anew("server", "expired-server", 0, "IP:127.0.0.1")
+        self._sign_anew("alice", "expired-alice", 0, "DNS:alice")
         self._sign_anew("server", "misnamed-server", 1, "DNS:other.invalid")
 
     def _sign_anew(self, name, new, days, names):

@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from lib import DURAMEN, SOURCE, Client, Node, RespError, Result, check, eventually, run, temp_folder
+from lib import DURAMEN, SOURCE, Client, ConnectionLost, Node, RespError, Result, check, eventually, run, temp_folder
 
 PEERS = ["redis-server"] + ["valkey-server"] * bool(shutil.which("valkey-server")) + os.environ.get("PEERS", "").split()
 GOLDEN = [os.path.join(SOURCE, "tests", "golden", "redis", name) for name in ("redis-7.0", "redis-8.8", "valkey-9.1")]
@@ -41,7 +41,7 @@ class Peer:
     def _connect(self) -> Client | None:
         if self.process.poll() is not None:
             check(False, "the server has ended", read(os.path.join(self.folder, "log"))[-1000:])
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, ConnectionLost):
             client = Client(self.port)
             return client if client.cmd("PING") == "PONG" else None
         return None

@@ -32,7 +32,7 @@ XAUTOCLAIM X g bob 0 0 COUNT 2; XGROUP DELCONSUMER X g bob; PUBLISH W W; INCR co
 EVAL redis.call('INCR',KEYS[1])redis.call('RPUSH',KEYS[2],redis.call('TIME')[2]) 2 S L""".replace("\n", ";").split(";")
 
 
-def random_commands(rng: random.Random) -> list[list[object]]:
+def random_commands(rng: random.Random, patterns: list[str]) -> list[list[object]]:
     def word(text: str) -> object:
         choices: dict[str, object] = {"W": f"w{rng.randrange(12)}", "N": rng.randrange(40), "D": rng.randrange(3),
                                       "T": rng.choice([rng.randrange(1, 300), 10 ** 8])}
@@ -40,7 +40,7 @@ def random_commands(rng: random.Random) -> list[list[object]]:
             return text
         return choices.get(text, (rng.choice("SLEHZX") if text == "K" else text) + str(rng.randrange(8)))
 
-    commands = [[word(text) for text in rng.choice(COMMANDS).split()] for _ in range(30)]
+    commands = [[word(text) for text in rng.choice(patterns).split()] for _ in range(30)]
     return commands[5:] + [["MULTI"], *commands[:5], ["EXEC"]]
 
 
@@ -264,9 +264,11 @@ def test_random_commands_while_all_is_killed() -> None:
     for program in PEERS:
         rng, faults = random.Random(seed), random.Random(seed)
         with Peer("--repl-backlog-size", "256mb", program=program) as peer, Cluster(3, args=SMALL) as cluster:
-            writer = Client(peer.port)
+            writer, patterns = Client(peer.port), COMMANDS
+            if peer.info("redis_version").startswith("8.0."):  # its own replicas lose a field's expiry at HINCRBYFLOAT
+                patterns = [each.replace("HINCRBYFLOAT H W", "HINCRBYFLOAT H lasting") for each in COMMANDS]
             with Background(cluster[0], "follow", peer.url) as follower:
-                with repeating(lambda: writer.pipeline(random_commands(rng))):
+                with repeating(lambda: writer.pipeline(random_commands(rng, patterns))):
                     follower.catch_up(peer)
                     for turn in range(3 * int(os.environ.get("ROUNDS", 2))):
                         time.sleep(faults.uniform(0.1, 0.6))

@@ -3,6 +3,7 @@
 
 import glob
 import os
+import re
 import resource
 import shutil
 import socket
@@ -203,7 +204,9 @@ def test_what_the_servers_write_differently() -> None:
         duramen(node, "export", "--out", path, code=1, says="--for")
         check(os.listdir(os.path.dirname(path)) == ["file"] and read(path) == b"old" and "--for" in by_redis_cli(node, path).stderr)
         wanted = snapshot(client)
-        for target, version in (("redis-8", "Redis server v=8"), ("valkey", "Valkey"), ("redis-7", "Redis server v=7")):
+        # released stream entries and XADD IDMP need Redis 8.8
+        for target, version in (("redis-8", r"Redis server v=8\.(?![0-7]\.)"), ("valkey", "Valkey"),
+                                ("redis-7", r"Redis server v=(7|8\.0)")):
             for key in wanted["keys"]:
                 if target == "valkey" and key["key"] == "stream:given-back":
                     key["value"]["groups"][0]["consumers"].insert(0, "")
@@ -213,7 +216,7 @@ def test_what_the_servers_write_differently() -> None:
             empty(other.client())
             duramen(other, "import", path)
             check_same(snapshot(other.client()), wanted)
-            for program in [each for each in PEERS if subprocess.getoutput(each + " --version").startswith(version)]:
+            for program in [each for each in PEERS if re.match(version, subprocess.getoutput(each + " --version"))]:
                 with Peer(program=program, rdb=path) as peer:
                     check_same(snapshot(peer.client), wanted)
 

@@ -175,7 +175,7 @@ def test_both_doors_work_as_without_tls():
 
 def test_versions_and_client_certificates():
     issue("alice", issue("ca"))
-    issue("expired", "ca", days=-1)
+    issue("expired", "ca", days=0)
     issue("foreign", issue("other-ca"))
     issue("for-servers", "ca", extension="extendedKeyUsage=serverAuth")
     for mode in ("optional", "required"):
@@ -281,7 +281,7 @@ def test_a_reload_loses_no_connection():
 
 def test_an_expired_certificate_stops_no_start_and_replaces_no_valid_one():
     issue("server", issue("ca"))
-    issue("expired", "ca", days=-1)
+    issue("expired", "ca", days=0)
 
     def put(name):
         for kind in (".crt", ".key"):
