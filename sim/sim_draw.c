@@ -91,8 +91,9 @@ static void name_key(
     const struct workload *workload, char type, int which, uint16_t range, char *at)
 {
     uint64_t epoch = workload->cluster->now_ns / ((uint64_t)EPOCH_MS * MILLISECOND);
-    snprintf(at, KEY_BYTES, "%c%d.%llu%s", type, which, (unsigned long long)epoch,
+    int size = snprintf(at, KEY_BYTES, "%c%d.%llu%s", type, which, (unsigned long long)epoch,
         workload->tags[range]);
+    ASSERT(size < KEY_BYTES);
 }
 
 static uint8_t draw_kind(struct prng *prng, char type)
