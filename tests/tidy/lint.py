@@ -13,6 +13,7 @@ ESLint and TypeScript come from npm, into build/linters: Debian's ESLint cannot 
 import argparse
 import concurrent.futures
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -25,6 +26,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")
 NPM_PROGRAMS = os.path.join(NPM_FOLDER, "node_modules", ".bin", "")
+PROGRESS = r"(?m)^\[\d+/\d+\] Processing file .*\n"  # clang-tidy 19 prints it despite --quiet
 WITHOUT_HEADERS = ("tests/apps/tls/hiredis.c",)  # Debian 12's hiredis has no TLS; its test builds a newer one
 
 
@@ -60,7 +62,7 @@ class Linter(NamedTuple):
         """Returns its findings, or None."""
         done = subprocess.run([self.program, *self.flags, *paths, *self.last_flags], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace")
-        return done.stdout if done.returncode else None
+        return re.sub(PROGRESS, "", done.stdout) if done.returncode else None
 
 
 STYLE = "--style=file:" + os.path.join(SOURCE, ".clang-format")
