@@ -446,7 +446,7 @@ static int serve(struct server *server)
     notify("READY=1\n");
     loop_run(server->loop);
     notify("STOPPING=1\n");
-    if (!server->leaving) return 0;
+    if (!server->shutdown.leaving) return 0;
     return SERVER_FAIL(EXIT_USAGE,
         "this node was removed from the cluster, and others have its data; start with "
         "an empty folder and --join to come back");

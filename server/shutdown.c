@@ -28,37 +28,40 @@ enum {
 /* The second half of stopping: no connection is taken, and each ends where its client has all its answers. */
 static void stop_serving(struct server *server)
 {
-    uint64_t within_ms = server->leaving ? LEAVE_WITHIN_MS : STOP_WITHIN_MS;
-    server->stopping = true;
-    server->stop_by_ns = server->now_ns + within_ms * 1000000;
-    server->rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
+    uint64_t within_ms = server->shutdown.leaving ? LEAVE_WITHIN_MS : STOP_WITHIN_MS;
+    server->shutdown.stopping = true;
+    server->shutdown.stop_by_ns = server->now_ns + within_ms * 1000000;
+    server->shutdown.rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
     tls_ports_stop(server);
     http_stop(server);
 }
 
 void shutdown_hand_over(struct server *server)
 {
-    if (server->hand_over_by_ns == 0 || server->stopping) return;
-    bool late = server->now_ns >= server->hand_over_by_ns;
+    if (server->shutdown.hand_over_by_ns == 0 || server->shutdown.stopping) return;
+    bool late = server->now_ns >= server->shutdown.hand_over_by_ns;
     if (!node_hand_over(server->node)) {
-        server->handed_over_ns = 0;
-    } else if (server->handed_over_ns == 0) {
-        server->handed_over_ns = server->now_ns;
+        server->shutdown.handed_over_ns = 0;
+    } else if (server->shutdown.handed_over_ns == 0) {
+        server->shutdown.handed_over_ns = server->now_ns;
     }
     /* what others have sent here before they heard of the new leaders is still answered: with where to go */
     uint64_t linger_ns = node_alone(server->node) ? 0 : LINGER_MS * 1000000ull;
-    bool done = server->handed_over_ns != 0 && server->now_ns - server->handed_over_ns >= linger_ns;
+    bool done = server->shutdown.handed_over_ns != 0 &&
+        server->now_ns - server->shutdown.handed_over_ns >= linger_ns;
     if (done || late) stop_serving(server);
 }
 
 /* The others hear of it before the process ends, so none of them takes it for dead. */
 void shutdown_end_process(struct server *server)
 {
-    if (server->leaving && server->left_ns == 0) {
+    if (server->shutdown.leaving && server->shutdown.left_ns == 0) {
         node_leave(server->node);
-        server->left_ns = server->now_ns;
+        server->shutdown.left_ns = server->now_ns;
     }
-    if (server->leaving && server->now_ns - server->left_ns < LINGER_MS * 1000000ull) return;
+    if (server->shutdown.leaving &&
+        server->now_ns - server->shutdown.left_ns < LINGER_MS * 1000000ull)
+        return;
     if (peer_streams_disconnect(server)) loop_stop(server->loop);
 }
 
@@ -72,16 +75,16 @@ void shutdown_stop_listening(struct server *server)
 
 static void begin_to_stop(struct server *server)
 {
-    server->hand_over_by_ns = server->now_ns + HAND_OVER_WITHIN_MS * 1000000ull;
+    server->shutdown.hand_over_by_ns = server->now_ns + HAND_OVER_WITHIN_MS * 1000000ull;
     shutdown_stop_listening(server);
     shutdown_hand_over(server);
 }
 
 void shutdown_leave_if_removed(struct server *server)
 {
-    if (server->hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
+    if (server->shutdown.hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
     log_info("leaving the cluster: others have the data", "clients=%zu", server->sessions.count);
-    server->leaving = true;
+    server->shutdown.leaving = true;
     begin_to_stop(server);
 }
 
@@ -110,7 +113,7 @@ void shutdown_on_signal(void *ctx)
             "signal=SIG%s from_pid=%u", sigabbrev_np((int)info.ssi_signo), info.ssi_pid);
         return;
     }
-    if (server->hand_over_by_ns != 0) return;
+    if (server->shutdown.hand_over_by_ns != 0) return;
     log_info("stopping", "signal=SIG%s from_pid=%u clients=%zu", sigabbrev_np((int)info.ssi_signo),
         info.ssi_pid, server->sessions.count);
     if (getpid() == 1) { /* which has no default action: the system protects it */

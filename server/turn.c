@@ -122,7 +122,7 @@ static void set_tick(struct server *server, uint32_t tick_ms)
 static bool should_buffer(struct server *server)
 {
     return !node_alone(server->node) && server->dirty.count > 0 && !server->is_buffering &&
-        !server->stopping && !is_alone(server) &&
+        !server->shutdown.stopping && !is_alone(server) &&
         server_clock_ns(server) - server->now_ns < SHORT_TURN_NS;
 }
 
@@ -143,10 +143,10 @@ static bool on_turn_end(void *ctx)
     sessions_turn_end(server);
     /* the event may have set a timer, or have made the node a member of a cluster */
     if (server->tick_ms != TICK_MS && server->busy_ns == server->now_ns) set_tick(server, TICK_MS);
-    if (server->stopping) {
-        sessions_end(server, server->now_ns >= server->rest_by_ns);
+    if (server->shutdown.stopping) {
+        sessions_end(server, server->now_ns >= server->shutdown.rest_by_ns);
         sessions_turn_end(server);
-        bool late = server->now_ns >= server->stop_by_ns;
+        bool late = server->now_ns >= server->shutdown.stop_by_ns;
         bool done = !http_busy(server) && op_has_spread(&server->op);
         if (server->sessions.count == 0 && (late || done) && http_disconnect(server))
             shutdown_end_process(server);
@@ -161,7 +161,7 @@ static uint32_t next_tick_ms(struct server *server)
 {
     if (!node_alone(server->node) || server->now_ns - server->busy_ns <= IDLE_AFTER_MS * 1000000ull)
         return TICK_MS;
-    bool may_sleep = server->paused.count == 0 && server->hand_over_by_ns == 0 &&
+    bool may_sleep = server->paused.count == 0 && server->shutdown.hand_over_by_ns == 0 &&
         auth_is_idle(server) && http_is_idle(server) &&
         op_may_sleep(&server->op, SLEEP_TICK_MS + ROUND_MS);
     return may_sleep ? SLEEP_TICK_MS : IDLE_TICK_MS;

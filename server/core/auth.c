@@ -334,7 +334,7 @@ void auth_poll(struct server *server)
         serve(auth, source, now);
     struct list due = {0};
     LIST_EACH (&auth->held, struct auth_attempt, link, attempt) {
-        if (attempt->due_ns > now && !server->stopping) continue;
+        if (attempt->due_ns > now && !server->shutdown.stopping) continue;
         list_move_last(&due, &attempt->link);
     }
     while (due.count > 0) {

@@ -215,6 +215,17 @@ struct saves {
     lsn_t applied; /* at the last one */
 };
 
+/* The steps of server/shutdown.c, in their order. A time is 0 until its step has begun. */
+struct shutdown {
+    bool leaving; /* the cluster has removed this member */
+    uint64_t hand_over_by_ns; /* the node transfers its leaderships until then */
+    uint64_t handed_over_ns; /* since when it leads nothing */
+    bool stopping; /* it accepts no connection, and closes those that have all their replies */
+    uint64_t rest_by_ns; /* clients may finish their pipelines and transactions until then */
+    uint64_t stop_by_ns; /* all connections are closed then */
+    uint64_t left_ns; /* when a leaving member told the others */
+};
+
 struct server {
     struct server_config config;
     struct io io;
@@ -249,11 +260,6 @@ struct server {
     uint64_t other_active_ns; /* when the active session last changed */
     uint64_t modest_until_ns; /* until then clients who ask for little count as at work */
     uint64_t rest_ends_ns; /* of the first connection that rests; 0: none does */
-    uint64_t stop_by_ns; /* shutdown: sessions are cut off then, */
-    uint64_t rest_by_ns; /* and until then each may finish what it has begun */
-    uint64_t left_ns; /* the others were told that this member leaves; 0: not yet */
-    uint64_t handed_over_ns; /* shutdown: since when nothing is led here; 0: something is */
-    uint64_t hand_over_by_ns; /* before that: others lead what this node led; 0: not stopping yet */
     struct list waiters; /* for tickets, newest first */
     struct peers *peers; /* server/peer.c's */
     struct secret_state *secret; /* server/security/secret.c's; NULL: the nodes share none */
@@ -300,8 +306,7 @@ struct server {
     struct huge_heap heap;
     /* when a client last sent something, a ticket was done, or the loop was woken */
     uint64_t busy_ns;
-    bool stopping;
-    bool leaving; /* the cluster has removed this member */
+    struct shutdown shutdown;
     uint64_t peers_hash; /* of what the folder's file `peers` has */
     bool format_waits; /* the folder could not be made one of the present format */
     struct folder *folder;

@@ -131,7 +131,7 @@ static struct buffer *begin_head(struct request *request, unsigned status, uint6
     if (!request->probes) http->stats->answers[status / 100 < 6 ? status / 100 : 0]++;
     /* HTTP/1.0 has no chunks; and the next request to a node that is about to stop goes to another one */
     connection->last |= request->head->close || (old && request->read != NULL) ||
-        http->server->hand_over_by_ns != 0;
+        http->server->shutdown.hand_over_by_ns != 0;
     put_number(out, "HTTP/1.1 ", status, " ");
     buffer_puts(out, status_of(status)->phrase);
     put_field(out, "\r\nDate: ", date_of(http));

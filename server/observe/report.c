@@ -208,7 +208,7 @@ int64_t report_saved_s(struct server *server)
 const char *report_unready(struct server *server, bool for_writes)
 {
     struct engine_stats stats;
-    if (server->hand_over_by_ns != 0) return "the server is stopping";
+    if (server->shutdown.hand_over_by_ns != 0) return "the server is stopping";
     if (server->op.users_unsure) return "the users are not known here yet";
     engine_stats(node_engine(server->node), &stats);
     if (for_writes && stats.full)

@@ -298,7 +298,7 @@ static struct verdict_watch *look(struct server *server)
         .self = self,
         .replicas = node_replicas(node),
         .starting = now_ms - watch->first_ms < MEETING_MS && !watch->settled,
-        .stopping = server->hand_over_by_ns != 0,
+        .stopping = server->shutdown.hand_over_by_ns != 0,
         .users_unknown = watch->unsure_ms != 0 && now_ms - watch->unsure_ms >= USERS_PATIENCE_MS,
         .moves_paused = moving.settings.paused,
         .repairs_paused = moving.settings.paused && moving.settings.paused_all};

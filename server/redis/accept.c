@@ -28,7 +28,7 @@ static bool push_out_stranger(struct server *server)
 void session_take(void *ctx, int fd, struct loop_tls *tls)
 {
     struct server *server = ctx;
-    if (server->stopping) {
+    if (server->shutdown.stopping) {
         loop_turn_away(fd, tls, "");
         return;
     }

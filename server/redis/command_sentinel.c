@@ -86,7 +86,7 @@ static struct instances *instances_take(struct call *call)
 static const struct instance *choose_master(struct call *call, const struct instances *instances)
 {
     const struct instance *master = &instances->at[0];
-    if (!instances->cut_off && call_server(call)->hand_over_by_ns == 0) return master;
+    if (!instances->cut_off && call_server(call)->shutdown.hand_over_by_ns == 0) return master;
     uint64_t candidates = 0;
     for (uint32_t i = 1; i < instances->count; i++) {
         const struct instance *other = &instances->at[i];
