@@ -247,7 +247,7 @@ void node_turn_begin(struct node *node)
 {
     hybrid_clock_advance(&node->host.clock, &node->config.io->clock);
     node->now_ms = hybrid_clock_ms(&node->host.clock);
-    node->host.now_ns = host_clock_ns(&node->host);
+    stalls_read_clock(node);
     node->stays.tries = 0;
 }
 
@@ -293,7 +293,7 @@ enum err node_poll(struct node *node)
 {
     if (node->host.failed) return ERR_POISONED;
     const struct net *net = &node->config.io->net;
-    node->host.now_ns = host_clock_ns(&node->host);
+    stalls_read_clock(node);
     enum err err = engine_poll(node->host.engine);
     if (err != OK) node->host.failed = true;
     if (!node->host.failed && net->ctx != NULL) (void)net->poll(net->ctx, FRAMES_PER_POLL);

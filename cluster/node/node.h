@@ -134,6 +134,8 @@ void node_close(struct node *node, bool checkpoint);
 int64_t node_now_ms(const struct node *node);
 /* What is proposed from now on has at least this time: so have all who take it in, and whoever leads next. */
 void node_hear_time(struct node *node, int64_t time_ms);
+/* A monotonic clock that leaves out most of each stall of this process or its disk (cluster/node/stall.c). */
+uint64_t node_running_ns(const struct node *node);
 /* Takes the time anew; once at the start of a loop turn. */
 void node_turn_begin(struct node *node);
 /* Sends off what was proposed in this turn, to the log and to the peers; lets go of the read snapshot. */

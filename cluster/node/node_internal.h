@@ -221,6 +221,14 @@ struct node_requests {
     bool vouched; /* of the one being evaluated: reads in its range need no round */
 };
 
+/* stall.c */
+struct node_stalls {
+    uint64_t total_ns;
+    uint64_t
+        progress_ns; /* when the node last ran without waiting for its disk, or a WAL write ended */
+    lsn_t durable; /* at that time */
+};
+
 /* stay.c, stay_origin.c */
 struct node_stays {
     struct table by_id; /* items that may stay, from their arrival to their reply */
@@ -323,6 +331,7 @@ struct node {
     uint32_t busy_count;
 
     struct node_txn txn;
+    struct node_stalls stalls;
     struct node_expiry expiry;
     struct node_buckets buckets;
     struct node_users users;
@@ -542,6 +551,8 @@ void requests_turn(struct node *node);
 /* The end of the turn has made something durable, in this thread: no event will follow. */
 void requests_flushed(struct node *node);
 void requests_tick(struct node *node);
+/* stall.c: sets host.now_ns. If the node has stalled, extends the deadlines that involve no other node. */
+void stalls_read_clock(struct node *node);
 void requests_peer_down(struct node *node, uint16_t number);
 void requests_free(struct node *node);
 /* Somebody is known now who may lead the range: those that wait for that go there, in the order they came. */

@@ -27,7 +27,7 @@ static ticket_t range_read_ticket(struct node *node, uint16_t range, enum node_v
         (node->config.leases && raft_lease_valid(&group->raft, host_lease_ms(&node->host))))
         return pending && group->writes.count > 0 ? group->last_write : 0;
     if (group->turn_read == 0) {
-        group->turn_read = ticket_new(&node->host, 1);
+        group->turn_read = ticket_new(group, 1);
         group->turn_read_index = 0;
         /* a hand-over that came to nothing may have started the round of this turn's earlier reads */
         if (!group->reading) {

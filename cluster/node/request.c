@@ -661,6 +661,10 @@ static bool is_late(const struct node *node, const struct node_request *request)
     if (request->moved && node->buckets.closings >= request->layouts) return true;
     /* that there was nothing is known since it stayed */
     if (request->over && request->state == REQUEST_WAITING && is_unapplied(request)) return true;
+    /* its execution here will report the outcome, and needs no other node for that */
+    if (request->state == REQUEST_HERE && !request->admin &&
+        host_is_sole_voter(&node->host, request->range))
+        return false;
     return node->host.now_ns >= request->deadline_ns;
 }
 

@@ -56,8 +56,10 @@ void request_rest(struct node *node, struct node_request *request, struct bytes 
     struct stay_range *range = stay_range_of(node, request->range);
     struct buffer copy = {0};
     if (request->stays == NULL || request->over || request->rests) return;
-    /* without memory it is late in a moment */
-    if (range == NULL || buffer_append(&copy, body.at, body.size) != OK) return;
+    if (range == NULL || buffer_append(&copy, body.at, body.size) != OK) {
+        request_lose(node, request);
+        return;
+    }
     buffer_deinit(&request->body);
     request->body = copy;
     bool first = !request->has_stayed;

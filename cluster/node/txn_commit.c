@@ -134,7 +134,7 @@ static ticket_t propose(struct node *node)
     proposals_make_room(&node->host, txn->bytes + txn->touched_count * (size_t)TXN_PART_HEAD);
     txn->shares = txn->shares && txn->touched_count == 1 && txn->author == 0 && !txn->has_bases;
     if (txn->shares && join_proposed(node, group)) return group->last_write;
-    ticket_t ticket = ticket_new(&node->host, (uint16_t)txn->touched_count);
+    ticket_t ticket = ticket_new(group, (uint16_t)txn->touched_count);
     for (uint32_t i = 0; i < txn->touched_count; i++) {
         group = group_of(&node->host, txn->touched[i]);
         struct entry *entry = gather(node, group);
@@ -218,8 +218,7 @@ void txn_propose_time(struct group *group)
     proposals_make_room(&node->host, TXN_PART_HEAD);
     struct entry *entry = entry_new(0, group->raft.term, ENTRY_EFFECTS, TIME_BYTES);
     if (entry != NULL) put_time(group, entry);
-    if (entry == NULL || !await_next(group, ticket_new(&node->host, 1)) ||
-        !group_propose(group, entry))
+    if (entry == NULL || !await_next(group, ticket_new(group, 1)) || !group_propose(group, entry))
         host_fail(&node->host, "no memory for a log record");
     proposals_make_room(&node->host, 0);
 }

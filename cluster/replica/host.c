@@ -134,7 +134,7 @@ static bool refuses_writes(const struct replica_host *host)
 static void watch_disk(struct group *group, uint64_t stalled_ms)
 {
     const struct raft *raft = &group->raft;
-    if (raft->role != RAFT_LEADER || raft->progress_count == 0 || raft->transfer_to != 0) return;
+    if (raft->role != RAFT_LEADER || raft_is_sole_voter(raft) || raft->transfer_to != 0) return;
     if (stalled_ms <= 2 * SLOW_LOG_MS) {
         (void)group_transfer(group, 0); /* if nobody suits now, somebody may in the next tick */
         return;

@@ -39,6 +39,7 @@ struct ticket_slot {
     uint64_t started_ns;
     uint8_t state;
     uint16_t remaining; /* parts that are still waited for */
+    uint16_t range; /* of its first part */
 };
 
 /* Tickets that failed, one after the other, in the same way. */
@@ -297,6 +298,12 @@ uint64_t host_log_stalled_ms(const struct replica_host *host);
 void host_start_reads(struct replica_host *host);
 void host_send_dirty(struct replica_host *host);
 struct group *group_of(const struct replica_host *host, uint16_t range);
+/* This node is the range's only voter, so it commits without any other node. */
+static inline bool host_is_sole_voter(const struct replica_host *host, uint16_t range)
+{
+    const struct group *group = group_of(host, range);
+    return group != NULL && raft_is_sole_voter(&group->raft);
+}
 /* It has what is this node's alone: node_local_range(). */
 bool group_is_local(const struct group *group);
 /* The first slot from `slot` on whose group is not at rest, also one without a group; group_slots if there is none. */
@@ -400,7 +407,7 @@ enum err recovery_start(struct replica_host *host, bool founder, bool create) MU
 void carry_tick(struct replica_host *host);
 
 /* ticket.c */
-ticket_t ticket_new(struct replica_host *host, uint16_t parts);
+ticket_t ticket_new(const struct group *group, uint16_t parts);
 void ticket_part_done(struct replica_host *host, ticket_t ticket);
 void ticket_fail(struct replica_host *host, ticket_t ticket, enum ticket_state state);
 enum ticket_state ticket_outcome(const struct replica_host *host, ticket_t ticket);

@@ -15,8 +15,9 @@ static struct ticket_slot *slot_of(const struct replica_host *host, ticket_t tic
     return number < host->tickets.ring.count ? RING_AT(&host->tickets.ring, number) : NULL;
 }
 
-ticket_t ticket_new(struct replica_host *host, uint16_t parts)
+ticket_t ticket_new(const struct group *group, uint16_t parts)
 {
+    struct replica_host *host = group->host;
     ASSERT(parts > 0);
     struct ticket_slot *slot = RING_ADD(&host->tickets.ring);
     if (slot == NULL) {
@@ -24,8 +25,10 @@ ticket_t ticket_new(struct replica_host *host, uint16_t parts)
         host_fail(host, "no memory for a ticket");
         return UINT64_MAX;
     }
-    *slot = (struct ticket_slot){
-        .started_ns = host->now_ns, .state = TICKET_WAITING, .remaining = parts};
+    *slot = (struct ticket_slot){.started_ns = host->now_ns,
+        .state = TICKET_WAITING,
+        .remaining = parts,
+        .range = group->id};
     return host->tickets.base + host->tickets.ring.count - 1;
 }
 
@@ -109,11 +112,15 @@ void ticket_fail(struct replica_host *host, ticket_t ticket, enum ticket_state s
     host->tickets.moved = true;
 }
 
+/* The deadline bounds the wait for other voters. A sole voter waits only for its own WAL, which makes the entry durable
+ * or stops the node. */
 void tickets_tick(struct replica_host *host)
 {
     uint64_t deadline_ns = (uint64_t)host->config.deadline_ms * 1000000;
     for (size_t i = 0; i < host->tickets.ring.count; i++) {
-        if (host->now_ns - RING_AT(&host->tickets.ring, i)->started_ns < deadline_ns) break;
+        const struct ticket_slot *slot = RING_AT(&host->tickets.ring, i);
+        if (host->now_ns - slot->started_ns < deadline_ns) break;
+        if (host_is_sole_voter(host, slot->range)) continue;
         ticket_fail(host, host->tickets.base + i, TICKET_UNKNOWN);
     }
     advance(host);

@@ -32,7 +32,7 @@ struct clearing {
     struct buffer keys; /* that are deleted next, a text each */
     uint32_t running;
     enum node_outcome outcome; /* the worst */
-    uint64_t wanted_ns; /* when it was last asked for */
+    uint64_t wanted_ns; /* when it was last asked for, by node_running_ns() */
     struct leaderless_request deletions[AT_ONCE];
     struct leaderless_request *idle[AT_ONCE]; /* a stack of unused ones, from `running` on */
 };
@@ -209,7 +209,7 @@ bool execution_clear(struct op_host *host, struct node_execution *execution, uin
     if (begun && (clearing == NULL || !clearing->begun)) return fail(execution, NODE_UNKNOWN);
     if (clearing == NULL) clearing = clearing_new(host, execution, id, first, last);
     if (clearing == NULL) return !execution_fail(execution, ANSWER_FAILED, "out of memory");
-    clearing->wanted_ns = op_turn_ns(host);
+    clearing->wanted_ns = node_running_ns(host->node);
     bool fetched = clearing->stage == FETCHED;
     if (fetched) clearing->stage = DELETES;
     if (clearing->stage == DELETES) go_on(clearing);
@@ -242,7 +242,7 @@ void execution_cleared(struct op_host *host, const struct node_execution *execut
 static void clearings_turn(struct op_host *host)
 {
     if (clearings_of(host)->count == 0) return;
-    uint64_t now_ns = op_turn_ns(host);
+    uint64_t now_ns = node_running_ns(host->node);
     LIST_EACH (clearings_of(host), struct clearing, link, clearing) {
         if (now_ns - clearing->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
             clearing_free(clearing);

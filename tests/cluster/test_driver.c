@@ -68,9 +68,9 @@ Test(driver, very_many_failures_are_remembered_as_unknown_at_least)
     begin(SELF_LEADS, false);
     struct node *node = world.node;
     enum { MANY = 20000 };
-    ticket_t first = ticket_new(&node->host, 1);
+    ticket_t first = ticket_new(group(), 1);
     for (int i = 1; i < MANY; i++)
-        (void)ticket_new(&node->host, 1);
+        (void)ticket_new(group(), 1);
     for (ticket_t i = 0; i < MANY; i++) {
         if (i % 2 == 0) {
             ticket_fail(&node->host, first + i, i % 4 == 0 ? TICKET_REFUSED : TICKET_UNKNOWN);

@@ -9,6 +9,7 @@
 
 #include "cluster/node/node.h"
 #include "cluster/node/read.h"
+#include "cluster/node/request.h"
 #include "cluster/node/txn.h"
 #include "wal/wal.h"
 
@@ -48,6 +49,19 @@ static int64_t world_wall_ms(void *ctx)
     return ((struct world *)ctx)->wall_ms;
 }
 
+/* An RPC with a body writes that key. One without waits until it is late, as a long poll does. */
+static bool execute(void *ctx, struct node_execution *execution)
+{
+    struct node *node = ((struct world *)ctx)->node;
+    execution->awaits = UINT64_MAX;
+    if (execution->body.size == 0) return execution->late;
+    cr_assert_not(execution->late);
+    node_txn_begin(node);
+    cr_assert_not_null(node_put(node, 0, execution->body, 0, 0));
+    execution->ticket = node_txn_commit(node);
+    return true;
+}
+
 static void start(struct world *world)
 {
     enum log_io mode;
@@ -69,6 +83,8 @@ static void start(struct world *world)
         .slot_size = SLOT_SIZE,
         .create = world->starts == 1,
         .background = true,
+        .ctx = world,
+        .execute = execute,
     };
     memset(config.store_id, 7, sizeof config.store_id);
     memset(config.cluster_id, 8, sizeof config.cluster_id);
@@ -258,6 +274,42 @@ Test(node_time, a_key_that_was_called_gone_is_gone_after_a_restart)
 Test(node_time, a_key_that_a_command_over_all_ranges_called_gone_is_gone_after_a_restart)
 {
     gone_for_good(ask_all);
+}
+
+static void expect_reply(
+    struct node_request *request, enum node_outcome outcome, struct bytes reply)
+{
+    (void)reply;
+    cr_assert_eq(outcome, NODE_REPLIED);
+    *(bool *)request->ctx = true;
+}
+
+Test(node_time, a_stall_does_not_use_up_the_deadline)
+{
+    enum { TICK_MS = 10 };
+    struct world world;
+    bool written = false, polled = false;
+    struct node_request writer = {.done = expect_reply, .ctx = &written};
+    struct node_request poller = {.done = expect_reply, .ctx = &polled};
+    struct bytes key = bytes_of_text("key");
+    world_init(&world);
+    set(&world, "key", 0);
+    uint16_t range = node_range_of(world.node, 0, key);
+    cr_assert_eq(node_request_start(world.node, &writer, range, key), OK);
+    cr_assert_eq(node_request_start(world.node, &poller, range, bytes_of(NULL, 0)), OK);
+    pass(&world, 3 * NODE_DEADLINE_MS); /* a paused process */
+    for (int ms = 0; ms < 3 * NODE_DEADLINE_MS; ms += TICK_MS)
+        pass(&world, TICK_MS); /* a slow disk: no WAL write ends without node_poll() */
+    cr_assert_not(written || polled);
+    await(&world, node_read_ticket(world.node, range, NODE_PENDING));
+    node_turn_end(world.node, true);
+    cr_assert(written);
+    for (int ms = 0; ms < NODE_DEADLINE_MS; ms += TICK_MS) {
+        set(&world, "key", 0);
+        pass(&world, TICK_MS);
+    }
+    cr_assert(polled, "a disk that is busy is not stalled");
+    world_deinit(&world);
 }
 
 Test(node_full, a_node_starts_and_reads_however_often)

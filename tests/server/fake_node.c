@@ -1110,6 +1110,12 @@ uint32_t node_replicas(const struct node *node)
     return 3;
 }
 
+uint64_t node_running_ns(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
 int64_t node_wall_ns(const struct node *node, uint64_t *monotonic_ns_out)
 {
     *monotonic_ns_out = 0;

@@ -204,7 +204,7 @@ void gossip_turn(struct leaderless *leaderless, struct operation *operation)
         if (has_told(leaderless, operation)) operation_finish(leaderless, operation, NODE_REPLIED);
         return;
     }
-    if (has_passed(leaderless, operation->started_ns, LATE_MS)) {
+    if (operation_is_late(leaderless, operation, LATE_MS)) {
         /* its disk takes so long: what is not given to it yet never will be */
         bool written = operation->decided && !list_is_linked(&operation->in_changes);
         operation_finish(leaderless, operation, written ? NODE_UNKNOWN : NODE_UNAVAILABLE);

@@ -46,6 +46,7 @@ struct operation {
     struct leaderless_request *request;
     uint64_t id;
     uint64_t started_ns, again_ns, pause_ms;
+    uint64_t started_running_ns; /* by node_running_ns() */
     uint16_t range;
     uint32_t generation; /* there was when it began: node_bucket_state() */
     bool held; /* it begins when the records here are of the present one */
@@ -303,6 +304,9 @@ struct bytes operation_key(const struct operation *operation);
 /* Tells its owner, now or at the end of the turn, and frees it. */
 void operation_finish(
     struct leaderless *leaderless, struct operation *operation, enum node_outcome outcome);
+/* The operation has taken `ms`. This node's own stalls do not count if it is the only replica. */
+bool operation_is_late(
+    const struct leaderless *leaderless, const struct operation *operation, uint64_t ms);
 /* Returns the configuration that this node has applied. False: it has no vote there. */
 bool applied_config(
     const struct leaderless *leaderless, uint16_t range, struct quorum_config *config_out);

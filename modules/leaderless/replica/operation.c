@@ -316,6 +316,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
     operation->key_size = (uint16_t)local_key(operation->key, bucket, key).size;
     operation->range = node_range_of(leaderless->node, NODE_SPREAD, key);
     operation->started_ns = operation->again_ns = leaderless->now_ns;
+    operation->started_running_ns = node_running_ns(leaderless->node);
     operation->pause_ms = AGAIN_MS;
     if (!table_insert(&leaderless->operations, &operation->by_id, operation->id)) {
         free(operation);
@@ -454,11 +455,22 @@ void operations_renew(struct leaderless *leaderless)
     }
 }
 
+bool operation_is_late(
+    const struct leaderless *leaderless, const struct operation *operation, uint64_t ms)
+{
+    struct node_voters voters;
+    if (!has_passed(leaderless, operation->started_ns, ms)) return false;
+    bool is_sole = node_voters(leaderless->node, operation->range, &voters) && voters.count == 1 &&
+        voters.before_count == 0;
+    return !is_sole ||
+        node_running_ns(leaderless->node) - operation->started_running_ns >= ms * 1000000;
+}
+
 void operations_turn(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->by_age, struct operation, by_age, operation) {
         if (list_is_linked(&operation->in_ended)) continue; /* it is told of when this turn ends */
-        bool late = has_passed(leaderless, operation->started_ns, DEADLINE_MS);
+        bool late = operation_is_late(leaderless, operation, DEADLINE_MS);
         if (operation->held) {
             bool gone = is_gone(leaderless, operation);
             if (!gone) begin(leaderless, operation);

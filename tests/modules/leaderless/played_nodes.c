@@ -47,6 +47,12 @@ int64_t node_now_ms(const struct node *node)
     return START_MS + (int64_t)(played.now_ns / 1000000) + node->ahead_ms;
 }
 
+uint64_t node_running_ns(const struct node *node)
+{
+    (void)node;
+    return played.now_ns;
+}
+
 int64_t node_wall_ns(const struct node *node, uint64_t *monotonic_ns_out)
 {
     *monotonic_ns_out = played.now_ns;

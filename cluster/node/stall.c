@@ -1,0 +1,54 @@
+#include "base/units.h"
+#include "cluster/node/request_internal.h"
+
+/* A node stalls while its loop does not run (a paused process, a long command), or while it waits for one WAL write or
+ * for a checkpoint. That must not fail an RPC which the node sends to itself as the only voter of a range.
+ *
+ * Such an RPC still needs its deadline, which also ends a long poll or the wait for another client's lease. So only the
+ * first part of each stall counts towards it. */
+
+enum { STALLS_PER_DEADLINE = 16 }; /* more than the WAL writes that one RPC waits for in a row */
+
+static void extend_items(const struct node *node, const struct list *items, uint64_t stall_ns)
+{
+    LIST_EACH (items, struct execution_item, link, item) {
+        if (item->origin == 0 && host_is_sole_voter(&node->host, item->range))
+            item->deadline_ns += stall_ns;
+    }
+}
+
+static void add_stall(struct node *node, uint64_t stall_ns)
+{
+    node->stalls.total_ns += stall_ns;
+    LIST_EACH (&node->requests.all, struct node_request, link, request) {
+        if (host_is_sole_voter(&node->host, request->range)) request->deadline_ns += stall_ns;
+    }
+    extend_items(node, &node->requests.executions, stall_ns);
+    extend_items(node, &node->requests.awaiting, stall_ns);
+}
+
+static bool waits_for_disk(const struct node *node)
+{
+    if (node->host.log.durable != node->stalls.durable) return false;
+    return node->host.log.marks.count > 0 ||
+        (node->requests.executions.count > 0 && engine_admit(node->host.engine, 0) == ERR_AGAIN);
+}
+
+void stalls_read_clock(struct node *node)
+{
+    uint64_t now_ns = host_clock_ns(&node->host);
+    uint64_t deadline_ms =
+        node->config.deadline_ms < NODE_DEADLINE_MS ? node->config.deadline_ms : NODE_DEADLINE_MS;
+    uint64_t from_ns = node->stalls.progress_ns + deadline_ms * MILLISECOND / STALLS_PER_DEADLINE;
+    if (from_ns < node->host.now_ns) from_ns = node->host.now_ns;
+    if (from_ns < now_ns) add_stall(node, now_ns - from_ns);
+    node->host.now_ns = now_ns;
+    if (waits_for_disk(node)) return;
+    node->stalls.progress_ns = now_ns;
+    node->stalls.durable = node->host.log.durable;
+}
+
+uint64_t node_running_ns(const struct node *node)
+{
+    return node->host.now_ns - node->stalls.total_ns;
+}
