@@ -6,9 +6,12 @@
 #include <unistd.h>
 
 #include "base/logger.h"
+#include "base/output.h"
 #include "base/signals.h"
 #include "server/http/http.h"
+#include "server/peer.h"
 #include "server/peer_streams.h"
+#include "server/redis/session.h"
 #include "server/reload.h"
 #include "server/tls_ports.h"
 
@@ -20,6 +23,7 @@
 
 enum {
     STOP_WITHIN_MS = 2000,
+    CLOSE_WITHIN_MS = 5000, /* for the kernel and the I/O threads to release closed connections */
     HAND_OVER_WITHIN_MS = 3000,
     LINGER_MS = 300, /* after the last range was handed over, or a member has said that it leaves */
     LEAVE_WITHIN_MS = 10000, /* nobody has what is not told of by then */
@@ -32,6 +36,8 @@ static void stop_serving(struct server *server)
     server->shutdown.stopping = true;
     server->shutdown.stop_by_ns = server->now_ns + within_ms * 1000000;
     server->shutdown.rest_by_ns = server->now_ns + STOP_WITHIN_MS / 2 * 1000000ull;
+    server->shutdown.exit_by_ns =
+        node_running_ns(server->node) + (within_ms + CLOSE_WITHIN_MS) * 1000000;
     tls_ports_stop(server);
     http_stop(server);
 }
@@ -53,7 +59,7 @@ void shutdown_hand_over(struct server *server)
 }
 
 /* The others hear of it before the process ends, so none of them takes it for dead. */
-void shutdown_end_process(struct server *server)
+static void end_process(struct server *server)
 {
     if (server->shutdown.leaving && server->shutdown.left_ns == 0) {
         node_leave(server->node);
@@ -63,6 +69,26 @@ void shutdown_end_process(struct server *server)
         server->now_ns - server->shutdown.left_ns < LINGER_MS * 1000000ull)
         return;
     if (peer_streams_disconnect(server)) loop_stop(server->loop);
+}
+
+/* The kernel or an I/O thread still uses the memory of a closed connection, so the server cannot be freed. */
+_Noreturn static void exit_with_open_connections(void)
+{
+    output_exit_now(SERVER_FAIL(EXIT_FAILED,
+        "some connections did not close in time, so the node stopped without a checkpoint; "
+        "nothing is lost, and the next start replays the log"));
+}
+
+void shutdown_turn_end(struct server *server)
+{
+    sessions_end(server, server->now_ns >= server->shutdown.rest_by_ns);
+    sessions_turn_end(server);
+    bool late = server->now_ns >= server->shutdown.stop_by_ns;
+    bool done = !http_busy(server) && op_has_spread(&server->op);
+    if (server->sessions.count == 0 && (late || done) && http_disconnect(server))
+        end_process(server);
+    if (late) sessions_close_all(server);
+    if (node_running_ns(server->node) >= server->shutdown.exit_by_ns) exit_with_open_connections();
 }
 
 void shutdown_stop_listening(struct server *server)

@@ -11,8 +11,8 @@ void shutdown_on_signal(void *ctx);
 void shutdown_leave_if_removed(struct server *server);
 /* Transfers leadership during a shutdown. Call it after each poll of the node. */
 void shutdown_hand_over(struct server *server);
-/* Disconnects the peers and stops the loop. Call it in each turn once all clients are gone. */
-void shutdown_end_process(struct server *server);
+/* Closes the connections, and stops the loop when all are gone. Call it in each turn while the node is `stopping`. */
+void shutdown_turn_end(struct server *server);
 void shutdown_stop_listening(struct server *server);
 
 #endif

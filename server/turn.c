@@ -143,15 +143,7 @@ static bool on_turn_end(void *ctx)
     sessions_turn_end(server);
     /* the event may have set a timer, or have made the node a member of a cluster */
     if (server->tick_ms != TICK_MS && server->busy_ns == server->now_ns) set_tick(server, TICK_MS);
-    if (server->shutdown.stopping) {
-        sessions_end(server, server->now_ns >= server->shutdown.rest_by_ns);
-        sessions_turn_end(server);
-        bool late = server->now_ns >= server->shutdown.stop_by_ns;
-        bool done = !http_busy(server) && op_has_spread(&server->op);
-        if (server->sessions.count == 0 && (late || done) && http_disconnect(server))
-            shutdown_end_process(server);
-        if (late) sessions_close_all(server);
-    }
+    if (server->shutdown.stopping) shutdown_turn_end(server);
     return server->is_buffering || http_has_work(server);
 }
 

@@ -224,6 +224,7 @@ struct shutdown {
     uint64_t rest_by_ns; /* clients may finish their pipelines and transactions until then */
     uint64_t stop_by_ns; /* all connections are closed then */
     uint64_t left_ns; /* when a leaving member told the others */
+    uint64_t exit_by_ns; /* by node_running_ns(): the process exits then, whatever is still open */
 };
 
 struct server {

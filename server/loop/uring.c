@@ -25,8 +25,8 @@
  * have it. So they are in an epoll set (which keeps nothing open), and the ring watches that.
  *
  * Life of a stream: the kernel holds a receive and at most one send (in_flight counts them). Closing
- * shuts the socket down, which ends both; on_closed comes when the last of them is back, and only then
- * may the owner free the memory that user_data points to.
+ * shuts the socket down, which ends the send, and cancels the receive; on_closed comes when the last of them is
+ * back, and only then may the owner free the memory that user_data points to.
  *
  * Buffers that run out (-ENOBUFS) end the receives that met it; they are armed again at the end of
  * the turn, when this turn's buffers are back in the ring.
@@ -117,6 +117,14 @@ static void arm_timer(struct loop_uring *self)
     entry->user_data = user_data(NULL, TAG_TIMER);
 }
 
+static void cancel_receive(struct loop_stream *stream)
+{
+    if ((stream->flags & LOOP_RECEIVING) == 0) return;
+    struct io_uring_sqe *entry = new_entry(uring_of(stream->loop));
+    io_uring_prep_cancel64(entry, user_data(stream, TAG_RECEIVE), 0);
+    entry->user_data = user_data(NULL, TAG_NONE);
+}
+
 static void uring_close_stream(struct loop_stream *stream)
 {
     if (stream->in_flight == 0) {
@@ -125,6 +133,8 @@ static void uring_close_stream(struct loop_stream *stream)
         return;
     }
     shutdown(stream->fd, SHUT_RDWR);
+    /* If data and the shutdown wake a multishot receive together, it may deliver the data and then wait forever. */
+    cancel_receive(stream);
 }
 
 static void on_receive(
@@ -336,14 +346,6 @@ static void uring_start_stream(struct loop_stream *stream)
     arm_receive(uring_of(stream->loop), stream, IORING_RECVSEND_POLL_FIRST);
 }
 
-static void uring_pause(struct loop_stream *stream)
-{
-    if ((stream->flags & LOOP_RECEIVING) == 0) return;
-    struct io_uring_sqe *entry = new_entry(uring_of(stream->loop));
-    io_uring_prep_cancel64(entry, user_data(stream, TAG_RECEIVE), 0);
-    entry->user_data = user_data(NULL, TAG_NONE);
-}
-
 static void uring_resume(struct loop_stream *stream)
 {
     /* if the cancelled receive is not back yet, its end arms the next */
@@ -382,7 +384,7 @@ static const struct loop_ops loop_uring_ops = {
     .arm = uring_arm,
     .disarm = uring_disarm,
     .start_stream = uring_start_stream,
-    .carrier = {uring_pause, uring_resume, uring_send, loop_shut_down, uring_close_stream},
+    .carrier = {cancel_receive, uring_resume, uring_send, loop_shut_down, uring_close_stream},
     .set_tick = uring_set_tick,
 };
 

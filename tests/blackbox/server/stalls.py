@@ -1,0 +1,104 @@
+#!/usr/bin/env python3
+"""A single node that stands still replies late, but with the real results. A connection that hangs cannot keep it from stopping."""
+
+import ctypes
+import itertools
+import os
+import pathlib
+import signal
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from lib import EXIT_FAILED, Node, check, eventually, labels, main, skip  # noqa: E402
+
+STALL_SECONDS = 2.2  # longer than the deadline
+PIPELINES = [  # a bucket, and commands in which # is a new number each time
+    ("0", "INCR n; GET n"),
+    ("0", "WATCH w; MULTI; INCR w; INCR other; EXEC"),
+    ("0", "EVAL return(redis.call('incr','s')) 0"),
+    ("0", "BLPOP list 0.01"),
+    ("0", "RPUSH list x"),
+    ("0", "BLPOP empty 0.001"),
+    ("0", "ACL SETUSER user on"),
+    ("0", "SCRIPT LOAD return(#)"),
+    ("1", "SET k v; KEYS *; FLUSHDB"),
+    ("directory", "SET k# v; GET k#"),
+    ("directory", "OWN lock; OWN.RELEASE lock"),
+    ("quorum", "SET k v; GET k"),
+    ("quorum", "DBSIZE"),
+    ("gossip", "INCR n; GET n"),
+    ("gossip", "FLUSHDB"),
+]
+
+
+def check_no_errors(node, stall):
+    """Calls stall() while clients of every kind are at work."""
+    over = threading.Event()
+    rounds = itertools.count()
+
+    def over_resp(bucket, commands):
+        client = node.client()
+        client.must("SELECT", bucket)
+        while not over.is_set():
+            client.must_all([command.split() for command in commands.replace("#", str(next(rounds))).split(";")])
+
+    def over_http(bucket):
+        while not over.is_set():
+            reply = node.http("PUT", f"/buckets/{bucket}/kv/web", b"v")
+            check(reply[0] < 300, bucket, reply)
+
+    for mode in "directory", "quorum", "gossip":
+        node.client().must("BUCKET", "CREATE", mode, "MODE", mode)
+    with ThreadPoolExecutor(len(PIPELINES) + 3) as pool:
+        clients = [pool.submit(over_resp, *pipeline) for pipeline in PIPELINES]
+        clients += [pool.submit(over_http, bucket) for bucket in ("0", "directory", "quorum")]
+        try:
+            eventually(lambda: next(rounds) > 200, what="the clients are at work")
+            stall()
+        finally:
+            over.set()
+    errors = [str(client.exception()) for client in clients if client.exception()]
+    check(not errors, errors)
+
+
+@labels("io")
+def test_no_command_fails_after_a_long_command_or_a_pause():
+    def stall():
+        node.client().must("DEBUG", "SLEEP", STALL_SECONDS)
+        node.signal(signal.SIGSTOP)
+        time.sleep(STALL_SECONDS)
+        node.signal(signal.SIGCONT)
+
+    with Node(args=["--ranges", 4, "--enable-debug-command", "yes"]) as node:
+        check_no_errors(node, stall)
+
+
+@labels("long")
+def test_a_node_stops_although_a_connection_never_closes():
+    seize, interrupt, any_thread = 0x4206, 0x4207, 0x40000000
+    ptrace = ctypes.CDLL(None).ptrace
+    with Node(args=["--io-threads", 1]) as node, node.client() as client:
+        client.must("SET", "k", "v")
+        tasks = pathlib.Path(f"/proc/{node.pid}/task").iterdir()
+        thread = next(task for task in tasks if "io-1" in (task / "comm").read_text())
+        eventually(lambda: "sleeping" in (thread / "status").read_text(), what="the I/O thread holds no lock")
+        number = int(thread.name)
+        if ptrace(seize, number, None, None) != 0:
+            skip("ptrace cannot stop a thread here")
+        ptrace(interrupt, number, None, None)
+        os.waitpid(number, any_thread)
+        node.signal(signal.SIGTERM)
+        try:
+            eventually(lambda: "zombie" in (thread / "status").read_text(), 30, "the node exits")
+        finally:
+            node.signal(signal.SIGKILL)
+            os.waitpid(number, any_thread)
+        check(node.wait() == EXIT_FAILED and "did not close in time" in node.stderr(), node.stderr())
+        node.start()
+        check(node.client().must("GET", "k") == b"v")
+
+
+main()
