@@ -41,10 +41,16 @@ void resp_parser_trim(struct resp_parser *parser)
     resp_parser_deinit(parser);
 }
 
+static void begin_refusal(struct resp_parser *parser, const char *text)
+{
+    parser->refusal = text;
+    parser->refused = (struct resp_name){0};
+}
+
 bool resp_parser_refuse(struct resp_parser *parser, const char *text)
 {
     if (parser->arguments_left < 0) return false;
-    if (parser->refusal == NULL) parser->refusal = text;
+    if (parser->refusal == NULL) begin_refusal(parser, text);
     return true;
 }
 
@@ -239,12 +245,20 @@ void resp_move_arguments(struct bytes *argv, uint32_t argc, const uint8_t *from,
         argv[i].at = (const uint8_t *)((uintptr_t)argv[i].at + distance);
 }
 
+static void add_to_name(struct resp_name *name, struct bytes part, bool is_last)
+{
+    if (name->is_complete) return;
+    for (size_t i = 0; i < part.size && name->size < sizeof name->at; i++)
+        name->at[name->size++] = part.at[i];
+    name->is_complete = is_last;
+}
+
 static void refuse_size(struct resp_parser *parser, const char *what, uint64_t limit)
 {
     if (parser->refusal != NULL) return;
     snprintf(parser->error, sizeof parser->error, "ERR %s is larger than the limit of %llu bytes",
         what, (unsigned long long)limit);
-    parser->refusal = parser->error;
+    begin_refusal(parser, parser->error);
 }
 
 /* Reads the header of the next argument at `position`; result RESP_COMMAND means that it is read. */
@@ -291,7 +305,7 @@ static enum resp_result parse_multibulk_header(struct resp_parser *parser,
     if (line == LINE_BAD) return fail(error_out, "ERR Protocol error: invalid multibulk length");
     enum { SKIPPED_MAX = 16 * RESP_ARGUMENTS_MAX }; /* more is no command that somebody means */
     if (count > RESP_ARGUMENTS_MAX && count <= SKIPPED_MAX && !limits->unauthenticated) {
-        parser->refusal = "ERR command exceeds maximum allowed number of arguments (1048576)";
+        begin_refusal(parser, "ERR command exceeds maximum allowed number of arguments (1048576)");
     } else if (count > limits->arguments_max) {
         *error_out = limits->unauthenticated && count <= RESP_ARGUMENTS_MAX
             ? "ERR Protocol error: unauthenticated multibulk length"
@@ -322,6 +336,7 @@ static enum resp_result parse_bulk_end(struct bytes input, size_t *position, con
 static enum resp_result skip_arguments(struct resp_parser *parser, const struct resp_limits *limits,
     struct bytes input, size_t *position, const char **error_out)
 {
+    if (parser->argc > 0) add_to_name(&parser->refused, parser->argv[parser->retained], true);
     parser->argc = 0;
     while (parser->arguments_left > 0) {
         if (parser->bulk_left < 0) {
@@ -330,6 +345,8 @@ static enum resp_result skip_arguments(struct resp_parser *parser, const struct 
         }
         size_t there = input.size - *position;
         size_t take = there < (size_t)parser->bulk_left ? there : (size_t)parser->bulk_left;
+        add_to_name(&parser->refused, bytes_of(input.at + *position, take),
+            take == (size_t)parser->bulk_left);
         *position += take;
         parser->bulk_left -= (int64_t)take;
         if (parser->bulk_left > 0) return RESP_MORE;

@@ -36,6 +36,10 @@ struct resp_parser {
     struct bytes *argv;
     struct buffer scratch; /* arguments of an inline command, unescaped */
     char error[96];
+    struct resp_name {
+        uint8_t at[30], size; /* a longer name is cut */
+        bool is_complete;
+    } refused; /* the name of the command that is skipped; valid after RESP_REFUSED */
 };
 
 /* For one connection; deinit frees what it has collected. */

@@ -78,6 +78,8 @@ static bool run_other(struct call *call, bool stale)
     /* a command such as SELECT may wait for other nodes, and replies when it unblocks the client */
     if (client->blocked) return true;
     if (call_waits(call)) return true;
+    if (call->answer.error != ANSWER_SOUND && command_is_watch(call->command) && !client->in_multi)
+        transaction_note_refusal(client, call->command, call->answer.error);
     ticket_t ticket = 0;
     if (!stale && (call->read_pending || reads))
         ticket = call_read_ticket(call, call->read_pending ? NODE_PENDING : NODE_COMMITTED);
@@ -183,6 +185,15 @@ static inline bool resolve(struct call *call, struct answer *answer)
     return call->command != NULL;
 }
 
+/* For a command that is refused before it is dispatched: a WATCH counts as one, whatever its arguments are. */
+static void recognize_watch(struct call *call)
+{
+    const struct command *named = command_find(call->argv[0]);
+    if (named == NULL || !command_is_watch(named)) return;
+    call->command = named;
+    transaction_note_watch(call->client, call->argc, call->argv);
+}
+
 /* Returns how many commands were taken. `queue` may be NULL. */
 static uint32_t submit(struct call *call, const struct resp_queue *queue)
 {
@@ -192,6 +203,7 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
         /* EXEC ends its transaction even if it cannot be understood */
         const struct command *named = command_find(call->argv[0]);
         if (named != NULL && command_has(named, COMMAND_EXEC)) transaction_discard(client);
+        if (call->argc > 1) recognize_watch(call); /* it has too many keys */
         refused(call, before);
         return 1;
     }
@@ -263,7 +275,7 @@ void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv
     const struct command *command = argc == 0 ? NULL : command_resolve(argc, argv, NULL);
     struct call call = client_call(client, command, argc, argv);
     struct plan refusal = plan_refuse(code, (const char *)text.at);
-    if (command != NULL && command_is_watch(command)) transaction_note_watch(client, argc, argv);
+    if (argc > 0) recognize_watch(&call);
     client_end_command(client);
     client->comes_again = false;
     refuse(&call, client->in_flight ? refusal : plan_abort_exec(&call, refusal));

@@ -151,6 +151,13 @@ static bool is_temporary(enum answer_error error)
         error == ANSWER_NO_ROOM || error == ANSWER_FAILED || error == ANSWER_OVER_RATE;
 }
 
+/* Redis refuses a WATCH for this reason too, and then runs the next EXEC. */
+static bool redis_refuses_watch(const struct op_client *client, enum answer_error error)
+{
+    return error == ANSWER_NOT_KNOWN || error == ANSWER_FORBIDDEN || error == ANSWER_MOVED ||
+        (error == ANSWER_SEVERAL_RANGES && client->direct) || client_is_in_subscribed_mode(client);
+}
+
 void transaction_note_refusal(
     struct op_client *client, const struct command *command, enum answer_error error)
 {
@@ -159,10 +166,10 @@ void transaction_note_refusal(
         transaction_discard(client);
     } else if (client->in_multi) {
         client->spoiled = true;
-    } else if (command != NULL && is_temporary(error)) {
-        if (command_has(command, COMMAND_SELECTS)) client->select_refused = true;
-        /* a WATCH with too many keys for the client's memory would be refused again */
-        if (command_is_watch(command) && error != ANSWER_NO_ROOM)
+    } else if (command != NULL) {
+        if (command_has(command, COMMAND_SELECTS) && is_temporary(error))
+            client->select_refused = true;
+        if (command_is_watch(command) && !redis_refuses_watch(client, error))
             client->refused_watch = client->refused_watch == 0 ? client->last_watch : SEVERAL;
     }
 }

@@ -29,8 +29,8 @@ void watch_in_slices(struct call *call);
 /* Called for each WATCH before it runs or is refused. Repeating a refused WATCH makes up for the refusal. */
 void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv);
 /* Keeps the commands behind a refused one from running with another meaning. A refused EXEC ends its transaction, and
- * any other command inside MULTI spoils it. After a temporary error, which a client cannot foresee when it pipelines,
- * a WATCH makes the next EXEC fail, and a SELECT leaves the client without a bucket. `command` may be NULL. */
+ * any other command inside MULTI spoils it. A WATCH that Redis would have accepted makes the next EXEC fail. After a
+ * temporary error, a SELECT leaves the client without a bucket. `command` may be NULL. */
 void transaction_note_refusal(
     struct op_client *client, const struct command *command, enum answer_error error);
 /* One of the queued commands has one of the flags. */

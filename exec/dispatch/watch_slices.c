@@ -64,6 +64,7 @@ static void on_wake(struct waiter *waiter)
     if (waiter->client->closing) return;
     if (watching->failed && watching->watched == 0) {
         struct answer_failure failure = answer_failure_of(ANSWER_NO_ROOM, OVER_BUDGET);
+        transaction_note_refusal(waiter->client, waiter->client->last_command, failure.error);
         waiter_fail(waiter, &failure);
     } else if (watching->failed) {
         uint32_t count = watching->watched < SLICE_ARGUMENTS ? watching->watched : SLICE_ARGUMENTS;
@@ -102,10 +103,7 @@ void watch_in_slices(struct call *call)
         return;
     }
     waiter_block(call, watching, watching != NULL);
-    if (watching == NULL) {
-        transaction_note_refusal(call->client, call->command, ANSWER_FAILED);
-        return;
-    }
+    if (watching == NULL) return;
     watching->range = call->range;
     watching->layout = node_bucket_layout(call->node, call->bucket);
     watching->term = term_of(watching);

@@ -16,6 +16,8 @@ enum {
     RETRIES_NS = 1000000, /* of a turn, for all that were paused */
     /* A slice does not end within a transaction with so few replies: they would leave without that of EXEC. */
     SHORT_MULTI_BYTES = 1 << 10,
+    /* An incomplete command of this size is not refused for the input behind it: it may be a MULTI or a SELECT. */
+    SHORT_COMMAND_BYTES = 256,
 };
 
 void session_wait_for_retry(struct session *session)
@@ -32,6 +34,13 @@ static void protocol_error(struct session *session, const char *error)
     op_refuse(&session->client, 0, NULL, error);
     session->flags |= SESSION_CLOSE_AFTER;
     session_mark_dirty(session);
+}
+
+static void refuse_skipped(struct session *session)
+{
+    const struct resp_queue *queue = &session->conn.queue;
+    struct bytes name = bytes_of(queue->parser.refused.at, queue->parser.refused.size);
+    session_refuse(session, 1, &name, queue->error);
 }
 
 /* It runs no command now. */
@@ -102,7 +111,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
             if (!session->client.known) resp_queue_rewind(queue); /* it may have logged out */
             break;
         case RESP_REFUSED:
-            session_refuse(session, 0, NULL, queue->error);
+            refuse_skipped(session);
             break;
         case RESP_ERROR:
             protocol_error(session, queue->error);
@@ -212,6 +221,7 @@ void session_on_input(struct conn *conn, size_t size, bool probed)
     }
     if (session->asked_ns == 0) session->asked_ns = server->now_ns;
     if (client_over_budget(&session->client, conn->queue.input.size) && !stopped(session) &&
+        conn->queue.parser.scanned + conn->queue.parser.total > SHORT_COMMAND_BYTES &&
         resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
         server->op.throttled++;
     if (!stopped(session) && batch_join(session)) return;

@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "exec/call/waiter.h"
+#include "exec/call/watch.h"
 #include "modules/changefeed/changefeed.h"
 #include "server/redis/session_internal.h"
 #include "server/redis/tracking.h"
@@ -126,6 +127,8 @@ static bool replace_front(struct session *session, enum ticket_state state)
     struct answer answer = {.format = resp_format(session->client.dialect), .out = &errors};
     for (uint32_t i = 0; i < front->replies; i++)
         answer_error(&answer, error, "%s", text);
+    /* one of these replies may be that of a WATCH */
+    if (session->client.watched != NULL) watch_spoil(&session->client);
     session->server->counters.errors += front->replies;
     size_t place = (size_t)(session->out_released - session->out_given);
     size_t old = (size_t)(front->end - session->out_released);

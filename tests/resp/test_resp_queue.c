@@ -101,6 +101,8 @@ Test(resp_queue, errors_keep_their_place_and_refused_bytes_are_dropped)
     cr_assert_eq(queue.input.size, 0);
     receive("789\r\n" GET("b") "*x\r\n");
     cr_assert_eq(resp_queue_first(&queue, &limits)->result, RESP_REFUSED);
+    const struct resp_name *name = &queue.parser.refused;
+    cr_assert(bytes_equal(bytes_of(name->at, name->size), bytes_of_text("123456789")));
     resp_queue_pop(&queue);
     pop_key("b");
     cr_assert_eq(resp_queue_first(&queue, &limits)->result, RESP_ERROR);

@@ -88,4 +88,28 @@ def test_a_transaction_that_leaves_a_dropped_bucket():
         expect(client, "SELECT 0; EXISTS never", ["OK", 0])
 
 
+def expect_refused_watch(client, keys, error):
+    replies = client.pipeline([("WATCH", *keys), ("MULTI",), ("PING",), ("EXEC",)])
+    check(error in str(replies[0]) and "EXECABORT" in str(replies[-1]), len(keys), replies)
+    expect(client, "MULTI; PING; EXEC", ["OK", "QUEUED", ["PONG"]])
+
+
+def test_a_watch_that_only_duramen_refuses():
+    with Cluster(2, ranges=2, args=["--client-memory", "1MiB", "--gather-limit", 0]) as cluster:
+        cluster.client().must("BUCKET", "CREATE", "leaderless", "MODE", "quorum")
+        for node in cluster:  # one leads the keys, and the other forwards
+            client = node.client()
+            for count, size in (20000, 1), (200, 3000), (8000, 400):  # in slices; at once; skipped by the parser
+                expect_refused_watch(client, ["{t}%0*d" % (size, i) for i in range(count)], "memory")
+            expect_refused_watch(client, ["k" * 70000], "ERR")
+            expect_refused_watch(client, ["a", "b"], "CROSSSLOT")
+            expect_refused_watch(node.enter("leaderless"), ["k"], "NOTINMODE")
+
+
+def test_a_watch_that_redis_refuses_too():
+    with Node() as node, node.client() as client:
+        expect(client, "ACL SETUSER default resetkeys ~mine; WATCH; WATCH other", ["OK", "ERR", "NOPERM"])
+        expect(client, "MULTI; WATCH mine; INCR mine; EXEC", ["OK", "ERR", "QUEUED", [1]])
+
+
 main()

@@ -983,9 +983,23 @@ Test(session, watched_keys_count_against_the_memory_of_clients)
     fixture->server.config.client_memory = fixture->server.client_bytes + (1 << 20);
     say_many(fd, "WATCH", "other", 20000, true);
     expect(fd, "-OOM command refused: connections use all the memory they may\r\n");
-    /* a failed WATCH watches nothing, and those before it still count */
+    /* a failed WATCH watches nothing, so its transaction must not run */
     say(fd, "SET other00000001 v\r\nMULTI\r\nPING\r\nEXEC\r\n");
-    expect(fd, "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
+    expect(fd, "+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n");
+    close(fd);
+}
+
+Test(session, a_split_multi_is_not_refused_for_the_input_behind_it)
+{
+    static char rest[2 * CLIENT_LITTLE];
+    int fd = dial();
+    struct loop_stream *stream =
+        &LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->conn.stream;
+    fixture->server.config.client_memory = 1;
+    snprintf(rest, sizeof rest, "TI\r\n*2\r\n$3\r\nGET\r\n$%zu\r\n", sizeof rest);
+    stream->ops->on_data(stream, bytes_of_text("*1\r\n$5\r\nMUL"));
+    stream->ops->on_data(stream, bytes_of(rest, sizeof rest));
+    expect(fd, "+OK\r\n");
     close(fd);
 }
 
