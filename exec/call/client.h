@@ -21,8 +21,20 @@ struct queued_command {
     struct bytes argv[];
 };
 
+/* A client's transaction; all zero outside of one. */
+struct multi {
+    bool is_open; /* between MULTI and EXEC */
+    bool spoiled; /* a queued command was refused: EXEC does not run them */
+    uint32_t count;
+    struct queued_command *first, *last;
+    const struct queued_command *select; /* the last SELECT among them; NULL: none */
+    uint64_t bytes; /* of the arguments */
+    uint64_t memory; /* and what is around them */
+};
+
 #define QUEUE_EACH(client, queued)                                                                 \
-    for (struct queued_command *queued = (client)->queue; queued != NULL; queued = queued->next)
+    for (struct queued_command *queued = (client)->multi.first; queued != NULL;                    \
+        queued = queued->next)
 
 struct watched_key {
     uint16_t bucket;
@@ -101,13 +113,7 @@ struct op_client {
         read_nothing; /* it has an `author`, and the answer at hand is of a script that has read no key */
     bool
         script_error; /* an answer has had answer.script_error; a door that cares clears it first */
-    bool in_multi; /* between MULTI and EXEC */
-    bool spoiled; /* a queued command was refused: EXEC does not run them */
-    struct queued_command *queue, *queue_last;
-    const struct queued_command *queued_select; /* the last SELECT among them; NULL: none */
-    uint32_t queue_count;
-    uint64_t queue_bytes; /* of the arguments */
-    uint64_t queue_memory; /* and what is around them */
+    struct multi multi;
     struct watched_key *watched;
     uint64_t watched_bytes; /* memory of these */
     uint64_t last_watch; /* hash of the arguments of the latest WATCH */

@@ -281,7 +281,7 @@ static enum err send(const struct call *call, struct block *block)
 void block_start(struct call *call)
 {
     struct op_client *client = call->client;
-    ASSERT(!client->in_flight && !client->in_multi);
+    ASSERT(!client->in_flight && !client->multi.is_open);
     ASSERT(call->wait != NULL ? call_waits(call) : call->range != 0);
     enum answer_error error = ANSWER_NO_ROOM;
     const char *text = OVER_BUDGET;

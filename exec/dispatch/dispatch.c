@@ -36,7 +36,7 @@ static struct needs needs_of_exec(const struct call *call)
         if (command_has(queued->command, COMMAND_WRITE) &&
             (needs.writer == NULL || command_has(needs.writer, COMMAND_REMOVES)))
             needs.writer = queued->command;
-        if (call->client->spoiled || !command_is_of_keys(queued->command)) continue;
+        if (call->client->multi.spoiled || !command_is_of_keys(queued->command)) continue;
         const struct mode *mode = mode_of(call->node, queued->bucket);
         enum node_access access =
             node_bucket_access(call->node, scope_of(queued->command, queued->bucket));
@@ -73,7 +73,7 @@ static bool needs_login(const struct call *call)
 {
     const struct op_client *client = call->client;
     if (client->known || command_has(call->command, COMMAND_NO_AUTH)) return false;
-    return !(call->host->users_unsure || client->in_multi) ||
+    return !(call->host->users_unsure || client->multi.is_open) ||
         !op_sets_state(client, call->argc, call->argv);
 }
 
@@ -87,7 +87,7 @@ static bool may_be_pipelined(const struct call *call)
 static bool may_be_forwarded(const struct call *call)
 {
     const struct command *command = call->command;
-    if (command_has(command, COMMAND_EXEC)) return call->client->in_multi && !call->in_exec;
+    if (command_has(command, COMMAND_EXEC)) return call->client->multi.is_open && !call->in_exec;
     if (command_has(command, COMMAND_KEYSPACE)) { /* with hooks it has chosen its own route */
         return (call->in_exec || command->hooks != NULL) &&
             !command_has(command, COMMAND_ALL_BUCKETS);
@@ -197,7 +197,7 @@ static bool lacks_bucket(const struct call *call)
         node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_THERE)
         return false;
     return command_is_of_keys(call->command) ||
-        command_has(call->command, COMMAND_KEYS | (client->in_multi ? COMMAND_EXEC : 0));
+        command_has(call->command, COMMAND_KEYS | (client->multi.is_open ? COMMAND_EXEC : 0));
 }
 
 static struct plan refuse_bucket(const struct call *call)
@@ -280,7 +280,7 @@ struct plan dispatch_prepare(struct call *call)
 {
     if (!command_has(call->command, COMMAND_EXEC))
         return prepare_command(call, call->command, call->argc, call->argv);
-    if (call->client->spoiled) return plan_of(PLAN_PASS);
+    if (call->client->multi.spoiled) return plan_of(PLAN_PASS);
     QUEUE_EACH (call->client, queued)
         PLAN_TRY(prepare_command(call, queued->command, queued->argc, queued->argv));
     return plan_of(PLAN_PASS);
@@ -306,7 +306,7 @@ static struct plan check_room(
     const char *text;
     bool of_client = origin->kind == FROM_CLIENT;
     bool of_queue = of_client && command_has(call->command, COMMAND_EXEC);
-    size_t size = origin->bytes + (of_queue ? call->client->queue_bytes : call->size);
+    size_t size = origin->bytes + (of_queue ? call->client->multi.bytes : call->size);
     enum err err = command_admit(call->node, writer, size);
     if (err == OK) return plan_of(PLAN_PASS);
     if (err == ERR_AGAIN) {
@@ -353,7 +353,7 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
 static struct plan choose(struct call *call, struct origin *origin, const struct needs *needs)
 {
     bool of_client = origin_is_client(origin);
-    if (of_client && call->client->in_multi) PLAN_TRY(transaction_plan(call));
+    if (of_client && call->client->multi.is_open) PLAN_TRY(transaction_plan(call));
     if (of_client) PLAN_TRY(check_order(call, needs));
     PLAN_TRY(check_bucket(call, origin, needs));
     if (of_client) PLAN_TRY(plan_wait_if(is_held(call, needs)));
@@ -363,7 +363,7 @@ static struct plan choose(struct call *call, struct origin *origin, const struct
 struct plan dispatch(struct call *call, struct origin *origin)
 {
     bool of_client = origin_is_client(origin);
-    ASSERT_IF(origin->kind == FROM_PIPELINE, call->client->known && !call->client->in_multi);
+    ASSERT_IF(origin->kind == FROM_PIPELINE, call->client->known && !call->client->multi.is_open);
     PLAN_TRY(check_origin(call, origin));
     PLAN_TRY(check_permission(call, origin));
     if (of_client) PLAN_TRY(check_subscriber(call));

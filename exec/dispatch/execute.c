@@ -234,7 +234,7 @@ static enum watched check_watched(
 static struct plan queue_commands(struct context *context)
 {
     struct buffer *reply = context->execution->reply;
-    context->client.in_multi = true;
+    context->client.multi.is_open = true;
     for (uint32_t left = codec_get_u32(&context->reader); left > 0; left--) {
         uint16_t bucket = codec_get_u16(&context->reader);
         if (!forward_get_arguments(&context->reader, &context->arguments)) break;

@@ -75,8 +75,8 @@ static bool has_keys(const struct queued_command *queued)
 /* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
 static void merge_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
 {
-    ASSERT(client->in_multi && !client->spoiled);
-    answer_array(answer, client->queue_count);
+    ASSERT(client->multi.is_open && !client->multi.spoiled);
+    answer_array(answer, client->multi.count);
     struct queued_command *queue = transaction_take_queue(client);
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         if (has_keys(queued)) {
@@ -384,7 +384,7 @@ static void start(struct call *call, struct forwarded *forwarded)
 
 static void forward_watch(struct call *call)
 {
-    ASSERT(!call->client->in_multi && call->epoch == 0);
+    ASSERT(!call->client->multi.is_open && call->epoch == 0);
     struct forwarded *forwarded = begin(call, FORWARD_WATCH);
     if (forwarded == NULL) return;
     forwarded->range = call->range;
@@ -430,7 +430,7 @@ static void forward_v1(struct call *call)
 
 static void forward_command(struct call *call, uint16_t home)
 {
-    ASSERT(!call->client->in_multi && command_is_of_keys(call->command));
+    ASSERT(!call->client->multi.is_open && command_is_of_keys(call->command));
     if (client_is_versioned(call->client) && node_level(call->node) < LEVEL_VERSIONED) {
         forward_v1(call);
         return;
@@ -450,7 +450,7 @@ static void forward_command(struct call *call, uint16_t home)
 static void forward_exec(struct call *call)
 {
     struct op_client *client = call->client;
-    ASSERT(client->in_multi && !client->spoiled);
+    ASSERT(client->multi.is_open && !client->multi.spoiled);
     struct forwarded *forwarded = begin(call, FORWARD_EXEC);
     if (forwarded == NULL) return;
     struct buffer *body = &forwarded->body;

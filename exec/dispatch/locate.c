@@ -76,7 +76,8 @@ static void note_spanning(struct call *call)
     struct op_client *client = call->client;
     uint16_t range;
     if (command_has(call->command, COMMAND_EXEC)) {
-        if (client->in_multi && !client->spoiled) (void)find_exec_range(call, &client->exec_range);
+        if (client->multi.is_open && !client->multi.spoiled)
+            (void)find_exec_range(call, &client->exec_range);
     } else if (!command_has(call->command, COMMAND_SPREADS | COMMAND_KEYSPACE) &&
         !find_range(call, &range)) {
         (void)gather_bucket(call);
@@ -109,7 +110,7 @@ struct plan locate_in_range(struct call *call, bool allows_stale)
     ASSERT(call->range != 0);
     if (allows_stale && stale_wanted(call)) return plan_of(PLAN_RUN_STALE);
     /* WATCH inside MULTI only replies with an error */
-    if ((watch && client->in_multi) || node_serves(call->node, call->range))
+    if ((watch && client->multi.is_open) || node_serves(call->node, call->range))
         return plan_of(PLAN_RUN);
     /* a transaction that has begun through this node goes on through it */
     if (!watch || client->watched == NULL) PLAN_TRY(redirect_command(call));
@@ -134,7 +135,7 @@ static struct plan locate_keys(struct call *call, bool pipelined)
 static struct plan locate_exec(struct call *call)
 {
     struct op_client *client = call->client;
-    if (!client->in_multi || client->spoiled) return plan_of(PLAN_RUN);
+    if (!client->multi.is_open || client->multi.spoiled) return plan_of(PLAN_RUN);
     PLAN_TRY(confirm_spread(call, find_exec_range(call, &call->range)));
     if (call->range == 0 && transaction_has(client, COMMAND_SCRIPT)) {
         PLAN_TRY(dispatch_prepare(call));
@@ -216,9 +217,9 @@ static bool joins_lease(const struct call *call, struct origin *origin, const st
 {
     struct key_lease lease;
     const char *text;
-    if (call->in_exec && !call->client->in_multi) return false;
+    if (call->in_exec && !call->client->multi.is_open) return false;
     if (mode->leases->find(call, &lease, &text) != ANSWER_SOUND) return false;
-    if (call->client->queue == NULL) {
+    if (call->client->multi.first == NULL) {
         origin->leased = mode;
         origin->lease = lease;
     }
@@ -245,7 +246,7 @@ static struct plan locate_for_peer(
         bool is_behind = call->execution->layouts > node_layout_clock(call->node);
         return is_behind ? plan_await_layout(call) : plan_refuse_spread(call);
     }
-    return plan_of(call->client->in_multi ? PLAN_QUEUE : PLAN_RUN);
+    return plan_of(call->client->multi.is_open ? PLAN_QUEUE : PLAN_RUN);
 }
 
 /* ---- a command of a script ---- */

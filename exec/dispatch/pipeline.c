@@ -289,7 +289,7 @@ static bool overtake(struct pipeline *pipeline)
 bool pipeline_add(struct call *call)
 {
     struct op_client *client = call->client;
-    ASSERT(!client->in_multi && !client->blocked);
+    ASSERT(!client->multi.is_open && !client->blocked);
     struct pipeline *pipeline = pipeline_of(client);
     if (pipeline != NULL && pipeline->pieces.count > 0) {
         bool passes_script = pipeline->script_range != 0 && pipeline->script_range != call->range;

@@ -28,7 +28,7 @@ struct plan redirect_command(const struct call *call)
 struct plan redirect_transaction(struct call *call)
 {
     const struct op_client *client = call->client;
-    bool begun = client->queue_count > 0 || client->watched != NULL;
+    bool begun = client->multi.count > 0 || client->watched != NULL;
     if (!client->direct || begun ||
         !command_range(
             call->node, call->bucket, call->command, call->argc, call->argv, &call->range))

@@ -78,7 +78,8 @@ static bool run_other(struct call *call, bool stale)
     /* a command such as SELECT may wait for other nodes, and replies when it unblocks the client */
     if (client->blocked) return true;
     if (call_waits(call)) return true;
-    if (call->answer.error != ANSWER_SOUND && command_is_watch(call->command) && !client->in_multi)
+    if (call->answer.error != ANSWER_SOUND && command_is_watch(call->command) &&
+        !client->multi.is_open)
         transaction_note_refusal(client, call->command, call->answer.error);
     ticket_t ticket = 0;
     if (!stale && (call->read_pending || reads))
@@ -106,7 +107,7 @@ static bool run_or_block(struct call *call)
 static void scatter(struct call *call)
 {
     struct op_client *client = call->client;
-    ASSERT(!client->in_multi && !client->in_flight);
+    ASSERT(!client->multi.is_open && !client->in_flight);
     size_t before = answer_size(&call->answer);
     call->scatters = true;
     call->command->run(call);
@@ -286,13 +287,13 @@ bool op_sets_state(const struct op_client *client, uint32_t argc, const struct b
     const struct command *command = command_resolve(argc, argv, NULL);
     int64_t number;
     if (command == NULL || !command_has(command, COMMAND_SETS_STATE)) return false;
-    if (client->in_multi) return command_has(command, COMMAND_IN_MULTI);
+    if (client->multi.is_open) return command_has(command, COMMAND_IN_MULTI);
     return !command_has(command, COMMAND_SELECTS) || bytes_integer(argv[1], &number);
 }
 
 size_t op_client_bytes(const struct op_client *client)
 {
-    return client->queue_memory + client->watched_bytes + client_waiter_bytes(client);
+    return client->multi.memory + client->watched_bytes + client_waiter_bytes(client);
 }
 
 void op_client_close(struct op_client *client)

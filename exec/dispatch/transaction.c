@@ -48,19 +48,19 @@ static struct plan plan_queue(struct call *call)
     bool own_exec = has_own_exec(call->command);
     if (command_has(call->command, COMMAND_NO_MULTI)) return refuse_in_multi(call);
     /* users are in a range of their own, so a transaction that changes them can have nothing else */
-    if (client->queue == NULL ? own_exec && client->watched != NULL
-                              : own_exec != has_own_exec(client->queue->command)) {
+    if (client->multi.first == NULL ? own_exec && client->watched != NULL
+                                    : own_exec != has_own_exec(client->multi.first->command)) {
         return plan_refuse(ANSWER_WRONG,
             "a transaction with ACL SETUSER or ACL DELUSER can have no other commands, and no "
             "WATCH");
     }
     PLAN_TRY(redirect_transaction(call));
-    if (client->queue_count >= QUEUE_COUNT_MAX ||
-        client->queue_bytes + call->size > QUEUE_BYTES_MAX) {
+    if (client->multi.count >= QUEUE_COUNT_MAX ||
+        client->multi.bytes + call->size > QUEUE_BYTES_MAX) {
         return plan_refuse(ANSWER_WRONG,
             "the transaction is larger than the limit of 67108864 bytes or 1048576 commands");
     }
-    if (client_is_greedy(client, client->queue_memory))
+    if (client_is_greedy(client, client->multi.memory))
         return plan_refuse(ANSWER_NO_ROOM, OVER_BUDGET);
     return plan_of(PLAN_QUEUE);
 }
@@ -68,19 +68,19 @@ static struct plan plan_queue(struct call *call)
 struct plan transaction_plan(struct call *call)
 {
     const struct op_client *client = call->client;
-    ASSERT(client->in_multi && !client->in_flight);
+    ASSERT(client->multi.is_open && !client->in_flight);
     if (!command_has(call->command, COMMAND_IN_MULTI)) return plan_queue(call);
     if (client->refused_watch != 0) return plan_of(PLAN_RUN); /* EXEC will run nothing */
-    if (command_has(call->command, COMMAND_EXEC) && !client->spoiled && client->queue != NULL &&
-        has_own_exec(client->queue->command))
-        return (struct plan){PLAN_DELEGATE, .start = client->queue->command->hooks->exec};
+    if (command_has(call->command, COMMAND_EXEC) && !client->multi.spoiled &&
+        client->multi.first != NULL && has_own_exec(client->multi.first->command))
+        return (struct plan){PLAN_DELEGATE, .start = client->multi.first->command->hooks->exec};
     return plan_of(PLAN_PASS);
 }
 
 bool transaction_queue(const struct call *call)
 {
     struct op_client *client = call->client;
-    ASSERT((client->queue == NULL) == (client->queue_count == 0));
+    ASSERT((client->multi.first == NULL) == (client->multi.count == 0));
     size_t size = arguments_size(call->argc, call->argv);
     size_t memory = sizeof(struct queued_command) + call->argc * sizeof(struct bytes) + size;
     struct queued_command *queued = malloc(memory);
@@ -88,16 +88,16 @@ bool transaction_queue(const struct call *call)
     *queued = (struct queued_command){
         .command = call->command, .bucket = call->bucket, .argc = call->argc};
     arguments_copy(queued->argv, call->argc, call->argv);
-    if (client->queue_last != NULL) {
-        client->queue_last->next = queued;
+    if (client->multi.last != NULL) {
+        client->multi.last->next = queued;
     } else {
-        client->queue = queued;
+        client->multi.first = queued;
     }
-    client->queue_last = queued;
-    if (command_has(call->command, COMMAND_SELECTS)) client->queued_select = queued;
-    client->queue_count++;
-    client->queue_bytes += size;
-    client->queue_memory += memory;
+    client->multi.last = queued;
+    if (command_has(call->command, COMMAND_SELECTS)) client->multi.select = queued;
+    client->multi.count++;
+    client->multi.bytes += size;
+    client->multi.memory += memory;
     return true;
 }
 
@@ -118,20 +118,16 @@ void transaction_free_queue(struct queued_command *queued)
 
 void transaction_discard(struct op_client *client)
 {
-    transaction_free_queue(client->queue);
-    client->queue = client->queue_last = NULL;
-    client->queued_select = NULL;
-    client->queue_count = 0;
-    client->queue_bytes = client->queue_memory = 0;
-    client->in_multi = client->spoiled = false;
+    transaction_free_queue(client->multi.first);
+    client->multi = (struct multi){0};
     watch_forget_all(client);
     ASSERT(client->watched_bytes == 0);
 }
 
 struct queued_command *transaction_take_queue(struct op_client *client)
 {
-    struct queued_command *queue = client->queue;
-    client->queue = NULL;
+    struct queued_command *queue = client->multi.first;
+    client->multi.first = NULL;
     transaction_discard(client);
     return queue;
 }
@@ -142,7 +138,8 @@ void transaction_note_watch(struct op_client *client, uint32_t argc, const struc
     for (uint32_t i = 1; i < argc; i++)
         hash = hash64(hash, argv[i]);
     client->last_watch = hash | 1;
-    if (client->refused_watch == client->last_watch && !client->in_multi) client->refused_watch = 0;
+    if (client->refused_watch == client->last_watch && !client->multi.is_open)
+        client->refused_watch = 0;
 }
 
 static bool is_temporary(enum answer_error error)
@@ -164,8 +161,8 @@ void transaction_note_refusal(
     enum { SEVERAL = 2 }; /* even, so no repeated WATCH matches it */
     if (command != NULL && command_has(command, COMMAND_EXEC)) {
         transaction_discard(client);
-    } else if (client->in_multi) {
-        client->spoiled = true;
+    } else if (client->multi.is_open) {
+        client->multi.spoiled = true;
     } else if (command != NULL) {
         if (command_has(command, COMMAND_SELECTS) && is_temporary(error))
             client->select_refused = true;
@@ -176,18 +173,18 @@ void transaction_note_refusal(
 
 static void run_multi(struct call *call)
 {
-    if (call->client->in_multi) {
+    if (call->client->multi.is_open) {
         reply_error(call, NOT_IN_MULTI("multi") " (ERR MULTI calls can not be nested)");
         return;
     }
-    ASSERT(call->client->queue == NULL && !call->client->spoiled);
-    call->client->in_multi = true;
+    ASSERT(call->client->multi.first == NULL && !call->client->multi.spoiled);
+    call->client->multi.is_open = true;
     reply_ok(call);
 }
 
 static void run_discard(struct call *call)
 {
-    if (!call->client->in_multi) {
+    if (!call->client->multi.is_open) {
         reply_error(call, "DISCARD without MULTI");
         return;
     }
@@ -197,7 +194,7 @@ static void run_discard(struct call *call)
 
 static void run_watch(struct call *call)
 {
-    if (call->client->in_multi) {
+    if (call->client->multi.is_open) {
         reply_error(call, NOT_IN_MULTI("watch") " (ERR WATCH inside MULTI is not allowed)");
         return;
     }
@@ -377,12 +374,12 @@ static void run_exec(struct call *call)
 {
     struct op_client *client = call->client;
     ASSERT(call->view == NODE_PENDING && !call->in_exec);
-    if (!client->in_multi) {
+    if (!client->multi.is_open) {
         reply_error(call, "EXEC without MULTI");
         return;
     }
     /* A client that watches nothing does not expect null: it may have got this connection from a pool. */
-    if (client->spoiled || (client->refused_watch != 0 && client->watched == NULL)) {
+    if (client->multi.spoiled || (client->refused_watch != 0 && client->watched == NULL)) {
         transaction_discard(client);
         answer_error(
             &call->answer, ANSWER_DISCARDED, "Transaction discarded because of previous errors.");
@@ -399,13 +396,13 @@ static void run_exec(struct call *call)
     size_t mark = answer_size(&call->answer);
     uint16_t bucket = client->bucket;
     uint32_t generation = client->generation;
-    answer_array(&call->answer, client->queue_count);
-    struct queued_command *queue = client->queue;
-    client->queue = NULL;
-    client->in_multi = false;
+    answer_array(&call->answer, client->multi.count);
+    struct queued_command *queue = client->multi.first;
+    client->multi.first = NULL;
+    client->multi.is_open = false;
     struct plan result = transaction_run(call, queue, mark);
-    client->queue = queue;
-    client->in_multi = true;
+    client->multi.first = queue;
+    client->multi.is_open = true;
     call->retry = result.action == PLAN_WAIT;
     (call->retry ? watched_restore : transaction_discard)(client);
     if (result.action == PLAN_RUN) return;

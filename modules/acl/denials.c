@@ -78,8 +78,8 @@ static void describe_client(struct op_host *host, const struct denial *denial, s
         "id=%llu addr=%s name=%s age=0 idle=0 flags=%s db=%s sub=0 psub=0 ssub=0 multi=%lld qbuf=0 "
         "qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=0 user=%s",
         (unsigned long long)client->id, client->address != NULL ? client->address : "",
-        client->name != NULL ? client->name : "", client->in_multi ? "x" : "N",
-        bucket != NULL ? bucket : "0", client->in_multi ? (long long)client->queue_count : -1,
+        client->name != NULL ? client->name : "", client->multi.is_open ? "x" : "N",
+        bucket != NULL ? bucket : "0", client->multi.is_open ? (long long)client->multi.count : -1,
         client_user_name(client));
 }
 

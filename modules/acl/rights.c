@@ -228,13 +228,13 @@ __attribute__((noinline)) static bool judge_in_full(
     const struct call *call, struct refusal *refusal_out)
 {
     const struct op_client *client = call->client;
-    bool in_multi = client->in_multi && !call->in_script;
+    bool in_multi = client->multi.is_open && !call->in_script;
     struct attempt attempt = {.command = call->command, .argc = call->argc, .argv = call->argv};
-    attempt.bucket = in_multi && client->queued_select != NULL
-        ? bucket_behind(call->node, client->queued_select)
+    attempt.bucket = in_multi && client->multi.select != NULL
+        ? bucket_behind(call->node, client->multi.select)
         : sight_bucket(call->node, call->bucket);
     bool allowed = rights_judge(call->node, client->user->acl, &attempt, refusal_out);
-    if (allowed && in_multi && !client->spoiled && command_has(call->command, COMMAND_EXEC))
+    if (allowed && in_multi && !client->multi.spoiled && command_has(call->command, COMMAND_EXEC))
         allowed = judge_transaction(client, refusal_out);
     refusal_out->context =
         call->in_script ? REFUSED_IN_SCRIPT : (in_multi ? REFUSED_IN_MULTI : REFUSED_ALONE);

@@ -55,7 +55,7 @@ static void finish(struct users_change *change, const struct answer_failure *fai
     struct call call = waiter_call(&change->waiter);
     struct codec_reader counts = {.rest = buffer_view(&change->counts)};
     if (change->what == USERS_MANY) {
-        answer_array(&call.answer, client->queue_count);
+        answer_array(&call.answer, client->multi.count);
         QUEUE_EACH (client, one)
             answer_one(&call, one->command->run == users_run_delete, &counts);
         transaction_discard(client);
@@ -276,7 +276,7 @@ static bool may_exec(struct call *call)
     uint64_t names = 0;
     QUEUE_EACH (client, one)
         names += one->command->run == users_run_delete ? one->argc - 2 : 1;
-    if (names <= USERS_MAX && client->queue_bytes <= USERS_BYTES_MAX) return may_change(call);
+    if (names <= USERS_MAX && client->multi.bytes <= USERS_BYTES_MAX) return may_change(call);
     return reply_error(call,
         "a transaction takes up to 10000 changes of users, of 8 MiB in all; nothing was changed");
 }
@@ -287,7 +287,8 @@ static bool users_exec(struct call *call)
     struct buffer body = {0};
     bool sound = may_exec(call);
     put_head(&body, USERS_MANY);
-    for (const struct queued_command *one = client->queue; one != NULL && sound; one = one->next)
+    for (const struct queued_command *one = client->multi.first; one != NULL && sound;
+        one = one->next)
         sound = put_queued(call, &body, one);
     if (sound) start(call, USERS_MANY, &body);
     buffer_deinit(&body);

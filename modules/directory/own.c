@@ -145,7 +145,7 @@ static enum answer_error lease_find(
 static enum answer_error lease_find_for_exec(
     const struct op_client *client, struct key_lease *lease_out, const char **text_out)
 {
-    ASSERT(client->in_multi && client->queue != NULL);
+    ASSERT(client->multi.is_open && client->multi.first != NULL);
     *lease_out = (struct key_lease){0};
     if (client->watched != NULL) {
         *text_out =

@@ -266,7 +266,7 @@ static struct plan take_command(struct call *call)
     }
     if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
     /* its memory is free at once, and not when this node next asks */
-    if (command->kind == KIND_SCRIPT_FLUSH && !call->client->in_multi) {
+    if (command->kind == KIND_SCRIPT_FLUSH && !call->client->multi.is_open) {
         script_forget(scripts_of(call->host)->interpreter, SCRIPT_PLAIN);
         copy_forget_scripts(scripts_of(call->host)->copy);
     }

@@ -77,8 +77,8 @@ static void count_keys(struct server *server, const struct call *call,
         command_takes_names(command, call->argc, call->argv))
         return;
     uint16_t bucket = client->bucket;
-    if (client->queued_select != NULL)
-        bucket = transaction_bucket_behind(server->node, client->queued_select, bucket);
+    if (client->multi.select != NULL)
+        bucket = transaction_bucket_behind(server->node, client->multi.select, bucket);
     uint32_t every = (keys.count - 1) / KEYS_PICKED_MAX + 1;
     uint32_t first = (uint32_t)prng_below(&server->activity->now->sampler.random, every);
     for (uint32_t i = first; i < keys.count; i += every)

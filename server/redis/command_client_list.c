@@ -28,7 +28,7 @@ static struct traits traits_of(const struct session *session, const struct sessi
     size_t count = 0;
     if (list_is_linked(&session->in_monitors)) flags[count++] = 'O';
     if (session->client.subscriptions > 0) flags[count++] = 'P';
-    if (session->client.in_multi) flags[count++] = 'x';
+    if (session->client.multi.is_open) flags[count++] = 'x';
     if (session->client.blocked) flags[count++] = 'b';
     if ((session->flags & SESSION_CLOSE_AFTER) != 0) flags[count++] = 'c';
     if (session->client.takes_stale) flags[count++] = 'r';
@@ -64,8 +64,8 @@ static void describe_client(
         client_subscriptions(&session->client, TOPIC_CHANNEL),
         client_subscriptions(&session->client, TOPIC_PATTERN),
         client_subscriptions(&session->client, TOPIC_SHARD),
-        session->client.in_multi ? (long long)session->client.queue_count : -1, watched, in,
-        queue->saved.capacity - queue->saved.size, (unsigned long long)session->client.queue_bytes,
+        session->client.multi.is_open ? (long long)session->client.multi.count : -1, watched, in,
+        queue->saved.capacity - queue->saved.size, (unsigned long long)session->client.multi.bytes,
         session->out.capacity, session->out.capacity, out_size, session->held.count,
         session->conn.sending.size - session->conn.sending.head,
         queue->saved.capacity + session->out.capacity + session->conn.sending.capacity +

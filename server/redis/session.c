@@ -60,7 +60,7 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
     session_replied(session, ticket);
     if (session->tracker != NULL) tracking_answered(session, ticket);
     session->open_bytes =
-        client->in_multi ? session->open_bytes + buffer_view(client->out).size - before : 0;
+        client->multi.is_open ? session->open_bytes + buffer_view(client->out).size - before : 0;
 }
 
 static void on_resume(struct op_client *client)
@@ -173,7 +173,7 @@ void sessions_end(struct server *server, bool late)
     LIST_EACH (&server->sessions, struct session, link, session) {
         session_abandon_wait(session);
         bool rests = session_has_answered(session) && session->conn.queue.input.size == 0 &&
-            !session->client.in_multi;
+            !session->client.multi.is_open;
         if ((session->flags & SESSION_CLOSING) != 0 || !(late || rests)) continue;
         session->flags |= SESSION_CLOSE_AFTER;
         session_mark_dirty(session);

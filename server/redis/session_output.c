@@ -111,7 +111,7 @@ void session_take_pushes(struct session *session)
     }
     buffer_reset(pushes, CONN_BUFFER_KEEP);
     session_replied(session, 0);
-    if (session->client.in_multi) session->open_bytes += size;
+    if (session->client.multi.is_open) session->open_bytes += size;
 }
 
 /* What stands first in the ring is not to be told: errors take the place of its replies. */
@@ -215,7 +215,7 @@ static void note_answered(struct session *session, uint64_t now_ns)
 static size_t output_ready(const struct session *session)
 {
     const struct held *front = RING_FIRST(&session->held);
-    bool exec_is_away = session->client.in_multi && session->client.blocked;
+    bool exec_is_away = session->client.multi.is_open && session->client.blocked;
     uint64_t released = session->out_released - session->out_given, joined = 0;
     if (session->client.withheld) return 0;
     if (front != NULL) {

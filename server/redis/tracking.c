@@ -529,7 +529,7 @@ static bool track_command(
     struct tracker *tracker, const struct command *command, uint32_t argc, const struct bytes *argv)
 {
     const struct op_client *client = &tracker->session->client;
-    if (!client->in_multi) {
+    if (!client->multi.is_open) {
         bool reads = may_read(command, argc, argv);
         if (reads) track_keys(tracker, command, argc, argv);
         return reads;
@@ -551,7 +551,7 @@ static bool expect_derived(
 {
     uint32_t skipped;
     const struct command *inner = command_inner(command, argc, argv, &skipped);
-    bool derives = tracker->session->client.in_multi
+    bool derives = tracker->session->client.multi.is_open
         ? command_has(command, COMMAND_EXEC)
         : inner != NULL && (command_has(inner, COMMAND_SCRIPT) || inner->kind == KIND_SORT);
     if (!derives || !wants_keys(tracker) || (tracker->flags & TRACKER_BCAST) != 0) return false;
@@ -596,7 +596,7 @@ bool tracking_submit(struct session *session, uint32_t argc, const struct bytes 
     struct op_client *client = &session->client;
     struct tracker *tracker = session->tracker;
     const struct command *command = command_resolve(argc, argv, NULL);
-    bool queues = client->in_multi;
+    bool queues = client->multi.is_open;
     /* not earlier: a transaction that another node runs ends when it is answered */
     if (!queues && tracker->caching != tracker->taken) tracker->flags &= ~(uint32_t)TRACKER_CACHING;
     tracker->taken++;

@@ -202,17 +202,17 @@ struct plan audit_admitted(void *ctx, const struct call *call)
     struct server *server = ctx;
     const struct op_client *client = call->client;
     struct change *first = NULL, **end = &first;
-    if (!client->in_multi)
+    if (!client->multi.is_open)
         first = change_of(call, call->bucket, call->command, call->argc, call->argv);
     const struct queued_command *queued =
-        command_has(call->command, COMMAND_EXEC) ? client->queue : NULL;
+        command_has(call->command, COMMAND_EXEC) ? client->multi.first : NULL;
     uint16_t bucket = call->bucket;
     for (uint32_t position = 0; queued != NULL; queued = queued->next, position++) {
         *end = change_of(call, bucket, queued->command, queued->argc, queued->argv);
         bucket = transaction_bucket_behind(call->node, queued, bucket);
         if (*end == NULL) continue;
         (*end)->position = position;
-        (*end)->commands = client->queue_count;
+        (*end)->commands = client->multi.count;
         end = &(*end)->next;
     }
     if (first == NULL) return plan_of(PLAN_PASS);
