@@ -109,7 +109,7 @@ static void run_keys(struct call *call)
     } else if (long_reply) {
         call_refuse_long(call, before);
     } else if (call->client->awaits_own) {
-        call->retry = true; /* its own writes come first: the turns below see what is committed */
+        call->retry = RETRY_ORDER; /* the turns below see only what is committed */
     } else {
         keyspace_keys(call, walk.pattern); /* too many for one turn */
     }
@@ -157,8 +157,8 @@ static void run_scan(struct call *call)
     bool sifts = !sight_has_all_keys(&sight);
     if (call->scatters || (sifts && !call->in_exec)) {
         /* that may take several turns, which see what is committed: its own writes come first */
-        call->retry = !call->scatters && call->client->awaits_own;
-        if (!call->retry) keyspace_scan(call, &scan);
+        if (!call->scatters && call->client->awaits_own) call->retry = RETRY_ORDER;
+        if (call->retry == RETRY_NONE) keyspace_scan(call, &scan);
         return;
     }
     uint64_t cursor = scan.cursor;
@@ -248,8 +248,10 @@ static void run_randomkey(struct call *call)
                     return;
                 }
                 /* nearly all have expired: they are being removed */
-                call->retry = !walk.found && !done && !call->in_exec && !op_in_time(call->host);
-                if (call->retry) return;
+                if (!walk.found && !done && !call->in_exec && !op_in_time(call->host)) {
+                    call->retry = RETRY_TIME;
+                    return;
+                }
             }
             if (walk.found) return;
         }

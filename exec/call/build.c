@@ -445,7 +445,6 @@ static bool is_of(const struct build *build, const struct op_client *client,
 
 static bool has_to_wait(const struct call *call)
 {
-    call->client->awaits_build = true;
     if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_BUILD;
     return true;
 }

@@ -37,7 +37,7 @@ static struct plan gather_for_run(struct call *call, uint16_t other)
 
 bool call_passes(struct call *call, struct plan plan)
 {
-    if (plan.action == PLAN_WAIT) call_refuse_no_room(call, ERR_AGAIN);
+    if (plan.action == PLAN_WAIT) call_retry(call, plan.reason);
     if (plan.action == PLAN_REFUSE) answer_error(&call->answer, plan.error, "%s", plan.text);
     return plan.action == PLAN_PASS;
 }
@@ -133,13 +133,21 @@ enum err call_get_or_empty(struct call *call, struct bytes key, struct value *va
     return found;
 }
 
+void call_retry(struct call *call, enum retry_reason reason)
+{
+    ASSERT(reason != RETRY_NONE);
+    call->abort = true;
+    call->retry = reason;
+    answer_error(
+        &call->answer, ANSWER_AGAIN, "the store is catching up with writes; nothing was changed");
+}
+
 void call_refuse_no_room(struct call *call, enum err err)
 {
     call->abort = true;
-    call->retry = err == ERR_AGAIN;
+    call->retry = RETRY_NONE;
     if (err == ERR_AGAIN) {
-        answer_error(&call->answer, ANSWER_AGAIN,
-            "the store is catching up with writes; nothing was changed");
+        call_retry(call, RETRY_SPACE);
     } else if (err == ERR_FULL) {
         answer_error(&call->answer, ANSWER_NO_ROOM,
             "disk full: writes are refused until there is space again");
@@ -206,7 +214,8 @@ bool call_allows_collections(struct call *call)
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
             "a set in a bucket of mode gossip cannot be copied, renamed or given an expiry");
     } else if (!node_knows_level(call->node)) {
-        call->abort = call->retry = true;
+        call->abort = true;
+        call->retry = RETRY_METADATA;
         answer_error(&call->answer, ANSWER_AGAIN, JUST_STARTED_TEXT);
     } else if (node_level(call->node) < LEVEL_COLLECTIONS) {
         reply_error(call,

@@ -53,7 +53,7 @@ struct call {
     bool scatters; /* COMMAND_KEYSPACE: the keys are not all here, so the ranges must be asked */
     bool read_pending; /* a pending record may have been read: the answer waits for its ticket */
     bool abort; /* there is no room, which was answered: the transaction is to be aborted */
-    bool retry; /* run it again soon: with abort, there will be room; else its time was over */
+    enum retry_reason retry; /* a command that may write sets it with call_retry() */
 };
 
 /* ---- keys (exec/call/call.c) ---- */
@@ -107,6 +107,8 @@ uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct val
 bool call_delete_in_range(struct call *call, struct bytes key);
 /* Answers what it means that node_admit() has said `err`, or a put has failed, and has the transaction aborted. */
 void call_refuse_no_room(struct call *call, enum err err);
+/* Aborts the transaction, so that the command runs again. The reply is TRYAGAIN, for callers that cannot repeat it. */
+void call_retry(struct call *call, enum retry_reason reason);
 /* A key of the call may be used in another bucket, too, where it may belong to another range; false: an error is
  * answered. */
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key);

@@ -3,6 +3,7 @@
 
 #include "base/list.h"
 #include "exec/call/command.h"
+#include "exec/call/retry.h"
 
 /* Somebody whose commands follow each other, as those of a connection do, and the door it came through. */
 
@@ -94,12 +95,10 @@ struct op_client {
     bool known; /* it has said who it is; before, it may run few commands */
     bool is_internal; /* it submits the commands of a job that runs here */
     bool closing; /* nobody waits for answers any more */
-    bool blocked; /* its next command has to wait for client_unblock() */
+    bool blocked; /* from client_block() to client_unblock(): it submits no command */
     bool in_flight; /* other nodes evaluate commands for it (exec/dispatch/pipeline.h) */
-    bool comes_again; /* op_submit() has not taken its last command */
+    enum retry_reason retry; /* why op_submit() has not taken its last command */
     bool bucket_checked; /* for that command: together_check() */
-    bool awaits_layout; /* plan_await_layout() was called; EXEC clears this before it runs */
-    bool awaits_build; /* the same for a command that waits for a build (exec/call/build.h) */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     uint8_t disk_waits; /* how often the client's next command has waited for the disk */

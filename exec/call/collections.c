@@ -202,7 +202,7 @@ static bool begin_build(struct call *call, struct build_request request, struct 
     bool begun = call_has(call, MODE_PAGES) &&
         build_begin(call, request, sources, &call->collections->failure);
     buffer_deinit(sources);
-    if (begun) call_refuse_no_room(call, ERR_AGAIN);
+    if (begun) call_retry(call, RETRY_BUILD);
     return begun;
 }
 
@@ -319,7 +319,7 @@ static void refuse(struct call *call, enum err err)
     } else if (err == ERR_AGAIN) {
         call_refuse_no_room(call, ERR_TOO_LARGE);
     } else if (err == ERR_BUSY && call->client->disk_read != 0) {
-        call_refuse_no_room(call, ERR_AGAIN); /* the command runs again after the read */
+        call_retry(call, RETRY_DISK); /* the command runs again after the read */
     } else if (err == ERR_NOMEM) {
         reply_no_memory(call);
     } else {

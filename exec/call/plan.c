@@ -22,15 +22,14 @@ struct plan plan_await_level(const struct call *call)
     struct op_host *host = call->host;
     uint64_t now_ns = host->turn_ns(host->ctx);
     if (host->level_due_ns == 0) host->level_due_ns = now_ns + host->deadline_ns;
-    if (now_ns < host->level_due_ns) return plan_of(PLAN_WAIT);
+    if (now_ns < host->level_due_ns) return plan_wait(RETRY_METADATA);
     return plan_refuse(ANSWER_AGAIN, JUST_STARTED_TEXT);
 }
 
 struct plan plan_await_layout(const struct call *call)
 {
-    call->client->awaits_layout = true;
     if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_OPENING;
-    return (struct plan){PLAN_WAIT, .for_layout = true};
+    return plan_wait(RETRY_LAYOUT);
 }
 
 struct plan plan_for_access(const struct call *call, enum node_access access)

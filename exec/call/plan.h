@@ -35,7 +35,7 @@ struct plan {
     union {
         const char *text; /* PLAN_REFUSE: valid until the host's next plan_refusef() */
         uint16_t home; /* PLAN_FORWARD: a range to try first, as mode_leases.route() says; or 0 */
-        bool for_layout; /* PLAN_WAIT: it comes from plan_await_layout() */
+        enum retry_reason reason; /* PLAN_WAIT */
         /* PLAN_DELEGATE: blocks the client until its reply. False: it has written an error instead. */
         bool (*start)(struct call *call);
     };
@@ -53,9 +53,14 @@ static inline struct plan plan_of(enum plan_action action)
     return (struct plan){.action = action};
 }
 
-static inline struct plan plan_wait_if(bool waits)
+static inline struct plan plan_wait(enum retry_reason reason)
 {
-    return plan_of(waits ? PLAN_WAIT : PLAN_PASS);
+    return (struct plan){.action = PLAN_WAIT, .reason = reason};
+}
+
+static inline struct plan plan_wait_if(bool waits, enum retry_reason reason)
+{
+    return waits ? plan_wait(reason) : plan_of(PLAN_PASS);
 }
 
 static inline struct plan plan_refuse(enum answer_error error, const char *text)

@@ -178,7 +178,7 @@ static inline void run_body(struct call *call)
 void call_run(struct call *call)
 {
     struct op_host *host = call->host;
-    ASSERT(call->command->run != NULL && !call->abort);
+    ASSERT(call->command->run != NULL && !call->abort && call->retry == RETRY_NONE);
     size_t before = answer_size(&call->answer);
     bool laps = host->lap_ns != 0 && host->depth == 0;
     uint64_t start_ns = laps ? host->lap_ns : op_clock_ns(host);
@@ -197,7 +197,7 @@ void call_run(struct call *call)
     if (host->outbox.size != call->outbox_before) exec_hooks.published(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     if (laps) host->lap_ns = start_ns + spent_ns;
-    bool answered = !call->retry && !call_waits(call);
+    bool answered = call->retry == RETRY_NONE && !call_waits(call);
     if (answered) {
         call->client->ran_ns += spent_ns;
         host->ran(host->ctx, call, before, spent_ns);
@@ -260,14 +260,12 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     node_txn_begin(node);
     node_txn_share(node);
     call_run_limited(call);
-    ASSERT_IF(call->retry, call->abort);
-    if (call->retry) {
-        /* what it stores is larger than its arguments, and there is no room for that right now; or a script is to
-         * begin anew; or a page is on disk */
+    ASSERT_IF(call->retry != RETRY_NONE, call->abort);
+    if (call->retry != RETRY_NONE) {
         node_txn_abort(node);
         answer_back(&call->answer, before);
         call->host->throttled +=
-            !command_has(call->command, COMMAND_SCRIPT) && call->client->disk_read == 0;
+            !command_has(call->command, COMMAND_SCRIPT) && call->retry != RETRY_DISK;
         host_end_transaction(call->host);
         return false;
     }

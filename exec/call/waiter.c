@@ -128,8 +128,10 @@ void waiter_block(struct call *call, void *waiter, bool started)
     ASSERT(!call->client->blocked && !call->in_exec);
     ASSERT_IF(started, waiter != NULL);
     if (started && ((struct waiter *)waiter)->kind->is_long) started = keep_command(waiter, call);
-    call->client->blocked = started;
-    if (started) return;
+    if (started) {
+        client_block(call->client);
+        return;
+    }
     if (waiter != NULL) waiter_end(waiter);
     reply_no_memory(call);
 }
@@ -183,6 +185,12 @@ void client_relay(struct op_client *client, size_t before)
 {
     client->host->relayed(client->host->ctx, client, client->out, before);
     client->door->answered(client, before, 0);
+}
+
+void client_block(struct op_client *client)
+{
+    ASSERT(!client->blocked);
+    client->blocked = true;
 }
 
 void client_unblock(struct op_client *client)

@@ -103,6 +103,8 @@ void waiter_abort(struct waiter *waiter, const struct answer_failure *failure);
 
 /* Gives the client an answer, from `before` on, that did not come from a command run here. */
 void client_relay(struct op_client *client, size_t before);
+/* Stops the client's commands. Only one waiter at a time blocks a client, and it calls client_unblock(). */
+void client_block(struct op_client *client);
 /* Lets a blocked client go on. */
 void client_unblock(struct op_client *client);
 

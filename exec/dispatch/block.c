@@ -290,7 +290,7 @@ void block_start(struct call *call)
         call->host->blocks.used = true;
         enum err err = block == NULL ? ERR_NOMEM : send(call, block);
         if (err == OK) {
-            client->blocked = true;
+            client_block(client);
             return;
         }
         if (block != NULL) waiter_end(&block->waiter);

@@ -104,7 +104,7 @@ static struct plan check_origin(const struct call *call, const struct origin *or
         return plan_refusef(
             call, ANSWER_WRONG, "'%s' cannot be forwarded to another node", call->command->name);
     }
-    return plan_wait_if(origin->kind == FROM_PIPELINE && !may_be_pipelined(call));
+    return plan_wait_if(origin->kind == FROM_PIPELINE && !may_be_pipelined(call), RETRY_ORDER);
 }
 
 /* A forwarded command was checked at its client's node. A refusal is reported only when the client gets it. */
@@ -138,7 +138,7 @@ static struct plan check_script(const struct call *call, const struct origin *or
     uint16_t bucket;
     if (writes && origin->read_only)
         return plan_refuse(ANSWER_WRONG, "Write commands are not allowed from read-only scripts.");
-    if (writes && origin->on_replica) return plan_of(PLAN_WAIT);
+    if (writes && origin->on_replica) return plan_wait(RETRY_RELOCATE);
     if (call->size > ARGUMENT_BYTES_MAX) {
         return plan_refusef(call, ANSWER_TOO_LARGE,
             "the command is larger than the limit of %d bytes", (int)ARGUMENT_BYTES_MAX);
@@ -185,7 +185,8 @@ static struct plan check_order(const struct call *call, const struct needs *need
 {
     bool overtakes = call->client->awaits_own && command_has(call->command, COMMAND_FOLLOWS);
     bool publishes = (needs->flags & (COMMAND_PUBLISHES | COMMAND_SCRIPT)) != 0;
-    return plan_wait_if(overtakes || (publishes && !exec_hooks.may_publish(call->host)));
+    if (overtakes) return plan_wait(RETRY_ORDER);
+    return plan_wait_if(publishes && !exec_hooks.may_publish(call->host), RETRY_METADATA);
 }
 
 /* The client's SELECT was refused. Or its bucket was dropped, whatever has its number now: what it writes there would
@@ -230,18 +231,18 @@ struct plan dispatch_check_layout(
     bool may_wait = !execution->late || node_level(node) >= LEVEL_REGROUP;
     if (access == NODE_ACCESS_CLOSED && may_wait) {
         execution->awaits = NODE_AWAITS_OPENING;
-        return plan_of(PLAN_WAIT);
+        return plan_wait(RETRY_LAYOUT);
     }
     if (access != NODE_ACCESS_OPEN) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     execution->moved = execution->layouts < node_bucket_switched(node, bucket);
-    return plan_wait_if(execution->moved);
+    return plan_wait_if(execution->moved, RETRY_LAYOUT);
 }
 
 struct plan dispatch_check_bucket(
     const struct node *node, struct node_execution *execution, uint16_t bucket, bool of_names)
 {
     enum node_bucket_state state = node_bucket_state(node, bucket, execution->generation);
-    if (state == NODE_BUCKET_UNHEARD) return plan_of(PLAN_WAIT);
+    if (state == NODE_BUCKET_UNHEARD) return plan_wait(RETRY_METADATA);
     if (state == NODE_BUCKET_GONE) return plan_refuse(ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
     if (of_names) return plan_of(PLAN_PASS);
     PLAN_TRY(dispatch_check_layout(node, execution, bucket));
@@ -293,7 +294,7 @@ static struct plan acquire_lease(struct call *call, const struct origin *origin)
     const char *text;
     enum answer_error error = leases->acquire(call->host, &origin->lease, call->execution, &text);
     if (error != ANSWER_SOUND)
-        return error == ANSWER_AGAIN ? plan_of(PLAN_WAIT) : plan_refuse(error, text);
+        return error == ANSWER_AGAIN ? plan_wait(RETRY_LEASE) : plan_refuse(error, text);
     call->mode = origin->leased->id;
     call->place = call->range;
     call->view = NODE_PENDING;
@@ -311,7 +312,7 @@ static struct plan check_room(
     if (err == OK) return plan_of(PLAN_PASS);
     if (err == ERR_AGAIN) {
         call->host->throttled += of_client;
-        return plan_of(PLAN_WAIT);
+        return plan_wait(RETRY_SPACE);
     }
     enum answer_error error = command_refusal(err, &text);
     return of_queue ? plan_abort_exec(call, plan_refuse(error, text)) : plan_refuse(error, text);
@@ -324,14 +325,16 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
     bool runs = action == PLAN_RUN || action == PLAN_RUN_STALE || action == PLAN_RUN_OR_BLOCK;
     if (!runs && action != PLAN_QUEUE && action != PLAN_SCATTER && action != PLAN_COORDINATE)
         return plan_of(PLAN_PASS);
-    if (action != PLAN_COORDINATE && call_awaits_cursor(call)) return plan_of(PLAN_WAIT);
+    if (action != PLAN_COORDINATE && call_awaits_cursor(call)) return plan_wait(RETRY_METADATA);
     if (action == PLAN_QUEUE) return plan_of(PLAN_PASS);
     if (runs) {
-        PLAN_TRY(plan_wait_if(builds_of(call->host)->all.count > 0 && !builds_allow(call)));
+        PLAN_TRY(
+            plan_wait_if(builds_of(call->host)->all.count > 0 && !builds_allow(call), RETRY_BUILD));
         if (call->command->hooks != NULL ||
             command_has(call->command, COMMAND_WRAPS | COMMAND_EXEC))
             PLAN_TRY(dispatch_prepare(call));
-        PLAN_TRY(plan_wait_if((needs->flags & COMMAND_COUNTS) != 0 && !node_counted(call->node)));
+        PLAN_TRY(plan_wait_if(
+            (needs->flags & COMMAND_COUNTS) != 0 && !node_counted(call->node), RETRY_TIME));
         if (origin->leased != NULL) PLAN_TRY(acquire_lease(call, origin));
     }
     bool writes_here = runs ? action != PLAN_RUN_STALE : needs->mode->coordinator != NULL;
@@ -342,7 +345,7 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
     if (runs && origin->kind == FROM_CLIENT && command_has(call->command, COMMAND_EXEC) &&
         call->host->quotas != NULL) {
         QUEUE_EACH (call->client, queued)
-            PLAN_TRY(plan_wait_if(!exec_hooks.quota_is_open(call->host, queued)));
+            PLAN_TRY(plan_wait_if(!exec_hooks.quota_is_open(call->host, queued), RETRY_QUOTA));
     }
     return plan_of(PLAN_PASS);
 }
@@ -356,7 +359,7 @@ static struct plan choose(struct call *call, struct origin *origin, const struct
     if (of_client && call->client->multi.is_open) PLAN_TRY(transaction_plan(call));
     if (of_client) PLAN_TRY(check_order(call, needs));
     PLAN_TRY(check_bucket(call, origin, needs));
-    if (of_client) PLAN_TRY(plan_wait_if(is_held(call, needs)));
+    if (of_client) PLAN_TRY(plan_wait_if(is_held(call, needs), RETRY_SPACE));
     return locate(call, origin, needs->mode);
 }
 
@@ -376,7 +379,7 @@ struct plan dispatch(struct call *call, struct origin *origin)
     ASSERT(plan.action != PLAN_PASS);
     if (origin->kind == FROM_PIPELINE && plan.action != PLAN_PIPELINE &&
         plan.action != PLAN_COORDINATE)
-        return plan_of(PLAN_WAIT);
+        return plan_wait(RETRY_ORDER);
     PLAN_TRY(check_ready(call, origin, &needs, plan.action));
     return plan;
 }

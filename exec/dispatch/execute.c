@@ -66,6 +66,7 @@ static enum plan_action decide(struct context *context, struct call *call)
     if (call->command == NULL) return PLAN_REFUSE;
     struct plan plan = dispatch(call, &context->origin);
     if (plan.action == PLAN_REFUSE) answer_error(&call->answer, plan.error, "%s", plan.text);
+    if (plan.action == PLAN_WAIT) call->retry = plan.reason;
     return plan.action;
 }
 
@@ -102,7 +103,7 @@ static bool run_command(struct context *context, uint16_t bucket)
         if (!call_transact(&call, &execution->ticket)) return false;
     } else {
         call_run_limited(&call);
-        if (call.retry) return false;
+        if (call.retry != RETRY_NONE) return false;
         execution->ticket = call_read_ticket(&call, call.view);
     }
     release_lease(context);
@@ -241,7 +242,7 @@ static struct plan queue_commands(struct context *context)
         struct call call = call_of(context, bucket);
         call.in_exec = true;
         enum plan_action action = decide(context, &call);
-        if (action == PLAN_WAIT) return plan_of(PLAN_WAIT);
+        if (action == PLAN_WAIT) return plan_wait(call.retry);
         if (call.answer.error == ANSWER_AGAIN) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
         bool queued = action == PLAN_QUEUE
             ? transaction_queue(&call)
@@ -263,7 +264,7 @@ static struct plan run_transaction(struct context *context)
     exec.argv = &name;
     struct plan plan = dispatch(&exec, &context->origin);
     if (plan.action != PLAN_RUN) return plan;
-    if (may_wait_for_disk(context) && prefetch_must_wait(&exec)) return plan_of(PLAN_WAIT);
+    if (may_wait_for_disk(context) && prefetch_must_wait(&exec)) return plan_wait(RETRY_DISK);
     bool writes = transaction_has(&context->client, COMMAND_WRITE);
     struct queued_command *queue = transaction_take_queue(&context->client);
     node_txn_begin(exec.node);
@@ -277,7 +278,7 @@ static struct plan run_transaction(struct context *context)
         node_txn_abort(exec.node);
     }
     if (plan.action != PLAN_RUN && exec_hooks.quota_is_awaited(execution))
-        return plan_of(PLAN_WAIT);
+        return plan_wait(RETRY_QUOTA);
     if (execution->ticket == 0) execution->ticket = call_read_ticket(&exec, NODE_PENDING);
     release_lease(context);
     return plan;

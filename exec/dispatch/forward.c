@@ -373,8 +373,10 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
 static void start(struct call *call, struct forwarded *forwarded)
 {
     enum err err = send(forwarded, call->range);
-    call->client->blocked = err == OK;
-    if (err == OK) return;
+    if (err == OK) {
+        client_block(call->client);
+        return;
+    }
     const char *text;
     enum answer_error error = rpc_start_error(err, &text);
     forget(forwarded, error);

@@ -228,7 +228,7 @@ static struct inquiry *inquiry_for(struct call *call, bool of_leaders)
 {
     struct op_host *host = call->host;
     struct inquiry *inquiry = waiter_find(call->client, &inquires);
-    if (inquiry != NULL && call->client->comes_again) return inquiry;
+    if (inquiry != NULL && call->client->retry != RETRY_NONE) return inquiry;
     if (inquiry != NULL) waiter_end(&inquiry->waiter); /* its INFO was refused in the end */
     inquiry = waiter_new(&inquires, sizeof *inquiry, host, call->client);
     if (inquiry == NULL) return NULL;
@@ -243,7 +243,7 @@ static struct inquiry *inquiry_for(struct call *call, bool of_leaders)
         .done = on_done};
     if (!call->client->adds_up && node_level(host->node) >= LEVEL_ANY_NODE &&
         scatter_start(&inquiry->scatter) == OK) {
-        call->client->blocked = true;
+        client_block(call->client);
         waiter_sleep(&inquiry->waiter, inquiry->began_ns + ASK_FOR_NS, AWAITS_NOTHING);
     }
     return inquiry;

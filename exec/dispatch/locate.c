@@ -47,7 +47,7 @@ static struct plan confirm_spread(struct call *call, struct plan plan)
 {
     bool stands = plan.action != PLAN_REFUSE || plan.error != ANSWER_SEVERAL_RANGES ||
         exec_hooks.confirm_spread(call);
-    return stands ? plan : plan_of(PLAN_WAIT);
+    return stands ? plan : plan_wait(RETRY_METADATA);
 }
 
 static struct plan gather_bucket(struct call *call)
@@ -123,7 +123,7 @@ static struct plan locate_keys(struct call *call, bool pipelined)
         call->range = 0;
         if (command_has(call->command, COMMAND_SPREADS))
             return plan_of(gather_is_complete(call) ? PLAN_PIPELINE : PLAN_RUN);
-        return pipelined ? plan_of(PLAN_WAIT) : confirm_spread(call, gather_bucket(call));
+        return pipelined ? plan_wait(RETRY_ORDER) : confirm_spread(call, gather_bucket(call));
     }
     if (call->range == 0) return plan_of(PLAN_RUN);
     if (!pipelined) return locate_in_range(call, true);
@@ -164,7 +164,7 @@ static struct plan locate_blocking(struct call *call, bool alone)
 /* Other ranges show only committed state, so the client's writes have to be committed first. */
 static struct plan locate_everywhere(const struct call *call)
 {
-    return plan_of(call->client->awaits_own ? PLAN_WAIT : PLAN_SCATTER);
+    return call->client->awaits_own ? plan_wait(RETRY_ORDER) : plan_of(PLAN_SCATTER);
 }
 
 static struct plan locate_leased(struct call *call, const struct mode_leases *leases)
@@ -185,7 +185,8 @@ static struct plan locate_leaderless(
             "NOTINMODE transactions need a leader: use a bucket of mode leader or directory");
     }
     if (command_has(call->command, COMMAND_KEYSPACE)) return locate_everywhere(call);
-    return plan_of(pipelined && !coordinator->may_join(call) ? PLAN_WAIT : PLAN_COORDINATE);
+    if (pipelined && !coordinator->may_join(call)) return plan_wait(RETRY_ORDER);
+    return plan_of(PLAN_COORDINATE);
 }
 
 static struct plan locate_for_client(
@@ -196,7 +197,7 @@ static struct plan locate_for_client(
     if (command->hooks != NULL && command->hooks->route != NULL)
         PLAN_TRY(command->hooks->route(call));
     if (command_miscounts_keys(command, call->argc, call->argv)) return plan_of(PLAN_RUN);
-    if (pipelined && (blocks || mode->leases != NULL)) return plan_of(PLAN_WAIT);
+    if (pipelined && (blocks || mode->leases != NULL)) return plan_wait(RETRY_ORDER);
     if (mode->leases != NULL) return locate_leased(call, mode->leases);
     if (mode->coordinator != NULL) return locate_leaderless(call, mode->coordinator, pipelined);
     if (alone && command->only_key == 0) note_spanning(call);
@@ -327,7 +328,7 @@ static struct plan locate_for_script(
     /* the first key decides the range of a script that names none, unless its transaction has begun */
     if (script->range == 0 && (!script->in_exec || origin->probes)) {
         script->range = range;
-        PLAN_TRY(plan_wait_if(origin->probes || !node_serves(call->node, range)));
+        PLAN_TRY(plan_wait_if(origin->probes || !node_serves(call->node, range), RETRY_RELOCATE));
     }
     if (range != script->range) return gather_for_script(call, script);
     call->range = range;

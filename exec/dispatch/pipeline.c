@@ -358,9 +358,9 @@ bool pipeline_defines(const struct op_client *client)
 void pipeline_await(struct op_client *client)
 {
     struct pipeline *pipeline = waiter_find(client, &waits);
-    ASSERT(client->in_flight && !client->blocked);
+    ASSERT(client->in_flight);
     if (pipeline != NULL) pipeline->awaited = true; /* else there was no memory, and it closes */
-    client->blocked = true;
+    client_block(client);
 }
 
 /* ---- answers ---- */

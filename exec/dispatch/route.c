@@ -17,6 +17,14 @@
  * exec/call/run.c says what a reply waits for. A read takes the pending view if earlier replies of its client still
  * wait. */
 
+/* Leaves the command to be submitted again. Returns false, for "not taken". */
+static bool defer(struct call *call, enum retry_reason reason)
+{
+    ASSERT(call->retry == RETRY_NONE && reason != RETRY_NONE);
+    call->retry = reason;
+    return false;
+}
+
 /* The error that begins at `before` answers a command that is not run. */
 static void refused(struct call *call, size_t before)
 {
@@ -73,8 +81,10 @@ static bool run_other(struct call *call, bool stale)
     call->view = own ? NODE_PENDING : NODE_COMMITTED;
     call->read_pending = own && reads;
     call_run_limited(call);
-    if (call->retry) answer_back(&call->answer, before);
-    if (call->retry) return false;
+    if (call->retry != RETRY_NONE) {
+        answer_back(&call->answer, before);
+        return false;
+    }
     /* a command such as SELECT may wait for other nodes, and replies when it unblocks the client */
     if (client->blocked) return true;
     if (call_waits(call)) return true;
@@ -141,7 +151,7 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
         scatter(call);
         return true;
     case PLAN_PIPELINE:
-        return pipeline_add(call);
+        return pipeline_add(call) || defer(call, RETRY_ORDER);
     case PLAN_FORWARD:
         forward_start(call, plan.home);
         return true;
@@ -158,8 +168,8 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
         refuse(call, plan);
         return true;
     case PLAN_WAIT:
-        if (plan.for_layout) block_await_layout(call);
-        return false;
+        if (plan.reason == RETRY_LAYOUT) block_await_layout(call);
+        return defer(call, plan.reason);
     case PLAN_PASS:
         break;
     }
@@ -212,7 +222,8 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
     bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
-    if (runs_here && node_is_cold(call->node) && prefetch_must_wait(call)) return 0;
+    if (runs_here && node_is_cold(call->node) && prefetch_must_wait(call))
+        return defer(call, RETRY_DISK);
     if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
         uint32_t count = series_run(call, queue);
         if (count > 0) return count;
@@ -220,9 +231,11 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
     for (;;) {
         bool stale = plan.action == PLAN_RUN_STALE, may_move = stale || call->range == 0;
         if (carry_out(call, plan)) return 1;
-        if (!call->retry || !may_move || call->range == 0 || client->blocked) return 0;
+        if (plan.action == PLAN_PIPELINE || !may_move || call->range == 0 || client->blocked)
+            return 0;
         /* a script has found its range, or has tried to write on a replica: it starts again at once */
-        call->retry = call->abort = false;
+        call->retry = RETRY_NONE;
+        call->abort = false;
         call->steps = 0;
         plan = dispatch_restart(call, !stale);
     }
@@ -231,9 +244,10 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
 /* A command that cannot join those in flight waits for their replies, and so does its refusal. */
 static bool join_flight(struct call *call)
 {
-    struct plan plan = plan_of(PLAN_WAIT);
+    struct plan plan = plan_wait(RETRY_ORDER);
     if (resolve(call, NULL)) plan = dispatch(call, &(struct origin){.kind = FROM_PIPELINE});
-    if (plan.action != PLAN_REFUSE && carry_out(call, plan)) return true;
+    if (plan.action == PLAN_REFUSE) plan = plan_wait(RETRY_ORDER);
+    if (carry_out(call, plan)) return true;
     if (!call->client->blocked) pipeline_await(call->client);
     return false;
 }
@@ -250,9 +264,12 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
         client->disk_waits++;
     }
     if (call.host->blocks.used) node_serve_stays(call.node);
-    if (call.host->given != NULL && !client->comes_again) call.host->given(call.host->ctx, &call);
+    if (call.host->given != NULL && client->retry == RETRY_NONE)
+        call.host->given(call.host->ctx, &call);
     uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);
-    client->comes_again = taken == 0;
+    ASSERT((taken > 0) == (call.retry == RETRY_NONE));
+    ASSERT_IF(call.retry == RETRY_DISK, client->disk_read != 0);
+    client->retry = call.retry;
     if (taken > 0) client->bucket_checked = false;
     if (taken > 0) client_end_command(client);
     return taken;
@@ -278,7 +295,7 @@ void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv
     struct plan refusal = plan_refuse(code, (const char *)text.at);
     if (argc > 0) recognize_watch(&call);
     client_end_command(client);
-    client->comes_again = false;
+    client->retry = RETRY_NONE;
     refuse(&call, client->in_flight ? refusal : plan_abort_exec(&call, refusal));
 }
 

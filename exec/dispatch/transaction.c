@@ -311,9 +311,8 @@ uint16_t transaction_probe(struct op_client *client)
 static struct plan check_goes_on(const struct call *call, size_t mark)
 {
     const char *text = NULL;
-    if (call->retry && (call->client->awaits_layout || call->client->awaits_build))
-        return plan_of(PLAN_WAIT);
-    if (call->abort && call->retry) {
+    if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD) return plan_wait(call->retry);
+    if (call->abort && call->retry != RETRY_NONE) {
         return plan_refuse(
             ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
     }
@@ -344,7 +343,6 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
 {
     bool forwarded = exec->execution != NULL;
     uint64_t steps = 0, scripts_ns = 0;
-    exec->client->awaits_layout = exec->client->awaits_build = false;
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         /* SELECT and HELLO may be among the commands, but they are not forwarded */
         struct call one = queued_call(exec->client, queued, &scripts_ns);
@@ -403,15 +401,15 @@ static void run_exec(struct call *call)
     struct plan result = transaction_run(call, queue, mark);
     client->multi.first = queue;
     client->multi.is_open = true;
-    call->retry = result.action == PLAN_WAIT;
-    (call->retry ? watched_restore : transaction_discard)(client);
+    if (result.action == PLAN_WAIT) call->retry = result.reason;
+    (call->retry != RETRY_NONE ? watched_restore : transaction_discard)(client);
     if (result.action == PLAN_RUN) return;
     /* half a transaction is none: what the others did is dropped */
     call->abort = true;
     client->bucket = bucket; /* a bucket made by SELECT goes with the rest */
     client->generation = generation;
     answer_back(&call->answer, mark);
-    if (!call->retry) answer_error(&call->answer, result.error, "%s", result.text);
+    if (call->retry == RETRY_NONE) answer_error(&call->answer, result.error, "%s", result.text);
 }
 
 const struct command commands_transaction[] = {

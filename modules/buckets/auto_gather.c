@@ -245,7 +245,7 @@ struct plan auto_gather(struct call *call, const struct bucket_set *buckets, str
         }
         return plan_of(PLAN_PASS);
     }
-    if (node_is_soon_alone(call->node)) return plan_of(PLAN_WAIT);
+    if (node_is_soon_alone(call->node)) return plan_wait(RETRY_METADATA);
     if (!node_knows_level(call->node)) return plan_await_level(call);
     if (call->client->direct || node_level(call->node) < LEVEL_REGROUP) return refusal;
     if (*gatherer == NULL) *gatherer = calloc(1, sizeof **gatherer);

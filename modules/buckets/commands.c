@@ -315,7 +315,7 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
     if (err == ERR_FULL) {
         reply_error(call, "no room for another bucket: %d at most", NODE_BUCKETS_MAX);
     } else if (err == ERR_AGAIN) {
-        call->retry = !call->in_exec;
+        if (!call->in_exec) call->retry = RETRY_SPACE;
         answer_error(
             &call->answer, ANSWER_AGAIN, "the store is catching up with writes; select again");
     } else if (err == ERR_INVALID) {

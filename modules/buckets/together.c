@@ -107,7 +107,7 @@ static void on_checked(struct bucket_op *op, const struct answer_failure *failur
 bool together_check(struct call *call)
 {
     if (call->client->bucket_checked) return true;
-    call->client->blocked = bucket_find_all(call->client, on_checked) != NULL;
+    if (bucket_find_all(call->client, on_checked) != NULL) client_block(call->client);
     return !call->client->blocked;
 }
 

@@ -180,7 +180,7 @@ static bool perform(struct call *call, struct bytes id, enum node_bucket_state s
         return true;
     }
     ASSERT(call->answer.error != ANSWER_SOUND);
-    if (call->retry) return false;
+    if (call->retry != RETRY_NONE) return false;
     /* only why it has failed is kept: also if there can be no room for what it writes */
     node_txn_abort(call->node);
     node_txn_begin(call->node);
@@ -259,7 +259,8 @@ static bool has_room(struct call *call, uint16_t range)
     if (node_count(node, NODE_PENDING, range, JOB_WAITING_BUCKET) < JOB_WAITING_MAX) return true;
     if (!node_counted(node)) {
         /* there may be fewer */
-        call->abort = call->retry = true;
+        call->abort = true;
+        call->retry = RETRY_TIME;
         return answer_error(
             &call->answer, ANSWER_AGAIN, "jobs are being counted; nothing was changed");
     }

@@ -107,7 +107,8 @@ static bool search(struct job_found *found, struct bytes name)
     struct node *node = client->host->node;
     ASSERT(!client->blocked && found->text.size == 0 && !pipeline_defines(client));
     if (!node_alone(node)) {
-        client->blocked = job_start_ask(&found->waiter, &found->rpc, JOB_ASK_TEXT, name, on_text);
+        if (job_start_ask(&found->waiter, &found->rpc, JOB_ASK_TEXT, name, on_text))
+            client_block(client);
         return client->blocked;
     }
     /* what the client has defined, and was not yet told of, is told before the answer to this */
@@ -183,9 +184,9 @@ static struct plan job_receive(struct call *call)
     if (found == NULL) found = waiter_new(&waits, sizeof *found, call->host, client);
     if (found == NULL) return no_memory;
     ASSERT(!found->rpc.active);
-    if (!found->known && pipeline_defines(client)) return plan_of(PLAN_WAIT);
+    if (!found->known && pipeline_defines(client)) return plan_wait(RETRY_ORDER);
     if (!found->known && !search(found, call->argv[place])) return no_memory;
-    if (!found->known) return plan_of(PLAN_WAIT);
+    if (!found->known) return plan_wait(RETRY_METADATA);
     if (found->failure.error != ANSWER_SOUND)
         return plan_refuse(found->failure.error, found->failure.text);
     if (!substitute(found, call, place)) return no_memory;
@@ -200,7 +201,7 @@ static struct plan job_route(struct call *call)
     bool executable = errands_enabled(call->host) && call->command->kind == KIND_JOB_RUN &&
         job_name_is_legal(call->argv[JOB_NAME]);
     if (!executable) return plan_of(job_is_keyless(call) ? PLAN_RUN : PLAN_PASS);
-    if (call->client->awaits_own) return plan_of(PLAN_WAIT);
+    if (call->client->awaits_own) return plan_wait(RETRY_ORDER);
     return (struct plan){PLAN_DELEGATE, .start = errand_start};
 }
 

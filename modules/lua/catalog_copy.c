@@ -345,7 +345,7 @@ static struct plan plan_for(const struct inquiry *inquiry, struct copy_need need
 {
     if (has_failed(inquiry, need))
         return plan_refuse(inquiry->failure.error, inquiry->failure.text);
-    return plan_wait_if(inquiry->open);
+    return plan_wait_if(inquiry->open, RETRY_METADATA);
 }
 
 static struct plan renew(struct catalog_copy *copy, struct copy_need need)
@@ -368,8 +368,9 @@ static struct plan at_best(struct catalog_copy *copy, struct plan plan, struct c
     struct node *node = copy->host->node;
     bool hangs = copy->renewal.open && need.now_ns >= copy->renewal.asked_ns + COPY_PATIENCE_NS;
     return plan_wait_if(plan.action == PLAN_WAIT && !copy->unreachable && !hangs &&
-        need.now_ns < need.since_ns + COPY_PATIENCE_NS &&
-        (node_serves(node, CATALOG_RANGE) || node_leader_elsewhere(node, CATALOG_RANGE) != 0));
+            need.now_ns < need.since_ns + COPY_PATIENCE_NS &&
+            (node_serves(node, CATALOG_RANGE) || node_leader_elsewhere(node, CATALOG_RANGE) != 0),
+        RETRY_METADATA);
 }
 
 struct plan copy_need_script(

@@ -28,7 +28,7 @@ struct run {
     uint64_t command_errors; /* a bit for each enum answer_error that its commands have answered */
     bool overflowed; /* it has asked for more than a transaction may have */
     /* why it was stopped: to be begun anew, or with an error */
-    bool again;
+    enum retry_reason retry;
     struct answer_failure failure;
 };
 
@@ -38,9 +38,10 @@ static bool stop(struct run *run, enum answer_error error, const char *text)
     return false;
 }
 
-static bool stop_for_now(struct run *run)
+static bool stop_for_now(struct run *run, enum retry_reason reason)
 {
-    run->again = true;
+    ASSERT(reason != RETRY_NONE);
+    run->retry = reason;
     return false;
 }
 
@@ -80,7 +81,7 @@ static bool admit(struct run *run, struct call *one)
 {
     struct plan plan = dispatch(one, &run->origin);
     if (plan.action == PLAN_RUN) return true;
-    if (plan.action == PLAN_WAIT) return stop_for_now(run);
+    if (plan.action == PLAN_WAIT) return stop_for_now(run, plan.reason);
     ASSERT(plan.action == PLAN_REFUSE);
     /* a script cannot catch the error that a key is out of its reach */
     if (plan.error == ANSWER_SEVERAL_RANGES || plan.error == ANSWER_NOT_IN_MODE ||
@@ -155,7 +156,7 @@ static bool run_command(
     if (one.command == NULL || !admit(run, &one)) {
         *reply = one.answer;
         run->overflowed |= reply->error == ANSWER_TOO_LARGE;
-        if (run->again || run->failure.error != ANSWER_SOUND) return false;
+        if (run->retry != RETRY_NONE || run->failure.error != ANSWER_SOUND) return false;
         host->refused(host->ctx, call->client, one.command, reply->out, 0);
         return true;
     }
@@ -170,7 +171,7 @@ static bool run_command(
     perform(run, &one);
     *reply = one.answer;
     call->steps = one.steps;
-    if (one.retry) return stop_for_now(run);
+    if (one.retry != RETRY_NONE) return stop_for_now(run, one.retry);
     run->overflowed |=
         one.abort || reply->error == ANSWER_TOO_LARGE || call->steps > TRANSACTION_STEPS_MAX;
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
@@ -282,7 +283,7 @@ const struct script *eval_compile(
     *spent_ns += stopwatch_end(&stopwatch, time, exceeded ? STOPWATCH_EXCEEDED : STOPWATCH_OTHER);
     if (exceeded && kind == SCRIPT_LIBRARY && rests(call, &stopwatch)) {
         answer_back(&call->answer, mark);
-        call_refuse_no_room(call, ERR_AGAIN);
+        call_retry(call, RETRY_TIME);
     }
     return script;
 }
@@ -435,7 +436,7 @@ static enum script_outcome run_timed(struct run *run)
     uint64_t most_ns = run->origin.probes ? PROBE_NS : SCRIPTS_NS_MAX;
     if (call->scripts_ns != NULL) stopwatch_share(&run->stopwatch, most_ns, *call->scripts_ns);
     enum script_outcome outcome = attempt(run);
-    bool exceeded = outcome == SCRIPT_EXCEEDED || (run->overflowed && !run->again);
+    bool exceeded = outcome == SCRIPT_EXCEEDED || (run->overflowed && run->retry == RETRY_NONE);
     enum stopwatch_end how = outcome == SCRIPT_RETURNED ? STOPWATCH_ENDED
         : exceeded                                      ? STOPWATCH_EXCEEDED
                                                         : STOPWATCH_OTHER;
@@ -468,7 +469,7 @@ void eval_run(struct call *call)
     enum script_outcome outcome = run_timed(&run);
     if (outcome == SCRIPT_EXCEEDED && rests(call, &run.stopwatch)) {
         answer_back(&call->answer, mark);
-        run.again = true;
+        run.retry = RETRY_TIME;
     } else if (outcome == SCRIPT_EXCEEDED && stopwatch_was_tried(&run.stopwatch) &&
         run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
         answer_back(&call->answer, mark);
@@ -476,8 +477,8 @@ void eval_run(struct call *call)
             "Script exceeded the limit of 1 ms of execution time, which holds for a while as it or "
             "another one has run into a limit of time or memory; nothing was changed");
     }
-    if (run.again) {
-        call_refuse_no_room(call, ERR_AGAIN);
+    if (run.retry != RETRY_NONE) {
+        call_retry(call, run.retry);
         return;
     }
     if (outcome == SCRIPT_STOPPED)

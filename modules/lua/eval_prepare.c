@@ -94,7 +94,7 @@ static struct held *hold(struct call *call, uint64_t since_ns, uint64_t due_ns)
     struct held *held = held_of(call, since_ns);
     if (held == NULL) return NULL;
     waiter_sleep(&held->waiter, due_ns, AWAITS_NOTHING);
-    call->client->blocked = true;
+    client_block(call->client);
     return held;
 }
 
@@ -110,7 +110,7 @@ static struct plan await(struct call *call, uint64_t since_ns, uint64_t for_ns)
         set_alarm(&scripts->catalog_alarm, due_ns);
         call->execution->awaits = AWAITS_CATALOG;
     }
-    return plan_of(PLAN_WAIT);
+    return plan_wait(RETRY_METADATA);
 }
 
 /* Carries out what the copy has decided: blocks the client, or takes the text of the refusal out of the copy. */
@@ -208,7 +208,7 @@ bool eval_revoke(struct call *call)
 {
     /* EXEC cannot come again once it has begun: it has waited before */
     if (call->scripts_ns != NULL || await_leases(call).action == PLAN_PASS) return true;
-    call_refuse_no_room(call, ERR_AGAIN);
+    call_retry(call, RETRY_LEASE);
     return false;
 }
 
@@ -248,7 +248,7 @@ static struct plan add_text(struct call *call, struct bytes text, bool loaded)
     if (text.size > CATALOG_TEXT_MAX) return plan_of(PLAN_PASS);
     script_sha(text, sha.digits);
     if (!copy_script(scripts->copy, &sha, &known)) {
-        if (is_put_off(call)) return plan_of(PLAN_WAIT);
+        if (is_put_off(call)) return plan_wait(RETRY_TIME);
         if (!compiles(call, text)) return plan_of(PLAN_PASS);
     }
     return follow(call, copy_add(scripts->copy, &sha, text, loaded, need), need);
@@ -310,7 +310,7 @@ static struct plan eval_prepare(
     if (!open_scripts(call->host)) return plan_refuse(ANSWER_FAILED, "out of memory");
     struct scripts *scripts = scripts_of(call->host);
     bool exec = command_has(call->command, COMMAND_EXEC);
-    if (is_put_off(call)) return plan_of(PLAN_WAIT);
+    if (is_put_off(call)) return plan_wait(RETRY_TIME);
     if (!command_has(command, COMMAND_SCRIPT)) {
         bool changes = command_has(command, COMMAND_CATALOG) &&
             command_has(command, COMMAND_WRITE) && call->range == CATALOG_RANGE;
@@ -319,7 +319,7 @@ static struct plan eval_prepare(
     /* in EXEC it cannot be tried first and rest then */
     struct script_use use = {.called = argv[1], .argc = argc, .argv = argv};
     if (exec && time_to_wait(call->host, &scripts->time, use) > 0 && eval_rest(call, use))
-        return plan_of(PLAN_WAIT);
+        return plan_wait(RETRY_TIME);
     if (command->kind == KIND_SCRIPT_TEXT || eval_reads_catalog(call)) return plan_of(PLAN_PASS);
     struct copy_need need = need_of(call);
     struct sha sha;

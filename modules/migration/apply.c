@@ -141,9 +141,9 @@ static struct plan check_lock(struct call *call, uint16_t bucket, const struct m
         return plan_refusef(call, ANSWER_AGAIN, "bucket %u is not gathered yet", bucket);
     /* node_bucket_lock() relies on a committed record */
     if (migration_read(node, NODE_COMMITTED, &committed) != OK || committed.stamp != old->stamp)
-        return plan_of(PLAN_WAIT);
+        return plan_wait(RETRY_ORDER);
     if (node_count(node, NODE_PENDING, MIGRATION_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
-    PLAN_TRY(plan_wait_if(!node_counted(node)));
+    PLAN_TRY(plan_wait_if(!node_counted(node), RETRY_TIME));
     return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", bucket);
 }
 

@@ -53,8 +53,8 @@ static bool may_subscribe(struct call *call)
         return reply_error(
             call, "'%s' needs a connection that takes messages", call->command->name);
     }
-    call->retry = !call->in_exec && client_awaits_confirmation(call->client);
-    return !call->retry && call_messages(call) != NULL;
+    if (!call->in_exec && client_awaits_confirmation(call->client)) call->retry = RETRY_ORDER;
+    return call->retry == RETRY_NONE && call_messages(call) != NULL;
 }
 
 /* False: there is no room for the rest, which is said. */

@@ -239,7 +239,7 @@ void outbox_ran(struct call *call, size_t before)
     struct op_host *host = call->host;
     struct messages *messages = messages_of(host);
     struct op_client *client = call->client->door != NULL ? call->client : NULL;
-    if (call->abort || call->retry || call->answer.error != ANSWER_SOUND) {
+    if (call->abort || call->retry != RETRY_NONE || call->answer.error != ANSWER_SOUND) {
         host->outbox.size = call->outbox_before;
         return;
     }

@@ -138,7 +138,7 @@ static void judge(struct call *call, const struct quota_mark *mark)
         book_open(book);
         if (has_to_wait(call, book, growth)) {
             take_back(call, mark);
-            call_refuse_no_room(call, ERR_AGAIN);
+            call_retry(call, RETRY_QUOTA);
             if (call->execution != NULL) call->execution->awaits = book_line_up(book);
             return;
         }

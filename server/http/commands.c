@@ -66,14 +66,15 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
     ASSERT(!commands->submitted);
     buffer_reset(&commands->reply, SIZE_MAX);
     commands->writes = writes;
-    commands->answered = client->awaits_layout = client->awaits_build = false;
+    commands->answered = false;
     commands->submitted = commands->submitting = true; /* the reply may come at once */
     commands->submitted = op_submit(client, argc, argv, arguments_size(argc, argv));
     if (commands->submitted) {
         request->http->server->counters.asked++;
         op_client_flush(client);
         request->throttled = false;
-    } else if (client->awaits_layout || client->awaits_build || client->disk_read != 0) {
+    } else if (client->retry == RETRY_LAYOUT || client->retry == RETRY_BUILD ||
+        client->retry == RETRY_DISK) {
         request->throttled = false;
         /* the dispatcher limits this wait, or a build or a disk read ends it */
         request_defer(request);

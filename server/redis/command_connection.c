@@ -247,7 +247,7 @@ static void authenticate(
     struct user *user;
     enum auth_result result = login_with_password(&client, claim, on_auth_done, waiting, &user);
     if (result == AUTH_WAIT) {
-        call->client->blocked = true;
+        client_block(call->client);
         return;
     }
     free(waiting);

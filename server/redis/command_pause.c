@@ -91,9 +91,9 @@ static struct plan admit(void *ctx, const struct call *call)
     if (paused != NULL) { /* without memory the client tries again in each turn */
         list_append(&server->pause.clients, &paused->link);
         waiter_sleep(&paused->waiter, server->pause.until_ns, AWAITS_NOTHING);
-        call->client->blocked = true;
+        client_block(call->client);
     }
-    return plan_of(PLAN_WAIT);
+    return plan_wait(RETRY_PAUSE);
 }
 
 /* A second pause neither shortens the first one nor lets more commands through. */

@@ -515,7 +515,7 @@ static void run_info(struct call *call)
     struct buffer text = {0};
     enum err err = report_info(call_server(call), call, &text);
     if (err == ERR_AGAIN) {
-        call->retry = true;
+        call->retry = RETRY_METADATA;
     } else if (err == OK) {
         answer_verbatim(&call->answer, buffer_view(&text));
     } else {

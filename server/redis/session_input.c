@@ -61,7 +61,8 @@ static uint32_t submit(struct session *session, const struct resp_command *comma
     }
     const struct user *user = session->client.user;
     bool done, limited = user != NULL && (user != session->seat.user || user->acl->rate_max != 0);
-    if (limited && !session->client.comes_again && !session_admit(session, argc, argv, &done))
+    if (limited && session->client.retry == RETRY_NONE &&
+        !session_admit(session, argc, argv, &done))
         return done;
     if (session->tracker != NULL) return tracking_submit(session, argc, argv, command->size);
     return limited ? op_submit(&session->client, argc, argv, command->size)
