@@ -91,10 +91,11 @@ static void arm_receive(struct loop_uring *self, struct loop_stream *stream, uin
     struct io_uring_sqe *entry = new_entry(self);
     if (stream->ops->paced) {
         io_uring_prep_recv(entry, stream->fd, NULL, BUFFER_SIZE, 0);
+        entry->ioprio |= (uint16_t)poll_first;
     } else {
+        /* If it polled first, it would deliver waiting data and miss a reset behind that. */
         io_uring_prep_recv_multishot(entry, stream->fd, NULL, 0, 0);
     }
-    entry->ioprio |= (uint16_t)poll_first;
     entry->flags |= IOSQE_BUFFER_SELECT;
     entry->buf_group = GROUP;
     entry->user_data = user_data(stream, TAG_RECEIVE);

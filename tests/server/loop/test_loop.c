@@ -761,6 +761,44 @@ static bool stop_after_turn(void *ctx)
     return false;
 }
 
+static void expect_closed(struct world *world, uint32_t index)
+{
+    for (int turn = 0; turn < 1000 && world->closed == index; turn++)
+        loop_run(world->loop);
+    cr_assert_eq(world->closed, index + 1, "stream %u stays open", index);
+    free(world->connections[index]);
+}
+
+ON_BOTH(a_stream_ends_if_either_side_closes_it_right_after_data)
+{
+    static struct world world;
+    struct loop_config config = {
+        .uring = uring, .tick_ms = 1, .ctx = &world, .on_turn_end = stop_after_turn};
+    if (loop_open(&config, &world.loop) == ERR_UNSUPPORTED) cr_skip_test("no io_uring here");
+    listen_on_loopback(&world);
+    cr_assert_eq(loop_listen(world.loop, world.listen_fd, on_accept, &world), OK);
+    for (uint32_t i = 0; i < 4; i++) {
+        static const uint8_t bytes[20 << 10];
+        int fd = dial(&world);
+        while (world.accepted == i)
+            loop_run(world.loop);
+        if (i % 2 == 0) loop_run(world.loop); /* submits the receive */
+        send_all(fd, bytes, i < 2 ? 1 : sizeof bytes);
+        loop_close_stream(&world.connections[i]->stream);
+        send_all(fd, bytes, 1); /* the socket resets the connection */
+        expect_closed(&world, i);
+        close(fd);
+    }
+    int fd = dial(&world);
+    struct linger reset = {.l_onoff = 1};
+    send_all(fd, "x", 1);
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+    close(fd);
+    expect_closed(&world, 4);
+    loop_close(world.loop);
+    close(world.listen_fd);
+}
+
 ON_BOTH(a_peer_is_no_client_and_is_forgotten_while_its_socket_stays_open)
 {
     static const uint8_t bytes[100 << 10];
