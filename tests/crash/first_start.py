@@ -27,8 +27,10 @@ DAMAGED = 3
 
 
 def stopping(step, how, folder=""):
-    """The environment of a process that ends there. io_uring's writes would not be seen."""
-    return {"LD_PRELOAD": LIBRARY, "STOP_AT": step, "STOP_HOW": how, "STOP_FOLDER": folder, "DURAMEN_NO_URING": 1}
+    """The environment of a process that ends there. io_uring's writes would not be seen, and the node's filter would forbid
+    the ioctl that cuts the power."""
+    return {"LD_PRELOAD": LIBRARY, "STOP_AT": step, "STOP_HOW": how, "STOP_FOLDER": folder, "DURAMEN_NO_URING": 1,
+            "DURAMEN_SECCOMP": "no" if how == "cut" else "kill"}
 
 
 def at_each_step(attempt):

@@ -271,7 +271,7 @@ def test_no_alarm_while_collections_change():
                 kind = chance.choice(list(READS))
                 key, other = ("{%s}%d" % (kind, chance.randrange(3)) for _ in range(2))
                 first = chance.randrange(5000)
-                client.must_all(adding(key, kind, range(first, first + (200 if kind == "stream" else 1500))) + [
+                client.pipeline(adding(key, kind, range(first, first + (200 if kind == "stream" else 1500))) + [
                     chance.choice([("DEL", other), ("RENAME", other, key + "x"), ("LTRIM", other, 900, -900),
                                    ("XTRIM", other, "MAXLEN", 5), ("ZPOPMIN", other, 700), ("PEXPIRE", other, 20)]),
                     ("SET", "filler", "x" * 200000)])
