@@ -148,11 +148,11 @@ static bool is_temporary(enum answer_error error)
         error == ANSWER_NO_ROOM || error == ANSWER_FAILED || error == ANSWER_OVER_RATE;
 }
 
-/* Redis refuses a WATCH for this reason too, and then runs the next EXEC. */
+/* Redis or Redis Cluster refuses a WATCH for this reason too, and then runs the next EXEC. */
 static bool redis_refuses_watch(const struct op_client *client, enum answer_error error)
 {
     return error == ANSWER_NOT_KNOWN || error == ANSWER_FORBIDDEN || error == ANSWER_MOVED ||
-        (error == ANSWER_SEVERAL_RANGES && client->direct) || client_is_in_subscribed_mode(client);
+        error == ANSWER_SEVERAL_RANGES || client_is_in_subscribed_mode(client);
 }
 
 void transaction_note_refusal(

@@ -102,7 +102,7 @@ def test_a_watch_that_only_duramen_refuses():
             for count, size in (20000, 1), (200, 3000), (8000, 400):  # in slices; at once; skipped by the parser
                 expect_refused_watch(client, ["{t}%0*d" % (size, i) for i in range(count)], "memory")
             expect_refused_watch(client, ["k" * 70000], "ERR")
-            expect_refused_watch(client, ["a", "b"], "CROSSSLOT")
+            expect(client, "WATCH a b; MULTI; EXEC", ["CROSSSLOT", "OK", []])  # as in Redis Cluster
             expect_refused_watch(node.enter("leaderless"), ["k"], "NOTINMODE")
 
 
