@@ -218,9 +218,10 @@ int turn_open_loop(struct server *server)
     };
     server->tick_ms = TICK_MS;
     enum err err = loop_open(&config, &server->loop);
-    if (err == ERR_UNSUPPORTED && strcmp(wanted, "uring") == 0)
+    if (err == ERR_UNSUPPORTED && strcmp(wanted, "uring") == 0) {
         return SERVER_FAIL(EXIT_FAILED,
             "--io uring: this system does not allow io_uring; use --io auto or --io posix");
+    }
     if (err == ERR_UNSUPPORTED) {
         log_info("io_uring is not allowed here; connections use epoll", "io=%s", "posix");
         config.uring = false;

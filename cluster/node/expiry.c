@@ -50,10 +50,11 @@ static void tell_due(struct expiring *expiring)
         if (node_is_of_collections(bucket))
             node->expiry.chores_until_ns = node->host.now_ns + CHORES_NS;
         if (node_bucket_lock(node, bucket) != NODE_UNLOCKED) continue;
-        if (bucket < NODE_BUCKETS_DUE)
+        if (bucket < NODE_BUCKETS_DUE) {
             expiring->at[left++] = expiring->at[i];
-        else if (config->due != NULL && !read_is_changing(node, range, bucket, key))
+        } else if (config->due != NULL && !read_is_changing(node, range, bucket, key)) {
             config->due(config->ctx, range, bucket, key);
+        }
     }
     expiring->count = left;
 }
