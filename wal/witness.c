@@ -91,7 +91,7 @@ enum err witness_read(
     if (block == NULL) err = ERR_NOMEM;
     bool whole = false, unreadable = false;
     for (uint64_t i = 0; i < WITNESS_BLOCKS && err == OK; i++) {
-        struct note note;
+        struct note note = {0};
         enum err got = disk->read(disk->ctx, file, i * DISK_BLOCK, block, DISK_BLOCK);
         unreadable = unreadable || (got != OK && got != ERR_TRUNCATED);
         if (got == OK) got = note_decode(block, store_id, &note);
