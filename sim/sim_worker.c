@@ -362,8 +362,9 @@ static void take(struct workers *all, struct worker *worker, struct bytes answer
         worker->pipelined--;
         worker->first++;
         worker->asks = true;
-    } else if (answer.at[0] == '-' || prng_chance(&all->prng, 1, 20))
+    } else if (answer.at[0] == '-' || prng_chance(&all->prng, 1, 20)) {
         move_on(all, worker);
+    }
 }
 
 /* ---- turns of a machine ---- */
