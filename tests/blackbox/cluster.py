@@ -447,6 +447,10 @@ class Cluster:
                 counts[part["leader"]] = counts.get(part["leader"], 0) + 1
         return counts
 
+    def leader_of(self, key):
+        """The leader of a key's range in a spread bucket."""
+        return self.node(self.running()[0].status()["ranges"][range_of(key, self.ranges) - 1]["leader"])
+
     def busiest(self):
         """The node that leads most ranges."""
         counts = self.leaders(self.nodes.index(self.running()[0]))

@@ -279,7 +279,7 @@ def happen_once(cluster, fault, turn, goes_on):
     """The leader of jobs that wait goes away. Those that were acknowledged are done, and none twice. A client that goes on
     submitting leads the next leader to them."""
     key = "turn%d" % turn
-    leader = cluster.node(cluster.status()["ranges"][range_of(key.encode(), RANGES)]["leader"])
+    leader = cluster.leader_of(key)
     others = [node for node in cluster if node is not leader]
     taken = submit_together(others[0].client(), "note", key, range(1500))
     late, labels = {}, range(1500, 1700 if goes_on else 1500)

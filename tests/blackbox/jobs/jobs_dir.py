@@ -9,7 +9,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, RespError, check, eventually, main, range_of, temp_folder  # noqa: E402
+from cluster import Cluster, RespError, check, eventually, main, temp_folder  # noqa: E402
 
 TEST_LABELS = ["long", "confined"]
 
@@ -82,10 +82,6 @@ def refused(reply, *words):
     return isinstance(reply, RespError) and all(word in str(reply) for word in words)
 
 
-def leader_of(cluster, key):
-    return cluster.node(cluster.status()["ranges"][range_of(key.encode(), RANGES)]["leader"])
-
-
 def test_an_executable_runs_where_its_keys_are():
     with start(3) as cluster:
         for i in range(12):
@@ -99,7 +95,7 @@ def test_an_executable_runs_where_its_keys_are():
                 return int(answer[len(told):])
 
             # who leads may change at any time
-            eventually(lambda keys=keys, where=where: where() == leader_of(cluster, keys[0]).resp_port, what="the leader runs it")
+            eventually(lambda keys=keys, where=where: where() == cluster.leader_of(keys[0]).resp_port, what="the leader runs it")
             check(run(client, "write", keys, "x", i) == b"done\n")
             check(client.must("MGET", *keys) == [b"x", b"%d" % i] and client.must("PTTL", keys[1]) > 50000)
             check(run(client, "remove", keys) == b"" and client.must("GET", keys[0]) is None)

@@ -15,7 +15,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, private  # noqa: E402
-from lib import Client, Node, RespError, check, encode, eventually, labels, main, run, take_seed, temp_folder  # noqa: E402
+from lib import Client, Node, RespError, check, encode, eventually, labels, main, run, skip_part, take_seed, temp_folder  # noqa: E402
 from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, fill_large, free_port, golden, read,  # noqa: E402
                          refused, snapshot)
 
@@ -226,7 +226,10 @@ def test_large_transactions_and_a_switch_while_fields_expire() -> None:
                 follower.start()
                 follower.catch_up(peer)
                 check(client.must("GET", "n") == b"200000" and peer.info("sync_full") == "1")
-                peer.client.must_all([("HSETEX", i % 20, "PX", i + 1, "FIELDS", 1, i, 1) for i in range(6000)])
+                if peer.client.must("COMMAND", "INFO", "HSETEX") == [None]:
+                    skip_part(program + " has no HSETEX")
+                else:
+                    peer.client.must_all([("HSETEX", i % 20, "PX", i + 1, "FIELDS", 1, i, 1) for i in range(6000)])
                 duramen(node, "follow", "--promote", "--pause", says="promoted")
 
 
@@ -301,7 +304,7 @@ def test_random_commands_while_all_is_killed() -> None:
 def test_a_redis_cluster() -> None:
     def write_and_wait(masters: list[Peer]) -> None:
         for master in masters:
-            master.client.must_all([("INCR", key) for key in keys])
+            master.client.pipeline([("INCR", key) for key in keys])  # it refuses the keys of the others
         replies = zip(*(master.client.pipeline([("GET", key) for key in keys]) for master in masters))
         wanted = [next(reply for reply in each if not isinstance(reply, RespError)) for each in replies]
         follower.until(lambda: client.cmd("MGET", *keys) == wanted, "the keys of all masters")

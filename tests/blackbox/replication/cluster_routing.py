@@ -10,7 +10,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, in_time, main, range_of  # noqa: E402
+from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, in_time, main  # noqa: E402
 from lib import encode, labels, run  # noqa: E402
 
 TEST_LABELS = ["io"]
@@ -166,7 +166,7 @@ def test_transactions_within_a_hash_tag_go_through_every_node():
 @labels("long")
 def test_a_transaction_is_answered_whole_also_through_another_node():
     with Cluster(3) as cluster:
-        leader = cluster.node(cluster.status()["ranges"][range_of("k", cluster.ranges) - 1]["leader"])
+        leader = cluster.leader_of("k")
         client = next(node for node in cluster if node is not leader).client()
         check(client.must("SET", "k", "v") == "OK")
         leader.freeze()
