@@ -21,34 +21,62 @@ enum {
     NODE_BUCKETS_NUMBERED = 16, /* Redis' numbered databases; the client buckets above them have names */
     NODE_BUCKETS_MAX = 1024, /* client buckets have ids below this; all other buckets are hidden */
     NODE_BUCKETS_DUE = 4096, /* from this id on an expired record is kept, and node_config.due is called for it */
+    NODE_STAGED = 16384, /* the staged numbers begin here; only base/stored.h computes with it */
 };
 
-/* A BLOCK has one hidden bucket for each client bucket: add the client bucket's id. */
-#define REGISTRY_HIDDEN_BUCKETS(ONE, BLOCK) \
-    ONE(ONCE_BUCKET, 1024) /* replies kept for DURAMEN.ONCE */ \
-    ONE(OWN_LANE_BUCKET, 1025) /* directory mode: messages between ranges */ \
-    ONE(JOB_TEXT_BUCKET, 1026) /* job sources, by name */ \
-    ONE(JOB_ENDED_BUCKET, 1027) /* results of submitted jobs, by id */ \
-    ONE(SCRIPT_BUCKET, 1032) /* Lua scripts */ \
-    ONE(LIBRARY_BUCKET, 1033) /* Lua function libraries */ \
-    ONE(RECEIPT_BUCKET, 1034) /* dedup records of forwarded writes */ \
-    ONE(FLUSH_ALL_BUCKET, 1036) /* always empty: clearing it marks a log entry as part of a FLUSHALL */ \
-    ONE(NUMBERS_BUCKET, 1088) /* generations of bucket ids */ \
-    ONE(USE_BUCKET, 1089) /* usage counters of buckets with a quota */ \
-    ONE(REGROUP_BUCKET, 1090) /* the regroupings that a range takes part in */ \
-    ONE(MIGRATION_BUCKET, 1091) /* the state of an import, or of following a Redis */ \
-    BLOCK(NODE_PART_BUCKETS, 2048, NODE_BUCKETS_MAX) /* pages of large values */ \
-    BLOCK(NODE_CHARGE_BUCKETS, 3072, NODE_BUCKETS_MAX) /* quotas: sizes of stored replies and jobs */ \
-    BLOCK(NODE_VERTEX_BUCKETS, 4096, NODE_BUCKETS_MAX) /* directory mode: vertex records */ \
-    BLOCK(NODE_HOME_BUCKETS, 5120, NODE_BUCKETS_MAX) /* directory mode: home records */ \
-    ONE(JOB_WAITING_BUCKET, 6144) /* submitted jobs that have not run yet */ \
-    BLOCK(NODE_CHORE_BUCKETS, 7168, NODE_BUCKETS_MAX) /* deferred work on collections: GC, field expiry */ \
-    BLOCK(NODE_SIZE_BUCKETS, 8192, NODE_BUCKETS_MAX) /* quotas: sizes of large collections */ \
-    BLOCK(NODE_STAGED, 16384, NODE_BUCKETS_MAX) /* the staging area of a regrouping: its keys, */ \
-    BLOCK(NODE_STAGED_PARTS, NODE_STAGED + NODE_PART_BUCKETS, NODE_BUCKETS_MAX) /* pages */ \
-    BLOCK(NODE_STAGED_CHORES, NODE_STAGED + NODE_CHORE_BUCKETS, NODE_BUCKETS_MAX) /* and chores */
+/* The kinds of records in the data ranges, and what each path does with them. base/stored.h explains the columns. A
+ * SHARED kind has one bucket. An OWNED kind has one for each client bucket: add the client bucket's id.
+ *
+ *                                              restore
+ *                                     backup   offline  online   regroup  flush    export     format */
+#define REGISTRY_RECORDS(SHARED, OWNED) \
+    /* the clients' keys */ \
+    OWNED(NODE_KEY_BUCKETS, 0,         COPY,    COPY,    COPY,    MOVE,    CLEAR,   KEYS,      2) \
+    /* replies kept for DURAMEN.ONCE */ \
+    SHARED(ONCE_BUCKET, 1024,          COPY,    COPY,    COPY,    SHARE,   KEEP,    SKIP,      2) \
+    /* directory mode: messages between ranges */ \
+    SHARED(OWN_LANE_BUCKET, 1025,      COPY,    COPY,    UNWRAP,  STAY,    KEEP,    KEYS,      4) \
+    /* job sources, by name */ \
+    SHARED(JOB_TEXT_BUCKET, 1026,      COPY,    COPY,    COPY,    STAY,    KEEP,    SKIP,      4) \
+    /* results of submitted jobs, by id */ \
+    SHARED(JOB_ENDED_BUCKET, 1027,     COPY,    COPY,    COPY,    STAY,    KEEP,    SKIP,      4) \
+    /* Lua scripts */ \
+    SHARED(SCRIPT_BUCKET, 1032,        COPY,    COPY,    SKIP,    STAY,    KEEP,    SKIP,      5) \
+    /* Lua function libraries */ \
+    SHARED(LIBRARY_BUCKET, 1033,       COPY,    COPY,    COPY,    STAY,    KEEP,    FUNCTIONS, 5) \
+    /* dedup records of forwarded writes; they name nodes that a restored cluster does not have */ \
+    SHARED(RECEIPT_BUCKET, 1034,       SKIP,    SKIP,    SKIP,    STAY,    KEEP,    SKIP,      5) \
+    /* always empty: clearing it marks a log entry as part of a FLUSHALL */ \
+    SHARED(FLUSH_ALL_BUCKET, 1036,     SKIP,    SKIP,    SKIP,    STAY,    KEEP,    SKIP,      5) \
+    /* the NUMBERS_ keys below */ \
+    SHARED(NUMBERS_BUCKET, 1088,       COPY,    COPY,    SKIP,    STAY,    KEEP,    SKIP,      4) \
+    /* usage counters of buckets with a quota */ \
+    SHARED(USE_BUCKET, 1089,           COPY,    COPY,    SKIP,    RECOUNT, RECOUNT, SKIP,      7) \
+    /* the regroupings that a range takes part in */ \
+    SHARED(REGROUP_BUCKET, 1090,       COPY,    RESET,   SKIP,    STAY,    KEEP,    SKIP,      7) \
+    /* the state of an import, or of following a Redis */ \
+    SHARED(MIGRATION_BUCKET, 1091,     COPY,    COPY,    SKIP,    STAY,    KEEP,    CHECK,     7) \
+    /* pages of large values */ \
+    OWNED(NODE_PART_BUCKETS, 2048,     COPY,    COPY,    COPY,    MOVE,    CLEAR,   PAGES,     5) \
+    /* quotas: sizes of stored replies and jobs */ \
+    OWNED(NODE_CHARGE_BUCKETS, 3072,   COPY,    COPY,    SKIP,    STAY,    KEEP,    SKIP,      7) \
+    /* directory mode: vertex records */ \
+    OWNED(NODE_VERTEX_BUCKETS, 4096,   COPY,    COPY,    SKIP,    STAY,    KEEP,    SKIP,      4) \
+    /* directory mode: home records */ \
+    OWNED(NODE_HOME_BUCKETS, 5120,     COPY,    COPY,    SKIP,    STAY,    KEEP,    SKIP,      4) \
+    /* submitted jobs that have not run yet */ \
+    SHARED(JOB_WAITING_BUCKET, 6144,   COPY,    COPY,    LAST,    STAY,    KEEP,    SKIP,      4) \
+    /* deferred work on collections: GC, field expiry */ \
+    OWNED(NODE_CHORE_BUCKETS, 7168,    COPY,    COPY,    LAST,    MOVE,    CLEAR,   SKIP,      5) \
+    /* quotas: sizes of large collections */ \
+    OWNED(NODE_SIZE_BUCKETS, 8192,     COPY,    COPY,    SKIP,    RECOUNT, RECOUNT, SKIP,      7)
 
-enum { REGISTRY_HIDDEN_BUCKETS(REGISTRY_ONE, REGISTRY_BLOCK) };
+#define REGISTRY_KIND(name, number, ...) name = (number),
+enum { REGISTRY_RECORDS(REGISTRY_KIND, REGISTRY_KIND) };
+
+#define NUMBERS_GENERATION_KEY "generation" /* the generation of bucket ids that the range's keys have */
+#define NUMBERS_CLOSINGS_KEY "closings" /* the newest layout clock that the range has acted on */
+#define NUMBERS_LEVEL_KEY "level" /* the highest protocol level that the range's values have needed */
 
 /* ---- the meta range ---- */
 
@@ -56,29 +84,29 @@ enum { REGISTRY_HIDDEN_BUCKETS(REGISTRY_ONE, REGISTRY_BLOCK) };
 enum { META_RANGE = 0 };
 enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
 
-/* KEY(name, word) is the key "word". PREFIX(name, word) is "word/", followed by a name or a number. */
+/* KEY(name, word) is the key "word". PREFIX(name, word) is "word/", followed by a name or a number. The further
+ * columns are the bucket, and the last three fields of struct stored_meta: offline restore, online restore, format.
+ * A backup has all these keys. Regrouping, flush and export copy and remove none. */
 #define REGISTRY_META_KEYS(KEY, PREFIX) \
-    /* in META_BUCKET */ \
-    PREFIX(META_BUCKET_PREFIX, bucket) /* a bucket, by name or id */ \
-    PREFIX(META_DROPPED_PREFIX, dropped) /* the id of a dropped bucket */ \
-    PREFIX(META_QUOTA_PREFIX, quota) /* a bucket's quota, by id */ \
-    PREFIX(META_USER_PREFIX, user) /* an ACL user, by name */ \
-    KEY(META_USERS_KEY, users) /* the version of the set of users */ \
-    KEY(META_CLOSINGS_KEY, closings) /* the layout clock: counts changes of where buckets have their keys */ \
-    KEY(META_SWITCHED_KEY, switched) /* the time of the last switch of a regrouping */ \
-    KEY(META_MARKED_KEY, marked) /* the buckets that a single node gathers before it grows */ \
-    /* in MEMBER_BUCKET */ \
-    PREFIX(META_NODE_PREFIX, node) /* a member, by number */ \
-    PREFIX(META_PROGRAM_PREFIX, program) /* a member's version and protocols, by number */ \
-    KEY(META_CLUSTER_KEY, cluster) /* the next member number and the replication factor */ \
-    KEY(META_LEVEL_KEY, level) /* the cluster's protocol level */ \
-    KEY(META_PLACEMENT_KEY, placement) /* the replicas of each range */ \
-    KEY(META_MOVES_KEY, moves) /* settings for moving replicas */ \
-    KEY(META_BACKUP_KEY, backup) /* the last backup */ \
-    KEY(META_RESTORABLE_KEY, restorable) /* the newest moment of a continuous backup */
+    PREFIX(META_BUCKET_PREFIX, bucket, META, COPY, COPY, 2) /* a bucket, by name or id */ \
+    PREFIX(META_DROPPED_PREFIX, dropped, META, COPY, SKIP, 2) /* the id of a dropped bucket */ \
+    PREFIX(META_QUOTA_PREFIX, quota, META, COPY, COPY, 2) /* a bucket's quota, by id */ \
+    PREFIX(META_USER_PREFIX, user, META, COPY, COPY, 6) /* an ACL user, by name */ \
+    KEY(META_USERS_KEY, users, META, COPY, SKIP, 6) /* the version of the set of users */ \
+    KEY(META_CLOSINGS_KEY, closings, META, COPY, SKIP, 2) /* the layout clock: counts changes of layouts */ \
+    KEY(META_SWITCHED_KEY, switched, META, SKIP, SKIP, 2) /* the time of the last switch of a regrouping */ \
+    KEY(META_MARKED_KEY, marked, META, COPY, COPY, 2) /* the buckets to gather before a second node joins */ \
+    PREFIX(META_NODE_PREFIX, node, MEMBER, SKIP, SKIP, 2) /* a member, by number */ \
+    PREFIX(META_PROGRAM_PREFIX, program, MEMBER, SKIP, SKIP, 2) /* a member's version, by number */ \
+    KEY(META_CLUSTER_KEY, cluster, MEMBER, SKIP, SKIP, 2) /* next member number, replication factor */ \
+    KEY(META_LEVEL_KEY, level, MEMBER, COPY, SKIP, 5) /* the cluster's protocol level */ \
+    KEY(META_PLACEMENT_KEY, placement, MEMBER, SKIP, SKIP, 2) /* the replicas of each range */ \
+    KEY(META_MOVES_KEY, moves, MEMBER, COPY, SKIP, 2) /* settings for moving replicas */ \
+    KEY(META_BACKUP_KEY, backup, MEMBER, SKIP, SKIP, 2) /* the last backup */ \
+    KEY(META_RESTORABLE_KEY, restorable, MEMBER, SKIP, SKIP, 2) /* a continuous backup's newest moment */
 
-#define REGISTRY_KEY(name, word) static const char name[] = #word;
-#define REGISTRY_PREFIX(name, word) static const char name[] = #word "/";
+#define REGISTRY_KEY(name, word, ...) static const char name[] = #word;
+#define REGISTRY_PREFIX(name, word, ...) static const char name[] = #word "/";
 REGISTRY_META_KEYS(REGISTRY_KEY, REGISTRY_PREFIX)
 
 /* ---- messages between nodes ---- */
@@ -180,17 +208,18 @@ enum { REGISTRY_REPLY_NOTES(REGISTRY_ONE) };
 
 /* ---- the check for collisions ---- */
 
-#define REGISTRY_CASE(name, number) case name:
+#define REGISTRY_CASE(name, ...) case name:
 #define REGISTRY_CASES(name, first, count) case name ... name##_END - 1:
-#define REGISTRY_WORD(name, word) registry_key_##word,
+#define REGISTRY_OWNED_CASES(name, ...) case name ... (name) + NODE_BUCKETS_MAX - 1:
+#define REGISTRY_WORD(name, word, ...) registry_key_##word,
 
 /* Never called. The cases written here are the values that a list must not use. */
 static inline void registry_check(int number)
 {
     enum { REGISTRY_META_KEYS(REGISTRY_WORD, REGISTRY_WORD) };
     switch (number) {
-    case 0 ... NODE_BUCKETS_MAX - 1: case UINT16_MAX ... INT32_MAX: /* UINT16_MAX means all buckets, or none */
-    REGISTRY_HIDDEN_BUCKETS(REGISTRY_CASE, REGISTRY_CASES) break;
+    case NODE_STAGED ... INT32_MAX:
+    REGISTRY_RECORDS(REGISTRY_CASE, REGISTRY_OWNED_CASES) break;
     }
     switch (number) {
     case 0: case WIRE_TYPES ... INT32_MAX:

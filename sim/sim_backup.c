@@ -157,7 +157,7 @@ static enum err take_entries(struct content *content, struct bytes rest)
         snprintf(value, sizeof value, "%.*s", (int)entry.value.bytes.size,
             (const char *)entry.value.bytes.at);
         if (which >= CHAINS || link >= LINKS) return ERR_CORRUPT;
-        found_of(content, which, age, stored == NODE_STAGED)->numbers[link] =
+        found_of(content, which, age, stored_decode(stored).staged)->numbers[link] =
             strtoull(value, NULL, 10);
     }
     return err == ERR_NOT_FOUND ? OK : err;

@@ -109,7 +109,7 @@ static uint64_t digest_of(struct bytes rest)
     uint64_t sum = 0;
     for (const uint8_t *at = rest.at; backup_entry_next(&rest, UINT16_MAX, &entry) == OK;
         at = rest.at) {
-        if (!bytes_equal(entry.key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1)))
+        if (stored_decode_meta(entry.key).kind != IS_META_LEVEL_KEY)
             sum += hash64(0, bytes_of(at, (size_t)(rest.at - at)));
     }
     return sum;

@@ -561,10 +561,10 @@ bool monitor_finds_hidden(struct sim_cluster *cluster, uint16_t first, char *why
                 continue;
             /* a bucket that was regrouped has its records under either of two numbers */
             if (!has_block(machine, group, first, &stored) &&
-                !has_block(machine, group, NODE_STAGED + first, &stored))
+                !has_block(machine, group, stored_flip(first), &stored))
                 continue;
             snprintf(why, why_size, "m%u has some of bucket %u in range %u", machine->index,
-                stored % NODE_BUCKETS_MAX, group);
+                stored_decode(stored).owner, group);
             return true;
         }
     }

@@ -164,11 +164,12 @@ static bool is_in_place(void *ctx, struct bytes stored, const struct value *valu
     const struct node *node = search->machine->node;
     uint16_t bucket = node_stored_bucket(node, search->range, load_u16_be(stored.at));
     struct bytes key = bytes_skip(stored, sizeof bucket);
-    const struct bucket_settings *settings = node_bucket_settings(node, bucket % NODE_BUCKETS_MAX);
+    const struct bucket_settings *settings =
+        node_bucket_settings(node, stored_decode(bucket).owner);
     (void)value;
-    if (bucket == REGROUP_BUCKET || bucket >= NODE_STAGED) {
+    if (bucket == REGROUP_BUCKET || stored_decode(bucket).staged) {
         search->found = true;
-    } else if (node_is_regrouped(bucket) && settings != NULL && settings->layout.switched != 0) {
+    } else if (stored_is_moved(bucket) && settings != NULL && settings->layout.switched != 0) {
         search->found = node_range_of(node, bucket, key) != search->range;
     }
     if (search->found) {

@@ -118,7 +118,7 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
     if (entry->index > truth->committed) return false;
     while (!effects_are_staged(entry->effects) && effect_next(&rest, &effect) == OK) {
         bool clears = effect.kind == EFFECT_CLEAR_BUCKET;
-        if (effect.bucket % NODE_STAGED != BUCKET ||
+        if (stored_plain(effect.bucket) != BUCKET ||
             (!clears && !bytes_have_prefix(effect.key, bytes_of_text(PREFIX))))
             continue;
         struct fact *fact = ARRAY_ADD(&truth->facts);

@@ -3,4 +3,4 @@ layer(storage
   USES wal base PkgConfig::LMDB PkgConfig::SODIUM)
 layer(storage_archive SOURCES archive/backup_format.c archive/part.c archive/backup.c archive/check.c archive/encryption.c archive/restore.c archive/verify.c
   archive/piece.c archive/log_replay.c
-  USES storage PkgConfig::ZSTD)
+  USES storage cluster_map PkgConfig::ZSTD)

@@ -20,7 +20,7 @@ const char *range_finding_text(
     const struct range_finding *finding, uint16_t range, char at[RANGE_FINDING_TEXT_SIZE])
 {
     char key[RANGE_KEY_TEXT_SIZE];
-    unsigned bucket = finding->bucket % NODE_STAGED;
+    unsigned bucket = stored_decode(finding->bucket).owner;
     if (finding->orphans == 0) {
         snprintf(at, RANGE_FINDING_TEXT_SIZE, "range %u, bucket %u, key \"%s\": %s", range, bucket,
             range_key_text(finding->key, key), finding->problem);

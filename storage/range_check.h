@@ -1,7 +1,7 @@
 #ifndef STORAGE_RANGE_CHECK_H
 #define STORAGE_RANGE_CHECK_H
 
-#include "base/registry.h"
+#include "base/stored.h"
 #include "storage/memtable.h"
 
 /* A check of how the keys of one range fit together. Storage does not know what keys mean, so the layer that does
@@ -26,8 +26,7 @@ struct range_check {
     /* the checker's own */
     void *state;
     bool failed, allows_orphans;
-    uint8_t staging
-        [NODE_BUCKETS_MAX]; /* 1 + stored number / NODE_STAGED of the incomplete copy; 0: none */
+    bool is_copy[STORED_NO_OWNER + 1][2]; /* by owner and staged: a regrouping is filling it */
 };
 
 struct range_checker {

@@ -79,13 +79,14 @@ static void on_found(void *ctx, const struct range_finding *finding)
         if (pass->quiet && pass->found.orphans > before->orphans)
             log_warn("a bucket has orphaned pages, which belong to no collection and only take "
                      "space; they stay until the bucket is flushed",
-                "range=%u bucket=%u pages=%llu", scrub->range, finding->bucket % NODE_STAGED,
+                "range=%u bucket=%u pages=%llu", scrub->range, stored_decode(finding->bucket).owner,
                 (unsigned long long)finding->orphans);
     } else if (is_unchanged(scrub, finding) && ++pass->found.broken > before->broken) {
         log_error("a collection is broken and cannot be read whole; delete the key and write it "
                   "again, or restore a backup",
-            "range=%u bucket=%u key=%s problem=\"%s\"", scrub->range, finding->bucket % NODE_STAGED,
-            range_key_text(finding->key, key), finding->problem);
+            "range=%u bucket=%u key=%s problem=\"%s\"", scrub->range,
+            stored_decode(finding->bucket).owner, range_key_text(finding->key, key),
+            finding->problem);
     }
 }
 

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "base/registry.h"
+#include "base/stored.h"
 #include "storage/damage.h"
 #include "storage/engine_meta.h"
 #include "storage/range_chunk.h"
@@ -101,8 +101,7 @@ static enum err begin_big(
 
 static bool may_be_patched(struct bytes key)
 {
-    uint32_t bucket = load_u16_be(key.at) % (uint32_t)NODE_STAGED;
-    return bucket - bucket % NODE_BUCKETS_MAX == NODE_PART_BUCKETS;
+    return stored_decode_key(key).kind == NODE_PART_BUCKETS;
 }
 
 static bool is_left_out(const struct snapshot *snapshot, struct bytes key, uint64_t version)

@@ -23,7 +23,7 @@ static void on_found(void *ctx, const struct range_finding *finding)
     structure->orphans += finding->orphans;
     structure->broken += finding->orphans == 0;
     if (finding->orphans == 0)
-        bucket_set_add(&structure->broken_in, finding->bucket % NODE_BUCKETS_MAX);
+        bucket_set_add(&structure->broken_in, stored_decode(finding->bucket).owner);
     if (structure->broken <= LINES_MAX)
         fprintf(stderr, "%s\n", range_finding_text(finding, range->id, text));
 }

@@ -130,3 +130,14 @@ bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, u
     *id_out = (uint16_t)id;
     return true;
 }
+
+struct stored_bucket staging_record_target(struct bytes value)
+{
+    if (value.size != STAGING_ENTERED_SIZE) return (struct stored_bucket){.owner = STORED_NO_OWNER};
+    return stored_decode(load_u16(value.at + sizeof(uint32_t)));
+}
+
+void staging_record_reset(uint8_t *value, size_t size)
+{
+    if (size >= sizeof(uint32_t)) store_u32(value, 0);
+}

@@ -2,7 +2,7 @@
 #define CLUSTER_MAP_BUCKET_RECORD_H
 
 #include "base/bytes.h"
-#include "base/registry.h"
+#include "base/stored.h"
 
 /* The settings of a bucket, and the two records of range 0 that store them. Pure; base only. */
 
@@ -155,5 +155,17 @@ struct bucket_record {
 size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKET_RECORD_MAX]);
 /* False: it is no such record. */
 bool bucket_record_decode(struct bytes value, struct bucket_record *record_out);
+
+/* ---- a data range's records in REGROUP_BUCKET ----
+ *
+ *   u16 bucket               -> u32 attempt, u16 stored number of the staged keys
+ *   u16 bucket | u16 source  -> u32 attempt, u64 bytes of its effects that are staged */
+
+enum { STAGING_ENTERED_SIZE = 6, STAGING_BATCH_SIZE = 12 };
+
+/* Returns the bucket that an attempt copies into. It has no owner if the record is not of the first form. */
+struct stored_bucket staging_record_target(struct bytes value);
+/* Makes the record belong to no attempt. */
+void staging_record_reset(uint8_t *value, size_t size);
 
 #endif

@@ -359,7 +359,6 @@ static enum err open_part(struct node *node, struct backup_share *share)
         .count = (uint32_t)share->ranges.count,
         .local = node_local_range(node),
         .record = node->config.export_record,
-        .left_out = RECEIPT_BUCKET, /* a restored cluster gives the numbers of nodes anew */
         .background = node->config.background,
         .wake_ctx = node->config.ctx,
         .wake = node->config.wake,

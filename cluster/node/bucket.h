@@ -71,11 +71,9 @@ enum err node_bucket_vouch(
 enum err node_bucket_open(
     struct node *node, uint16_t bucket, uint32_t closing, bool together) MUST_CHECK;
 
-/* A migration from Redis (modules/migration/record.h) locks numbered buckets that are together in MIGRATION_RANGE. Its
- * record there begins with: u16 a bit for each locked bucket | u8 enum node_lock. */
+/* A migration from Redis (modules/migration/record.h) locks numbered buckets that are together in MIGRATION_RANGE. */
 enum { MIGRATION_RANGE = 1 };
 #define MIGRATION_KEY "state"
-enum node_lock { NODE_UNLOCKED, NODE_READ_ONLY, NODE_LOADING /* clients cannot read either */ };
 /* Only a node with a replica of that range sees the lock. NODE_ALL_BUCKETS: that of any bucket. */
 enum node_lock node_bucket_lock(struct node *node, uint16_t bucket);
 /* The time by which the bucket's keys and fields expire. Those of a locked one wait for their source to delete them. */

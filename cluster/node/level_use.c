@@ -2,7 +2,7 @@
 
 /* The highest level whose values a range has ever stored: backups keep the oldest format that can hold them. */
 
-static const char used_key[] = "level";
+static const char used_key[] = NUMBERS_LEVEL_KEY;
 
 /* The buckets of the node's own records are ranges, and range 0 has none. */
 static uint16_t used_bucket(const struct node *node, uint16_t range)

@@ -118,9 +118,10 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
         return true;
     }
     /* the later writes of a page may be patches, which mend nothing */
-    bool is_page = bucket - bucket % NODE_BUCKETS_MAX == NODE_PART_BUCKETS;
+    bool is_page = stored_decode(bucket).kind == NODE_PART_BUCKETS;
     /* what is on its way mends it; a staged copy has to wait for its switch, or a changefeed would report it */
-    if (bucket >= NODE_STAGED || (!is_page && read_is_changing(node, group->id, bucket, key)))
+    if (stored_decode(bucket).staged ||
+        (!is_page && read_is_changing(node, group->id, bucket, key)))
         return true;
     struct value value;
     enum node_view view = is_page ? NODE_PENDING : NODE_COMMITTED;

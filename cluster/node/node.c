@@ -41,7 +41,8 @@ static uint32_t voters_wanted(const struct group *group)
 
 static uint64_t count_keys(const struct group *group)
 {
-    static const uint16_t firsts[] = {0, NODE_PART_BUCKETS, NODE_STAGED, NODE_STAGED_PARTS};
+    const uint16_t firsts[] = {NODE_KEY_BUCKETS, NODE_PART_BUCKETS, stored_flip(NODE_KEY_BUCKETS),
+        stored_flip(NODE_PART_BUCKETS)};
     uint64_t keys = 0;
     for (uint32_t bucket = 0; bucket < node_bucket_count(node_of(group->host)); bucket++) {
         for (size_t i = 0; i < sizeof firsts / sizeof *firsts; i++)

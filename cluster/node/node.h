@@ -34,23 +34,15 @@ enum ticket_state node_ticket(const struct node *node, ticket_t ticket);
 
 enum { NODE_TEXT_MAX = 80, NODE_MEMBERS_MAX = 1024, NODE_DEADLINE_MS = 2000 };
 
-/* Of the keys in NUMBERS_BUCKET, the one with the range's generation. */
-#define NUMBERS_GENERATION_KEY "generation"
-
-/* It has parts or chores: each key begins with its hash slot, big-endian. The bucket of clients that they belong to is
- * its number modulo NODE_BUCKETS_MAX. */
+/* It has parts or chores: each key begins with its hash slot, big-endian. */
 static inline bool node_is_of_collections(uint16_t bucket)
 {
-    uint32_t first = bucket - bucket % (uint32_t)NODE_BUCKETS_MAX;
-    return first == NODE_PART_BUCKETS || first == NODE_CHORE_BUCKETS;
+    struct stored_bucket stored = stored_decode(bucket);
+    return !stored.staged &&
+        (stored.kind == NODE_PART_BUCKETS || stored.kind == NODE_CHORE_BUCKETS);
 }
 
-/* A client bucket's keys, parts or chores, live or staged. */
-static inline bool node_is_regrouped(uint16_t bucket)
-{
-    uint16_t live = bucket >= NODE_STAGED ? bucket - NODE_STAGED : bucket;
-    return live < NODE_BUCKETS_MAX || node_is_of_collections(live);
-}
+enum node_lock { NODE_UNLOCKED, NODE_READ_ONLY, NODE_LOADING /* clients cannot read either */ };
 
 struct node_config {
     const struct io *io;
@@ -114,6 +106,8 @@ struct node_config {
     bool (*gathered)(void *ctx, uint16_t range, uint64_t backup);
     /* Converts a record of the local range for a backup, on any thread: backup_part_config.record. May be NULL. */
     enum err (*export_record)(struct bytes key, struct bytes stored, struct buffer *out);
+    /* Returns the lock that a migration's record puts on a bucket: node_bucket_lock(). NULL: there are no locks. */
+    enum node_lock (*decode_lock)(struct bytes record, uint16_t bucket);
     /* Before the cluster's level rises (node_level()): whatever is written here from now on may be of that level, so
      * the folder says durably that older programs cannot read it. False: not now; it is asked again. Called again for a
      * level that the folder has already. NULL: folders say nothing of it. */

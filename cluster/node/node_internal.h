@@ -365,17 +365,17 @@ static inline const struct named_bucket *bucket_known(const struct node *node, u
 static inline const struct bucket_layout *layout_of(
     const struct node *node, uint16_t range, uint16_t bucket)
 {
-    if (node->buckets.closings == 0 || !node_is_regrouped(bucket) || range == META_RANGE ||
+    if (node->buckets.closings == 0 || !stored_is_moved(bucket) || range == META_RANGE ||
         range > node->config.ranges)
         return NULL;
-    const struct named_bucket *known = bucket_known(node, bucket % NODE_BUCKETS_MAX);
+    const struct named_bucket *known = bucket_known(node, stored_decode(bucket).owner);
     return known != NULL ? &known->settings.layout : NULL;
 }
 
 /* node_stored_bucket(), with the bucket's layout_of(). */
 static inline uint16_t stored_in(const struct bucket_layout *layout, uint16_t bucket)
 {
-    return layout != NULL && layout->flipped ? bucket ^ NODE_STAGED : bucket;
+    return layout != NULL && layout->flipped ? stored_flip(bucket) : bucket;
 }
 
 /* peer.c */
@@ -387,7 +387,7 @@ const struct peer *peer_find(const struct node *node, uint32_t number);
 struct peer *peer_after(const struct node *node, uint16_t number);
 #define PEER_EACH(node, item)                                                                      \
     for (struct peer *item = peer_after(node, 0); (item) != NULL;                                  \
-         (item) = peer_after(node, (item)->number))
+        (item) = peer_after(node, (item)->number))
 /* Sends the messages of this turn to all peers that have an address: wire_flush(). */
 void peers_flush(struct node *node, bool lazy_too);
 void peers_free(struct node *node);

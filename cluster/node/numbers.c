@@ -17,24 +17,9 @@
  * that have names. */
 static uint16_t owner_of(uint16_t bucket)
 {
-    if (node_is_regrouped(bucket)) bucket %= NODE_BUCKETS_MAX;
-    bool of_quota =
-        bucket >= NODE_SIZE_BUCKETS || (bucket >= NODE_CHARGE_BUCKETS && bucket < NODE_BUCKETS_DUE);
-    if (of_quota) {
-        bucket %= NODE_BUCKETS_MAX;
-    } else if (bucket >= NODE_HOME_BUCKETS) {
-        bucket -= NODE_HOME_BUCKETS;
-    } else if (bucket >= NODE_VERTEX_BUCKETS) {
-        bucket -= NODE_VERTEX_BUCKETS;
-    }
-    return bucket >= NODE_BUCKETS_NUMBERED && bucket < NODE_BUCKETS_MAX ? bucket : 0;
+    uint16_t owner = stored_decode(bucket).owner;
+    return owner >= NODE_BUCKETS_NUMBERED && owner != STORED_NO_OWNER ? owner : 0;
 }
-
-/* The numbers under which bucket 0 has keys; those of others follow. */
-static const uint16_t firsts[] = {0, NODE_VERTEX_BUCKETS, NODE_HOME_BUCKETS, NODE_PART_BUCKETS,
-    NODE_CHORE_BUCKETS, NODE_CHARGE_BUCKETS, NODE_SIZE_BUCKETS, NODE_STAGED, NODE_STAGED_PARTS,
-    NODE_STAGED_CHORES};
-enum { FIRSTS = sizeof firsts / sizeof *firsts };
 
 static bool is_there(const struct named_bucket *bucket)
 {
@@ -102,10 +87,10 @@ bool numbers_ahead(const struct node *node, struct group *group)
 static bool clear(struct node *node, uint16_t range, uint16_t id)
 {
     bool room = true;
-    for (size_t i = 0; i < FIRSTS && room; i++) {
-        uint16_t bucket = (uint16_t)(firsts[i] + id);
-        if (node_count(node, NODE_PENDING, range, bucket) > 0)
-            room = node_clear(node, bucket, range);
+    uint16_t numbers[STORED_NUMBERS_MAX];
+    for (size_t i = 0, count = stored_numbers_of(id, numbers); i < count && room; i++) {
+        if (node_count(node, NODE_PENDING, range, numbers[i]) > 0)
+            room = node_clear(node, numbers[i], range);
     }
     return room;
 }
@@ -136,9 +121,9 @@ bool numbers_enter(struct node *node, uint16_t range, uint16_t bucket)
 /* Keys of all kinds, whatever bucket they are of. */
 static bool has_keys(const struct node *node, uint16_t range, uint16_t id)
 {
-    for (size_t i = 0; i < FIRSTS; i++) {
-        if (engine_count_range(node->host.engine, range, (uint16_t)(firsts[i] + id)) > 0)
-            return true;
+    uint16_t numbers[STORED_NUMBERS_MAX];
+    for (size_t i = 0, count = stored_numbers_of(id, numbers); i < count; i++) {
+        if (engine_count_range(node->host.engine, range, numbers[i]) > 0) return true;
     }
     return false;
 }

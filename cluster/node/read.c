@@ -87,10 +87,8 @@ enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
     struct value record;
     enum err err = read_with_expired(node, NODE_PENDING, MIGRATION_RANGE, MIGRATION_BUCKET,
         bytes_of_text(MIGRATION_KEY), &record);
-    if (err == ERR_NOT_FOUND) return NODE_UNLOCKED;
-    if (err != OK || record.bytes.size <= sizeof(uint16_t)) return NODE_LOADING;
-    bool locked = (load_u16(record.bytes.at) & (all ? UINT16_MAX : 1u << bucket)) != 0;
-    return locked ? record.bytes.at[sizeof(uint16_t)] : NODE_UNLOCKED;
+    if (err == ERR_NOT_FOUND || node->config.decode_lock == NULL) return NODE_UNLOCKED;
+    return err == OK ? node->config.decode_lock(record.bytes, bucket) : NODE_LOADING;
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */

@@ -7,7 +7,7 @@
 /* Regrouping moves the keys of a bucket into one range (gathering) or back to the ranges of their hash slots
  * (spreading), while the bucket serves. docs/decisions/0079-a-bucket-gathers-itself.md has the reasons.
  *
- * 1. Range 0 begins an *attempt*. Each range notes it, and clears the bucket's staging area (NODE_STAGED).
+ * 1. Range 0 begins an *attempt*. Each range notes it, and clears the bucket's staging area (stored_flip()).
  * 2. The leaders of the source ranges copy their keys into the staging areas of the targets, and follow their logs.
  * 3. Range 0 closes the bucket. Each range logs a fence, and each source sends what was written before its fence.
  * 4. Range 0 switches: in one entry the staging areas become the bucket, and the old keys become the staging areas.

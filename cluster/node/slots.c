@@ -53,7 +53,7 @@ uint32_t node_bucket_switched(const struct node *node, uint16_t bucket)
 
 bool together_admits(struct node *node, const struct effect *effect)
 {
-    uint16_t range = effect->range, bucket = effect->bucket % NODE_BUCKETS_MAX;
+    uint16_t range = effect->range, bucket = stored_decode(effect->bucket).owner;
     const struct named_bucket *known = bucket_known(node, bucket);
     if (known == NULL || (known->closing == 0 && !known->settings.together)) return true;
     if (range == META_RANGE || range > node->config.ranges) return true;
@@ -62,7 +62,7 @@ bool together_admits(struct node *node, const struct effect *effect)
         return false;
     if (known->closing == 0) return true;
     if (known->settings.layout.attempt == 0) return !puts_key;
-    bool is_live = effect->bucket == bucket || node_is_of_collections(effect->bucket);
+    bool is_live = stored_is_moved(effect->bucket) && !stored_decode(effect->bucket).staged;
     return !is_live || !node_bucket_is_frozen(node, range, bucket);
 }
 
@@ -78,7 +78,7 @@ uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKE
 
 /* ---- closings that a range has vouched for ---- */
 
-static const char range_key[] = "closings";
+static const char range_key[] = NUMBERS_CLOSINGS_KEY;
 
 static enum err closings_of(
     struct node *node, enum node_view view, uint16_t range, uint32_t *closings_out)

@@ -2,12 +2,10 @@
 #include "cluster/node/regroup.h"
 #include "cluster/node/use_record.h"
 
-/* A data range's part in a regrouping: its staging area, its fence, and its records in REGROUP_BUCKET.
- *
- *   u16 bucket               -> u32 attempt, u16 stored number of the staged keys
- *   u16 bucket | u16 source  -> u32 attempt, u64 bytes of its effects that are staged */
+/* A data range's part in a regrouping: its staging area, its fence, and its records in REGROUP_BUCKET
+ * (cluster/map/bucket_record.h). */
 
-enum { ENTERED_SIZE = 6, BATCH_SIZE = 12, CLEANUP_ROOM = 4096 };
+enum { CLEANUP_ROOM = 4096 };
 
 /* `source` 0: the key of the attempt. */
 static struct bytes key_of(uint16_t bucket, uint16_t source, uint8_t at[4])
@@ -31,7 +29,8 @@ static enum err get_current(
     struct value value;
     TRY(node_get_in(
         node, NODE_PENDING, range, REGROUP_BUCKET, key_of(bucket, source, key), &value));
-    if (value.bytes.size != (source == 0 ? ENTERED_SIZE : BATCH_SIZE)) return ERR_CORRUPT;
+    if (value.bytes.size != (source == 0 ? STAGING_ENTERED_SIZE : STAGING_BATCH_SIZE))
+        return ERR_CORRUPT;
     *record_out = value.bytes;
     return load_u32(value.bytes.at) == attempt_of(node, bucket) ? OK : ERR_NOT_FOUND;
 }
@@ -39,9 +38,9 @@ static enum err get_current(
 /* Also stores the layout clock: a later leader that knew less could mistake the live keys for the staging area. */
 static enum err clear_staging(struct node *node, uint16_t range, uint16_t bucket)
 {
-    static const uint16_t firsts[] = {NODE_STAGED, NODE_STAGED_PARTS, NODE_STAGED_CHORES};
-    for (size_t i = 0; i < sizeof firsts / sizeof *firsts; i++) {
-        uint16_t staged = (uint16_t)(firsts[i] + bucket);
+    for (size_t i = 0; i < STORED_OWNED_KINDS; i++) {
+        if (!stored_is_moved(stored_owned_kinds[i])) continue;
+        uint16_t staged = stored_flip(stored_owned_kinds[i] + bucket);
         if (node_count(node, NODE_PENDING, range, staged) > 0 && !node_clear(node, staged, range))
             return ERR_NOMEM;
     }
@@ -56,10 +55,11 @@ enum err node_regroup_enter(struct node *node, uint16_t range, uint16_t bucket, 
     enum err err = get_current(node, range, bucket, 0, &record);
     *is_new_out = err == ERR_NOT_FOUND;
     if (!*is_new_out) return err;
-    uint8_t *at = node_put_in(node, range, REGROUP_BUCKET, key_of(bucket, 0, key), ENTERED_SIZE, 0);
+    uint8_t *at =
+        node_put_in(node, range, REGROUP_BUCKET, key_of(bucket, 0, key), STAGING_ENTERED_SIZE, 0);
     if (at == NULL) return ERR_NOMEM;
     store_u32(at, attempt_of(node, bucket));
-    store_u16(at + 4, node_stored_bucket(node, range, NODE_STAGED + bucket));
+    store_u16(at + 4, node_stored_bucket(node, range, stored_flip(bucket)));
     /* the keys of an older bucket with this number must go before any are staged */
     if (!numbers_enter(node, range, bucket)) return ERR_NOMEM;
     return clear_staging(node, range, bucket);
@@ -97,8 +97,8 @@ enum err node_regroup_set_staged(
     struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes)
 {
     uint8_t key[4];
-    uint8_t *at =
-        node_put_in(node, range, REGROUP_BUCKET, key_of(bucket, source, key), BATCH_SIZE, 0);
+    uint8_t *at = node_put_in(
+        node, range, REGROUP_BUCKET, key_of(bucket, source, key), STAGING_BATCH_SIZE, 0);
     if (at == NULL) return ERR_NOMEM;
     store_u32(at, attempt_of(node, bucket));
     store_u64(at + 4, bytes);

@@ -143,8 +143,10 @@ uint8_t *txn_append(
         pending_clear(&group->pending, effect->bucket, index);
         node->txn.shares = false;
     } else {
+        struct stored_bucket stored = stored_decode(bucket);
         entry->entry = pending_add(&group->pending, effect, index);
-        if (node_is_of_collections(bucket) || bucket == USE_BUCKET || bucket >= NODE_SIZE_BUCKETS ||
+        if (node_is_of_collections(bucket) || bucket == USE_BUCKET ||
+            stored.kind == NODE_SIZE_BUCKETS || stored.staged ||
             type_is_collection(value_type(effect->flags)))
             supersede(node, entry);
     }

@@ -180,10 +180,11 @@ bool node_clear(struct node *node, uint16_t bucket, uint16_t range)
         struct effect effect = {
             .kind = EFFECT_CLEAR_BUCKET, .range = (uint16_t)id, .bucket = bucket};
         if (txn_add_effect(node, &effect, 0) == NULL) return false;
-        static const uint16_t hidden[] = {NODE_PART_BUCKETS, NODE_CHORE_BUCKETS};
-        for (size_t i = 0; i < sizeof hidden / sizeof *hidden; i++) {
-            effect.bucket = (uint16_t)(hidden[i] + bucket);
-            if (has_hidden(node, effect.range, bucket, hidden[i]) &&
+        for (size_t i = 1; i < STORED_OWNED_KINDS; i++) {
+            uint16_t kind = stored_owned_kinds[i];
+            effect.bucket = kind + bucket;
+            if (stored_rules(kind)->flush == ON_FLUSH_CLEAR &&
+                has_hidden(node, effect.range, bucket, kind) &&
                 txn_add_effect(node, &effect, 0) == NULL)
                 return false;
         }

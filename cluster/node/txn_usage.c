@@ -51,7 +51,7 @@ uint8_t *txn_append_counted(
         ARRAY_ROOM(&node->use.notes, 1) ? txn_append(node, group, effect, value_size) : NULL;
     if (at == NULL ||
         !append_change(
-            node, group, effect->bucket % NODE_BUCKETS_MAX, err == OK ? &change : NULL)) {
+            node, group, stored_decode(effect->bucket).owner, err == OK ? &change : NULL)) {
         node_txn_rollback(node, &before);
         return NULL;
     }

@@ -26,7 +26,7 @@ static bool visit(void *ctx, struct bytes stored, const struct value *value)
 {
     struct scan *scan = ctx;
     if (!bytes_have_prefix(stored, scan->prefix)) return false;
-    enum use_kind kind = use_kind_of(load_u16_be(stored.at) % NODE_STAGED);
+    enum use_kind kind = use_kind_of(stored_decode_key(stored).kind);
     struct bytes key = bytes_skip(stored, 2);
     struct quota_amount amount = {{1, 0}};
     if (use_weigh(kind, key, value->bytes, &amount.of[QUOTA_BYTES]) != OK)

@@ -235,7 +235,7 @@ static enum err follow_key(struct node *node, const struct group *group,
 enum err use_follow(struct node *node, const struct group *group, const struct effect *effect,
     struct use_change *change_out)
 {
-    uint16_t bucket = effect->bucket % NODE_BUCKETS_MAX;
+    uint16_t bucket = stored_decode(effect->bucket).owner;
     enum use_kind kind = use_kind_of(effect->bucket);
     struct use_change change = {
         .note = {.effects = node->txn.effects.count, .bucket = bucket, .counted = true}};

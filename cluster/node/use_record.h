@@ -32,8 +32,9 @@ static inline uint16_t use_bucket_of(enum use_kind kind, uint16_t bucket)
 /* Of the entries in a visible or hidden bucket. USE_KINDS: they do not count. */
 static inline enum use_kind use_kind_of(uint16_t bucket)
 {
-    enum use_kind kind = USE_KEYS;
-    while (kind < USE_KINDS && use_bucket_of(kind, bucket % NODE_BUCKETS_MAX) != bucket)
+    struct stored_bucket stored = stored_decode(bucket);
+    enum use_kind kind = stored.staged ? USE_KINDS : USE_KEYS;
+    while (kind < USE_KINDS && use_bucket_of(kind, 0) != stored.kind)
         kind++;
     return kind;
 }
@@ -77,8 +78,9 @@ static inline bool use_concerns(struct node *node, const struct group *group, ui
 {
     const struct lead *lead = &node->leads[group->id];
     if (lead->use_term != group->raft.term) use_look(node, group);
-    uint32_t id = bucket % NODE_BUCKETS_MAX;
-    return (lead->counts[id / 64] >> id % 64 & 1) != 0 && use_kind_of(bucket) != USE_KINDS;
+    uint32_t id = stored_decode(bucket).owner;
+    return id != STORED_NO_OWNER && (lead->counts[id / 64] >> id % 64 & 1) != 0 &&
+        use_kind_of(bucket) != USE_KINDS;
 }
 
 static inline void use_set_counts(struct lead *lead, uint16_t bucket, bool counts)

@@ -42,7 +42,11 @@ void flush_log(const struct node *node, uint16_t bucket, struct bytes client, bo
 
 bool op_has_data(struct node *node, uint16_t only_range, uint16_t bucket)
 {
-    return node_count(node, NODE_PENDING, only_range, bucket) > 0 ||
-        node_count(node, NODE_PENDING, only_range, NODE_PART_BUCKETS + bucket) > 0 ||
-        node_count(node, NODE_PENDING, only_range, NODE_CHORE_BUCKETS + bucket) > 0;
+    for (size_t i = 0; i < STORED_OWNED_KINDS; i++) {
+        uint16_t kind = stored_owned_kinds[i];
+        if (stored_rules(kind)->flush == ON_FLUSH_CLEAR &&
+            node_count(node, NODE_PENDING, only_range, kind + bucket) > 0)
+            return true;
+    }
+    return false;
 }

@@ -56,6 +56,8 @@ struct module {
     bool (*gathered)(struct op_host *host, uint16_t range, uint64_t backup);
     /* See node_config.export_record. At most one module has this function. */
     enum err (*export_record)(struct bytes key, struct bytes stored, struct buffer *out);
+    /* See node_config.decode_lock. At most one module has this function. */
+    enum node_lock (*decode_lock)(struct bytes record, uint16_t bucket);
 
     uint8_t slot; /* in op_host.module_states; set by module_register() */
 };

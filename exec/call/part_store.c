@@ -281,8 +281,8 @@ void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct byt
         return;
     struct work *work = work_begin(node_now_ms(node), &host->spare_work);
     if (work == NULL) return;
-    struct part_store parts = part_store_of(
-        host, NODE_PENDING, range, (uint16_t)(bucket - NODE_CHORE_BUCKETS), chore.bytes);
+    struct part_store parts =
+        part_store_of(host, NODE_PENDING, range, stored_decode(bucket).owner, chore.bytes);
     uint32_t most = op_in_time(host) ? SLICE : SLICE_LATE;
     node_txn_begin(node);
     int64_t due_ms = key.size == FIELD_EXPIRY_KEY_SIZE ? expire_fields(&parts, work, most)

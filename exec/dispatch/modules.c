@@ -228,6 +228,15 @@ static enum err on_export_record(struct bytes key, struct bytes stored, struct b
     return OK;
 }
 
+static enum node_lock on_decode_lock(struct bytes record, uint16_t bucket)
+{
+    for (uint8_t i = table.count; i-- > 0;) {
+        const struct module *module = table.all[i];
+        if (module->decode_lock != NULL) return module->decode_lock(record, bucket);
+    }
+    return NODE_UNLOCKED;
+}
+
 void op_configure_node(struct op_host *host, struct node_config *config)
 {
     config->ctx = host;
@@ -238,6 +247,7 @@ void op_configure_node(struct op_host *host, struct node_config *config)
     config->settled = on_settled;
     config->gathered = on_gathered;
     config->export_record = on_export_record;
+    config->decode_lock = on_decode_lock;
 }
 
 void op_close(struct op_host *host)

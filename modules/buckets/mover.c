@@ -71,7 +71,7 @@ struct mover {
     struct table ids; /* of struct adopted */
     ARRAY(struct adopted *) adopted; /* the same; the records of the first `read` have been read */
     size_t read;
-    bool reads_chores; /* of the next one; else its parts */
+    size_t kind; /* in stored_owned_kinds: the next one has been read up to this kind */
     struct node_position id_position; /* range 0: at the start */
 
     size_t round_bytes;
@@ -137,7 +137,7 @@ static bool has_header(const struct effect *effect)
 static uint8_t *add_at(struct mover *mover, uint16_t slot, const struct effect *effect)
 {
     struct effect copy = *effect;
-    copy.bucket = (uint16_t)(effect->bucket - mover->source + mover->bucket);
+    copy.bucket = stored_decode(effect->bucket).kind + mover->bucket;
     uint8_t *key = add(mover, map_slot_range(slot, node_ranges(mover->host->node)), &copy);
     if (key != NULL && has_header(effect)) node_move_id(key + effect->key.size, slot);
     return key;
@@ -261,16 +261,15 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
     mover->next++;
     while (effect_next(&rest, &effect) == OK) {
         effect.bucket = node_stored_bucket(mover->host->node, mover->range, effect.bucket);
-        if (effect.bucket == ONCE_BUCKET) add_reply(mover, &effect);
-        bool is_hidden = node_is_of_collections(effect.bucket);
-        if (effect.bucket != mover->source &&
-            !(is_hidden && effect.bucket % NODE_BUCKETS_MAX == mover->source))
-            continue;
+        struct stored_bucket stored = stored_decode(effect.bucket);
+        enum on_regroup rule = stored_rules(effect.bucket)->regroup;
+        if (rule == ON_REGROUP_SHARE) add_reply(mover, &effect);
+        if (rule != ON_REGROUP_MOVE || stored.staged || stored.owner != mover->source) continue;
         if (effect.kind == EFFECT_CLEAR_BUCKET) {
             fail(mover, RANGE_LOST, "the bucket was flushed");
         } else if (effect.kind == EFFECT_PATCH) {
             add_patched(mover, &effect);
-        } else if (is_hidden) {
+        } else if (stored.kind != NODE_KEY_BUCKETS) {
             add_part_or_chore(mover, &effect);
         } else {
             add_key(mover, &effect, mover->has_field_expiry);
@@ -342,13 +341,16 @@ static bool read_adopted(struct reading *reading)
 {
     struct mover *mover = reading->mover;
     reading->prefix = bytes_of(mover->adopted.at[mover->read]->id, VALUE_ID_SIZE);
-    if (mover->id_position.range == 0)
-        mover->id_position = node_position_behind(mover->range, reading->prefix);
-    uint16_t first = mover->reads_chores ? NODE_CHORE_BUCKETS : NODE_PART_BUCKETS;
-    if (!read_records(reading, first + mover->source, &mover->id_position)) return false;
-    mover->id_position.range = 0;
-    mover->read += mover->reads_chores;
-    mover->reads_chores = !mover->reads_chores;
+    for (; mover->kind < STORED_OWNED_KINDS; mover->kind++) {
+        uint16_t kind = stored_owned_kinds[mover->kind];
+        if (kind == NODE_KEY_BUCKETS || !stored_is_moved(kind)) continue;
+        if (mover->id_position.range == 0)
+            mover->id_position = node_position_behind(mover->range, reading->prefix);
+        if (!read_records(reading, kind + mover->source, &mover->id_position)) return false;
+        mover->id_position.range = 0;
+    }
+    mover->kind = 0;
+    mover->read++;
     return true;
 }
 

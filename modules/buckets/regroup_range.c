@@ -133,11 +133,13 @@ static enum err stage(const struct batch *batch, const struct effect *effect)
     struct node *node = batch->host->node;
     struct value value = {
         .bytes = effect->value, .expires_ms = effect->expires_ms, .flags = effect->flags};
-    if (effect->bucket == ONCE_BUCKET) return put_reply(batch, effect, &value);
-    if (effect->bucket >= NODE_STAGED || !node_is_regrouped(effect->bucket) ||
-        effect->bucket % NODE_BUCKETS_MAX != batch->bucket || effect->kind > EFFECT_DELETE)
+    struct stored_bucket stored = stored_decode(effect->bucket);
+    enum on_regroup rule = stored_rules(effect->bucket)->regroup;
+    if (rule == ON_REGROUP_SHARE) return put_reply(batch, effect, &value);
+    if (rule != ON_REGROUP_MOVE || stored.staged || stored.owner != batch->bucket ||
+        effect->kind > EFFECT_DELETE)
         return ERR_INVALID;
-    uint16_t staged = NODE_STAGED + effect->bucket;
+    uint16_t staged = stored_flip(effect->bucket);
     bool room = effect->kind == EFFECT_PUT
         ? node_put_value(node, batch->range, staged, effect->key, &value)
         : node_delete_in(node, batch->range, staged, effect->key);

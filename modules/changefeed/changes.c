@@ -33,13 +33,13 @@ static bool change_of(
 {
     bool all = effect->bucket == FLUSH_ALL_BUCKET;
     /* an entry that is not staged has only live records, under whichever numbers these had then */
-    uint16_t bucket = effect->bucket % NODE_STAGED;
-    if (bucket >= NODE_BUCKETS_MAX && !all) return false;
+    struct stored_bucket stored = stored_decode(effect->bucket);
+    if (stored.kind != NODE_KEY_BUCKETS && !all) return false;
     change->kind = effect->kind == EFFECT_PUT ? CHANGE_PUT
         : effect->kind == EFFECT_DELETE       ? CHANGE_DELETE
                                               : CHANGE_CLEAR;
     change->type = effect->kind == EFFECT_PUT ? value_type(effect->flags) : 0;
-    change->bucket = all ? CHANGE_ALL_BUCKETS : bucket;
+    change->bucket = all ? CHANGE_ALL_BUCKETS : stored.owner;
     change->key = effect->key;
     change->value = bytes_of(
         effect->value.at, request->values && effect->flags == TYPE_STRING ? effect->value.size : 0);

@@ -101,7 +101,7 @@ static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
     return range != MIGRATION_RANGE || node_bucket_lock(host->node, bucket) == NODE_UNLOCKED;
 }
 
-struct module migration_module = {.may_regroup = may_regroup};
+struct module migration_module = {.may_regroup = may_regroup, .decode_lock = migration_decode_lock};
 
 enum { AT_RECORD = COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NAMES | COMMAND_CATALOG };
 #define WRITE_FOR_ADMINS                                                                           \

@@ -71,8 +71,8 @@ static const char *failure_of(struct rdb_export *self)
 
 static bool is_page(const struct backup_entry *entry)
 {
-    uint16_t bucket = load_u16_be(entry->key.at) % NODE_STAGED;
-    return bucket >= NODE_PART_BUCKETS && bucket < NODE_PART_BUCKETS_END &&
+    uint16_t bucket = load_u16_be(entry->key.at);
+    return stored_rules(bucket)->export == ON_EXPORT_PAGES &&
         entry->key.size == sizeof bucket + PART_KEY_SIZE;
 }
 
@@ -223,24 +223,25 @@ static void take_entry(struct rdb_export *self, struct backup_entry entry)
 {
     uint16_t stored = load_u16_be(entry.key.at);
     struct migration migration;
-    if (stored == MIGRATION_BUCKET &&
+    enum on_export rule = stored_rules(stored)->export;
+    if (rule == ON_EXPORT_CHECK &&
         bytes_equal(bytes_skip(entry.key, sizeof stored), bytes_of_text(MIGRATION_KEY)) &&
         migration_decode(entry.value.bytes, &migration) && migration.locked != 0 &&
         migration.phase != MIGRATION_FOLLOWING && self->config.bucket == NULL)
         fail(self, "some buckets are still being copied from Redis; wait until that has ended");
-    if (stored == LIBRARY_BUCKET && self->writes) {
+    if (rule == ON_EXPORT_FUNCTIONS && self->writes) {
         struct codec_reader in = {.rest = entry.value.bytes};
         (void)codec_get_u64(&in); /* the version */
         for (struct catalog_library library; catalog_next_library(&in.rest, &library);)
             rdb_write_library(self->writer.out, library.text);
     }
     enum source_part part = (entry.value.flags & VALUE_LARGE) != 0 ? SOURCE_LARGE : SOURCE_DATA;
-    if (source_take(&self->source, part, &entry, &self->room) != OK) return;
+    if (rule != ON_EXPORT_KEYS || source_take(&self->source, part, &entry, &self->room) != OK)
+        return;
     uint16_t bucket = load_u16_be(entry.key.at);
     store_u16_be(self->wanted, entry.range);
     store_u16_be(self->wanted + sizeof entry.range, stored + NODE_PART_BUCKETS);
-    if (bucket < NODE_BUCKETS_MAX)
-        take_key(self, bucket, bytes_skip(entry.key, sizeof bucket), entry.value);
+    take_key(self, bucket, bytes_skip(entry.key, sizeof bucket), entry.value);
 }
 
 static void run_pass(struct rdb_export *self)

@@ -1,5 +1,6 @@
 #include "modules/migration/record.h"
 
+#include "base/check.h"
 #include "base/codec.h"
 #include "cluster/node/bucket.h"
 
@@ -38,6 +39,16 @@ bool migration_decode(struct bytes record, struct migration *migration_out)
     migration_out->answer = codec_get_text(&in);
     return !in.failed && migration_out->phase < MIGRATION_PHASES &&
         (migration_out->phase != MIGRATION_NONE || migration_out->locked == 0);
+}
+
+enum node_lock migration_decode_lock(struct bytes record, uint16_t bucket)
+{
+    ASSERT(bucket < NODE_BUCKETS_NUMBERED || bucket == NODE_ALL_BUCKETS);
+    struct codec_reader in = {.rest = record};
+    uint16_t locked = codec_get_u16(&in);
+    enum node_lock lock = codec_get_u8(&in) == NODE_READ_ONLY ? NODE_READ_ONLY : NODE_LOADING;
+    if (bucket != NODE_ALL_BUCKETS) locked = locked >> bucket & 1;
+    return locked != 0 || in.failed ? lock : NODE_UNLOCKED;
 }
 
 enum err migration_read(struct node *node, enum node_view view, struct migration *migration_out)

@@ -31,6 +31,8 @@ struct migration {
 
 void migration_encode(const struct migration *migration, struct buffer *out);
 bool migration_decode(struct bytes record, struct migration *migration_out);
+/* Decodes only the lock on a numbered bucket, or on any for NODE_ALL_BUCKETS. A record that is cut off locks all. */
+enum node_lock migration_decode_lock(struct bytes record, uint16_t bucket);
 /* Reads the record from the local replica. Without a record it is all zero. */
 enum err migration_read(
     struct node *node, enum node_view view, struct migration *migration_out) MUST_CHECK;

@@ -84,7 +84,7 @@ size_t fill_bytes(const struct fill *fill)
 
 const char *fill_bucket_name(const struct node *node, uint16_t bucket)
 {
-    if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
+    if (node_is_of_collections(bucket)) bucket = stored_decode(bucket).owner;
     const char *name = bucket < NODE_BUCKETS_MAX ? node_bucket_name(node, bucket) : NULL;
     return name != NULL ? name : bucket < NODE_BUCKETS_MAX ? "(dropped)" : "(hidden)";
 }
@@ -163,12 +163,13 @@ static enum err add_slotted(
     struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value)
 {
     const struct node *node = fill->request.host->node;
-    const struct bucket_settings *settings = node_bucket_settings(node, bucket % NODE_BUCKETS_MAX);
+    uint16_t owner = stored_decode(bucket).owner;
+    const struct bucket_settings *settings = node_bucket_settings(node, owner);
     bool hidden = bucket >= NODE_BUCKETS_MAX, large = (value->flags & VALUE_LARGE) != 0;
     if ((hidden && key.size < VALUE_ID_SIZE) || (large && value->bytes.size < VALUE_ID_SIZE))
         return ERR_CORRUPT;
-    if (!bucket_has(node, bucket % NODE_BUCKETS_MAX, MODE_PAGES)) return ERR_MISMATCH;
-    uint16_t range = node_bucket_range(node, bucket % NODE_BUCKETS_MAX);
+    if (!bucket_has(node, owner, MODE_PAGES)) return ERR_MISMATCH;
+    uint16_t range = node_bucket_range(node, owner);
     if (range == 0) {
         if (large && load_u16_be(value->bytes.at) != node_slot_of(node, bucket, key))
             return ERR_CORRUPT;
@@ -198,7 +199,7 @@ static bool is_type(uint16_t bucket, uint8_t flags)
 {
     if (!type_is_collection(value_type(flags)))
         return flags == TYPE_STRING || (flags == TYPE_RECORD && bucket < NODE_BUCKETS_MAX);
-    return bucket < NODE_BUCKETS_MAX || bucket >= NODE_CHORE_BUCKETS;
+    return bucket < NODE_BUCKETS_MAX || stored_decode(bucket).kind == NODE_CHORE_BUCKETS;
 }
 
 enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const struct value *value)
@@ -207,7 +208,7 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     bool was_gathered = bucket >= FILL_GATHERED;
     bucket %= FILL_GATHERED;
     if (!fill_takes(bucket) || !is_type(bucket, value->flags)) return ERR_CORRUPT;
-    uint16_t owner = bucket % NODE_BUCKETS_MAX;
+    uint16_t owner = stored_decode(bucket).owner;
     uint16_t range = node_range_of(node, bucket, key);
     char number[24];
     struct value shown = *value;

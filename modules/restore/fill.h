@@ -31,14 +31,11 @@ uint16_t fill_scope(struct bytes id);
  * do not name their key, so a spread bucket cannot take them. */
 enum { FILL_GATHERED = 1 << 15 };
 
-/* What a filling takes: the keys of clients, with parts and chores; programs of jobs, those that wait and what
- * became of others; libraries of functions, but not scripts, which programs load again when they are told to; and
- * what is remembered of numbered writes. */
+/* Returns whether an entry of an online restore may have this bucket. */
 static inline bool fill_takes(uint16_t bucket)
 {
-    return bucket < NODE_BUCKETS_MAX || bucket == ONCE_BUCKET || bucket == JOB_TEXT_BUCKET ||
-        bucket == LIBRARY_BUCKET || bucket == JOB_ENDED_BUCKET || bucket == JOB_WAITING_BUCKET ||
-        node_is_of_collections(bucket);
+    enum on_online_restore rule = stored_rules(bucket)->online;
+    return (rule == ON_ONLINE_COPY || rule == ON_ONLINE_LAST) && !stored_decode(bucket).staged;
 }
 
 /* The entry is a collection, or belongs to one. */

@@ -200,7 +200,7 @@ static bool has_keys(const struct filling *filling)
 static bool has_parts(const struct filling *filling)
 {
     for (uint16_t bucket = 0; bucket < NODE_BUCKETS_MAX && filling->own && !filling->ended;
-         bucket++) {
+        bucket++) {
         if (!overlap(filling->scope, bucket)) continue;
         if (op_has_data(filling->host->node, filling->execution->range, bucket)) return true;
     }
@@ -236,17 +236,21 @@ static bool is_used(struct op_host *host, uint16_t bucket, struct bytes key)
     return own != NULL && own_object_of(bucket, key, &object) && own_is_known(own, &object);
 }
 
+static bool is_chore(uint16_t bucket)
+{
+    return stored_decode(bucket).kind == NODE_CHORE_BUCKETS;
+}
+
 /* What the range has learnt since the filling began is newer: of a client that went on with its numbers, and of a job,
  * which is not to run twice; a chore that has been begun, and a large value whose parts may have changed. */
 static bool is_known(
     struct op_host *host, uint16_t bucket, const struct forward_entry *entry, struct value *value)
 {
     bool large = (entry->version & VALUE_LARGE) != 0;
-    if (bucket < NODE_CHORE_BUCKETS && bucket != ONCE_BUCKET && bucket != JOB_WAITING_BUCKET &&
-        !large)
+    if (!is_chore(bucket) && bucket != ONCE_BUCKET && bucket != JOB_WAITING_BUCKET && !large)
         return false;
     bool found = node_get(host->node, NODE_PENDING, bucket, entry->key, value) == OK;
-    if (bucket >= NODE_CHORE_BUCKETS) return found;
+    if (is_chore(bucket)) return found;
     if (large)
         return found && value->flags == entry->version &&
             bytes_have_prefix(value->bytes, bytes_of(entry->value.at, VALUE_ID_SIZE));
@@ -297,10 +301,10 @@ static bool has_lost_its_hash(
     const struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
 {
     struct value value;
-    if (bucket < NODE_CHORE_BUCKETS || entry->key.size != FIELD_EXPIRY_KEY_SIZE) return false;
+    if (!is_chore(bucket) || entry->key.size != FIELD_EXPIRY_KEY_SIZE) return false;
     if (entry->value.size > KEY_SIZE_MAX) return true;
     enum err err = node_get_in(filling->host->node, NODE_PENDING, filling->execution->range,
-        bucket - NODE_CHORE_BUCKETS, entry->value, &value);
+        stored_decode(bucket).owner, entry->value, &value);
     return err == ERR_NOT_FOUND || (err == OK && !chore_may_follow(value.flags));
 }
 
@@ -337,7 +341,7 @@ static bool is_sound(
 {
     bool large = (entry->version & VALUE_LARGE) != 0;
     if (entry->version > UINT8_MAX || (large && entry->value.size < VALUE_ID_SIZE)) return false;
-    uint16_t owner = node_is_of_collections(bucket) ? bucket % NODE_BUCKETS_MAX : bucket;
+    uint16_t owner = stored_decode(bucket).owner;
     if (!overlap(filling->scope, owner)) return false;
     return fill_takes(bucket) && entry->key.size <= KEY_SIZE_MAX &&
         entry->value.size <= VALUE_SIZE_MAX && entry->expires_ms >= 0 &&
@@ -356,11 +360,9 @@ static enum taken take_entries(struct filling *filling, struct codec_reader *rea
         uint16_t bucket = codec_get_u16(reader);
         forward_get_entry(reader, &entry);
         if (reader->failed || !is_sound(filling, bucket, &entry)) return TAKEN_NO_SENSE;
-        if (filling->sealed && node_is_of_collections(bucket) && bucket < NODE_CHORE_BUCKETS)
-            continue;
+        if (filling->sealed && stored_decode(bucket).kind == NODE_PART_BUCKETS) continue;
         if (has_lost_its_hash(filling, bucket, &entry)) continue;
-        if ((entry.version & VALUE_LARGE) != 0 || bucket >= NODE_CHORE_BUCKETS)
-            filling->seals = true;
+        if ((entry.version & VALUE_LARGE) != 0 || is_chore(bucket)) filling->seals = true;
         enum err removal = find_removal(filling, bucket, &entry);
         if (removal != OK && removal != ERR_NOT_FOUND) return TAKEN_DAMAGED;
         /* The time of a job or a chore is when the node looks at it. A large value is put whatever its time: its
@@ -389,7 +391,7 @@ static bool knows_buckets(const struct filling *filling, struct codec_reader rea
     for (uint32_t left = codec_get_u32(&reader); left > 0 && !reader.failed; left--) {
         uint16_t bucket = codec_get_u16(&reader);
         forward_get_entry(&reader, &entry);
-        if (node_is_of_collections(bucket)) bucket %= NODE_BUCKETS_MAX;
+        if (node_is_of_collections(bucket)) bucket = stored_decode(bucket).owner;
         if (bucket == ONCE_BUCKET) bucket = NODE_ALL_BUCKETS;
         if (node_bucket_access(filling->host->node, bucket) != NODE_ACCESS_OPEN) return false;
         filling->execution->moved =

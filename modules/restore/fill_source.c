@@ -24,34 +24,28 @@ static struct bytes user_key(const struct backup_entry *entry)
 /* The number that the entry has when its bucket is not flipped. */
 static uint16_t bucket_of(const struct backup_entry *entry)
 {
-    uint16_t stored = load_u16_be(entry->key.at);
-    return node_is_regrouped(stored) ? stored % NODE_STAGED : stored;
+    return stored_plain(load_u16_be(entry->key.at));
 }
 
 static enum source_part part_of(const struct backup_entry *entry)
 {
-    uint16_t bucket = bucket_of(entry);
-    if (bucket == JOB_WAITING_BUCKET || bucket >= NODE_CHORE_BUCKETS) return SOURCE_JOBS;
+    if (stored_rules(bucket_of(entry))->online == ON_ONLINE_LAST) return SOURCE_JOBS;
     return (entry->value.flags & VALUE_LARGE) != 0 ? SOURCE_LARGE : SOURCE_DATA;
 }
 
 /* ---- learning what there is ---- */
 
-static void learn_bucket(struct source *source, const struct backup_entry *entry)
+static void learn_bucket(struct source *source, struct bytes name, struct bytes record)
 {
-    size_t head = sizeof BACKUP_NAME_PREFIX - 1;
-    struct bytes key = entry->key, record = entry->value.bytes;
     struct bucket_record kind;
     uint64_t id;
-    if (!bytes_have_prefix(key, bytes_of((const uint8_t *)BACKUP_NAME_PREFIX, head))) return;
-    if (record.size == sizeof(uint32_t) &&
-        bytes_decimal(bytes_of(key.at + head, key.size - head), NODE_BUCKETS_MAX - 1, &id))
+    if (record.size == sizeof(uint32_t) && bytes_decimal(name, NODE_BUCKETS_MAX - 1, &id))
         source->buckets[id].generation = load_u32(record.at);
-    if (!bucket_record_decode(record, &kind) || key.size - head > NODE_BUCKET_NAME_MAX ||
+    if (!bucket_record_decode(record, &kind) || name.size > NODE_BUCKET_NAME_MAX ||
         kind.id >= NODE_BUCKETS_MAX)
         return;
     struct source_bucket *bucket = &source->buckets[kind.id];
-    memcpy(bucket->name, key.at + head, key.size - head);
+    memcpy(bucket->name, name.at, name.size);
     bucket->settings = kind.settings;
     source->collections = source->collections || kind.settings.together;
 }
@@ -60,8 +54,7 @@ static void learn_quota(struct source *source, const struct backup_entry *entry)
 {
     struct bucket_quota quota;
     uint16_t id;
-    if (load_u16_be(entry->key.at) == 0 &&
-        quota_decode_entry(user_key(entry), entry->value.bytes, NODE_BUCKETS_MAX, &id, &quota))
+    if (quota_decode_entry(user_key(entry), entry->value.bytes, NODE_BUCKETS_MAX, &id, &quota))
         source->buckets[id].quota = quota;
 }
 
@@ -87,24 +80,35 @@ static void learn_fence(struct source *source, const struct backup_entry *entry)
         source->fence = glance.fence;
 }
 
+static enum err learn_meta(struct source *source, const struct backup_entry *entry)
+{
+    struct stored_meta meta = stored_decode_meta(entry->key);
+    struct bytes value = entry->value.bytes;
+    if (meta.online == ON_ONLINE_SKIP) return OK;
+    switch (meta.kind) {
+    case IS_META_USER_PREFIX:
+        codec_put_text(&source->users, meta.name);
+        codec_put_text(&source->users, value);
+        if (source->users.failed) return ERR_NOMEM;
+        return source->users.size > 2 * (size_t)USERS_BYTES_MAX ? ERR_CORRUPT : OK;
+    case IS_META_BUCKET_PREFIX:
+        learn_bucket(source, meta.name, value);
+        return OK;
+    case IS_META_QUOTA_PREFIX:
+        learn_quota(source, entry);
+        return OK;
+    case IS_META_MARKED_KEY:
+        if (value.size == sizeof source->marked) memcpy(&source->marked, value.at, value.size);
+        return OK;
+    default:
+        UNREACHABLE(); /* a row that says COPY needs a case here */
+    }
+}
+
 enum err source_look(struct source *source, const struct backup_entry *entry)
 {
     uint16_t bucket = bucket_of(entry);
-    struct bytes name;
-    if (backup_entry_is_user(entry, &name)) {
-        codec_put_text(&source->users, name);
-        codec_put_text(&source->users, entry->value.bytes);
-        if (source->users.failed) return ERR_NOMEM;
-        return source->users.size > 2 * (size_t)USERS_BYTES_MAX ? ERR_CORRUPT : OK;
-    }
-    if (entry->range == 0) {
-        learn_bucket(source, entry);
-        learn_quota(source, entry);
-        if (bytes_equal(user_key(entry), bytes_of_text(META_MARKED_KEY)) &&
-            entry->value.bytes.size == sizeof source->marked)
-            memcpy(&source->marked, entry->value.bytes.at, sizeof source->marked);
-        return OK;
-    }
+    if (entry->range == META_RANGE) return learn_meta(source, entry);
     if (bucket == NUMBERS_BUCKET && entry->value.bytes.size == sizeof(uint32_t) &&
         bytes_equal(user_key(entry), bytes_of_text(NUMBERS_GENERATION_KEY)))
         source->generations[entry->range] = load_u32(entry->value.bytes.at);
@@ -115,7 +119,7 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     if ((bucket < NODE_BUCKETS_MAX && value_type(entry->value.flags) == TYPE_STREAM) ||
         (node_is_of_collections(bucket) && entry->value.flags == CHORE_PURGES))
         source->streams = true;
-    if (bucket >= NODE_VERTEX_BUCKETS && bucket < NODE_HOME_BUCKETS) learn_fence(source, entry);
+    if (stored_decode(bucket).kind == NODE_VERTEX_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }
 
@@ -190,29 +194,35 @@ static enum err take_job(
     return OK;
 }
 
+bool source_is_live(const struct source *source, const struct backup_entry *entry)
+{
+    struct stored_bucket stored = stored_decode_key(entry->key);
+    if (stored.owner == STORED_NO_OWNER) return !source->is_narrowed;
+    if (stored_is_moved(stored.kind) &&
+        stored.staged != source->buckets[stored.owner].settings.layout.flipped)
+        return false;
+    /* records of keys without a leader are of the present generation */
+    uint32_t generation =
+        entry->value.flags == TYPE_RECORD ? UINT32_MAX : source->generations[entry->range];
+    return exists(source, stored.owner, generation);
+}
+
 enum err source_take(const struct source *source, enum source_part part, struct backup_entry *entry,
     struct source_room *room)
 {
     struct bytes client, key = user_key(entry);
-    uint16_t bucket = bucket_of(entry);
-    if (entry->range == 0 || part_of(entry) != part) return ERR_NOT_FOUND;
-    if (source->is_narrowed && !node_is_regrouped(bucket) && bucket != OWN_LANE_BUCKET)
+    struct stored_bucket stored = stored_decode_key(entry->key);
+    enum on_online_restore rule = stored_rules(stored.kind)->online;
+    if (entry->range == META_RANGE || rule == ON_ONLINE_SKIP || part_of(entry) != part)
         return ERR_NOT_FOUND;
-    if (bucket == JOB_WAITING_BUCKET) return take_job(source, entry, room);
-    if (bucket == OWN_LANE_BUCKET) return take_on_its_way(source, entry, room);
+    if (rule == ON_ONLINE_UNWRAP) return take_on_its_way(source, entry, room);
+    if (!source_is_live(source, entry)) return ERR_NOT_FOUND;
+    if (stored.kind == JOB_WAITING_BUCKET) return take_job(source, entry, room);
     /* beside what is known of clients, ranges note there which restore filled them */
-    if (bucket == ONCE_BUCKET) return once_front(key, &client) != '\0' ? OK : ERR_NOT_FOUND;
-    if (bucket >= NODE_BUCKETS_MAX && !node_is_of_collections(bucket))
-        return fill_takes(bucket) ? OK : ERR_NOT_FOUND;
-    uint16_t owner = bucket % NODE_BUCKETS_MAX;
-    bool staged = load_u16_be(entry->key.at) != bucket;
-    if (staged != source->buckets[owner].settings.layout.flipped) return ERR_NOT_FOUND;
-    /* records of keys without a leader are of the present generation */
-    uint32_t generation =
-        entry->value.flags == TYPE_RECORD ? UINT32_MAX : source->generations[entry->range];
-    if (!exists(source, owner, generation)) return ERR_NOT_FOUND;
-    if (source->buckets[owner].is_gathered) bucket += FILL_GATHERED;
-    entry->key =
-        effect_stored_key(room->key, (uint16_t)(bucket - owner + number_there(source, owner)), key);
+    if (stored.kind == ONCE_BUCKET) return once_front(key, &client) != '\0' ? OK : ERR_NOT_FOUND;
+    if (stored.owner == STORED_NO_OWNER) return OK;
+    uint16_t bucket = stored.kind + number_there(source, stored.owner);
+    if (source->buckets[stored.owner].is_gathered) bucket += FILL_GATHERED;
+    entry->key = effect_stored_key(room->key, bucket, key);
     return OK;
 }

@@ -58,6 +58,9 @@ void source_narrow(struct source *source, uint16_t bucket);
 /* After all: no epoch that the old cluster gave is higher. */
 uint64_t source_epoch(const struct source *source);
 
+/* After all: returns false for an entry of a data range that is in a staging area, or whose bucket is gone. */
+bool source_is_live(const struct source *source, const struct backup_entry *entry);
+
 struct source_room {
     uint8_t key[KEY_SIZE_MAX + 2];
     struct buffer value; /* zeroed at first; freed by who has it */

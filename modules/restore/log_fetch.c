@@ -53,7 +53,7 @@ static void describe(struct reading *reading, struct bytes effects)
             return;
         }
         const char *name = effect.kind == EFFECT_CLEAR_BUCKET
-            ? node_bucket_name(reading->node, effect.bucket % NODE_STAGED)
+            ? node_bucket_name(reading->node, stored_plain(effect.bucket))
             : NULL;
         if (name != NULL)
             buffer_printf(&reading->events, "flush of bucket %s (FLUSHDB or FLUSHALL)\n", name);

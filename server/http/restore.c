@@ -197,7 +197,7 @@ static void set_quota(struct request *request, const struct parameter *parameter
 {
     struct quota_wish wish = {0};
     for (const struct parameter *each = parameters + AT_MAX_KEYS; each <= parameters + AT_EVICTION;
-         each++) {
+        each++) {
         if (each->found &&
             quota_wish_take(&wish, bytes_of_text(each->name), parameter_value(each)) == NULL)
             continue;
@@ -280,7 +280,7 @@ static void refuse_ungathered(struct request *request, uint16_t bucket, bool is_
 {
     snprintf(request->message, sizeof request->message,
         "bucket %s is spread here, but gathered in the backup: %s",
-        fill_bucket_name(request->http->server->node, bucket % NODE_BUCKETS_MAX),
+        fill_bucket_name(request->http->server->node, bucket % FILL_GATHERED),
         is_gathering ? "its gather has not ended (if it has large collections, flush it)"
                      : "somebody has spread it, or a disk is full");
     request_fail(request, is_gathering ? 503 : 409, is_gathering ? "unavailable" : "refused",

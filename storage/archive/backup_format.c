@@ -243,14 +243,6 @@ enum err backup_entry_next(struct bytes *rest, uint32_t ranges, struct backup_en
     return OK;
 }
 
-bool backup_entry_is_user(const struct backup_entry *entry, struct bytes *name_out)
-{
-    struct bytes prefix = bytes_of(BACKUP_USER_PREFIX, sizeof BACKUP_USER_PREFIX - 1);
-    if (entry->range != 0 || !bytes_have_prefix(entry->key, prefix)) return false;
-    *name_out = bytes_skip(entry->key, prefix.size);
-    return true;
-}
-
 int64_t backup_entry_expires(const struct backup_entry *entry)
 {
     enum { EXPIRY_AT = 16, SIZE_AT = 24, RECORD_HEAD = 28 }; /* docs/formats/records.md */

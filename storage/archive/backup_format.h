@@ -4,7 +4,7 @@
 #include <stdbool.h>
 
 #include "base/buffer.h"
-#include "base/registry.h"
+#include "base/stored.h"
 #include "storage/effect.h"
 #include "storage/memtable.h"
 
@@ -31,13 +31,11 @@ enum {
 /* A value's version has 48 bits in the store, and LSNs are kept below that, too. */
 #define BACKUP_LSN_END (UINT64_C(1) << 48)
 
-/* Keys of clients are in buckets below; what is behind them are the nodes' own notes. Those from the second number on
- * have names, which range 0 has as keys: this and the name, and the bucket's u16 is what the value begins with. */
-#define BACKUP_NAME_PREFIX "\0\0bucket/"
-/* Other keys of range 0: this and a user's name; what is noted of all users; the level. */
-#define BACKUP_USER_PREFIX "\0\0user/"
-#define BACKUP_USERS_KEY "\0\0users"
-#define BACKUP_LEVEL_KEY "\0\1level"
+/* Returns the protocol level that came with a format from BACKUP_FORMAT_COLLECTIONS on. */
+static inline uint16_t backup_format_level(uint32_t format)
+{
+    return (uint16_t)(format - 1);
+}
 
 struct backup_header {
     uint8_t cluster_id[16];
@@ -115,8 +113,6 @@ struct backup_entry {
     struct bytes key;
     struct value value;
 };
-/* It is the record of a user, whose name is given. */
-bool backup_entry_is_user(const struct backup_entry *entry, struct bytes *name_out);
 /* When it is gone; 0: never. Of a record, which has its expiry in it: when it shows nothing any more. */
 int64_t backup_entry_expires(const struct backup_entry *entry);
 /* Appends the entry to a block's content. ERR_NOMEM. */

@@ -39,7 +39,7 @@ struct log_replay {
     const char *folder;
     struct memtable *memtable; /* NULL after the last run */
     ARRAY(struct run) runs;
-    bool dropped[NODE_BUCKETS_MAX];
+    bool dropped[STORED_NO_OWNER + 1]; /* by owner */
     enum err (*take)(void *ctx, struct bytes raw);
     void *ctx;
     struct buffer out;
@@ -162,7 +162,7 @@ static enum err add_effect(struct log_replay *replay, const struct effect *effec
     uint8_t at[KEY_SIZE_MAX_STORED];
     struct bytes name = effect->key;
     uint64_t id;
-    if (effect->bucket == RECEIPT_BUCKET) return OK; /* as in a full backup */
+    if (stored_rules(effect->bucket)->backup == ON_BACKUP_SKIP) return OK;
     if (effect->kind == EFFECT_CLEAR_BUCKET) return add_clear(replay, effect, index);
     if (effect->kind == EFFECT_PATCH) return add_patches(replay, effect, index);
     if (effect->range == META_RANGE && effect->kind == EFFECT_PUT &&
@@ -210,7 +210,7 @@ static bool is_cleared(
 {
     const struct range_log *log = &replay->logs[entry->range];
     uint16_t bucket = load_u16_be(entry->key.at);
-    if (entry->value.flags == TYPE_RECORD) return replay->dropped[bucket % NODE_BUCKETS_MAX];
+    if (entry->value.flags == TYPE_RECORD) return replay->dropped[stored_decode(bucket).owner];
     size_t place = find_clear(log, bucket);
     if (place == log->clears.count || log->clears.at[place].bucket != bucket) return false;
     return index < log->clears.at[place].index;

@@ -74,13 +74,12 @@ static void end_range(struct backup_part *part)
 
 static enum err next_value(struct backup_part *part, struct backup_entry *entry)
 {
-    uint16_t left_out = part->config.left_out;
     do {
         TRY(image_cursor_next(&part->values.cursor, &entry->key, &entry->value));
         if (entry->key.size < 2 || entry->key.size > KEY_SIZE_MAX_STORED) return ERR_CORRUPT;
-    } while (left_out != 0 && load_u16_be(entry->key.at) == left_out);
+    } while (stored_rules(load_u16_be(entry->key.at))->backup == ON_BACKUP_SKIP);
     if (entry->range == 0 && part->config.level_size > 0 &&
-        bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1)))
+        stored_decode_meta(entry->key).kind == IS_META_LEVEL_KEY)
         entry->value.bytes = bytes_of(part->config.level, part->config.level_size);
     return OK;
 }

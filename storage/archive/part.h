@@ -19,7 +19,6 @@ struct backup_part_config {
      * NULL: there is no such range. ERR_CORRUPT, ERR_NOMEM. */
     uint16_t local;
     enum err (*record)(struct bytes key, struct bytes stored, struct buffer *out);
-    uint16_t left_out; /* a bucket that is not in the backup; 0: none */
     /* What stands in the place of range 0's record of the level; size 0: nothing does. */
     uint8_t level[64];
     size_t level_size;

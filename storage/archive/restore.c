@@ -16,6 +16,8 @@
 #include "base/list.h"
 #include "base/output.h"
 #include "base/text.h"
+#include "cluster/map/bucket_record.h"
+#include "cluster/map/members.h"
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
 #include "storage/archive/encryption.h"
@@ -41,9 +43,6 @@
  * range for them here, others when a node starts on them. */
 
 enum { READ_STEP = 64 << 10, BATCH_BYTES = 4 << 20, ATTEMPTS = 40, LOCAL_INDEX = 1 };
-
-#define NAME_PREFIX bytes_of(BACKUP_NAME_PREFIX, sizeof BACKUP_NAME_PREFIX - 1)
-#define MARKS_KEY bytes_of("\0\0marked", 8)
 
 struct reader {
     const char *name;
@@ -99,41 +98,36 @@ static enum err read_plain(struct reader *reader, void *to, size_t size, size_t 
     return damage[0] == '\0' ? err : damaged(reader, err, damage);
 }
 
-static bool is_member(const struct backup_entry *entry)
+static bool is_member(struct bytes record)
 {
-    enum { STATE_AT = 1, JOINING = 1, REMOVED = 5 }; /* cluster/map/members.h */
-    struct bytes record = entry->value.bytes;
-    return bytes_have_prefix(entry->key, bytes_of("\0\1node/", 7)) && record.size > STATE_AT &&
-        record.at[STATE_AT] != JOINING && record.at[STATE_AT] != REMOVED;
+    struct member member;
+    return member_decode(record, &member) == OK && member.state != MEMBER_JOINING &&
+        member.state != MEMBER_REMOVED;
 }
 
 static void count_meta(struct reader *reader, const struct backup_entry *entry)
 {
-    enum { FLIPPED_AT = 14 }; /* in a bucket's record: docs/formats/store.md */
-    struct bytes name, record = entry->value.bytes;
-    reader->users += backup_entry_is_user(entry, &name);
-    reader->members += is_member(entry);
-    if (bytes_equal(entry->key, MARKS_KEY)) reader->has_marks = true;
-    if (!bytes_have_prefix(entry->key, NAME_PREFIX) || record.size < 2 ||
-        record.size == 4 || /* a generation */
-        load_u16(record.at) >= NODE_BUCKETS_MAX)
+    struct stored_meta meta = stored_decode_meta(entry->key);
+    struct bucket_record record;
+    reader->users += meta.kind == IS_META_USER_PREFIX;
+    reader->members += meta.kind == IS_META_NODE_PREFIX && is_member(entry->value.bytes);
+    if (meta.kind == IS_META_MARKED_KEY) reader->has_marks = true;
+    if (meta.kind != IS_META_BUCKET_PREFIX || !bucket_record_decode(entry->value.bytes, &record) ||
+        record.id >= NODE_BUCKETS_MAX)
         return;
-    bool flipped = record.size > FLIPPED_AT && record.at[FLIPPED_AT] != 0;
-    struct backup_bucket *live = &reader->buckets[load_u16(record.at)][flipped];
-    name = bytes_skip(entry->key, NAME_PREFIX.size);
-    snprintf(live->name, sizeof live->name, "%.*s", (int)name.size, (const char *)name.at);
+    struct backup_bucket *live = &reader->buckets[record.id][record.settings.layout.flipped];
+    text_copy(live->name, sizeof live->name, meta.name);
 }
 
 static void count_key(struct reader *reader, const struct backup_entry *entry)
 {
-    uint16_t stored = load_u16_be(entry->key.at), id = stored % NODE_BUCKETS_MAX;
-    int first = (stored & ~NODE_STAGED) - id;
+    struct stored_bucket stored = stored_decode_key(entry->key);
     int64_t expires_ms = backup_entry_expires(entry);
-    struct backup_bucket *bucket = &reader->buckets[id][stored >= NODE_STAGED];
-    if ((first != 0 && first != NODE_PART_BUCKETS) ||
+    if ((stored.kind != NODE_KEY_BUCKETS && stored.kind != NODE_PART_BUCKETS) ||
         (expires_ms != 0 && expires_ms <= reader->observer.now_ms))
         return;
-    bucket->keys += first == 0;
+    struct backup_bucket *bucket = &reader->buckets[stored.owner][stored.staged];
+    bucket->keys += stored.kind == NODE_KEY_BUCKETS;
     if (entry->value.flags == TYPE_RECORD) bucket->has_records = reader->has_records = true;
     bucket->bytes += entry->key.size + entry->value.bytes.size;
 }
@@ -389,23 +383,12 @@ struct target {
     uint64_t batch_given, given; /* entries for the store: of the transaction; of those before */
 };
 
-/* Of the system's range, what belongs to the data: the buckets' names and quotas, numbers that are not to be used
- * again yet, the layout clock, which ranges want their leaders to know, and the marks. The level, if the data needs
- * it. The users, and what the operator has set for moves. */
-static bool taken_over(const struct target *target, const struct backup_entry *entry)
+static enum on_offline_restore rule_for(
+    const struct target *target, const struct backup_entry *entry)
 {
-    struct bytes name, ledger = bytes_of(BACKUP_USERS_KEY, sizeof BACKUP_USERS_KEY - 1);
-    if (backup_entry_is_user(entry, &name) ||
-        (entry->range == 0 && bytes_equal(entry->key, ledger)))
-        return target->header->format >= BACKUP_FORMAT_USERS;
-    return entry->range != 0 || bytes_have_prefix(entry->key, NAME_PREFIX) ||
-        bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0dropped/", 10)) ||
-        bytes_have_prefix(entry->key, bytes_of((const uint8_t *)"\0\0quota/", 8)) ||
-        bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\0closings", 10)) ||
-        bytes_equal(entry->key, MARKS_KEY) ||
-        (target->header->format >= BACKUP_FORMAT_COLLECTIONS &&
-            bytes_equal(entry->key, bytes_of(BACKUP_LEVEL_KEY, sizeof BACKUP_LEVEL_KEY - 1))) ||
-        bytes_equal(entry->key, bytes_of((const uint8_t *)"\0\1moves", 7));
+    if (entry->range != META_RANGE) return stored_rules(load_u16_be(entry->key.at))->offline;
+    struct stored_meta meta = stored_decode_meta(entry->key);
+    return target->header->format >= meta.format ? meta.offline : ON_OFFLINE_SKIP;
 }
 
 /* ERR_MISMATCH: the store has no place for it yet. */
@@ -430,11 +413,13 @@ static enum err put_entries(struct target *target, struct kv_write *write)
         enum err err = backup_entry_next(&rest, target->header->ranges, &entry);
         if (err == ERR_NOT_FOUND) return OK;
         TRY(err);
-        if (!taken_over(target, &entry)) continue;
+        enum on_offline_restore rule = rule_for(target, &entry);
+        if (rule == ON_OFFLINE_SKIP) continue;
         target->batch_given++;
         /* a local backup may have more copies than their source knows of, so no attempt may go on with them */
-        if (load_u16_be(entry.key.at) == REGROUP_BUCKET && entry.value.bytes.size >= 4)
-            store_u32(target->batch.at + (entry.value.bytes.at - target->batch.at), 0);
+        if (rule == ON_OFFLINE_RESET)
+            staging_record_reset(target->batch.at + (entry.value.bytes.at - target->batch.at),
+                entry.value.bytes.size);
         TRY(entry.value.flags == TYPE_RECORD
                 ? put_record(target, write, &entry)
                 : target->ops->put(write, entry.range, entry.key, &entry.value));
@@ -458,13 +443,24 @@ static enum err put_ranges(
     return OK;
 }
 
+/* Adds a key to META_BUCKET that the backup does not have. */
+static enum err put_new(struct target *target, struct kv_write *write, uint16_t range,
+    const char *name, struct bytes bytes)
+{
+    uint8_t at[KEY_SIZE_MAX_STORED];
+    struct value value = {.bytes = bytes, .version = LOCAL_INDEX};
+    target->given++;
+    return target->ops->put(
+        write, range, effect_stored_key(at, META_BUCKET, bytes_of_text(name)), &value);
+}
+
 /* Records may have long keys: then the node's own range says so, as in cluster/node/level.c. */
 static enum err put_level_used(struct target *target, struct kv_write *write)
 {
-    struct value value = {.bytes = bytes_of("\4\0\0", 4), .version = LOCAL_INDEX};
+    uint8_t level[sizeof(uint32_t)];
     if (target->header->format < BACKUP_FORMAT_COLLECTIONS || target->local == 0) return OK;
-    target->given++;
-    return target->ops->put(write, target->local, bytes_of("\0\0level", 7), &value);
+    store_u32(level, backup_format_level(BACKUP_FORMAT_COLLECTIONS));
+    return put_new(target, write, target->local, NUMBERS_LEVEL_KEY, bytes_of(level, sizeof level));
 }
 
 /* A single node without marks gathers every bucket before it grows. A cluster that was founded before 0.8.0 has no
@@ -472,11 +468,10 @@ static enum err put_level_used(struct target *target, struct kv_write *write)
 static enum err put_marks(
     struct target *target, struct kv_write *write, const struct reader *reader)
 {
-    static const uint8_t none[NODE_BUCKETS_MAX / 8];
-    struct value value = {.bytes = bytes_of(none, sizeof none), .version = LOCAL_INDEX};
+    static const struct bucket_set none;
     if (reader->has_marks || reader->members <= 1) return OK;
-    target->given++;
-    return target->ops->put(write, 0, MARKS_KEY, &value);
+    return put_new(
+        target, write, META_RANGE, META_MARKED_KEY, bytes_of(none.bits, sizeof none.bits));
 }
 
 static enum err put_meta(struct target *target, struct kv_write *write, const uint8_t node_id[16],

@@ -40,7 +40,8 @@ FOLDERS = {
     "tls": "",
     "wal": "",
     "storage": "wal",
-    "storage/archive": "wal storage",
+    "cluster/map": "",
+    "storage/archive": "wal storage cluster/map/bucket_record.h cluster/map/members.h",
     "types": "",
     "types/collection": "storage/effect.h storage/memtable.h storage/range_check.h",
     "types/rdb": TYPES,
@@ -54,7 +55,6 @@ FOLDERS = {
     "modules/leaderless/quorum": "modules/leaderless/gossip/record.h",
     "modules/lua/sandbox": "resp types",
     "modules/pubsub/core": "resp exec/wire",
-    "cluster/map": "",
     "modules/quota/ledger": "exec/wire cluster/map/bucket_record.h",
     "cluster/raft": "",
     "cluster/swim": "",
@@ -262,6 +262,9 @@ def check_includes(root, path, text):
 
 
 def check_calls(path, code):
+    for match in re.finditer(r"\bNODE_STAGED\b|[%/]=? NODE_BUCKETS_MAX|-=? NODE_[A-Z]+_BUCKETS\b", code):
+        if not re.fullmatch(r"base/(registry|stored)\.[ch]", path):
+            problem(path, code.count("\n", 0, match.start()) + 1, "only base/stored.h takes bucket numbers apart")
     for match in re.finditer(r"(?<![\w.>])(%s)\s*\(" % "|".join(BANNED), code):
         name = match.group(1)
         if any(name == other and re.fullmatch(places, path) for other, places in BANNED_ALLOWED):
@@ -450,6 +453,7 @@ def self_test():
         "wal/clock.c": ("long now(void)\n{\n    return time(0);\n}\n", "time() is banned"),
         "cluster/node/side.c": ("void tick(struct raft *raft)\n{\n    raft_tick(raft, 1);\n}\n", "raft_tick() is banned"),
         "wal/copy.c": ("void copy(char *a, const char *b)\n{\n    strcpy(a, b);\n}\n", "strcpy() is banned"),
+        "wal/owner.c": ("int owner = 2049 % NODE_BUCKETS_MAX;\n", "takes bucket numbers apart"),
         "wal/long.c": ("\n" * 1501, "split it"),
         "wal/wide.c": ("/* %s */\n" % ("x" * 120), "columns"),
         "wal/later.c": ("/* TO" "DO: later */\n", "left over"),

@@ -150,10 +150,8 @@ void own_used(struct own *own, uint16_t range, const struct own_object *object)
 void own_due(struct own *own, uint16_t range, uint16_t bucket, struct bytes key)
 {
     struct step *step;
-    bool home = bucket >= NODE_HOME_BUCKETS;
-    struct own_object object = {
-        .bucket = (uint16_t)(bucket - (home ? NODE_HOME_BUCKETS : NODE_VERTEX_BUCKETS)),
-        .tag = key};
+    bool home = stored_decode(bucket).kind == NODE_HOME_BUCKETS;
+    struct own_object object = {.bucket = stored_decode(bucket).owner, .tag = key};
     const struct bucket_settings *settings = node_bucket_settings(own->node, object.bucket);
     if (settings == NULL || settings->mode != BUCKET_DIRECTORY) return;
     struct value value;

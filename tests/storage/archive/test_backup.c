@@ -7,6 +7,8 @@
 
 #include "base/crc32c.h"
 #include "base/prng.h"
+#include "cluster/map/members.h"
+#include "cluster/map/place.h"
 #include "tests/storage/archive/taking.h"
 #include "tests/storage/harness.h"
 #include "tests/storage/replicated.h"
@@ -446,7 +448,7 @@ Test(backup, entries_and_ranges_survive_encoding)
 Test(backup, another_format_is_refused_as_such)
 {
     for (uint32_t format = BACKUP_FORMAT_LEAST - 1; format <= BACKUP_FORMAT + 1;
-         format += BACKUP_FORMAT) {
+        format += BACKUP_FORMAT) {
         struct scene scene;
         scene_open(&scene, 1);
         uint8_t header[BACKUP_HEADER_SIZE];
@@ -660,11 +662,13 @@ static bool gets_marks(const char *states)
     scene_open(&scene, 1);
     made_begin(&made);
     for (const char *state = states; *state != '\0'; state++) {
-        uint8_t record[] = {1, (uint8_t)(*state - '0')};
+        uint8_t record[MEMBERS_VALUE_MAX];
+        struct member member = {
+            .number = 1, .state = (uint8_t)(*state - '0'), .weight = PLACE_WEIGHT_ONE, .name = "n"};
         key[sizeof key - 2]++;
         made_add_entry(&made,
-            &(struct backup_entry){
-                .key = bytes_of(key, sizeof key - 1), .value.bytes = bytes_of(record, 2)});
+            &(struct backup_entry){.key = bytes_of(key, sizeof key - 1),
+                .value.bytes = bytes_of(record, member_encode(&member, record))});
     }
     cr_assert_eq(backup_writer_end(&made.writer, &made.out), OK);
     made_end(&made, scene.file);
