@@ -53,7 +53,7 @@ layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/
   jobs/job_text.c jobs/job_use.c jobs/errand.c jobs/executable.c
   USES modules_directory modules_jobs_child modules_jobs_language modules_quota)
 layer(modules_restore SOURCES restore/fill.c restore/fill_direct.c restore/fill_range.c restore/fill_source.c
-  restore/log_fetch.c restore/structure.c
+  restore/log_fetch.c restore/structure.c restore/spool.c restore/downgrade.c
   USES modules_jobs modules_leaderless modules_lua storage_archive)
 layer(modules_migration SOURCES migration/apply.c migration/commands.c migration/export.c migration/piece.c
   migration/record.c

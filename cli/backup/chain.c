@@ -136,7 +136,7 @@ enum err chain_read_base(
         chain, name, (struct backup_observer){.point = &chain->point, .only_point = true}));
     uint64_t position = point_position(&chain->point);
     int64_t time_ms = chain->point.header.wall_ms;
-    size_t first = 0;
+    size_t first = point_is_converted(&chain->point) ? pieces->count : 0;
     while (first < pieces->count &&
         (pieces->at[first].time_ms < name->time_ms || pieces->at[first].to < position))
         first++;
@@ -234,6 +234,15 @@ enum err chain_explain_missing(
 
 /* ---- finding a point ---- */
 
+static bool has_piece_between(const struct chain *chain, int64_t from_ms, int64_t to_ms)
+{
+    const backup_names *pieces = &chain->own.pieces;
+    for (size_t i = 0; i < pieces->count; i++) {
+        if (pieces->at[i].time_ms >= from_ms) return pieces->at[i].time_ms <= to_ms;
+    }
+    return false;
+}
+
 static enum err find_base(
     struct chain *chain, int64_t time_ms, uint64_t position, struct chain_base *base)
 {
@@ -245,6 +254,9 @@ static enum err find_base(
     for (size_t i = 0; i < names->count; i++) {
         if (names->at[i].time_ms > time_ms && i + 1 < names->count) continue;
         TRY(chain_read_base(chain, &names->at[i], base));
+        if (point_is_converted(&chain->point) && i + 1 < names->count &&
+            has_piece_between(chain, base->time_ms, time_ms))
+            continue; /* the log leads further, from an older backup */
         if (base->time_ms <= time_ms && base->position <= position) return OK;
     }
     return EXPLAIN(chain, ERR_NOT_FOUND, "%s has nothing as old as that; the oldest state is of %s",

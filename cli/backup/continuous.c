@@ -116,7 +116,8 @@ static bool find_base(struct shipper *self)
 {
     struct chain *chain = &self->chain;
     struct chain_base base;
-    if (chain->own.names.count == 0 || chain_read_base(chain, chain->own.names.at, &base) != OK)
+    if (chain->own.names.count == 0 || chain_read_base(chain, chain->own.names.at, &base) != OK ||
+        point_is_converted(&chain->point))
         return false;
     int64_t age_ms = cli_wall_ms() - base.name->time_ms;
     self->full_due_s = cli_now_s() +

@@ -9,6 +9,7 @@
 
 #include "cluster/map/release.h"
 #include "server/observe/probe.h"
+#include "storage/archive/backup_format.h"
 
 /* HTTP or HTTPS, to exactly the node named: no proxy from the environment, no redirects, no ~/.netrc. A transfer that
  * stands still for 30 seconds is given up.
@@ -266,7 +267,8 @@ static enum err ask(struct client_request *request, const char *host)
     bool tls = remote_encrypts(&request->login->access);
     const char *scheme = tls ? "https" : "http";
     snprintf(url, sizeof url, "%s://%s%s", scheme, request->node, request->path);
-    snprintf(agent, sizeof agent, "duramen/%s", release_own.version);
+    snprintf(
+        agent, sizeof agent, "duramen/%s backup-format/%d", release_own.version, BACKUP_FORMAT);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);
     if (code == CURLE_OK && tls) code = set_tls(curl, request);
     set_login(curl, request->login);

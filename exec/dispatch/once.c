@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "cluster/map/map.h"
 #include "cluster/node/usage.h"
 #include "exec/call/hooks.h"
 #include "exec/call/wait.h"
@@ -21,6 +22,15 @@
 
 enum { ONCE_WRAPPED = 3 }; /* where the command begins */
 
+uint32_t once_tag(uint16_t range, uint32_t ranges)
+{
+    for (uint32_t tag = 1;; tag++) {
+        char text[16];
+        int size = snprintf(text, sizeof text, "%u", tag);
+        if (map_range(bytes_of(text, (size_t)size), ranges) == range) return tag;
+    }
+}
+
 static uint32_t tag_of(struct op_host *host, uint16_t range)
 {
     ASSERT(range >= 1 && range <= node_ranges(host->node));
@@ -28,21 +38,22 @@ static uint32_t tag_of(struct op_host *host, uint16_t range)
         host->once_tags = calloc(node_ranges(host->node) + 1, sizeof *host->once_tags);
     uint32_t *known = host->once_tags == NULL ? NULL : &host->once_tags[range];
     if (known != NULL && *known != 0) return *known;
-    for (uint32_t tag = 1;; tag++) {
-        char text[16];
-        int size = snprintf(text, sizeof text, "%u", tag);
-        if (node_range_of(host->node, ONCE_BUCKET, bytes_of(text, (size_t)size)) != range) continue;
-        if (known != NULL) *known = tag;
-        return tag;
-    }
+    uint32_t tag = once_tag(range, node_ranges(host->node));
+    if (known != NULL) *known = tag;
+    return tag;
 }
 
 size_t once_key(
     struct op_host *host, uint16_t range, char front, struct bytes client, uint8_t at[KEY_SIZE_MAX])
 {
+    return once_tagged_key(tag_of(host, range), front, client, at);
+}
+
+size_t once_tagged_key(uint32_t tag, char front, struct bytes client, uint8_t at[KEY_SIZE_MAX])
+{
     char head[20];
     ASSERT(client.size <= ONCE_CLIENT_MAX);
-    int size = snprintf(head, sizeof head, "{%u}%c", tag_of(host, range), front);
+    int size = snprintf(head, sizeof head, "{%u}%c", tag, front);
     memcpy(at, head, (size_t)size);
     memcpy(at + size, client.at, client.size);
     return (size_t)size + client.size;

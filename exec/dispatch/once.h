@@ -12,6 +12,9 @@ extern const struct command commands_once[];
 enum { ONCE_CLIENT_MAX = 128 };
 size_t once_key(struct op_host *host, uint16_t range, char front, struct bytes client,
     uint8_t at[KEY_SIZE_MAX]);
+/* The same without a node, in two steps. The first searches for the range's hash tag, so callers keep its result. */
+uint32_t once_tag(uint16_t range, uint32_t ranges);
+size_t once_tagged_key(uint32_t tag, char front, struct bytes client, uint8_t at[KEY_SIZE_MAX]);
 /* Takes such a key apart, of a cluster with any number of ranges: returns the front door; '\0': it is none. */
 char once_front(struct bytes key, struct bytes *client_out);
 

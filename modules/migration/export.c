@@ -1,52 +1,22 @@
 #define _GNU_SOURCE
 #include "modules/migration/export.h"
 
-#include <errno.h>
 #include <stdlib.h>
-#include <sys/mman.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
 
-#include "base/file.h"
 #include "base/text.h"
 #include "modules/leaderless/gossip/record.h"
 #include "modules/leaderless/replica/leaderless.h"
 #include "modules/lua/catalog.h"
 #include "modules/migration/record.h"
-#include "modules/restore/fill_source.h"
-#include "storage/archive/backup.h"
+#include "modules/restore/spool.h"
 
-/* The temporary file has the backup's entries, and is mapped. Those of one range are sorted, so a sparse index finds
- * pages. A first pass over the keys finds the buckets and features in use; a second one writes. */
-
-enum {
-    RUN_BYTES = 32 << 10,
-    RUN_KEY_SIZE = 2 * sizeof(uint16_t) + PART_KEY_SIZE, /* range | stored key of a page */
-    WINDOW_SHIFT = 21, /* a page fault may map so much of the file */
-    WINDOWS_MAX = 32,
-};
-
-/* Neighbouring pages of one range. */
-struct run {
-    uint8_t first[RUN_KEY_SIZE];
-    uint32_t size;
-    uint64_t offset;
-};
+/* A first pass over the keys finds the buckets and features in use; a second one writes. */
 
 struct rdb_export {
-    struct collection_store store; /* first */
+    struct spool spool; /* first */
     struct export_config config;
-    char failure[400];
-    struct backup_check check;
-    int fd;
-    uint8_t *map;
-    uint64_t size;
-    ARRAY(struct run) runs;
-    uint64_t windows[WINDOWS_MAX]; /* of the file, that may be resident */
-    size_t window_count;
-    uint8_t wanted[RUN_KEY_SIZE]; /* begins with range and bucket of the open collection's pages */
+    uint16_t range, stored; /* where the backup has the current key */
     void *spare_work;
-    struct source source;
     struct source_room room;
     bool writes; /* the second pass */
     struct rdb_writer writer;
@@ -54,116 +24,6 @@ struct rdb_export {
     uint64_t keys[NODE_BUCKETS_MAX];
     uint8_t databases[NODE_BUCKETS_MAX];
 };
-
-__attribute__((format(printf, 2, 3))) static void fail(
-    struct rdb_export *self, const char *format, ...)
-{
-    if (self->failure[0] == '\0') TEXT_FORMAT(self->failure, sizeof self->failure, format);
-}
-
-static const char *failure_of(struct rdb_export *self)
-{
-    if (self->config.stop != NULL && *self->config.stop) fail(self, "the export was stopped");
-    return self->failure[0] != '\0' ? self->failure : NULL;
-}
-
-/* ---- the temporary file ---- */
-
-static bool is_page(const struct backup_entry *entry)
-{
-    uint16_t bucket = load_u16_be(entry->key.at);
-    return stored_rules(bucket)->export == ON_EXPORT_PAGES &&
-        entry->key.size == sizeof bucket + PART_KEY_SIZE;
-}
-
-static enum err index_page(struct rdb_export *self, const struct backup_entry *entry, size_t size)
-{
-    struct run *run = self->runs.count > 0 ? &self->runs.at[self->runs.count - 1] : NULL;
-    if (run == NULL || run->size >= RUN_BYTES || run->offset + run->size != self->size ||
-        load_u16_be(run->first) != entry->range) {
-        if ((run = ARRAY_ADD(&self->runs)) == NULL) return ERR_NOMEM;
-        *run = (struct run){.offset = self->size};
-        store_u16_be(run->first, entry->range);
-        memcpy(run->first + sizeof entry->range, entry->key.at, entry->key.size);
-    }
-    run->size += (uint32_t)size;
-    return OK;
-}
-
-/* A node may have its data on this disk. */
-static bool leaves_room(int fd)
-{
-    const uint64_t enough = UINT64_C(1) << 30;
-    struct statvfs disk;
-    if (fstatvfs(fd, &disk) != 0) return false;
-    errno = ENOSPC;
-    return disk.f_bavail >= disk.f_blocks / 20 || disk.f_bavail * disk.f_frsize >= enough;
-}
-
-static enum err on_entries(struct backup_check *check, struct bytes entries)
-{
-    struct rdb_export *self = CONTAINER_OF(check, struct rdb_export, check);
-    if (self->fd < 0) self->fd = file_open_temporary(self->config.folder);
-    if (self->fd < 0 || !leaves_room(self->fd) || file_write_all(self->fd, entries) != OK) {
-        fail(self,
-            "a temporary file of the data's size cannot be written in %s: %m; run `duramen export` "
-            "with TMPDIR set to a folder that has room",
-            self->config.folder);
-        return ERR_IO;
-    }
-    while (entries.size > 0) {
-        struct backup_entry entry;
-        size_t before = entries.size;
-        TRY(backup_entry_next(&entries, check->header.ranges, &entry));
-        TRY(source_look(&self->source, &entry));
-        if (is_page(&entry)) TRY(index_page(self, &entry, before - entries.size));
-        self->size += before - entries.size;
-    }
-    return OK;
-}
-
-/* Bounds the resident part of the mapping. Pointers into it stay valid. */
-static void touch(struct rdb_export *self, uint64_t offset, uint64_t size)
-{
-    for (uint64_t window = offset >> WINDOW_SHIFT; window <= (offset + size) >> WINDOW_SHIFT;
-        window++) {
-        size_t i = self->window_count;
-        while (i > 0 && self->windows[i - 1] != window)
-            i--;
-        if (i > 0) continue;
-        if (self->window_count == WINDOWS_MAX) (void)madvise(self->map, self->size, MADV_DONTNEED);
-        self->window_count %= WINDOWS_MAX;
-        self->windows[self->window_count++] = window;
-    }
-}
-
-static int compare_runs(const void *one, const void *other)
-{
-    return memcmp(one, other, RUN_KEY_SIZE);
-}
-
-static enum err get_page(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
-{
-    struct rdb_export *self = (struct rdb_export *)store;
-    size_t low = 0, high = self->runs.count;
-    if (failure_of(self) != NULL) return ERR_CLOSED;
-    memcpy(self->wanted + RUN_KEY_SIZE - PART_KEY_SIZE, key.at, PART_KEY_SIZE);
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        bool above = compare_runs(&self->runs.at[middle], self->wanted) > 0;
-        *(above ? &high : &low) = middle + !above;
-    }
-    if (low == 0) return ERR_NOT_FOUND;
-    const struct run *run = &self->runs.at[low - 1];
-    struct bytes rest = bytes_of(self->map + run->offset, run->size);
-    struct backup_entry entry;
-    touch(self, run->offset, run->size);
-    do {
-        TRY(backup_entry_next(&rest, UINT16_MAX, &entry));
-    } while (memcmp(entry.key.at, self->wanted + sizeof entry.range, entry.key.size) != 0);
-    *bytes_out = entry.value.bytes;
-    return OK;
-}
 
 /* ---- the two passes ---- */
 
@@ -178,13 +38,13 @@ static bool begin_key(
 static void take_collection(
     struct rdb_export *self, uint16_t bucket, struct bytes key, const struct value *value)
 {
-    struct work *work = work_begin(self->source.time_ms, &self->spare_work);
+    struct work *work = work_begin(self->spool.source.time_ms, &self->spare_work);
     if (work == NULL) {
-        fail(self, "out of memory");
+        spool_fail(&self->spool, "out of memory");
         return;
     }
-    work_lift_limits(work);
-    struct collection *collection = collection_open(work, &self->store, value);
+    struct collection *collection =
+        spool_open_collection(&self->spool, work, self->range, self->stored, value);
     if (collection != NULL && collection_exists(collection)) {
         if (begin_key(self, bucket, key, value)) {
             rdb_file_collection(&self->writer, collection);
@@ -193,8 +53,9 @@ static void take_collection(
         }
     }
     if (work_error(work) != OK) {
-        fail(self, "key '%.*s' of bucket %s cannot be read: %s; write it anew or delete it",
-            QUOTED(key), self->source.buckets[bucket].name, err_text(work_error(work)));
+        spool_fail(&self->spool,
+            "key '%.*s' of bucket %s cannot be read: %s; write it anew or delete it", QUOTED(key),
+            self->spool.source.buckets[bucket].name, err_text(work_error(work)));
     }
     work_end(work, &self->spare_work);
 }
@@ -205,9 +66,9 @@ static void take_key(struct rdb_export *self, uint16_t bucket, struct bytes key,
     struct bytes record = value.bytes;
     bool is_record = value.flags == TYPE_RECORD;
     const char *only = self->config.bucket;
-    if ((only != NULL && strcmp(only, self->source.buckets[bucket].name) != 0) ||
-        (is_record && !leaderless_value(record, self->source.time_ms, number, &value)) ||
-        (value.expires_ms != 0 && value.expires_ms <= self->source.time_ms))
+    if ((only != NULL && strcmp(only, self->spool.source.buckets[bucket].name) != 0) ||
+        (is_record && !leaderless_value(record, self->spool.source.time_ms, number, &value)) ||
+        (value.expires_ms != 0 && value.expires_ms <= self->spool.source.time_ms))
         return;
     if (value.flags == TYPE_STRING) {
         if (begin_key(self, bucket, key, &value)) rdb_file_string(&self->writer, value.bytes);
@@ -219,16 +80,27 @@ static void take_key(struct rdb_export *self, uint16_t bucket, struct bytes key,
     }
 }
 
-static void take_entry(struct rdb_export *self, struct backup_entry entry)
+static void check_output(struct rdb_export *self)
 {
+    if (self->writer.out->failed) {
+        spool_fail(
+            &self->spool, "the RDB file cannot be written: %m; check that its disk has room");
+    }
+}
+
+static void take_entry(struct spool *spool, struct backup_entry entry)
+{
+    struct rdb_export *self = (struct rdb_export *)spool;
     uint16_t stored = load_u16_be(entry.key.at);
     struct migration migration;
     enum on_export rule = stored_rules(stored)->export;
     if (rule == ON_EXPORT_CHECK &&
         bytes_equal(bytes_skip(entry.key, sizeof stored), bytes_of_text(MIGRATION_KEY)) &&
         migration_decode(entry.value.bytes, &migration) && migration.locked != 0 &&
-        migration.phase != MIGRATION_FOLLOWING && self->config.bucket == NULL)
-        fail(self, "some buckets are still being copied from Redis; wait until that has ended");
+        migration.phase != MIGRATION_FOLLOWING && self->config.bucket == NULL) {
+        spool_fail(&self->spool,
+            "some buckets are still being copied from Redis; wait until that has ended");
+    }
     if (rule == ON_EXPORT_FUNCTIONS && self->writes) {
         struct codec_reader in = {.rest = entry.value.bytes};
         (void)codec_get_u64(&in); /* the version */
@@ -236,27 +108,19 @@ static void take_entry(struct rdb_export *self, struct backup_entry entry)
             rdb_write_library(self->writer.out, library.text);
     }
     enum source_part part = (entry.value.flags & VALUE_LARGE) != 0 ? SOURCE_LARGE : SOURCE_DATA;
-    if (rule != ON_EXPORT_KEYS || source_take(&self->source, part, &entry, &self->room) != OK)
+    if (rule != ON_EXPORT_KEYS || source_take(&self->spool.source, part, &entry, &self->room) != OK)
         return;
     uint16_t bucket = load_u16_be(entry.key.at);
-    store_u16_be(self->wanted, entry.range);
-    store_u16_be(self->wanted + sizeof entry.range, stored + NODE_PART_BUCKETS);
+    ASSERT(bucket < NODE_BUCKETS_MAX);
+    self->range = entry.range;
+    self->stored = stored;
     take_key(self, bucket, bytes_skip(entry.key, sizeof bucket), entry.value);
+    check_output(self);
 }
 
 static void run_pass(struct rdb_export *self)
 {
-    struct bytes rest = bytes_of(self->map, self->size);
-    while (rest.size > 0 && failure_of(self) == NULL && !self->writer.out->failed) {
-        struct backup_entry entry;
-        size_t before = rest.size;
-        if (backup_entry_next(&rest, UINT16_MAX, &entry) != OK) {
-            fail(self, "the temporary file in %s is damaged; check that disk", self->config.folder);
-            return;
-        }
-        touch(self, self->size - before, before - rest.size);
-        take_entry(self, entry);
-    }
+    spool_visit_all(&self->spool, take_entry);
 }
 
 /* Redis has no named buckets, so they get the numbers that are free. */
@@ -265,13 +129,13 @@ static void choose_databases(struct rdb_export *self)
     uint8_t next = 0;
     for (size_t id = 0; id < NODE_BUCKETS_MAX && self->config.bucket == NULL; id++) {
         char text[160];
-        const char *name = self->source.buckets[id].name;
+        const char *name = self->spool.source.buckets[id].name;
         self->databases[id] = (uint8_t)id;
         if (id < NODE_BUCKETS_NUMBERED || self->keys[id] == 0) continue;
         while (next < NODE_BUCKETS_NUMBERED && self->keys[next] > 0)
             next++;
         if (next == NODE_BUCKETS_NUMBERED) {
-            fail(self,
+            spool_fail(&self->spool,
                 "more buckets have keys than the 16 databases of Redis; export them one by one, "
                 "with `duramen export --bucket`");
             return;
@@ -287,7 +151,7 @@ static void begin_file(struct rdb_export *self)
     const struct export_config *config = &self->config;
     uint32_t lost = rdb_file_begin(&self->writer, config->target, self->features);
     if (config->target == RDB_FOR_ANY && (lost & ~(uint32_t)RDB_STREAM_CLAIMS) != 0) {
-        fail(self,
+        spool_fail(&self->spool,
             "%s, for which the servers have no common format; run `duramen export` with --for "
             "redis-8, --for valkey or --for redis-7",
             (lost & RDB_FIELD_EXPIRY) != 0 ? "some hash fields expire"
@@ -305,22 +169,15 @@ static void begin_file(struct rdb_export *self)
     }
 }
 
-static void prepare(struct rdb_export *self)
+static void check_bucket(struct rdb_export *self)
 {
     bool found = self->config.bucket == NULL;
-    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX; id++) {
-        struct source_bucket *bucket = &self->source.buckets[id];
-        bucket->there = id;
-        if (id < NODE_BUCKETS_NUMBERED) snprintf(bucket->name, sizeof bucket->name, "%u", id);
-        found = found || strcmp(bucket->name, self->config.bucket) == 0;
+    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX; id++)
+        found = found || strcmp(self->spool.source.buckets[id].name, self->config.bucket) == 0;
+    if (!found) {
+        spool_fail(&self->spool, "there is no bucket '%s'; `duramen bucket ls` lists them",
+            self->config.bucket);
     }
-    if (!found)
-        fail(self, "there is no bucket '%s'; `duramen bucket ls` lists them", self->config.bucket);
-    self->source.time_ms = backup_check_time(&self->check);
-    if (self->runs.count > 0)
-        qsort(self->runs.at, self->runs.count, sizeof *self->runs.at, compare_runs);
-    self->map = mmap(NULL, self->size, PROT_READ, MAP_SHARED, self->fd, 0);
-    if (self->map == MAP_FAILED) fail(self, "the temporary file cannot be mapped: %m");
 }
 
 /* ---- the interface ---- */
@@ -329,55 +186,44 @@ struct rdb_export *export_open(const struct export_config *config)
 {
     struct rdb_export *self = calloc(1, sizeof *self);
     if (self == NULL) return NULL;
-    self->store.get = get_page;
+    spool_init(&self->spool, config->folder,
+        "run `duramen export` with TMPDIR set to a folder that has room", config->stop);
     self->config = *config;
-    self->check.take = on_entries;
-    self->fd = -1;
-    self->map = MAP_FAILED;
     return self;
 }
 
 void export_close(struct rdb_export *self)
 {
     if (self == NULL) return;
-    if (self->map != MAP_FAILED) munmap(self->map, self->size);
-    if (self->fd >= 0) close(self->fd);
-    backup_check_deinit(&self->check);
-    source_deinit(&self->source);
-    free(self->runs.at);
+    spool_deinit(&self->spool);
     free(self->spare_work);
     free(self);
 }
 
 const char *export_add(struct rdb_export *self, struct bytes backup)
 {
-    enum err err = backup_check_take(&self->check, backup);
-    const char *detail = self->check.detail;
-    if (err != OK) {
-        fail(self, "the snapshot has failed (%s); try again",
-            detail[0] != '\0' ? detail : err_text(err));
-    }
-    return failure_of(self);
+    spool_add(&self->spool, backup);
+    return spool_failure(&self->spool);
 }
 
 const char *export_finish(struct rdb_export *self, uint64_t *keys_out)
 {
     static void (*const steps[])(struct rdb_export *) = {
-        prepare, run_pass, begin_file, choose_databases};
+        check_bucket, run_pass, begin_file, choose_databases};
     struct buffer out = {0};
     self->writer =
         (struct rdb_writer){.out = &out, .write = self->config.write, .ctx = self->config.ctx};
-    if (!self->check.complete) fail(self, "the snapshot ends too early; try again");
-    for (size_t i = 0; i < sizeof steps / sizeof *steps && failure_of(self) == NULL; i++)
+    spool_seal(&self->spool);
+    for (size_t i = 0; i < sizeof steps / sizeof *steps && spool_failure(&self->spool) == NULL; i++)
         steps[i](self);
     self->writes = true;
     run_pass(self);
-    if (failure_of(self) == NULL) rdb_file_end(&self->writer);
-    if (out.failed) fail(self, "the RDB file cannot be written: %m; check that its disk has room");
+    if (spool_failure(&self->spool) == NULL) rdb_file_end(&self->writer);
+    check_output(self);
     buffer_deinit(&out);
     self->writer.out = NULL;
     *keys_out = 0;
     for (size_t id = 0; id < NODE_BUCKETS_MAX; id++)
         *keys_out += self->keys[id];
-    return failure_of(self);
+    return spool_failure(&self->spool);
 }

@@ -2,14 +2,92 @@
  * just gone, which is noticed when more is sent to it, is in nobody's way. */
 
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "base/logger.h"
+#include "base/text.h"
+#include "modules/restore/downgrade.h"
+#include "server/core/converter.h"
 #include "server/http/internal.h"
+#include "storage/archive/backup_format.h"
 
 enum { BACKUP_TURN_MS = 10000, BUSY_RETRY_S = 30, FAILED_RETRY_S = 5 };
 
+/* ---- for the commands of older releases ---- */
+
+/* Returns the newest format that the client reads. Commands up to 0.8.0 state only their version. */
+static uint32_t format_of_client(struct bytes agent)
+{
+    static const uint8_t by_minor[] = {2, 2, 4, 4, 4, 5, 6, 6, 7};
+    struct bytes version, minor;
+    uint64_t number;
+    if (agent.size == 0) return BACKUP_FORMAT;
+    if (text_cut(&agent, ' ', &version) && text_take_prefix(&agent, "backup-format/") &&
+        bytes_decimal(agent, UINT32_MAX, &number))
+        return (uint32_t)number;
+    bool is_listed = text_take_prefix(&version, "0.") && text_cut(&version, '.', &minor) &&
+        bytes_decimal(minor, sizeof by_minor - 1, &number);
+    return is_listed ? by_minor[number] : BACKUP_FORMAT;
+}
+
+struct older_backup {
+    struct converter converter; /* first */
+    struct downgrade_config config;
+};
+
+static void convert(struct converter *converter)
+{
+    struct downgrade *downgrade = downgrade_open(&((struct older_backup *)converter)->config);
+    bool goes_on = downgrade != NULL;
+    for (struct bytes bytes; goes_on && converter_read(converter, &bytes);)
+        goes_on = downgrade_add(downgrade, bytes);
+    const char *failure = downgrade != NULL ? downgrade_finish(downgrade) : "out of memory";
+    if (failure != NULL && !converter->thread.stop) {
+        log_warn("a backup for an older command has failed", "why=\"%s\"", failure);
+        snprintf(converter->failure, sizeof converter->failure, "%s", failure);
+    }
+    downgrade_close(downgrade);
+}
+
+static enum err start_converter(struct request *request, uint32_t format)
+{
+    enum {
+        KEEPALIVE_MS = 200000,
+        FIRST_KEEPALIVE_MS = 15000
+    }; /* commands wait 300 s; 0.1.0 30 s */
+    struct server *server = request->http->server;
+    struct older_backup *older = calloc(1, sizeof *older);
+    if (older == NULL) return ERR_NOMEM;
+    struct converter *converter = request->older = &older->converter;
+    converter->host = &server->op;
+    converter->backup = request->backup;
+    converter->convert = convert;
+    older->config = (struct downgrade_config){.format = format,
+        .folder = server->config.data,
+        .keepalive_ms = format < BACKUP_FORMAT_STRINGS ? FIRST_KEEPALIVE_MS : KEEPALIVE_MS,
+        .write = converter_write,
+        .ctx = converter,
+        .stop = &converter->thread.stop};
+    return converter_start(converter, "downgrade");
+}
+
+/* ---- a full backup ---- */
+
 static enum err read_backup(struct request *request, void *at, size_t capacity, size_t *size_out)
 {
-    return node_backup_read(request->backup, at, capacity, size_out);
+    struct bytes out;
+    if (request->older == NULL) return node_backup_read(request->backup, at, capacity, size_out);
+    TRY(converter_poll(request->older, &out));
+    *size_out = out.size < capacity ? out.size : capacity;
+    memcpy(at, out.at, *size_out);
+    converter_consume(request->older, *size_out);
+    return OK;
+}
+
+bool request_backup_has_news(struct request *request)
+{
+    return request->older != NULL ? converter_poll(request->older, &(struct bytes){0}) != ERR_AGAIN
+                                  : node_backup_has_news(request->backup);
 }
 
 /* False: the outcome is decided, or the request runs again. */
@@ -31,6 +109,9 @@ static bool open_backup(struct request *request)
         http->backup = request;
         http->stats->backup_running = true;
         loop_wake(http->server->loop);
+        uint32_t format = format_of_client(request->head->command);
+        if (format < BACKUP_FORMAT) err = start_converter(request, format);
+        if (err != OK) request->outcome = outcome_err(err);
     } else if (err != ERR_BUSY) {
         request->outcome = outcome_err(err);
     } else if (http->stopping || request_is_older(request, BACKUP_TURN_MS)) {
@@ -46,6 +127,8 @@ void request_run_backup(struct request *request)
 {
     if (request->backup == NULL && !open_backup(request)) return;
     enum err err = node_backup_state(request->backup);
+    bool converts = request->older != NULL && (err == OK || request->older->has_input);
+    if (converts) err = converter_poll(request->older, &(struct bytes){0});
     if (err == ERR_AGAIN) {
         request_defer(request);
     } else if (err == OK) {
@@ -53,6 +136,8 @@ void request_run_backup(struct request *request)
             "Content-Disposition: attachment; filename=\"duramen.backup\"\r\n"
             "Cache-Control: no-store\r\n",
             "application/octet-stream", read_backup);
+    } else if (converts) {
+        request_fail(request, 409, "refused", request->older->failure);
     } else {
         bool busy = err == ERR_BUSY;
         request_fail(

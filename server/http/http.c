@@ -36,7 +36,7 @@ void http_turn(struct server *server)
     retry_deferred(http);
     live_turn(http);
     struct request *backup = http->backup;
-    if (backup != NULL && backup->read != NULL && node_backup_has_news(backup->backup))
+    if (backup != NULL && backup->read != NULL && request_backup_has_news(backup))
         connection_wake(connection_of(backup));
     if (server->now_ns - http->swept_ns > SWEEP_MS * MILLISECOND) {
         http->swept_ns = server->now_ns;

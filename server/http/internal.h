@@ -153,6 +153,7 @@ struct request {
     struct ticket_waiter waiter;
     uint64_t began_ns;
     struct node_backup *backup;
+    struct converter *older; /* converts the backup for an older command; else NULL */
     uint64_t news_seen; /* of /status/stream: as in news_next() */
     struct events events;
     struct changefeed *feed; /* server/http/watch.c's */
@@ -327,6 +328,8 @@ void request_finish(struct request *request);
 void request_retry(struct request *request);
 /* For handlers: it runs again in the next turn; or when there is room for writes, until its deadline. */
 void request_defer(struct request *request);
+/* For a request that has a backup: returns whether its stream can go on. */
+bool request_backup_has_news(struct request *request);
 void request_wait_for_room(struct request *request);
 /* Keeps server.client_bytes in step with the buffers. */
 void request_count_bytes(struct request *request);

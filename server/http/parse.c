@@ -143,6 +143,8 @@ static enum http_event take_field(struct http_parser *parser, struct bytes name,
     if (bytes_is_word(name, "duramen-client")) return keep(parser, HTTP_KEPT_CLIENT, value);
     if (bytes_is_word(name, "duramen-sequence")) return keep(parser, HTTP_KEPT_SEQUENCE, value);
     if (bytes_is_word(name, "last-event-id")) return keep(parser, HTTP_KEPT_LAST_EVENT, value);
+    if (bytes_is_word(name, "user-agent") && text_take_prefix(&value, "duramen/"))
+        return keep(parser, HTTP_KEPT_COMMAND, value);
     if (bytes_is_word(name, "connection")) {
         head->close |= http_list_has(value, bytes_of_text("close"));
         parser->keep_alive |= http_list_has(value, bytes_of_text("keep-alive"));
@@ -214,6 +216,7 @@ static enum http_event end_of_head(struct http_parser *parser)
     head->client = kept_value(parser, HTTP_KEPT_CLIENT);
     head->sequence = kept_value(parser, HTTP_KEPT_SEQUENCE);
     head->last_event = kept_value(parser, HTTP_KEPT_LAST_EVENT);
+    head->command = kept_value(parser, HTTP_KEPT_COMMAND);
     head->close |= head->minor == 0 && !parser->keep_alive;
     if (head->minor > 0 && head->host.at == NULL)
         return refuse(parser, 400, "an HTTP/1.1 request needs a Host");

@@ -33,6 +33,7 @@ struct http_head {
     struct http_target target; /* empty for OPTIONS * */
     /* Values without blanks around them; `at` is NULL if there is no such field. */
     struct bytes host, origin, authorization, client, sequence, last_event;
+    struct bytes command; /* what follows "duramen/" in a User-Agent that begins so */
     struct bytes if_match, if_none_match; /* several lines are joined */
     bool repeated; /* a field that must be single came twice */
     bool partial; /* there is a Content-Range */
@@ -60,6 +61,7 @@ enum http_kept {
     HTTP_KEPT_CLIENT,
     HTTP_KEPT_SEQUENCE,
     HTTP_KEPT_LAST_EVENT,
+    HTTP_KEPT_COMMAND,
     HTTP_KEPT_IF_MATCH,
     HTTP_KEPT_IF_NONE_MATCH,
     HTTP_KEPT_COUNT,

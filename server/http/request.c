@@ -4,8 +4,11 @@
  * is done. Else it has begun something whose callback answers (request_answer()) or lets the handler run again
  * (request_retry()), or it has put itself off until the next turn (request_defer()). */
 
+#include <stdlib.h>
+
 #include "base/check.h"
 #include "modules/changefeed/changefeed.h"
+#include "server/core/converter.h"
 #include "server/http/internal.h"
 #include "server/observe/probe.h"
 
@@ -155,6 +158,9 @@ void request_end(struct request *request)
     if (request->remote_active) node_request_cancel(http->server->node, &request->remote);
     request_end_operation(request);
     end_commands(request);
+    if (request->older != NULL) thread_stop(&request->older->thread);
+    free(request->older);
+    request->older = NULL;
     if (request->backup != NULL) {
         ASSERT(http->backup == request);
         http->backup = NULL;

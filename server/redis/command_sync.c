@@ -1,50 +1,26 @@
 #include <stdio.h>
 
 #include "base/logger.h"
-#include "base/thread.h"
-#include "cluster/node/backup.h"
 #include "exec/call/waiter.h"
 #include "modules/migration/export.h"
+#include "server/core/converter.h"
 #include "server/redis/command.h"
 
 /* SYNC and REPLCONF, as far as `redis-cli --rdb` needs them. The loop reads a backup, a thread converts it, and the
  * loop pushes the RDB file to the client, between two copies of a random mark. */
 
-enum { CHUNK = 256 << 10, MARK_SIZE = 40 };
+enum { MARK_SIZE = 40 };
 
 struct sync {
     struct waiter waiter;
-    struct node_backup *backup; /* stays open, so that a node makes one export at a time */
     struct export_config config;
     char mark[MARK_SIZE + 1];
     bool has_begun; /* the first mark is sent */
-    struct thread thread;
-    /* Under the thread's lock. While one of the two has bytes, only its reader touches them. */
-    size_t in_size;
-    struct bytes out;
-    bool in_ended, finished;
-    struct answer_failure failure;
-    uint8_t in[CHUNK];
+    struct converter
+        converter; /* its backup stays open, so that a node makes one export at a time */
 };
 
 /* ---- the thread ---- */
-
-static void wake_loop(struct sync *sync)
-{
-    sync->waiter.host->wake(sync->waiter.host->ctx);
-}
-
-static bool write_out(void *ctx, struct bytes bytes)
-{
-    struct sync *sync = ctx;
-    thread_lock(&sync->thread);
-    sync->out = bytes;
-    wake_loop(sync);
-    while (sync->out.size > 0 && !sync->thread.stop)
-        thread_wait(&sync->thread);
-    thread_unlock(&sync->thread);
-    return !sync->thread.stop;
-}
 
 static void log_note(void *ctx, const char *text)
 {
@@ -52,34 +28,17 @@ static void log_note(void *ctx, const char *text)
     log_warn("SYNC adapts the data to Redis", "change=\"%s\"", text);
 }
 
-/* Gives back the last chunk, and waits for the next. Returns its size; 0: there is none. */
-static size_t next_chunk(struct sync *sync, size_t last)
+static void convert(struct converter *converter)
 {
-    thread_lock(&sync->thread);
-    sync->in_size -= last;
-    wake_loop(sync);
-    while (sync->in_size == 0 && !sync->in_ended && !sync->thread.stop)
-        thread_wait(&sync->thread);
-    size_t size = sync->in_size;
-    thread_unlock(&sync->thread);
-    return size;
-}
-
-static void convert(void *ctx)
-{
-    struct sync *sync = ctx;
-    struct rdb_export *conversion = export_open(&sync->config);
+    struct rdb_export *conversion =
+        export_open(&CONTAINER_OF(converter, struct sync, converter)->config);
     const char *failure = conversion == NULL ? "out of memory" : NULL;
     uint64_t keys;
-    for (size_t size = 0; failure == NULL && (size = next_chunk(sync, size)) > 0;)
-        failure = export_add(conversion, bytes_of(sync->in, size));
+    for (struct bytes bytes; failure == NULL && converter_read(converter, &bytes);)
+        failure = export_add(conversion, bytes);
     if (failure == NULL) failure = export_finish(conversion, &keys);
-    if (failure != NULL) sync->failure = answer_failure_of(ANSWER_FAILED, failure);
+    if (failure != NULL) snprintf(converter->failure, sizeof converter->failure, "%s", failure);
     export_close(conversion);
-    thread_lock(&sync->thread);
-    sync->finished = true;
-    thread_unlock(&sync->thread);
-    wake_loop(sync);
 }
 
 /* ---- the loop ---- */
@@ -88,44 +47,36 @@ static void convert(void *ctx)
 static bool exchange(struct sync *sync)
 {
     struct op_client *client = sync->waiter.client;
-    bool has_pushes, has_room = client->door->unsent(client, &has_pushes) < CHUNK;
-    thread_lock(&sync->thread);
-    if (sync->in_size == 0 && !sync->in_ended) {
-        size_t size = 0;
-        enum err err = node_backup_read(sync->backup, sync->in, CHUNK, &size);
-        sync->in_size = err == OK ? size : 0;
-        sync->in_ended = err != OK && err != ERR_AGAIN;
-        if (err != ERR_AGAIN) thread_wake(&sync->thread);
-    }
-    if (sync->out.size > 0 && has_room) {
+    bool has_pushes, has_room = client->door->unsent(client, &has_pushes) < CONVERTER_CHUNK;
+    struct bytes out;
+    enum err err = converter_poll(&sync->converter, &out);
+    if (err == OK && has_room) {
         char head[MARK_SIZE + 8];
         snprintf(head, sizeof head, "$EOF:%s\r\n", sync->mark);
         if (!sync->has_begun) client_push(client, bytes_of_text(head));
         sync->has_begun = true;
-        client_push(
-            client, bytes_take(&sync->out, sync->out.size < CHUNK ? sync->out.size : CHUNK));
-        thread_wake(&sync->thread);
-        wake_loop(sync);
+        if (out.size > CONVERTER_CHUNK) out.size = CONVERTER_CHUNK;
+        client_push(client, out);
+        converter_consume(&sync->converter, out.size);
     }
-    bool finished = sync->finished && !has_pushes;
-    thread_unlock(&sync->thread);
-    return finished;
+    return err != OK && err != ERR_AGAIN && !has_pushes;
 }
 
 static void on_wake(struct waiter *waiter)
 {
     struct sync *sync = (struct sync *)waiter;
-    enum err err = sync->in_ended ? OK : node_backup_state(sync->backup);
+    enum err err = sync->converter.in_ended ? OK : node_backup_state(sync->converter.backup);
     if (err != OK && err != ERR_AGAIN) {
         struct answer_failure failure =
-            answer_failure_of(ANSWER_AGAIN, node_backup_reason(sync->backup));
+            answer_failure_of(ANSWER_AGAIN, node_backup_reason(sync->converter.backup));
         waiter_fail(waiter, &failure);
     } else if (err == ERR_AGAIN || !exchange(sync)) {
         waiter_sleep(
             waiter, op_turn_ns(waiter->host) + 1, AWAITS_NOTHING); /* until the next turn */
-    } else if (sync->failure.error != ANSWER_SOUND) {
-        log_warn("SYNC has failed", "reason=\"%s\"", sync->failure.text);
-        waiter_fail(waiter, &sync->failure);
+    } else if (sync->converter.failure[0] != '\0') {
+        struct answer_failure failure = answer_failure_of(ANSWER_FAILED, sync->converter.failure);
+        log_warn("SYNC has failed", "reason=\"%s\"", failure.text);
+        waiter_fail(waiter, &failure);
     } else {
         buffer_puts(waiter_call(waiter).answer.out, sync->mark);
         waiter_finish(waiter);
@@ -137,8 +88,8 @@ static void on_end(struct waiter *waiter)
 {
     struct sync *sync = (struct sync *)waiter;
     if (sync->has_begun) session_of_client(waiter->client)->flags |= SESSION_CLOSE_AFTER;
-    thread_stop(&sync->thread);
-    if (sync->backup != NULL) node_backup_close(sync->backup);
+    thread_stop(&sync->converter.thread);
+    if (sync->converter.backup != NULL) node_backup_close(sync->converter.backup);
 }
 
 static void run_sync(struct call *call)
@@ -150,8 +101,9 @@ static void run_sync(struct call *call)
         return;
     }
     struct sync *sync = waiter_new(&kind, sizeof *sync, call->host, call->client);
-    enum err err =
-        sync == NULL ? ERR_NOMEM : node_backup_open(call->node, BACKUP_WHOLE, &sync->backup);
+    enum err err = sync == NULL
+        ? ERR_NOMEM
+        : node_backup_open(call->node, BACKUP_WHOLE, &sync->converter.backup);
     if (err == ERR_BUSY) {
         waiter_end(&sync->waiter);
         answer_error(&call->answer, ANSWER_AGAIN,
@@ -162,12 +114,13 @@ static void run_sync(struct call *call)
         for (size_t i = 0; i < MARK_SIZE; i++)
             sync->mark[i] = "0123456789abcdef"[op_random(call->host, 16)];
         sync->config = (struct export_config){.folder = call_server(call)->config.data,
-            .write = write_out,
+            .write = converter_write,
             .note = log_note,
-            .ctx = sync,
-            .stop = &sync->thread.stop};
-        err = thread_start(
-            &sync->thread, (struct thread_config){.name = "export", .run = convert, .ctx = sync});
+            .ctx = &sync->converter,
+            .stop = &sync->converter.thread.stop};
+        sync->converter.host = call->host;
+        sync->converter.convert = convert;
+        err = converter_start(&sync->converter, "export");
         waiter_sleep(&sync->waiter, 0, AWAITS_NOTHING);
     }
     waiter_block(call, sync, err == OK);

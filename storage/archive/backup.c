@@ -18,8 +18,11 @@ enum err backup_writer_begin(struct backup_writer *writer, const struct backup_h
     *writer = (struct backup_writer){.codec = backup_codec_of(head)};
     struct buffer raw = {0};
     enum err err = OK;
-    for (uint32_t i = 0; err == OK && i <= header->ranges; i++)
+    for (uint32_t i = 0; err == OK && i <= header->ranges; i++) {
         err = backup_range_append(&raw, &ranges[i]);
+        if (err == OK && header->format == BACKUP_FORMAT_LEAST)
+            raw.size -= BACKUP_RANGE_SIZE - BACKUP_RANGE_SIZE_LEAST;
+    }
     size_t before = out->size;
     if (err == OK) err = buffer_append(out, head, sizeof head);
     if (err == OK) err = backup_pack(&writer->codec, BACKUP_RANGES, buffer_view(&raw), out);

@@ -26,6 +26,7 @@ enum {
     BACKUP_STORED_MAX = BACKUP_RAW_MAX + (BACKUP_RAW_MAX >> 7),
     BACKUP_ENTRY_HEAD = 16,
     BACKUP_RANGE_SIZE = 104,
+    BACKUP_RANGE_SIZE_LEAST = 24, /* in BACKUP_FORMAT_LEAST */
 };
 
 /* A value's version has 48 bits in the store, and LSNs are kept below that, too. */

@@ -29,6 +29,11 @@ enum err point_set(struct backup_point *point, const struct backup_header *heade
 enum err point_parse(struct backup_point *point, struct bytes file) MUST_CHECK;
 /* The sum of all indexes. No index falls from one moment to the next, so this orders the points of a cluster. */
 uint64_t point_position(const struct backup_point *point);
+/* Returns whether the point is of a backup that was converted for an older command. No log continues that. */
+static inline bool point_is_converted(const struct backup_point *point)
+{
+    return point->ranges[META_RANGE].hash == 0;
+}
 /* Both have one cluster id, and as many ranges. */
 bool point_is_of(const struct backup_point *point, const struct backup_header *header);
 /* Appends the indexes of both for each range. False: no entry is between them. */
