@@ -1,4 +1,5 @@
 #include "storage/disk_reader.h"
+#include "base/check.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -23,6 +24,8 @@ _Static_assert((int)DISK_READS_MAX <= DIRECT_READS_MAX, "all reads may be direct
 
 static struct disk_read *read_of(struct disk_reader *reader, uint64_t number)
 {
+    ASSERT(
+        number != 0 && reader->added - number < DISK_READS_MAX); /* its place is not reused yet */
     return &reader->queue[number % DISK_READS_MAX];
 }
 
@@ -118,8 +121,12 @@ static uint64_t read_if_absent(
     struct kv_extent extent = page->extent;
     if (extent.size > EXTENT_MAX) extent.size = EXTENT_MAX;
     struct disk_read *read = read_of(reader, number);
+    /* the kernel must be done with the place and its copy */
+    ASSERT(number - reader->ended <= DISK_READS_MAX);
+    ASSERT_IF(number > DISK_READS_MAX && read->cached == 0, read->direct.state != DIRECT_PENDING);
     *read = (struct disk_read){.snapshot = page->snapshot};
     if (is_direct) {
+        ASSERT(page->kind == KV_LEAF); /* only a leaf fits into a copy */
         read->direct = (struct direct_read){.offset = extent.offset,
             .size = KV_PAGE_SIZE,
             .to = reader->copies + number % DISK_READS_MAX * KV_PAGE_SIZE,
@@ -135,6 +142,7 @@ static uint64_t read_if_absent(
 static const uint8_t *result_of(
     struct disk_reader *reader, struct disk_read *read, const struct kv_page *page)
 {
+    ASSERT_IF(read->cached == 0, read->direct.state != DIRECT_PENDING);
     read->is_used = true;
     if (read->cached != 0) return page->at;
     if (read->direct.state == DIRECT_DONE && page->kind == KV_LEAF &&
@@ -187,6 +195,7 @@ void disk_reader_poll(struct disk_reader *reader)
     direct_reads_poll(&reader->direct);
     while (disk_reader_has_ended(reader, reader->ended + 1))
         reader->ended++;
+    ASSERT(reader->ended <= reader->submitted && reader->submitted <= reader->added);
 }
 
 bool disk_reader_has_ended(const struct disk_reader *reader, uint64_t number)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 
+#include "base/check.h"
 #include "base/prefetch.h"
 #include "storage/huge_pages.h"
 
@@ -34,6 +35,12 @@ static size_t chunk_size(const struct row_cache *cache)
     return (size_t)1 << cache->chunk_bits;
 }
 
+/* Returns the position behind the last chunk. */
+static uint64_t chunks_end(const struct row_cache *cache)
+{
+    return cache->tail + (cache->chunks.count << cache->chunk_bits);
+}
+
 static struct row *row_at(const struct row_cache *cache, uint64_t position)
 {
     uint8_t *chunk = *RING_AT(&cache->chunks, (position - cache->tail) >> cache->chunk_bits);
@@ -58,6 +65,7 @@ static void set_spare(struct row_cache *cache, uint8_t *chunk)
 
 static void evict_chunk(struct row_cache *cache)
 {
+    ASSERT(cache->chunks.count > 0);
     set_spare(cache, *RING_FIRST(&cache->chunks));
     RING_DROP(&cache->chunks);
     cache->tail += chunk_size(cache);
@@ -67,6 +75,7 @@ static void evict_chunk(struct row_cache *cache)
 static bool add_chunk(struct row_cache *cache, uint64_t position)
 {
     size_t size = chunk_size(cache);
+    ASSERT(position == chunks_end(cache) && cache->head <= position);
     if (row_cache_is_full(cache) || position + size > POSITION_END || !RING_ROOM(&cache->chunks, 1))
         return false;
     uint8_t *chunk = cache->spare;
@@ -104,6 +113,8 @@ void row_cache_fit(struct row_cache *cache, size_t limit)
         evict_chunk(cache);
     if (row_cache_is_full(cache) || cache->head + 2 * chunk_size(cache) > POSITION_END)
         row_cache_clear(cache);
+    ASSERT(cache->tail > (uint64_t)DROPPED * UNIT && cache->tail <= cache->head);
+    ASSERT_IF(cache->chunks.count > 0, row_cache_bytes(cache) <= limit);
 }
 
 size_t row_cache_bytes(const struct row_cache *cache)
@@ -135,10 +146,14 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
     const struct value *value)
 {
     size_t size = round_up(offsetof(struct row, key) + key.size + value->bytes.size, UNIT);
-    uint64_t end = cache->tail + (cache->chunks.count << cache->chunk_bits);
+    uint64_t end = chunks_end(cache);
     if (size > ROW_CACHE_ROW_MAX || size > chunk_size(cache)) return;
     if (cache->head + size > end && !add_chunk(cache, end)) return;
     if (!key_index_reserve(&cache->index, hash, (uint32_t)(cache->tail / UNIT))) return;
+    /* the row lies within the last chunk, and its position fits into a slot */
+    ASSERT(cache->head + size <= chunks_end(cache) &&
+        chunks_end(cache) - cache->head <= chunk_size(cache));
+    ASSERT(cache->head % UNIT == 0 && cache->head < POSITION_END);
     struct row *row = row_at(cache, cache->head);
     *row = (struct row){.version = value->version,
         .expires_ms = value->expires_ms,

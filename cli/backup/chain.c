@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/codec.h"
 #include "base/text.h"
 
@@ -131,6 +132,7 @@ static enum err read_file(
 enum err chain_read_base(
     struct chain *chain, const struct backup_name *name, struct chain_base *base_out)
 {
+    ASSERT(!name->is_piece);
     const backup_names *pieces = &chain->own.pieces;
     TRY(read_file(
         chain, name, (struct backup_observer){.point = &chain->point, .only_point = true}));
@@ -206,6 +208,8 @@ static enum err take_block(void *ctx, struct bytes raw)
 enum err chain_read_piece(struct chain *chain, const struct backup_name *name, bool follows,
     struct backup_name *previous_out)
 {
+    ASSERT(name->is_piece);
+    ASSERT_IF(follows, chain->point.ranges != NULL);
     struct piece_reading reading = {chain, name, .previous = previous_out, .follows = follows};
     struct backup_point *end = &reading.end;
     *previous_out = (struct backup_name){0};
@@ -219,6 +223,7 @@ enum err chain_read_piece(struct chain *chain, const struct backup_name *name, b
                       : point_set(&chain->point, &end->header, end->ranges);
     }
     if (err == OK) chain->time_ms = name->time_ms;
+    ASSERT_IF(err == OK, point_position(&chain->point) == name->to);
     free(end->ranges);
     return err == ERR_GAP
         ? EXPLAIN(chain, err, "%s does not continue the log before it", chain->path)
@@ -266,6 +271,7 @@ static enum err find_base(
 /* The log goes on only at `next`. That is no damage if it began anew there, or if what is missing is not wanted. */
 static enum err judge_gap(struct chain *chain, const struct backup_name *next, int64_t time_ms)
 {
+    ASSERT(next->from > point_position(&chain->point));
     struct backup_name missing;
     struct backup_point point = chain->point;
     int64_t reached_ms = chain->time_ms;
@@ -307,9 +313,12 @@ static enum err follow_log(struct chain *chain, size_t first, int64_t time_ms, u
 
 enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position)
 {
+    ASSERT(chain->replay == NULL); /* a replay belongs to one full backup */
     struct chain_base base = {0};
     TRY(find_base(chain, time_ms, position, &base));
     enum err err = follow_log(chain, base.first_piece, time_ms, position);
+    ASSERT_IF(err == OK, chain->time_ms <= time_ms && point_position(&chain->point) <= position);
+    ASSERT_IF(err == OK, point_position(&chain->point) >= base.position);
     if (err == ERR_CORRUPT || err == ERR_GAP || err == ERR_NOT_FOUND) {
         char *advice = strstr(chain->detail, "; ");
         if (advice != NULL) *advice = '\0';

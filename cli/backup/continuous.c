@@ -6,6 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "cli/backup/backup.h"
 #include "cli/backup/chain.h"
 #include "modules/restore/log_fetch.h"
@@ -232,6 +233,7 @@ static const char *name_piece(struct shipper *self, struct backup_name *name, bo
 /* An upload in parts needs its name before all entries are known, so that says that it may have events. */
 static enum err write_piece(struct shipper *self, struct piece_writer *piece)
 {
+    ASSERT(self->chain.point.ranges != NULL && self->cut.ranges != NULL);
     const struct backup_point *point = &self->chain.point;
     struct buffer link = BUFFER_ON_STACK(2 * sizeof(uint64_t) + BACKUP_NAME_SIZE);
     struct backup_header header = self->cut.header;
@@ -282,6 +284,9 @@ static enum err store_piece(struct shipper *self, int64_t time_ms)
     sink_deinit(&piece.sink);
     buffer_deinit(&piece.out);
     TRY(err);
+    /* names sort in the order of writing, and a piece has all entries up to its cut */
+    ASSERT(piece.name.time_ms > self->last.time_ms);
+    ASSERT(point_position(&self->fetched) == piece.name.to);
     self->last = piece.name;
     return point_set(&chain->point, &self->cut.header, self->cut.ranges);
 }
@@ -311,6 +316,7 @@ static bool make_cut(struct shipper *self)
 /* If this fails, the cluster only shows an older point. */
 static void tell_cluster(struct shipper *self, double cut_s)
 {
+    ASSERT(self->has_base && self->last.text[0] != '\0'); /* the point can be restored */
     char path[128];
     snprintf(path, sizeof path, "/backup/verified?cluster=%s&log_age_ms=%.0f",
         self->series->cluster_id, (cli_now_s() - cut_s) * 1000);

@@ -1,4 +1,5 @@
 #include "cli/migration/follower.h"
+#include "base/check.h"
 
 #include <math.h>
 #include <poll.h>
@@ -7,6 +8,12 @@
 #include <unistd.h>
 
 enum { WAIT_MS = 20, POLL_MS = 50, LOG_EVERY_S = 10, STEP_COMMANDS = 8192 };
+
+/* The phases of a follower:
+ *
+ *   COPYING --> FOLLOWING --> NONE     after the full copy; after the switch
+ *   FOLLOWING --> COPYING              the source cannot resume
+ *   COPYING --> NONE                   the first copy has failed */
 
 #define RESTART_ADVICE "add --restart to empty the followed buckets and copy them again"
 
@@ -95,6 +102,8 @@ static bool prepare(struct loader *loader, uint64_t bucket)
 
 static enum err copy_shard(struct follower *self, size_t index)
 {
+    /* a copy must not advance the position in the stream */
+    ASSERT(self->target.state.phase == MIGRATION_COPYING && self->target.mark == NULL);
     struct feed *feed = &self->feeds[index];
     struct shard_position *position = &self->positions[index];
     while (!source_link_enter_copy(&feed->link))
@@ -130,6 +139,7 @@ static enum err copy_all(struct follower *self)
     for (size_t i = 0; i < self->count; i++)
         self->feeds[i].link.copies_wanted = self->feeds[i].link.copies + 1;
     memset(self->loader.counts, 0, sizeof self->loader.counts);
+    ASSERT(target->state.phase == MIGRATION_COPYING || target->state.phase == MIGRATION_FOLLOWING);
     target->state.phase = MIGRATION_COPYING;
     if (!target_clear(target)) return ERR_CLOSED;
     for (size_t i = 0; i < self->count; i++)
@@ -137,6 +147,8 @@ static enum err copy_all(struct follower *self)
     if (!target_commit(target) || !load_verify(&self->loader, NULL)) return ERR_CLOSED;
     /* an empty source will most likely use database 0 */
     if (target->state.locked == 0 && !target_lock(target, 0)) return ERR_CLOSED;
+    /* clients may read from now on, so the whole copy must be committed */
+    ASSERT(target->state.phase == MIGRATION_COPYING && target->units.count == 0);
     target->state.phase = MIGRATION_FOLLOWING;
     self->shown_s = 0;
     self->is_first_copy = false;
@@ -149,6 +161,8 @@ static enum err copy_all(struct follower *self)
 
 enum err follower_apply(struct follower *self, size_t index, uint64_t limit)
 {
+    ASSERT(self->target.state.phase == MIGRATION_FOLLOWING);
+    ASSERT(self->target.units.count == 0); /* a batch has the commands of only one shard */
     struct replay *replay = &self->feeds[index].replay;
     enum err err = OK;
     self->target.mark = &self->positions[index].mark;

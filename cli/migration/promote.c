@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "base/codec.h"
 #include "base/text.h"
 #include "cli/migration/follower.h"
@@ -371,6 +372,7 @@ static void unpause(struct follower *follower)
 
 enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
 {
+    ASSERT(self->target.state.phase == MIGRATION_FOLLOWING);
     size_t lists = self->count * NODE_BUCKETS_NUMBERED;
     struct promotion promotion = {.follower = self,
         .id = id,
@@ -379,6 +381,7 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
     if (promotion.suspects == NULL) return ERR_NOMEM;
     self->target.state.answer.size = self->answer.size = 0;
     enum err err = promote(&promotion);
+    ASSERT_IF(err == OK, self->target.units.count == 0 && promotion.has_paused == pauses);
     if (err != OK && promotion.has_paused) unpause(self);
     for (size_t i = 0; i < lists; i++) {
         buffer_deinit(&promotion.suspects[i]);

@@ -6,6 +6,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/codec.h"
 #include "base/decimal.h"
 #include "base/escape.h"
@@ -190,8 +191,10 @@ static void drop_batch(struct target *target)
 /* The cluster works on some batches while the caller fills the next. Only one of them may have a large value. */
 static bool send_batch(struct target *target)
 {
+    ASSERT(!target->locks); /* these batches may run twice */
     bool settled = settle(target, target->batch.bytes.size > BUFFER_KEEP ? 0 : SENT_MAX - 1);
     if (settled && target->units.count > 0) {
+        ASSERT(target->sent_count - target->settled_count < SENT_MAX);
         struct sent_batch *sent = &target->sent[target->sent_count++ % SENT_MAX];
         struct buffer spare = sent->bytes;
         *sent = (struct sent_batch){target->batch.bytes, target->units.count};
@@ -207,8 +210,11 @@ static bool send_batch(struct target *target)
 /* Applies the units from `first` up to `end`, with the record. */
 static enum client_outcome apply(struct target *target, size_t first, size_t end)
 {
+    ASSERT(first <= end && end <= target->units.count);
+    ASSERT_IF(end > 0, target->locks);
     struct unit from = first > 0 ? target->units.at[first - 1] : (struct unit){0};
     struct unit to = end > 0 ? target->units.at[end - 1] : from;
+    ASSERT(from.end <= to.end && to.end <= target->batch.bytes.size);
     struct stream_mark unused = {0},
                        *mark = target->mark != NULL && end > 0 ? target->mark : &unused,
                        old = *mark;
@@ -282,6 +288,7 @@ static bool send_if_full(struct target *target)
 
 bool target_add_unit(struct target *target, struct commands *commands, struct stream_mark mark)
 {
+    ASSERT(target->locks);
     if (commands->bytes.failed) return cli_complain("out of memory");
     if (commands->words > 0) codec_put_bytes(&target->batch.bytes, buffer_view(&commands->bytes));
     target->batch.words += commands->words;

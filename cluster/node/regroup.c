@@ -188,8 +188,10 @@ static enum err take_step(
     case REGROUP_RESTART:
         return begin_attempt(node, record, layout->to_slot, layout->bytes, layout->limit);
     case REGROUP_CLOSE:
+        ASSERT(record->closing == 0);
         return together_advance_clock(node, &record->closing);
     case REGROUP_REOPEN:
+        ASSERT(record->closing != 0);
         record->closing = 0;
         return OK;
     case REGROUP_SWITCH:

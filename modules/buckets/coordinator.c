@@ -52,8 +52,34 @@ static const struct bucket_layout *layout_of(const struct coordinator *coordinat
     return &node_bucket_settings(coordinator->host->node, coordinator->bucket)->layout;
 }
 
+/* Each phase ends with one decision:
+ *
+ *   copying --CLOSE--> closed --SWITCH--> done       both need every range to be ready
+ *   closed --REOPEN--> copying
+ *   either --RESTART--> copying, or --GIVE_UP--> done */
+static bool is_legal(const struct coordinator *coordinator, enum regroup_step step)
+{
+    bool is_closed = coordinator->closing != 0;
+    bool all_ready = coordinator->ready_count == node_ranges(coordinator->host->node);
+    switch (step) {
+    case REGROUP_CLOSE:
+        return !is_closed && all_ready;
+    case REGROUP_SWITCH:
+        return is_closed && all_ready;
+    case REGROUP_REOPEN:
+        return is_closed;
+    case REGROUP_RESTART:
+    case REGROUP_GIVE_UP:
+        return true;
+    case REGROUP_PROGRESS:
+        return false;
+    }
+    UNREACHABLE();
+}
+
 static void decide(struct coordinator *coordinator, enum regroup_step step, uint64_t number)
 {
+    ASSERT(!coordinator->has_decided && is_legal(coordinator, step));
     scatter_cancel(&coordinator->scatter);
     coordinator->has_decided = true;
     coordinator->step = step;
@@ -95,6 +121,7 @@ static bool take(struct scatter_slot *slot, struct codec_reader *reader)
     if (state == RANGE_READY && !coordinator->ready[slot->range]) {
         coordinator->ready[slot->range] = true;
         coordinator->ready_count++;
+        ASSERT(coordinator->ready_count <= node_ranges(coordinator->host->node));
     }
     slot->scatter->host->wake(slot->scatter->host->ctx); /* the next range may be led here */
     return true;
@@ -106,6 +133,7 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
     struct node *node = scatter->host->node;
     const struct bucket_layout *layout = layout_of(coordinator);
     uint64_t now_ns = op_turn_ns(coordinator->host);
+    ASSERT(!coordinator->has_decided); /* a decision cancels the round */
     scatter->host->wake(scatter->host->ctx);
     if (layout->attempt != coordinator->attempt) return;
     if (coordinator->worst == RANGE_CANCELLED) {
@@ -136,6 +164,7 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
 
 static void start_round(struct coordinator *coordinator)
 {
+    ASSERT(!coordinator->has_decided && coordinator->scatter.running == 0);
     coordinator->copied = 0;
     coordinator->scatter = (struct scatter){.host = coordinator->host,
         .first = 1,
@@ -150,6 +179,7 @@ static void start_round(struct coordinator *coordinator)
 
 static void begin_phase(struct coordinator *coordinator, uint32_t attempt, uint32_t closing)
 {
+    ASSERT(attempt != 0 && attempt >= coordinator->attempt);
     scatter_cancel(&coordinator->scatter);
     coordinator->attempt = attempt;
     coordinator->closing = closing;

@@ -88,6 +88,7 @@ static struct list *movers_of(const struct op_host *host)
 
 static void fail(struct mover *mover, enum range_state failure, const char *why)
 {
+    ASSERT(failure == RANGE_LOST || failure == RANGE_NO_ROOM);
     if (mover->failure != RANGE_BUSY) return;
     mover->failure = failure;
     log_info("a range cannot go on with its part of a regrouping", "bucket=%s range=%u why=\"%s\"",
@@ -104,6 +105,8 @@ static uint16_t slot_for(const struct mover *mover, struct bytes key)
 /* Appends an effect for a target. Returns the copy of its key, which the value follows; NULL: no memory. */
 static uint8_t *add(struct mover *mover, uint16_t range, const struct effect *effect)
 {
+    ASSERT(mover->waiting == 0); /* rounds do not overlap */
+    ASSERT(range >= mover->first_target && range - mover->first_target < mover->target_count);
     struct target *target = &mover->targets[range - mover->first_target];
     struct buffer *body = &target->body;
     size_t size = effect_size(effect->key.size, effect->value.size);
@@ -357,6 +360,7 @@ static bool read_adopted(struct reading *reading)
 static bool read_pass(struct reading *reading)
 {
     struct mover *mover = reading->mover;
+    ASSERT(mover->pass != PASS_DONE && mover->read == mover->adopted.count);
     reading->prefix = bytes_of("", 0);
     uint16_t bucket = mover->pass == PASS_KEYS ? mover->source : ONCE_BUCKET;
     if (!read_records(reading, bucket, &mover->position)) return false;
@@ -384,6 +388,8 @@ static bool read_slice(struct mover *mover, bool was_behind)
 {
     struct op_host *host = mover->host;
     struct node *node = host->node;
+    /* an older effect from the log must not follow a record from the store */
+    ASSERT(mover->next > node_applied(node, mover->range));
     bool is_bulk = mover->pass != PASS_DONE;
     bool is_paced = is_bulk && node_bucket_settings(node, mover->bucket)->layout.limit == 0;
     bool yields = !was_behind && node_holds_writes(node, 0); /* but not to its own hold */
@@ -409,6 +415,8 @@ static bool read_slice(struct mover *mover, bool was_behind)
 
 static void end_round(struct mover *mover)
 {
+    ASSERT(mover->waiting == 0 && mover->flushed < mover->next);
+    ASSERT_IF(mover->round_completes, !has_more_to_read(mover));
     mover->flushed = mover->round_completes ? mover->next - 1 : 0;
     mover->round_bytes = 0;
 }
@@ -429,6 +437,7 @@ static void on_staged(void *ctx, struct rpc_reply *reply)
     struct mover *mover = ctx;
     struct target *target = CONTAINER_OF(reply->rpc, struct target, rpc);
     const struct answer_failure *failure = rpc_failure(reply);
+    ASSERT(mover->waiting > 0 && target->body.size == 0);
     mover->waiting--;
     if (reply->outcome != NODE_REPLIED) {
         codec_put_bytes(&target->body, target->rpc.request.sent);
@@ -460,6 +469,7 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
 {
     struct node *node = host->node;
     const struct bucket_layout *layout = &node_bucket_settings(node, bucket)->layout;
+    ASSERT(layout->attempt != 0);
     bool spreads = layout->to_slot == SLOT_SPREAD;
     uint16_t count = spreads ? (uint16_t)node_ranges(node) : 1;
     struct mover *mover = calloc(1, sizeof *mover + count * sizeof *mover->targets);
@@ -510,9 +520,11 @@ struct mover *mover_find(struct op_host *host, uint16_t range, uint16_t bucket)
 
 void mover_fence(struct mover *mover, uint32_t closing)
 {
+    ASSERT(closing != 0 && is_current(mover));
     if (mover->closing == closing) return;
     mover->closing = closing;
     mover->fence = node_proposed(mover->host->node, mover->range);
+    ASSERT(mover->fence >= mover->start);
     mover->host->wake(mover->host->ctx);
 }
 

@@ -65,11 +65,14 @@ static enum range_state advance(
     struct node *node = host->node;
     struct mover *mover = mover_find(host, range, bucket);
     uint16_t source = node_regroup_source(node, bucket);
+    ASSERT(node_bucket_settings(node, bucket)->layout.attempt != 0);
     if (source != bucket && !modules_is_restored(host, range, source)) return RANGE_CANCELLED;
     if (mover == NULL && is_source(node, range, bucket)) return RANGE_LOST;
     bool may_go_on = modules_may_regroup(host, range, bucket) &&
         (closing == 0 ||
             (closing == node_bucket_closing(node, bucket) && log_fence(node, range, bucket)));
+    /* the coordinator switches on this reply, so no write may follow it */
+    ASSERT_IF(may_go_on && closing != 0, node_bucket_is_frozen(node, range, bucket));
     if (mover != NULL && may_go_on && closing != 0) mover_fence(mover, closing);
     enum range_state state = mover != NULL ? mover_state(mover, closing, copied_out) : RANGE_READY;
     return state == RANGE_READY && !may_go_on ? RANGE_BUSY : state;
@@ -130,6 +133,7 @@ static enum err put_reply(
 
 static enum err stage(const struct batch *batch, const struct effect *effect)
 {
+    ASSERT(node_txn_effects(batch->host->node) > 0); /* for effects_are_staged() */
     struct node *node = batch->host->node;
     struct value value = {
         .bytes = effect->value, .expires_ms = effect->expires_ms, .flags = effect->flags};
@@ -172,6 +176,7 @@ static enum err stage_piece(struct batch *batch)
         node_regroup_set_staged(node, batch->range, batch->bucket, batch->source, batch->staged);
     while (err == OK && effect_next(&piece, &effect) == OK)
         err = stage(batch, &effect);
+    ASSERT_IF(err == OK, piece.size == 0); /* the stored count covers only staged effects */
     if (err == OK) (void)node_txn_commit(node);
     if (err != OK) node_txn_abort(node);
     return err;
@@ -198,6 +203,7 @@ static bool stage_execute(
         batch.effects = bytes_skip(reader->rest, batch.staged - offset);
     while (err == OK && batch.effects.size > 0)
         err = stage_piece(&batch);
+    ASSERT_IF(err == OK, batch.staged - offset >= reader->rest.size);
     if (err == ERR_AGAIN) return false;
     if (err != OK) {
         return execution_fail(

@@ -102,6 +102,7 @@ static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buff
         return reply_error(call, "syntax error");
     struct call one = client_call(call->client, NULL, (uint32_t)count, call->argv + *at + 2);
     *at += 2 + one.argc;
+    ASSERT(*at <= call->argc);
     reply->size = 0;
     one.answer.out = reply;
     one.execution = call->execution;
@@ -149,6 +150,8 @@ static struct plan check_lock(struct call *call, uint16_t bucket, const struct m
 
 static void apply(struct call *call, const struct migration *old, struct migration *new)
 {
+    ASSERT(old->stamp != new->stamp); /* a repeated batch must not run again */
+    ASSERT_IF(new->phase == MIGRATION_NONE, new->locked == 0); /* no lock expires with its record */
     struct buffer record = {0}, reply = {0};
     for (uint16_t bucket = 0; bucket < (uint16_t)NODE_BUCKETS_NUMBERED; bucket++) {
         if (((new->locked & ~old->locked) >> bucket & 1) != 0 &&

@@ -30,6 +30,8 @@ struct rdb_export {
 static bool begin_key(
     struct rdb_export *self, uint16_t bucket, struct bytes key, const struct value *value)
 {
+    ASSERT_IF(
+        self->writes, self->databases[bucket] < NODE_BUCKETS_NUMBERED || self->keys[bucket] == 0);
     if (self->writes) rdb_file_key(&self->writer, self->databases[bucket], key, value->expires_ms);
     self->keys[bucket] += !self->writes;
     return self->writes;
@@ -126,6 +128,7 @@ static void run_pass(struct rdb_export *self)
 /* Redis has no named buckets, so they get the numbers that are free. */
 static void choose_databases(struct rdb_export *self)
 {
+    ASSERT(!self->writes);
     uint8_t next = 0;
     for (size_t id = 0; id < NODE_BUCKETS_MAX && self->config.bucket == NULL; id++) {
         char text[160];

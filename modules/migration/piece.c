@@ -54,6 +54,7 @@ static bool write_staged(struct call *call, const struct staged *staged)
     int64_t until_ms = node_now_ms(call->node) + KEEP_MS;
     chore.expires_ms = until_ms + CHORE_LATER_MS;
     if (is_large(&chore)) {
+        ASSERT(chore.bytes.size >= VALUE_ID_SIZE);
         uint16_t range = staged->parts.range, bucket = NODE_CHORE_BUCKETS + call->bucket;
         struct bytes key = build_chore_key(chore.bytes.at, at);
         if (!(staged->finished ? node_delete_in(call->node, range, bucket, key)
@@ -72,6 +73,7 @@ static bool write_staged(struct call *call, const struct staged *staged)
 /* False: an error is answered, or the work has ended. */
 static bool add_piece(struct call *call, struct staged *staged, struct bytes piece)
 {
+    ASSERT(!staged->finished);
     struct rdb_payload payload;
     struct work *work = call_work(call);
     if (work == NULL) return false;

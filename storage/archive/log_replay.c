@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/check.h"
 #include "base/file.h"
 #include "base/text.h"
 #include "storage/patch.h"
@@ -40,10 +41,11 @@ struct log_replay {
     struct memtable *memtable; /* NULL after the last run */
     ARRAY(struct run) runs;
     bool dropped[STORED_NO_OWNER + 1]; /* by owner */
-    enum err (*take)(void *ctx, struct bytes raw);
+    enum err (*take)(void *ctx, struct bytes raw); /* NULL outside of a pass */
     void *ctx;
     struct buffer out;
     struct range_log {
+        uint64_t last_index; /* of the entries that were added */
         ARRAY(struct clear) clears; /* the last one of each bucket, sorted */
         struct cursor *first; /* of the newest run with the least key; NULL: all are at their end */
     } logs[];
@@ -136,6 +138,8 @@ static enum err add_clear(struct log_replay *replay, const struct effect *effect
     if (place == log->clears.count || clear->bucket != effect->bucket)
         memmove(clear + 1, clear, (log->clears.count++ - place) * sizeof *clear);
     *clear = (struct clear){effect->bucket, index};
+    ASSERT_IF(place > 0, clear[-1].bucket < clear->bucket);
+    ASSERT_IF(place + 1 < log->clears.count, clear->bucket < clear[1].bucket);
     /* the same entry may have written the bucket before */
     return memtable_clear_bucket(replay->memtable, effect->range, effect->bucket);
 }
@@ -177,6 +181,9 @@ static enum err add_effect(struct log_replay *replay, const struct effect *effec
 
 enum err log_replay_add(struct log_replay *replay, const struct log_entry *entry)
 {
+    ASSERT(replay->memtable != NULL && entry->range <= replay->ranges);
+    ASSERT(entry->index > replay->logs[entry->range].last_index);
+    replay->logs[entry->range].last_index = entry->index;
     for (struct bytes rest = entry->effects; rest.size > 0;) {
         struct effect effect;
         TRY(effect_next(&rest, &effect));
@@ -190,6 +197,7 @@ enum err log_replay_add(struct log_replay *replay, const struct log_entry *entry
 /* Moves all runs of the range past `key`. The empty key is before their first records. */
 static enum err pass_key(struct log_replay *replay, uint16_t range, struct bytes key)
 {
+    ASSERT(replay->memtable == NULL); /* all effects are in runs */
     struct cursor *first = NULL;
     for (size_t i = 0; i < replay->runs.count; i++) {
         struct cursor *cursor = &replay->runs.at[i].cursors[range];
@@ -286,6 +294,7 @@ enum err log_replay_begin(
 
 enum err log_replay_merge(struct log_replay *replay, struct bytes raw)
 {
+    ASSERT(replay->take != NULL);
     while (raw.size > 0) {
         struct backup_entry old;
         TRY(backup_entry_next(&raw, replay->ranges, &old));
@@ -296,7 +305,10 @@ enum err log_replay_merge(struct log_replay *replay, struct bytes raw)
 
 enum err log_replay_end(struct log_replay *replay)
 {
+    ASSERT(replay->take != NULL);
     for (uint32_t range = 0; range <= replay->ranges; range++)
         TRY(give_up_to(replay, (uint16_t)range, NULL));
-    return give_block(replay);
+    enum err err = give_block(replay);
+    replay->take = NULL;
+    return err;
 }
