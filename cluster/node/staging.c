@@ -35,14 +35,19 @@ static enum err get_current(
     return load_u32(value.bytes.at) == attempt_of(node, bucket) ? OK : ERR_NOT_FOUND;
 }
 
+/* False: no room. */
+static bool clear_if_used(struct node *node, uint16_t range, uint16_t bucket)
+{
+    return node_count(node, NODE_PENDING, range, bucket) == 0 || node_clear(node, bucket, range);
+}
+
 /* Also stores the layout clock: a later leader that knew less could mistake the live keys for the staging area. */
 static enum err clear_staging(struct node *node, uint16_t range, uint16_t bucket)
 {
     for (size_t i = 0; i < STORED_OWNED_KINDS; i++) {
         if (!stored_is_moved(stored_owned_kinds[i])) continue;
         uint16_t staged = stored_flip(stored_owned_kinds[i] + bucket);
-        if (node_count(node, NODE_PENDING, range, staged) > 0 && !node_clear(node, staged, range))
-            return ERR_NOMEM;
+        if (!clear_if_used(node, range, staged)) return ERR_NOMEM;
     }
     return together_note_closing(node, range, node->buckets.closings);
 }
@@ -76,6 +81,12 @@ enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
     if (node_get_in(node, NODE_PENDING, range, USE_BUCKET, key, &value) != ERR_NOT_FOUND &&
         !node_delete_in(node, range, USE_BUCKET, key))
         return ERR_NOMEM;
+    for (size_t i = 0; i < STORED_OWNED_KINDS; i++) {
+        uint16_t derived = stored_owned_kinds[i] + bucket;
+        if (stored_rules(derived)->regroup == ON_REGROUP_RECOUNT &&
+            !clear_if_used(node, range, derived))
+            return ERR_NOMEM;
+    }
     return together_note_closing(node, range, node_bucket_closing(node, bucket));
 }
 
