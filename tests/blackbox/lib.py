@@ -557,13 +557,14 @@ class Result:
         return "exit %s, out %r, err %r" % (self.code, self.out[-800:], self.err[-800:])
 
 
-def run(*args, timeout=300.0, env=None, stdin=None, text=True):
+def run(*args, timeout=300.0, env=None, stdin=None, text=True, program=None):
     """Runs `duramen ARGS` to its end."""
     environment = own_environment()
     environment.pop("DURAMEN_IO_THREADS", None)  # it is meant for nodes, and would outrank a test's config file
     environment.update(env or {})
     done = subprocess.run(
-        [DURAMEN] + [str(arg) for arg in args], input=stdin, stdin=None if stdin is not None else subprocess.DEVNULL,
+        [program or DURAMEN] + [str(arg) for arg in args], input=stdin,
+        stdin=None if stdin is not None else subprocess.DEVNULL,
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=timeout, env=environment, preexec_fn=_die_with_parent())
     error = done.stderr.decode("utf-8", "replace")
     return Result(done.returncode, done.stdout.decode("utf-8", "replace") if text else done.stdout, error)

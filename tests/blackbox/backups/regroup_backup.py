@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Backups, restores, `verify` and the scrub take the live keys of a bucket and not its staging area, at any step of a
-regrouping. A restore carries the layouts over.
-
-With OLDER=/opt/duramen-0.7.0/duramen, two more tests restore into that release, and from it."""
+regrouping. A restore carries the layouts over."""
 
 import http.server
 import json
@@ -17,6 +15,7 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, key_of_range, main, temp_folder  # noqa: E402
 from lib import Client, Node, Result, labels, run  # noqa: E402
+from released import V0_7, released  # noqa: E402
 
 ARGS = ["--ranges", "4"]
 FAR = 4102444800000
@@ -320,9 +319,7 @@ def test_a_bucket_that_is_dropped_half_way_leaves_no_damage() -> None:
 
 @labels("long")
 def test_older_programs_get_no_newer_streams() -> None:
-    if "OLDER" not in os.environ:
-        print("no OLDER program")
-        return
+    program = released(V0_7)
     with Node(args=ARGS) as node:
         client = node.client()
         fill(client)
@@ -332,7 +329,7 @@ def test_older_programs_get_no_newer_streams() -> None:
         file = back_up(node)
     with Cluster(0, ranges=4, settle=False) as cluster:
         older = cluster.add(start=False)
-        older.program = os.environ["OLDER"]
+        older.program = program
         older.start()
         cluster.add()
         cluster.settle()
@@ -364,20 +361,18 @@ def test_the_marks_of_a_single_node_go_along() -> None:
 
 @labels("long")
 def test_only_the_backup_of_an_older_single_node_is_gathered() -> None:
-    if "OLDER" not in os.environ:
-        print("no OLDER program")
-        return
+    program = released(V0_7)
     for count in (1, 3):
         with Cluster(0, ranges=4, settle=False) as source:
             for _ in range(count):
                 node = source.add(start=False)
-                node.program = os.environ["OLDER"]
+                node.program = program
                 node.start()
             source.settle()
             fill(source.client(0), 100)
             file = back_up(source[0])
         with Node(data=restored_folder(file), start=False) as older:
-            older.program = os.environ["OLDER"]
+            older.program = program
             older.start()
             check(older.client().must("DBSIZE") == 212)
         with Cluster(0, ranges=4, settle=False) as grown:
@@ -478,4 +473,5 @@ def test_a_local_backup_does_not_mix_two_layouts() -> None:
         check(any(is_refused() for _ in range(30)), "the old keys go within 0.1 s, so some attempt must come before")
 
 
-main()
+if __name__ == "__main__":
+    main()

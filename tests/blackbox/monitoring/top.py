@@ -1,7 +1,5 @@
 #!/usr/bin/env python3
 """GET /activity and `duramen top`: in a terminal, in a pipe, as JSON, and with members that hang or die.
-
-    OLDER=/opt/duramen-0.6.0/duramen tests/blackbox/monitoring/top.py test_with_an_older_member
 """
 
 import base64
@@ -16,8 +14,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, range_of  # noqa: E402
-from lib import DURAMEN, ConnectionLost, Node, check, eventually, labels, main, own_environment, run, skip, temp_folder  # noqa: E402
+from lib import DURAMEN, ConnectionLost, Node, check, eventually, labels, main, own_environment, run, temp_folder  # noqa: E402
 from terminal import Terminal  # noqa: E402
+from released import V0_5, released  # noqa: E402
 
 FAST = ["--interval", "100ms"]
 EVIL = b"\x1b]0;x\x07\xff\x00"
@@ -235,11 +234,10 @@ def test_moves_and_a_password():
 
 @labels("long")
 def test_with_an_older_member():
-    if not os.environ.get("OLDER"):
-        skip("OLDER names no program")
+    program = released(V0_5)
     with Cluster(0, settle=False) as cluster:
         older = cluster.add(start=False)
-        older.program = os.environ["OLDER"]
+        older.program = program
         older.start()
         with Load(cluster.add(), "new", "hot"):
             for node in cluster:

@@ -1,12 +1,9 @@
 #!/usr/bin/env python3
 """The secret of a cluster and the certificates of its nodes are changed while clients use it, and no request fails.
-
-With OLDER=/opt/duramen-0.5.0/duramen, test_older_programs upgrades a cluster that has a secret.
 """
 
 import json
 import os
-import shutil
 import signal
 import ssl
 import sys
@@ -16,10 +13,10 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Clients, Cluster, Failures, NodeExited, check, eventually, main, temp_folder  # noqa: E402
 from lib import DURAMEN, Client, Node, run  # noqa: E402
+from released import V0_5, released  # noqa: E402
 
 TEST_LABELS = ["long"]
 
-OLDER = os.environ.get("OLDER")
 FIRST = b"a secret of two lines,\nwith a byte \xff that is no text\n"
 
 
@@ -223,21 +220,19 @@ def change(cluster, node, program):
 
 
 def test_older_programs():
-    if OLDER is None or shutil.which(OLDER) is None:
-        print("no OLDER program")
-        return
+    program = released(V0_5)
 
     def keys(node):
         return {name: link["keys"] for name, link in links(node).items()}
 
-    with Secured(tls=False, program=OLDER) as cluster:
+    with Secured(tls=False, program=program) as cluster:
         with Load(cluster, cluster[2:]) as load:
             change(cluster, cluster[0], DURAMEN)
             change(cluster, cluster[1], DURAMEN)
             eventually(lambda: keys(cluster[0]) == {"n2": "ephemeral", "n3": "static"})
             check("between versions" in cluster[0].run("secret", "rotate").err)
             load.goes_on()
-            change(cluster, cluster[1], OLDER)
+            change(cluster, cluster[1], program)
             eventually(lambda: keys(cluster[0]) == {"n2": "static", "n3": "static"})
             cluster.add("n4", program=DURAMEN, via=cluster[2])
             cluster.add("n5", via=cluster[0])
@@ -250,10 +245,10 @@ def test_older_programs():
             eventually(lambda: cluster[0].run("secret", "rotate").code == 0, what="a rotation")
             load.goes_on()
         try:
-            cluster.add("n6", secret=read(cluster[0].file), program=OLDER)
+            cluster.add("n6", secret=read(cluster[0].file), program=program)
             check(False, "an older program has joined")
         except NodeExited as error:
-            check("was refused" in error.stderr and "0.6.0" in error.stderr, error.stderr)
+            check("was refused" in error.stderr and "runs version 0.5.0" in error.stderr, error.stderr)
 
 
 main()

@@ -13,6 +13,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, can_cut  # noqa: E402
+from released import V0_7, released  # noqa: E402
 from lib import (  # noqa: E402
     ConnectionLost, Node, NodeExited, RespError, check, eventually, labels, main, run, skip, temp_folder)
 
@@ -302,13 +303,12 @@ def test_a_change_holds_on_every_node_at_once():
 
 @labels("long")
 def test_newer_rules_wait_for_an_older_member():
-    if not os.environ.get("OLDER"):
-        skip("OLDER does not name release 0.7.0")
+    program = released(V0_7)
     with Cluster(0, settle=False) as cluster:
         for older in (True, False):
             node = cluster.add(start=False)
             if older:
-                node.program = os.environ["OLDER"]
+                node.program = program
             node.start()
         old, new = cluster[0].client(), cluster[1].client()
         eventually(lambda: cluster[1].run("leader", "transfer", cluster[1].name).code == 0, what="the newer one leads")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Small changes of large collections are logged as patches of pages: they take few bytes, and every replica gets the same pages.
 
-ELEMENTS is the size of the collections. OLDER is the program that the rolling upgrade starts from; by default this build.
+ELEMENTS is the size of the collections. The upgrades start from 0.7.0, the last release without patches.
 """
 
 import os
@@ -12,9 +12,9 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered, number, range_of  # noqa: E402
 from lib import DURAMEN, ConnectionLost, Node, RespError, check, eventually, labels, main, take_seed  # noqa: E402
+from released import V0_7, released  # noqa: E402
 
 ELEMENTS = int(number("ELEMENTS", 10000))
-OLDER = os.environ.get("OLDER") or DURAMEN
 LOGGED_MAX = 500
 
 
@@ -120,7 +120,7 @@ def test_a_rolling_upgrade_under_load():
         except Exception as error:
             failures.append(error)
 
-    Node.program = OLDER
+    Node.program = released(V0_7)
     with Cluster(3) as cluster:
         model.fill(cluster.client(0), model.hset, model.zadd)
         writer = threading.Thread(target=write, args=(cluster,), daemon=True)
@@ -148,7 +148,7 @@ def test_a_rolling_upgrade_under_load():
 @labels("long")
 def test_older_members_go_on_with_the_pages_of_a_newer_leader():
     model = Model()
-    Node.program = OLDER
+    Node.program = released(V0_7)
     with Cluster(3) as cluster:
         newer = cluster[0]
         check(newer.term() == 0)

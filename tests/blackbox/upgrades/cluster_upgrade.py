@@ -1,9 +1,7 @@
 #!/usr/bin/env python3
 """Three nodes are upgraded one by one while clients use them: nothing is lost, and no request fails.
 
-The older program is this build, the newer one plays the next release (tests/next). Others are taken from the environment:
-
-    OLDER=/opt/duramen-0.2.0/duramen NEWER=build/release/duramen tests/blackbox/upgrades/cluster_upgrade.py test_one_by_one
+The default run upgrades this build to a mock of the next release (tests/next). The long run also upgrades releases to this build.
 """
 
 import os
@@ -13,13 +11,12 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, NodeExited, check, eventually, main, number  # noqa: E402
-from lib import DURAMEN, Node, labels  # noqa: E402
+from lib import DURAMEN, Node, labels, skip  # noqa: E402
 from upgrade_load import UpgradeLoad  # noqa: E402
+from released import PREVIOUS, V0_7, released  # noqa: E402
 
 BUILD = os.environ.get("BUILD") or os.path.dirname(DURAMEN)
-OLDER = os.environ.get("OLDER") or DURAMEN
-NEWER = os.environ.get("NEWER") or os.path.join(BUILD, "tests", "next", "duramen_next")
-PLAYED = "NEWER" not in os.environ
+NEXT = os.path.join(BUILD, "tests", "next", "duramen_next")
 
 
 def version_of(program):
@@ -65,7 +62,7 @@ def refused(node, program, *texts):
     check(code in (1, 2), "an exit code that tells of no damage", code, said)
     last = said.strip().splitlines()[-1]
     # a real older release may be stopped by its folder, and cannot know which version that is of
-    told = all(text in last for text in texts) or (not PLAYED and "newer version" in last)
+    told = all(text in last for text in texts) or (program != DURAMEN and "newer version" in last)
     check(told, "the last line names", texts, last)
 
 
@@ -77,47 +74,61 @@ def look_between(cluster, newer, level):
     check(level_of(cluster[0]) == level, "the level waits for all", level_of(cluster[0]), level)
 
 
-def upgraded(rounds):
+def upgraded(old_program, new_program, rounds):
     """Two of three nodes are upgraded and go back, so often; then all are upgraded."""
-    older, newer = version_of(OLDER), version_of(NEWER)
-    Node.program = OLDER
+    if not os.access(new_program, os.X_OK):
+        skip("%s is not built" % new_program)
+    older, newer, played = version_of(old_program), version_of(new_program), new_program == NEXT
+    Node.program = new_program
+    with Cluster(1) as alone:
+        new_level = level_of(alone[0])
+    Node.program = old_program
     with Cluster(3) as cluster:
         level = level_of(cluster[0])
-        # one of 0.2.0 still takes connections over HTTP when it is about to end
-        with UpgradeLoad(cluster, losses=2 if older == "0.2.0" else 1) as load:
+        check(new_level > level or not played, "the mock has a new protocol", new_level, level)
+        with UpgradeLoad(cluster) as load:
             for _ in range(rounds):
                 for node in cluster[:2]:
-                    if node.program != NEWER:
-                        change(cluster, load, node, NEWER)
-                look_between(cluster, newer, level)
-                change(cluster, load, cluster[1], OLDER)
+                    if node.program != new_program:
+                        change(cluster, load, node, new_program)
+                if older != newer:
+                    look_between(cluster, newer, level)
+                change(cluster, load, cluster[1], old_program)
             for node in cluster[1:]:
-                change(cluster, load, node, NEWER)
+                change(cluster, load, node, new_program)
             for node in cluster:
-                eventually(lambda node=node: level_of(node) > level, what="the level rises")
+                eventually(lambda node=node: level_of(node) == new_level, what="the level rises")
             time.sleep(1)  # the load goes on with what is new
-        if PLAYED:
+        if played:
             logs = "".join(node.stderr() for node in cluster)
             check("not supported" in logs, "until then it was told that others cannot do it")
             check("a record of a further kind is written" in logs, "then the new release does something new")
         print(load.judge(cluster.client(0)))
-        refused(cluster[2], OLDER, newer, *([older] if PLAYED else []))
-        cluster[2].program = NEWER
-        cluster[2].start()
+        if new_level > level:
+            refused(cluster[2], old_program, newer, *([older] if played else []))
+            cluster[2].program = new_program
+            cluster[2].start()
         cluster.settle()
         check("between versions" not in cluster[0].run("status").out)
 
 
 def test_one_by_one():
-    upgraded(1)
+    upgraded(DURAMEN, NEXT, 1)
 
 
 @labels("long")
 def test_to_and_fro():
-    upgraded(int(number("ROUNDS", 8)))
+    upgraded(DURAMEN, NEXT, int(number("ROUNDS", 8)))
 
 
-if not os.access(NEWER, os.X_OK):
-    print("no program at %s: build duramen_next, or set NEWER" % NEWER)
-    sys.exit(77)
+@labels("long")
+def test_from_the_previous_release():
+    upgraded(released(PREVIOUS), DURAMEN, 2)
+
+
+@labels("long")
+def test_from_the_previous_protocol():
+    upgraded(released(V0_7), DURAMEN, 1)
+
+
 main()

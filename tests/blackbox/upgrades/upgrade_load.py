@@ -139,9 +139,8 @@ class HttpVisitor(Visitor):
 class UpgradeLoad(Clients):
     """with UpgradeLoad(cluster) as load: ... load.leave(node) ...; then load.judge()."""
 
-    def __init__(self, cluster, each=2, losses=1):
+    def __init__(self, cluster, each=2):
         self.nodes = list(cluster)
-        self.losses = losses  # connections that each client may lose to a node that stops
         self.stops = []
         self.buckets = ["0"]
         self.failures, self.told = Failures(), []
@@ -150,7 +149,7 @@ class UpgradeLoad(Clients):
 
     def leave(self, node):
         """Stops it as an operator does. Its clients notice by themselves."""
-        self.stops += [node] * self.losses
+        self.stops.append(node)
         check(node.term() == 0, "a clean stop", node.process.returncode, node.stderr()[-2000:])
 
     def make_bucket(self, through, name):
@@ -181,4 +180,4 @@ class UpgradeLoad(Clients):
         done = [visitor.done for visitor in self.visitors]
         check(min(done) > 0, "each client has done something", done)
         return "%d steps, %d keys, %d reconnects for %d stops" % (
-            sum(done), count, sum(len(visitor.breaks) for visitor in self.visitors), len(self.stops) // self.losses)
+            sum(done), count, sum(len(visitor.breaks) for visitor in self.visitors), len(self.stops))

@@ -1,0 +1,133 @@
+#!/usr/bin/env python3
+"""This build and the previous release work together: as members of one cluster, and as command and node."""
+
+import os
+import subprocess
+import sys
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from backups.regroup_backup import back_up, contents, fill, layout, set_layout  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from lib import DURAMEN, Node, check, eventually, main, run, temp_folder  # noqa: E402
+from released import PREVIOUS, released  # noqa: E402
+
+TEST_LABELS = ["long"]
+
+
+def must(program: str, *words: object) -> str:
+    done = run(*words, program=program)
+    check(done.code == 0, program, words, done)
+    return str(done.out)
+
+
+def restored(program: str, place: str) -> Node:
+    node = Node(data=os.path.join(temp_folder(), "data"), start=False)
+    must(program, "verify", place)
+    must(program, "restore", "--in", place, "--data", node.data)
+    node.program = program
+    return node.start()
+
+
+def use_features(one: Node, other: Node, name: str) -> None:
+    """Each feature is used through one node, and its result is seen through the other."""
+    writer, reader = one.client(), other.client()
+    with other.client() as waiter, other.client() as subscriber:
+        subscriber.must("SUBSCRIBE", name)
+        waiter.send("BLPOP", name, 0)
+        writer.must("RPUSH", name, "job")
+        writer.must("PUBLISH", name, "news")
+        check(waiter.read()[1] == b"job" and subscriber.read()[2] == b"news")
+    digest = writer.must("SCRIPT", "LOAD", f"return redis.call('INCR', KEYS[1]) -- {name}")
+    for client in (reader, writer):
+        check(client.must("DURAMEN.ONCE", name, 1, "INCR", name) == 1)
+    check(reader.must("EVALSHA", digest, 1, name) == 2)
+    writer.must("ACL", "SETUSER", name, "on", ">secret")
+    other.client().must("AUTH", name, "secret")
+    for mode in ("leader", "directory", "quorum", "gossip"):
+        writer.must("BUCKET", "CREATE", name + mode, "MODE", mode)
+        for client in (writer, reader):
+            client.must("SELECT", name + mode)
+        writer.must("SET", "key", mode)
+        eventually(lambda mode=mode: reader.must("GET", "key") == mode.encode(), what=f"the write in mode {mode}")
+        if mode != "directory":
+            reader.must("FLUSHDB")
+            eventually(lambda: writer.must("GET", "key") is None, what=f"the flush in mode {mode}")
+
+
+def check_mixed(programs: list[str]) -> None:
+    with Cluster(0, ranges=4, settle=False) as cluster:
+        for program in programs:
+            node = cluster.add(start=False)
+            node.program = program
+            node.start()
+        cluster.settle()
+        use_features(cluster[0], cluster[1], "there")
+        use_features(cluster[1], cluster[0], "back")
+        fill(cluster.client(0))
+        expected = contents(cluster.client(1))
+        for node, other, wish in ((cluster[0], cluster[1], "TOGETHER"), (cluster[1], cluster[0], "SPREAD")):
+            set_layout(node.client(), wish)
+            with restored(other.program, back_up(node)) as copy:
+                check(contents(copy.client()) == expected, wish)
+            node.kill9()
+            cluster.wait_writable(other)
+            found = contents(other.client())
+            check(all(found[key] == value for key, value in expected.items()), "after the loss of", node.program)
+            expected = found
+            node.start()
+            cluster.settle()
+        cluster.caught_up()
+        check(not any("differs" in node.stderr() for node in cluster), "the replicas are equal")
+
+
+def test_one_new_member() -> None:
+    check_mixed([released(PREVIOUS), DURAMEN, released(PREVIOUS)])
+
+
+def test_one_old_member() -> None:
+    check_mixed([DURAMEN, released(PREVIOUS), DURAMEN])
+
+
+def test_its_commands_operate_a_new_cluster() -> None:
+    program = released(PREVIOUS)
+    with Cluster(4, ranges=4) as cluster:
+        eventually(lambda: cluster[0].run("status").code == 0, what="a healthy cluster")
+        for line, wanted in (
+            ("status", "OK"), ("status --json", "cluster_id"), ("top --once", "n3"), ("member list", "n4"),
+            ("set greeting hello", ""), ("get greeting", "hello"), ("scan gr", "greeting"), ("route greeting", "range"),
+            ("cli STRLEN greeting", "5"), ("del greeting", ""), ("cli EXISTS greeting", "0"),
+            ("bucket create orders --mode leader", ""), ("bucket ls", "orders"), ("bucket info orders", "leader"),
+            ("move pause", ""), ("move list", "paused"), ("move resume", ""),
+            ("leader transfer n2 --range 0", ""), ("member remove n4", ""),
+        ):
+            command, *words = line.split()
+            shown = must(program, command, "--node", cluster[0].http_address, *words)
+            check(wanted in shown, line, shown)
+        cluster[3].wait()
+
+
+def test_its_commands_copy_the_data_of_a_new_node() -> None:
+    program, folder, dump = released(PREVIOUS), temp_folder(), os.path.join(temp_folder(), "dump.rdb")
+    with Node(args=["--ranges", 4]) as node:
+        client = node.client()
+        fill(client)
+        with subprocess.Popen([program, "backup", "--continuous", "--dir", folder, "--node", node.http_address]) as job:
+            try:
+                eventually(lambda: any(name.endswith(".backup") for name in os.listdir(folder)), what="a full backup")
+                set_layout(client, "TOGETHER")
+                client.must("RPUSH", "list a", "only in the log")
+            finally:
+                job.terminate()
+        expected = contents(client)
+        must(program, "export", "--for", "redis-8", "--out", dump, "--node", node.http_address)
+    for reader in (program, DURAMEN):
+        with restored(reader, folder) as copy:
+            check(contents(copy.client()) == expected and layout(copy.client()) == ("together", True), reader)
+    for words in (("restore", "--in", folder), ("import", dump)):
+        with Node(args=["--ranges", 4]) as target:
+            must(program, *words, "--node", target.http_address)
+            check(contents(target.client()) == expected, words)
+
+
+if __name__ == "__main__":
+    main()
