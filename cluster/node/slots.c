@@ -16,7 +16,7 @@ uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key
 {
     const struct bucket_settings *settings = together_of(node, bucket);
     if (settings != NULL) return settings->slot;
-    bool says_it = node_is_of_collections(bucket) && key.size >= 2;
+    bool says_it = bucket >= NODE_BUCKETS_MAX && node_is_of_collections(bucket) && key.size >= 2;
     return says_it ? load_u16_be(key.at) % MAP_SLOTS : map_slot(key);
 }
 

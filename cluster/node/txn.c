@@ -122,6 +122,13 @@ static void supersede(struct node *node, struct txn_effect *newest)
     txn->effects.at[before].size = 0;
 }
 
+/* Returns whether one transaction may write a record of this hidden bucket many times. */
+static bool is_often_rewritten(uint16_t bucket)
+{
+    return stored_is_moved(bucket) || bucket == USE_BUCKET ||
+        stored_decode(bucket).kind == NODE_SIZE_BUCKETS;
+}
+
 uint8_t *txn_append(
     struct node *node, struct group *group, struct effect *effect, size_t value_size)
 {
@@ -136,17 +143,16 @@ uint8_t *txn_append(
     effect->value = bytes_of(value, value_size);
     touch(node, effect->range);
     uint64_t index = group->raft.last + 1;
-    if (node_is_of_collections(bucket)) lead_of(group)->parts_index = index;
+    bool is_hidden = bucket >= NODE_BUCKETS_MAX; /* most effects need no decoding */
+    if (is_hidden && node_is_of_collections(bucket)) lead_of(group)->parts_index = index;
     struct txn_effect *entry = &node->txn.effects.at[node->txn.effects.count++];
     *entry = (struct txn_effect){.at = at, .size = size, .range = effect->range};
     if (effect->kind == EFFECT_CLEAR_BUCKET) {
         pending_clear(&group->pending, effect->bucket, index);
         node->txn.shares = false;
     } else {
-        struct stored_bucket stored = stored_decode(bucket);
         entry->entry = pending_add(&group->pending, effect, index);
-        if (node_is_of_collections(bucket) || bucket == USE_BUCKET ||
-            stored.kind == NODE_SIZE_BUCKETS || stored.staged ||
+        if ((is_hidden && is_often_rewritten(bucket)) ||
             type_is_collection(value_type(effect->flags)))
             supersede(node, entry);
     }

@@ -78,7 +78,7 @@ static inline bool use_concerns(struct node *node, const struct group *group, ui
 {
     const struct lead *lead = &node->leads[group->id];
     if (lead->use_term != group->raft.term) use_look(node, group);
-    uint32_t id = stored_decode(bucket).owner;
+    uint32_t id = bucket < NODE_BUCKETS_MAX ? bucket : stored_decode(bucket).owner;
     return id != STORED_NO_OWNER && (lead->counts[id / 64] >> id % 64 & 1) != 0 &&
         use_kind_of(bucket) != USE_KINDS;
 }
