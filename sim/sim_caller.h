@@ -91,6 +91,9 @@ struct asked_walk {
     char prefix[KEY_BYTES]; /* of the keys that are asked for */
     uint64_t cursor; /* of SCAN */
     uint32_t switched; /* the bucket's layout when it began */
+    uint64_t asked_ns; /* when the current page of SCAN was requested */
+    bool
+        met_closing; /* a page has waited for the closed bucket, so the scan may have started over */
     uint32_t count;
     bool goes_on; /* there is more: where the connection leads */
     bool shown[RANGES_MAX + 1]; /* by range: its key with the prefix */

@@ -537,6 +537,8 @@ bool actors_wait(const struct sim_cluster *cluster, const struct actor_kind *kin
 
 /* The operator sets no more layouts. True: all regroupings have ended, and have left nothing behind. */
 bool regrouper_rest(struct sim_cluster *cluster, char *why, size_t why_size);
+/* Returns whether any node has had bucket 0 closed for a switch since that time. */
+bool regrouper_closed_since(const struct sim_cluster *cluster, uint64_t since_ns);
 /* False once the run waits for regroupings to end, since each FLUSHDB restarts one. */
 bool regrouper_allows_flush(const struct sim_cluster *cluster);
 

@@ -47,6 +47,7 @@ struct attempt {
     uint64_t began_ns, ended_ns; /* UINT64_MAX: it may take effect at any time */
     int64_t least_ns, most_ns; /* its stamp is between these */
     uint64_t returned_ns; /* machine.stamps_returned_ns when it ended */
+    bool had_copy; /* its machine was a replica of the key from its begin to its end */
     bool counts; /* it was acknowledged, */
     bool fails; /* or has done nothing */
 };
@@ -314,6 +315,7 @@ static void attempt_ends(struct caller *caller, struct merged *merged, enum hist
     attempt->fails = outcome == HISTORY_FAILED || (asked->deletes && asked->found == 0);
     attempt->counts = !attempt->fails;
     attempt->ended_ns = now_ns;
+    attempt->had_copy = asked->had_copy && place_of(caller) != 0;
     attempt->returned_ns = caller->workload->cluster->machines[attempt->machine].stamps_returned_ns;
     if (then_ns < attempt->least_ns) attempt->least_ns = then_ns;
     /* the clock may have been set meanwhile */
@@ -725,6 +727,14 @@ static bool is_everywhere(const struct caller *caller)
         (place_of(caller) == 0 || has_something(&cluster->machines[caller->machine], range, key));
 }
 
+/* A stamp that is more than 500 ms ahead of a node's clock raises that node's later stamps only through the key's
+ * record. A node without a replica drops the record once it has handed it over, and may not find it again. */
+static bool may_miss_own_stamp(const struct attempt *earlier, const struct attempt *later)
+{
+    enum { BOUND_MS = 500 };
+    return !later->had_copy && earlier->most_ns - later->least_ns > BOUND_MS * (int64_t)MILLISECOND;
+}
+
 /* Something was written behind it, and has the newer stamp. */
 static bool is_overwritten(const struct merged *merged, const struct attempt *attempt)
 {
@@ -736,7 +746,8 @@ static bool is_overwritten(const struct merged *merged, const struct attempt *at
             attempt->most_ns > (int64_t)attempt->ended_ns || later->returned_ns > attempt->ended_ns;
         if (is_later &&
             ((later->least_ns > attempt->most_ns && later->least_ns > merged->ahead_ns) ||
-                (later->machine == attempt->machine && !was_ahead)))
+                (later->machine == attempt->machine && !was_ahead &&
+                    !may_miss_own_stamp(attempt, later))))
             return true;
     }
     return false;

@@ -28,6 +28,7 @@ struct regrouper {
     uint32_t clocks[MACHINES_MAX]; /* of each machine, as last seen */
     uint64_t starts[MACHINES_MAX]; /* the seed of its process then */
     uint32_t attempts[NODE_BUCKETS_MAX], closings[NODE_BUCKETS_MAX]; /* the newest that were seen */
+    uint64_t closed_ns; /* when a node last had bucket 0 closed */
     struct seen_switch switches[SWITCHES_MAX]; /* by layout clock */
 };
 
@@ -136,6 +137,7 @@ static void check(struct machine *machine)
     struct regrouper *own = machine->cluster->regrouper;
     unsigned i = machine->index;
     uint32_t clock = node_layout_clock(machine->node);
+    if (node_bucket_closing(machine->node, 0) != 0) own->closed_ns = machine->cluster->now_ns;
     bool is_same = own->starts[i] == machine->io.seed;
     if (is_same && clock == own->clocks[i]) return;
     if (is_same && clock < own->clocks[i]) {
@@ -146,6 +148,11 @@ static void check(struct machine *machine)
     own->clocks[i] = clock;
     for (uint16_t bucket = 0; bucket < node_bucket_count(machine->node); bucket++)
         check_bucket(own, machine, bucket);
+}
+
+bool regrouper_closed_since(const struct sim_cluster *cluster, uint64_t since_ns)
+{
+    return cluster->regrouper != NULL && cluster->regrouper->closed_ns >= since_ns;
 }
 
 /* ---- the end ---- */

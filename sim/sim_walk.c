@@ -30,6 +30,7 @@ static void ask_scan(struct caller *caller)
     snprintf(cursor, sizeof cursor, "%" PRIu64, walk->cursor);
     snprintf(count, sizeof count, "%u", walk->count);
     snprintf(pattern, sizeof pattern, "%s*", walk->prefix);
+    walk->asked_ns = caller->workload->cluster->now_ns;
     send(caller, PART_SCAN,
         (const char *[]){"SCAN", cursor, "MATCH", pattern, "COUNT", count, NULL});
 }
@@ -87,7 +88,8 @@ static bool take_keys(struct caller *caller, struct bytes *answer)
 {
     struct sim_cluster *cluster = caller->workload->cluster;
     struct answer_piece array, key;
-    bool may_repeat = caller->walk.goes_on && caller->walk.switched != layout_of_bucket(caller);
+    bool may_repeat = caller->walk.goes_on &&
+        (caller->walk.met_closing || caller->walk.switched != layout_of_bucket(caller));
     if (!command_take(answer, ANSWER_ARRAY, &array)) return false;
     for (int64_t i = 0; i < array.number; i++) {
         char name[KEY_BYTES];
@@ -126,6 +128,9 @@ static bool take_scan(struct caller *caller, struct bytes *answer)
     memcpy(cursor, piece.text.at, piece.text.size);
     cursor[piece.text.size] = '\0';
     caller->walk.cursor = strtoull(cursor, NULL, 10);
+    if (caller->walk.goes_on &&
+        regrouper_closed_since(caller->workload->cluster, caller->walk.asked_ns))
+        caller->walk.met_closing = true;
     if (!take_keys(caller, answer)) return false;
     caller->walk.goes_on = caller->walk.cursor != 0;
     if (!caller->walk.goes_on) end_walk(caller);
