@@ -48,12 +48,16 @@ void table_copy_inform(struct node *node);
 void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version);
 /* Something is missed that a newer copy may have. */
 void table_copy_want(struct node *node);
+/* Like table_copy_want(), but asks this member; 0: none. */
+void table_copy_want_from(struct node *node, uint16_t number);
 void table_copy_tick(struct node *node);
 void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body);
 bool table_copy_on_table(struct node *node, struct bytes body);
 
 /* digest.c: how all ranges and members are doing, for members that their leaders do not tell */
 void digest_tick(struct node *node);
+/* Requests a digest ahead of time, unless this node's view is current. Returns the member that was asked, or 0. */
+uint16_t digest_hurry(struct node *node);
 void digest_on_wanted(struct node *node, uint16_t from);
 bool digest_on_message(struct node *node, struct bytes body);
 /* What an entry is about: a range, or one of these. */

@@ -233,9 +233,16 @@ uint16_t routing_known(const struct node *node, uint16_t range)
     return leader == node->config.number || may_lead(node, leader) ? leader : 0;
 }
 
+/* A request finds no leader. The leader may be a member that this node's table lacks. */
+static void refresh_view(struct node *node)
+{
+    table_copy_want_from(node, digest_hurry(node));
+}
+
 uint16_t routing_leader(struct node *node, uint16_t range)
 {
     uint16_t leader = routing_known(node, range);
+    if (leader == 0) refresh_view(node);
     if (leader == 0 && !asks_its_way(node, range)) return somebody_with(node, range);
     if (leader != 0) return leader;
     ask_ring(node, range);
@@ -249,6 +256,7 @@ void routing_doubt(struct node *node, uint16_t range)
 
 void routing_denied(struct node *node, uint16_t range, uint16_t from, uint16_t newer)
 {
+    refresh_view(node);
     if (!asks_its_way(node, range)) {
         /* Who names itself was just elected, or hands over; and who names nobody, or one that is gone, may have heard
          * less than this node. What is forgotten here is not said again until the next report. */

@@ -46,6 +46,7 @@ static bool is_replicating(const struct node *node)
     const struct group *meta = node->host.groups[META_RANGE];
     if (meta == NULL || meta->raft.config.voter_count == 0) return false;
     if (meta->raft.role == RAFT_LEADER) return true;
+    if (meta->stale_ns != 0) return false; /* a report says that this replica was dropped */
     return meta->raft.leader != 0 && meta->raft.now_ms - meta->raft.heard_ms < MISSED_MS;
 }
 
@@ -72,9 +73,14 @@ void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)
     if (version > (uint32_t)node->membership.version && !is_replicating(node)) ask(node, from);
 }
 
+void table_copy_want_from(struct node *node, uint16_t number)
+{
+    if (!is_replicating(node)) ask(node, number);
+}
+
 void table_copy_want(struct node *node)
 {
-    if (!is_replicating(node)) ask(node, node_range_leader(node, META_RANGE));
+    table_copy_want_from(node, node_range_leader(node, META_RANGE));
 }
 
 void node_want_layouts(struct node *node)

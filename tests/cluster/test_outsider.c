@@ -160,3 +160,25 @@ Test(outsider, a_write_that_comes_before_the_member_table_gets_a_receipt, .fini 
     cr_assert(request.receipt != 0 && request.receipt != of_a_later_write);
     node_request_cancel(world.node, &request);
 }
+
+/* The cluster has grown beyond five members and has dropped this node from ranges 0 and 1. No leader tells it so. */
+Test(outsider, a_member_that_was_dropped_unawares_finds_the_leader, .fini = end)
+{
+    begin_outside();
+    struct node_membership *membership = &world.node->membership;
+    membership->informed[membership->informed_count++] = SELF;
+    cr_assert_not_null(group_make(&world.node->host, 1));
+    run(600);
+    cr_assert_eq(swim_set_member(&membership->swim, INFORMED, 1), OK);
+    cr_assert_eq(sent(INFORMED, WIRE_DIGEST_WANTED), 0);
+    struct node_request request = {.done = on_done};
+    cr_assert_eq(node_request_start(world.node, &request, 1, bytes_of_text("x")), OK);
+    run(200);
+    cr_assert_eq(sent(INFORMED, WIRE_DIGEST_WANTED), 1);
+    run(200);
+    cr_assert_eq(sent(INFORMED, WIRE_TABLE_WANTED), 1, "the leader may be a new member");
+    tell(1, LEADER, 0);
+    run(20);
+    cr_assert_eq(sent(LEADER, WIRE_REQUEST), 1);
+    node_request_cancel(world.node, &request);
+}
