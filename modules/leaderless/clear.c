@@ -5,11 +5,16 @@
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/forward.h"
 #include "modules/leaderless/leaderless.h"
+#include "modules/leaderless/replica/flush_mark.h"
 
 /* FLUSHDB and FLUSHALL in buckets without leaders: each key is deleted by itself, as by DEL, so that a replica which is
  * away finds the deletions when it is back, and what is written later stays. The leader of the range takes in what the
- * other replicas have, goes through the keys, and sees to it that those replicas get the deletions: in mode gossip they
+ * other members have, goes through the keys, and sees to it that those members get the deletions: in mode gossip they
  * answer by themselves. That may take longer than a request: who asks comes again with the same id.
+ *
+ * An absent member may be the only one with some write to a gossip bucket. Such a bucket then gets a flush mark before
+ * its keys are listed, so a key that arrives at any time meets either the listing or the mark. A quorum bucket needs
+ * no mark, because every majority has all acknowledged writes.
  *
  * A deletion is newer than whatever it meets, and needs no leader. If another leader began anew and said "done", those
  * of the former one could still remove what is written after that. So keys are deleted by one node only: the first
@@ -26,6 +31,8 @@ struct clearing {
     uint16_t bucket, last; /* those from here to there are left */
     uint32_t generation; /* as of which these are their numbers */
     enum { FETCHES, FETCHED, DELETES, SPREADS, ENDED } stage;
+    bool heard_all; /* every member has given its records */
+    uint16_t marked; /* the last bucket that got a flush mark */
     bool begun; /* keys may have been deleted */
     struct node_position position; /* so far the keys of `bucket` were gone through */
     bool listed; /* to the end */
@@ -91,12 +98,12 @@ static void on_deleted(struct leaderless_request *request, enum node_outcome out
     if (is_awaited(clearing)) go_on(clearing);
 }
 
-static void start(struct clearing *clearing, struct bytes key)
+static void start(struct clearing *clearing, struct bytes key, bool is_mark)
 {
     ASSERT(clearing->running < AT_ONCE && clearing->bucket <= clearing->last);
     struct leaderless_request *request = clearing->idle[clearing->running];
-    *request =
-        (struct leaderless_request){.done = on_deleted, .ctx = clearing, .change = remove_all};
+    *request = (struct leaderless_request){
+        .done = on_deleted, .ctx = clearing, .change = is_mark ? flush_mark_write : remove_all};
     if (leaderless_start(leaderless_of(clearing->host), request, LEADERLESS_WRITE, clearing->bucket,
             key) != OK) {
         clearing->outcome = NODE_UNAVAILABLE;
@@ -121,6 +128,18 @@ static bool is_meant(const struct clearing *clearing)
         leaderless_concerns(node, clearing->bucket);
 }
 
+/* Starts to write the bucket's flush mark. Returns false if it has one, or needs none. */
+static bool start_mark(struct clearing *clearing)
+{
+    uint8_t key[FLUSH_MARK_KEY_SIZE];
+    if (clearing->heard_all || clearing->marked == clearing->bucket ||
+        node_bucket_settings(clearing->host->node, clearing->bucket)->mode != BUCKET_GOSSIP)
+        return false;
+    clearing->marked = clearing->bucket;
+    start(clearing, flush_mark_key(leaderless_of(clearing->host), clearing->range, key), true);
+    return true;
+}
+
 /* Lists the next keys; false: there is none any more, or not yet: where much was deleted, a turn is not enough. */
 static bool list(struct clearing *clearing)
 {
@@ -134,6 +153,7 @@ static bool list(struct clearing *clearing)
             pages--;
             continue;
         }
+        if (start_mark(clearing)) return false;
         buffer_reset(&clearing->keys, SIZE_MAX);
         enum err err = leaderless_walk(leaderless_of(clearing->host), clearing->bucket,
             &clearing->position, AT_ONCE, &clearing->listed, note_key, clearing);
@@ -151,7 +171,7 @@ static void go_on(struct clearing *clearing)
         if (buffer_view(&clearing->keys).size == 0 && (clearing->running > 0 || !list(clearing)))
             break;
         struct codec_reader reader = {.rest = buffer_view(&clearing->keys)};
-        start(clearing, codec_get_text(&reader));
+        start(clearing, codec_get_text(&reader), false);
         buffer_consume(&clearing->keys, buffer_view(&clearing->keys).size - reader.rest.size);
     }
     if (clearing->running > 0) return;
@@ -250,8 +270,8 @@ static void clearings_turn(struct op_host *host)
         }
         bool exchanges = clearing->stage == FETCHES || clearing->stage == SPREADS;
         if (exchanges &&
-            !leaderless_gathered(
-                leaderless_of(host), clearing->range, awaits_of(clearing) + clearing->stage))
+            !leaderless_gathered_everywhere(leaderless_of(host), clearing->range,
+                awaits_of(clearing) + clearing->stage, &clearing->heard_all))
             continue;
         if (clearing->stage == FETCHES) {
             clearing->stage = FETCHED;

@@ -91,16 +91,18 @@ uint8_t *cells_merge(uint8_t *to, struct rows a, struct rows b)
 
 static uint8_t *clear_cell(const void *ctx, uint8_t *to, const uint8_t *row, const uint8_t *none)
 {
-    (void)ctx, (void)none;
+    const uint64_t *time = ctx;
+    (void)none;
     struct cell cell = load_cell(row);
+    if (cell.last.time > *time) return put_cell(to, &cell);
     cell.removed = cell.last.time;
     cell.removed_sum = cell.sum;
     return put_cell(to, &cell);
 }
 
-uint8_t *cells_clear(uint8_t *to, struct rows cells)
+uint8_t *cells_clear(uint8_t *to, struct rows cells, uint64_t time)
 {
-    return rows_merge(to, cells, (struct rows){0}, CELL_SIZE, clear_cell, NULL);
+    return rows_merge(to, cells, (struct rows){0}, CELL_SIZE, clear_cell, &time);
 }
 
 /* ---- what clients do ---- */

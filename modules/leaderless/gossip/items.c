@@ -89,12 +89,12 @@ uint8_t *items_merge(uint8_t *to, const struct items *a, const struct items *b)
     return members_merge(to, a, b);
 }
 
-uint8_t *items_clear(uint8_t *to, const struct items *items)
+uint8_t *items_clear(uint8_t *to, const struct items *items, uint64_t time)
 {
     if (is_nothing(items)) return to;
-    to = cells_clear(to, items->cells);
+    to = cells_clear(to, items->cells, time);
     /* what was heard of and is no member has been removed */
-    return rows_put(to, items->heard, STAMP_SIZE);
+    return members_clear(rows_put(to, items->heard, STAMP_SIZE), items->members, time);
 }
 
 static struct stamp newest_row(struct rows rows, size_t size, struct stamp newest)

@@ -27,8 +27,8 @@ bool items_open(struct bytes stored, struct items *items_out);
 /* All is in order, and in the only form that says it. */
 bool items_sound(const struct items *items);
 uint8_t *items_merge(uint8_t *to, const struct items *a, const struct items *b);
-/* As they are when all that is seen of them has been removed. */
-uint8_t *items_clear(uint8_t *to, const struct items *items);
+/* Writes the items without what was added up to `time`. */
+uint8_t *items_clear(uint8_t *to, const struct items *items, uint64_t time);
 /* Returns the newest of the items' stamps and `least`. */
 struct stamp items_newest(const struct items *items, struct stamp least);
 
@@ -65,7 +65,7 @@ bool cells_sound(struct rows cells);
 /* Somebody has added something that is not removed. */
 bool cells_show(struct rows cells);
 uint8_t *cells_merge(uint8_t *to, struct rows a, struct rows b);
-uint8_t *cells_clear(uint8_t *to, struct rows cells);
+uint8_t *cells_clear(uint8_t *to, struct rows cells, uint64_t time);
 /* What they show, as if one node had added all of it at once. */
 uint8_t *cells_carry(uint8_t *to, struct rows cells, const struct stamp *stamp);
 
@@ -74,6 +74,7 @@ uint8_t *cells_carry(uint8_t *to, struct rows cells, const struct stamp *stamp);
 bool members_sound(const struct items *items);
 uint8_t *heard_merge(uint8_t *to, struct rows a, struct rows b);
 uint8_t *members_merge(uint8_t *to, const struct items *a, const struct items *b);
+uint8_t *members_clear(uint8_t *to, struct bytes members, uint64_t time);
 /* With what was heard, as cells_carry(). */
 uint8_t *members_carry(uint8_t *to, struct bytes members, const struct stamp *stamp);
 

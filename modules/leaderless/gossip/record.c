@@ -200,7 +200,7 @@ static enum err replace(
     record->stamp = change.stamp;
     uint8_t *to = record_begin(out, record, change.record.items.size);
     if (to == NULL) return ERR_NOMEM;
-    record_end(out, items_clear(to, &change.items));
+    record_end(out, items_clear(to, &change.items, UINT64_MAX));
     return OK;
 }
 
@@ -215,6 +215,21 @@ enum err record_clear(struct bytes stored, const struct stamp *stamp, struct buf
 {
     struct record record = {.gone = true};
     return replace(stored, stamp, &record, out);
+}
+
+enum err record_flush(struct bytes stored, uint64_t time, struct buffer *out)
+{
+    struct record record;
+    struct items items = items_of(stored, &record);
+    bool deletes = is_written(&record) && !record.gone && record.stamp.time <= time;
+    if (!deletes && record.items.size == 0) return OK;
+    record.gone = record.gone || deletes;
+    uint8_t *to = record_begin(out, &record, record.items.size);
+    if (to == NULL) return ERR_NOMEM;
+    uint8_t *end = items_clear(to, &items, time);
+    if (deletes || !bytes_equal(bytes_of(to, (size_t)(end - to)), record.items))
+        record_end(out, end);
+    return OK;
 }
 
 static bool has_expired(const struct record *record, int64_t now_ms)
@@ -237,7 +252,7 @@ enum err record_trim(struct bytes stored, int64_t now_ms, struct buffer *out)
     record.gone = record.gone || has_expired(&record, now_ms);
     uint8_t *to = record_begin(out, &record, record.items.size);
     if (to == NULL) return ERR_NOMEM;
-    record_end(out, shows ? items_clear(to, &items) : bytes_put(to, record.items));
+    record_end(out, shows ? items_clear(to, &items, UINT64_MAX) : bytes_put(to, record.items));
     return OK;
 }
 

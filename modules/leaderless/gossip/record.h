@@ -67,6 +67,9 @@ enum err record_write(struct bytes stored, const struct stamp *stamp, struct byt
 /* Deletes whatever there is, and no more: what others add meanwhile, stays. */
 enum err record_clear(
     struct bytes stored, const struct stamp *stamp, struct buffer *out) MUST_CHECK;
+/* Appends the record without what was written up to `time`, or nothing if it has no such part. A node's share of a
+ * counter stays whole if the node has added to it since. No stamp changes, so all replicas get the same bytes. */
+enum err record_flush(struct bytes stored, uint64_t time, struct buffer *out) MUST_CHECK;
 enum err counter_add(struct bytes stored, int64_t now_ms, const struct stamp *stamp, int64_t change,
     struct buffer *out) MUST_CHECK;
 /* The sum of what all nodes have added; 0 if there is no counter. It stays within the range of its type. */

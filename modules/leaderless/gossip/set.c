@@ -110,6 +110,24 @@ uint8_t *members_merge(uint8_t *to, const struct items *a, const struct items *b
     return to;
 }
 
+static uint8_t *clear_dot(const void *ctx, uint8_t *to, const uint8_t *dot, const uint8_t *none)
+{
+    const uint64_t *time = ctx;
+    (void)none;
+    return row_time(dot) > *time ? bytes_put(to, bytes_of(dot, DOT_SIZE)) : to;
+}
+
+uint8_t *members_clear(uint8_t *to, struct bytes members, uint64_t time)
+{
+    struct member member;
+    while (member_next(&members, &member)) {
+        uint8_t *dots = put_name(to, member.name);
+        uint8_t *end = rows_merge(dots, member.dots, (struct rows){0}, DOT_SIZE, clear_dot, &time);
+        if (load_u16(dots) > 0) to = end;
+    }
+    return to;
+}
+
 /* ---- what clients do ---- */
 
 /* Whether the member is there, and what stands before it and behind it, or where it belongs. */

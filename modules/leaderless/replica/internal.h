@@ -86,6 +86,7 @@ struct tended {
     bool floor_known;
     uint64_t met_index; /* of the configuration in which it has met these voters: */
     uint32_t met;
+    uint16_t mark_suffix; /* cached by flush_mark_key() */
     bool summed;
     bool doubt, doubt_known;
     uint64_t lost_id; /* exchanges and errands up to this id began before a record was lost here */
@@ -197,6 +198,9 @@ struct node_position local_behind(const struct leaderless *leaderless, uint16_t 
  * read, which is not "none". */
 enum err local_get(struct leaderless *leaderless, uint16_t range, struct bytes key,
     struct bytes *record_out) MUST_CHECK;
+/* Reads the time of the flush mark in the key's bucket and range; 0: there is none. */
+enum err local_flushed(
+    struct leaderless *leaderless, uint16_t range, struct bytes key, uint64_t *time_out) MUST_CHECK;
 /* What the record adds to the digest of its leaf; 0: there is none. */
 uint64_t local_digest(struct bytes key, struct bytes stored);
 /* Whether clients see something of it, whatever the time is. */

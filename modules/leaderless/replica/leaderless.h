@@ -96,6 +96,10 @@ bool leaderless_has_met(struct leaderless *leaderless, uint16_t range);
  * call in buckets of mode quorum. Without `majority`: what all have that answer soon, for those of mode gossip. Whoever
  * awaits the result is woken then (node_wake()). 0: no memory. */
 uint64_t leaderless_gather(struct leaderless *leaderless, uint16_t range, bool majority);
+/* For a flush: like leaderless_gathered(), but also exchanges records with the reachable members that have no replica.
+ * Once it returns true, *all_out says whether every member of the cluster took part. */
+bool leaderless_gathered_everywhere(
+    struct leaderless *leaderless, uint16_t range, uint64_t id, bool *all_out);
 /* As node_walk(), for position->only_range. */
 enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
     struct node_position *position, uint64_t limit, bool *done_out,

@@ -513,6 +513,8 @@ void replica_on_ask(struct leaderless *leaderless, uint16_t from, const struct t
     bool any = telling->kind == TELL_LOOK;
     if (!any && !replica_is_current(leaderless, from, telling)) return;
     if (!any && doubt_is(leaderless, telling->range)) return;
+    uint64_t flushed = 0;
+    if (any && local_flushed(leaderless, telling->range, telling->key, &flushed) != OK) return;
     /* who cannot read what it has does not say that it has nothing */
     if (local_get(leaderless, telling->range, telling->key, &record) != OK) return;
     struct telling answer = {.kind = TELL_STAMP,
@@ -524,6 +526,7 @@ void replica_on_ask(struct leaderless *leaderless, uint16_t from, const struct t
     /* who is about to write may need no record, but its stamp has to be newer than what was forgotten, too */
     uint64_t floor =
         any ? tend_forgotten(leaderless, telling->range) : floor_of(leaderless, telling->range);
+    if (floor < flushed) floor = flushed;
     if ((any || telling->stamp.time == UINT64_MAX) && answer.stamp.time < floor)
         answer.stamp = (struct stamp){.time = floor};
     tell(leaderless, from, &answer);

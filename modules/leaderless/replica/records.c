@@ -4,6 +4,7 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/txn.h"
+#include "modules/leaderless/replica/flush_mark.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* This node's records: what it has written or heard of, merged. They are in the node's local range, under the number of
@@ -56,6 +57,17 @@ enum err local_get(
     *record_out = bytes_of(NULL, 0);
     if (!generation_has(leaderless, load_u16_be(key.at))) return OK;
     return get(leaderless, NODE_COMMITTED, range, key, record_out);
+}
+
+enum err local_flushed(
+    struct leaderless *leaderless, uint16_t range, struct bytes key, uint64_t *time_out)
+{
+    uint8_t name[FLUSH_MARK_KEY_SIZE], at[2 + sizeof name];
+    struct bytes mark = local_key(at, load_u16_be(key.at), flush_mark_key(leaderless, range, name));
+    struct bytes record;
+    TRY(get(leaderless, NODE_PENDING, range, mark, &record));
+    *time_out = flush_mark_time(record);
+    return OK;
 }
 
 /* ---- digests ---- */
@@ -307,6 +319,22 @@ static enum err trim(struct leaderless *leaderless, struct buffer *record)
     return OK;
 }
 
+/* Removes what is older than the flush. The other replicas get the result from a comparison, once it is durable. */
+static enum err apply_flush(struct leaderless *leaderless, uint64_t flushed, struct buffer *record)
+{
+    struct buffer rest = {0};
+    if (flushed == 0) return OK;
+    TRY(record_flush(buffer_view(record), flushed, &rest));
+    if (rest.size == 0) {
+        buffer_deinit(&rest);
+        return OK;
+    }
+    buffer_deinit(record);
+    *record = rest;
+    leaderless->late = true;
+    return OK;
+}
+
 static enum err merge_put(struct leaderless *leaderless, const struct put *put)
 {
     struct buffer *merged = &leaderless->merged;
@@ -315,20 +343,25 @@ static enum err merge_put(struct leaderless *leaderless, const struct put *put)
     if (!generation_has(leaderless, bucket)) /* of a bucket that was dropped nothing is kept */
         return node_bucket_name(leaderless->node, bucket) == NULL ? OK : ERR_CLOSED;
     leaderless->stats.stamps_ahead += record_newest(put->record).time > clock_bound(leaderless);
+    uint64_t flushed = 0;
+    bool by_quorum = put->receipt.kind == TELL_STORED;
+    if (!by_quorum) TRY(local_flushed(leaderless, range, put->key, &flushed));
     TRY(get(leaderless, NODE_PENDING, range, put->key, &before));
     if (before.size == 0 && is_below_floor(leaderless, range, put->record)) {
         /* a write that comes so late has not taken effect, and its client must not hear that it has; what has expired
          * comes from a read, of a replica that still has it */
-        bool late = put->receipt.kind == TELL_STORED &&
-            record_type(put->record, node_now_ms(leaderless->node)) != RECORD_NOTHING;
+        bool late =
+            by_quorum && record_type(put->record, node_now_ms(leaderless->node)) != RECORD_NOTHING;
         return late ? ERR_CLOSED : OK;
     }
     buffer_reset(merged, 64 << 10);
     TRY(record_merge(remembered(leaderless, range, before), put->record, merged));
+    TRY(apply_flush(leaderless, flushed, merged));
     if (buffer_view(merged).size > VALUE_SIZE_MAX) TRY(trim(leaderless, merged));
     struct bytes record = buffer_view(merged);
     /* others may go on writing and deleting keys that this replica has never had room for */
     bool removes = before.size > 0 && !local_shows(put->record);
+    if (flush_mark_time(record) != 0) removes = true; /* a full disk must not hold up a flush */
     return record.size == 0 ? OK : store(leaderless, range, put->key, before, record, removes);
 }
 
@@ -340,15 +373,19 @@ static enum err make_change(struct leaderless *leaderless, struct operation *ope
     struct buffer *changed = &leaderless->merged;
     struct leaderless_request *request = operation->request;
     struct bytes key = operation_key(operation), stored;
+    uint64_t flushed;
+    TRY(local_flushed(leaderless, operation->range, key, &flushed));
     TRY(get(leaderless, NODE_PENDING, operation->range, key, &stored));
     struct bytes before = remembered(leaderless, operation->range, stored);
-    if (buffer_view(&operation->record).size > 0) { /* others have said what they have */
-        TRY(operation_learn(operation, before));
+    if (buffer_view(&operation->record).size > 0 || flushed != 0) {
+        TRY(operation_learn(operation, before)); /* with what others have said */
+        TRY(apply_flush(leaderless, flushed, &operation->record));
         before = buffer_view(&operation->record);
     }
     struct stamp newest = record_newest(before);
     uint64_t floor = floor_of(leaderless, operation->range);
     if (newest.time < floor) newest.time = floor;
+    if (newest.time < flushed) newest.time = flushed;
     if (newest.time < operation->known.time) newest = operation->known;
     struct stamp stamp = stamp_after(leaderless, &newest, request->adds);
     buffer_reset(changed, 64 << 10);

@@ -11,6 +11,13 @@
  * majority of the new ones. Each must have applied the change: from then on it answers nobody who goes by the old
  * voters alone. */
 
+/* A member without a vote. It may have records as a former replica, or from its own clients. */
+struct outsider {
+    uint16_t node;
+    bool heard;
+    struct exchange *exchange; /* NULL: none is under way */
+};
+
 struct sweep {
     struct list_link link;
     struct leaderless *leaderless;
@@ -26,6 +33,9 @@ struct sweep {
     uint64_t wanted_ns; /* when the range's leader last asked */
     struct quorum quorum; /* of this step; a member is heard when its exchange is complete */
     struct exchange *exchanges[2 * QUORUM_VOTERS_MAX]; /* by member; NULL: none is under way */
+    bool everywhere; /* it also fetches from these: */
+    ARRAY(struct outsider) outsiders;
+    uint16_t joined; /* node_joined() when they were listed; 0: the list is incomplete */
 };
 
 enum { FORGOTTEN_MS = 3000, PATIENCE_MS = 3000, SOON_MS = 250 };
@@ -48,12 +58,18 @@ static void stop(struct sweep *sweep)
         if (sweep->exchanges[i] != NULL) exchange_cancel(sweep->exchanges[i]);
         sweep->exchanges[i] = NULL;
     }
+    for (size_t i = 0; i < sweep->outsiders.count; i++) {
+        struct outsider *outsider = &sweep->outsiders.at[i];
+        if (outsider->exchange != NULL) exchange_cancel(outsider->exchange);
+        outsider->exchange = NULL;
+    }
 }
 
 static void sweep_free(struct sweep *sweep)
 {
     stop(sweep);
     list_remove(&sweep->link);
+    free(sweep->outsiders.at);
     free(sweep);
 }
 
@@ -73,22 +89,52 @@ static void begin_step(struct sweep *sweep)
     quorum_set_heard(&sweep->quorum, node_number(sweep->leaderless->node), true);
 }
 
+static void list_outsiders(struct sweep *sweep)
+{
+    const struct node *node = sweep->leaderless->node;
+    uint32_t count = node_members(node, NULL, 0);
+    struct node_member *members = count == 0 ? NULL : calloc(count, sizeof *members);
+    sweep->outsiders.count = sweep->joined = 0;
+    if (members != NULL && ARRAY_ROOM(&sweep->outsiders, count)) {
+        if (node_members(node, members, count) == count) sweep->joined = node_joined(node);
+        for (uint32_t i = 0; i < count; i++) {
+            uint16_t number = members[i].number;
+            if (number == node_number(node) || quorum_awaits(&sweep->quorum, number)) continue;
+            sweep->outsiders.at[sweep->outsiders.count++] = (struct outsider){.node = number};
+        }
+    }
+    free(members);
+}
+
 static void begin(struct sweep *sweep, const struct quorum_config *voters)
 {
     ASSERT(sweep->fetches || voters->before_count > 0);
     sweep->voters = *voters;
     sweep->gives = sweep->done = false;
     begin_step(sweep);
+    if (sweep->everywhere) list_outsiders(sweep);
+}
+
+/* Counts the members whose exchange is not complete: all of them, or only those that can be reached. */
+static uint32_t count_unheard(const struct sweep *sweep, bool all)
+{
+    const struct node *node = sweep->leaderless->node;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
+        const struct quorum_member *at = &sweep->quorum.members[i];
+        count += !at->heard && (all || node_reaches(node, at->node));
+    }
+    for (size_t i = 0; i < sweep->outsiders.count; i++) {
+        const struct outsider *at = &sweep->outsiders.at[i];
+        count += !at->heard && (all || node_reaches(node, at->node));
+    }
+    return count;
 }
 
 /* A backup has what a single replica knows of buckets of mode gossip, too, unless that one does not answer. */
 static bool has_enough(struct sweep *sweep)
 {
-    uint32_t lacks = 0;
-    for (uint32_t i = 0; i < sweep->quorum.count; i++) {
-        const struct quorum_member *at = &sweep->quorum.members[i];
-        lacks += !at->heard && node_reaches(sweep->leaderless->node, at->node);
-    }
+    uint32_t lacks = count_unheard(sweep, false);
     uint64_t passed_ms = (sweep->leaderless->now_ns - sweep->began_ns) / 1000000;
     if (sweep->any) return lacks == 0 || passed_ms > SOON_MS;
     return quorum_has_majority(&sweep->quorum) &&
@@ -118,6 +164,27 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
     }
     quorum_set_heard(&sweep->quorum, member, complete);
     look_at(sweep);
+}
+
+static void on_outsider_exchanged(void *ctx, uint16_t member, bool complete)
+{
+    struct outsider *outsider = ctx;
+    ASSERT(outsider->node == member);
+    outsider->exchange = NULL;
+    outsider->heard = complete;
+}
+
+/* The voters come first. They give this replica the range's floor, which keeps deleted keys from coming back. */
+static void ask_outsiders(struct sweep *sweep)
+{
+    struct leaderless *leaderless = sweep->leaderless;
+    if (sweep->done || !quorum_has_majority(&sweep->quorum)) return;
+    for (size_t i = 0; i < sweep->outsiders.count; i++) {
+        struct outsider *at = &sweep->outsiders.at[i];
+        if (!at->heard && at->exchange == NULL && node_reaches(leaderless->node, at->node))
+            at->exchange = exchange_start(leaderless, sweep->range, at->node, EXCHANGE_TAKES, 0, 0,
+                on_outsider_exchanged, at);
+    }
 }
 
 /* Returns the range's sweep for this backup or, with NULL, for its change of voters; NULL: there is none. */
@@ -158,23 +225,42 @@ uint64_t leaderless_gather(struct leaderless *leaderless, uint16_t range, bool m
     return sweep->awaits;
 }
 
-bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t backup)
+/* Begins or continues the sweep with this id. Returns it once it is done, else NULL. */
+static const struct sweep *gather(
+    struct leaderless *leaderless, uint16_t range, uint64_t id, bool everywhere)
 {
     struct quorum_config voters;
-    if (!leaderless_is_used(leaderless->node)) return true;
-    struct sweep *sweep = find(leaderless, range, &backup);
+    struct sweep *sweep = find(leaderless, range, &id);
     if (sweep == NULL) {
-        if (leaderless_gather(leaderless, range, true) == 0) return false;
-        sweep = LIST_HEAD_OF(&leaderless->sweeps, struct sweep, link);
-        sweep->awaits = backup;
-        sweep->backup = true;
+        sweep = sweep_new(leaderless, range);
+        if (sweep == NULL) return NULL;
+        sweep->awaits = id;
+        sweep->fetches = sweep->backup = true;
+        sweep->everywhere = everywhere;
     }
     if (!sweep->done && applied_config(leaderless, range, &voters) &&
-        voters.index != sweep->voters.index)
+        (sweep->voters.count == 0 || voters.index != sweep->voters.index))
         begin(sweep, &voters);
     sweep->wanted_ns = leaderless->now_ns;
     /* a majority with this replica may lack what it has lost itself */
-    return sweep->done && !doubt_is(leaderless, range) && generation_is_present(leaderless);
+    return sweep->done && !doubt_is(leaderless, range) && generation_is_present(leaderless) ? sweep
+                                                                                            : NULL;
+}
+
+bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t backup)
+{
+    if (!leaderless_is_used(leaderless->node)) return true;
+    return gather(leaderless, range, backup, false) != NULL;
+}
+
+bool leaderless_gathered_everywhere(
+    struct leaderless *leaderless, uint16_t range, uint64_t id, bool *all_out)
+{
+    const struct sweep *sweep = gather(leaderless, range, id, true);
+    if (sweep == NULL) return false;
+    *all_out = count_unheard(sweep, true) == 0 && sweep->joined != 0 &&
+        sweep->joined >= leaderless->joined;
+    return true;
 }
 
 void sweeps_turn(struct leaderless *leaderless)
@@ -186,6 +272,7 @@ void sweeps_turn(struct leaderless *leaderless)
             continue;
         }
         look_at(sweep);
+        ask_outsiders(sweep);
         for (uint32_t i = 0; i < sweep->quorum.count && !sweep->done; i++) {
             const struct quorum_member *member = &sweep->quorum.members[i];
             if (!member->heard && sweep->exchanges[i] == NULL)
@@ -215,6 +302,8 @@ size_t sweeps_check(const struct leaderless *leaderless)
             ASSERT_IF(sweep->exchanges[i] != NULL, !sweep->done && !quorum->members[i].heard);
             exchanges += sweep->exchanges[i] != NULL;
         }
+        for (size_t i = 0; i < sweep->outsiders.count; i++)
+            exchanges += sweep->outsiders.at[i].exchange != NULL;
     }
     return exchanges;
 }

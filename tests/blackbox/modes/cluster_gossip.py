@@ -309,6 +309,30 @@ def test_one_node_goes_on_alone():
         print("  %d writes of a node alone; the others have them after %.1f s" % (len(keys), time.monotonic() - began), flush=True)
 
 
+def test_a_flush_deletes_what_only_a_dead_node_has():
+    with Cluster(3, ranges=4) as cluster:
+        make_bucket(cluster)
+        absent, others = cluster[0], cluster[1:]
+        client = absent.enter(BUCKET)
+        client.must("SET", "shared", "old")
+        wait_same(cluster.nodes)
+        for node in others:
+            node.kill9()
+        together(client, [("SET", "key%d" % i, "old") for i in range(50)] + [("INCRBY", "count", 5), ("SADD", "set", "old")])
+        absent.kill9()
+        for node in others:
+            node.start()
+        client = others[0].enter(BUCKET)
+        eventually(lambda: client.cmd("FLUSHDB") == "OK", 20, "two of three nodes flush")
+        together(client, [("INCR", "count"), ("SADD", "set", "new")])
+        absent.start()
+        reads = [("EXISTS", "shared", *("key%d" % i for i in range(50))), ("GET", "count"), ("SMEMBERS", "set")]
+        for node in cluster:
+            client = node.enter(BUCKET)
+            eventually(lambda: together(client, reads) == [0, b"1", [b"new"]], 20, "only the later writes are left")
+        check(sorted(client.must("KEYS", "*")) == [b"count", b"set"])
+
+
 def test_a_clock_an_hour_ahead():
     """What is written there does not win over what is written later."""
     clock = Clock()

@@ -69,6 +69,7 @@ static bool votes(const struct node_voters *voters, uint16_t number)
 
 bool node_voters(const struct node *node, uint16_t range, struct node_voters *out)
 {
+    if (range == 0) return false; /* local_await() has a receipt without a range */
     ASSERT(range == 1);
     *out = played.configs[node->config];
     out->last = true;

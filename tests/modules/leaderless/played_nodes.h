@@ -13,7 +13,7 @@ enum { PLAYED_NODES = 6, PLAYED_MESSAGES = 256, PLAYED_CONFIGS = 16 };
 
 struct played_entry {
     uint16_t bucket, key_size, value_size;
-    uint8_t key[16], value[128];
+    uint8_t key[24], value[128];
     bool is_damaged; /* it cannot be read */
 };
 

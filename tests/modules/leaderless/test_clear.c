@@ -4,6 +4,7 @@
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/forward.h"
 #include "modules/leaderless/leaderless.h"
+#include "modules/leaderless/replica/flush_mark.h"
 
 /* FLUSHALL in two buckets of mode gossip, each with one key. The test plays the node and the other replicas. */
 
@@ -12,6 +13,9 @@ enum { FIRST = NODE_BUCKETS_NUMBERED, BUCKETS = 2, ID = 100 };
 static struct fixture {
     uint32_t generations[BUCKETS]; /* in which they have got their numbers */
     bool gathered;
+    bool member_is_absent;
+    uint32_t marks[BUCKETS];
+    struct bucket_settings settings[BUCKETS];
     bool left; /* no request waits any more */
     enum answer_error error; /* that was answered */
     uint32_t deleted[BUCKETS]; /* keys */
@@ -51,9 +55,32 @@ bool leaderless_concerns(const struct node *node, uint16_t bucket)
     return true;
 }
 
-bool leaderless_gathered(struct leaderless *leaderless, uint16_t range, uint64_t backup)
+const struct bucket_settings *node_bucket_settings(const struct node *node, uint16_t bucket)
 {
-    (void)leaderless, (void)range, (void)backup;
+    (void)node;
+    return &fixture.settings[bucket - FIRST];
+}
+
+struct bytes flush_mark_key(
+    struct leaderless *leaderless, uint16_t range, uint8_t at[FLUSH_MARK_KEY_SIZE])
+{
+    (void)leaderless;
+    store_u16(at, range);
+    return bytes_of(at, sizeof range);
+}
+
+enum err flush_mark_write(struct leaderless_request *request, struct bytes stored,
+    const struct stamp *stamp, struct buffer *out)
+{
+    (void)request, (void)stored, (void)stamp, (void)out;
+    return OK;
+}
+
+bool leaderless_gathered_everywhere(
+    struct leaderless *leaderless, uint16_t range, uint64_t id, bool *all_out)
+{
+    (void)leaderless, (void)range, (void)id;
+    *all_out = !fixture.member_is_absent;
     return fixture.gathered;
 }
 
@@ -72,7 +99,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
 {
     (void)leaderless, (void)key;
     cr_assert_eq(kind, LEADERLESS_WRITE);
-    fixture.deleted[bucket - FIRST]++;
+    (request->change == flush_mark_write ? fixture.marks : fixture.deleted)[bucket - FIRST]++;
     fixture.under_way[bucket - FIRST] = request;
     return OK;
 }
@@ -215,4 +242,20 @@ Test(clear, nothing_has_begun_where_there_are_no_keys)
     turn(&host);
     cr_assert_eq(ask(&host, false), CLEARED);
     clear_module.close(&host);
+}
+
+Test(clear, a_gossip_bucket_is_marked_first_if_a_member_is_absent)
+{
+    for (uint32_t absent = 0; absent <= 1; absent++) {
+        struct op_host host = host_new();
+        fixture = (struct fixture){.member_is_absent = absent,
+            .settings = {{.mode = BUCKET_GOSSIP}, {.mode = BUCKET_QUORUM}}};
+        begin_deleting(&host);
+        cr_assert_eq(fixture.deleted[0], !absent);
+        pass(&host);
+        cr_assert_eq(ask(&host, true), CLEARED);
+        cr_assert(fixture.marks[0] == absent && fixture.marks[1] == 0);
+        cr_assert(fixture.deleted[0] == 1 && fixture.deleted[1] == 1);
+        clear_module.close(&host);
+    }
 }

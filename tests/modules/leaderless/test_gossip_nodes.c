@@ -2,6 +2,7 @@
 
 #include "base/logger.h"
 #include "modules/leaderless/gossip/record.h"
+#include "modules/leaderless/replica/flush_mark.h"
 #include "modules/leaderless/replica/internal.h"
 #include "tests/modules/leaderless/played_nodes.h"
 
@@ -775,4 +776,96 @@ Test(gossip_nodes, nor_is_one_that_was_not_durable_when_keys_were_last_counted)
     pass(150);
     cr_assert_null(request.operation);
     cr_assert_eq(leaderless_count(node->leaderless, 1, BUCKET), 1);
+}
+
+/* ---- flushes ---- */
+
+/* Looks into the node's store, since a read might repair it. */
+static bool holds(const struct node *node, const char *key)
+{
+    uint8_t at[16];
+    struct bytes record;
+    cr_assert_eq(
+        local_get(node->leaderless, 1, local_key(at, BUCKET, bytes_of_text(key)), &record), OK);
+    return local_shows(record);
+}
+
+/* Returns whether all members took part. */
+static bool gather_everywhere(uint64_t id)
+{
+    bool all;
+    for (int ms = 0; !leaderless_gathered_everywhere(played.nodes[0].leaderless, 1, id, &all);
+        ms += 5) {
+        cr_assert_lt(ms, 1000);
+        pass(5);
+    }
+    return all;
+}
+
+static void write_flush_mark(void)
+{
+    uint8_t at[FLUSH_MARK_KEY_SIZE];
+    struct leaderless *leader = played.nodes[0].leaderless;
+    struct leaderless_request request = {.done = on_done, .change = flush_mark_write};
+    cr_assert_eq(
+        leaderless_start(leader, &request, LEADERLESS_WRITE, BUCKET, flush_mark_key(leader, 1, at)),
+        OK);
+    pass(50);
+    cr_assert_null(request.operation);
+}
+
+/* Node 3 has not heard that it has lost its vote, so it hands nothing over. */
+Test(gossip_nodes, a_flush_finds_the_keys_of_a_former_replica)
+{
+    pass(4000);
+    alone = &played.nodes[2];
+    write(alone, "key");
+    hints_free(alone->leaderless);
+    played_configure(&(struct node_voters){.index = 2, .count = 3, .at = {1, 2, 4}});
+    for (int i = 0; i < PLAYED_NODES; i++)
+        played.nodes[i].config = i != 2;
+    alone->up = false;
+    cr_assert_not(gather_everywhere(1));
+    alone->up = true;
+    alone = NULL;
+    cr_assert(gather_everywhere(2));
+    cr_assert(holds(&played.nodes[0], "key"));
+}
+
+Test(gossip_nodes, a_flush_mark_deletes_the_older_writes_of_an_absent_node)
+{
+    for (int absent = 2; absent <= 3; absent++) { /* a replica, and a node without one */
+        played_end();
+        begin();
+        pass(4000);
+        alone = &played.nodes[absent];
+        write(alone, "gone");
+        write_flush_mark();
+        write(alone, "kept");
+        pass(FORGOTTEN_MS);
+        played_crash(alone);
+        played_start(alone);
+        heal();
+        cr_assert_not(shows(&played.nodes[absent], "gone"));
+    }
+}
+
+Test(gossip_nodes, a_write_after_a_flush_mark_from_a_fast_clock_stays)
+{
+    pass(4200); /* between two comparisons of clocks */
+    played.nodes[0].ahead_ms = 450;
+    write_flush_mark();
+    played.nodes[0].ahead_ms = 0;
+    write(&played.nodes[1], "replica");
+    write(&played.nodes[3], "guest");
+    pass(100);
+    cr_assert(holds(&played.nodes[0], "replica") && holds(&played.nodes[0], "guest"));
+}
+
+Test(gossip_nodes, full_disks_take_a_flush_mark)
+{
+    pass(4000);
+    fill_disks();
+    write_flush_mark();
+    cr_assert(gather_everywhere(1));
 }

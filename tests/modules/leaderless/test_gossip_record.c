@@ -482,3 +482,37 @@ Test(gossip_record, nothing_is_carried_of_what_was_deleted)
     carry(now);
     cr_assert_eq(a.record.size, 0);
 }
+
+/* Returns whether the record has changed. */
+static bool flush(struct replica *replica, uint64_t time)
+{
+    struct buffer out = {0};
+    cr_assert_eq(record_flush(stored(replica), time, &out), OK);
+    bool changed = out.size > 0;
+    laws_join(&replica->record, buffer_view(&out));
+    cr_assert(
+        !changed || bytes_equal(stored(replica), buffer_view(&out)), "the result wins a merge");
+    buffer_deinit(&out);
+    return changed;
+}
+
+Test(gossip_record, a_flush_removes_only_what_is_older, .init = begin, .fini = end)
+{
+    put(&a, "v", 0);
+    cr_assert_not(flush(&a, now - 1));
+    cr_assert(flush(&a, now));
+    cr_assert_eq(record_type(stored(&a), 0), RECORD_NOTHING);
+
+    cr_assert_eq(count(&a, 5), OK);
+    cr_assert_eq(count(&b, 7), OK);
+    laws_join(&a.record, stored(&b));
+    cr_assert(flush(&a, now - 1));
+    cr_assert_eq(counter_value(stored(&a)), 7);
+    cr_assert(flush(&a, now));
+
+    cr_assert_eq(add(&a, bytes_of_text("old"), true), OK);
+    cr_assert_eq(add(&a, bytes_of_text("new"), true), OK);
+    cr_assert(flush(&a, now - 1));
+    cr_assert(set_count(stored(&a)) == 1 && set_has(stored(&a), bytes_of_text("new")));
+    cr_assert_not(flush(&a, now - 1));
+}
