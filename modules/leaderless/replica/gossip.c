@@ -63,13 +63,14 @@ static void look_at(struct leaderless *leaderless, struct operation *operation, 
             .key = operation_key(operation)});
 }
 
-/* If one is enough, asks the next that can be reached. If none seems to live, it asks all: whoever is back seems dead
- * for a while. */
+/* If one is enough, asks the next that can be reached. Members that seem dead may be back, but only a retry asks them:
+ * requests queue up during a partition, and each would be answered with a whole record when it heals. */
 static void look(struct leaderless *leaderless, struct operation *operation)
 {
     ASSERT(operation->needs != NEEDS_NOBODY && !operation->decided);
     operation->again_ns = leaderless->now_ns + NEXT_MS * UINT64_C(1000000);
-    if (operation->listeners == NULL) find_listeners(leaderless, operation);
+    bool retries = operation->listeners != NULL;
+    if (!retries) find_listeners(leaderless, operation);
     bool one = operation->needs == NEEDS_ONE;
     for (uint32_t i = 0; i < operation->listener_count && one; i++) {
         uint16_t member =
@@ -79,8 +80,9 @@ static void look(struct leaderless *leaderless, struct operation *operation)
         return;
     }
     for (uint32_t i = 0; i < operation->listener_count; i++) {
-        if (!operation->listeners[i].heard)
-            look_at(leaderless, operation, operation->listeners[i].node);
+        const struct listener *at = &operation->listeners[i];
+        if (!at->heard && (retries || node_reaches(leaderless->node, at->node)))
+            look_at(leaderless, operation, at->node);
     }
 }
 

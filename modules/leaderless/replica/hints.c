@@ -15,6 +15,7 @@ enum {
     FLIGHT_MAX = 4096,
     GATHER_MS = 5, /* for so long new ones wait for those on their way */
     AGAIN_MS = 500,
+    AGAIN_MAX_MS = 5000,
     ROUND_MS = 10 * 60 * 1000,
     FIRST_ROUND_MS = 2000,
     QUIET_MS = 250, /* what is on its way as a hint need not be compared, */
@@ -42,7 +43,7 @@ struct neighbour {
     struct leaderless *leaderless;
     uint16_t number;
     bool reached;
-    uint64_t heard_ns; /* its newest hint came */
+    uint64_t confirmed_ns; /* when the hint that it confirmed last was sent */
     struct buffer merged; /* ids that it is to be told of */
     struct table by_key;
     struct list waiting, flying; /* oldest first */
@@ -230,6 +231,7 @@ static void on_merged(struct leaderless *leaderless, uint16_t member, uint64_t i
     struct neighbour *neighbour = neighbour_of(leaderless, member);
     struct hint *hint = neighbour == NULL ? NULL : find(neighbour, id);
     if (hint == NULL || hint->id != id) return;
+    neighbour->confirmed_ns = hint->sent_ns;
     if (hint->again)
         send(neighbour, hint);
     else
@@ -243,10 +245,16 @@ void hints_on_merged(struct leaderless *leaderless, uint16_t member, struct byte
         on_merged(leaderless, member, load_u64(ids.at + i));
 }
 
-void hint_heard(struct leaderless *leaderless, uint16_t member)
+/* Messages arrive in order, so a hint is lost if a later one was confirmed. Silence alone may mean that the member is
+ * slow, and resending everything would slow it further: then one hint goes as a probe (as in TCP, RFC 8985). */
+static bool needs_resend(const struct neighbour *neighbour, const struct hint *hint)
 {
-    struct neighbour *neighbour = neighbour_of(leaderless, member);
-    if (neighbour != NULL) neighbour->heard_ns = leaderless->now_ns;
+    const struct leaderless *leaderless = neighbour->leaderless;
+    const struct hint *newest = CONTAINER_OF(neighbour->flying.last, struct hint, link);
+    if (hint->sent_ns < neighbour->confirmed_ns)
+        return has_passed(leaderless, hint->sent_ns, AGAIN_MS);
+    return has_passed(leaderless, newest->sent_ns, AGAIN_MS) ||
+        has_passed(leaderless, hint->sent_ns, AGAIN_MAX_MS);
 }
 
 static void send_due(struct neighbour *neighbour)
@@ -257,7 +265,7 @@ static void send_due(struct neighbour *neighbour)
     if (hint == NULL || has_passed(leaderless, hint->sent_ns, GATHER_MS)) send_waiting(neighbour);
     for (size_t left = neighbour->flying.count; left > 0; left--) {
         hint = oldest_of(&neighbour->flying);
-        if (hint == NULL || !has_passed(leaderless, hint->sent_ns, AGAIN_MS)) return;
+        if (hint == NULL || !needs_resend(neighbour, hint)) return;
         send(neighbour, hint);
     }
 }
@@ -303,7 +311,7 @@ static bool is_due(const struct neighbour *neighbour)
 {
     const struct leaderless *leaderless = neighbour->leaderless;
     if (leaderless->now_ns < neighbour->round_ns || neighbour->by_key.count > 0) return false;
-    return has_passed(leaderless, neighbour->heard_ns, QUIET_MS) ||
+    return has_passed(leaderless, leaderless->hinted_ns, QUIET_MS) ||
         has_passed(leaderless, neighbour->round_ns, QUIET_MAX_MS);
 }
 
@@ -322,7 +330,7 @@ static void pass_on(struct neighbour *neighbour)
     LIST_EACH (&neighbour->flying, struct hint, link, flying)
         list_move_last(&neighbour->waiting, &flying->link);
     for (size_t left = neighbour->waiting.count < MOST ? neighbour->waiting.count : MOST; left > 0;
-         left--) {
+        left--) {
         struct hint *hint = oldest_of(&neighbour->waiting);
         list_move_last(&neighbour->waiting, &hint->link);
         bool there = generation_has(leaderless, load_u16_be(hint->key));

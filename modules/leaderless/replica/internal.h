@@ -174,6 +174,7 @@ struct leaderless {
     struct list exchanges;
     struct list neighbours; /* hints.c */
     uint64_t looked_ns; /* when they were last looked for */
+    uint64_t hinted_ns; /* when the last hint came from any member */
     struct list sweeps;
     struct leaderless_stats stats;
 };
@@ -344,8 +345,6 @@ void gossip_turn(struct leaderless *leaderless, struct operation *operation);
 void hint_written(struct leaderless *leaderless, uint16_t range, struct bytes key);
 /* The member has not confirmed the record yet. */
 bool hint_waits(struct leaderless *leaderless, uint16_t member, struct bytes key);
-/* One came from the member. */
-void hint_heard(struct leaderless *leaderless, uint16_t member);
 /* What the member sent to be merged, with this id, is on the disk: it is told so by hints_confirm(), with others. */
 void hint_merged(struct leaderless *leaderless, uint16_t member, uint64_t id);
 void hints_confirm(struct leaderless *leaderless);

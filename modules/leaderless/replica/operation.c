@@ -543,7 +543,7 @@ void replica_on_store(struct leaderless *leaderless, uint16_t from, const struct
         .id = telling->id};
     struct node_voters voters;
     bool spreads = merges && telling->way != 0;
-    if (spreads) hint_heard(leaderless, from);
+    if (spreads) leaderless->hinted_ns = leaderless->now_ns;
     if (spreads && node_voters(leaderless->node, telling->range, &voters) &&
         telling->index < voters.index) {
         /* it has told former voters, and would forget the record when these have confirmed it */

@@ -16,6 +16,7 @@ static struct node *alone, *also_alone; /* nothing comes from them or to them */
 static struct node *stalled; /* nothing becomes durable there */
 static struct played_message late[32]; /* what was for them, if a test wants that */
 static uint32_t late_count, late_max;
+static uint32_t sent[PLAYED_NODES][TELL_CLOCK + 1]; /* messages, by receiver and kind */
 
 static void begin(void)
 {
@@ -43,6 +44,7 @@ static void pass(int ms)
         }
         for (uint32_t count = played.message_count; count > 0; count--) {
             const struct played_message *first = &played.messages[0];
+            sent[first->to - 1][first->at[0]]++;
             if (!is_alone(first->to) && !is_alone(first->from)) {
                 played_turn(&played.nodes[first->to - 1], 0, false);
                 continue;
@@ -868,4 +870,43 @@ Test(gossip_nodes, full_disks_take_a_flush_mark)
     fill_disks();
     write_flush_mark();
     cr_assert(gather_everywhere(1));
+}
+
+/* ---- the cost of healing ---- */
+
+static const char *const four_keys[] = {"a", "b", "c", "d"};
+
+Test(gossip_nodes, a_slow_replica_gets_probes_and_not_all_hints_again)
+{
+    pass(4000);
+    stalled = &played.nodes[2];
+    for (int i = 0; i < 4; i++)
+        write(&played.nodes[0], four_keys[i]);
+    pass(1200);
+    stalled = NULL;
+    pass(1000);
+    cr_assert_eq(hints_count(played.nodes[0].leaderless), 0);
+    cr_assert_eq(sent[2][TELL_MERGE], 4 + 2);
+}
+
+Test(gossip_nodes, lost_hints_follow_a_confirmed_probe_at_once)
+{
+    pass(4000);
+    alone = &played.nodes[2];
+    for (int i = 0; i < 4; i++)
+        write(&played.nodes[0], four_keys[i]);
+    pass(50);
+    alone = NULL;
+    pass(600);
+    for (int i = 0; i < 4; i++)
+        cr_assert(holds(&played.nodes[2], four_keys[i]));
+}
+
+Test(gossip_nodes, no_requests_queue_up_for_a_dead_replica)
+{
+    pass(4000);
+    alone = &played.nodes[2];
+    alone->up = false;
+    write(&played.nodes[3], "key");
+    cr_assert(sent[1][TELL_LOOK] == 1 && sent[2][TELL_LOOK] == 0);
 }
