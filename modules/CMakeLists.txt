@@ -25,7 +25,7 @@ layer(modules_leaderless_replica SOURCES leaderless/replica/check.c leaderless/r
   leaderless/replica/doubt.c leaderless/replica/exchange.c leaderless/replica/generation.c leaderless/replica/gossip.c
   leaderless/replica/hints.c leaderless/replica/leaderless.c leaderless/replica/listing.c leaderless/replica/message.c
   leaderless/replica/operation.c leaderless/replica/records.c leaderless/replica/sums.c leaderless/replica/sweep.c
-  leaderless/replica/flush_mark.c leaderless/replica/tend.c
+  leaderless/replica/flush_mark.c leaderless/replica/stragglers.c leaderless/replica/tend.c
   USES cluster_node exec_wire modules_leaderless_quorum)
 layer(modules_acl SOURCES acl/commands.c acl/denials.c
   acl/rights.c acl/rights_wire.c acl/sight.c acl/users.c acl/users_change.c acl/users_execute.c

@@ -18,6 +18,7 @@ enum {
     BUCKETS_MS = 60000,
     COLLECTIONS_MS = 30000,
     AGREE_MS = 60000,
+    REPAIRED_MS = 15000,
     RESTORE_MS = 120000,
     FORGOTTEN_MS = 15000,
     TEND_STEPS = 10
@@ -132,6 +133,12 @@ void sim_cluster_pass(struct sim_cluster *cluster, uint64_t until_ns)
 }
 
 /* ---- parts of a run ---- */
+
+static void run_for(struct sim_cluster *cluster, uint64_t ms)
+{
+    for (uint64_t ticks = 0; going(cluster) && ticks * 10 < ms;)
+        tick(cluster, &ticks);
+}
 
 static bool run_until_whole(struct sim_cluster *cluster, uint64_t most_ms, const char *what)
 {
@@ -265,9 +272,36 @@ static void demand_merges(struct sim_cluster *cluster)
         if (ticks * 10 > FINISH_MS) stuck(cluster, "the last writes", "they take too long");
     }
     demand_agreement(cluster);
-    for (ticks = 0; going(cluster) && ticks * 10 < FORGOTTEN_MS;)
-        tick(cluster, &ticks);
+    run_for(cluster, FORGOTTEN_MS);
     demand_agreement(cluster);
+}
+
+/* The clients are paused, so no read repairs a replica that has missed a write. */
+static void demand_quorum_agreement(struct sim_cluster *cluster)
+{
+    enum { STEP_MS = 10 * TEND_STEPS };
+    char why[200] = "requests are under way";
+    workload_pause(cluster->workload, true);
+    for (uint64_t ms = 0; going(cluster); ms += STEP_MS) {
+        if (workload_idle(cluster->workload) && quorum_replicas_agree(cluster, why, sizeof why))
+            return;
+        run_for(cluster, STEP_MS);
+        if (ms > REPAIRED_MS) stuck(cluster, "a replica lacks a quorum write", why);
+    }
+}
+
+/* Most faults make the replicas compare all keys, which would hide a missing hint. So frames are lost once more, after
+ * those comparisons, and too briefly for the failure detector. */
+static void demand_quorum_writes(struct sim_cluster *cluster)
+{
+    enum { COMPARED_MS = 4000, LOSS_MS = 500, LOSS_PPM = 150000 };
+    if (!cluster->nemesis.scenario.quorum) return;
+    demand_quorum_agreement(cluster);
+    run_for(cluster, COMPARED_MS);
+    nemesis_lose_frames(cluster, LOSS_PPM, LOSS_MS * (uint64_t)MILLISECOND);
+    workload_pause(cluster->workload, false);
+    run_for(cluster, LOSS_MS);
+    demand_quorum_agreement(cluster);
 }
 
 /* Clients end, expiry goes on; contents are compared at a moment at which all replicas have applied all. */
@@ -599,6 +633,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     demand_users(cluster);
     demand_buckets(cluster);
     demand_merges(cluster);
+    demand_quorum_writes(cluster);
     demand_collections(cluster);
     demand_equality(cluster);
     demand_history(cluster);

@@ -169,7 +169,7 @@ struct monitor {
     struct led {
         uint64_t term;
         uint16_t group, leader;
-    } * led;
+    } *led;
     size_t led_count, led_capacity;
     bool made; /* all ranges had all their replicas once */
     unsigned troubled; /* a set of machines */
@@ -428,6 +428,11 @@ void merges_check(struct sim_cluster *cluster);
 void merges_end_start(struct merges *merges);
 bool merges_end_done(const struct merges *merges);
 
+/* ---- sim_quorum.c: every replica gets every quorum write ---- */
+
+/* Returns whether the replicas of each range store the same values in the quorum bucket. */
+bool quorum_replicas_agree(struct sim_cluster *cluster, char *why, size_t why_size);
+
 /* ---- sim_monitor.c: what must hold ---- */
 
 /* Checks a machine after its turn. */
@@ -554,6 +559,8 @@ const struct scenario *scenario_drawn(struct prng *prng);
 void nemesis_init(struct sim_cluster *cluster);
 /* Every 10 ms of true time. */
 void nemesis_step(struct sim_cluster *cluster);
+/* For `ns`, so many of a million frames vanish. */
+void nemesis_lose_frames(struct sim_cluster *cluster, uint32_t ppm, uint64_t ns);
 /* Ends all faults and starts what is down. */
 void nemesis_heal(struct sim_cluster *cluster);
 /* Does what an operator would: starts and replaces machines that need it, with or without chaos. */

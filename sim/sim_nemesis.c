@@ -122,6 +122,12 @@ static void set_weather(struct sim_cluster *cluster, enum weather_kind kind, uin
     sim_net_set_weather(cluster->net, &nemesis->weather);
 }
 
+void nemesis_lose_frames(struct sim_cluster *cluster, uint32_t ppm, uint64_t ns)
+{
+    cluster->nemesis.weather.loss_ppm = ppm;
+    set_weather(cluster, WEATHER_LOSS, ns);
+}
+
 static void clear_cuts(struct sim_cluster *cluster)
 {
     for (unsigned a = 0; a < cluster->machine_count; a++) {

@@ -454,7 +454,7 @@ static void metrics_quorum(struct buffer *out, struct server *server)
         stats.failed);
     counter(
         out, "quorum_unknown_total", "Writes by quorum whose outcome is unknown.", stats.unknown);
-    gauge(out, "hints", "Records in buckets of mode gossip that some replica has not confirmed.",
+    gauge(out, "hints", "Records in quorum and gossip buckets that some replica has not confirmed.",
         stats.hints);
     about(out, "clock_correction_seconds", "gauge",
         "Correction added to this node's clock to match most other nodes.");
@@ -502,7 +502,7 @@ static void metrics_bucket_quotas(struct buffer *out, struct server *server)
     for (size_t i = 0; i < COUNT_OF(all); i++) {
         about(out, all[i].name, all[i].type, all[i].help);
         for (uint32_t id = 0; server->op.quotas != NULL && id < node_bucket_count(server->node);
-             id++) {
+            id++) {
             struct quota_figures figures = quota_figures(&server->op, (uint16_t)id);
             const char *name = node_bucket_name(server->node, (uint16_t)id);
             if (name == NULL || !quota_limits(&figures.quota)) continue;

@@ -202,8 +202,9 @@ struct acquaintance *acquaintance_of(struct leaderless *leaderless, uint16_t nod
     return at;
 }
 
-/* Behind it: i64 its wall clock in nanoseconds | i64 how far it finds the other's to be ahead, at least. */
-enum { TOLD_SIZE = 16 };
+/* Behind it: i64 its wall clock in nanoseconds | i64 how far it finds the other's to be ahead, at least |
+ * u64 acquaintance.compares_asked, which versions up to 0.8.0 neither send nor read. */
+enum { CLOCKS_SIZE = 16, TOLD_SIZE = CLOCKS_SIZE + 8 };
 
 void clock_tell(struct leaderless *leaderless, uint16_t to, bool asks)
 {
@@ -213,6 +214,7 @@ void clock_tell(struct leaderless *leaderless, uint16_t to, bool asks)
     int64_t now_ns = wall_ns(leaderless);
     store_u64(told, (uint64_t)now_ns);
     store_u64(told + 8, (uint64_t)known->least_ns);
+    store_u64(told + CLOCKS_SIZE, known->compares_asked);
     tell(leaderless, to,
         &(struct telling){.kind = TELL_CLOCK,
             .way = asks,
@@ -235,7 +237,7 @@ static void compare_clocks(
     struct leaderless *leaderless, struct acquaintance *at, const struct telling *telling)
 {
     ASSERT(telling->kind == TELL_CLOCK);
-    bool fine = telling->record.size >= TOLD_SIZE;
+    bool fine = telling->record.size >= CLOCKS_SIZE;
     int64_t theirs_ns = telling->stamp.time < ANY_NS / MILLISECOND
         ? (int64_t)telling->stamp.time * MILLISECOND
         : ANY_NS;
@@ -256,6 +258,10 @@ void clock_on_told(struct leaderless *leaderless, uint16_t from, const struct te
     bool is_new = at->start != telling->id;
     at->start = telling->id;
     if (is_new) operations_on_start(leaderless, from);
+    uint64_t compares =
+        telling->record.size >= TOLD_SIZE ? load_u64(telling->record.at + CLOCKS_SIZE) : 0;
+    if (compares > (is_new ? 0 : at->compares_heard)) hints_miss(leaderless);
+    at->compares_heard = compares;
     compare_clocks(leaderless, at, telling);
     bool settled = leaderless->settled;
     leaderless->settled = settled || at->most_ns < ANY_NS;

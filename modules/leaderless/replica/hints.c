@@ -8,7 +8,7 @@
 /* Hinted handoff (DeCandia and others 2007): for each other replica the keys whose record it has not confirmed. A hint
  * is the key alone: what is sent is the record as it is then, so a key that is written often is sent once in a while.
  * Hints are in memory. What is lost with them, or was too much, the next comparison of all records finds: one is made
- * when a member comes back, when voters have changed, and every ten minutes. */
+ * when a member comes back, when voters have changed, when hints were dropped, and every ten minutes. */
 
 enum {
     HINTS_BYTES = 64 << 20, /* for one member */
@@ -99,6 +99,15 @@ static struct neighbour *neighbour_of(struct leaderless *leaderless, uint16_t nu
     return neighbour;
 }
 
+/* Schedules a round over all ranges, to begin after `pause_ms` at the latest. */
+static void compare_in(struct neighbour *neighbour, uint64_t pause_ms)
+{
+    uint64_t round_ns = neighbour->leaderless->now_ns + pause_ms * 1000000;
+    neighbour->all = true;
+    neighbour->incomplete = neighbour->compares;
+    if (neighbour->round_ns > round_ns) neighbour->round_ns = round_ns;
+}
+
 /* ---- hints ---- */
 
 static uint64_t id_of(struct bytes key)
@@ -163,7 +172,7 @@ static void hint_add(struct leaderless *leaderless, uint16_t member, uint16_t ra
         !table_insert(&neighbour->by_key, &hint->by_key, id >> SENT_BITS)) {
         free(hint);
         drop_all(neighbour);
-        neighbour->all = true;
+        compare_in(neighbour, FIRST_ROUND_MS);
         return;
     }
     hint->id = id;
@@ -188,6 +197,33 @@ void hint_written(struct leaderless *leaderless, uint16_t range, struct bytes ke
 {
     struct replica_set set = replica_set_of(leaderless, range);
     hint_all(leaderless, range, key, &set.config, true);
+}
+
+/* Every neighbour gets the count with this node's clock once a second, so a lost message does no harm. */
+static void ask_to_compare(struct leaderless *leaderless, uint16_t member)
+{
+    if (member == node_number(leaderless->node)) {
+        hints_miss(leaderless);
+        return;
+    }
+    struct acquaintance *known = acquaintance_of(leaderless, member);
+    if (known != NULL && neighbour_of(leaderless, member) != NULL) known->compares_asked++;
+}
+
+static void hint_stragglers(struct leaderless *leaderless)
+{
+    struct unconfirmed *write;
+    while ((write = stragglers_overdue(leaderless)) != NULL) {
+        struct bytes key = bytes_of(write->key, write->key_size);
+        uint64_t index = replica_set_of(leaderless, write->range).config.index;
+        for (uint16_t i = 0; i < write->count; i++) {
+            if (write->stored_here)
+                hint_add(leaderless, write->nodes[i], write->range, key, index, true);
+            else
+                ask_to_compare(leaderless, write->nodes[i]);
+        }
+        stragglers_forget(&leaderless->stragglers, write);
+    }
 }
 
 bool hint_waits(struct leaderless *leaderless, uint16_t member, struct bytes key)
@@ -310,8 +346,9 @@ static void go_round(struct neighbour *neighbour)
 static bool is_due(const struct neighbour *neighbour)
 {
     const struct leaderless *leaderless = neighbour->leaderless;
-    if (leaderless->now_ns < neighbour->round_ns || neighbour->by_key.count > 0) return false;
-    return has_passed(leaderless, leaderless->hinted_ns, QUIET_MS) ||
+    if (leaderless->now_ns < neighbour->round_ns || neighbour->waiting.count > 0) return false;
+    return (neighbour->flying.count == 0 &&
+               has_passed(leaderless, leaderless->hinted_ns, QUIET_MS)) ||
         has_passed(leaderless, neighbour->round_ns, QUIET_MAX_MS);
 }
 
@@ -362,18 +399,17 @@ static void tend(struct neighbour *neighbour)
     if (neighbour->compares) go_round(neighbour);
 }
 
-/* There is to be a round that begins after so long, and with all ranges. */
-static void compare_in(struct neighbour *neighbour, uint64_t pause_ms)
-{
-    neighbour->all = true;
-    neighbour->incomplete = neighbour->compares;
-    neighbour->round_ns = neighbour->leaderless->now_ns + pause_ms * 1000000;
-}
-
 void hints_miss(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->neighbours, struct neighbour, link, at)
         compare_in(at, FIRST_ROUND_MS);
+}
+
+void hints_on_lost(struct leaderless *leaderless, struct acquaintance *member)
+{
+    if (member == NULL || !member->coordinates) return;
+    member->coordinates = false;
+    hints_miss(leaderless);
 }
 
 /* Until now this node has told others of its writes. */
@@ -415,6 +451,12 @@ static void find_neighbours(struct leaderless *leaderless)
 void hints_turn(struct leaderless *leaderless)
 {
     enum { EVERY_MS = 1000 };
+    hint_stragglers(leaderless);
+    for (size_t i = 0; i < leaderless->acquaintances.count; i++) {
+        struct acquaintance *member = &leaderless->acquaintances.at[i];
+        if (member->coordinates && !node_reaches(leaderless->node, member->node))
+            hints_on_lost(leaderless, member);
+    }
     if (leaderless->looked_ns == 0 || has_passed(leaderless, leaderless->looked_ns, EVERY_MS)) {
         leaderless->looked_ns = leaderless->now_ns;
         find_neighbours(leaderless);

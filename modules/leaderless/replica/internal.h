@@ -105,6 +105,16 @@ struct acquaintance {
     uint64_t heard_ns; /* when it last said what its clock says; 0: never */
     /* How far it has said that its own log is durable: an entry of its local range, and in which start. */
     uint64_t durable, durable_start;
+    bool coordinates; /* it has sent quorum writes, and may owe other replicas hints */
+    /* How often this node has asked the member to compare its keys, and how often the member has asked this node. */
+    uint64_t compares_asked, compares_heard;
+};
+
+/* Quorum writes that have ended, and that some replica has not confirmed yet: stragglers.c. */
+struct stragglers {
+    struct table by_id;
+    struct list by_age;
+    size_t bytes;
 };
 
 /* Records that became durable together. */
@@ -171,6 +181,7 @@ struct leaderless {
     int64_t forget_after_ms;
     uint64_t joined; /* most that anybody knows to have joined, as they said in exchanges */
     struct errand *errand; /* NULL: none is under way */
+    struct stragglers stragglers;
     struct list exchanges;
     struct list neighbours; /* hints.c */
     uint64_t looked_ns; /* when they were last looked for */
@@ -331,6 +342,26 @@ void operations_renew(struct leaderless *leaderless);
 bool operations_ending(struct leaderless *leaderless);
 void operations_free(struct leaderless *leaderless);
 
+/* ---- stragglers.c: replicas that miss a quorum write ---- */
+
+struct unconfirmed {
+    struct table_link by_id; /* that of the operation */
+    struct list_link by_age;
+    uint64_t since_ns;
+    uint16_t nodes[2 * QUORUM_VOTERS_MAX]; /* the replicas that have not confirmed */
+    uint16_t count, range, key_size;
+    bool stored_here;
+    uint8_t key[];
+};
+
+/* Takes over from an operation that has sent its record to the replicas, however it ends. False: no memory. */
+bool stragglers_add(struct leaderless *leaderless, const struct operation *operation);
+void stragglers_on_stored(struct leaderless *leaderless, uint64_t id, uint16_t node);
+/* Returns the oldest write if it has waited long enough, or if too many wait; else NULL. */
+struct unconfirmed *stragglers_overdue(const struct leaderless *leaderless);
+void stragglers_forget(struct stragglers *all, struct unconfirmed *write);
+void stragglers_free(struct leaderless *leaderless);
+
 /* ---- gossip.c: buckets of mode gossip ---- */
 
 void gossip_start(struct leaderless *leaderless, struct operation *operation);
@@ -343,6 +374,8 @@ void gossip_turn(struct leaderless *leaderless, struct operation *operation);
 
 /* The key's record here is new to all other replicas. */
 void hint_written(struct leaderless *leaderless, uint16_t range, struct bytes key);
+/* The member has restarted or cannot be reached, so its hints may be lost. It may be NULL. */
+void hints_on_lost(struct leaderless *leaderless, struct acquaintance *member);
 /* The member has not confirmed the record yet. */
 bool hint_waits(struct leaderless *leaderless, uint16_t member, struct bytes key);
 /* What the member sent to be merged, with this id, is on the disk: it is told so by hints_confirm(), with others. */
@@ -350,7 +383,7 @@ void hint_merged(struct leaderless *leaderless, uint16_t member, uint64_t id);
 void hints_confirm(struct leaderless *leaderless);
 /* The member says the same. */
 void hints_on_merged(struct leaderless *leaderless, uint16_t member, struct bytes ids);
-/* Something is on this node's disk, or will be, of which there are no hints. */
+/* Compares all keys with the other replicas soon, because they may differ in a record that has no hint. */
 void hints_miss(struct leaderless *leaderless);
 void hints_turn(struct leaderless *leaderless);
 uint64_t hints_count(const struct leaderless *leaderless);

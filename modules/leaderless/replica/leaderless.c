@@ -45,6 +45,7 @@ void leaderless_free(struct leaderless *leaderless)
 {
     if (leaderless == NULL) return;
     operations_free(leaderless);
+    stragglers_free(leaderless);
     hints_free(leaderless);
     sweeps_free(leaderless);
     exchanges_free(leaderless);

@@ -27,6 +27,7 @@ static void leave(struct leaderless *leaderless, struct operation *operation)
 {
     ASSERT(operation->request->operation == operation);
     ASSERT(!operation->starting); /* its caller still uses it */
+    if (operation->offers > 0 && !stragglers_add(leaderless, operation)) hints_miss(leaderless);
     operation->request->operation = NULL;
     list_remove(&operation->in_changes);
     list_remove(&operation->in_ended);
@@ -346,7 +347,10 @@ void leaderless_cancel(struct leaderless *leaderless, struct leaderless_request 
 bool operation_stored(struct leaderless *leaderless, uint64_t id, uint16_t node, uint64_t index)
 {
     struct operation *operation = find(leaderless, id);
-    if (operation == NULL) return false;
+    if (operation == NULL) {
+        stragglers_on_stored(leaderless, id, node);
+        return false;
+    }
     if (operation->gossips)
         gossip_stored(leaderless, operation);
     else if (index == operation->core.config.index && quorum_on_stored(&operation->core, node))
@@ -382,6 +386,7 @@ void operation_on_stamp(struct leaderless *leaderless, uint16_t from, const stru
 
 void operations_on_start(struct leaderless *leaderless, uint16_t from)
 {
+    hints_on_lost(leaderless, acquaintance_of(leaderless, from));
     LIST_EACH (&leaderless->by_age, struct operation, by_age, at) {
         if (!at->gossips) quorum_set_heard(&at->core, from, false);
     }
@@ -537,6 +542,9 @@ void replica_on_store(struct leaderless *leaderless, uint16_t from, const struct
     bool merges = telling->kind == TELL_MERGE;
     if (merges && !tend_takes(leaderless, telling->range, from, telling->record)) return;
     if (!merges && !replica_is_current(leaderless, from, telling)) return;
+    if (!merges)
+        acquaintance_of(leaderless, from)->coordinates =
+            true; /* replica_is_current() made the entry */
     struct receipt receipt = {.node = from,
         .range = telling->range,
         .kind = merges ? TELL_MERGED : TELL_STORED,

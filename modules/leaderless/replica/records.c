@@ -524,7 +524,7 @@ static void give_receipts(struct leaderless *leaderless)
             struct receipt receipt = *RING_FIRST(&leaderless->receipts);
             RING_DROP(&leaderless->receipts);
             if (state != TICKET_DONE) { /* the disk took too long: who waits asks again */
-                leaderless->late = leaderless->late || receipt.gossips;
+                leaderless->late = leaderless->late || receipt.kind == TELL_STORED;
                 continue;
             }
             /* not the one of when it came: who has asked for all records since then was not told of this one */

@@ -910,3 +910,75 @@ Test(gossip_nodes, no_requests_queue_up_for_a_dead_replica)
     write(&played.nodes[3], "key");
     cr_assert(sent[1][TELL_LOOK] == 1 && sent[2][TELL_LOOK] == 0);
 }
+
+/* ---- quorum writes that a replica misses ---- */
+
+/* Node 3 loses the messages of one write, and never seems dead. */
+static void miss_quorum_write(struct node *coordinator)
+{
+    played.mode = BUCKET_QUORUM;
+    pass(4000);
+    alone = &played.nodes[2];
+    write(coordinator, "key");
+    alone = NULL;
+    cr_assert_not(holds(&played.nodes[2], "key"));
+}
+
+Test(gossip_nodes, a_missed_quorum_write_comes_as_a_hint)
+{
+    miss_quorum_write(&played.nodes[0]);
+    pass(1100);
+    cr_assert(holds(&played.nodes[2], "key"));
+}
+
+Test(gossip_nodes, a_coordinator_without_a_replica_makes_the_straggler_compare)
+{
+    miss_quorum_write(&played.nodes[3]);
+    pass(4500);
+    cr_assert(holds(&played.nodes[2], "key"));
+}
+
+Test(gossip_nodes, replicas_compare_when_a_coordinator_dies)
+{
+    miss_quorum_write(&played.nodes[3]);
+    alone = &played.nodes[3];
+    alone->up = false;
+    pass(2500);
+    cr_assert(holds(&played.nodes[2], "key"));
+}
+
+Test(gossip_nodes, replicas_compare_when_a_coordinator_restarts)
+{
+    miss_quorum_write(&played.nodes[3]);
+    played_crash(&played.nodes[3]);
+    played_start(&played.nodes[3]);
+    pass(2500);
+    cr_assert(holds(&played.nodes[2], "key"));
+}
+
+Test(gossip_nodes, a_coordinator_gets_the_quorum_write_that_its_disk_refused)
+{
+    struct node *node = &played.nodes[0];
+    played.mode = BUCKET_QUORUM;
+    pass(4000);
+    node->disk_full = true;
+    write(node, "key");
+    node->disk_full = false;
+    cr_assert_not(holds(node, "key"));
+    pass(3500);
+    cr_assert(holds(node, "key"));
+}
+
+Test(gossip_nodes, a_quorum_write_that_all_confirm_costs_no_further_message)
+{
+    played.mode = BUCKET_QUORUM;
+    pass(4000);
+    write(&played.nodes[3], "key"); /* the replicas get to know this node */
+    pass(5000);
+    memset(sent, 0, sizeof sent);
+    write(&played.nodes[0], "key");
+    write(&played.nodes[3], "key");
+    pass(5000);
+    for (int i = 0; i < 3; i++)
+        cr_assert_eq(sent[i][TELL_MERGE] + sent[i][TELL_TREE], 0);
+}
