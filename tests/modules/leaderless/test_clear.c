@@ -31,6 +31,12 @@ enum node_bucket_state node_bucket_state(
     return fixture.generations[bucket - FIRST] <= generation ? NODE_BUCKET_THERE : NODE_BUCKET_GONE;
 }
 
+uint64_t node_running_ns(const struct node *node)
+{
+    (void)node;
+    return 1;
+}
+
 void node_wake(struct node *node, uint64_t awaits)
 {
     (void)node, (void)awaits;
