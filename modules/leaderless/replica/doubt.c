@@ -52,6 +52,20 @@ void doubt_all(struct leaderless *leaderless, const char *why)
     leaderless->doubts_all = true; /* until each range has its own note: doubt_turn() */
 }
 
+/* The row cache has a sound copy of a damaged record. Walks read the store, and fail until it is written again. */
+static void rewrite(
+    struct leaderless *leaderless, uint16_t range, struct bytes key, struct bytes record)
+{
+    struct buffer copy = {0};
+    if (buffer_append(&copy, record.at, record.size) == OK &&
+        local_begin(leaderless, NOTES_BYTES + key.size + record.size)) {
+        uint8_t *at = node_put_in(leaderless->node, leaderless->local, range, key, copy.size, 0);
+        if (at != NULL) bytes_put(at, buffer_view(&copy));
+        (void)node_txn_end(leaderless->node, at != NULL);
+    }
+    buffer_deinit(&copy);
+}
+
 /* The record is taken out, and what others have of it comes back with theirs. */
 static void mend(struct leaderless *leaderless, const struct damage_place *place)
 {
@@ -62,9 +76,10 @@ static void mend(struct leaderless *leaderless, const struct damage_place *place
     struct bytes key = bytes_of(place->key + 2, place->key_size - 2u);
     bool alone = !node_voters(node, range, &voters) || voters.count < 2;
     struct value value;
-    bool damaged =
-        node_get_in(node, NODE_PENDING, leaderless->local, range, key, &value) == ERR_CORRUPT;
-    if (alone || !damaged || !local_begin(leaderless, RECORD_SIZE)) return;
+    enum err err = node_get_in(node, NODE_PENDING, leaderless->local, range, key, &value);
+    if (err == OK && engine_damaged_look(node_engine(node), place) == ERR_CORRUPT)
+        rewrite(leaderless, range, key, value.bytes);
+    if (alone || err != ERR_CORRUPT || !local_begin(leaderless, RECORD_SIZE)) return;
     log_warn("a damaged record is being fetched from the other replicas; check the disk",
         "range=%u", range);
     bool room = node_delete_in(node, leaderless->local, range, key) &&

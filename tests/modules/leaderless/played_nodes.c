@@ -186,7 +186,7 @@ enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uin
     const struct played_entry *entry =
         find(view == NODE_PENDING ? &node->now : &node->durable, bucket, key);
     if (entry == NULL) return ERR_NOT_FOUND;
-    if (entry->is_damaged) return ERR_CORRUPT;
+    if (entry->is_damaged && !node->caches) return ERR_CORRUPT;
     *value_out = (struct value){.bytes = bytes_of(entry->value, entry->value_size)};
     return OK;
 }
@@ -204,6 +204,7 @@ uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct 
         *entry = (struct played_entry){.bucket = bucket, .key_size = (uint16_t)key.size};
         memcpy(entry->key, key.at, key.size);
     }
+    entry->is_damaged = false;
     entry->value_size = (uint16_t)value_size;
     return entry->value;
 }
@@ -292,6 +293,12 @@ bool engine_damaged(const struct engine *engine, size_t index, struct damage_pla
         return true;
     }
     return false;
+}
+
+enum err engine_damaged_look(struct engine *engine, const struct damage_place *place)
+{
+    (void)engine, (void)place;
+    return ERR_CORRUPT;
 }
 
 bool node_serves(const struct node *node, uint16_t range)

@@ -32,6 +32,7 @@ struct node {
     uint32_t config; /* that it has applied: one of played.configs */
     uint32_t generation; /* of numbers of buckets, that it has heard of, */
     bool drops; /* and that those of before were dropped, if it has not heard of the present ones */
+    bool caches; /* lookups find a sound copy of a damaged record; walks do not */
     bool disk_full; /* it has room only for what removes */
     struct played_store durable, now, before; /* before: the open transaction */
     struct played_store written[32]; /* that are not durable yet, oldest first */

@@ -982,3 +982,15 @@ Test(gossip_nodes, a_quorum_write_that_all_confirm_costs_no_further_message)
     for (int i = 0; i < 3; i++)
         cr_assert_eq(sent[i][TELL_MERGE] + sent[i][TELL_TREE], 0);
 }
+
+Test(gossip_nodes, damage_behind_the_row_cache_does_not_block_comparisons)
+{
+    uint8_t at[16];
+    struct node *straggler = &played.nodes[2];
+    write(&played.nodes[0], "cached");
+    miss_quorum_write(&played.nodes[3]);
+    straggler->caches = true;
+    played_damage(straggler, local_key(at, BUCKET, bytes_of_text("cached")));
+    pass(4500);
+    cr_assert(holds(straggler, "key") && holds(straggler, "cached"));
+}
