@@ -4,7 +4,7 @@
 #include "modules/leaderless/gossip/record.h"
 #include "sim/sim_caller.h"
 
-/* Compares the replicas of the quorum bucket. It reads the stores directly, because a client's read would repair them. */
+/* Compares the replicas of the quorum bucket. It reads the stores directly: a client's read would repair them. */
 
 /* Tombstones and expiring values are left out, since each replica removes them in its own time. */
 static bool add_value(void *ctx, struct bytes key, const struct value *value)
@@ -22,9 +22,10 @@ static bool digest_values(const struct machine *machine, uint16_t range, uint64_
     struct node_position position = {.only_range = node_local_range(machine->node)};
     enum err err = OK;
     *digest_out = 0;
-    for (bool done = false; !done && err == OK;)
+    for (bool done = false; !done && err == OK;) {
         err = node_walk(machine->node, NODE_COMMITTED, range, &position, UINT64_MAX, &done,
             add_value, digest_out);
+    }
     engine_read_done(node_engine(machine->node));
     return err == OK;
 }

@@ -5,7 +5,6 @@
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/forward.h"
 #include "modules/leaderless/leaderless.h"
-#include "modules/leaderless/replica/flush_mark.h"
 
 /* FLUSHDB and FLUSHALL in buckets without leaders: each key is deleted by itself, as by DEL, so that a replica which is
  * away finds the deletions when it is back, and what is written later stays. The leader of the range takes in what the

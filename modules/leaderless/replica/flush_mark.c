@@ -1,5 +1,3 @@
-#include "modules/leaderless/replica/flush_mark.h"
-
 #include "modules/leaderless/replica/internal.h"
 
 /* The key ends with the lowest number that hashes it into the range. Two bytes reach every value of a CRC-16. */

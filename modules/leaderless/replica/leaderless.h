@@ -107,6 +107,25 @@ enum err leaderless_walk(struct leaderless *leaderless, uint16_t bucket,
 /* As node_count(). In a bucket of more than some 130,000 keys, those that have expired count until they are removed. */
 uint64_t leaderless_count(struct leaderless *leaderless, uint16_t range, uint16_t bucket);
 
+/* ---- flush marks ---- */
+
+/* A flush of a gossip bucket cannot list the keys that only an absent member has. So it leaves a mark in each range:
+ * replicas delete whatever reaches them later with an older stamp, and stamp new writes above the mark.
+ *
+ * The mark is the tombstone of a fixed key, with a stamp that no client's write can have. Like any tombstone it is
+ * replicated, also by older versions, and kept until every member has been checked for older values. */
+
+enum { FLUSH_MARK_KEY_SIZE = 16 };
+
+/* Writes the key of the range's mark to `at`, and returns it. */
+struct bytes flush_mark_key(
+    struct leaderless *leaderless, uint16_t range, uint8_t at[FLUSH_MARK_KEY_SIZE]);
+/* The leaderless_request.change that writes a mark. */
+enum err flush_mark_write(struct leaderless_request *request, struct bytes stored,
+    const struct stamp *stamp, struct buffer *out) MUST_CHECK;
+/* Returns the time of the flush; 0: the record is no mark. */
+uint64_t flush_mark_time(struct bytes record);
+
 struct leaderless_stats {
     uint64_t reads, writes; /* by quorum, that this node coordinated */
     uint64_t fast_reads; /* of one round */

@@ -4,7 +4,6 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/txn.h"
-#include "modules/leaderless/replica/flush_mark.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* This node's records: what it has written or heard of, merged. They are in the node's local range, under the number of

@@ -6,7 +6,7 @@
 /* A quorum write ends when a majority has it. Its coordinator then waits a little longer for the other replicas, and
  * keeps only the key meanwhile. Nearly always they confirm, and no further message is sent.
  *
- * A replica that does not confirm gets a hint, if the coordinator has stored the record. Otherwise the coordinator tells
+ * A replica that does not confirm gets a hint, if the coordinator has stored the record. Else the coordinator tells
  * it to compare its keys with the other replicas. All this is in the coordinator's memory, so the replicas also compare
  * when they lose contact with a coordinator. */
 
@@ -29,10 +29,11 @@ bool stragglers_add(struct leaderless *leaderless, const struct operation *opera
         .since_ns = leaderless->now_ns, .range = operation->range, .key_size = operation->key_size};
     for (uint32_t i = 0; i < operation->core.count; i++) {
         const struct quorum_member *member = &operation->core.members[i];
-        if (!member->heard)
+        if (!member->heard) {
             head.nodes[head.count++] = member->node;
-        else if (member->node == node_number(leaderless->node))
+        } else if (member->node == node_number(leaderless->node)) {
             head.stored_here = true;
+        }
     }
     if (head.count == 0) return true;
     struct unconfirmed *write = malloc(sizeof head + head.key_size);

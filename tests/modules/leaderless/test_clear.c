@@ -4,7 +4,6 @@
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/forward.h"
 #include "modules/leaderless/leaderless.h"
-#include "modules/leaderless/replica/flush_mark.h"
 
 /* FLUSHALL in two buckets of mode gossip, each with one key. The test plays the node and the other replicas. */
 

@@ -2,7 +2,6 @@
 
 #include "base/logger.h"
 #include "modules/leaderless/gossip/record.h"
-#include "modules/leaderless/replica/flush_mark.h"
 #include "modules/leaderless/replica/internal.h"
 #include "tests/modules/leaderless/played_nodes.h"
 
