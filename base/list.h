@@ -15,7 +15,7 @@
 
 /* The struct of which `pointer`, not NULL, is the member. */
 #define CONTAINER_OF(pointer, type, member)                                                        \
-    ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
+    ((type *)(void *)((char *)(pointer) - offsetof(type, member)))
 /* Likewise, and NULL for NULL. */
 #define CONTAINER_OR_NULL(pointer, type, member)                                                   \
     ((type *)container_or_null(pointer, offsetof(type, member)))
@@ -53,9 +53,11 @@ static inline bool list_is_linked(const struct list_link *link)
 #define LIST_NEXT_OF(item, type, member) CONTAINER_OR_NULL((item)->member.next, type, member)
 
 /* Declares `item` and goes through the list. The body may remove or free that item, but no other. */
+/* NOLINTBEGIN(bugprone-macro-parentheses): a type and the name of a variable */
 #define LIST_EACH(list, type, member, item)                                                        \
     for (type *item = LIST_HEAD_OF(list, type, member), *item##_next = NULL;                       \
-         item != NULL && (item##_next = LIST_NEXT_OF(item, type, member), true);                   \
-         item = item##_next)
+        item != NULL && (item##_next = LIST_NEXT_OF(item, type, member), true);                    \
+        item = item##_next)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 #endif

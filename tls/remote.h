@@ -19,6 +19,7 @@ struct remote_access {
 
 /* The rows for a struct remote_access that is the member `access` of `type`. */
 /* clang-format off */
+/* NOLINTBEGIN(bugprone-macro-parentheses): offsetof() takes no parentheses */
 #define REMOTE_OPTIONS(type, access)                                                                \
     {"user", "NAME", OPTION_TEXT, OPTION_FIELD(type, access.user), "",                              \
         "log in as this user; also DURAMEN_USERNAME", .variable = "DURAMEN_USERNAME"},              \
@@ -32,6 +33,7 @@ struct remote_access {
         .variable = "DURAMEN_CERT_FILE"},                                                           \
     {"key", "FILE", OPTION_PATH, OPTION_FIELD(type, access.key), "",                                \
         "the key of that certificate; also DURAMEN_KEY_FILE", .variable = "DURAMEN_KEY_FILE"}
+/* NOLINTEND(bugprone-macro-parentheses) */
 /* clang-format on */
 
 /* Who names a file of TLS and forgets --tls does not want a password sent in the clear. */

@@ -58,10 +58,7 @@ enum { KEY_SPECS_MAX = 3, KEY_RUNS_MAX = 2 };
 #define SPECS(...) .specs = {__VA_ARGS__}
 #define NO_KEYS SPECS({0})
 #define ONE_KEY(use) SPECS(KEY_AT(1, use))
-#define SPEC(what, use, ...)                                                                       \
-    {                                                                                              \
-        .target = SPEC_##what, .access = ACCESS_##use, __VA_ARGS__                                 \
-    }
+#define SPEC(what, use, ...) {.target = SPEC_##what, .access = ACCESS_##use, __VA_ARGS__}
 #define ARGUMENTS(what, from, to, use) SPEC(what, use, .first = (from), .last = (to), .step = 1)
 #define KEY_AT(index, use) ARGUMENTS(KEY, index, index, use)
 #define KEY_RANGE(from, to, use) ARGUMENTS(KEY, from, to, use)
