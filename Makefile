@@ -23,6 +23,7 @@ all:
 	@command -v $(CMAKE) >/dev/null || { echo "cmake is missing: install CMake 3.25 or newer" >&2; exit 1; }
 	@test -f "$(BUILD)/cmake_install.cmake" || $(CMAKE) -S . -B "$(BUILD)" -G "Unix Makefiles" \
 	    -DDURAMEN_TESTS=OFF -DDURAMEN_LTO=ON $(CMAKE_FLAGS)
+	@! grep -qx DURAMEN_WERROR:BOOL=ON "$(BUILD)/CMakeCache.txt" || $(CMAKE) -DDURAMEN_WERROR=OFF $(CMAKE_FLAGS) "$(BUILD)"
 	+@$(CMAKE) --build "$(BUILD)" --target installed $(if $(filter -j%,$(MAKEFLAGS)),,--parallel $(JOBS))
 
 optimize: all

@@ -144,7 +144,7 @@ def test_the_sources_build_from_their_tarball():
     folder, tools, modules = temp_folder(), temp_folder(), temp_folder()
     call("tar", "-C", folder, "-xf", call("make", "-s", "-C", SOURCE, "dist", "BUILD=" + folder).strip())
     tree = glob.glob(folder + "/*/")[0]
-    for tool in "sh make cmake pkg-config cc ar ranlib as ld uname getconf gzip sed mktemp rm rmdir find dirname".split():
+    for tool in "sh make cmake pkg-config cc ar ranlib as ld uname getconf grep gzip sed mktemp rm rmdir find dirname".split():
         os.symlink(shutil.which(tool), os.path.join(tools, tool))
     for place in reversed(call("pkg-config", "--variable", "pc_path", "pkg-config").strip().split(":")):
         for module in glob.glob(place + "/*.pc"):
