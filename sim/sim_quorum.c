@@ -33,16 +33,17 @@ static bool digest_values(const struct machine *machine, uint16_t range, uint64_
 static bool range_agrees(struct sim_cluster *cluster, uint16_t range)
 {
     struct node_range status;
-    uint64_t first = 0;
-    if (cluster_leader(cluster, range, &status) == NULL) return false;
+    uint64_t expected, digest;
+    uint32_t equal = 0;
+    if (!digest_values(cluster_leader(cluster, range, &status), range, &expected)) return false;
     for (uint32_t i = 0; i < status.replica_count; i++) {
-        uint64_t digest;
-        if (!digest_values(monitor_machine_of(cluster, status.replicas[i].number), range, &digest))
-            return false;
-        if (i == 0) first = digest;
-        if (digest != first) return false;
+        for (unsigned k = 0; k < cluster->machine_count; k++) {
+            const struct machine *machine = &cluster->machines[k];
+            equal += machine->number == status.replicas[i].number &&
+                digest_values(machine, range, &digest) && digest == expected;
+        }
     }
-    return true;
+    return equal == status.replica_count;
 }
 
 bool quorum_replicas_agree(struct sim_cluster *cluster, char *why, size_t why_size)

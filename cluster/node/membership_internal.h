@@ -56,8 +56,8 @@ bool table_copy_on_table(struct node *node, struct bytes body);
 
 /* digest.c: how all ranges and members are doing, for members that their leaders do not tell */
 void digest_tick(struct node *node);
-/* Requests a digest ahead of time, unless this node's view is current. Returns the member that was asked, or 0. */
-uint16_t digest_hurry(struct node *node);
+/* routing.c: requests a digest from the next live member with a replica of range 0. Returns that member, or 0. */
+uint16_t routing_request_digest(struct node *node);
 void digest_on_wanted(struct node *node, uint16_t from);
 bool digest_on_message(struct node *node, struct bytes body);
 /* What an entry is about: a range, or one of these. */

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/map/map.h"
 #include "cluster/node/membership_internal.h"
 #include "cluster/ring/chord.h"
@@ -20,6 +21,7 @@ enum {
     NO_LEADER_MS = 50, /* the owner did not know either */
     PATH_FRESH_MS = 1000,
     MEET_MS = 100,
+    DIGEST_MS = 1000,
 };
 
 struct range_hint {
@@ -233,10 +235,33 @@ uint16_t routing_known(const struct node *node, uint16_t range)
     return leader == node->config.number || may_lead(node, leader) ? leader : 0;
 }
 
-/* A request finds no leader. The leader may be a member that this node's table lacks. */
+uint16_t routing_request_digest(struct node *node)
+{
+    struct node_membership *membership = &node->membership;
+    membership->digest_ns = node->host.now_ns + DIGEST_MS * MILLISECOND;
+    uint32_t count = membership->informed_count;
+    for (uint32_t i = 0; i < count; i++) {
+        uint16_t number = membership->informed[(membership->ask_at + i) % count];
+        if (number == node->config.number || !membership_looks_alive(node, number)) continue;
+        membership->ask_at = (membership->ask_at + i + 1) % count;
+        wire_send(&node->host, number, NET_CONTROL, WIRE_DIGEST_WANTED, 0, bytes_of(NULL, 0));
+        return number;
+    }
+    return 0;
+}
+
+/* A member that was dropped from range 0 may never get the entry that says so. Its own table then promises it reports
+ * that no leader sends, so only recent heartbeats prove that its view is current. */
 static void refresh_view(struct node *node)
 {
-    table_copy_want_from(node, digest_hurry(node));
+    enum { SILENT_MS = 500, HURRIED_MS = 250 };
+    const struct group *meta = node->host.groups[META_RANGE];
+    bool is_current = meta != NULL &&
+        (meta->raft.role == RAFT_LEADER || meta->raft.now_ms - meta->raft.heard_ms < SILENT_MS);
+    uint64_t early_ns = (DIGEST_MS - HURRIED_MS) * MILLISECOND;
+    if (is_current || node->host.now_ns + early_ns < node->membership.digest_ns) return;
+    /* the leader may be a member that this node's table lacks */
+    table_copy_want_from(node, routing_request_digest(node));
 }
 
 uint16_t routing_leader(struct node *node, uint16_t range)
