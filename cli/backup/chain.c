@@ -248,6 +248,23 @@ static bool has_piece_between(const struct chain *chain, int64_t from_ms, int64_
     return false;
 }
 
+/* Returns the time that the log reaches from this backup without a gap, within the two limits. */
+static int64_t log_end_ms(
+    const struct chain *chain, const struct chain_base *base, int64_t time_ms, uint64_t position)
+{
+    int64_t end_ms = base->time_ms;
+    uint64_t reached = base->position;
+    for (size_t i = base->first_piece; i < chain->own.pieces.count; i++) {
+        const struct backup_name *piece = &chain->own.pieces.at[i];
+        if (piece->from > reached || piece->time_ms > time_ms || piece->to > position) break;
+        if (piece->to < reached) continue;
+        reached = piece->to;
+        end_ms = piece->time_ms;
+    }
+    return end_ms;
+}
+
+/* No log continues a converted backup, so an older backup is better if its log leads past that one. */
 static enum err find_base(
     struct chain *chain, int64_t time_ms, uint64_t position, struct chain_base *base)
 {
@@ -256,14 +273,21 @@ static enum err find_base(
         return EXPLAIN(chain, ERR_NOT_FOUND, "%s has no full backup of that cluster; see --list",
             chain->place);
     }
+    struct chain_base converted = {0};
     for (size_t i = 0; i < names->count; i++) {
         if (names->at[i].time_ms > time_ms && i + 1 < names->count) continue;
         TRY(chain_read_base(chain, &names->at[i], base));
-        if (point_is_converted(&chain->point) && i + 1 < names->count &&
-            has_piece_between(chain, base->time_ms, time_ms))
-            continue; /* the log leads further, from an older backup */
-        if (base->time_ms <= time_ms && base->position <= position) return OK;
+        if (base->time_ms > time_ms || base->position > position) continue;
+        if (!point_is_converted(&chain->point)) {
+            if (converted.name == NULL ||
+                log_end_ms(chain, base, time_ms, position) > converted.time_ms)
+                return OK;
+            break;
+        }
+        if (converted.name == NULL) converted = *base;
+        if (!has_piece_between(chain, converted.time_ms, time_ms)) return OK;
     }
+    if (converted.name != NULL) return chain_read_base(chain, converted.name, base);
     return EXPLAIN(chain, ERR_NOT_FOUND, "%s has nothing as old as that; the oldest state is of %s",
         chain->place, chain_time_text(base->time_ms).text);
 }

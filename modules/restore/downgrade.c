@@ -329,13 +329,17 @@ static void convert_number(struct downgrade *self, const struct backup_entry *en
 /* An online restore takes what clients would miss, and all other kinds can be left out. Pages and chores are judged
  * by their keys. */
 static void check_newer_kind(
-    struct downgrade *self, struct stored_bucket stored, struct bytes value)
+    struct downgrade *self, struct stored_bucket stored, const struct backup_entry *entry)
 {
     if (stored.kind == LIBRARY_BUCKET) {
-        struct codec_reader in = {.rest = value};
+        struct codec_reader in = {.rest = entry->value.bytes};
         (void)codec_get_u64(&in); /* the version */
         if (catalog_next_library(&in.rest, &(struct catalog_library){0}))
             refuse(self, stored.owner, "Lua functions");
+    } else if (stored.kind == MIGRATION_BUCKET) {
+        if (bytes_is_word(name_of(entry), MIGRATION_KEY) &&
+            self->config.decode_lock(entry->value.bytes, NODE_ALL_BUCKETS) == NODE_LOADING)
+            refuse(self, stored.owner, "an unfinished copy from Redis");
     } else if (fill_takes(stored.kind) && !stored_is_moved(stored.kind)) {
         refuse(self, stored.owner, "jobs");
     }
@@ -351,7 +355,7 @@ static void convert_entry(struct spool *spool, struct backup_entry entry)
     } else if (!source_is_live(&spool->source, &entry)) {
         return;
     } else if (lacks(self, stored_rules(stored.kind)->format)) {
-        check_newer_kind(self, stored, entry.value.bytes);
+        check_newer_kind(self, stored, &entry);
     } else if (stored.kind == NODE_KEY_BUCKETS) {
         convert_key(self, &entry);
     } else if (stored.kind == NUMBERS_BUCKET) {
@@ -445,7 +449,8 @@ static bool belongs_here(const struct downgrade *self, const struct backup_entry
         return false;
     if (stored.kind != NODE_KEY_BUCKETS || !lacks(self, BACKUP_FORMAT_COLLECTIONS)) return true;
     return !has_expired(self, entry) &&
-        map_range(name_of(entry), self->header.ranges) == self->range;
+        (spread_from(self, stored.owner) == 0 ||
+            map_range(name_of(entry), self->header.ranges) == self->range);
 }
 
 static void write_entry(struct spool *spool, struct backup_entry entry)

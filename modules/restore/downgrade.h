@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include "base/bytes.h"
+#include "cluster/node/node.h"
 
 /* Converts a backup into an older format, which that format's release can verify and restore
  * (docs/formats/backup.md#older-commands). A backup that needs no change passes through. Any other is first unpacked
@@ -16,6 +17,7 @@ struct downgrade_config {
     uint64_t keepalive_ms;
     bool (*write)(void *ctx, struct bytes bytes);
     void *ctx;
+    enum node_lock (*decode_lock)(struct bytes record, uint16_t bucket); /* of a migration */
     const atomic_bool *stop; /* may be NULL */
 };
 

@@ -6,6 +6,7 @@
 
 #include "base/logger.h"
 #include "base/text.h"
+#include "modules/migration/record.h"
 #include "modules/restore/downgrade.h"
 #include "server/core/converter.h"
 #include "server/http/internal.h"
@@ -67,6 +68,7 @@ static enum err start_converter(struct request *request, uint32_t format)
         .keepalive_ms = format < BACKUP_FORMAT_STRINGS ? FIRST_KEEPALIVE_MS : KEEPALIVE_MS,
         .write = converter_write,
         .ctx = converter,
+        .decode_lock = migration_decode_lock,
         .stop = &converter->thread.stop};
     return converter_start(converter, "downgrade");
 }

@@ -83,7 +83,7 @@ def check_copy(command: Command, node: Node) -> None:
 def fill_strings(client: Client) -> None:
     for bucket in ("dropped", "named", 1, 0):
         client.must("SELECT", bucket)
-        client.pipeline([("SET", f"key {i}", f"{bucket} {i}".ljust(4000)) for i in range(300 if bucket == 0 else 10)])
+        client.must_all([("SET", f"key {i}", f"{bucket} {i}".ljust(4000)) for i in range(300 if bucket == 0 else 10)])
     client.must("BUCKET", "DROP", "dropped")
     set_layout(client, "TOGETHER")
     client.must(*ONCE)
@@ -130,6 +130,23 @@ def test_0_7_and_0_8_restore_their_backups() -> None:
     check_release("0.8.0")
 
 
+@labels("long")
+def test_buckets_of_each_mode_keep_all_keys() -> None:
+    """A key of a directory bucket is stored in the range that has its lease, which need not be the range of its slot."""
+    modes, keys = ("directory", "quorum", "gossip"), [b"k%d" % i for i in range(100)]
+    with Cluster(3, ranges=4) as cluster:
+        for mode in modes:
+            cluster.client().must("BUCKET", "CREATE", mode, "MODE", mode)
+            client = cluster[1].enter(mode)
+            for key in keys * 2:
+                client.must("SET", key, key)
+        set_layout(cluster.client(), "TOGETHER")
+        for version in ("0.2.0", "0.7.0"):
+            with Command(version, True).copy_of(cluster[0]) as copy:
+                for mode in modes:
+                    check(copy.client().must_all([("SELECT", mode), *(("GET", key) for key in keys)])[1:] == keys, version, mode)
+
+
 def check_newer_forms(command: Command) -> None:
     """0.7.0 has all this data, but stores it in other forms. The cut leaves stale members for a while."""
     reads = [("XRANGE", "stream", "-", "+"), ("XPENDING", "stream", "group"), ("ZRANGE", "z", 0, -1), ("ZCARD", "z"),
@@ -138,7 +155,7 @@ def check_newer_forms(command: Command) -> None:
         client = node.client()
         client.must("ACL", "SETUSER", "anna", "on", ">secret", "~*", "+@all")
         client.must("BUCKET", "SET", 0, "MAXKEYS", 2)
-        client.pipeline([("XADD", "stream", "*", "field", i) for i in range(500)])
+        client.must_all([("XADD", "stream", "*", "field", i) for i in range(500)])
         client.must("XGROUP", "CREATE", "stream", "group", 0)
         client.must("XREADGROUP", "GROUP", "group", "worker", "STREAMS", "stream", ">")
         for first in range(0, 60000, 20000):
@@ -221,6 +238,27 @@ def test_an_older_job_shares_the_folder_of_a_continuous_backup() -> None:
         succeed("verify", folder)
         with Node(data=restored_folder(folder)) as copy:
             check(everything(copy) == everything(node))
+
+
+@labels("long")
+def test_the_newest_converted_backup_is_restored_if_the_log_has_lost_its_base() -> None:
+    command, folder = Command("0.7.0", True), temp_folder()
+    with Node(args=ARGS) as node:
+        client, flags = node.client(), ["--dir", folder, "--node", node.http_address]
+        set_layout(client, "TOGETHER")
+        with subprocess.Popen([DURAMEN, "backup", "--continuous", *flags]) as shipper:
+            try:
+                eventually(lambda: any(name.endswith(".backup") for name in os.listdir(folder)))
+                base, = (name for name in os.listdir(folder) if name.endswith(".backup"))
+                for value in ("older", "newer"):
+                    client.must("SET", "k", value)
+                    command.must("backup", *flags)
+                client.must("SET", "only in the log", 1)
+            finally:
+                shipper.terminate()
+        os.unlink(os.path.join(folder, base))  # as the older command's --keep does
+        with Node(data=restored_folder(folder)) as copy:
+            check(copy.client().must("GET", "k") == b"newer")
 
 
 if __name__ == "__main__":

@@ -109,6 +109,8 @@ def test_commands_are_not_repeated_after_a_kill() -> None:
         first.kill()
         check(refused(client.cmd("GET", "n"), "LOADING"))
         duramen(node, "export", "--out", written(), code=1, says="still being copied")
+        status, _, body = node.http("GET", "/backup", headers={"User-Agent": "duramen/0.7.0"})
+        check(status == 409 and b"an unfinished copy from Redis" in body, "0.7.0 would restore the keys without their lock", status)
         duramen(node, "import", written(commands))
         check(client.must("INCR", "n") == 3001)
 
