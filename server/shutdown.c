@@ -58,8 +58,8 @@ void shutdown_hand_over(struct server *server)
     if (done || late) stop_serving(server);
 }
 
-/* The others hear of it before the process ends, so none of them takes it for dead. */
-static void end_process(struct server *server)
+/* The others hear of it before the process ends, so none of them takes it for dead. Returns whether the loop ends. */
+static bool end_process(struct server *server)
 {
     if (server->shutdown.leaving && server->shutdown.left_ns == 0) {
         node_leave(server->node);
@@ -67,8 +67,10 @@ static void end_process(struct server *server)
     }
     if (server->shutdown.leaving &&
         server->now_ns - server->shutdown.left_ns < LINGER_MS * 1000000ull)
-        return;
-    if (peer_streams_disconnect(server)) loop_stop(server->loop);
+        return false;
+    if (!peer_streams_disconnect(server)) return false;
+    loop_stop(server->loop);
+    return true;
 }
 
 /* The kernel or an I/O thread still uses the memory of a closed connection, so the server cannot be freed. */
@@ -85,8 +87,9 @@ void shutdown_turn_end(struct server *server)
     sessions_turn_end(server);
     bool late = server->now_ns >= server->shutdown.stop_by_ns;
     bool done = !http_busy(server) && op_has_spread(&server->op);
-    if (server->sessions.count == 0 && (late || done) && http_disconnect(server))
-        end_process(server);
+    if (server->sessions.count == 0 && (late || done) && http_disconnect(server) &&
+        end_process(server))
+        return;
     if (late) sessions_close_all(server);
     if (node_running_ns(server->node) >= server->shutdown.exit_by_ns) exit_with_open_connections();
 }

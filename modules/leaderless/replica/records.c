@@ -522,7 +522,7 @@ static void give_receipts(struct leaderless *leaderless)
         for (; count > 0; count--) {
             struct receipt receipt = *RING_FIRST(&leaderless->receipts);
             RING_DROP(&leaderless->receipts);
-            if (state != TICKET_DONE) { /* the disk took too long: who waits asks again */
+            if (state != TICKET_DONE) { /* the sender repeats its request */
                 leaderless->late = leaderless->late || receipt.kind == TELL_STORED;
                 continue;
             }
