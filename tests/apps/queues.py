@@ -171,7 +171,7 @@ def test_no_error_while_the_cluster_grows_and_shrinks():
                 all_go_on()
             for node in reversed(cluster[1:]):
                 eventually(lambda: cluster[0].run("member", "remove", node.name).code == 0, what="the removal")
-                node.wait()
+                check(node.wait() == 2, "a removed member exits")
                 cluster.settle(120)
                 all_go_on()
             statuses = [queue.producer.poll() for queue in queues]

@@ -23,7 +23,8 @@ in which runs it is (tests/catalog.py). A test that cannot run here calls skip(r
 
 Whatever a test checks, it also fails if:
 - a node or a command crashes, or a node ends although the test has not signalled it, removed it or waited for its end;
-- a client gets -UNKNOWN or -CLUSTERDOWN before the test has stopped or cut off a node, or called expect_outage().
+- a client gets -UNKNOWN or -CLUSTERDOWN before the test has stopped or cut off one of several nodes, or called
+  expect_outage().
 """
 
 import atexit
@@ -476,7 +477,7 @@ class Node:
             self.expected_codes.add(EXIT_DONE)
         elif number == signal.SIGKILL or number in CRASH_SIGNALS:
             self.expected_codes.add(-number)
-        if number not in (signal.SIGHUP, signal.SIGCONT):
+        if number not in (signal.SIGHUP, signal.SIGCONT) and len(_nodes) > 1:  # a single node knows every outcome
             expect_outage()
         self.process.send_signal(number)
 
@@ -550,7 +551,7 @@ class Result:
 
     def __init__(self, code, out, err):
         self.code, self.out, self.err = code, out, err
-        if -code in CRASH_SIGNALS:
+        if -code in CRASH_SIGNALS or CRASH_LINE.search(err):
             fail_later("a command has crashed: %r" % self)
 
     def __repr__(self):

@@ -184,7 +184,8 @@ def part_and_meet(count):
         truth.check_all(cluster.nodes)
         difference = hints * (VALUE + len("n1:12345"))
         # what it shall cost is measured by scripts/bench-cluster: here nodes have been dead to each other for a minute
-        in_time(not LONG or (took <= 5 and sent <= 5 * difference), "too long, or too much", took, sent / difference)
+        check(not LONG or sent <= 5 * difference, "too much was sent", sent / difference)
+        in_time(not LONG or took <= 5, "too long", took)
         print("  %d nodes: %d keys written in %.1f s while apart; the same %.2f s after they met; sent %.1f MB for %d records of "
               "%.1f MB: %.1f times" % (count, len(truth.values), written, took, sent / 1e6, hints, difference / 1e6,
                                        sent / difference), flush=True)

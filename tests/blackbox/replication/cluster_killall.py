@@ -22,7 +22,7 @@ def kill_all(cluster):
     for node in cluster:
         node.signal(signal.SIGKILL)
     for node in cluster:
-        node.wait()
+        node.kill9()
 
 
 @labels("disk", "io")

@@ -103,7 +103,7 @@ def test_its_commands_operate_a_new_cluster() -> None:
             command, *words = line.split()
             shown = must(program, command, "--node", cluster[0].http_address, *words)
             check(wanted in shown, line, shown)
-        cluster[3].wait()
+        check(cluster[3].wait() == 2, "a removed member exits")
 
 
 def test_its_commands_copy_the_data_of_a_new_node() -> None:
