@@ -8,11 +8,12 @@ import sys
 
 HEADER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "base", "registry.h")
 
+RULES, META = "COPY, COPY, SKIP, STAY, KEEP, SKIP, 7", "META, COPY, SKIP, 7"
 # For each list: an entry that is free (None if the list has no gaps), and entries that collide.
 LISTS = {
-    "HIDDEN_BUCKETS": ("ONE(NEW, 1035)", ["ONE(NEW, 1034)", "ONE(NEW, 3071)", "ONE(NEW, 1023)", "ONE(NEW, 65535)",
-                                          "BLOCK(NEW, 6145, 1024)"]),
-    "META_KEYS": ("KEY(NEW, new)", ["KEY(NEW, users)", "PREFIX(NEW, quota)"]),
+    "RECORDS": (f"SHARED(NEW, 1035, {RULES})",
+                [*(f"SHARED(NEW, {number}, {RULES})" for number in (1034, 3071, 1023, 65535)), f"OWNED(NEW, 6145, {RULES})"]),
+    "META_KEYS": (f"KEY(NEW, new, {META})", [f"KEY(NEW, users, {META})", f"PREFIX(NEW, quota, {META})"]),
     "WIRE_TYPES": (None, ["ONE(NEW, 30)", "ONE(NEW, 0)", "ONE(NEW, 1000)"]),
     "TELL_WORDS": ("ONE(NEW, 127)", ["ONE(NEW, 65)", "ONE(NEW, 63)", "ONE(NEW, 255)", "ONE(NEW, 256)"]),
     "REQUEST_KINDS": (None, ["ONE(NEW, 7)", "ONE(NEW, 0)", "ONE(NEW, 255)"]),
@@ -34,7 +35,7 @@ def main():
     with open(HEADER, encoding="utf-8") as file:
         text = file.read()
     assert errors(text) == ""
-    assert set(re.findall(r"#define REGISTRY_(\w+)\((?:ONE|KEY)", text)) == set(LISTS), "a list has no test"
+    assert set(re.findall(r"#define REGISTRY_(\w+)\((?:ONE|KEY|SHARED)", text)) == set(LISTS), "a list has no test"
     for name, (free, collisions) in LISTS.items():
         assert free is None or errors(with_entry(text, name, free)) == "", (name, free)
         for entry in collisions:
