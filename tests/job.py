@@ -109,7 +109,8 @@ class Job:
 
     def _outcome_of_process(self, code: int, hung: bool) -> Outcome:
         """Of a program, and of each function that its script has not reported."""
-        skips = sorted(set(re.findall(r"^(?: *skipped:|\[SKIP\]) (.*)$", self.output, re.M)))
+        # Criterion calls the suites outside its filter disabled
+        skips = sorted(set(re.findall(r"^(?: *skipped:|\[SKIP\](?!.* is disabled$)) (.*)$", self.output, re.M)))
         if hung:
             reason = "its process made no progress for %g s" % self.first.timeout
         elif code not in (0, EXIT_SKIPPED):

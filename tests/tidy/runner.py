@@ -197,7 +197,8 @@ def test_what_cannot_run_counts_as_skipped() -> None:
     project.write("tests/blackbox/two.py", HEAD + "def test_a(): pass\nskip('no browser')\n")
     project.add_program("script", "echo 'skipped: no tclsh'")
     project.add_program("unit", "echo '[SKIP] a::b: no io_uring'")
-    project.run("quick", passed=1, skipped=5)
+    project.add_program("other_suite", "echo '[SKIP] a::b: Test is disabled'")
+    project.run("quick", passed=2, skipped=5)
     project.says("^skipped: release one test_in_part: no npm$", "^skipped: release two test_a: no browser$")
 
 

@@ -20,7 +20,7 @@ from cluster import Client, answered, can_cut, check, eventually, main, private,
 from lib import SOURCE, skip, skip_part  # noqa: E402
 from runtime import FILES, Container, Image, Names  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["cluster", "long"]
 
 KEYS = ["key:%d" % i for i in range(200)]  # in most ranges
 NAMESPACE = "as-long-as-a-namespace-may-be-32"

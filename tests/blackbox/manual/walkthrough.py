@@ -27,6 +27,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import check, eventually, in_time, main, private  # noqa: E402
 from lib import DURAMEN, SOURCE, labels, own_environment, skip, temp_folder  # noqa: E402
 
+TEST_LABELS = ["cluster"]
+
 CLONE = "git clone <repository-url> duramen && cd duramen"
 END = "-- ended with"
 NOTES = re.compile(r"^(bash: line \d+: +\d+ (Killed|Terminated)|waiting up to) .*\n|^.*\r\x1b\[K", re.M)
