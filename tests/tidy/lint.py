@@ -7,6 +7,7 @@
     tests/tidy/lint.py --slice K N    the Kth of N slices of the files
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
 
+Without --analyze or a PATH, clang-tidy leaves out the files that are as in the last release, whose long run has checked them.
 ESLint and TypeScript come from npm, into build/linters: Debian's ESLint cannot parse `?.` and `??`.
 """
 
@@ -20,7 +21,9 @@ import sys
 import tempfile
 from typing import Callable, NamedTuple
 
-from tidy import listed
+sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import releases  # noqa: E402
+from tidy import listed  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
@@ -123,6 +126,15 @@ def new_files(among):
             os.path.join(os.getcwd(), path, "").startswith(prefixes)]
 
 
+def released_files():
+    """Returns the files that are as in the last release; none if git lacks that commit."""
+    def names(*command):
+        return set(subprocess.run(["git", *command, "--name-only", releases.PREVIOUS], capture_output=True, text=True,
+                                  check=True).stdout.split("\n"))
+
+    return set() if releases.obstacle(releases.PREVIOUS) else names("ls-tree", "-r") - names("diff", "--no-renames")
+
+
 # path: its text, the one linter that must object, and a part of that finding
 PLANTED = {
     "format.c": ("int  two_spaces;\n", "clang-format-19", "clang-format-violations"),
@@ -159,7 +171,7 @@ def self_test():
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("paths", nargs="*", type=os.path.realpath, default=[os.path.realpath(SOURCE)])
+    parser.add_argument("paths", nargs="*", type=os.path.realpath)
     parser.add_argument("--slice", nargs=2, type=int, default=(1, 1), metavar=("K", "N"))
     for flag in "--fix", "--analyze", "--self-test":
         parser.add_argument(flag, action="store_true")
@@ -170,8 +182,10 @@ def main():
         if not os.path.exists(path):
             parser.error("%s does not exist" % path)
     os.chdir(SOURCE)
-    linters = [ANALYZER] if options.analyze else LINTERS
-    paths = [path for path in new_files(options.paths) if any(linter.takes(path) for linter in linters)]
+    released = set() if options.paths else released_files()
+    tidy = TIDY._replace(takes=lambda path: TIDY.takes(path) and path not in released)
+    linters = [ANALYZER] if options.analyze else [tidy if linter is TIDY else linter for linter in LINTERS]
+    paths = [path for path in new_files(options.paths or [os.getcwd()]) if any(linter.takes(path) for linter in linters)]
     paths = paths[options.slice[0] - 1::options.slice[1]]
     for fixer in FIXERS if options.fix else ():
         lint([fixer], paths)
