@@ -79,7 +79,7 @@ RUNS = {
         Part("release", "blackbox", "long"),
         Part("release", "epoll", "long", *EPOLL),
         Part("release", "threads", "long", *THREADS),
-        Part("bugs", "search sim sample", "long"),
+        Part("sample", "search sim sample", "long"),
         Part("dev", "unit fuzz", "long search"),
         Part("stress", "stress", "long search"),
     ],

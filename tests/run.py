@@ -34,8 +34,9 @@ from job import MEMORY, Job, Outcome, files_in_memory, jobs_of, terminate_all
 
 RESULTS = os.path.join(SOURCE, "build", "long-run.json")
 CPUS = len(os.sched_getaffinity(0))
+BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--sample"]}  # builds with planted bugs
 # what the default run needs of a build
-TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "bugs": ["search_tests"],
+TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "sample": ["search_tests"],
            "dev": ["unit_tests"], "stress": ["stress_tests"]}
 
 
@@ -110,7 +111,7 @@ def build_step(build: str, command: list[str], report: Report) -> bool:
 
 def configure(run: str, build: str, report: Report) -> list[Test]:
     """Returns the run's tests of this build."""
-    command = ["tests/bugs/bank.py", "--configure"] if build == "bugs" else ["cmake", "--preset", build, "-DDURAMEN_WERROR=ON"]
+    command = BANK[build] + ["--configure"] if build in BANK else ["cmake", "--preset", build, "-DDURAMEN_WERROR=ON"]
     return catalog.selected(run, build, catalog.all_tests(build)) if build_step(build, command, report) else []
 
 
@@ -119,9 +120,8 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
     """Returns the run's tests of this build, now with their commands."""
     began = time.monotonic()
     print("== %s: build" % build, flush=True)
-    steps = [["cmake", "--build", catalog.build_folder(build), *(["--target", *TARGETS[build]] if run == "default" else [])]]
-    steps += {("default", "bugs"): [["tests/bugs/bank.py", "--sample", "--build-only"]],
-              ("long", "release"): [["tests/releases.py"]]}.get((run, build), [])
+    steps = {("default", "sample"): [BANK["sample"] + ["--build-only"]], ("long", "release"): [["tests/releases.py"]]}.get((run, build), [])
+    steps.append(["cmake", "--build", catalog.build_folder(build), *(["--target", *TARGETS[build]] if run == "default" else [])])
     if not all(build_step(build, step, report) for step in steps):
         return []
     print("== %s: built in %d s" % (build, time.monotonic() - began), flush=True)
@@ -176,7 +176,9 @@ def main() -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, stop)
     prepare_process()
-    tests = [test for build in catalog.builds_of(run) for test in configure(run, build, report) if not names or test.is_named(names)]
+    with concurrent.futures.ThreadPoolExecutor(CPUS) as pool:
+        configured = pool.map(lambda build: configure(run, build, report), catalog.builds_of(run))
+    tests = [test for some in configured for test in some if not names or test.is_named(names)]
     for name in names:
         if not any(test.is_named([name]) for test in tests):
             report.fail("the %s run has no test %s" % (run, name))

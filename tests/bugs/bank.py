@@ -6,7 +6,8 @@ bug the same check must pass, as often and under the same time limits. A copy of
 bugs; the environment variable DURAMEN_BUG chooses one at run time. Prints a table; exit 1 if a bug goes unnoticed.
 
     tests/bugs/bank.py [NUMBER ...]     all, or some
-    tests/bugs/bank.py --sample         some of each folder, and some in functions that have changed since the last release
+    tests/bugs/bank.py --sample         some of each folder, and some in functions that have changed since the last release;
+                                        they have a build of their own, build/sample
     tests/bugs/bank.py --slice K N      the Kth of N slices, which together have all bugs
     tests/bugs/bank.py --names          only whether each bug has its place and its check; builds nothing
     tests/bugs/bank.py --configure      only makes the copy, and configures its build
@@ -36,6 +37,7 @@ from self_test import self_test
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 FOLDER = os.path.join(SOURCE, "tests", "bugs")
+RELEASE = os.path.join(SOURCE, "build", "release")
 SEARCH_SECONDS = 300  # for a seed that shows a bug
 CHECK_SECONDS, SIM_SECONDS = 300, 60
 EXIT_SLOW, EXIT_SKIPPED = 75, 77
@@ -149,17 +151,18 @@ def quietly(command):
         sys.exit("%s\n%s" % (" ".join(command), done.stdout[-8000:].decode("utf-8", "replace")))
 
 
-def configure_copy(build, bugs):
+def configure_copy(build, bugs, reuses_release):
     """Makes a copy with bugs that have their places. It has the checks that look at everything (no NDEBUG). It is
     built with -O1 and without debug information, because the build takes longer than the default run's checks, and
-    without warnings: a mistake may leave something unused."""
+    without warnings: a mistake may leave something unused. With few bugs, most objects can be those of the release build."""
     copy = os.path.join(build, "source")
     planted.copy_sources(SOURCE, copy, bugs)
     cache = os.path.join(build, "CMakeCache.txt")
     if os.path.exists(cache) and copy not in open(cache, encoding="utf-8").read():
         os.unlink(cache)  # the folder was built from other sources
     quietly(["cmake", "-S", copy, "-B", build, "-G", "Ninja",
-             "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1 -D_FORTIFY_SOURCE=2 -w"])
+             "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1 -D_FORTIFY_SOURCE=2 -w -fno-lto -Wl,-S",
+             *(["-DCMAKE_C_COMPILER_LAUNCHER=%s/reuse-object;%s" % (FOLDER, RELEASE)] if reuses_release else [])])
 
 
 def run(bugs, misplaced, build):
@@ -191,7 +194,7 @@ def main():
     parser.add_argument("--self-test", action="store_true")
     parser.add_argument("--sample", action="store_true")
     parser.add_argument("--slice", nargs=2, type=int, metavar=("K", "N"))
-    parser.add_argument("--build", default=os.path.join(SOURCE, "build", "bugs"))
+    parser.add_argument("--build")
     parser.add_argument("--configure", action="store_true")
     parser.add_argument("--build-only", action="store_true")
     parser.add_argument("--no-build", action="store_true")
@@ -206,20 +209,24 @@ def main():
         print("\n".join(wrong) or "%d planted bugs, each with its place and its check" % len(bugs))
         return 1 if wrong else 0
     fitting = {number: bug for number, bug in bugs.items() if number not in misplaced}
-    if not arguments.no_build:
-        configure_copy(arguments.build, fitting)
-    if arguments.configure:
-        return 0
+    arguments.build = arguments.build or os.path.join(SOURCE, "build", "sample" if arguments.sample else "bugs")
     numbers = arguments.numbers or sorted(bugs)
     if arguments.sample:
         numbers, told = sample.choose(SOURCE, bugs, releases.PREVIOUS)
         print("%d of %d planted bugs: %s" % (len(numbers), len(bugs), told), flush=True)
+        fitting = {number: bug for number, bug in fitting.items() if number in numbers}
+    if not arguments.no_build:
+        configure_copy(arguments.build, fitting, reuses_release=arguments.sample)
+    if arguments.configure:
+        return 0
     if arguments.slice:
         # bugs with the same check stay together, so that the check runs once without a bug
         checks = sorted({bug.check for bug in bugs.values()})[arguments.slice[0] - 1::arguments.slice[1]]
         numbers = [number for number in numbers if bugs[number].check in checks]
     chosen = {number: bugs[number] for number in sorted(numbers)}
     if not arguments.no_build:
+        if arguments.sample and os.path.exists(os.path.join(RELEASE, "build.ninja")):
+            quietly(["cmake", "--build", RELEASE, "--target", "duramen"])  # no stale object is reused
         quietly(["cmake", "--build", arguments.build, "--target", *sorted({command_of(bug.check)[0] for bug in chosen.values()})])
     return 0 if arguments.build_only else run(chosen, misplaced, arguments.build)
 

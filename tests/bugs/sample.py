@@ -49,10 +49,13 @@ def fixed(bugs):
 
 def choose(source, bugs, release):
     """The numbers of the sample, and a sentence that tells what it is."""
+    by_name = planted.read_functions(source)
+    # a bug in a header would be missing from the objects that reuse-object takes
+    bugs = {number: bug for number, bug in bugs.items()
+            if not any(function.path.endswith(".h") for place in bug.places for function in by_name.get(place.function, ()))}
     chosen, told = fixed(bugs), "a sample of each folder"
     if git(source, "cat-file", "-e", release) is None:
         return chosen, told + "; git does not have the last release"
-    by_name = planted.read_functions(source)
     changed = changed_since(source, release, by_name)
     new = {bug.number for bug in bugs.values() for place in bug.places
            if any((function.path, function.first) in changed for function in by_name.get(place.function, ()))}
