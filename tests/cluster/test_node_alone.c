@@ -49,12 +49,12 @@ static int64_t world_wall_ms(void *ctx)
     return ((struct world *)ctx)->wall_ms;
 }
 
-/* An RPC with a body writes that key. One without waits until it is late, as a long poll does. */
+/* The RPC "key" writes that key. The others wait until they are late: "poll" for an event, "retry" from turn to turn. */
 static bool execute(void *ctx, struct node_execution *execution)
 {
     struct node *node = ((struct world *)ctx)->node;
-    execution->awaits = UINT64_MAX;
-    if (execution->body.size == 0) return execution->late;
+    if (bytes_is_word(execution->body, "poll")) execution->awaits = UINT64_MAX;
+    if (!bytes_is_word(execution->body, "key")) return execution->late;
     cr_assert_not(execution->late);
     node_txn_begin(node);
     cr_assert_not_null(node_put(node, 0, execution->body, 0, 0));
@@ -288,19 +288,21 @@ Test(node_time, a_stall_does_not_use_up_the_deadline)
 {
     enum { TICK_MS = 10 };
     struct world world;
-    bool written = false, polled = false;
+    bool written = false, polled = false, retried = false;
     struct node_request writer = {.done = expect_reply, .ctx = &written};
     struct node_request poller = {.done = expect_reply, .ctx = &polled};
+    struct node_request retrier = {.done = expect_reply, .ctx = &retried};
     struct bytes key = bytes_of_text("key");
     world_init(&world);
     set(&world, "key", 0);
     uint16_t range = node_range_of(world.node, 0, key);
     cr_assert_eq(node_request_start(world.node, &writer, range, key), OK);
-    cr_assert_eq(node_request_start(world.node, &poller, range, bytes_of(NULL, 0)), OK);
+    cr_assert_eq(node_request_start(world.node, &poller, range, bytes_of_text("poll")), OK);
+    cr_assert_eq(node_request_start(world.node, &retrier, range, bytes_of_text("retry")), OK);
     pass(&world, 3 * NODE_DEADLINE_MS); /* a paused process */
     for (int ms = 0; ms < 3 * NODE_DEADLINE_MS; ms += TICK_MS)
         pass(&world, TICK_MS); /* a slow disk: no WAL write ends without node_poll() */
-    cr_assert_not(written || polled);
+    cr_assert_not(written || polled || retried);
     await(&world, node_read_ticket(world.node, range, NODE_PENDING));
     node_turn_end(world.node, true);
     cr_assert(written);
@@ -308,7 +310,7 @@ Test(node_time, a_stall_does_not_use_up_the_deadline)
         set(&world, "key", 0);
         pass(&world, TICK_MS);
     }
-    cr_assert(polled, "a disk that is busy is not stalled");
+    cr_assert(polled && retried, "a disk that is busy is not stalled");
     world_deinit(&world);
 }
 

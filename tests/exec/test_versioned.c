@@ -198,3 +198,12 @@ Test(versioned, a_connection_does_not_have_them)
     cr_assert(bytes_have_prefix(buffer_view(&out), TEXT("-ERR unknown command")));
     cr_assert_eq(kind_sent, 0);
 }
+
+Test(versioned, a_damaged_value_is_not_absent)
+{
+    level = LEVEL_VERSIONED;
+    leader.node->reads = ERR_CORRUPT;
+    cr_assert_eq(ASK(.method = VERSIONED_PUT, .if_none_match = TEXT("*")).error, ANSWER_DAMAGED);
+    cr_assert_eq(ASK(.method = VERSIONED_DELETE, .if_match = TEXT("*")).error, ANSWER_DAMAGED);
+    cr_assert_eq(leader.node->writes, 0);
+}

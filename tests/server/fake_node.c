@@ -1382,7 +1382,8 @@ enum err node_regroup_staged(
 enum err node_regroup_set_staged(
     struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes)
 {
-    (void)node, (void)range, (void)bucket, (void)source, (void)bytes;
+    (void)range, (void)bucket, (void)source, (void)bytes;
+    node->effects++;
     return OK;
 }
 
