@@ -385,7 +385,7 @@ def test_members_and_leaders():
         try:
             leaving.ready_seconds = 8
             leaving.start()
-            time.sleep(0.5)
+            check(leaving.wait(60) == 2, "the cluster refuses it", leaving.stderr())
             check(rest[0].client().cmd("SET", "k", "v") == "OK")
             check(cluster.members(0).get(leaving.name) in (None, "left", "dead"), "a removed node is back", cluster.members(0))
         except NodeExited as exited:

@@ -167,6 +167,7 @@ def test_every_command_on_three_nodes():
 
         # its node dies while it has the right: it goes on with another member, which it has to find at its address with TLS
         kill = "kill -9 %d; sleep 12" % cluster[1].pid
+        cluster[1].expected_codes.add(-9)
         done("own", "job", "--ttl", "10s", *there, "--", "sh", "-c", kill)
     with Node(args=PKI.serve()) as node:
         lock(node)
