@@ -311,8 +311,10 @@ def test_newer_rules_wait_for_an_older_member():
                 node.program = program
             node.start()
         old, new = cluster[0].client(), cluster[1].client()
-        eventually(lambda: cluster[1].run("leader", "transfer", cluster[1].name).code == 0, what="the newer one leads")
-        eventually(lambda: new.cmd("ACL", "SETUSER", "u", "~*", "alldbs", "+@all", "-shutdown", "-json.set") == "OK")
+        cluster.settle()  # a transfer leaves out the ranges in which the node has no vote yet
+        eventually(lambda: cluster[1].run("leader", "transfer", "n2").code == 0 and cluster.status(1)["meta"]["leader"] == "n2",
+                   what="the newer one leads range 0")
+        new.must("ACL", "SETUSER", "u", "~*", "alldbs", "+@all", "-shutdown", "-json.set")
         for rule in ("db=0", "resetdbs", "-@json"):
             check("until all members run" in str(new.cmd("ACL", "SETUSER", "u", rule)), rule)
         check(old.must("ACL", "DRYRUN", "u", "GET", "k") == "OK")
