@@ -49,7 +49,7 @@ static int64_t world_wall_ms(void *ctx)
     return ((struct world *)ctx)->wall_ms;
 }
 
-/* The RPC "key" writes that key. The others wait until they are late: "poll" for an event, "retry" from turn to turn. */
+/* The RPC "key" writes that key. The others wait until they are late: "poll" for an event, "retry" in each turn. */
 static bool execute(void *ctx, struct node_execution *execution)
 {
     struct node *node = ((struct world *)ctx)->node;
