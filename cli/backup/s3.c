@@ -2,16 +2,17 @@
 #include "cli/backup/s3.h"
 
 #include <curl/curl.h>
-#include <sodium.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/text.h"
+#include "cli/backup/s3_sign.h"
 
-/* libcurl signs the requests. Version 7.88 signs path and query just as they are given, and newer ones normalise them.
- * So queries here are sorted and escaped, each name has its `=`, and keys have only characters that need no escape. */
+/* Path and query are signed just as they are given. So queries here are sorted and escaped, each name has its `=`, and
+ * keys have only characters that need no escape. */
 
 #define PLAIN "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
 
@@ -29,7 +30,9 @@ enum {
 };
 
 struct s3_request {
-    const char *method, *url, *query, *field;
+    const char *method, *url, *query;
+    const char
+        *field; /* "name:value"; the name is in lower case, and sorts between host and x-amz- */
     bool of_bucket; /* the key of `url` is left out */
     const char *tag; /* of XML, which a good answer has; may be NULL */
     struct bytes body;
@@ -163,17 +166,54 @@ static bool add_field(struct curl_slist **fields, const char *name, const char *
     return longer != NULL;
 }
 
+/* Returns the host and port of an address, without a default port, which a proxy might remove after the signing. */
+static struct bytes host_of(const char *address)
+{
+    const char *host = strstr(address, "//") + 2;
+    const char *port = strncmp(address, "https", 5) == 0 ? ":443/" : ":80/";
+    const char *end = strchr(host, '/'), *found = strstr(host, port);
+    return bytes_of(host, (size_t)((found != NULL && found < end ? found : end) - host));
+}
+
+/* Adds all headers, signed with the present time. False: no memory. */
+static bool add_signed_fields(
+    struct curl_slist **fields, const struct s3_request *request, const char *address)
+{
+    char hash[S3_HASH_SIZE], date[32], host[URL_MAX];
+    struct timespec now;
+    struct buffer headers = {0}, authorization = {0};
+    clock_gettime(CLOCK_REALTIME, &now);
+    strftime(date, sizeof date, "%Y%m%dT%H%M%SZ", gmtime_r(&now.tv_sec, &(struct tm){0}));
+    s3_hash(request->body, hash);
+    text_copy(host, sizeof host, host_of(address));
+    const char *type = request->method[0] == 'P' ? "application/octet-stream" : NULL;
+    bool ok = add_field(fields, "content-type:", type) && add_field(fields, "host:", host) &&
+        add_field(fields, "", request->field) && add_field(fields, "x-amz-content-sha256:", hash) &&
+        add_field(fields, "x-amz-date:", date) &&
+        add_field(fields, "x-amz-security-token:", setting("AWS_SESSION_TOKEN", NULL));
+    for (const struct curl_slist *field = *fields; field != NULL; field = field->next)
+        buffer_printf(&headers, "%s\n", field->data);
+    struct s3_signing signing = {.key_id = setting("AWS_ACCESS_KEY_ID", ""),
+        .secret = setting("AWS_SECRET_ACCESS_KEY", ""),
+        .region = region(),
+        .time = date,
+        .method = request->method,
+        .target = strchr(strstr(address, "//") + 2, '/'),
+        .headers = buffer_view(&headers),
+        .body_hash = hash};
+    ok = ok && !headers.failed && s3_sign(&signing, &authorization) == OK &&
+        add_field(fields, "Authorization: ", (const char *)authorization.at);
+    buffer_deinit(&authorization);
+    buffer_deinit(&headers);
+    return ok;
+}
+
 static void set_options(struct s3_request *request, const char *address, struct curl_slist *fields)
 {
-    char scope[128];
-    snprintf(scope, sizeof scope, "aws:amz:%s:s3", region());
     curl_easy_reset(curl);
     curl_easy_setopt(curl, CURLOPT_URL, address);
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method);
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    curl_easy_setopt(curl, CURLOPT_AWS_SIGV4, scope);
-    curl_easy_setopt(curl, CURLOPT_USERNAME, setting("AWS_ACCESS_KEY_ID", NULL));
-    curl_easy_setopt(curl, CURLOPT_PASSWORD, setting("AWS_SECRET_ACCESS_KEY", NULL));
     if (setting("AWS_CA_BUNDLE", NULL) != NULL)
         curl_easy_setopt(curl, CURLOPT_CAINFO, setting("AWS_CA_BUNDLE", NULL));
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
@@ -250,27 +290,21 @@ static enum err prepare(const char *url)
 /* The caller frees the answer. */
 static enum err send_request(struct s3_request *request)
 {
-    uint8_t hash[crypto_hash_sha256_BYTES];
-    char digits[2 * sizeof hash + 1];
-    struct curl_slist *fields = NULL;
     struct buffer address = {0};
     TRY(prepare(request->url));
-    crypto_hash_sha256(
-        hash, request->body.size > 0 ? request->body.at : (const uint8_t *)"", request->body.size);
-    bytes_hex(bytes_of(hash, sizeof hash), digits);
     put_address(&address, request);
-    bool is_ready = !address.failed && add_field(&fields, "x-amz-content-sha256: ", digits) &&
-        add_field(&fields, "x-amz-security-token: ", setting("AWS_SESSION_TOKEN", NULL)) &&
-        add_field(&fields,
-            "Content-Type: ", request->method[0] == 'P' ? "application/octet-stream" : NULL) &&
-        add_field(&fields, "", request->field);
-    enum err err = is_ready ? ERR_AGAIN : FAIL(ERR_NOMEM, "out of memory");
-    if (is_ready) set_options(request, (const char *)address.at, fields);
+    enum err err = ERR_AGAIN;
     for (int tried = 0; tried < ATTEMPTS && err == ERR_AGAIN; tried++) {
+        struct curl_slist *fields = NULL;
         if (tried > 0) usleep(BACKOFF_FIRST_MS * 1000u << (tried - 1));
-        err = attempt(request, STALL_S + tried);
+        if (!address.failed && add_signed_fields(&fields, request, (const char *)address.at)) {
+            set_options(request, (const char *)address.at, fields);
+            err = attempt(request, STALL_S + tried);
+        } else {
+            err = FAIL(ERR_NOMEM, "out of memory");
+        }
+        curl_slist_free_all(fields);
     }
-    curl_slist_free_all(fields);
     buffer_deinit(&address);
     return err == ERR_AGAIN ? ERR_BUSY : err;
 }
@@ -385,7 +419,7 @@ static enum err read_part(struct s3_download *download)
     char field[80];
     struct bytes first, last;
     uint64_t offset = download->offset, stated = 0;
-    snprintf(field, sizeof field, "Range: bytes=%llu-%llu", (unsigned long long)offset,
+    snprintf(field, sizeof field, "range:bytes=%llu-%llu", (unsigned long long)offset,
         (unsigned long long)offset + (offset == 0 ? FIRST_READ : PART_BYTES) - 1);
     struct s3_request request = {
         .method = "GET", .url = download->url, .field = field, .answer = download->part};
@@ -488,7 +522,7 @@ enum err s3_finish(struct s3_upload *upload)
     struct s3_request request = {.method = "PUT",
         .url = upload->url,
         .query = upload->id,
-        .field = "If-None-Match: *",
+        .field = "if-none-match:*",
         .body = buffer_view(&upload->part)};
     if (upload->id != NULL) {
         TRY(send_part(upload));

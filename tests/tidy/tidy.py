@@ -103,7 +103,7 @@ THIRD_PARTY = {
     "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/engine_lmdb\.c|tests/lib/bare_lmdb\.h",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
     "jansson.h": r"(server/(http/(txn|own)|observe/report)|cli/[\w/]+)\.[ch]|bench/report\w*\.c|tests/.*",
-    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|cli/backup/s3\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
+    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|cli/backup/s3_sign\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
     "openssl/": r"tls/\w+\.[ch]|modules/lua/sandbox/sha1\.c|tests/.*",
