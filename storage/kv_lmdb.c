@@ -744,6 +744,7 @@ static enum err env_open(struct kv *kv, const struct kv_config *config)
 {
     unsigned flags = MDB_NOTLS | MDB_NORDAHEAD | (config->read_only ? MDB_RDONLY : 0);
     size_t map_size = map_size_for(kv, config->map_size);
+    if (!config->read_only) TRY(lmdb_allocate_lock_file(kv));
     fault_setup();
     for (;;) {
         int code = mdb_env_create(&kv->env);
@@ -756,8 +757,6 @@ static enum err env_open(struct kv *kv, const struct kv_config *config)
         if (code == MDB_SUCCESS) return OK;
         mdb_env_close(kv->env);
         kv->env = NULL;
-        /* the lock file is written through its map, where a full disk is a fault just as damage is */
-        if (code == MDB_CORRUPTED && config->create && lmdb_disk_free(kv) == 0) return ERR_FULL;
         /* the address space may be limited (ulimit -v, containers) */
         if (code != ENOMEM || config->map_size > 0 || map_size <= (64 << 20)) {
             log_error("cannot open the store", "folder=%s reason=\"%s\"", config->folder,

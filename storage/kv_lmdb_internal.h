@@ -266,6 +266,9 @@ void lmdb_abort(struct kv_write *write);
 bool lmdb_is_condemned(const struct kv *kv);
 /* Bytes that the folder's file system has left; 0 if it does not say. */
 uint64_t lmdb_disk_free(const struct kv *kv);
+/* Allocates the first page of the lock file, which LMDB writes through a map, where a full disk raises SIGBUS. The
+ * only error is ERR_FULL: LMDB reports all others itself. */
+enum err lmdb_allocate_lock_file(const struct kv *kv) MUST_CHECK;
 /* Of pages that are on LMDB's lists of free ones. */
 uint64_t lmdb_free_bytes(struct kv *kv);
 /* kv_ops of the same names, in kv_lmdb_space.c */

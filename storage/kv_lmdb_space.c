@@ -408,3 +408,15 @@ enum err lmdb_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out)
     *bytes_out = (uint64_t)(stat.ms_leaf_pages + stat.ms_overflow_pages) * stat.ms_psize;
     return OK;
 }
+
+enum err lmdb_allocate_lock_file(const struct kv *kv)
+{
+    struct stat status;
+    int fd = openat(kv->folder_fd, "lock.mdb", O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) return OK;
+    bool is_full = fstat(fd, &status) == 0 && status.st_blocks == 0 &&
+        fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, sysconf(_SC_PAGESIZE)) != 0 &&
+        (errno == ENOSPC || errno == EDQUOT);
+    close(fd);
+    return is_full ? ERR_FULL : OK;
+}
