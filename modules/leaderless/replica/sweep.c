@@ -30,7 +30,7 @@ struct sweep {
     bool gives; /* it has all, and brings it to the new voters */
     bool done;
     uint64_t began_ns;
-    uint64_t wanted_ns; /* when the range's leader last asked */
+    uint64_t wanted_ns; /* when the range's leader last asked, by node_running_ns() */
     struct quorum quorum; /* of this step; a member is heard when its exchange is complete */
     struct exchange *exchanges[2 * QUORUM_VOTERS_MAX]; /* by member; NULL: none is under way */
     bool everywhere; /* it also fetches from these: */
@@ -47,7 +47,8 @@ static struct sweep *sweep_new(struct leaderless *leaderless, uint16_t range)
     if (sweep == NULL) return NULL;
     sweep->leaderless = leaderless;
     sweep->range = range;
-    sweep->began_ns = sweep->wanted_ns = leaderless->now_ns;
+    sweep->began_ns = leaderless->now_ns;
+    sweep->wanted_ns = node_running_ns(leaderless->node);
     list_prepend(&leaderless->sweeps, &sweep->link);
     return sweep;
 }
@@ -207,7 +208,7 @@ bool leaderless_settled(struct leaderless *leaderless, uint16_t range)
     struct sweep *sweep = find(leaderless, range, NULL);
     if (sweep == NULL) sweep = sweep_new(leaderless, range);
     if (sweep == NULL) return false;
-    sweep->wanted_ns = leaderless->now_ns;
+    sweep->wanted_ns = node_running_ns(leaderless->node);
     if (sweep->voters.index != voters.index) begin(sweep, &voters);
     return sweep->done;
 }
@@ -241,7 +242,7 @@ static const struct sweep *gather(
     if (!sweep->done && applied_config(leaderless, range, &voters) &&
         (sweep->voters.count == 0 || voters.index != sweep->voters.index))
         begin(sweep, &voters);
-    sweep->wanted_ns = leaderless->now_ns;
+    sweep->wanted_ns = node_running_ns(leaderless->node);
     /* a majority with this replica may lack what it has lost itself */
     return sweep->done && !doubt_is(leaderless, range) && generation_is_present(leaderless) ? sweep
                                                                                             : NULL;
@@ -267,7 +268,8 @@ void sweeps_turn(struct leaderless *leaderless)
 {
     LIST_EACH (&leaderless->sweeps, struct sweep, link, sweep) {
         bool over = sweep->done && sweep->fetches && !sweep->backup;
-        if (over || leaderless->now_ns - sweep->wanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
+        uint64_t unwanted_ns = node_running_ns(leaderless->node) - sweep->wanted_ns;
+        if (over || unwanted_ns > FORGOTTEN_MS * UINT64_C(1000000)) {
             sweep_free(sweep);
             continue;
         }

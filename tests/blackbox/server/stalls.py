@@ -76,6 +76,17 @@ def test_no_command_fails_after_a_long_command_or_a_pause():
         check_no_errors(node, stall)
 
 
+def test_a_count_that_begins_right_before_a_long_command():
+    with Node(args=["--ranges", 4, "--enable-debug-command", "yes"]) as node:
+        counter, sleeper = node.client(), node.client()
+        counter.must_all([("BUCKET", "CREATE", "votes", "MODE", "quorum"), ("SELECT", "votes"), ("SET", "k", "v")])
+        sleeper.send("DEBUG", "SLEEP", 0.3)  # the node reads the next two commands in one turn
+        time.sleep(0.1)
+        counter.send("DBSIZE")
+        sleeper.send("DEBUG", "SLEEP", 3.2)  # longer than the node keeps an unwanted exchange of records
+        check(counter.read() == 1)
+
+
 @labels("long")
 def test_a_node_stops_although_a_connection_never_closes():
     seize, interrupt, any_thread = 0x4206, 0x4207, 0x40000000
