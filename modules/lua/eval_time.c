@@ -9,7 +9,7 @@ enum { RESTS_UNNOTICED = 2 };
  * between, time counts as it passes. */
 #define MOMENT_NS UINT64_C(250000)
 /* A leader that is silent for longer may be taken for dead, whoever had the processor: an election may begin 600 ms
- * after its last heartbeat, which may be 100 ms before the run. */
+ * after its last heartbeat, which may be 100 ms before the run. A single node has no elections. */
 #define SILENCE_NS UINT64_C(400000000)
 /* No script begins when those of its comers, or all, have had so much of a turn. */
 #define TURN_SHARE_NS UINT64_C(10000000)
@@ -76,7 +76,8 @@ uint64_t stopwatch_read(struct stopwatch *stopwatch)
     uint64_t spent_ns = stopwatch->told_ns + passed_ns - stopwatch->asked_ns;
     if (spent_ns < stopwatch->spent_ns) spent_ns = stopwatch->spent_ns;
     uint64_t over_ns = stopwatch->allowed_ns + TRIAL_NS;
-    if (passed_ns > SILENCE_NS && spent_ns > limit_ns(host) / 10 && spent_ns < over_ns)
+    if (passed_ns > SILENCE_NS && spent_ns > limit_ns(host) / 10 && spent_ns < over_ns &&
+        !node_alone(host->node))
         spent_ns = over_ns;
     return stopwatch->spent_ns = spent_ns;
 }

@@ -86,7 +86,17 @@ Test(eval_time, processor_time_counts_and_is_seldom_asked_for)
     cr_assert(spent_ns >= 50 * MS && spent_ns < 51 * MS && questions <= 400);
 }
 
-Test(eval_time, a_busy_machine_does_not_prolong_a_run_until_an_election)
+static bool is_alone;
+
+bool __wrap_node_alone(const struct node *node);
+bool __wrap_node_alone(const struct node *node)
+{
+    (void)node;
+    return is_alone;
+}
+
+/* Returns the wall time after which an endless script with half a CPU is aborted. */
+static uint64_t run_on_busy_machine(void)
 {
     struct stopwatch stopwatch;
     host.processor_ns = on_processor;
@@ -94,5 +104,16 @@ Test(eval_time, a_busy_machine_does_not_prolong_a_run_until_an_election)
     stopwatch_begin(&stopwatch, &host, &times, (struct script_use){.called = bytes_of_text("a")});
     while (stopwatch_read(&stopwatch) <= stopwatch.allowed_ns)
         now_ns += MS;
-    cr_assert_eq(now_ns - stopwatch.began_ns, 401 * MS);
+    return now_ns - stopwatch.began_ns;
+}
+
+Test(eval_time, a_busy_machine_does_not_prolong_a_run_until_an_election)
+{
+    cr_assert_eq(run_on_busy_machine(), 401 * MS);
+}
+
+Test(eval_time, a_single_node_counts_only_cpu_time)
+{
+    is_alone = true;
+    cr_assert_eq(run_on_busy_machine(), 801 * MS);
 }
