@@ -10,6 +10,7 @@
 #include "base/crc32c.h"
 #include "base/text.h"
 #include "cli/backup/s3_sign.h"
+#include "cli/common/cli.h"
 
 /* Path and query are signed just as they are given. So queries here are sorted and escaped, each name has its `=`, and
  * keys have only characters that need no escape. */
@@ -31,8 +32,8 @@ enum {
 
 struct s3_request {
     const char *method, *url, *query;
-    const char
-        *field; /* "name:value"; the name is in lower case, and sorts between host and x-amz- */
+    /* "name:value"; the name is in lower case, and sorts between host and x-amz- */
+    const char *field;
     bool of_bucket; /* the key of `url` is left out */
     const char *tag; /* of XML, which a good answer has; may be NULL */
     struct bytes body;
@@ -176,15 +177,13 @@ static struct bytes host_of(const char *address)
 }
 
 /* Adds all headers, signed with the present time. False: no memory. */
-static bool add_signed_fields(
-    struct curl_slist **fields, const struct s3_request *request, const char *address)
+static bool add_signed_fields(struct curl_slist **fields, const struct s3_request *request,
+    const char *address, const char *hash)
 {
-    char hash[S3_HASH_SIZE], date[32], host[URL_MAX];
-    struct timespec now;
+    char date[32], host[URL_MAX];
+    time_t now = cli_wall_ms() / 1000;
     struct buffer headers = {0}, authorization = {0};
-    clock_gettime(CLOCK_REALTIME, &now);
-    strftime(date, sizeof date, "%Y%m%dT%H%M%SZ", gmtime_r(&now.tv_sec, &(struct tm){0}));
-    s3_hash(request->body, hash);
+    strftime(date, sizeof date, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &(struct tm){0}));
     text_copy(host, sizeof host, host_of(address));
     const char *type = request->method[0] == 'P' ? "application/octet-stream" : NULL;
     bool ok = add_field(fields, "content-type:", type) && add_field(fields, "host:", host) &&
@@ -293,11 +292,14 @@ static enum err send_request(struct s3_request *request)
     struct buffer address = {0};
     TRY(prepare(request->url));
     put_address(&address, request);
+    char hash[S3_HASH_SIZE];
+    s3_hash(request->body, hash);
     enum err err = ERR_AGAIN;
     for (int tried = 0; tried < ATTEMPTS && err == ERR_AGAIN; tried++) {
         struct curl_slist *fields = NULL;
         if (tried > 0) usleep(BACKOFF_FIRST_MS * 1000u << (tried - 1));
-        if (!address.failed && add_signed_fields(&fields, request, (const char *)address.at)) {
+        if (!address.failed &&
+            add_signed_fields(&fields, request, (const char *)address.at, hash)) {
             set_options(request, (const char *)address.at, fields);
             err = attempt(request, STALL_S + tried);
         } else {

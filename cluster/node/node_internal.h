@@ -224,8 +224,8 @@ struct node_requests {
 /* stall.c */
 struct node_stalls {
     uint64_t total_ns;
-    uint64_t
-        progress_ns; /* when the node last ran without waiting for its disk, or a WAL write ended */
+    /* when the node last ran without waiting for its disk, or a WAL write ended */
+    uint64_t progress_ns;
     lsn_t durable; /* at that time */
 };
 

@@ -1,9 +1,9 @@
-#define _POSIX_C_SOURCE 200809L
 #include "modules/restore/downgrade.h"
 
 #include <stdlib.h>
-#include <time.h>
 
+#include "base/io.h"
+#include "base/units.h"
 #include "cluster/map/map.h"
 #include "cluster/map/members.h"
 #include "cluster/node/chore.h"
@@ -31,7 +31,7 @@ struct downgrade {
     bool spreads_from[MAP_RANGES_MAX + 1]; /* by range: it has a bucket that is being spread */
     uint32_t once_tags[MAP_RANGES_MAX + 1]; /* by range; 0 if no bucket is being spread */
     /* The output: */
-    uint64_t keepalive_at_ms;
+    uint64_t keepalive_at_ns;
     size_t sent_early; /* bytes of the header */
     struct backup_writer writer;
     uint16_t range;
@@ -61,22 +61,15 @@ static void send(struct downgrade *self, struct bytes bytes)
     if (!self->config.write(self->config.ctx, bytes)) expect_ok(self, ERR_CLOSED);
 }
 
-static uint64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 static void keep_alive(struct downgrade *self)
 {
     uint8_t header[BACKUP_HEADER_SIZE];
     ASSERT(self->writer.footer.blocks == 0);
-    if (self->sent_early == sizeof header || now_ms() < self->keepalive_at_ms) return;
+    if (self->sent_early == sizeof header || clock_now_ns() < self->keepalive_at_ns) return;
     backup_header_encode(header, &self->header);
     send(self, bytes_of(header + self->sent_early, KEEPALIVE_BYTES));
     self->sent_early += KEEPALIVE_BYTES;
-    self->keepalive_at_ms = now_ms() + self->config.keepalive_ms;
+    self->keepalive_at_ns = clock_now_ns() + self->config.keepalive_ms * MILLISECOND;
 }
 
 static bool lacks(const struct downgrade *self, uint32_t format)
@@ -486,7 +479,7 @@ struct downgrade *downgrade_open(const struct downgrade_config *config)
     spool_init(
         &self->spool, config->folder, "a command of the nodes' release needs none", config->stop);
     self->config = *config;
-    self->keepalive_at_ms = now_ms() + config->keepalive_ms;
+    self->keepalive_at_ns = clock_now_ns() + config->keepalive_ms * MILLISECOND;
     return self;
 }
 
