@@ -28,7 +28,7 @@ target_compile_options(flags INTERFACE
   -Wpointer-arith -Wwrite-strings -Wimplicit-fallthrough
   -fstack-protector-strong -fno-omit-frame-pointer
   $<$<BOOL:${DURAMEN_WERROR}>:-Werror>
-  $<$<CONFIG:Release>:-O2 -g>
+  $<$<CONFIG:Release>:-O2 -g1>
   $<$<AND:$<CONFIG:Release>,$<STREQUAL:${CMAKE_SYSTEM_PROCESSOR},x86_64>>:-fcf-protection>)
 target_link_options(flags INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
 if(DURAMEN_SANITIZE)

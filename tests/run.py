@@ -35,6 +35,8 @@ from job import MEMORY, Job, Outcome, files_in_memory, jobs_of, terminate_all
 RESULTS = os.path.join(SOURCE, "build", "long-run.json")
 CPUS = len(os.sched_getaffinity(0))
 BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--sample"]}  # builds with planted bugs
+# Line numbers are enough for a sanitizer's report, and its checks compile faster as calls.
+CMAKE_FLAGS = ["-DDURAMEN_WERROR=ON", "-DCMAKE_C_FLAGS_DEBUG=-g1 --param=asan-instrumentation-with-call-threshold=0"]
 # what the default run needs of a build
 TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "sample": ["search_tests"],
            "dev": ["unit_tests"], "stress": ["stress_tests"]}
@@ -111,7 +113,7 @@ def build_step(build: str, command: list[str], report: Report) -> bool:
 
 def configure(run: str, build: str, report: Report) -> list[Test]:
     """Returns the run's tests of this build."""
-    command = BANK[build] + ["--configure"] if build in BANK else ["cmake", "--preset", build, "-DDURAMEN_WERROR=ON"]
+    command = BANK[build] + ["--configure"] if build in BANK else ["cmake", "--preset", build, *CMAKE_FLAGS]
     return catalog.selected(run, build, catalog.all_tests(build)) if build_step(build, command, report) else []
 
 
