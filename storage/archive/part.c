@@ -138,7 +138,7 @@ static enum err gather(struct backup_part *part, uint32_t *entries_out)
     buffer_reset(&part->raw, 4 * (size_t)BACKUP_RAW_TARGET);
     *entries_out = 0;
     while (part->raw.size < BACKUP_RAW_TARGET && part->at < part->config.count) {
-        const struct backup_entry *entry;
+        const struct backup_entry *entry = NULL;
         enum err err = next_entry(part, &entry);
         if (err == ERR_NOT_FOUND) {
             end_range(part);
