@@ -242,7 +242,8 @@ static bool active_is_due(struct engine *engine)
     if (!engine->active.used) return false;
     if (layer_bytes(&engine->active) >= engine->seal_bytes) return true;
     uint64_t age = age_ms(engine);
-    return age >= SEAL_AGE_MS || (age >= FULL_AGE_MS && lacks_room(engine, SMALL_WRITE));
+    return age >= SEAL_AGE_MS ||
+        (age >= FULL_AGE_MS && (engine->full || lacks_room(engine, SMALL_WRITE)));
 }
 
 /* share of the active layer that is filled beyond what the checkpoint's progress allows */
