@@ -11,7 +11,8 @@
  *
  * Neighbours are alike: all of "session:" may be hot. So the hand goes further while the pool has nothing that is half
  * as cold as what is usually evicted, and gets used to warmer keys only when several long searches have found no
- * others.
+ * others. In a gathered bucket a run of hot keys can be far longer than a search. So the hand leaves markers at equal
+ * distances, and they take samples too. Until it has left them all, every search is a long one.
  *
  * A node that begins to lead a range has not seen its uses. So its keys are as if just used, and those that are hot are
  * used again before their turn comes. Frequencies take longer to grow, so the other replicas are told when one does. */
@@ -19,6 +20,7 @@
 enum {
     POOL = 16,
     SAMPLES = 5,
+    MARKERS = 16,
     SEARCH_MAX = 256, /* keys that one search looks at */
     SEARCHES_IN_VAIN = 8,
     FRUITLESS_MAX = 1 << 16, /* keys without an expiry, one after the other: then none has one */
@@ -44,7 +46,8 @@ struct evictor {
     uint64_t usual; /* rank of what was evicted lately */
     uint32_t in_vain;
     uint64_t seen, fruitless; /* keys: in this search; since one could be evicted */
-    struct node_position hand;
+    struct node_position hand, markers[MARKERS];
+    uint64_t markers_placed, marker_turns, since_marker; /* the last: keys that the hand has seen */
 };
 
 struct evictor *evictor_new(
@@ -164,13 +167,20 @@ static struct candidate *coldest(struct evictor *evictor)
 
 /* ---- the hand ---- */
 
+static bool visit_at_marker(void *ctx, struct bytes key, const struct value *value)
+{
+    struct evictor *evictor = ctx;
+    if (may_go(evictor, value)) offer(evictor, evictor->hand.only_range, key, value->expires_ms);
+    return true;
+}
+
 static bool visit(void *ctx, struct bytes key, const struct value *value)
 {
     struct evictor *evictor = ctx;
     evictor->seen++;
     evictor->fruitless++;
-    if (may_go(evictor, value)) offer(evictor, evictor->hand.only_range, key, value->expires_ms);
-    return true;
+    evictor->since_marker++;
+    return visit_at_marker(evictor, key, value);
 }
 
 /* False: it has gone round without seeing a key. */
@@ -199,6 +209,23 @@ static bool sample(struct evictor *evictor)
     return evictor->seen > before;
 }
 
+/* For a bucket with one range. False: the hand has not gone round yet. */
+static bool sample_at_marker(struct evictor *evictor, uint64_t keys)
+{
+    if (evictor->since_marker >= keys / MARKERS) {
+        evictor->markers[evictor->markers_placed++ % MARKERS] = evictor->hand;
+        evictor->since_marker = 0;
+    }
+    struct node_position *marker = &evictor->markers[evictor->marker_turns++ % MARKERS];
+    if (marker->only_range != evictor->hand.only_range) return false;
+    bool done;
+    if (node_walk(evictor->host->node, NODE_PENDING, evictor->bucket, marker, SAMPLES, &done,
+            visit_at_marker, evictor) != OK ||
+        done)
+        marker->range = 0;
+    return evictor->markers_placed >= MARKERS;
+}
+
 static bool is_usual(const struct evictor *evictor, const struct candidate *candidate)
 {
     return candidate != NULL &&
@@ -223,8 +250,10 @@ uint64_t evictor_search(struct evictor *evictor)
     }
     for (bool goes_on = true; goes_on;) {
         goes_on = sample(evictor) && evictor->seen < most;
+        bool is_fair = evictor->ledger->first != evictor->ledger->last || !goes_on ||
+            sample_at_marker(evictor, keys);
         evictor->chosen = coldest(evictor);
-        goes_on = goes_on && !is_usual(evictor, evictor->chosen);
+        goes_on = goes_on && !(is_fair && is_usual(evictor, evictor->chosen));
     }
     if (evictor->chosen == NULL) return barren || evictor->fruitless >= keys ? 0 : 1;
     /* chance favours no node but that which has more than its share */

@@ -123,6 +123,16 @@ def test_keys_and_bytes_on_one_node():
                 check(again.cmd("BUCKET", *command.split()).word == "ERR", command)
 
 
+def test_a_long_run_of_hot_keys_survives_eviction():
+    with Node() as node, node.client() as client:
+        client.must("BUCKET", "SET", 0, "MAXKEYS", 40000, "EVICTION", "allkeys-lfu")
+        hot = names(20000, "hot")
+        fill(client, hot)
+        client.must_all([("MGET", *hot)] * 5)
+        fill(client, names(40000))
+        check(client.must("EXISTS", *hot) >= 19800, client.must("EXISTS", *hot))
+
+
 @labels("quick")
 def test_eviction_on_one_node():
     with Node() as node, node.client() as client, node.client() as listener:
