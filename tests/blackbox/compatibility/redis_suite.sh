@@ -1,10 +1,9 @@
 #!/bin/bash
-# Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster | --valkey] [unit ...]
+# Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster | --valkey] [--slice K N | unit ...]
 #
 # With --valkey it runs the suite of Valkey 9.1, from Debian sid, and skips the tests of valkey_suite_skips.txt.
 #
-# With --cluster against the last of three nodes, which leads nothing and so hands every command on. The
-# suite's databases gather themselves there.
+# With --cluster against the last of three nodes, which leads nothing and so hands every command on.
 #
 # The suite is not part of this repository. It is taken from Debian 12's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
@@ -30,7 +29,7 @@ units="unit/type/string:74 unit/type/incr:23 unit/expire:58 unit/scan:17 unit/ke
 # These name the encodings of Redis 7.0, in which no list or set of strings was a listpack yet, or those that depend on
 # how a string came about.
 older_encodings="unit/type/string unit/type/list unit/type/set unit/sort unit/scan unit/keyspace"
-# These run in database 0, which stays spread until a test needs more, and without their tests of MOVE and SWAPDB.
+# These run in database 0, and without their tests of MOVE and SWAPDB.
 one_database="unit/type/string unit/type/incr unit/expire unit/scan unit/keyspace unit/protocol unit/multi unit/auth"
 # These begin with redis_suite_users.tcl.
 with_users="unit/acl unit/acl-v2 unit/auth"
@@ -43,6 +42,7 @@ skip() {
 nodes=1
 if [ "${1:-}" = --cluster ]; then
     nodes=3
+    export DURAMEN_FOLLOW_CLIENTS=no
     shift
 elif [ "${1:-}" = --valkey ]; then
     suite=valkey release=sid older_encodings='' one_database=''
@@ -55,6 +55,10 @@ elif [ "${1:-}" = --valkey ]; then
         unit/introspection:82 unit/introspection-2:46 unit/info-command:4 unit/other:21 unit/quit:3 unit/violations:1
         unit/acl-v2:75"
     shift
+fi
+if [ "${1:-}" = --slice ]; then
+    units=$(xargs -n 1 <<<"$units" | sed -n "$2~$3p")
+    shift 3
 fi
 cache=$build/$suite-suite
 
@@ -101,19 +105,6 @@ done
 port=$(address resp)
 port=${port##*:}
 [ -n "$port" ] || { echo "no RESP address in: $line"; exit 1; }
-
-# Tests of encodings change a setting on one node only, so their database needs one leader from the start.
-if [ "$nodes" -gt 1 ]; then
-    exec 3<>"/dev/tcp/127.0.0.1/$port"
-    for ((i = 0; i < 300; i++)); do
-        printf 'SELECT 9\r\nRENAME a b\r\n' >&3
-        read -r _ <&3 && read -r reply <&3
-        [[ $reply == "-ERR no such key"* ]] && break
-        sleep 0.1
-    done
-    exec 3>&-
-    [[ $reply == "-ERR no such key"* ]] || { echo "database 9 does not gather itself: $reply"; exit 1; }
-fi
 
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/${suite}_suite_skips.txt" >"$logs/skips"
 # These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
