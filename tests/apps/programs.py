@@ -82,6 +82,8 @@ def runnable(names):
             skip_part("%s: %s" % (name, why))
         else:
             found.append(name)
+    if "redis-store" in found and "ruby-redis-activesupport" not in installed:
+        skip_part("the Rails cache of redis-store: ruby-redis-activesupport is not installed")
     return found
 
 
