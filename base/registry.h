@@ -18,7 +18,7 @@
 /* ---- buckets ---- */
 
 enum {
-    NODE_BUCKETS_NUMBERED = 16, /* Redis' numbered databases; the client buckets above them have names */
+    NODE_BUCKETS_NUMBERED = 16, /* the databases whose number is their id */
     NODE_BUCKETS_MAX = 1024, /* client buckets have ids below this; all other buckets are hidden */
     NODE_BUCKETS_DUE = 4096, /* from this id on an expired record is kept, and node_config.due is called for it */
     NODE_STAGED = 16384, /* the staged numbers begin here; only base/stored.h computes with it */
@@ -76,6 +76,7 @@ enum { REGISTRY_RECORDS(REGISTRY_KIND, REGISTRY_KIND) };
 
 #define NUMBERS_GENERATION_KEY "generation" /* the generation of bucket ids that the range's keys have */
 #define NUMBERS_CLOSINGS_KEY "closings" /* the newest layout clock that the range has acted on */
+#define NUMBERS_FENCE_PREFIX "fence/" /* and a u16 bucket: node_regroup_fence_index() */
 #define NUMBERS_LEVEL_KEY "level" /* the highest protocol level that the range's values have needed */
 
 /* ---- the meta range ---- */
@@ -191,9 +192,11 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_LAYOUT, 25) /* measures buckets, and changes their layouts */ \
     ONE(FORWARD_REGROUP, 26) /* asks a range how far its part of a regrouping is */ \
     ONE(FORWARD_STAGE, 27) /* a batch of records for a staging area */ \
-    ONE(FORWARD_LOG, 28) /* committed entries, for a continuous backup */
+    ONE(FORWARD_LOG, 28) /* committed entries, for a continuous backup */ \
+    ONE(FORWARD_EXEC_ALL, 29) /* FORWARD_EXEC with a FLUSHALL, which an older leader must refuse as a whole */ \
+    ONE(FORWARD_WRITTEN, 30) /* searches the log for a write of a watched key */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_LOG };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_WRITTEN };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \

@@ -42,6 +42,8 @@ static const struct {
     {NULL, "sc|scr", "scrub"},
     {NULL, "req|requ|requi|requir|require", "requirepass"},
     {"serve|config", "rep|repl", "replicas"},
+    {"serve|config", "da|dat", "data"},
+    {"serve|config", "f|fo", "forget-after"},
     {"bench", "m", "memory"},
     {NULL, "m", "mode"},
     {"bench", "b|bu", "busy"},

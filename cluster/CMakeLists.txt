@@ -12,7 +12,7 @@ layer(cluster_replica
     replica/outgoing.c replica/pace.c replica/moves.c replica/throttle.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
-  SOURCES node/node.c node/clock.c node/stall.c
+  SOURCES node/node.c node/clock.c node/stall.c node/affinity.c
     node/node_check.c node/peer.c node/view.c node/serves.c node/expiry.c node/read_ticket.c
     node/txn.c node/txn_admit.c node/txn_commit.c node/txn_effects.c node/txn_patch.c node/txn_usage.c
     node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/regroup.c node/staging.c node/tuning.c node/use_record.c node/use_check.c node/usage.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c

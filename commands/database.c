@@ -1,9 +1,11 @@
 #include "commands/families.h"
 #include "exec/call/collections.h"
+#include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/refuse.h"
 #include "modules/acl/rights.h"
+#include "modules/buckets/databases.h"
 
 /* MOVE and SWAPDB. Both write each key anew in its other bucket, within one transaction. So WATCH, blocked clients,
  * client tracking, changefeeds and quotas see ordinary writes. */
@@ -57,18 +59,17 @@ static void run_move(struct call *call)
     }
 }
 
-/* Returns what is wrong with the arguments of SWAPDB, or NULL. */
-static const char *parse_swap(const struct call *call, uint16_t buckets_out[2])
+static struct plan parse_swap(struct call *call, uint16_t buckets_out[2])
 {
     int64_t numbers[2];
     for (int i = 0; i < 2; i++) {
-        if (!bytes_integer(call->argv[1 + i], &numbers[i]) || numbers[i] != (int32_t)numbers[i])
-            return i == 0 ? "invalid first DB index" : "invalid second DB index";
-        buckets_out[i] = (uint16_t)numbers[i];
+        if (bytes_integer(call->argv[1 + i], &numbers[i]) && numbers[i] == (int32_t)numbers[i])
+            continue;
+        return plan_refuse(
+            ANSWER_WRONG, i == 0 ? "invalid first DB index" : "invalid second DB index");
     }
-    bool exist = (uint64_t)numbers[0] < NODE_BUCKETS_NUMBERED &&
-        (uint64_t)numbers[1] < NODE_BUCKETS_NUMBERED;
-    return exist ? NULL : "DB index is out of range";
+    PLAN_TRY(database_find(call, numbers[0], &buckets_out[0]));
+    return database_find(call, numbers[1], &buckets_out[1]);
 }
 
 /* Passes if all keys of both buckets are in the call's range, or the node is alone. Otherwise has them gathered. */
@@ -87,8 +88,9 @@ static struct plan reach_both(struct call *call, const uint16_t buckets[2])
 /* By itself SWAPDB goes to the range of its first bucket. MULTI and scripts run it in that of the selected one. */
 static struct plan route_swapdb(struct call *call)
 {
-    uint16_t buckets[2];
-    if (parse_swap(call, buckets) != NULL || buckets[0] == buckets[1]) return plan_of(PLAN_RUN);
+    uint16_t buckets[2] = {0};
+    PLAN_TRY(parse_swap(call, buckets));
+    if (buckets[0] == buckets[1]) return plan_of(PLAN_RUN);
     call->bucket = buckets[0];
     PLAN_TRY(reach_both(call, buckets));
     if (node_alone(call->node)) return plan_of(PLAN_RUN);
@@ -116,6 +118,7 @@ static enum err swap(struct call *call, const uint16_t buckets[2], struct listin
     for (int i = 0; i < 2; i++) {
         struct node_position position = {.only_range = node_bucket_range(call->node, buckets[i])};
         bool done;
+        crossings_count_refusal(call, buckets[i]);
         first_count = listing->count;
         TRY(node_walk(call->node, call->view, buckets[i], &position, SWAP_KEYS_MAX, &done, list_key,
             listing));
@@ -135,11 +138,9 @@ static enum err swap(struct call *call, const uint16_t buckets[2], struct listin
 
 static void run_swapdb(struct call *call)
 {
-    uint16_t buckets[2];
+    uint16_t buckets[2] = {0};
     struct listing listing = {0};
-    const char *complaint = parse_swap(call, buckets);
-    if (complaint != NULL) (void)refuse(call, complaint);
-    if (complaint == NULL && buckets[0] != buckets[1] &&
+    if (call_passes(call, parse_swap(call, buckets)) && buckets[0] != buckets[1] &&
         call_passes(call, reach_both(call, buckets))) {
         uint32_t notifies = call->host->notifies;
         call->host->notifies = 0; /* Redis has no events for SWAPDB */

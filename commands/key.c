@@ -2,6 +2,7 @@
 #include "exec/call/collections.h"
 #include "exec/call/mode.h"
 #include "modules/acl/rights.h"
+#include "modules/buckets/databases.h"
 #include "modules/quota/quota.h"
 
 /* Commands on keys of any type. */

@@ -1,8 +1,10 @@
 #include "exec/dispatch/keyspace.h"
 #include "commands/families.h"
+#include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/refuse.h"
 #include "modules/acl/sight.h"
+#include "modules/buckets/databases.h"
 #include "modules/pubsub/messages.h"
 #include "modules/restore/fill.h"
 #include "resp/glob.h"
@@ -200,10 +202,6 @@ static void run_scan(struct call *call)
     buffer_deinit(&head);
 }
 
-/* RANDOMKEY: a random range, then a random number of steps into it, at most so many. Ranges hold keys
- * by hash, so each is a fair sample of all; within a very large range the first keys are likelier. */
-enum { RANDOM_STEPS_MAX = 256 };
-
 struct random_walk {
     struct call *call;
     uint64_t skip;
@@ -227,7 +225,8 @@ static void run_randomkey(struct call *call)
         return;
     }
     uint64_t count = node_count(call->node, call->view, only_range(call), call->bucket);
-    uint32_t ranges = only_range(call) != 0 ? 1 : node_ranges(call->node);
+    uint16_t gathered = node_bucket_range(call->node, call->bucket);
+    uint32_t ranges = gathered != 0 || only_range(call) != 0 ? 1 : node_ranges(call->node);
     if (count > 0) {
         /* few keys: any of all; many: any of the first of a random range, from the start if it is empty */
         for (int attempt = 0; attempt < 3; attempt++) {
@@ -238,7 +237,9 @@ static void run_randomkey(struct call *call)
             struct random_walk walk = {.call = call, .skip = op_random(call->host, most)};
             struct node_position position = {.only_range = only_range(call)};
             bool done = false;
-            if (!few && attempt == 0 && ranges > 1)
+            if (!few && attempt == 0 && gathered != 0)
+                position = keyspace_random_start(call->host, gathered);
+            else if (!few && attempt == 0 && ranges > 1)
                 position.range = (uint16_t)(1 + op_random(call->host, ranges));
             while (!done && !walk.found) {
                 enum err err = node_walk(call->node, call->view, call->bucket, &position,
@@ -253,6 +254,7 @@ static void run_randomkey(struct call *call)
                     return;
                 }
             }
+            if (walk.found && count > RANDOM_STEPS_MAX) call->host->last_random = position;
             if (walk.found) return;
         }
     }
@@ -304,11 +306,22 @@ static void run_flushdb(struct call *call)
     reply_ok(call);
 }
 
+/* In a cluster, a transaction or script runs in one range. */
+static struct plan prepare_flushall(
+    struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    (void)command, (void)argc, (void)argv;
+    if (call->range == 0) return plan_of(PLAN_PASS);
+    struct plan plan = databases_check_flush(call);
+    return plan.error == ANSWER_SEVERAL_RANGES ? plan_abort_exec(call, plan) : plan;
+}
+
 static void run_flushall(struct call *call)
 {
     if (!flushes_here(call)) return;
     uint32_t count = node_bucket_count(call->node);
-    for (uint32_t bucket = 0; bucket < count; bucket++) {
+    uint16_t only = call->range == 0 && node_alone(call->node) ? 0 : only_range(call);
+    for (uint32_t bucket = 0; bucket < count && only == 0; bucket++) {
         if (!bucket_has(call->node, (uint16_t)bucket, MODE_LEADERS) &&
             mode_count_keys(call->host, 0, (uint16_t)bucket) > 0) {
             answer_error(&call->answer, ANSWER_NOT_IN_MODE,
@@ -319,11 +332,13 @@ static void run_flushall(struct call *call)
     }
     for (uint32_t bucket = 0; bucket < count; bucket++) {
         if (node_bucket_name(call->node, (uint16_t)bucket) == NULL ||
-            !bucket_has(call->node, (uint16_t)bucket, MODE_LISTING))
+            !bucket_has(call->node, (uint16_t)bucket, MODE_LISTING) ||
+            (only != 0 && node_bucket_range(call->node, (uint16_t)bucket) != only))
             continue;
         if (!clear(call, (uint16_t)bucket)) return;
     }
     for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
+        if (only != 0 && range != only) continue;
         if (fill_forget(call->host, (uint16_t)range, NODE_ALL_BUCKETS)) continue;
         reply_no_room(call);
         return;
@@ -340,7 +355,8 @@ const struct command commands_keyspace[] = {
     {"flushall", -1, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_KEYSPACE | COMMAND_ALL_BUCKETS,
         SPECS(ALL_KEYS(WRITE)), run_flushall, "[ASYNC|SYNC]", "1.0.0",
         "O(N) where N is the number of buckets", "Remove all keys from all databases",
-        .categories = "@keyspace @write @slow @dangerous", .group = "server"},
+        .categories = "@keyspace @write @slow @dangerous", .group = "server",
+        .hooks = &(const struct command_hooks){.prepare = prepare_flushall}},
     {"flushdb", -1, COMMAND_WRITE | COMMAND_REMOVES | COMMAND_KEYSPACE, SPECS(ALL_KEYS(WRITE)),
         run_flushdb, "[ASYNC|SYNC]", "1.0.0", "O(1)", "Remove all keys from the current database",
         .categories = "@keyspace @write @slow @dangerous", .group = "server"},

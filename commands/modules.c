@@ -10,6 +10,7 @@
 #include "modules/acl/users_news.h"
 #include "modules/buckets/auto_gather.h"
 #include "modules/buckets/coordinator.h"
+#include "modules/buckets/databases.h"
 #include "modules/buckets/layout.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/regroup_range.h"
@@ -33,14 +34,15 @@ static struct module *const in_turn_order[] = {&users_module, &quota_module, &ti
     &watch_module, &pubsub_module, &directory_module, &leaderless_module, &clear_module,
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
     &build_module, &restore_module, &log_fetch_module, &together_module, &quota_request_module,
-    &layout_module, &auto_gather_module, &coordinator_module, &mover_module, &regroup_range_module,
-    &leaf_hints_module, &migration_module};
+    &layout_module, &auto_gather_module, &databases_module, &coordinator_module, &mover_module,
+    &regroup_range_module, &leaf_hints_module, &migration_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
     &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
     &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module,
-    &auto_gather_module, &coordinator_module, &mover_module, &leaf_hints_module, NULL};
+    &auto_gather_module, &databases_module, &coordinator_module, &mover_module, &leaf_hints_module,
+    NULL};
 
 void modules_register(void)
 {

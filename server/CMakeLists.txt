@@ -9,6 +9,7 @@ layer(server_security SOURCES security/audit.c security/audit_commands.c securit
 layer(server_observe SOURCES observe/activity.c observe/activity_report.c observe/buckets.c observe/diagnosis.c
   observe/hitters.c observe/info.c observe/metrics.c observe/report.c
   observe/report_timeline.c observe/settings.c observe/slowlog.c observe/status.c observe/timeline.c observe/verdict.c
+  observe/layout_advice.c
   USES modules_buckets modules_jobs modules_leaderless modules_lua modules_migration server_security)
 layer(server_redis
   SOURCES redis/accept.c redis/batch.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c

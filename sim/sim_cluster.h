@@ -135,6 +135,7 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(GATHERS, "buckets gathered")                                                                 \
     X(SPREADS, "buckets spread")                                                                   \
     X(SPANNING, "transactions with keys of several hash slots")                                    \
+    X(IN_ORDER, "reads behind a later write of the same pipeline")                                 \
     X(MESSAGES, "messages that subscribers received")                                              \
     X(CHANGES, "changes that watchers were told")                                                  \
     X(RESUMED, "watches that were resumed")                                                        \
@@ -155,6 +156,7 @@ struct sim_cluster_options {
     uint32_t nodes; /* 3..7 */
     uint64_t ticks; /* of 10 ms, with faults */
     const char *scenario; /* NULL: drawn from the seed */
+    bool spread; /* the databases begin spread, whatever scenario and seed would do */
     int verbose;
 };
 

@@ -139,6 +139,7 @@ struct scenario {
     uint16_t regrouped; /* a set of numbered buckets, which an operator regroups in some runs */
     bool
         spans; /* transactions use keys of any ranges, so their bucket gathers itself in every run */
+    bool gathered; /* the databases begin gathered in every run */
     bool grows; /* the first machine serves alone for a while, and no operator regroups */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };

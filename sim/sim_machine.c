@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "base/thread.h"
+#include "cluster/node/level.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/users.h"
 #include "sim/sim_cluster_internal.h"
@@ -161,6 +162,14 @@ static void process_ends(struct machine *machine, bool silent)
     machine->paused_until_ns = 0;
 }
 
+/* Half of all seeds have the server's default, unless the scenario is about growing out of the other layout. */
+static bool begins_gathered(const struct sim_cluster *cluster)
+{
+    const struct scenario *scenario = &cluster->nemesis.scenario;
+    return !cluster->options->spread && !scenario->grows &&
+        (scenario->gathered || cluster->options->seed % 1000 >= 500);
+}
+
 /* In most runs the machines are upgraded some time: what starts before that runs the program before this one. Where
  * clients need what is new, all have it from the start. */
 static const struct release *program_now(const struct sim_cluster *cluster)
@@ -170,6 +179,7 @@ static const struct release *program_now(const struct sim_cluster *cluster)
     static const struct release with_quotas = {.lowest = 1, .highest = 5, .version = "0.7.0"};
     const struct scenario *scenario = &cluster->nemesis.scenario;
     uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
+    if (begins_gathered(cluster)) return &release_own;
     if (scenario->quotas && seed % NEVER != 0 && cluster->now_ns < upgraded_s * 1000 * MILLISECOND)
         return &with_quotas;
     bool early = scenario->tenants || scenario->collectors || scenario->workers ||
@@ -209,6 +219,8 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .bucket_numbers = cluster->tenants != NULL ? tenants_numbers()
             : cluster->nemesis.scenario.restores   ? restore_numbers()
                                                    : 0,
+        .begins_gathered = begins_gathered(cluster),
+        .follows_clients = begins_gathered(cluster),
         .release = machine->release,
         .memory = memory_of(cluster),
         .log_bytes_max = LOG_BYTES,
@@ -620,6 +632,10 @@ static void node_failed(struct machine *machine)
 /* A node alone takes no clients before it leads all its ranges, as server/server.c has it. */
 static bool may_open(const struct machine *machine)
 {
+    /* a new server listens only after it has logged the initial layout and reached its level */
+    if (begins_gathered(machine->cluster) && node_alone(machine->node) &&
+        node_level(machine->node) < release_own.highest)
+        return false;
     const struct node *node = machine->node;
     for (uint32_t range = 0; node_alone(node) && range <= machine->ranges; range++) {
         if (!node_serves(node, (uint16_t)range)) return false;

@@ -25,6 +25,7 @@ enum { DIRECTORY_RUNS = 2000 };
 struct arguments {
     uint64_t seed, ticks, nodes, runs;
     const char *scenario, *failures;
+    bool spread;
     bool ticked, counted, verbose, coverage, campaign;
     /* of models */
     uint64_t ranges, replicas;
@@ -107,12 +108,15 @@ static const struct option_spec flags[] = {
         "Nodes, 3 to 7 (default 3), or 1: another simulation, of the store alone; with placement "
         "and scale up to 1000, with chord to 100000",
         .least = 1, .most = UINT64_MAX, .letter = 'n'},
+    {"spread", NULL, OPTION_SWITCH, FIELD(spread), "",
+        "the numbered buckets of a single run begin spread, which the scenario order does not "
+        "pass"},
     {"scenario", "NAME", OPTION_TEXT, FIELD(scenario), "",
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
         "slow, expiry, ranges, keyspace, backup, continuous, restore, own, jobs, scripts, quorum, "
         "voters, "
         "doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, collections, "
-        "transactions, regroup, growth, streams, pubsub, eviction, users or mending; "
+        "transactions, regroup, order, growth, streams, pubsub, eviction, users or mending; "
         "with one node "
         "calm, crash, cache, torn, eio, full, "
         "store, rot, clock or mixed; drawn from the seed if absent (those up to all). Others have "
@@ -250,6 +254,7 @@ static enum sim_outcome run_cluster(const struct arguments *arguments, struct si
     struct sim_cluster_options options = {.seed = arguments->seed,
         .nodes = (uint32_t)arguments->nodes,
         .ticks = arguments->ticks,
+        .spread = arguments->spread,
         .scenario = arguments->scenario,
         .verbose = arguments->verbose};
     struct sim_cluster_result result;

@@ -454,6 +454,7 @@ static const struct scenario scenarios[] = {
         .rates = {MIXED_RATES, [SIM_FAULT_ISOLATE] = 500, [SIM_FAULT_EIO] = 200,
             [SIM_FAULT_STORE] = 200, [SIM_FAULT_ROT_LOG] = 300, [SIM_FAULT_LOST_END] = 300,
             [SIM_FAULT_DRIFT] = 300, [SIM_FAULT_JUMP] = 100}},
+    {.name = "order", .gathered = true, .actors = &pipelines_kind, .rates = {MIXED_RATES}},
     {.name = "growth",
         .spans = true,
         .grows = true,

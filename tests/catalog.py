@@ -27,6 +27,7 @@ LABELS = {
     "threads": "every run but the quick one repeats it with I/O threads",
     "races": "the long run repeats it under ThreadSanitizer, with I/O threads",
     "confined": "the long run repeats it with nodes and commands under the packaged service's system call filter",
+    "spread": "tests sharding: its nodes get --initial-layout spread",
     "docs": "a program that it starts may read any document",
     "cluster": "waits until all builds are done; a script that uses Cluster has this label by itself",
     "search": "a C test that computes much: under the sanitizers only in the long run",

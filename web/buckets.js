@@ -13,10 +13,11 @@ function replicasOf(bucket, away) {
   return [count(bucket.replicas) + ', ', make('span', { class: bucket.hints > 0 && away ? 'state suspect' : null }, state)];
 }
 
-// Nothing is said of the usual case, a bucket that is spread until a command needs more.
-/** @param {Bucket} bucket */
-function modeOf({ mode, together, range, layout }) {
-  if (together) return `${mode}, together in range ${range}`;
+// Nothing is said of a bucket that is spread until a command needs more.
+/** @param {Cluster} cluster @param {Bucket} bucket */
+function modeOf(cluster, { mode, together, range, layout }) {
+  const leader = cluster.members.length > 1 && cluster.ranges.has(range) && cluster.leader(cluster.ranges.get(range).now);
+  if (together) return `${mode}, together in range ${range}` + (leader ? ', led by ' + leader : '');
   return layout === 'spread' ? `${mode}, spread` : mode;
 }
 
@@ -25,8 +26,8 @@ function modeOf({ mode, together, range, layout }) {
 export function bucketRows(cluster) {
   const away = cluster.members.some((member) => !member.up);
   return (cluster.status.buckets || []).map((bucket) => make('tr', {},
-    make('th', { scope: 'row' }, bucket.name, make('span', { class: 'soft narrow' }, modeOf(bucket))),
-    make('td', { class: 'broad' }, modeOf(bucket)),
+    make('th', { scope: 'row' }, bucket.name, make('span', { class: 'soft narrow' }, modeOf(cluster, bucket))),
+    make('td', { class: 'broad' }, modeOf(cluster, bucket)),
     make('td', { class: 'number' }, short(bucket.keys)),
     make('td', { class: 'number narrow' }, short(bucket.reads_per_second + bucket.writes_per_second)),
     make('td', { class: 'number broad' }, short(bucket.reads_per_second)),

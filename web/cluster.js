@@ -91,7 +91,7 @@ export class Cluster {
   /** @param {KeyRange} range */
   troubles(range) {
     const found = range.replicas.filter((replica) => replica.faulty).map((replica) => `the copy on ${replica.name} is damaged`);
-    return this.leader(range) === null ? ['no leader', ...found] : found;
+    return this.leader(range) === null && range.used !== false ? ['no leader', ...found] : found;
   }
 
   // Whose copies are out of reach: the range works without them.

@@ -166,7 +166,7 @@ export class Ring {
     const [first, last] = cluster.slots(range.id);
     const others = range.replicas.map((replica) => replica.name).filter((name) => name !== cluster.leader(range));
     const trouble = [...cluster.troubles(range), ...cluster.missing(range).map((name) => name + ' is down')];
-    return `Range ${range.id}, hash slots ${count(first)} to ${count(last)}, ` +
+    return `Range ${range.id}, hash slots ${count(first)} to ${count(last)}, ` + (range.used === false ? 'unused, ' : '') +
       (cluster.leader(range) === null ? 'no leader' : 'led by ' + cluster.leader(range)) +
       (others.length > 0 ? ', copies on ' + others.join(', ') : '') + (trouble.length > 0 ? '. ' + trouble.join('; ') : '');
   }
@@ -181,12 +181,13 @@ export class Ring {
       this.sectors.append(link.node);
     }
     link.range = range;
-    const drawn = [cluster.leader(range), cluster.missing(range), ...range.replicas.map((replica) =>
+    const drawn = [range.used, cluster.leader(range), cluster.missing(range), ...range.replicas.map((replica) =>
       [replica.name, replica.role, replica.faulty])].join();
     if (drawn !== link.drawn) {
       link.drawn = drawn;
       this.redrawn = true;
       link.node.setAttribute('aria-label', this.describe(cluster, range));
+      link.node.classList.toggle('unused', range.used === false);
       link.node.setAttribute('data-leader', cluster.leader(range) || '');
       link.node.replaceChildren(...this.shapes(cluster, range), link.bar);
     }
@@ -287,8 +288,12 @@ export class Ring {
       const [first, last] = cluster.slots(id);
       texts = ['Range ' + id, `${count(first)} – ${count(last)}`, cluster.leader(range) === null ? 'no leader' : 'led by ' + cluster.leader(range)];
     } else {
-      const leaderless = cluster.status.ranges.filter((range) => cluster.leader(range) === null).length;
-      texts = [count(this.at.ranges), this.at.ranges === 1 ? 'range' : 'ranges', leaderless > 0 ? count(leaderless) + ' with no leader' : 'on ' + some(cluster.members.length, 'node')];
+      const used = cluster.status.ranges.filter((range) => range.used !== false);
+      const isPart = used.length < this.at.ranges;
+      const nodes = isPart ? new Set(used.flatMap((range) => range.replicas.map((replica) => replica.name))).size : cluster.members.length;
+      const leaderless = used.filter((range) => cluster.leader(range) === null).length;
+      texts = [count(used.length), (used.length === 1 ? 'range' : 'ranges') + (isPart ? ' in use' : ''),
+        leaderless > 0 ? count(leaderless) + ' with no leader' : 'on ' + some(nodes, 'node')];
     }
     [this.title, this.subtitle, this.third].forEach((node, index) => { node.textContent = texts[index]; });
   }

@@ -22,6 +22,7 @@ export interface Replica { name: string; role: 'voter' | 'learner'; match: numbe
 
 export interface KeyRange {
   id: number; leader: string | null; term: number; committed: number; replicas: Replica[]; bytes?: number; catching_up?: number;
+  used?: boolean;
 }
 
 interface Progress { bytes_done: number; bytes_left: number; paused: boolean }

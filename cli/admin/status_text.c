@@ -226,14 +226,39 @@ void status_print_between(const json_t *status, const char *before)
     }
 }
 
+/* Says where a range's keys are, and which node runs their commands. */
+static void print_used_range(const json_t *range)
+{
+    const char *leader = json_string_value(json_object_get(range, "leader")), *before = " on ";
+    printf("data    range %" JSON_INTEGER_FORMAT, number_of(range, "id"));
+    JSON_EACH (json_object_get(range, "replicas"), replica) {
+        printf("%s%s", before, text_of(replica, "name"));
+        before = ", ";
+    }
+    printf("; its leader is %s\n", leader != NULL ? leader : "not known");
+}
+
+static bool is_used(const json_t *range)
+{
+    return !json_is_false(json_object_get(range, "used")); /* an older node does not say */
+}
+
 static void print_keys(const json_t *status)
 {
-    size_t ranges = json_array_size(json_object_get(status, "ranges"));
+    enum { SHOWN_MAX = 8 };
+    const json_t *ranges = json_object_get(status, "ranges");
+    size_t used = 0, shown = 0;
+    JSON_EACH (ranges, range)
+        used += is_used(range);
     if (json_is_integer(json_object_get(status, "cluster_keys"))) {
         printf("keys    %" JSON_INTEGER_FORMAT " in the cluster, in %zu range%s\n",
-            number_of(status, "cluster_keys"), ranges, ranges == 1 ? "" : "s");
+            number_of(status, "cluster_keys"), used, used == 1 ? "" : "s");
     } else {
         puts("keys    not known at the moment");
+    }
+    if (json_array_size(json_object_get(status, "members")) < 2) return;
+    JSON_EACH (ranges, range) {
+        if (is_true(range, "gathered") && shown++ < SHOWN_MAX) print_used_range(range);
     }
 }
 

@@ -350,6 +350,13 @@ static bool find_buckets(struct fill_run *run, bool make)
     return true;
 }
 
+/* The databases of a new cluster are gathered. Those of an older version, which does not know the step, are not. */
+static bool keep_spread(struct fill_run *run, const char *name)
+{
+    return name[0] == '\0' || ask_step(run, NULL, "step=spread&bucket=%s", name) ||
+        strcmp(run->code, "bad_query") == 0;
+}
+
 /* Pages do not name their key, so what was together must be so before any arrives. It gets its old slot, and thus
  * shares a range with the same buckets. The layout that was asked for is set again `last`. */
 static bool set_layouts(struct fill_run *run, bool last)
@@ -360,9 +367,13 @@ static bool set_layouts(struct fill_run *run, bool last)
         const char *name = bucket->name;
         char place[16] = "";
         bool is_auto = settings->layout.wish == LAYOUT_AUTO;
-        uint16_t slot = id < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : map_slot(bytes_of_text(name));
+        bool is_database =
+            id < NODE_BUCKETS_NUMBERED || database_of_name(bytes_of_text(name), &(uint16_t){0});
+        uint16_t slot = is_database ? SHARED_SLOT : map_slot(bytes_of_text(name));
         if (!last && (settings->together || (is_auto && bucket_set_has(&run->source.marked, id))))
             snprintf(place, sizeof place, "&slot=%u", settings->together ? settings->slot : slot);
+        if (!last && is_database && is_auto && place[0] == '\0' && !keep_spread(run, name))
+            return false;
         if (name[0] == '\0' || settings->mode != BUCKET_LEADER || (is_auto && place[0] == '\0'))
             continue;
         bool is_set = ask_step(run, NULL, "step=layout&bucket=%s&layout=%s%s", name,

@@ -57,7 +57,7 @@ static void show_lag(struct follower *self)
     if (self->own_request != 0 || (!is_terminal && cli_now_s() - self->shown_s < LOG_EVERY_S) ||
         !cli_progress_due(&self->shown_s))
         return;
-    for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++)
+    for (size_t i = 0; i < DATABASES_MAX; i++)
         keys += self->loader.counts[i].keys;
     fprintf(stderr, "%s %s: lag %.2f s and %s; %s keys copied, %s commands%s",
         state->phase == MIGRATION_FOLLOWING ? "following" : "copying", self->server.address,
@@ -97,7 +97,7 @@ static enum err read_feed(void *ctx, void *at, size_t capacity, size_t *size_out
 
 static bool prepare(struct loader *loader, uint64_t bucket)
 {
-    return bucket == NODE_BUCKETS_NUMBERED || target_lock(loader->target, bucket);
+    return bucket == DATABASES_MAX || target_lock(loader->target, bucket);
 }
 
 static enum err copy_shard(struct follower *self, size_t index)
@@ -146,7 +146,7 @@ static enum err copy_all(struct follower *self)
         TRY(copy_shard(self, i));
     if (!target_commit(target) || !load_verify(&self->loader, NULL)) return ERR_CLOSED;
     /* an empty source will most likely use database 0 */
-    if (target->state.locked == 0 && !target_lock(target, 0)) return ERR_CLOSED;
+    if (bucket_set_is_empty(&target->state.locked) && !target_lock(target, 0)) return ERR_CLOSED;
     /* clients may read from now on, so the whole copy must be committed */
     ASSERT(target->state.phase == MIGRATION_COPYING && target->units.count == 0);
     target->state.phase = MIGRATION_FOLLOWING;
@@ -247,7 +247,7 @@ static bool inspect(struct follower *self, struct client_resp *resp)
             "%s is in a cluster, but names no master with slots; give the user +cluster|nodes",
             resp->node);
     }
-    for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
+    for (uint64_t bucket = 0; bucket < self->target.databases; bucket++) {
         if (source_keys(resp, bucket) > 0 &&
             !target_check_empty(&self->target, bucket, ", and run this command again"))
             return false;
@@ -347,6 +347,7 @@ bool follower_run(struct follower *self)
     self->loader.target = &self->target;
     self->loader.name = self->server.url;
     self->loader.keeps_expired = true;
+    self->loader.databases = self->target.databases;
     self->loader.prepare = prepare;
     self->event = eventfd(0, EFD_CLOEXEC);
     bool sound = inspect(self, &self->first);

@@ -24,7 +24,8 @@ struct import_input {
 };
 
 struct import_position {
-    uint64_t fingerprint, buckets;
+    uint64_t fingerprint;
+    struct bucket_set buckets; /* 0.8.0 has written only the first bytes */
 };
 
 struct part {
@@ -41,9 +42,10 @@ struct import {
     ARRAY(struct part) parts;
     int fd; /* of the current one */
     bool is_pipe, is_last_pass, has_begun;
+    bool is_shard; /* load_is_of_shard(), in the first pass */
     struct import_position position;
-    uint16_t prepared; /* buckets */
-    uint64_t before[NODE_BUCKETS_NUMBERED]; /* their keys at that time */
+    struct bucket_set prepared;
+    uint64_t before[DATABASES_MAX]; /* their keys at that time */
     uint64_t done, total; /* bytes */
     double began_s, shown_s;
 };
@@ -175,7 +177,7 @@ static enum err read_part(void *ctx, void *at, size_t capacity, size_t *size_out
 static bool is_resumed(const struct import *self, uint64_t bucket)
 {
     return self->position.fingerprint == self->loader.fingerprint &&
-        (self->position.buckets >> bucket & 1) != 0;
+        bucket_set_has(&self->position.buckets, (uint16_t)bucket);
 }
 
 static bool check_bucket(struct import *self, uint64_t bucket)
@@ -192,8 +194,8 @@ static bool read_position(void *ctx)
     struct import *self = ctx;
     const struct migration *state = &self->target.state;
     self->position = (struct import_position){0};
-    if (state->phase == MIGRATION_IMPORTING && state->position.size == sizeof self->position)
-        memcpy(&self->position, state->position.at, sizeof self->position);
+    if (state->phase == MIGRATION_IMPORTING && state->position.size <= sizeof self->position)
+        memcpy(&self->position, state->position.at, state->position.size);
     return state->phase <= MIGRATION_IMPORTING ||
         cli_complain("the cluster follows %.*s; end that first, with `duramen follow --promote` or "
                      "`--cancel`",
@@ -211,7 +213,7 @@ static bool begin(struct import *self)
 {
     struct target *target = &self->target;
     if (!target_claim(target, read_position, self)) return false;
-    if (target->state.locked != 0 && !target_clear(target)) return false;
+    if (!bucket_set_is_empty(&target->state.locked) && !target_clear(target)) return false;
     if (self->position.fingerprint != self->loader.fingerprint)
         self->position = (struct import_position){.fingerprint = self->loader.fingerprint};
     target->state = (struct migration){.phase = MIGRATION_IMPORTING,
@@ -227,11 +229,14 @@ static bool prepare(struct loader *loader, uint64_t bucket)
 {
     struct import *self = (struct import *)loader;
     if (!self->has_begun && !begin(self)) return false;
-    if (bucket == NODE_BUCKETS_NUMBERED || (self->prepared >> bucket & 1) != 0) return true;
-    self->prepared |= (uint16_t)(1u << bucket);
+    if (bucket == DATABASES_MAX || bucket_set_has(&self->prepared, (uint16_t)bucket)) return true;
+    bucket_set_add(&self->prepared, (uint16_t)bucket);
     if (self->target.locks) return target_lock(&self->target, bucket);
     if (!check_bucket(self, bucket)) return false;
-    self->position.buckets |= 1u << bucket;
+    /* programs of a standalone Redis need one range, and gathering costs nothing while the bucket is empty */
+    if (self->before[bucket] == 0 && !self->is_shard && !target_gather(&self->target, bucket))
+        return false;
+    bucket_set_add(&self->position.buckets, (uint16_t)bucket);
     return target_commit(&self->target);
 }
 
@@ -241,7 +246,7 @@ static void abandon(struct import *self)
     struct target *target = &self->target;
     if (!self->has_begun || target->fenced || target->is_lost) return;
     target->state.running = false;
-    bool has_keys = !target->locks && self->position.buckets != 0;
+    bool has_keys = !target->locks && !bucket_set_is_empty(&self->position.buckets);
     (void)(has_keys ? target_commit(target) : target_clear(target) && target_finish(target));
     if (has_keys && self->loader.is_damaged) {
         fputs("the keys before the damage was noticed are loaded; importing a sound copy with "
@@ -263,7 +268,7 @@ static enum err read_commands(struct import *self, struct replay *replay, bool m
         return ERR_CLOSED;
     }
     loader->keeps_expired = true;
-    if (!load_use(loader, NODE_BUCKETS_NUMBERED)) return ERR_CLOSED;
+    if (!load_use(loader, DATABASES_MAX)) return ERR_CLOSED;
     replay_begin(replay, (struct stream_mark){.offset = replay->input.offset});
     while ((err = replay_next(replay)) == OK)
         continue;
@@ -322,6 +327,7 @@ static bool run_pass(struct import *self, struct target *target)
     bool is_dry = self->input->operator.dry_run;
     enum err err = OK;
     self->loader = (struct loader){.target = target,
+        .databases = self->target.databases != 0 ? self->target.databases : NODE_BUCKETS_NUMBERED,
         .lists = is_dry,
         .skips = self->input->skip,
         .keeps_expired = self->loader.keeps_expired,
@@ -348,7 +354,7 @@ static bool run_pass(struct import *self, struct target *target)
 static bool finish(struct import *self)
 {
     if (!target_commit(&self->target)) return false;
-    for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         if (target_has_locked(&self->target, bucket) &&
             !target_count_keys(&self->target, bucket, &self->loader.counts[bucket].keys))
             return false;
@@ -363,13 +369,15 @@ static bool import_all(struct import *self, const struct command_line *line)
     if (!find_parts(self, line->words[0]) || (connects && !open_target(self, &input->operator)))
         return false;
     if ((is_dry || !self->is_pipe) && !run_pass(self, NULL)) return false;
+    self->is_shard = load_is_of_shard(&self->loader);
     if (self->loader.unsupported > 0 && !input->skip) {
         return cli_complain("%llu keys or commands of %s do not fit; remove them at the source, or "
                             "leave them out with --skip-unsupported",
             (unsigned long long)self->loader.unsupported, self->name);
     }
-    for (uint64_t bucket = 0; connects && bucket < NODE_BUCKETS_NUMBERED; bucket++) {
-        if ((self->loader.buckets >> bucket & 1) != 0 && !check_bucket(self, bucket)) return false;
+    for (uint64_t bucket = 0; connects && bucket < DATABASES_MAX; bucket++) {
+        if (bucket_set_has(&self->loader.buckets, (uint16_t)bucket) && !check_bucket(self, bucket))
+            return false;
     }
     return is_dry || (run_pass(self, &self->target) && (!self->has_begun || finish(self)));
 }
@@ -380,7 +388,7 @@ static int print_result(const struct import *self)
     bool is_dry = self->input->operator.dry_run;
     json_t *buckets = json_object();
     json_int_t keys = 0;
-    for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         json_int_t count = (json_int_t)loader->counts[bucket].keys;
         if (count > 0) json_object_set_new(buckets, figure_of(bucket).text, json_integer(count));
         if (count > 0 && !output_json())

@@ -34,14 +34,14 @@ enum err load_damaged(struct loader *loader, const char *how)
 
 bool load_use(struct loader *loader, uint64_t bucket)
 {
-    loader->buckets |= (uint16_t)(1u << bucket);
+    if (bucket < DATABASES_MAX) bucket_set_add(&loader->buckets, (uint16_t)bucket);
     return loader->target == NULL || loader->prepare(loader, bucket);
 }
 
 static void take_field(struct loader *loader, const struct rdb_item *item)
 {
     bool is_aof = bytes_is_word(item->key, "aof-preamble") || bytes_is_word(item->key, "aof-base");
-    if (is_aof && bytes_is_word(item->value, "1") && loader->buckets == 0)
+    if (is_aof && bytes_is_word(item->value, "1") && bucket_set_is_empty(&loader->buckets))
         loader->keeps_expired = true;
     if (bytes_is_word(item->key, "repl-stream-db"))
         (void)bytes_decimal(item->value, UINT32_MAX, &loader->stream_database);
@@ -133,10 +133,10 @@ static bool take_key(struct loader *loader, const struct rdb_item *item)
         loader->expired += item->is_last;
         return true;
     }
-    if (item->kind == RDB_UNSUPPORTED || item->database >= NODE_BUCKETS_NUMBERED) {
+    if (item->kind == RDB_UNSUPPORTED || item->database >= loader->databases) {
         struct bytes why = item->kind == RDB_UNSUPPORTED
             ? item->value
-            : bytes_of_text("Duramen has only the databases 0 to 15");
+            : bytes_of_text("the cluster has fewer databases (" DATABASE_ADVICE ")");
         return !item->is_last ||
             load_reject(loader, "key %s in database %llu: %.*s", key_name_of(item->key).text,
                 (unsigned long long)item->database, (int)why.size, why.at);
@@ -147,13 +147,17 @@ static bool take_key(struct loader *loader, const struct rdb_item *item)
     if (item->is_last && expires_ms != 0 &&
         (counts->expiring++ == 0 || expires_ms < counts->earliest_ms))
         counts->earliest_ms = expires_ms;
+    if (loader->target == NULL) {
+        uint16_t slot = map_slot(item->key);
+        loader->slots[slot / 64] |= UINT64_C(1) << slot % 64;
+    }
     return load_use(loader, item->database) && (loader->target == NULL || add_key(loader, item));
 }
 
 static bool take_item(void *ctx, const struct rdb_item *item)
 {
     struct loader *loader = ctx;
-    if (loader->buckets == 0 && loader->libraries == 0 && loader->expired == 0)
+    if (bucket_set_is_empty(&loader->buckets) && loader->libraries == 0 && loader->expired == 0)
         loader->fingerprint = hash64(hash64(loader->fingerprint, item->key), item->value);
     if (item->has_key) return take_key(loader, item);
     if (item->kind == RDB_UNSUPPORTED) {
@@ -167,7 +171,7 @@ static bool take_item(void *ctx, const struct rdb_item *item)
     struct bytes load[] = {
         bytes_of_text("FUNCTION"), bytes_of_text("LOAD"), bytes_of_text("REPLACE"), item->value};
     loader->libraries++;
-    return load_use(loader, NODE_BUCKETS_NUMBERED) &&
+    return load_use(loader, DATABASES_MAX) &&
         (loader->target == NULL || target_add(loader->target, 0, 4, load));
 }
 
@@ -191,9 +195,22 @@ enum err load_rdb(struct loader *loader, struct rdb_input *input)
     return ERR_CLOSED;
 }
 
+/* Files of Redis 7.0 do not say so. But the keys of a shard leave a long run of hash slots empty, although they use
+ * many. */
+bool load_is_of_shard(const struct loader *loader)
+{
+    enum { USED_LEAST = 64, EMPTY_LEAST = MAP_SLOTS / 4 };
+    int used = 0, empty = 0;
+    for (size_t i = 0; i < MAP_SLOTS / 64; i++) {
+        used += __builtin_popcountll(loader->slots[i]);
+        if (empty < EMPTY_LEAST) empty = loader->slots[i] == 0 ? empty + 64 : 0;
+    }
+    return used >= USED_LEAST && empty >= EMPTY_LEAST;
+}
+
 bool load_verify(struct loader *loader, const uint64_t *more)
 {
-    for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         const struct database_counts *counts = &loader->counts[bucket];
         uint64_t found, least = counts->keys;
         if (counts->keys == 0) continue;

@@ -2,6 +2,7 @@
 #define CLI_MIGRATION_LOAD_H
 
 #include "cli/migration/target.h"
+#include "cluster/map/map.h"
 #include "types/rdb/file.h"
 
 /* Turns RDB files (load.c) and streams of commands (replay.c) into batches for the target.
@@ -18,15 +19,17 @@ struct loader {
     const char *name; /* of the input, for messages */
     bool lists; /* prints what Duramen cannot take, and goes on */
     bool skips; /* leaves that out */
+    uint64_t databases; /* that the cluster has */
     bool keeps_expired; /* commands follow the RDB file, and may renew its keys */
-    /* Called before each write, also for a library, with NODE_BUCKETS_NUMBERED. */
+    /* Called before each write, also for a library, with DATABASES_MAX. */
     bool (*prepare)(struct loader *loader, uint64_t bucket);
     /* What has been read: */
     uint64_t fingerprint; /* of the RDB file's metadata and first key */
     uint64_t stream_database; /* in which the commands behind an RDB file begin */
-    uint16_t buckets; /* a bit for each that is written */
-    struct database_counts counts[NODE_BUCKETS_NUMBERED];
+    struct bucket_set buckets; /* the databases that are written */
+    struct database_counts counts[DATABASES_MAX];
     uint64_t expired, unsupported, libraries, commands;
+    uint64_t slots[MAP_SLOTS / 64]; /* without a target: a bit for each hash slot with a key */
     bool is_damaged; /* the complaint was about that */
     uint64_t token; /* of the collection that is being loaded */
     int64_t began_ms;
@@ -35,8 +38,12 @@ struct loader {
 
 /* Other errors are those of the input's read(). */
 enum err load_rdb(struct loader *loader, struct rdb_input *input) MUST_CHECK;
+/* After a pass without a target: the keys are those of one shard of a Redis Cluster. */
+bool load_is_of_shard(const struct loader *loader);
 /* Compares the number of keys in each bucket with that of the file. `more`: bounds those from elsewhere, or NULL. */
 bool load_verify(struct loader *loader, const uint64_t *more);
+
+#define DATABASE_ADVICE "raise the setting `databases` on all nodes"
 
 /* For replay.c: */
 bool load_use(struct loader *loader, uint64_t bucket);

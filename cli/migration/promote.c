@@ -19,7 +19,7 @@ enum { QUIET_MS = 500, CATCH_UP_S = 10, ROUNDS = 3, SUSPECT_BYTES_MAX = 16 << 20
 
 /* The source at a moment up to which the target has committed its streams. */
 struct barrier {
-    uint64_t keys[NODE_BUCKETS_NUMBERED];
+    uint64_t keys[DATABASES_MAX];
     uint64_t writes; /* in the streams so far */
     uint64_t removals; /* by expiry or eviction, which are among those but not of clients */
 };
@@ -129,7 +129,7 @@ static enum err reach_barrier(struct promotion *self, struct barrier *barrier)
                 "promote without --pause while its link is up",
                 info->node);
         }
-        for (uint64_t database = 0; database < NODE_BUCKETS_NUMBERED; database++)
+        for (uint64_t database = 0; database < self->follower->target.databases; database++)
             barrier->keys[database] += source_keys(info, database);
         for (size_t k = 0; k < sizeof removals / sizeof *removals; k++)
             barrier->removals += source_number(info, removals[k], "");
@@ -160,13 +160,13 @@ static enum err refuse_key(struct promotion *self, size_t list)
     return refuse(self,
         "key %s of database %zu differs between the two sides; copy again with `duramen follow URL "
         "--restart`, or accept that with --force",
-        key_name_of(codec_get_text(&in)).text, list % NODE_BUCKETS_NUMBERED);
+        key_name_of(codec_get_text(&in)).text, list % DATABASES_MAX);
 }
 
 /* Compares and frees these keys, and adds those that differ to their list of suspects. */
 static enum err examine(struct promotion *self, size_t list, struct buffer *texts)
 {
-    struct client_resp *source = &self->follower->feeds[list / NODE_BUCKETS_NUMBERED].control;
+    struct client_resp *source = &self->follower->feeds[list / DATABASES_MAX].control;
     struct buffer *suspects = &self->suspects[list];
     struct codec_reader in = {.rest = buffer_view(texts)};
     enum err err = texts->failed ? ERR_NOMEM : OK;
@@ -177,7 +177,7 @@ static enum err examine(struct promotion *self, size_t list, struct buffer *text
         while (count < COMPARED_MAX && in.rest.size > 0)
             keys[count++] = codec_get_text(&in);
         err = compare_keys(
-            source, &self->follower->target, list % NODE_BUCKETS_NUMBERED, keys, count, differ);
+            source, &self->follower->target, list % DATABASES_MAX, keys, count, differ);
         for (size_t i = 0; i < count && err == OK; i++) {
             if (differ[i]) codec_put_text(suspects, keys[i]);
         }
@@ -194,10 +194,10 @@ static enum err examine(struct promotion *self, size_t list, struct buffer *text
 
 static enum err scan(struct promotion *self, size_t list)
 {
-    struct client_resp *source = &self->follower->feeds[list / NODE_BUCKETS_NUMBERED].control;
+    struct client_resp *source = &self->follower->feeds[list / DATABASES_MAX].control;
     char command[64];
     uint64_t cursor = 0;
-    snprintf(command, sizeof command, "SELECT %zu", list % NODE_BUCKETS_NUMBERED);
+    snprintf(command, sizeof command, "SELECT %zu", list % DATABASES_MAX);
     if (source_ask(source, command) != CLIENT_DONE) return refuse_for(self, source);
     do {
         struct answer_piece piece = {0};
@@ -219,7 +219,7 @@ static enum err scan(struct promotion *self, size_t list)
 static enum err clear_suspects(struct promotion *self, bool is_final)
 {
     struct barrier barrier;
-    for (size_t list = 0; list < self->follower->count * NODE_BUCKETS_NUMBERED; list++) {
+    for (size_t list = 0; list < self->follower->count * DATABASES_MAX; list++) {
         for (int round = 0; round < ROUNDS && self->suspects[list].size > 0; round++) {
             TRY(reach_barrier(self, &barrier));
             struct buffer keys = self->suspects[list];
@@ -236,7 +236,7 @@ static enum err compare_counts(
 {
     struct target *target = &self->follower->target;
     *total_out = 0;
-    for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         uint64_t keys = 0;
         if (target_has_locked(target, bucket) && !target_count_keys(target, bucket, &keys))
             return ERR_CLOSED;
@@ -333,8 +333,8 @@ static enum err promote(struct promotion *self)
     double began_s = cli_now_s();
     TRY(compare_counts(self, &barrier, &keys));
     if (!self->pauses) TRY(check_quiet(self, &barrier));
-    for (size_t list = 0; list < follower->count * NODE_BUCKETS_NUMBERED; list++) {
-        if (barrier.keys[list % NODE_BUCKETS_NUMBERED] > 0) TRY(scan(self, list));
+    for (size_t list = 0; list < follower->count * DATABASES_MAX; list++) {
+        if (barrier.keys[list % DATABASES_MAX] > 0) TRY(scan(self, list));
     }
     TRY(stop_writes(self, &barrier, began_s));
     TRY(compare_counts(self, &barrier, &keys));
@@ -373,7 +373,7 @@ static void unpause(struct follower *follower)
 enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
 {
     ASSERT(self->target.state.phase == MIGRATION_FOLLOWING);
-    size_t lists = self->count * NODE_BUCKETS_NUMBERED;
+    size_t lists = self->count * DATABASES_MAX;
     struct promotion promotion = {.follower = self,
         .id = id,
         .pauses = pauses,
@@ -385,7 +385,7 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
     if (err != OK && promotion.has_paused) unpause(self);
     for (size_t i = 0; i < lists; i++) {
         buffer_deinit(&promotion.suspects[i]);
-        client_resp_close(&self->feeds[i / NODE_BUCKETS_NUMBERED].control);
+        client_resp_close(&self->feeds[i / DATABASES_MAX].control);
     }
     free(promotion.suspects);
     if (err != OK && err != ERR_AGAIN) return err;

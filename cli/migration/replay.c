@@ -77,12 +77,15 @@ static enum err take_write(struct replay *replay, uint32_t argc, const struct by
     if (!command_keys_fit(command, argc, argv, KEY_SIZE_MAX))
         return reject(replay, argv[0], "does not fit: its " KEY_TOO_LONG_TEXT);
     if (command_has(command, COMMAND_CATALOG | COMMAND_PUBLISHES)) {
-        if (!load_use(replay->loader, NODE_BUCKETS_NUMBERED)) return ERR_CLOSED;
+        if (!load_use(replay->loader, DATABASES_MAX)) return ERR_CLOSED;
         add_keyless(replay, command, argc, argv);
     } else {
         find_databases(command, argc, argv, databases);
-        if (databases[0] >= NODE_BUCKETS_NUMBERED || databases[1] >= NODE_BUCKETS_NUMBERED)
-            return reject(replay, argv[0], "uses a database above 15");
+        if (databases[0] >= replay->loader->databases ||
+            databases[1] >= replay->loader->databases) {
+            return reject(
+                replay, argv[0], "uses a database that the cluster lacks (" DATABASE_ADVICE ")");
+        }
         if (!load_use(replay->loader, databases[0]) || !load_use(replay->loader, databases[1]))
             return ERR_CLOSED;
         commands_add(&replay->unit, databases[0], argc, argv);

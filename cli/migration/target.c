@@ -267,7 +267,7 @@ void commands_add(struct commands *commands, uint64_t bucket, size_t argc, const
 void commands_add_flushes(struct commands *commands, const struct target *target)
 {
     struct bytes flush = bytes_of_text("FLUSHDB");
-    for (uint64_t bucket = 0; bucket < NODE_BUCKETS_NUMBERED; bucket++) {
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         if (target_has_locked(target, bucket)) commands_add(commands, bucket, 1, &flush);
     }
 }
@@ -386,6 +386,39 @@ bool target_check_empty(struct target *target, uint64_t bucket, const char *advi
             (unsigned long long)bucket, advice);
 }
 
+/* Sends a command whose reply has names and values, and returns one value. It is empty if the user lacks permission. */
+static struct answer_piece ask_field(
+    struct target *target, const char *command, const char *argument, const char *field)
+{
+    struct buffer request = {0};
+    struct answer_piece name, value;
+    request_add(&request, command, NULL, argument);
+    bool done = exchange(target, &request, take_replies, &(size_t){1}) == CLIENT_DONE;
+    buffer_deinit(&request);
+    struct bytes rest = target->resp.reply;
+    done = done && reply_take(&rest, &name);
+    while (done && reply_take(&rest, &name) && reply_take(&rest, &value)) {
+        if (bytes_is_word(name.text, field)) return value;
+    }
+    return (struct answer_piece){0};
+}
+
+static struct bytes setting_of(struct target *target, const char *name)
+{
+    return ask_field(target, "CONFIG GET", name, name).text;
+}
+
+bool target_gather(struct target *target, uint64_t bucket)
+{
+    struct figure name = figure_of(bucket);
+    if (!settle(target, 0)) return false;
+    bool stays = ask_field(target, "BUCKET INFO", name.text, "together").number != 0 ||
+        !bytes_is_word(ask_field(target, "BUCKET INFO", name.text, "layout").text, "auto") ||
+        bytes_is_word(setting_of(target, "cluster-enabled"), "yes") ||
+        bytes_is_word(setting_of(target, "gather-limit"), "0");
+    return stays || target_ask(target, "MIGRATION GATHER", name.text);
+}
+
 bool target_lock(struct target *target, uint64_t bucket)
 {
     if (target_has_locked(target, bucket)) return true;
@@ -393,8 +426,8 @@ bool target_lock(struct target *target, uint64_t bucket)
         !target_check_empty(target, bucket, ", and run this command again") ||
         !target_ask(target, "MIGRATION GATHER", figure_of(bucket).text))
         return false;
-    uint16_t before = target->state.locked;
-    target->state.locked |= (uint16_t)(1u << bucket);
+    struct bucket_set before = target->state.locked;
+    bucket_set_add(&target->state.locked, (uint16_t)bucket);
     if (target_commit(target)) return true;
     target->state.locked = before;
     return false;
@@ -448,7 +481,10 @@ bool target_open(struct target *target, struct operator_input *input)
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
     target->advice = "all nodes must run this version of Duramen";
-    return target_read(target, true);
+    if (!target_read(target, true)) return false;
+    if (!bytes_decimal(setting_of(target, "databases"), DATABASES_MAX, &target->databases))
+        target->databases = DATABASES_MAX; /* SELECT will say */
+    return true;
 }
 
 void target_close(struct target *target)

@@ -42,6 +42,7 @@ struct target {
     struct migration state;
     struct buffer stored; /* the record as it was read */
     char request[64]; /* of MIGRATION REQUEST */
+    uint64_t databases; /* that the cluster has */
     uint64_t next_stamp;
     double stored_s; /* when the record was last written */
     bool is_lost; /* the cluster has not answered in time */
@@ -79,8 +80,10 @@ bool target_check_empty(struct target *target, uint64_t bucket, const char *advi
 
 static inline bool target_has_locked(const struct target *target, uint64_t bucket)
 {
-    return bucket < NODE_BUCKETS_NUMBERED && (target->state.locked >> bucket & 1) != 0;
+    return bucket < DATABASES_MAX && bucket_set_has(&target->state.locked, (uint16_t)bucket);
 }
+/* Gathers an empty bucket with the layout AUTO, unless the cluster is set up to keep its buckets spread. */
+bool target_gather(struct target *target, uint64_t bucket);
 /* Gathers and locks an empty bucket, unless it is locked. */
 bool target_lock(struct target *target, uint64_t bucket);
 

@@ -1,6 +1,7 @@
 #include "cluster/map/bucket_record.h"
 
 #include "base/codec.h"
+#include "base/text.h"
 #include "cluster/map/map.h"
 
 enum { ID_SIZE = 2, MODE_SIZE = 5, TOGETHER_SIZE = 12 };
@@ -129,6 +130,34 @@ bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, u
         return false;
     *id_out = (uint16_t)id;
     return true;
+}
+
+static const char database_prefix[] = "duramen.db.";
+
+bool database_of_name(struct bytes name, uint16_t *database_out)
+{
+    uint64_t number;
+    bool padded = name.size > 1 && name.at[0] == '0';
+    if (padded || !bytes_decimal(name, DATABASES_MAX - 1, &number)) return false;
+    *database_out = (uint16_t)number;
+    return true;
+}
+
+static bool needs_prefix(struct bytes name)
+{
+    uint16_t database;
+    return database_of_name(name, &database) && database >= NODE_BUCKETS_NUMBERED;
+}
+
+struct bytes bucket_shown_name(struct bytes stored)
+{
+    struct bytes name = stored;
+    return text_take_prefix(&name, database_prefix) && needs_prefix(name) ? name : stored;
+}
+
+const char *bucket_name_prefix(struct bytes name)
+{
+    return needs_prefix(name) ? database_prefix : "";
 }
 
 struct stored_bucket staging_record_target(struct bytes value)

@@ -133,6 +133,11 @@ static inline bool bucket_set_has_all(const struct bucket_set *set, const struct
     return missing == 0;
 }
 
+static inline bool bucket_set_is_empty(const struct bucket_set *set)
+{
+    return bucket_set_has_all(&(struct bucket_set){0}, set);
+}
+
 struct bucket_settings {
     uint8_t mode; /* enum bucket_mode */
     uint8_t policy, tree; /* of a directory; modules/directory/own/own.h has the values */
@@ -141,6 +146,13 @@ struct bucket_settings {
     struct bucket_layout layout;
     struct bucket_quota quota; /* it has a record of its own */
 };
+
+/* The bucket was gathered from its beginning, and nobody has chosen a layout since. Each switch raises version_base. */
+static inline bool bucket_has_initial_layout(const struct bucket_settings *settings)
+{
+    return settings->together && settings->layout.wish == LAYOUT_AUTO &&
+        settings->layout.version_base == 0;
+}
 
 /* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is together or closed: u8 together, u16 slot,
  * u32 closing; if it was given a layout or regrouped: the fields of struct bucket_layout, in their order. */
@@ -155,6 +167,21 @@ struct bucket_record {
 size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKET_RECORD_MAX]);
 /* False: it is no such record. */
 bool bucket_record_decode(struct bytes value, struct bucket_record *record_out);
+
+/* ---- databases ----
+ *
+ * A database is a bucket whose name is a number. The first NODE_BUCKETS_NUMBERED have that number as their id. A
+ * further one gets a free id. Its name is stored and sent with a prefix, so older releases take it for a named
+ * bucket. */
+
+enum { DATABASES_MAX = NODE_BUCKETS_MAX };
+
+/* False: the name is not that of a database. */
+bool database_of_name(struct bytes name, uint16_t *database_out);
+/* Returns the name that clients see, which is a part of `stored`. */
+struct bytes bucket_shown_name(struct bytes stored);
+/* Returns what precedes this name where it is stored or sent; usually nothing. */
+const char *bucket_name_prefix(struct bytes name);
 
 /* ---- a data range's records in REGROUP_BUCKET ----
  *

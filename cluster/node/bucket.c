@@ -29,15 +29,6 @@ static bool legal_bucket_name(struct bytes name)
     return true;
 }
 
-static bool numbered_bucket(struct bytes name, uint16_t *bucket_out)
-{
-    uint64_t number;
-    bool padded = name.size > 1 && name.at[0] == '0';
-    if (padded || !bytes_decimal(name, NODE_BUCKETS_NUMBERED - 1, &number)) return false;
-    *bucket_out = (uint16_t)number;
-    return true;
-}
-
 /* The one of a record; NULL: there is no such id. */
 static struct named_bucket *bucket_of_id(struct node *node, uint64_t id)
 {
@@ -93,7 +84,7 @@ static void load_name(struct node *node, struct bytes name, struct bytes value)
     uint16_t number;
     if (value.size == GENERATION_SIZE) load_generation(node, name, load_u32(value.at));
     if (!bucket_record_decode(value, &record)) return;
-    if (numbered_bucket(name, &number))
+    if (database_of_name(name, &number) && number < NODE_BUCKETS_NUMBERED)
         bucket = &node->buckets.numbered[number];
     else if (legal_bucket_name(name))
         bucket = bucket_of_id(node, record.id);
@@ -108,6 +99,7 @@ static void load_name(struct node *node, struct bytes name, struct bytes value)
         .closing = record.closing,
         .closed_ns = same ? bucket->closed_ns : node->host.now_ns,
         .failed_ns = same_failure ? bucket->failed_ns : node->host.now_ns};
+    name = bucket_shown_name(name);
     memcpy(bucket->name, name.at, name.size);
 }
 
@@ -140,18 +132,30 @@ void bucket_load(struct node *node, struct bytes key, struct bytes value)
 
 /* ---- buckets ---- */
 
-enum err node_bucket_find(struct node *node, struct bytes name, uint16_t *bucket_out)
+static enum err find(struct node *node, struct bytes name, uint32_t databases, uint16_t *bucket_out)
 {
-    if (numbered_bucket(name, bucket_out)) return OK;
-    if (!legal_bucket_name(name)) return ERR_INVALID;
+    uint16_t database;
+    name = bucket_shown_name(name);
+    bool is_database = database_of_name(name, &database);
+    if (is_database && database < NODE_BUCKETS_NUMBERED) {
+        *bucket_out = database;
+        return OK;
+    }
+    if (!is_database && !legal_bucket_name(name)) return ERR_INVALID;
     for (uint32_t i = 0; i < node->buckets.count; i++) {
         if (bytes_equal(bytes_of_text(node->buckets.named[i].name), name)) {
             *bucket_out = (uint16_t)(i + NODE_BUCKETS_NUMBERED);
             return OK;
         }
     }
+    if (is_database && database >= databases) return ERR_INVALID;
     table_copy_want(node); /* it may be new */
     return ERR_NOT_FOUND;
+}
+
+enum err node_bucket_find(struct node *node, struct bytes name, uint16_t *bucket_out)
+{
+    return find(node, name, node->config.databases, bucket_out);
 }
 
 static struct bytes number_key(uint8_t at[NUMBER_KEY_MAX], const char *prefix, uint16_t bucket)
@@ -164,10 +168,11 @@ static struct bytes number_key(uint8_t at[NUMBER_KEY_MAX], const char *prefix, u
 static struct bytes name_key(
     uint8_t at[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX], struct bytes name)
 {
-    size_t prefix = sizeof META_BUCKET_PREFIX - 1;
-    memcpy(at, META_BUCKET_PREFIX, prefix);
-    memcpy(at + prefix, name.at, name.size);
-    return bytes_of(at, prefix + name.size);
+    struct buffer key = buffer_fixed(at, sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX);
+    buffer_puts(&key, META_BUCKET_PREFIX);
+    buffer_puts(&key, bucket_name_prefix(name));
+    codec_put_bytes(&key, name);
+    return buffer_view(&key);
 }
 
 /* Somebody has made a bucket of this name just now. */
@@ -297,10 +302,10 @@ static void show(struct node *node, uint16_t id, struct bytes name,
 enum err node_bucket_create(struct node *node, struct bytes name,
     const struct bucket_settings *settings, uint16_t *bucket_out)
 {
-    uint16_t id;
+    uint16_t id, database;
     uint32_t generation;
     uint8_t at[NUMBER_KEY_MAX];
-    enum err err = node_bucket_find(node, name, &id);
+    enum err err = find(node, name, DATABASES_MAX, &id);
     if (err != ERR_NOT_FOUND) return err == OK ? ERR_EXISTS : err;
     if (!is_settled(node) || is_proposed(node, name)) return ERR_AGAIN;
     bool used;
@@ -315,6 +320,9 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     struct bucket_record record = {.id = id, .settings = *settings};
     if (settings->together) record.settings.slot = together_choose(node, id);
     if (settings->together) record.settings.layout.wish = LAYOUT_TOGETHER;
+    name = bucket_shown_name(name);
+    if (database_of_name(name, &database))
+        record.settings = (struct bucket_settings){.together = node->config.begins_gathered};
     TRY(put_name(node, name, &record));
     struct quota_wish wish = {settings->quota, QUOTA_GIVES_ALL};
     if (quota_is_set(&wish.quota))
@@ -335,10 +343,23 @@ enum err node_bucket_make(struct node *node, struct bytes name, uint16_t *bucket
     return node_bucket_create(node, name, &(struct bucket_settings){0}, bucket_out);
 }
 
+enum err node_bucket_find_current(struct node *node, struct bytes name, uint16_t *bucket_out)
+{
+    enum { RECORD_ROOM = 512 };
+    uint16_t database;
+    enum err err = find(node, name, DATABASES_MAX, bucket_out); /* the sender's setting counts */
+    if (err != ERR_NOT_FOUND || !database_of_name(bucket_shown_name(name), &database)) return err;
+    TRY(node_admit_removal(node, RECORD_ROOM));
+    node_txn_begin(node);
+    err = node_bucket_create(node, name, &(struct bucket_settings){0}, bucket_out);
+    (void)node_txn_end(node, err == OK);
+    return err == OK && !node->membership.alone ? ERR_AGAIN : err;
+}
+
 enum err node_bucket_drop(struct node *node, uint16_t bucket)
 {
     const char *name = node_bucket_name(node, bucket);
-    if (bucket < NODE_BUCKETS_NUMBERED || name == NULL) return ERR_NOT_FOUND;
+    if (name == NULL || node_is_database(node, bucket)) return ERR_NOT_FOUND;
     if (!is_settled(node)) return ERR_AGAIN;
     uint8_t key[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX], at[NUMBER_KEY_MAX];
     bool room = node_delete_in(node, META_RANGE, META_BUCKET, name_key(key, bytes_of_text(name)));
@@ -386,4 +407,9 @@ const struct bucket_settings *node_bucket_settings(const struct node *node, uint
 uint16_t node_bucket_count(const struct node *node)
 {
     return (uint16_t)(node->buckets.count + NODE_BUCKETS_NUMBERED);
+}
+
+uint32_t node_databases(const struct node *node)
+{
+    return node->config.databases;
 }

@@ -4,12 +4,17 @@
 #include "cluster/map/bucket_record.h"
 #include "cluster/node/node.h"
 
-/* Buckets. 0..15 exist always (Redis databases); others are named, ids from 16, made on demand. */
+/* Buckets. 0..15 exist always (Redis databases); named ones and further databases get ids from 16 on demand. */
 
 enum { NODE_BUCKET_NAME_MAX = 64 }; /* bytes */
 
-/* ERR_NOT_FOUND, ERR_INVALID (not a legal name: a letter, then letters, digits, '_', '.', '-'). */
+/* ERR_NOT_FOUND. ERR_INVALID: neither a number below node_databases() nor a legal name (a letter, then letters, digits,
+ * '_', '.', '-'). A database that has an id is found whatever that setting is. */
 enum err node_bucket_find(struct node *node, struct bytes name, uint16_t *bucket_out) MUST_CHECK;
+/* The same at the leader of range 0, which gives a database its id on first use. ERR_AGAIN until that is committed;
+ * ERR_FULL. */
+enum err node_bucket_find_current(
+    struct node *node, struct bytes name, uint16_t *bucket_out) MUST_CHECK;
 /* Within a txn: finds or creates. ERR_FULL at NODE_BUCKETS_MAX; ERR_AGAIN, as below. */
 enum err node_bucket_make(struct node *node, struct bytes name, uint16_t *bucket_out) MUST_CHECK;
 /* Within a txn, of range 0: makes a bucket of this kind; ERR_EXISTS. ERR_AGAIN: another change is under way. With
@@ -25,6 +30,21 @@ enum err node_quota_change(struct node *node, uint16_t bucket, const struct quot
     uint32_t *serial_out) MUST_CHECK;
 /* Name of a bucket, "3" for numbered ones; NULL if there is none. */
 const char *node_bucket_name(const struct node *node, uint16_t bucket);
+/* The setting `databases`. */
+uint32_t node_databases(const struct node *node);
+/* Returns the number of the database with this id; DATABASES_MAX: the bucket is none. */
+static inline uint16_t node_database_of(const struct node *node, uint16_t bucket)
+{
+    if (bucket < NODE_BUCKETS_NUMBERED) return bucket;
+    uint16_t database = DATABASES_MAX;
+    const char *name = node_bucket_name(node, bucket);
+    if (name != NULL && name[0] <= '9') (void)database_of_name(bytes_of_text(name), &database);
+    return database;
+}
+static inline bool node_is_database(const struct node *node, uint16_t bucket)
+{
+    return node_database_of(node, bucket) != DATABASES_MAX;
+}
 /* What kind it is; all zero if it was dropped. NULL: this node does not know of it yet. */
 const struct bucket_settings *node_bucket_settings(const struct node *node, uint16_t bucket);
 /* Highest bucket id + 1. */
@@ -47,6 +67,11 @@ enum node_bucket_state node_bucket_state(
 
 /* The range that has all its keys; 0: they are spread. */
 uint16_t node_bucket_range(const struct node *node, uint16_t bucket);
+/* The range is range 0, or the layout of some bucket puts keys there. */
+bool node_range_is_used(const struct node *node, uint16_t range);
+/* A command of the bucket has run here for a client of the member `origin` (0: of this node):
+ * cluster/node/affinity.c. */
+void node_count_command(struct node *node, uint16_t bucket, uint16_t origin);
 /* While a bucket is closed nobody knows where its keys belong: none is read, and none can be put. When it opens,
  * executions that await NODE_AWAITS_OPENING are woken, as they are whenever node_layout_clock() advances. */
 enum node_access {
@@ -57,6 +82,7 @@ enum node_access {
 enum { NODE_AWAITS_OPENING = 1 };
 /* An execution that awaits this has its deadline extended, also at its origin. From LEVEL_BULK on. */
 enum { NODE_AWAITS_BUILD = 2 };
+enum { NODE_AWAITS_LOOKUP = 3 }; /* modules/buckets/databases.c */
 /* NODE_ALL_BUCKETS: the worst of all. */
 enum node_access node_bucket_access(const struct node *node, uint16_t bucket);
 /* Within a txn, of range 0: closes it, unless it is closed. *closing_out: under which number; 0: it is together.

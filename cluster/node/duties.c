@@ -145,6 +145,7 @@ void membership_tick(struct node *node)
     membership_finish_load(node);
     if (!node->membership.alone && node->host.now_ns >= node->membership.reconcile_ns)
         membership_note_alone(node);
+    if (regroup_awaits_founding(node)) return;
     if (node->membership.alone) marks_store(node);
     level_tick(node);
     if (node->config.io->net.ctx == NULL) {

@@ -15,7 +15,7 @@ void node_unknown(struct node *node, const struct node_execution *execution, uin
     wire_unknown(&node->host, execution->origin, "request", kind);
 }
 
-static bool prepare(struct node *node, uint16_t level)
+bool level_prepare(struct node *node, uint16_t level)
 {
     const struct node_config *config = &node->config;
     /* a goal that is higher was given up: a node has gone back to this program */
@@ -36,7 +36,7 @@ enum err level_open(struct node *node, char *detail, size_t detail_size)
     program.lowest = RELEASE_FIRST; /* the level may have risen since */
     if (!members_understand(table, &program, why))
         return err_explain(ERR_UNSUPPORTED, detail, detail_size, "%s", why);
-    if (prepare(node, table->goal > node->config.level ? table->goal : node->config.level))
+    if (level_prepare(node, table->goal > node->config.level ? table->goal : node->config.level))
         return OK;
     return err_explain(ERR_IO, detail, detail_size, "the folder's identity file cannot be written");
 }
@@ -48,7 +48,7 @@ static void raise_alone(struct node *node)
         .level_changed = true,
         .level = node->config.release->highest,
         .goal = node->config.release->highest};
-    if (prepare(node, decision.goal)) (void)membership_propose(node, &decision);
+    if (level_prepare(node, decision.goal)) (void)membership_propose(node, &decision);
 }
 
 static void raise(struct node *node)
@@ -74,7 +74,7 @@ void level_tick(struct node *node)
     if (table->level != membership->told_level && table->level > RELEASE_FIRST)
         log_info("cluster protocol version in use", "level=%u", table->level);
     membership->told_level = table->level;
-    (void)prepare(node, table->goal);
+    (void)level_prepare(node, table->goal);
     bool lower = table->count > 0 && table->level < node->config.release->highest;
     if (lower && node_serves(node, META_RANGE)) raise(node);
 }

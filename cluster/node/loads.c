@@ -6,10 +6,16 @@
 /* How each member is doing, as it tells the others once a second: whoever places data or shows the cluster looks at
  * it. Hints: nothing that must be right depends on them. */
 
-enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (NODE_BUSY_MAX + 2) * ENTRY_SIZE, LOAD_FRESH_MS = 5000 };
+enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (2 * NODE_BUSY_MAX + 3) * ENTRY_SIZE };
+enum { LOAD_FRESH_MS = 5000 };
 /* The list of buckets has no length, so what is newer has the form of one more bucket, with an id that none has. Older
  * members pass it on. */
-enum { TLS_ENTRY = 0xfffe, PROCESS_ENTRY = 0xffff };
+enum {
+    CROSSINGS_ENTRY = 0xfffc, /* of the bucket before it */
+    GATHERED_ENTRY = 0xfffd,
+    TLS_ENTRY = 0xfffe,
+    PROCESS_ENTRY = 0xffff,
+};
 
 void node_set_load(struct node *node, const struct node_load *load)
 {
@@ -50,6 +56,17 @@ static struct bytes encode(const struct node_load *load, const struct node_busy 
         codec_put_u32(&out, busy[i].reads);
         codec_put_u32(&out, busy[i].writes);
         codec_put_u32(&out, busy[i].errors);
+        if (!busy_has_crossings(&busy[i])) continue;
+        codec_put_u32(&out, CROSSINGS_ENTRY);
+        for (size_t kind = 0; kind < CROSSINGS; kind++) {
+            uint64_t commands = busy[i].crossings[kind];
+            codec_put_u32(&out, commands < UINT32_MAX ? (uint32_t)commands : UINT32_MAX);
+        }
+    }
+    if (load->gathered_bytes != 0) {
+        codec_put_u32(&out, GATHERED_ENTRY);
+        codec_put_u32(&out, load->gathered_bucket);
+        codec_put_u64(&out, load->gathered_bytes);
     }
     codec_put_u32(&out, PROCESS_ENTRY);
     codec_put_u32(&out, load->troubles);
@@ -93,6 +110,12 @@ static void take_entry(struct peer *peer, struct bytes entry)
         peer->load.troubles = codec_get_u32(&in);
         peer->load.memory_bytes = codec_get_u64(&in);
     }
+    if (bucket == GATHERED_ENTRY) {
+        peer->load.gathered_bucket = (uint16_t)codec_get_u32(&in);
+        peer->load.gathered_bytes = codec_get_u64(&in);
+    }
+    for (size_t i = 0; bucket == CROSSINGS_ENTRY && peer->busy_count > 0 && i < CROSSINGS; i++)
+        peer->busy[peer->busy_count - 1].crossings[i] = codec_get_u32(&in);
     for (size_t i = 0; bucket == TLS_ENTRY && i < NODE_TLS_PARTS; i++)
         peer->load.tls_expires_s[i] = codec_get_u32(&in);
     if (bucket >= NODE_BUCKETS_MAX || peer->busy_count == NODE_BUSY_MAX) return;
@@ -146,6 +169,8 @@ struct node_busy node_busy(const struct node *node, uint16_t bucket)
             sum.reads += busy[i].reads;
             sum.writes += busy[i].writes;
             sum.errors += busy[i].errors;
+            for (size_t kind = 0; kind < CROSSINGS; kind++)
+                sum.crossings[kind] += busy[i].crossings[kind];
         }
     }
     return sum;

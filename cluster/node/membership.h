@@ -35,14 +35,26 @@ struct node_load {
     uint32_t jobs; /* that wait there to be run */
     uint64_t hints; /* records of buckets of mode gossip that other replicas have not confirmed */
     uint32_t tls_expires_s[NODE_TLS_PARTS]; /* Unix time, by enum tls_part; 0: none */
+    uint16_t gathered_bucket; /* the largest gathered bucket of which it has a replica, */
+    uint64_t gathered_bytes; /* and its estimated size; 0: there is none */
 };
+
+/* What a spread bucket does to a command that depends on several ranges: exec/call/crossings.h. */
+enum crossing { CROSSING_REFUSED, CROSSING_SPLIT, CROSSING_REORDERED, CROSSINGS };
 
 /* What a member's clients do in a bucket, each second; without those of other members. */
 enum { NODE_BUSY_MAX = 16 };
 struct node_busy {
     uint16_t bucket;
     uint32_t reads, writes, errors;
+    uint64_t crossings[CROSSINGS]; /* not each second, but in all */
 };
+
+static inline bool busy_has_crossings(const struct node_busy *busy)
+{
+    const uint64_t *counts = busy->crossings;
+    return (counts[CROSSING_REFUSED] | counts[CROSSING_SPLIT] | counts[CROSSING_REORDERED]) != 0;
+}
 
 enum node_state { NODE_STATE_ALIVE, NODE_STATE_SUSPECT, NODE_STATE_DEAD, NODE_STATE_LEFT };
 struct node_member {

@@ -40,6 +40,8 @@ void membership_finish_load(struct node *node);
 /* level.c */
 /* Prepares the folder, makes and learns of new levels. */
 void level_tick(struct node *node);
+/* Marks the data directory as one that may have records of this level. False: not now. */
+bool level_prepare(struct node *node, uint16_t level);
 
 /* table_copy.c: members without a replica of range 0 */
 /* Chooses the members that shall have one, after the table has changed. */
@@ -147,6 +149,8 @@ ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *
 /* reconciling.c */
 /* One guarded step for each range that is led here; data that nobody wants here any more goes. */
 void reconciling_tick(struct node *node);
+/* affinity.c, at the leader: returns the voter that should lead because it has the clients; 0: none. */
+uint16_t affinity_leader(struct node *node, struct group *group);
 /* The lead of the range, which this node has, does not go home for the next ten minutes. `giver`: the member that has
  * transferred the lead to this node, or 0. */
 void reconciling_keep(struct node *node, struct group *group, uint16_t giver);

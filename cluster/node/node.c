@@ -32,6 +32,8 @@ static void on_elected(struct group *group)
     struct lead *lead = lead_of(group);
     node_of(group->host)->membership.report_ns = 0; /* everybody should know at once */
     lead->well_ns = lead->transfer_ns = lead->reconcile_ns = 0; /* it looks anew at the others */
+    lead->affinity = (struct affinity){0};
+    lead->kept_ns = 0;
 }
 
 static uint32_t voters_wanted(const struct group *group)
@@ -185,6 +187,7 @@ enum err node_open(
     if (node == NULL) return ERR_NOMEM;
     node->config = *config;
     if (node->config.deadline_ms == 0) node->config.deadline_ms = NODE_DEADLINE_MS;
+    if (node->config.databases == 0) node->config.databases = NODE_BUCKETS_NUMBERED;
     if (node->config.replicas == 0) node->config.replicas = 3;
     if (node->config.release == NULL) node->config.release = &release_own;
     snprintf(node->name, sizeof node->name, "%s", config->name == NULL ? "node" : config->name);
@@ -372,7 +375,7 @@ bool node_hand_over(struct node *node)
         if (config->voter_count < 2 && config->old_count == 0) continue;
         busy = true;
         if (group->raft.transfer_to != 0) continue;
-        (void)group_transfer(group, 0); /* if nobody suits now, somebody may in the next call */
+        (void)group_rebalance(group, 0); /* if nobody suits now, somebody may in the next call */
     }
     node->handing_over = true;
     if (!busy) routing_say_stopping(node);

@@ -59,6 +59,9 @@ struct node_config {
     uint32_t replace_after_s; /* a member dead for so long is replaced by others; 0: never */
     uint32_t replicas; /* wanted per range; 3 */
     uint32_t ranges;
+    uint32_t databases; /* 0: NODE_BUCKETS_NUMBERED */
+    bool begins_gathered; /* the databases that this node creates begin in their shared range */
+    bool follows_clients; /* the lead of a gathered bucket goes to the replica with its clients */
     uint32_t bucket_numbers; /* for named buckets; 0: all there are. Fewer are for tests */
     const struct release *release; /* NULL: this program's. Others are for tests */
     uint16_t level; /* of the cluster that this node has just joined; 0: not known */
@@ -106,8 +109,8 @@ struct node_config {
     bool (*gathered)(void *ctx, uint16_t range, uint64_t backup);
     /* Converts a record of the local range for a backup, on any thread: backup_part_config.record. May be NULL. */
     enum err (*export_record)(struct bytes key, struct bytes stored, struct buffer *out);
-    /* Returns the lock that a migration's record puts on a bucket: node_bucket_lock(). NULL: there are no locks. */
-    enum node_lock (*decode_lock)(struct bytes record, uint16_t bucket);
+    /* Returns the lock that a migration's record puts on a database: node_bucket_lock(). NULL: there are no locks. */
+    enum node_lock (*decode_lock)(struct bytes record, uint16_t database);
     /* Before the cluster's level rises (node_level()): whatever is written here from now on may be of that level, so
      * the folder says durably that older programs cannot read it. False: not now; it is asked again. Called again for a
      * level that the folder has already. NULL: folders say nothing of it. */

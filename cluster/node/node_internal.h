@@ -84,6 +84,13 @@ struct lead {
     uint64_t well_ns; /* since when all replicas are well; 0: not looked at yet */
     uint64_t kept_ns, kept_boots; /* since when the lead stays, as it was moved on purpose */
     uint16_t kept_from, kept_giver;
+    /* affinity.c */
+    struct affinity {
+        uint64_t second_ends_ns, total, by_voter[RAFT_VOTERS_MAX]; /* commands of this second */
+        uint16_t busiest; /* the voter that has had most of them; 0: none has */
+        uint32_t seconds; /* for so long */
+        uint64_t stay_until_ns;
+    } affinity;
     /* numbers.c */
     uint32_t numbers; /* generation of the numbers of buckets that its keys are of, at least */
     uint64_t numbers_term; /* in which that was last looked at for leading */
@@ -289,7 +296,6 @@ struct node_membership {
     /* placement.c */
     struct place_range *placement; /* by range; as range 0 has it */
     bool placed; /* there is one */
-    uint64_t placed_ns; /* when it last changed */
     uint64_t tended_epoch, stock_ns;
     /* reconciling.c */
     uint64_t reconcile_ns, handover_ns; /* the next look; when a lead last went home from here */
@@ -469,6 +475,8 @@ void regroup_announce(struct node *node);
 enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_MAX]) MUST_CHECK;
 /* In each tick of a single node. */
 void marks_store(struct node *node);
+/* Gathers the databases of a new cluster. True until that is committed: it must be the first change of range 0. */
+bool regroup_awaits_founding(struct node *node);
 /* Cleans up after attempts that have ended; some times a second. */
 void staging_tend(struct node *node);
 

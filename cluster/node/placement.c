@@ -15,7 +15,6 @@ bool placement_applied(struct node *node, struct bytes key, const struct bytes *
         ? ERR_NOT_FOUND
         : place_decode(*value, node->config.ranges, node->membership.placement);
     node->membership.placed = node->membership.placed || err == OK;
-    if (!node->host.opening) node->membership.placed_ns = node->host.now_ns;
     if (err != OK)
         log_warn("the record of which nodes hold which ranges cannot be read; check that all nodes "
                  "run the same version, and check the disk",

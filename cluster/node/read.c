@@ -78,17 +78,17 @@ enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
 {
     bool all = bucket == NODE_ALL_BUCKETS;
     if (!all &&
-        (bucket >= NODE_BUCKETS_NUMBERED || !node->buckets.numbered[bucket].settings.together))
+        (node_bucket_range(node, bucket) != MIGRATION_RANGE || !node_is_database(node, bucket)))
         return NODE_UNLOCKED;
     if (engine_count_range(node->host.engine, MIGRATION_RANGE, MIGRATION_BUCKET) == 0 ||
-        (!node_has(node, MIGRATION_RANGE) && !node_serves(node, MIGRATION_RANGE)) ||
-        (!all && node_bucket_range(node, bucket) != MIGRATION_RANGE))
+        (!node_has(node, MIGRATION_RANGE) && !node_serves(node, MIGRATION_RANGE)))
         return NODE_UNLOCKED;
     struct value record;
     enum err err = read_with_expired(node, NODE_PENDING, MIGRATION_RANGE, MIGRATION_BUCKET,
         bytes_of_text(MIGRATION_KEY), &record);
     if (err == ERR_NOT_FOUND || node->config.decode_lock == NULL) return NODE_UNLOCKED;
-    return err == OK ? node->config.decode_lock(record.bytes, bucket) : NODE_LOADING;
+    if (err != OK) return NODE_LOADING;
+    return node->config.decode_lock(record.bytes, all ? bucket : node_database_of(node, bucket));
 }
 
 /* What is answered by this waits until the next leader will say so, too: node_read_ticket(). */

@@ -16,7 +16,6 @@ enum {
     WELL_MS = 5000, /* all replicas were well for so long: who has just started settles first */
     KEEP_MS = 600000, /* a lead that was moved on purpose stays where it is */
     CALLED_MS = 2000, /* it was moved: the request to take over came so long ago at most */
-    PLACED_MS = 10000, /* after a change of the placement leads go back and forth */
 };
 
 _Static_assert((int)RECONCILE_VOTERS_MAX == (int)RAFT_VOTERS_MAX &&
@@ -96,7 +95,7 @@ static bool take_step(struct group *group, const struct reconcile_step *step)
     case RECONCILE_TRANSFER:
         lead_of(group)->transfer_ns = node_of(group->host)->membership.handover_ns =
             group->host->now_ns;
-        (void)group_transfer(group, step->node); /* else the next round looks again */
+        (void)group_rebalance(group, step->node); /* else the next round looks again */
         return true;
     case RECONCILE_LEAVE_JOINT:
         raft_config_leave(&group->raft.config, &next);
@@ -135,7 +134,7 @@ static bool passed(const struct node *node, uint64_t since_ns, uint64_t ms)
 /* Another one as soon as home is another process, or whoever gave the lead away is, or is gone. */
 static uint64_t boots_of(struct node *node, uint16_t home, uint16_t giver)
 {
-    const struct peer *at_home = peer_of(node, home), *before = peer_of(node, giver);
+    const struct peer *at_home = peer_find(node, home), *before = peer_find(node, giver);
     return (at_home == NULL ? 0 : at_home->boot) +
         (before == NULL || !before->up ? 0 : before->boot);
 }
@@ -143,29 +142,25 @@ static uint64_t boots_of(struct node *node, uint16_t home, uint16_t giver)
 void reconciling_keep(struct node *node, struct group *group, uint16_t giver)
 {
     uint16_t home = node->membership.placement[group->id].leader;
-    lead_of(group)->kept_from = home == node->config.number ? 0 : home;
+    lead_of(group)->kept_from = home;
     lead_of(group)->kept_giver = giver;
     lead_of(group)->kept_boots = boots_of(node, home, giver);
     lead_of(group)->kept_ns = node->host.now_ns;
 }
 
-/* The first look at a range that is led here now. If the lead came by a hand-over, and not to its home, then it was
- * moved on purpose: by the operator, or because home has a slow disk or damaged data. But not if it had to leave a node
- * that shall have no copy any more, nor if it was on its way to what was its home a moment ago. */
+/* The first look at a range that is led here now. A hand-over that was no group_rebalance() has moved the lead on
+ * purpose: the operator asked for it, or the giver has a slow disk or damaged data. */
 static void note_origin(struct node *node, struct group *group)
 {
-    const struct place_range *wanted = &node->membership.placement[group->id];
-    bool called = group->called_ns != 0 && !passed(node, group->called_ns, CALLED_MS) &&
-        passed(node, node->membership.placed_ns, PLACED_MS);
-    lead_of(group)->kept_from = 0;
-    if (called && place_has(wanted, group->called_by))
+    if (!passed(node, group->called_ns, CALLED_MS) &&
+        place_has(&node->membership.placement[group->id], group->called_by))
         reconciling_keep(node, group, group->called_by);
 }
 
-/* It stays for a while then, unless one of the two starts anew: a node that stops gives its leads away for that
- * alone. */
-static bool is_kept(struct node *node, const struct group *group, uint16_t home)
+/* It stays for a while then, unless one of the two starts anew. */
+static bool is_kept(struct node *node, const struct group *group)
 {
+    uint16_t home = node->membership.placement[group->id].leader;
     return lead_of(group)->kept_from == home && !passed(node, lead_of(group)->kept_ns, KEEP_MS) &&
         lead_of(group)->kept_boots == boots_of(node, home, lead_of(group)->kept_giver);
 }
@@ -187,6 +182,14 @@ static bool regroup_is_running(const struct node *node)
     return false;
 }
 
+/* The lead's home is where the clients are, or else where the placement has it. */
+static uint16_t preferred_leader(struct node *node, struct group *group)
+{
+    const struct place_range *wanted = &node->membership.placement[group->id];
+    uint16_t with_clients = affinity_leader(node, group);
+    return with_clients != 0 && place_has(wanted, with_clients) ? with_clients : wanted->leader;
+}
+
 /* Whether the lead may go home now. */
 static bool may_go_home(struct node *node, struct group *group, const struct reconcile_input *input)
 {
@@ -194,7 +197,7 @@ static bool may_go_home(struct node *node, struct group *group, const struct rec
     if (lead_of(group)->well_ns == 0) note_origin(node, group);
     if (lead_of(group)->well_ns == 0 || !reconcile_is_well(input))
         lead_of(group)->well_ns = node->host.now_ns;
-    if (home == 0 || home == node->config.number || is_kept(node, group, home)) return false;
+    if (home == 0 || home == node->config.number || is_kept(node, group)) return false;
     return has_room(node, home) && passed(node, lead_of(group)->well_ns, WELL_MS) &&
         passed(node, lead_of(group)->transfer_ns, HANDOVER_AGAIN_MS) &&
         passed(node, node->membership.handover_ns, HANDOVER_EVERY_MS) && !regroup_is_running(node);
@@ -234,7 +237,7 @@ static void reconcile_group(struct node *node, struct group *group)
     uint16_t observers[MEMBERS_MAX];
     struct reconcile_input input = {
         .self = node->config.number,
-        .preferred = node->membership.placement[group->id].leader,
+        .preferred = preferred_leader(node, group),
         .observers = observers,
         .voter_count = config->voter_count,
         .old_count = config->old_count,

@@ -31,7 +31,7 @@ uint16_t node_gather_slot(const struct node *node, uint16_t bucket)
     if (settings->layout.attempt != 0 && settings->layout.to_slot != SLOT_SPREAD)
         return settings->layout.to_slot;
     if (settings->together) return settings->slot;
-    return bucket < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : together_choose(node, bucket);
+    return node_is_database(node, bucket) ? SHARED_SLOT : together_choose(node, bucket);
 }
 
 uint32_t node_bucket_closing(const struct node *node, uint16_t bucket)
@@ -132,10 +132,20 @@ enum err node_regroup_gather(
     return bucket_write(node, &record);
 }
 
+enum err node_regroup_spread_initial(struct node *node, uint16_t bucket)
+{
+    struct bucket_record record;
+    TRY(read_record(node, bucket, &record));
+    if (!bucket_has_initial_layout(&record.settings) || record.settings.layout.attempt != 0)
+        return OK;
+    TRY(begin_attempt(node, &record, SLOT_SPREAD, 0, 0));
+    return bucket_write(node, &record);
+}
+
 enum err node_bucket_replace(struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes)
 {
     struct bucket_record record, other;
-    if (source < NODE_BUCKETS_NUMBERED || source == bucket) return ERR_NOT_FOUND;
+    if (node_is_database(node, source) || source == bucket) return ERR_NOT_FOUND;
     TRY(bucket_read(node, source, &other));
     enum err err =
         other.settings.mode == BUCKET_LEADER ? read_record(node, bucket, &record) : ERR_MISMATCH;
@@ -230,6 +240,49 @@ void regroup_announce(struct node *node)
     }
 }
 
+/* ---- a new cluster ---- */
+
+/* The beginning counts as a switch, and every range stores its clock. So a member that has not heard of the records
+ * serves no range, and its RPCs are routed again. */
+static enum err put_initial_layouts(struct node *node)
+{
+    struct bucket_record record = {.settings = {.together = true, .slot = SHARED_SLOT}};
+    TRY(together_advance_clock(node, &record.settings.layout.switched));
+    ASSERT(bucket_has_initial_layout(&record.settings));
+    for (; record.id < NODE_BUCKETS_NUMBERED; record.id++)
+        TRY(bucket_write(node, &record));
+    for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++)
+        TRY(together_note_closing(node, range, record.settings.layout.switched));
+    return OK;
+}
+
+/* A restored data directory has no members either, but it has other records in range 0, or keys. */
+static bool is_new_cluster(struct node *node)
+{
+    bool is_new = node->membership.alone && node->membership.newest == 0;
+    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_NUMBERED && is_new; id++)
+        is_new = node_count(node, NODE_PENDING, 0, id) == 0;
+    return is_new;
+}
+
+bool regroup_awaits_founding(struct node *node)
+{
+    if (!node->config.begins_gathered || !is_new_cluster(node)) return false;
+    for (uint16_t range = 0; range <= (uint16_t)node->config.ranges; range++) {
+        if (!node_serves(node, range)) return true;
+    }
+    const struct group *meta = group_of(&node->host, META_RANGE);
+    if (meta->applied < meta->raft.last || !level_prepare(node, LEVEL_REGROUP) ||
+        node_admit_removal(node, RECORD_ROOM) != OK)
+        return true;
+    node_txn_begin(node);
+    if (node_txn_end(node, put_initial_layouts(node) == OK) == 0) return true;
+    /* any write from now on follows these records in the WAL */
+    for (size_t id = 0; id < NODE_BUCKETS_NUMBERED; id++)
+        node->buckets.numbered[id].settings.together = true;
+    return true;
+}
+
 /* ---- a single node ---- */
 
 const struct bucket_set *node_marked_buckets(const struct node *node)
@@ -295,7 +348,7 @@ enum err regroup_before_join(struct node *node, char detail_out[MEMBERS_DETAIL_M
         if (!bucket_set_has(node_marked_buckets(node), id) || name == NULL ||
             settings->mode != BUCKET_LEADER || settings->layout.wish == LAYOUT_SPREAD)
             continue;
-        uint16_t slot = id < NODE_BUCKETS_NUMBERED ? SHARED_SLOT : node_gather_slot(node, id);
+        uint16_t slot = node_is_database(node, id) ? SHARED_SLOT : node_gather_slot(node, id);
         if (node_bucket_range(node, id) == map_slot_range(slot, node->config.ranges)) continue;
         if (settings->layout.attempt == 0 && !gather_for_join(node, id, slot)) {
             return err_explain(ERR_FULL, detail_out, MEMBERS_DETAIL_MAX,

@@ -31,6 +31,8 @@ enum err node_regroup_wish(
  * it has copied more than `limit` bytes. 0 is for a join: no limit, and the layout may be TOGETHER. Errors as above. */
 enum err node_regroup_gather(
     struct node *node, uint16_t bucket, uint16_t slot, uint64_t bytes, uint64_t limit) MUST_CHECK;
+/* Within a txn: begins to spread a bucket that bucket_has_initial_layout(). Its layout stays AUTO. Errors as above. */
+enum err node_regroup_spread_initial(struct node *node, uint16_t bucket) MUST_CHECK;
 
 /* Within a txn: the keys of the named bucket `source` take the place of the bucket's, and `source` ends. If both have
  * the mode leader, this begins an attempt. Else the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND;
@@ -52,7 +54,7 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
 
 /* ---- what this node knows ---- */
 
-/* The slot of the numbered buckets that gather by themselves. Its range also has the catalog of scripts. */
+/* The slot of the databases that begin gathered or gather by themselves. Its range also has the scripts. */
 enum { SHARED_SLOT = 0 };
 /* The slot into which a bucket gathers for its own commands. */
 uint16_t node_gather_slot(const struct node *node, uint16_t bucket);
@@ -93,6 +95,10 @@ enum err node_regroup_enter(
     struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out) MUST_CHECK;
 /* Within a txn, while the bucket is closed: nothing of it changes in this range until that closing ends. */
 enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket) MUST_CHECK;
+/* Returns the index of the last fence at which the range was about to get the bucket's keys, as they were in the layout
+ * of the switch `switched`. 0: the last one was of another kind, or cannot be read. */
+uint64_t node_regroup_fence_index(
+    struct node *node, uint16_t range, uint16_t bucket, uint32_t switched);
 /* The bucket is closed, and its keys in this range may not change. */
 bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket);
 /* The index of the range's last proposed entry. */
@@ -111,6 +117,14 @@ static inline bool effects_are_staged(struct bytes effects)
 {
     struct effect first;
     return effect_next(&effects, &first) == OK && first.bucket == REGROUP_BUCKET;
+}
+
+/* The entry with these effects is a node_regroup_enter() of the bucket. */
+static inline bool effects_enter_attempt(struct bytes effects, uint16_t bucket)
+{
+    struct effect first;
+    return effect_next(&effects, &first) == OK && first.bucket == REGROUP_BUCKET &&
+        first.kind == EFFECT_PUT && first.key.size == 2 && load_u16_be(first.key.at) == bucket;
 }
 
 /* Copies share the rate limit of replica moves, and their pause. */

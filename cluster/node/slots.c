@@ -31,6 +31,17 @@ uint16_t node_bucket_range(const struct node *node, uint16_t bucket)
     return settings != NULL ? map_slot_range(settings->slot, node->config.ranges) : 0;
 }
 
+bool node_range_is_used(const struct node *node, uint16_t range)
+{
+    const struct named_bucket *known;
+    for (uint16_t id = 0; (known = bucket_known(node, id)) != NULL; id++) {
+        bool uses_all = !known->settings.together || known->settings.layout.attempt != 0;
+        if (known->name[0] != '\0' && (uses_all || node_bucket_range(node, id) == range))
+            return true;
+    }
+    return range == META_RANGE;
+}
+
 uint16_t node_stored_bucket(const struct node *node, uint16_t range, uint16_t bucket)
 {
     return stored_in(layout_of(node, range, bucket), bucket);
@@ -69,8 +80,12 @@ bool together_admits(struct node *node, const struct effect *effect)
 uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX])
 {
     uint32_t count = 0;
-    for (uint32_t id = 0; bucket_known(node, (uint16_t)id) != NULL; id++) {
-        ranges_out[count] = node_bucket_range(node, (uint16_t)id);
+    bool has_initial = false; /* those are mostly empty, and count as one */
+    for (uint16_t id = 0; bucket_known(node, id) != NULL; id++) {
+        bool is_initial = bucket_has_initial_layout(&bucket_known(node, id)->settings);
+        if (is_initial && has_initial) continue;
+        has_initial |= is_initial;
+        ranges_out[count] = node_bucket_range(node, id);
         count += ranges_out[count] != 0;
     }
     return count;

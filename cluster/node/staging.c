@@ -1,3 +1,4 @@
+#include "cluster/map/map.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/use_record.h"
@@ -70,6 +71,38 @@ enum err node_regroup_enter(struct node *node, uint16_t range, uint16_t bucket, 
     return clear_staging(node, range, bucket);
 }
 
+enum { FENCE_KEY_SIZE = sizeof NUMBERS_FENCE_PREFIX + 1 };
+
+static struct bytes fence_key(uint16_t bucket, uint8_t at[FENCE_KEY_SIZE])
+{
+    memcpy(at, NUMBERS_FENCE_PREFIX, FENCE_KEY_SIZE - 2);
+    store_u16_be(at + FENCE_KEY_SIZE - 2, bucket);
+    return bytes_of(at, FENCE_KEY_SIZE);
+}
+
+/* The record's version is the index. A repeated fence must not move it: a lagging leader may log one after the
+ * switch. */
+static bool put_fence_record(struct node *node, uint16_t range, uint16_t bucket)
+{
+    uint8_t key[FENCE_KEY_SIZE];
+    const struct bucket_layout *layout = &node_bucket_settings(node, bucket)->layout;
+    bool is_target = layout->to_slot == SLOT_SPREAD ||
+        map_slot_range(layout->to_slot, node->config.ranges) == range;
+    return !is_target || layout->source != 0 || node_bucket_is_frozen(node, range, bucket) ||
+        txn_put_u32(node, range, NUMBERS_BUCKET, fence_key(bucket, key), layout->switched);
+}
+
+uint64_t node_regroup_fence_index(
+    struct node *node, uint16_t range, uint16_t bucket, uint32_t switched)
+{
+    uint8_t key[FENCE_KEY_SIZE];
+    struct value value;
+    enum err err =
+        node_get_in(node, NODE_COMMITTED, range, NUMBERS_BUCKET, fence_key(bucket, key), &value);
+    if (err != OK || value.bytes.size != sizeof switched) return 0;
+    return load_u32(value.bytes.at) == switched ? value.version : 0;
+}
+
 /* The bucket's usage is counted anew after the closing, in whichever place it is then. */
 enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
 {
@@ -87,6 +120,7 @@ enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket)
             !clear_if_used(node, range, derived))
             return ERR_NOMEM;
     }
+    if (!put_fence_record(node, range, bucket)) return ERR_NOMEM;
     return together_note_closing(node, range, node_bucket_closing(node, bucket));
 }
 

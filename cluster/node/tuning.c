@@ -11,3 +11,8 @@ void node_set_replace_after(struct node *node, uint32_t seconds)
 {
     node->config.replace_after_s = seconds;
 }
+
+void node_set_follows_clients(struct node *node, bool follows)
+{
+    node->config.follows_clients = follows;
+}

@@ -84,7 +84,8 @@ struct raft_message {
     uint64_t
         index; /* APPEND: of the entry before the first; REPLY: match, or on reject the refused one; VOTE: last */
     uint64_t log_term; /* of that entry; in a rejecting APPEND_REPLY: term of the hint */
-    uint64_t hint; /* rejecting APPEND_REPLY: highest index that may match */
+    /* rejecting APPEND_REPLY: highest index that may match; TIMEOUT_NOW: free for the driver */
+    uint64_t hint;
     uint64_t commit;
     uint64_t round; /* HEARTBEAT and its reply: read round */
 };

@@ -356,6 +356,7 @@ static void send_messages(struct group *group)
         /* the core knows nothing of damaged values */
         if (message->type == RAFT_HEARTBEAT_REPLY)
             message->whole = message->whole && copy_is_whole(group);
+        if (message->type == RAFT_TIMEOUT_NOW) message->hint = group->rebalances;
         if (message->type == RAFT_PREVOTE || message->type == RAFT_VOTE) host->stats.elections++;
         bool awaits = message->after_log && group->log_lsn > host->log.durable;
         if (!awaits) {
@@ -554,12 +555,23 @@ void group_send_heartbeats(struct group *group)
     group_ready(group);
 }
 
-bool group_transfer(struct group *group, uint16_t to)
+static bool transfer(struct group *group, uint16_t to, bool rebalances)
 {
     group_start_read(group);
     bool started = raft_transfer(&group->raft, to);
+    if (started) group->rebalances = rebalances;
     group_ready(group);
     return started;
+}
+
+bool group_transfer(struct group *group, uint16_t to)
+{
+    return transfer(group, to, false);
+}
+
+bool group_rebalance(struct group *group, uint16_t to)
+{
+    return transfer(group, to, true);
 }
 
 /* ---- messages in ---- */
@@ -605,7 +617,7 @@ void group_on_message(struct replica_host *host, uint16_t from, const struct mes
     raft_message.to = host->config.number;
     if (raft_message.type == RAFT_TIMEOUT_NOW) {
         group->called_by = from;
-        group->called_ns = host->now_ns;
+        group->called_ns = raft_message.hint == 0 ? host->now_ns : 0;
     }
     struct raft_accept accept;
     step(group, &raft_message, NULL, NULL, 0, &accept);

@@ -126,7 +126,8 @@ struct group {
     uint64_t hash_index;
     uint64_t peer_hash[RAFT_PEERS_MAX];
     uint64_t stale_ns; /* this node is in no configuration that a leader reports, since */
-    uint16_t called_by; /* the leader that last asked this replica to take over, */
+    bool rebalances; /* its last hand-over was a group_rebalance() */
+    uint16_t called_by; /* the leader that last asked this replica to take over otherwise, */
     uint64_t called_ns; /* and when */
     uint64_t reported; /* leader: what was committed at the last report */
     /* Follower: since when there has been no room for any entry, 0: there was; and when its leader was last told. */
@@ -380,6 +381,8 @@ void group_start_read(struct group *group);
 /* Hands the leadership over, to the most advanced voter if `to` is 0. What is under way is finished first, and
  * what comes meanwhile waits: no client sees an error. False: it cannot start. */
 bool group_transfer(struct group *group, uint16_t to);
+/* The same, and tells the new leader that it may pass the lead on. */
+bool group_rebalance(struct group *group, uint16_t to);
 /* Tells the followers of a leader now what is committed. */
 void group_send_heartbeats(struct group *group);
 void groups_on_durable(struct replica_host *host, lsn_t lsn);

@@ -338,8 +338,17 @@ value may stand in quotes.
 *--script-memory* SIZE, DURAMEN_SCRIPT_MEMORY, default 64MiB
 	memory that a Lua script may take
 
+*--databases* N, DURAMEN_DATABASES, default 16
+	number of numbered buckets; the same on all nodes
+
+*--initial-layout* gathered|spread, DURAMEN_INITIAL_LAYOUT, default gathered
+	how the numbered buckets of a new cluster begin; spread by default with redis-cluster yes or gather-limit 0
+
+*--follow-clients* yes|no, DURAMEN_FOLLOW_CLIENTS, default yes
+	the replica that gets most commands of a gathered bucket becomes its leader
+
 *--gather-limit* SIZE, DURAMEN_GATHER_LIMIT, default 128MiB
-	buckets gather themselves into one range up to this size; 0 for never
+	a spread bucket is gathered automatically up to this size; 0 for never
 
 *--slowlog-us* MICROSECONDS, DURAMEN_SLOWLOG_US, default 10000
 	commands that take longer go to SLOWLOG; off for none

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"
@@ -77,6 +78,10 @@ bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
     struct node *node = call->node;
     /* a single node marks both buckets, because it may gather just one of them before a join */
     bool marks = bucket != call->bucket && call_spans_ranges(call);
+    if (bucket != call->bucket) {
+        crossings_count_refusal(call, bucket);
+        crossings_count_refusal(call, call->bucket);
+    }
     return call_passes(call, plan_for_other_bucket(call, bucket)) &&
         ((!marks && node_range_of(node, bucket, key) == node_range_of(node, call->bucket, key)) ||
             call_passes(call, gather_for_run(call, bucket)));

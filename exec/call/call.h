@@ -166,8 +166,6 @@ bool timeout_ms_argument(struct call *call, struct bytes argument, int64_t *ms_o
 enum expiry_unit { EXPIRY_SECONDS = 1, EXPIRY_ABSOLUTE = 2 };
 bool expiry_argument(
     struct call *call, struct bytes amount, uint32_t unit, int64_t *expires_ms_out);
-/* Returns the bucket of a Redis database number. */
-bool database_number(struct call *call, int64_t number, uint16_t *bucket_out);
 void reply_ok(struct call *call);
 void reply_syntax_error(struct call *call);
 void reply_not_integer(struct call *call);
@@ -232,6 +230,8 @@ struct call client_call(struct op_client *client, const struct command *command,
 const struct command *call_fenced(const struct call *call);
 /* Runs call->command: the one place that counts and times. Neither begins nor commits. */
 void call_run(struct call *call);
+/* Adds a command that has run to the statistics; its reply begins at `before`. */
+void call_count(const struct call *call, size_t before, uint64_t spent_ns);
 /* Likewise, for an answer that stands by itself: one that is too long becomes an error. */
 void call_run_limited(struct call *call);
 /* Runs `inner`, the command that the call's COMMAND_WRAPS has among its arguments, as a part of the call. */

@@ -37,8 +37,16 @@ struct multi {
     for (struct queued_command *queued = (client)->multi.first; queued != NULL;                    \
         queued = queued->next)
 
+/* Where the log continues after a WATCH: exec/dispatch/watch_renewal.h. */
+struct watch_point {
+    uint64_t index; /* any later write of the key has at least this index; 0: not known */
+    uint32_t switched; /* node_bucket_switched() */
+    uint16_t range;
+};
+
 struct watched_key {
     uint16_t bucket;
+    struct watch_point point;
     uint64_t version; /* at WATCH; 0: absent */
     uint64_t token; /* of the node that watches an absent key for us; 0: this one does */
     struct buffer key;
@@ -99,6 +107,8 @@ struct op_client {
     bool in_flight; /* other nodes evaluate commands for it (exec/dispatch/pipeline.h) */
     enum retry_reason retry; /* why op_submit() has not taken its last command */
     bool bucket_checked; /* for that command: together_check() */
+    bool is_counted; /* that command: crossings_check_command() */
+    bool migrates; /* it is `duramen import` or `duramen follow` */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     uint8_t disk_waits; /* how often the client's next command has waited for the disk */
@@ -129,6 +139,7 @@ struct op_client {
     struct client_epoch *epochs; /* of the rights that it has */
     const struct mode_leases *leases; /* of the mode that keeps `epochs`; NULL: none so far */
     uint16_t exec_range; /* on a single node: where its EXEC would run in a cluster */
+    uint16_t written_range; /* where its last write would run in a spread bucket */
     uint16_t key_pattern; /* of its user's, the one to try first: modules/acl/rights.c */
 };
 

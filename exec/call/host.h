@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "base/table.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/read.h"
 #include "exec/call/client.h"
 #include "exec/call/encoding.h"
@@ -42,7 +43,7 @@ struct op_host {
     uint64_t (*processor_ns)(void); /* that its thread has used; NULL: as much as has passed */
     int64_t script_timeout_ms; /* limits of one script */
     size_t script_memory;
-    uint64_t gather_limit; /* bytes of the buckets that may gather themselves into one range */
+    uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
     uint32_t slice_steps; /* of background work on a collection in one turn; 0: the default */
     uint64_t deadline_ns; /* of what other nodes are asked for */
@@ -110,10 +111,12 @@ struct op_host {
     char quota_refusal[200]; /* the text of the last ANSWER_OVER_QUOTA, which EXEC repeats */
     uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
     struct range_counts *key_counts; /* by range; exec/dispatch/key_counts.c's */
-    struct split_writes {
-        uint64_t count;
-        uint32_t generation; /* of the bucket's number */
-    } split_writes[NODE_BUCKETS_MAX]; /* pipeline_split_writes() */
+    struct node_position last_random; /* exec/dispatch/keyspace.h */
+    struct crossings {
+        uint64_t of[CROSSINGS];
+        uint64_t split_writes; /* that this node has sent to several ranges, in any layout */
+        uint32_t generation, switched; /* of the bucket's number, and its layout */
+    } crossings[NODE_BUCKETS_MAX]; /* exec/call/crossings.h */
     /* exec/call/module.h */
     _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
     struct timers timers;

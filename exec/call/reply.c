@@ -147,18 +147,6 @@ void reply_help(struct call *call)
     }
 }
 
-bool database_number(struct call *call, int64_t number, uint16_t *bucket_out)
-{
-    if (number < INT32_MIN || number > INT32_MAX) {
-        return reply_error(
-            call, "value is out of range, value must between -2147483648 and 2147483647");
-    }
-    if (number < 0 || number >= NODE_BUCKETS_NUMBERED)
-        return reply_error(call, "DB index is out of range");
-    *bucket_out = (uint16_t)number;
-    return true;
-}
-
 bool call_too_long(const struct call *call, size_t mark)
 {
     /* a versioned answer has one value, and its door looks for room */

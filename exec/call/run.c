@@ -175,6 +175,15 @@ static inline void run_body(struct call *call)
     if (call->collections != NULL) call_close_collections(call, before);
 }
 
+void call_count(const struct call *call, size_t before, uint64_t spent_ns)
+{
+    if (command_has(call->command, COMMAND_KEYS) && !call->in_script) {
+        node_count_command(
+            call->node, call->bucket, call->execution != NULL ? call->execution->origin : 0);
+    }
+    call->host->ran(call->host->ctx, call, before, spent_ns);
+}
+
 void call_run(struct call *call)
 {
     struct op_host *host = call->host;
@@ -200,7 +209,7 @@ void call_run(struct call *call)
     bool answered = call->retry == RETRY_NONE && !call_waits(call);
     if (answered) {
         call->client->ran_ns += spent_ns;
-        host->ran(host->ctx, call, before, spent_ns);
+        call_count(call, before, spent_ns);
     }
     if (host->denials.size > 0 && host->depth == 0) send_denials(call, before, answered);
     if (signs && host->depth == 0) tell_reads(call, before, answered);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/node/past.h"
 #include "exec/call/module.h"
 #include "exec/call/slices.h"
 
@@ -35,8 +36,7 @@ struct watches {
     struct table known; /* all that clients watch, by list, bucket and key */
     uint64_t lists; /* so many were begun */
     struct watch *abandoned;
-    /* For clients of other nodes, by token. The oldest make room for new ones, and a client whose watch is gone has
-     * lost its transaction, as after any change. */
+    /* For clients of other nodes, by token. The oldest make room for new ones, and are WATCH_LOST then. */
     struct watch *remote;
     uint64_t remote_next;
 };
@@ -82,6 +82,19 @@ uint64_t watch_version(struct node *node, uint16_t bucket, struct bytes key)
     ASSERT_IF(err == OK, value.version != 0);
     if (err == OK) return value.version;
     return err == ERR_NOT_FOUND ? 0 : UINT64_MAX;
+}
+
+struct watch_point watch_point_now(
+    struct node *node, uint16_t bucket, struct bytes key, uint64_t version)
+{
+    const struct bucket_settings *settings = node_bucket_settings(node, bucket);
+    if (version == UINT64_MAX || settings == NULL || settings->mode != BUCKET_LEADER)
+        return (struct watch_point){0};
+    uint16_t range = node_range_of(node, bucket, key);
+    uint64_t applied = node_applied(node, range);
+    uint64_t written = version == 0 ? 0 : version - settings->layout.version_base;
+    return (struct watch_point){
+        (written > applied ? written : applied) + 1, settings->layout.switched, range};
 }
 
 /* ---- absent keys ---- */
@@ -202,6 +215,8 @@ static bool watch_key(struct op_client *client, struct bytes key)
     struct watch *watch = watch_new(client, key, &known);
     if (watch == NULL) return known;
     watch->base.version = watch_version(client->host->node, client->bucket, key);
+    watch->base.point =
+        watch_point_now(client->host->node, client->bucket, key, watch->base.version);
     return watch->base.version != 0 || watch_enter(client->host, watch);
 }
 
@@ -257,6 +272,25 @@ void watch_spoil(struct op_client *client)
 {
     ASSERT(client->watched != NULL);
     client->watched->version = UINT64_MAX - 1; /* no entry has it, and no damaged value */
+    client->watched->point.index = 0;
+}
+
+/* The key was absent, but was watched elsewhere or in another term. */
+static bool is_unobserved(struct node *node, const struct watch *watch)
+{
+    const struct watched_key *key = &watch->base;
+    return key->version == 0 &&
+        (!watch->entered || watch->term != term_of(node, key->bucket, buffer_view(&key->key)));
+}
+
+bool watched_are_lost(const struct op_client *client)
+{
+    struct node *node = client->host->node;
+    for (struct watched_key *key = client->watched; key != NULL; key = key->next) {
+        if (key->point.index == 0) return false;
+        if (watch_has_moved(node, key) || is_unobserved(node, watch_of(key))) return true;
+    }
+    return false;
 }
 
 bool watched_changed(const struct op_client *client)
@@ -264,11 +298,8 @@ bool watched_changed(const struct op_client *client)
     struct node *node = client->host->node;
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
         const struct watch *watch = CONTAINER_OF(key, struct watch, base);
-        struct bytes name = buffer_view(&key->key);
-        uint64_t version = watch_version(node, key->bucket, name);
-        if (version != key->version || watch->touched) return true;
-        /* absent then and now, but watched elsewhere, or in another term */
-        if (version == 0 && (!watch->entered || watch->term != term_of(node, key->bucket, name)))
+        if (watch_version(node, key->bucket, buffer_view(&key->key)) != key->version ||
+            watch->touched || is_unobserved(node, watch))
             return true;
     }
     return false;
@@ -304,13 +335,15 @@ uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key)
     return token;
 }
 
-bool watch_untouched(struct op_host *host, uint64_t token, uint16_t bucket, struct bytes key)
+enum watch_state watch_check_absent(
+    struct op_host *host, uint64_t token, uint16_t bucket, struct bytes key)
 {
-    if (token == 0 || host->watches == NULL || host->watches->remote == NULL) return false;
+    if (token == 0 || host->watches == NULL || host->watches->remote == NULL) return WATCH_LOST;
     const struct watch *watch = &host->watches->remote[token % REMOTE_WATCHES];
     ASSERT_IF(watch->base.token == token, watch->entered);
-    return watch->base.token == token && !watch->touched && watch_is(watch, bucket, key) &&
-        watch->term == term_of(host->node, bucket, key);
+    if (watch->base.token != token || !watch_is(watch, bucket, key)) return WATCH_LOST;
+    if (watch->touched) return WATCH_CHANGED;
+    return is_unobserved(host->node, watch) ? WATCH_LOST : WATCH_SAME;
 }
 
 void watch_restore(struct op_host *host, uint64_t token)

@@ -81,13 +81,21 @@ static void on_told(void *ctx, struct rpc_reply *reply)
     await_news(bucket);
 }
 
+static void put_stored_name(struct buffer *body, struct bytes name)
+{
+    struct buffer stored = BUFFER_ON_STACK(NODE_BUCKET_NAME_MAX);
+    buffer_puts(&stored, bucket_name_prefix(name));
+    codec_put_bytes(&stored, name);
+    codec_put_text(body, buffer_view(&stored));
+}
+
 static enum err send(struct bucket_request *bucket, enum bucket_ask what, rpc_done *done)
 {
     struct buffer body = {0};
     ASSERT(bucket->waiter.kind == NULL);
     forward_put_head(&body, FORWARD_BUCKET);
     codec_put_u8(&body, (uint8_t)what);
-    codec_put_text(&body, bytes_of_text(bucket->name));
+    put_stored_name(&body, bytes_of_text(bucket->name));
     if (what == BUCKET_CREATE || what == BUCKET_MAKE) {
         codec_put_u8(&body, bucket->settings.mode);
         codec_put_u8(&body, bucket->settings.policy);

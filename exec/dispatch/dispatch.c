@@ -88,10 +88,8 @@ static bool may_be_forwarded(const struct call *call)
 {
     const struct command *command = call->command;
     if (command_has(command, COMMAND_EXEC)) return call->client->multi.is_open && !call->in_exec;
-    if (command_has(command, COMMAND_KEYSPACE)) { /* with hooks it has chosen its own route */
-        return (call->in_exec || command->hooks != NULL) &&
-            !command_has(command, COMMAND_ALL_BUCKETS);
-    }
+    if (command_has(command, COMMAND_KEYSPACE))
+        return call->in_exec || (command->hooks != NULL && command->hooks->route != NULL);
     return command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_CATALOG) &&
         !command_has(command, COMMAND_IN_MULTI);
 }

@@ -31,6 +31,8 @@ struct origin {
     bool read_only; /* by the script's command or flags */
     bool on_replica; /* the script may write, but has to start again at the leader then */
     uint16_t first_range; /* of its first key, where that does not bind the script */
+    uint16_t spread_range; /* the same if the bucket were spread */
+    bool has_crossed; /* it has left that range */
     bool probes; /* the run only looks for the script's first key */
 };
 

@@ -14,6 +14,7 @@
 #include "exec/dispatch/op.h"
 #include "exec/dispatch/prefetch.h"
 #include "exec/dispatch/transaction.h"
+#include "exec/dispatch/watch_renewal.h"
 #include "exec/wire/versioned_v1.h"
 
 /* The leader's side of forwarded commands. They are dispatched and run by the same code as those of this node's own
@@ -190,6 +191,7 @@ static bool execute_watch(struct context *context)
     struct plan plan = check_bucket(context, bucket);
     if (plan.action == PLAN_WAIT) return false;
     if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
+    struct buffer indexes = {0};
     codec_put_u8(execution->reply, FORWARD_DONE);
     for (uint32_t i = 0; i < arguments->argc; i++) {
         struct bytes key = arguments->argv[i];
@@ -200,18 +202,21 @@ static bool execute_watch(struct context *context)
         }
         codec_put_u64(execution->reply, version);
         codec_put_u64(execution->reply, token);
+        codec_put_u64(&indexes, watch_point_now(host->node, bucket, key, version).index);
     }
+    codec_put_u32(execution->reply, node_bucket_switched(host->node, bucket));
+    if (!indexes.failed) codec_put_bytes(execution->reply, buffer_view(&indexes));
+    buffer_deinit(&indexes);
     execution->ticket = node_read_ticket(host->node, execution->range, NODE_PENDING);
     return true;
 }
 
-enum watched { WATCHED_SAME, WATCHED_CHANGED, WATCHED_UNKNOWN_YET };
-
-/* With `restores`, first takes back what the transaction itself has done to keys that were unchanged. */
-static enum watched check_watched(
-    struct context *context, struct codec_reader *reader, bool restores)
+/* With `restores`, first takes back what the transaction itself has done to keys that were unchanged. False: the
+ * RPC has to wait for a bucket. */
+static bool check_watched(struct context *context, struct codec_reader *reader, bool restores,
+    enum watch_state *worst_out)
 {
-    bool same = true;
+    *worst_out = WATCH_SAME;
     uint32_t count = codec_get_u32(reader);
     for (uint32_t i = 0; i < count; i++) {
         uint16_t bucket = codec_get_u16(reader);
@@ -222,12 +227,14 @@ static enum watched check_watched(
         if (reader->failed) break;
         if (restores && version == 0) watch_restore(context->host, token);
         enum plan_action action = check_bucket(context, bucket).action;
-        if (action == PLAN_WAIT) return WATCHED_UNKNOWN_YET;
-        if (action == PLAN_REFUSE || watch_version(context->host->node, bucket, key) != version ||
-            (version == 0 && !watch_untouched(context->host, token, bucket, key)))
-            same = false;
+        if (action == PLAN_WAIT) return false;
+        enum watch_state state = WATCH_CHANGED;
+        if (action != PLAN_REFUSE && watch_version(context->host->node, bucket, key) == version)
+            state =
+                version != 0 ? WATCH_SAME : watch_check_absent(context->host, token, bucket, key);
+        if (state > *worst_out) *worst_out = state;
     }
-    return same || reader->failed ? WATCHED_SAME : WATCHED_CHANGED;
+    return true;
 }
 
 /* Reads the commands into the stand-in's MULTI queue. A refused command gets its error as its reply, unless the client
@@ -289,17 +296,18 @@ static bool execute_exec(struct context *context)
     struct node_execution *execution = context->execution;
     context->client.dialect = codec_get_u8(&context->reader);
     struct codec_reader watches = context->reader;
-    enum watched watched = check_watched(context, &context->reader, false);
-    if (watched == WATCHED_UNKNOWN_YET) return false;
-    if (watched == WATCHED_CHANGED) {
+    enum watch_state state;
+    if (!check_watched(context, &context->reader, false, &state)) return false;
+    if (state != WATCH_SAME && !context->reader.failed) {
         codec_put_u8(execution->reply, FORWARD_CHANGED);
+        if (state == WATCH_LOST) codec_put_u8(execution->reply, 1);
         execution->ticket = node_read_ticket(context->host->node, execution->range, NODE_PENDING);
         return true;
     }
     struct plan plan = run_transaction(context);
     transaction_discard(&context->client);
     if (plan.action == PLAN_WAIT && !context->reader.failed)
-        (void)check_watched(context, &watches, true);
+        (void)check_watched(context, &watches, true, &state);
     if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
     return plan.action == PLAN_RUN;
 }
@@ -495,7 +503,10 @@ static bool execute_kind(struct context *context, enum forward_kind kind)
     case FORWARD_WAIT:
         return execute_wait(context);
     case FORWARD_EXEC:
+    case FORWARD_EXEC_ALL:
         return execute_exec(context);
+    case FORWARD_WRITTEN:
+        return watch_search_log(context->host, &context->reader, context->execution);
     case FORWARD_WATCH:
         return execute_watch(context);
     case FORWARD_BATCH:

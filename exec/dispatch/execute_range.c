@@ -9,11 +9,12 @@
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/key_counts.h"
+#include "exec/dispatch/keyspace.h"
 #include "resp/glob.h"
 
 /* What concerns a whole range: its share of KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHALL and of pages; names of buckets. */
 
-enum { WALK_BYTES = 256 << 10, RANDOM_STEPS_MAX = 256 };
+enum { WALK_BYTES = 256 << 10 };
 
 static bool fail_with(struct node_execution *execution, enum err err)
 {
@@ -101,24 +102,27 @@ static bool visit_random(void *ctx, struct bytes key, const struct value *value)
     return false;
 }
 
-/* One of the first keys of the range; the first if that many are not there any more. */
+/* Past the last key it goes on at the first. It returns that one if keys have expired meanwhile. */
 static bool answer_random(struct op_host *host, uint16_t bucket, struct node_execution *execution)
 {
     struct buffer *reply = execution->reply;
     const struct mode_store *store = mode_of(host->node, bucket)->store;
     uint64_t count = mode_count_keys(host, execution->range, bucket);
+    bool resumes = count > RANDOM_STEPS_MAX && node_bucket_range(host->node, bucket) != 0;
     if (count > RANDOM_STEPS_MAX) count = RANDOM_STEPS_MAX;
     codec_put_u8(reply, FORWARD_DONE);
     struct random random = {.reply = reply, .skip = op_random(host, count)};
-    for (int attempt = 0; attempt < 2 && !random.found && count > 0; attempt++) {
+    for (int attempt = resumes ? 0 : 1; attempt < 3 && !random.found && count > 0; attempt++) {
         struct node_position position = {.only_range = execution->range};
+        if (attempt == 0) position = keyspace_random_start(host, execution->range);
         bool done = false;
         while (!done && !random.found) {
             enum err err = store->walk(
                 host, bucket, &position, RANDOM_STEPS_MAX, &done, visit_random, &random);
             if (err != OK) return fail_with(execution, err);
         }
-        random.skip = 0;
+        if (resumes) host->last_random = position;
+        if (attempt == 1) random.skip = 0;
     }
     if (!random.found) {
         codec_put_u8(reply, 0);
@@ -232,7 +236,8 @@ static bool answer_bucket(
     uint16_t bucket = 0;
     if (reader->failed || execution->range != META_RANGE || what > BUCKET_DROP)
         return execution_malformed(execution);
-    enum err err = node_bucket_find(node, name, &bucket);
+    enum err err = node_bucket_find_current(node, name, &bucket);
+    if (err == ERR_AGAIN) return false;
     bool finds = what == BUCKET_FIND || what == BUCKET_MAKE;
     if (finds && (err == OK || (err == ERR_NOT_FOUND && what == BUCKET_FIND))) {
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
@@ -353,6 +358,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
     bool merges = mode_has(mode, MODE_MERGES);
     if (mode->coordinator != NULL && !mode->coordinator->sync(host, execution, !merges, &done))
         return done;
+    enum node_view view = NODE_COMMITTED;
     switch (kind) {
     case FORWARD_COUNT:
         if (bucket == ALL_BUCKETS) {
@@ -360,7 +366,8 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
             break;
         }
         codec_put_u8(execution->reply, FORWARD_DONE);
-        codec_put_u64(execution->reply, mode_count_keys(host, execution->range, bucket));
+        if (!codec_at_end(reader) && mode_has(mode, MODE_LEADERS)) view = NODE_PENDING;
+        codec_put_u64(execution->reply, mode->store->count(host, view, execution->range, bucket));
         break;
     case FORWARD_KEYS:
         done = answer_keys(host, bucket, reader, execution);
@@ -375,7 +382,6 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
         UNREACHABLE();
     }
     /* what merges is each copy's own */
-    if (done && !merges)
-        execution->ticket = node_read_ticket(node, execution->range, NODE_COMMITTED);
+    if (done && !merges) execution->ticket = node_read_ticket(node, execution->range, view);
     return done;
 }

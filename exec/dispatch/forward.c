@@ -6,6 +6,7 @@
 #include "exec/call/slices.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/transaction.h"
+#include "exec/dispatch/watch_renewal.h"
 #include "exec/wire/versioned_v1.h"
 #include "resp/reply.h"
 
@@ -25,6 +26,7 @@ struct forwarded {
     uint32_t watched_before; /* and so many behind them have theirs, from earlier slices of: */
     struct slices keys;
     uint16_t range;
+    uint8_t renewals; /* EXEC: how often its watches were renewed */
     struct buffer body;
 };
 
@@ -108,12 +110,8 @@ static void take_exec(struct op_client *client, struct answer *answer, struct co
 
 static void take_versions(struct forwarded *forwarded, struct codec_reader *reader)
 {
-    struct watched_key *key = forwarded->waiter.client->watched;
-    for (uint32_t i = 0; i < forwarded->watched; i++, key = key->next) {
-        ASSERT(key != NULL);
-        key->version = codec_get_u64(reader);
-        key->token = codec_get_u64(reader);
-    }
+    watch_take_reply(
+        reader, forwarded->range, forwarded->waiter.client->watched, forwarded->watched);
 }
 
 static void take_watch(
@@ -252,23 +250,25 @@ uint16_t forward_new_range(
     return found && range != 0 ? range : before;
 }
 
-/* Nothing has run, because a bucket's layout has changed: sends the body to the range that has the keys now. A WATCH
+/* Nothing has run: sends the body again, to the range that has the keys now. A WATCH in a bucket that has been spread
  * keeps no versions, so its EXEC fails as after a change of the keys. */
-static void on_moved(struct forwarded *forwarded)
+static void send_again(struct forwarded *forwarded)
 {
     struct op_client *client = forwarded->waiter.client;
-    struct bytes sent = forwarded->rpc.request.sent;
+    struct bytes sent = buffer_view(&forwarded->body);
     uint16_t range = 0, before = forwarded->rpc.request.range;
     struct codec_reader reader = {.rest = bytes_skip(sent, forwarded->kind_at + 1)};
     struct plan plan = plan_of(PLAN_PASS);
     struct call call = waiter_call(&forwarded->waiter);
     if (forwarded->kind == FORWARD_WATCH) {
-        if (client->watched != NULL) watch_spoil(client);
-        reply_ok(&call);
-        waiter_finish(&forwarded->waiter);
-        return;
-    }
-    if (forwarded->kind == FORWARD_EXEC) {
+        range = forwarded->range = node_bucket_range(client->host->node, client->bucket);
+        if (range == 0) {
+            if (client->watched != NULL) watch_spoil(client);
+            reply_ok(&call);
+            waiter_finish(&forwarded->waiter);
+            return;
+        }
+    } else if (forwarded->kind == FORWARD_EXEC) {
         plan = transaction_range(client, &range);
         if (plan.error == ANSWER_SEVERAL_RANGES) plan = plan_refuse_spread(&call);
         if (plan.action == PLAN_PASS && range == 0) range = transaction_probe(client);
@@ -281,7 +281,6 @@ static void on_moved(struct forwarded *forwarded)
         uint16_t bucket = codec_get_u16(&reader);
         range = forward_new_range(client->host->node, bucket, &reader, before);
     }
-    codec_put_bytes(&forwarded->body, sent);
     if (plan.action == PLAN_PASS && send(forwarded, range != 0 ? range : before) == OK) return;
     if (plan.action == PLAN_PASS) plan = plan_refuse(ANSWER_FAILED, "out of memory");
     answer_error(&call.answer, plan.error, "%s", plan.text);
@@ -289,13 +288,70 @@ static void on_moved(struct forwarded *forwarded)
     waiter_finish(&forwarded->waiter);
 }
 
+/* Takes the body back from the RPC that has ended. False: no memory. */
+static bool keep_body(struct forwarded *forwarded)
+{
+    struct bytes sent = forwarded->rpc.request.sent;
+    buffer_reset(&forwarded->body, 0);
+    return buffer_append(&forwarded->body, sent.at, sent.size) == OK;
+}
+
+static void put_versions(struct buffer *body, const struct op_client *client)
+{
+    uint32_t count = 0;
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next)
+        count++;
+    codec_put_u32(body, count);
+    for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
+        codec_put_u16(body, key->bucket);
+        codec_put_u64(body, key->version);
+        codec_put_u64(body, key->token);
+        codec_put_text(body, buffer_view(&key->key));
+    }
+}
+
+static void on_renewed(void *ctx, bool unchanged)
+{
+    struct forwarded *forwarded = ctx;
+    struct op_client *client = forwarded->waiter.client;
+    if (unchanged) {
+        size_t at = forwarded->kind_at + 2; /* behind the dialect */
+        struct buffer versions = buffer_fixed(forwarded->body.at + at, forwarded->body.size - at);
+        put_versions(&versions, client);
+        ASSERT(!versions.failed);
+        send_again(forwarded);
+        return;
+    }
+    struct call call = waiter_call(&forwarded->waiter);
+    transaction_discard(client);
+    answer_null_array(&call.answer);
+    waiter_finish(&forwarded->waiter);
+}
+
+/* True: the leader has refused an EXEC whose keys may be unchanged all the same, and the logs are being searched. */
+static bool renews_watches(struct forwarded *forwarded, struct codec_reader reply)
+{
+    enum { RENEWALS_MAX = 4 };
+    struct op_client *client = forwarded->waiter.client;
+    if (forwarded->kind != FORWARD_EXEC || codec_get_u8(&reply) != FORWARD_CHANGED) return false;
+    return watch_may_renew(client, codec_get_u8(&reply) != 0) &&
+        forwarded->renewals++ < RENEWALS_MAX && keep_body(forwarded) &&
+        watch_renew(client, on_renewed, forwarded);
+}
+
 static void on_done(void *ctx, struct rpc_reply *result)
 {
     struct forwarded *forwarded = ctx;
     if (result->outcome == NODE_MOVED) {
-        on_moved(forwarded);
+        if (keep_body(forwarded)) {
+            send_again(forwarded);
+        } else {
+            forget(forwarded, ANSWER_FAILED);
+            waiter_fail(&forwarded->waiter, NULL);
+        }
         return;
     }
+    if (renews_watches(forwarded, result->reader)) return;
     bool replied = result->outcome == NODE_REPLIED;
     struct bytes reply = result->reader.rest;
     ASSERT(forwarded->waiter.client->blocked);
@@ -453,22 +509,16 @@ static void forward_exec(struct call *call)
 {
     struct op_client *client = call->client;
     ASSERT(client->multi.is_open && !client->multi.spoiled);
-    struct forwarded *forwarded = begin(call, FORWARD_EXEC);
+    bool flushes_all =
+        transaction_has(client, COMMAND_ALL_BUCKETS) && transaction_has(client, COMMAND_KEYSPACE);
+    struct forwarded *forwarded = begin(call, flushes_all ? FORWARD_EXEC_ALL : FORWARD_EXEC);
     if (forwarded == NULL) return;
+    forwarded->kind = FORWARD_EXEC;
     struct buffer *body = &forwarded->body;
     forwarded->writes = transaction_has(client, COMMAND_WRITE);
     codec_put_u8(body, (uint8_t)client->dialect);
+    put_versions(body, client);
     uint32_t count = 0;
-    for (const struct watched_key *key = client->watched; key != NULL; key = key->next)
-        count++;
-    codec_put_u32(body, count);
-    for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
-        codec_put_u16(body, key->bucket);
-        codec_put_u64(body, key->version);
-        codec_put_u64(body, key->token);
-        codec_put_text(body, buffer_view(&key->key));
-    }
-    count = 0;
     QUEUE_EACH (client, queued)
         count += has_keys(queued);
     codec_put_u32(body, count);

@@ -2,9 +2,12 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/units.h"
+#include "cluster/map/map.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
+#include "cluster/node/regroup.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/scatter.h"
@@ -14,7 +17,8 @@
  * second. Within it the number is exact; beyond it, the share of expiring keys in the last scan gives an estimate. */
 
 enum {
-    KEYS_PER_SECOND = 1 << 17, /* of all ranges together: about 1 % of a CPU */
+    /* of the databases' shared range, and of all others together: about 1 % of a CPU each */
+    KEYS_PER_SECOND = 1 << 17,
     BURST_SECONDS = 4,
     BYTES_PER_KEY = 1024, /* of values, which cost as much of the budget as a key */
     SLICE_KEYS = 256,
@@ -22,36 +26,52 @@ enum {
 };
 #define ASK_FOR_NS (SECOND / 4)
 
-struct scan {
-    uint64_t state; /* state_of() the range when the scan began */
-    struct {
+struct bucket_counts {
+    struct scan {
         uint64_t seen, persistent;
-    } of[NODE_BUCKETS_NUMBERED];
+    } last, running;
+    struct key_count remote; /* as the range's leader last replied */
 };
 
 struct range_counts {
-    struct scan last, running;
+    ARRAY(struct bucket_counts) buckets; /* by id, up to the last database */
+    uint64_t last_state, running_state; /* state_of() the range when each scan began */
     bool scanning;
     uint16_t bucket; /* of the running scan */
     bool resumes; /* behind `after` */
     struct buffer after;
     uint64_t spent_until_ns; /* the budget is used up to this time */
-    struct key_counts remote; /* as the range's leader last replied */
     uint64_t remote_ns;
 };
 
-/* NULL: no memory. */
-static struct range_counts *range_of(struct op_host *host, uint16_t range)
+/* Makes room for the databases that exist now. False: no memory. */
+static bool prepare_counts(struct op_host *host)
 {
+    uint16_t ids = node_bucket_count(host->node);
+    while (!node_is_database(host->node, ids - 1))
+        ids--;
     if (host->key_counts == NULL)
         host->key_counts = calloc(node_ranges(host->node) + 1, sizeof *host->key_counts);
-    return host->key_counts == NULL ? NULL : &host->key_counts[range];
+    for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node);
+        range++) {
+        struct range_counts *counts = &host->key_counts[range];
+        while (counts->buckets.count < ids) {
+            struct bucket_counts *added = ARRAY_ADD(&counts->buckets);
+            if (added == NULL) return false;
+            *added = (struct bucket_counts){0};
+            counts->last_state = 0;
+        }
+    }
+    return host->key_counts != NULL;
 }
 
 static void key_counts_close(struct op_host *host)
 {
-    for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node); range++)
+    for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node);
+        range++) {
         buffer_deinit(&host->key_counts[range].after);
+        free(host->key_counts[range].buckets.at);
+    }
     free(host->key_counts);
     host->key_counts = NULL;
 }
@@ -68,10 +88,15 @@ static bool visit(void *ctx, struct bytes key, const struct value *value)
     struct slice *slice = ctx;
     struct range_counts *counts = slice->counts;
     (void)key;
-    counts->running.of[counts->bucket].seen++;
-    counts->running.of[counts->bucket].persistent += value->expires_ms == 0;
+    counts->buckets.at[counts->bucket].running.seen++;
+    counts->buckets.at[counts->bucket].running.persistent += value->expires_ms == 0;
     slice->cost += 1 + value->bytes.size / BYTES_PER_KEY;
     return slice->cost < SLICE_KEYS;
+}
+
+static uint64_t count_keys(struct node *node, uint16_t range, uint16_t bucket)
+{
+    return node_is_database(node, bucket) ? node_count(node, NODE_COMMITTED, range, bucket) : 0;
 }
 
 /* Returns the cost. What cannot be read is left out. */
@@ -79,7 +104,7 @@ static uint64_t scan_slice(struct node *node, uint16_t range, struct range_count
 {
     struct slice slice = {.counts = counts};
     struct node_position position = node_position_behind(range, buffer_view(&counts->after));
-    bool done = node_count(node, NODE_COMMITTED, range, counts->bucket) == 0;
+    bool done = count_keys(node, range, counts->bucket) == 0;
     if (!counts->resumes) position.range = 0;
     if (!done) {
         enum err err = node_walk(
@@ -89,8 +114,10 @@ static uint64_t scan_slice(struct node *node, uint16_t range, struct range_count
     buffer_reset(&counts->after, 0);
     counts->resumes = !done && buffer_append(&counts->after, position.key, position.key_size) == OK;
     if (counts->resumes) return slice.cost > SLICE_KEYS ? slice.cost : SLICE_KEYS;
-    if (++counts->bucket == NODE_BUCKETS_NUMBERED) {
-        counts->last = counts->running;
+    if (++counts->bucket == counts->buckets.count) {
+        for (size_t id = 0; id < counts->buckets.count; id++)
+            counts->buckets.at[id].last = counts->buckets.at[id].running;
+        counts->last_state = counts->running_state;
         counts->scanning = false;
     }
     return slice.cost;
@@ -110,13 +137,17 @@ static bool scan(struct op_host *host, uint16_t range, struct range_counts *coun
     uint64_t asked_ns, uint64_t until_ns)
 {
     uint64_t state = state_of(host->node, range);
-    uint64_t ns_per_key = (uint64_t)SECOND * node_ranges(host->node) / KEYS_PER_SECOND;
+    bool is_shared = range == map_slot_range(SHARED_SLOT, node_ranges(host->node));
+    uint64_t ns_per_key =
+        (uint64_t)SECOND * (is_shared ? 1 : node_ranges(host->node)) / KEYS_PER_SECOND;
     if (counts->spent_until_ns < asked_ns) counts->spent_until_ns = asked_ns;
     while (
-        counts->last.state != state && counts->spent_until_ns < asked_ns + BURST_SECONDS * SECOND) {
+        counts->last_state != state && counts->spent_until_ns < asked_ns + BURST_SECONDS * SECOND) {
         if (until_ns != 0 ? op_clock_ns(host) >= until_ns : !op_in_time(host)) return false;
         if (!counts->scanning) {
-            counts->running = (struct scan){.state = state};
+            for (size_t id = 0; id < counts->buckets.count; id++)
+                counts->buckets.at[id].running = (struct scan){0};
+            counts->running_state = state;
             counts->bucket = 0;
             counts->scanning = true;
         }
@@ -125,35 +156,32 @@ static bool scan(struct op_host *host, uint16_t range, struct range_counts *coun
     return true;
 }
 
-static void add_local(
-    struct node *node, uint16_t range, const struct range_counts *counts, struct key_counts *sum)
+static struct key_count count_local(
+    struct node *node, uint16_t range, const struct range_counts *counts, uint16_t bucket)
 {
-    bool exact = counts->last.state == state_of(node, range);
-    for (uint16_t bucket = 0; bucket < (uint16_t)NODE_BUCKETS_NUMBERED; bucket++) {
-        const struct scan *known =
-            counts->last.of[bucket].seen > 0 || exact ? &counts->last : &counts->running;
-        uint64_t keys = node_count(node, NODE_COMMITTED, range, bucket);
-        uint64_t seen = known->of[bucket].seen, persistent = known->of[bucket].persistent;
-        if (!exact && seen == 0) persistent = keys;
-        if (!exact && seen > 0)
-            persistent = (uint64_t)((double)keys * (double)persistent / (double)seen + 0.5);
-        sum->of[bucket].keys += keys;
-        sum->of[bucket].expiring += keys > persistent ? keys - persistent : 0;
-    }
+    uint64_t keys = count_keys(node, range, bucket);
+    if (keys == 0) return (struct key_count){0};
+    const struct bucket_counts *scans = &counts->buckets.at[bucket];
+    bool exact = counts->last_state == state_of(node, range);
+    const struct scan *known = scans->last.seen > 0 || exact ? &scans->last : &scans->running;
+    uint64_t seen = known->seen, persistent = known->persistent;
+    if (!exact && seen == 0) persistent = keys;
+    if (!exact && seen > 0)
+        persistent = (uint64_t)((double)keys * (double)persistent / (double)seen + 0.5);
+    return (struct key_count){keys, keys > persistent ? keys - persistent : 0};
 }
 
 bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply)
 {
-    struct range_counts *counts = range_of(host, range);
-    struct key_counts sum = {0};
-    if (counts == NULL) return false;
+    if (!prepare_counts(host)) return false;
+    struct range_counts *counts = &host->key_counts[range];
     bool scanned = scan(host, range, counts, host->turn_ns(host->ctx), 0);
-    add_local(host->node, range, counts, &sum);
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u8(reply, scanned);
-    for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
-        codec_put_u64(reply, sum.of[i].keys);
-        codec_put_u64(reply, sum.of[i].expiring);
+    for (size_t id = 0; id < counts->buckets.count; id++) {
+        struct key_count count = count_local(host->node, range, counts, (uint16_t)id);
+        codec_put_u64(reply, count.keys);
+        codec_put_u64(reply, count.expiring);
     }
     return true;
 }
@@ -191,14 +219,12 @@ static void ask(struct scatter_slot *slot, struct buffer *body)
 static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct range_counts *counts = &slot->scatter->host->key_counts[slot->range];
-    struct key_counts replied;
     bool scanned = codec_get_u8(reader) != 0;
-    for (size_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
-        replied.of[i].keys = codec_get_u64(reader);
-        replied.of[i].expiring = codec_get_u64(reader);
+    for (size_t id = 0; id < counts->buckets.count && !codec_at_end(reader); id++) {
+        counts->buckets.at[id].remote.keys = codec_get_u64(reader);
+        counts->buckets.at[id].remote.expiring = codec_get_u64(reader);
     }
     if (reader->failed) return true;
-    counts->remote = replied;
     counts->remote_ns = slot->scatter->host->turn_ns(slot->scatter->host->ctx);
     return scanned;
 }
@@ -278,10 +304,14 @@ static void add_all(const struct call *call, uint64_t began_ns, struct key_count
     for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
         const struct range_counts *counts = &call->host->key_counts[range];
         enum source source = source_of(call, began_ns, (uint16_t)range);
-        if (source == SOURCE_LOCAL) add_local(call->node, (uint16_t)range, counts, sum);
-        for (size_t i = 0; source == SOURCE_REMOTE && i < NODE_BUCKETS_NUMBERED; i++) {
-            sum->of[i].keys += counts->remote.of[i].keys;
-            sum->of[i].expiring += counts->remote.of[i].expiring;
+        for (size_t id = 0; source != SOURCE_NONE && id < counts->buckets.count; id++) {
+            uint16_t database = node_database_of(call->node, (uint16_t)id);
+            if (database == DATABASES_MAX) continue;
+            struct key_count count = source == SOURCE_LOCAL
+                ? count_local(call->node, (uint16_t)range, counts, (uint16_t)id)
+                : counts->buckets.at[id].remote;
+            sum->of[database].keys += count.keys;
+            sum->of[database].expiring += count.expiring;
         }
     }
 }
@@ -289,7 +319,7 @@ static void add_all(const struct call *call, uint64_t began_ns, struct key_count
 bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *counts_out)
 {
     uint64_t now_ns = call->host->turn_ns(call->host->ctx);
-    bool has_memory = range_of(call->host, 0) != NULL;
+    bool has_memory = prepare_counts(call->host);
     *counts_out = (struct key_counts){0};
     /* A transaction or script cannot wait. Its client may be blocked already, or belong to another node. */
     if (has_memory && call->in_exec) {

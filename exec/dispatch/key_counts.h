@@ -6,9 +6,9 @@
 /* How many keys each numbered bucket has in the whole cluster, and how many of them expire: for INFO keyspace. */
 
 struct key_counts {
-    struct {
+    struct key_count {
         uint64_t keys, expiring;
-    } of[NODE_BUCKETS_NUMBERED];
+    } of[DATABASES_MAX]; /* by number */
 };
 
 /* Asks the leaders of the ranges that this node has no replica of, or with `of_leaders` those of all ranges. A range

@@ -406,6 +406,14 @@ static bool adds_up(const struct keyspace_command *command)
     return sums && command->waiter.client->adds_up && command->filter.wanted == NULL;
 }
 
+/* A range that no bucket uses has no keys to flush, only the record of a restore. */
+static bool is_used_or_led(const struct scatter *scatter, uint16_t range)
+{
+    struct node *node = scatter->host->node;
+    return node_range_is_used(node, range) || node_serves(node, range) ||
+        node_leader_elsewhere(node, range) != 0;
+}
+
 static bool start(struct keyspace_command *command, uint16_t first, uint16_t last)
 {
     struct node *node = command->waiter.host->node;
@@ -422,6 +430,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .ask = ask,
         .take = take,
         .done = done};
+    if (command->bucket == ALL_BUCKETS) command->scatter.wanted = is_used_or_led;
     return scatter_start(&command->scatter) == OK;
 }
 

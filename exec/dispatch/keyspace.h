@@ -27,6 +27,13 @@ void keyspace_count(struct call *call);
 void keyspace_keys(struct call *call, struct bytes pattern);
 void keyspace_scan(struct call *call, const struct scan_arguments *scan);
 void keyspace_random(struct call *call);
+/* RANDOMKEY takes a random number of steps into a range, at most so many. */
+enum { RANDOM_STEPS_MAX = 256 };
+/* In a gathered bucket with more keys it starts behind its last result, and so reaches all of them in time. */
+static inline struct node_position keyspace_random_start(const struct op_host *host, uint16_t range)
+{
+    return node_position_behind(range, bytes_of(host->last_random.key, host->last_random.key_size));
+}
 void keyspace_clear(struct call *call);
 /* Answers the keys in the call's bucket that are wanted: of `range`, or of all if they are together. */
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter);

@@ -1,6 +1,8 @@
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
+#include "exec/call/watch.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/gather.h"
@@ -22,7 +24,7 @@ static bool find_range_in(const struct call *call, uint16_t bucket, uint16_t *ra
 {
     if (!command_has(call->command, COMMAND_KEYSPACE))
         return command_range(call->node, bucket, call->command, call->argc, call->argv, range_out);
-    *range_out = transaction_keyspace_range(call->node, bucket, call->command);
+    *range_out = node_bucket_range(call->node, bucket);
     return *range_out != 0;
 }
 
@@ -144,6 +146,19 @@ static struct plan locate_exec(struct call *call)
     return run_or_forward(call);
 }
 
+/* Only a forwarded EXEC can wait while its watches are renewed, so the leader sends such a one to itself. That
+ * confines it to one range, so a single node sends only what cannot leave a gathered bucket. */
+static bool needs_renewal(struct call *call, bool alone)
+{
+    const struct op_client *client = call->client;
+    if (!client->multi.is_open || client->multi.spoiled || !watched_are_lost(client)) return false;
+    if (alone &&
+        (node_bucket_range(call->node, call->bucket) == 0 ||
+            transaction_has(client, COMMAND_SELECTS | COMMAND_SCRIPT | COMMAND_ALL_BUCKETS)))
+        return false;
+    return transaction_range(client, &call->range).action == PLAN_PASS;
+}
+
 /* In a cluster, a command such as BLPOP is an RPC even if this node is the leader: exec/dispatch/block.c says why. */
 static struct plan locate_blocking(struct call *call, bool alone)
 {
@@ -200,6 +215,9 @@ static struct plan locate_for_client(
     if (pipelined && (blocks || mode->leases != NULL)) return plan_wait(RETRY_ORDER);
     if (mode->leases != NULL) return locate_leased(call, mode->leases);
     if (mode->coordinator != NULL) return locate_leaderless(call, mode->coordinator, pipelined);
+    crossings_check_command(call);
+    if (command_has(command, COMMAND_EXEC) && needs_renewal(call, alone))
+        return plan_of(PLAN_FORWARD);
     if (alone && command->only_key == 0) note_spanning(call);
     if (blocks) return locate_blocking(call, alone);
     if (alone && !pipelined) return plan_of(PLAN_RUN);
@@ -308,6 +326,19 @@ static struct plan check_overtaken(struct call *call, struct origin *origin)
         "its bucket was gathered; nothing was changed");
 }
 
+/* Counts a script that a spread bucket would refuse. Its client's node has done that if its declared keys show it. */
+static void check_crossing(const struct call *call, struct origin *origin)
+{
+    const struct call *script = origin->script;
+    uint16_t declared;
+    if (origin->has_crossed || node_bucket_range(call->node, call->bucket) == 0) return;
+    origin->has_crossed = call->bucket != script->bucket ||
+        leaves_first_range(call, script, NODE_SPREAD, &origin->spread_range);
+    if (!origin->has_crossed || !find_range_in(script, NODE_SPREAD, &declared)) return;
+    crossings_count_refusal(call, script->bucket);
+    if (call->bucket != script->bucket) crossings_count_refusal(call, call->bucket);
+}
+
 static struct plan locate_for_script(
     struct call *call, struct origin *origin, const struct mode *mode, bool alone)
 {
@@ -316,6 +347,7 @@ static struct plan locate_for_script(
     if (!command_has(call->command, COMMAND_KEYS | COMMAND_KEYSPACE)) return plan_of(PLAN_RUN);
     if (mode->coordinator != NULL) return plan_refuse(ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
     if (script->place != 0 || mode->leases != NULL) return check_script_lease(call, script);
+    check_crossing(call, origin);
     if (script->range == 0 && alone) {
         uint16_t *first = script->in_exec ? &call->client->exec_range : &origin->first_range;
         if (leaves_first_range(call, script, call->bucket, first))

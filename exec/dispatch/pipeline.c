@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/logger.h"
 #include "base/ring.h"
+#include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
@@ -198,22 +199,12 @@ static bool add_piece(
     return !lane->items.failed;
 }
 
-uint64_t pipeline_split_writes(const struct op_host *host, uint16_t bucket)
-{
-    const struct split_writes *split = &host->split_writes[bucket];
-    bool is_same = node_bucket_state(host->node, bucket, split->generation) == NODE_BUCKET_THERE;
-    return is_same ? split->count : 0;
-}
-
 static bool add_parts(struct pipeline *pipeline, const struct call *call)
 {
     struct gather *gather = gather_new(call);
     if (gather == NULL) return false;
-    if (command_has(call->command, COMMAND_WRITE)) {
-        call->host->split_writes[call->bucket] =
-            (struct split_writes){.count = pipeline_split_writes(call->host, call->bucket) + 1,
-                .generation = node_bucket_generation(call->node)};
-    }
+    if (command_has(call->command, COMMAND_WRITE))
+        crossings_of(call->host, call->bucket)->split_writes++;
     size_t before = pipeline->pieces.count;
     if (!add_piece(pipeline, call, gather, 0)) {
         if (pipeline->pieces.count == before) free(gather); /* else the piece has it */

@@ -15,8 +15,6 @@
 /* Puts the call's command in flight, and its reply in its place later. Its keys are of call->range, or (0) of several,
  * for a command that COMMAND_SPREADS. False: too much is in flight, not now. */
 bool pipeline_add(struct call *call);
-/* Returns how many writes to the bucket, such as MSET, this node has cut over several ranges since its start. */
-uint64_t pipeline_split_writes(const struct op_host *host, uint16_t bucket);
 /* A command with arguments of this size may be the next one in flight that this node runs itself. */
 bool pipeline_takes(const struct op_client *client, size_t size);
 /* For such a command, whose answer comes later: keeps its place behind what is in flight. False: no memory. */

@@ -303,9 +303,12 @@ bool op_sets_state(const struct op_client *client, uint32_t argc, const struct b
 {
     const struct command *command = command_resolve(argc, argv, NULL);
     int64_t number;
+    uint16_t bucket;
     if (command == NULL || !command_has(command, COMMAND_SETS_STATE)) return false;
     if (client->multi.is_open) return command_has(command, COMMAND_IN_MULTI);
-    return !command_has(command, COMMAND_SELECTS) || bytes_integer(argv[1], &number);
+    if (!command_has(command, COMMAND_SELECTS)) return true;
+    return bytes_integer(argv[1], &number) &&
+        node_bucket_find(client->host->node, argv[1], &bucket) != ERR_NOT_FOUND;
 }
 
 size_t op_client_bytes(const struct op_client *client)

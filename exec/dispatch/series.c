@@ -93,7 +93,7 @@ static void answer_all(struct call call, struct series *series, ticket_t ticket)
         size_t before = answer_size(&call.answer), begin = i == 0 ? 0 : series->ends[i - 1];
         set_arguments(&call, series->queue, i);
         answer_again(&call.answer, bytes_of(series->replies.at + begin, series->ends[i] - begin));
-        host->ran(host->ctx, &call, before, series->ended_ns[i] - start_ns);
+        call_count(&call, before, series->ended_ns[i] - start_ns);
         start_ns = series->ended_ns[i];
         call.client->door->answered(call.client, before, ticket);
     }

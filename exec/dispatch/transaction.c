@@ -231,11 +231,8 @@ bool transaction_has(const struct op_client *client, uint32_t flags)
 uint16_t transaction_bucket_behind(
     struct node *node, const struct queued_command *queued, uint16_t bucket)
 {
-    int64_t number;
     uint16_t found;
     if (!command_has(queued->command, COMMAND_SELECTS)) return bucket;
-    if (bytes_integer(queued->argv[1], &number))
-        return number >= 0 && number < NODE_BUCKETS_NUMBERED ? (uint16_t)number : bucket;
     return node_bucket_find(node, queued->argv[1], &found) == OK ? found : bucket;
 }
 
@@ -246,12 +243,6 @@ void transaction_resolve_buckets(struct op_client *client)
         queued->bucket = bucket;
         bucket = transaction_bucket_behind(client->host->node, queued, bucket);
     }
-}
-
-uint16_t transaction_keyspace_range(
-    const struct node *node, uint16_t bucket, const struct command *command)
-{
-    return command_has(command, COMMAND_ALL_BUCKETS) ? 0 : node_bucket_range(node, bucket);
 }
 
 struct plan transaction_range(const struct op_client *client, uint16_t *range_out)
@@ -266,7 +257,7 @@ struct plan transaction_range(const struct op_client *client, uint16_t *range_ou
     }
     QUEUE_EACH (client, queued) {
         if (command_has(queued->command, COMMAND_KEYSPACE)) {
-            range = transaction_keyspace_range(node, queued->bucket, queued->command);
+            range = node_bucket_range(node, queued->bucket);
             if (range == 0) {
                 return plan_refuse(ANSWER_DISCARDED,
                     DISCARDED_BECAUSE "KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL concern "

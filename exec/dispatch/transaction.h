@@ -47,9 +47,6 @@ uint16_t transaction_probe(struct op_client *client);
 /* Runs the commands in the open node transaction; their replies count from `mark`. Returns PLAN_RUN, or a refusal if
  * the transaction has to be aborted: no room, too many steps, replies that are too long. */
 struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark);
-/* The one range in which a COMMAND_KEYSPACE finds all that it is about; 0: there is none. */
-uint16_t transaction_keyspace_range(
-    const struct node *node, uint16_t bucket, const struct command *command);
 
 static inline bool command_is_watch(const struct command *command)
 {

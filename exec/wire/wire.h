@@ -16,11 +16,14 @@
  *   WAIT     u8 resp, u16 bucket, u64 arrival, u64 time-out in ms (both 0 until it has waited), u64 author, arguments
  *                                                               -> RESP
  *   EXEC     u8 resp, u32 n, n * {u16 bucket, u64 version, u64 token, key}, u32 n, n * {u16 bucket, arguments}
- *                                                               -> u8 result, then RESP (an error) or n * text (RESP)
- *   WATCH    u16 bucket, arguments (keys only)                  -> u8 result, n * {u64 version, u64 token}
+ *                                                               -> u8 result, then RESP (an error) or n * text (RESP);
+ *                                                                  behind FORWARD_CHANGED, u8 1 for WATCH_LOST
+ *   WATCH    u16 bucket, arguments (keys only)                  -> u8 result, n * {u64 version, u64 token};
+ *                                                                  u32 switched, n * u64 index (struct watch_point)
  *   KEY      exec/wire/versioned_v1.h
- *   COUNT    u16 bucket                                         -> u8 result, u64
- *            0xffff, from level 6 on: the numbered buckets      -> u8 result, u8 final, 16 * {u64 keys, u64 expiring}
+ *   COUNT    u16 bucket [u8 1: with pending writes]             -> u8 result, u64
+ *            0xffff, from level 6 on: the numbered buckets      -> u8 result, u8 final, 16 * {u64 keys, u64 expiring};
+ *                                                                  as many more as further ids exist
  *   KEYS     u16 bucket, u32 limit, pattern, u8 resume, after;   -> u8 result, u8 done, after, u32 visited, u32 n,
  *            u8 type (storage/effect.h) if not all are wanted      n * text
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text

@@ -31,7 +31,7 @@ struct bucket_wait {
 
 struct gatherer {
     bool is_asking;
-    struct bucket_set asked;
+    uint16_t asked;
     char cause[CLIENT_PLACE_MAX + 64]; /* the command and its client, for the log */
     uint64_t refused_ns;
     uint32_t refused_clock; /* node_layout_clock() at that time */
@@ -152,16 +152,14 @@ static void on_asked(struct bucket_op *op, const struct answer_failure *failure)
     struct gatherer *gatherer = *gatherer_of(host);
     enum answer_error error = failure != NULL ? failure->error : ANSWER_SOUND;
     bool lasts = error == ANSWER_TOO_LARGE || error == ANSWER_NO_ROOM;
-    for (uint16_t id = 0; id < node_bucket_count(host->node); id++) {
-        const char *name = node_bucket_name(host->node, id);
-        if (!bucket_set_has(&gatherer->asked, id) || name == NULL) continue;
-        gatherer->buckets[id].limit = host->gather_limit;
-        gatherer->buckets[id].error = error == ANSWER_UNKNOWN ? ANSWER_UNAVAILABLE : error;
-        gatherer->buckets[id].error_until_ns =
-            op_turn_ns(host) + (uint64_t)(lasts ? REFUSED_MS : FAILED_MS) * MILLISECOND;
-        if (failure != NULL || bucket_final_range(host->node, id) == 0) continue;
+    struct bucket_wait *wait = &gatherer->buckets[gatherer->asked];
+    wait->limit = host->gather_limit;
+    wait->error = error == ANSWER_UNKNOWN ? ANSWER_UNAVAILABLE : error;
+    wait->error_until_ns =
+        op_turn_ns(host) + (uint64_t)(lasts ? REFUSED_MS : FAILED_MS) * MILLISECOND;
+    if (failure == NULL && bucket_final_range(host->node, gatherer->asked) != 0) {
         log_info("a bucket gathers itself into one range, because a command needs keys of several",
-            "bucket=%s %s", name, gatherer->cause);
+            "bucket=%s %s", node_bucket_name(host->node, gatherer->asked), gatherer->cause);
     }
     gatherer->is_asking = false;
     waiter_end(&op->waiter);
@@ -169,15 +167,15 @@ static void on_asked(struct bucket_op *op, const struct answer_failure *failure)
     host->wake(host->ctx);
 }
 
-static void ask(const struct call *call, const struct bucket_set *buckets, uint16_t slot)
+static void ask(const struct call *call, uint16_t bucket, uint16_t slot)
 {
     struct gatherer *gatherer = *gatherer_of(call->host);
     struct buffer cause = buffer_fixed((uint8_t *)gatherer->cause, sizeof gatherer->cause - 1);
     buffer_printf(&cause, "command=%s%s client=\"%s\"", call->command->name,
         call->in_script ? " script=yes" : "", (const char *)client_address(call->client).at);
     gatherer->cause[cause.size] = '\0';
-    gatherer->asked = *buckets;
-    gatherer->is_asking = buckets_gather(call->host, buckets, slot, on_asked) != NULL;
+    gatherer->asked = bucket;
+    gatherer->is_asking = bucket_gather(call->host, bucket, slot, on_asked) != NULL;
     call->host->wake(call->host->ctx);
 }
 
@@ -205,8 +203,8 @@ static struct plan gather(struct call *call, const struct bucket_set *buckets, s
     /* buckets that one command uses together go to the shared slot, so that none is moved back and forth */
     uint16_t slot = count != 1 ? SHARED_SLOT : node_gather_slot(node, only);
     uint16_t range = map_slot_range(slot, node_ranges(node));
-    bool waits = false, asks = false, may_wait = true;
-    struct bucket_set to_ask = {0};
+    bool waits = false, may_wait = true;
+    uint16_t to_ask = BUCKET_ABSENT;
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         if (!bucket_set_has(buckets, id)) continue;
         if (node_bucket_name(node, id) == NULL || !bucket_has(node, id, MODE_TOGETHER))
@@ -218,8 +216,8 @@ static struct plan gather(struct call *call, const struct bucket_set *buckets, s
                     ANSWER_UNAVAILABLE, "no majority can be reached; nothing was changed");
             }
             if (obstacle != NONE) return explain(call, id, obstacle, count != 1, refusal);
-            bucket_set_add(&to_ask, id);
-            asks |= gatherer->buckets[id].error == ANSWER_SOUND && node_may_gather(node, id, slot);
+            if (gatherer->buckets[id].error == ANSWER_SOUND && node_may_gather(node, id, slot))
+                to_ask = id;
         } else if (node_bucket_range(node, id) == range) {
             continue;
         }
@@ -227,7 +225,7 @@ static struct plan gather(struct call *call, const struct bucket_set *buckets, s
         waits = true;
     }
     if (!waits) return refusal;
-    if (asks && !gatherer->is_asking) ask(call, &to_ask, slot);
+    if (to_ask != BUCKET_ABSENT && !gatherer->is_asking) ask(call, to_ask, slot);
     if (may_wait) return plan_await_layout(call);
     return plan_refuse(
         ANSWER_AGAIN, "the bucket is still being gathered into one range; nothing was changed");

@@ -16,10 +16,10 @@
 
 bool bucket_is_listed(const struct node *node, uint16_t bucket)
 {
-    if (bucket >= NODE_BUCKETS_NUMBERED) return node_bucket_name(node, bucket) != NULL;
+    if (!node_is_database(node, bucket)) return node_bucket_name(node, bucket) != NULL;
     const struct bucket_settings *settings = node_bucket_settings(node, bucket);
-    return settings->together || settings->layout.wish != LAYOUT_AUTO ||
-        quota_is_set(&settings->quota);
+    return (settings->together && !bucket_has_initial_layout(settings)) ||
+        settings->layout.wish != LAYOUT_AUTO || quota_is_set(&settings->quota);
 }
 
 const char *bucket_mode_name(uint32_t mode)
@@ -188,9 +188,10 @@ struct bucket_op *bucket_op_new(
     return op_new(client->host, client, size, name, done);
 }
 
-struct bucket_op *bucket_op_for_host(struct op_host *host, size_t size, bucket_callback *done)
+struct bucket_op *bucket_op_for_host(
+    struct op_host *host, size_t size, struct bytes name, bucket_callback *done)
 {
-    return op_new(host, NULL, size, bytes_of_text(BUCKET_ANY), done);
+    return op_new(host, NULL, size, name, done);
 }
 
 bool bucket_op_ask(struct bucket_op *op, enum bucket_ask what, bucket_callback *next)

@@ -20,7 +20,7 @@ bool bucket_wish_take(
     struct bucket_wish *wish, struct bytes property, struct bytes value, char text_out[160]);
 /* All was given; false: it does not fit together, or this cluster cannot do it. */
 bool bucket_wish_end(struct bucket_wish *wish, const struct node *node, char text_out[160]);
-/* A list of buckets shows it: it has a name or a quota, or is together. */
+/* A list of buckets shows it: it has a name or a quota, was gathered, or was given a layout. */
 bool bucket_is_listed(const struct node *node, uint16_t bucket);
 /* "leader", "directory" */
 const char *bucket_mode_name(uint32_t mode);
@@ -74,8 +74,9 @@ enum bucket_refusal bucket_refusal_of(const struct answer_failure *failure);
 /* Returns an idle operation at the start of a zeroed struct of `size` bytes. NULL: no memory. */
 struct bucket_op *bucket_op_new(
     struct op_client *client, size_t size, struct bytes name, bucket_callback *done);
-/* The same for the node itself, and for no one bucket. */
-struct bucket_op *bucket_op_for_host(struct op_host *host, size_t size, bucket_callback *done);
+/* The same for the node itself. */
+struct bucket_op *bucket_op_for_host(
+    struct op_host *host, size_t size, struct bytes name, bucket_callback *done);
 /* Each starts a step, whose result goes to `next`. False: no memory. */
 bool bucket_op_ask(struct bucket_op *op, enum bucket_ask what, bucket_callback *next);
 bool bucket_op_scatter(struct bucket_op *op, struct range_run ranges,

@@ -1,9 +1,11 @@
 #include "cluster/node/membership.h"
+#include "exec/call/crossings.h"
+#include "exec/call/hooks.h"
 #include "exec/call/mode.h"
-#include "exec/dispatch/pipeline.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/bucket.h"
+#include "modules/buckets/databases.h"
 #include "modules/buckets/layout.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/together.h"
@@ -78,8 +80,9 @@ static void answer_info(struct call *call, uint16_t bucket, uint64_t keys, const
     bool gossip = bucket_has(call->node, bucket, MODE_MERGES);
     bool regroups = bucket_has(call->node, bucket, MODE_TOGETHER);
     const struct bucket_layout *layout = &node_bucket_settings(call->node, bucket)->layout;
+    unsigned crossings = node_bucket_range(call->node, bucket) != 0 ? CROSSINGS : 0;
     answer_bucket(call, bucket,
-        FIGURES + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u) +
+        FIGURES + crossings + (gossip ? FIGURES_GOSSIP : 0u) + (limited ? FIGURES_QUOTA : 0u) +
             (regroups ? FIGURES_LAYOUT : 0u));
     answer_figures(call, bucket, keys);
     if (limited) {
@@ -90,7 +93,12 @@ static void answer_info(struct call *call, uint16_t bucket, uint64_t keys, const
     if (!regroups) return;
     reply_text_field(call, "layout", layout_wish_name(layout->wish));
     reply_integer_field(call, "regrouping", layout->attempt != 0);
-    reply_integer_field(call, "split_writes", (int64_t)pipeline_split_writes(call->host, bucket));
+    reply_integer_field(
+        call, "split_writes", (int64_t)crossings_of(call->host, bucket)->split_writes);
+    for (enum crossing kind = 0; kind < crossings; kind++) {
+        reply_integer_field(
+            call, crossing_field(kind), (int64_t)crossings_in_cluster(call->host, bucket, kind));
+    }
 }
 
 static void answer_all(struct call *call)
@@ -356,6 +364,15 @@ static void run_select(struct call *call)
     enter(call, bucket);
 }
 
+/* A transaction is routed by its buckets, so a database needs its id before the SELECT is queued. */
+static struct plan receive_select(struct call *call)
+{
+    uint16_t database, bucket;
+    bool is_new = database_of_name(call->argv[1], &database) &&
+        node_bucket_find(call->node, call->argv[1], &bucket) == ERR_NOT_FOUND;
+    return is_new ? database_find(call, database, &bucket) : plan_of(PLAN_PASS);
+}
+
 const struct command commands_bucket[] = {
     {"bucket", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand",
         "A container for commands about buckets"},
@@ -380,6 +397,7 @@ const struct command commands_bucket[] = {
         .categories = "@admin @slow @dangerous"},
     {"select", 2, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_SELECTS,
         SPECS(BUCKET_AT(1)), run_select, "bucket", "1.0.0", "O(1)",
-        "Change the selected database or bucket for the current connection", .group = "connection"},
+        "Change the selected database or bucket for the current connection", .group = "connection",
+        .hooks = &(const struct command_hooks){.receive = receive_select}},
     {.name = NULL},
 };

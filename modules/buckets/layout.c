@@ -13,12 +13,21 @@
  *
  * Data ranges get STEP_MEASURE, or STEP_REPLACE, for which they also check the source. */
 
-enum step { STEP_MEASURE = 1, STEP_WISH, STEP_GATHER, STEP_PLACE /* both */, STEP_REPLACE };
+enum step {
+    STEP_MEASURE = 1,
+    STEP_WISH,
+    STEP_GATHER,
+    STEP_PLACE, /* both */
+    STEP_REPLACE,
+    STEP_SPREAD_INITIAL,
+    STEPS
+};
 
 struct change {
     enum step step;
     struct bucket_set buckets; /* that are to move */
-    struct bucket_set sharing; /* STEP_GATHER: buckets_at() the slot; STEP_REPLACE: the source */
+    /* STEP_REPLACE: the source. STEP_GATHER: buckets_at() the slot, which a leader of 0.8.0 checks */
+    struct bucket_set sharing;
     enum layout_wish wish;
     uint16_t slot;
     uint64_t bytes, limit;
@@ -78,7 +87,7 @@ static bool get_change(struct codec_reader *reader, struct change *change)
     change->slot = codec_get_u16(reader);
     change->bytes = codec_get_u64(reader);
     change->limit = codec_get_u64(reader);
-    return !reader->failed && change->step >= STEP_MEASURE && change->step <= STEP_REPLACE &&
+    return !reader->failed && change->step >= STEP_MEASURE && change->step < STEPS &&
         change->wish < LAYOUT_WISHES && change->slot < MAP_SLOTS;
 }
 
@@ -89,7 +98,6 @@ struct layout_op {
     struct change change;
     struct rpc rpc;
     uint32_t generation; /* of the numbers in the change */
-    uint64_t shared_bytes;
     uint64_t until_ns; /* so long it waits for the end of an empty bucket's regrouping */
 };
 
@@ -150,8 +158,8 @@ static void ask_measure(struct scatter_slot *slot, struct buffer *body)
 static bool take_measure(struct scatter_slot *slot, struct codec_reader *reader)
 {
     struct layout_op *changing = bucket_op_of(slot->scatter);
-    changing->change.bytes += codec_get_u64(reader);
-    changing->shared_bytes += codec_get_u64(reader);
+    uint64_t own = codec_get_u64(reader), of_source = codec_get_u64(reader);
+    changing->change.bytes += changing->change.step == STEP_REPLACE ? of_source : own;
     slot->scatter->host->wake(slot->scatter->host->ctx); /* the next range may be led here */
     return true;
 }
@@ -161,17 +169,14 @@ static void on_measured(struct bucket_op *op, const struct answer_failure *failu
     struct layout_op *changing = (struct layout_op *)op;
     struct change *change = &changing->change;
     const struct op_host *host = op->waiter.host;
-    if (change->step == STEP_REPLACE) change->bytes = changing->shared_bytes;
     if (failure != NULL) {
         op->done(op, failure);
-    } else if (change->step == STEP_GATHER &&
-        change->bytes + changing->shared_bytes >= host->gather_limit) {
+    } else if (change->step == STEP_GATHER && change->bytes >= host->gather_limit) {
         bucket_op_fail(op, ANSWER_TOO_LARGE, "the bucket is larger than --gather-limit");
     } else if (!node_has_room_to_regroup(host->node, change->bytes)) {
         bucket_op_fail(op, ANSWER_NO_ROOM,
             "a node lacks the disk space for a second copy of the bucket; nothing was changed");
     } else {
-        change->limit = host->gather_limit - changing->shared_bytes;
         ask_range_0(changing);
     }
 }
@@ -206,44 +211,55 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
     }
 }
 
+static struct bucket_op *begin_change(
+    struct op_client *client, struct bytes name, const struct change *change, bucket_callback *done)
+{
+    struct bucket_op *op = bucket_op_new(client, sizeof(struct layout_op), name, done);
+    if (op == NULL) return NULL;
+    ((struct layout_op *)op)->change = *change;
+    op->request.all = true;
+    return bucket_op_begin(op, BUCKET_FIND, on_found);
+}
+
 struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum layout_wish wish,
     uint16_t slot, bucket_callback *done)
 {
     if (wish == LAYOUT_TOGETHER && node_level(client->host->node) < LEVEL_REGROUP)
         return bucket_put_together(client, name, done);
-    struct bucket_op *op = bucket_op_new(client, sizeof(struct layout_op), name, done);
-    if (op == NULL) return NULL;
-    ((struct layout_op *)op)->change = slot == SLOT_SPREAD
+    struct change change = slot == SLOT_SPREAD
         ? (struct change){.step = STEP_WISH, .wish = wish}
         : (struct change){.step = STEP_PLACE, .slot = slot, .limit = UINT64_MAX};
-    op->request.all = true;
-    return bucket_op_begin(op, BUCKET_FIND, on_found);
+    return begin_change(client, name, &change, done);
+}
+
+struct bucket_op *bucket_spread_initial(
+    struct op_client *client, struct bytes name, bucket_callback *done)
+{
+    return begin_change(client, name, &(struct change){.step = STEP_SPREAD_INITIAL}, done);
 }
 
 struct bucket_op *bucket_replace(
     struct op_client *client, struct bytes name, uint16_t source, bucket_callback *done)
 {
-    struct bucket_op *op = bucket_op_new(client, sizeof(struct layout_op), name, done);
-    if (op == NULL) return NULL;
-    ((struct layout_op *)op)->change.step = STEP_REPLACE;
-    bucket_set_add(&((struct layout_op *)op)->change.sharing, source);
-    op->request.all = true;
-    return bucket_op_begin(op, BUCKET_FIND, on_found);
+    struct change change = {.step = STEP_REPLACE};
+    bucket_set_add(&change.sharing, source);
+    return begin_change(client, name, &change, done);
 }
 
-struct bucket_op *buckets_gather(
-    struct op_host *host, const struct bucket_set *buckets, uint16_t slot, bucket_callback *done)
+struct bucket_op *bucket_gather(
+    struct op_host *host, uint16_t bucket, uint16_t slot, bucket_callback *done)
 {
     const struct node *node = host->node;
-    struct bucket_op *op = bucket_op_for_host(host, sizeof(struct layout_op), done);
+    struct bucket_op *op =
+        bucket_op_for_host(host, sizeof(struct layout_op), bytes_of_text(BUCKET_ANY), done);
     struct layout_op *changing = (struct layout_op *)op;
     if (op == NULL) return NULL;
     changing->generation = node_bucket_generation(node);
     changing->change = (struct change){.step = STEP_GATHER,
-        .buckets = *buckets,
         .sharing = buckets_at(node, slot),
         .slot = slot,
         .limit = host->gather_limit};
+    bucket_set_add(&changing->change.buckets, bucket);
     if (measure(changing)) return op;
     waiter_end(&op->waiter);
     return NULL;
@@ -281,12 +297,6 @@ static enum err check_exists(const struct node *node, uint16_t bucket, uint32_t 
 /* In the open transaction. */
 static enum err change_records(struct node *node, const struct change *change, uint32_t generation)
 {
-    /* the limit was checked for the buckets in `sharing`, and holds only if no others have come or may be coming */
-    struct bucket_set sharing = buckets_at(node, change->slot);
-    if (change->step == STEP_GATHER &&
-        (node_applied(node, META_RANGE) < node_proposed(node, META_RANGE) ||
-            memcmp(&sharing, &change->sharing, sizeof sharing) != 0))
-        return OK;
     for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX; id++) {
         if (!bucket_set_has(&change->buckets, id)) continue;
         TRY(check_exists(node, id, generation));
@@ -294,6 +304,7 @@ static enum err change_records(struct node *node, const struct change *change, u
             TRY(check_exists(node, source_of(change), generation));
             return node_bucket_replace(node, id, source_of(change), change->bytes);
         }
+        if (change->step == STEP_SPREAD_INITIAL) return node_regroup_spread_initial(node, id);
         if (change->step != STEP_GATHER)
             TRY(node_regroup_wish(node, id, change->wish, change->bytes));
         if (change->step != STEP_WISH)
@@ -337,8 +348,8 @@ static bool layout_execute(
         return execution_fail(execution, ANSWER_WRONG,
             "the restored keys were flushed or dropped before they could replace the bucket");
     }
-    for (uint16_t id = 0;
-        execution->range == MIGRATION_RANGE && id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
+    for (uint16_t id = 0; execution->range == MIGRATION_RANGE && id < node_bucket_count(host->node);
+        id++) {
         struct plan plan = plan_for_lock(host->node, id, true);
         if (plan.action == PLAN_REFUSE && bucket_set_has(&change.buckets, id))
             return execution_fail(execution, plan.error, plan.text);

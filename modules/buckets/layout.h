@@ -21,11 +21,14 @@ struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum
 struct bucket_op *bucket_replace(
     struct op_client *client, struct bytes name, uint16_t source, bucket_callback *done);
 
-/* Gathers buckets into `slot` for commands that wait. It fails with ANSWER_TOO_LARGE if they and those in that range
- * exceed op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. It begins nothing if the buckets in that
- * range may have changed since they were measured. NULL: no memory. */
-struct bucket_op *buckets_gather(
-    struct op_host *host, const struct bucket_set *buckets, uint16_t slot, bucket_callback *done);
+/* As node_regroup_spread_initial(), for an empty bucket. NULL: no memory. */
+struct bucket_op *bucket_spread_initial(
+    struct op_client *client, struct bytes name, bucket_callback *done);
+
+/* Gathers a bucket into `slot` for commands that wait. It fails with ANSWER_TOO_LARGE if the bucket exceeds
+ * op_host.gather_limit, and with ANSWER_NO_ROOM if a disk lacks space. NULL: no memory. */
+struct bucket_op *bucket_gather(
+    struct op_host *host, uint16_t bucket, uint16_t slot, bucket_callback *done);
 
 /* Returns the range in which the bucket is together, or into which it is being gathered; 0: none. */
 uint16_t bucket_final_range(const struct node *node, uint16_t bucket);

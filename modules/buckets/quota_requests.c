@@ -134,8 +134,10 @@ static bool execute_change(
     /* a lower quota is a way to get room */
     enum err err = node_admit_removal(node, RECORD_SIZE);
     if (err != OK) return execution_refuse(execution, err);
-    node_txn_begin(node);
     err = node_bucket_find(node, name, &bucket);
+    if (err == ERR_NOT_FOUND) err = node_bucket_find_current(node, name, &bucket);
+    if (err == ERR_AGAIN || err == ERR_FULL) return execution_refuse(execution, err);
+    node_txn_begin(node);
     if (err == OK) err = node_quota_change(node, bucket, &wish, &serial);
     if (err != OK) {
         node_txn_abort(node);

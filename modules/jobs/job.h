@@ -70,6 +70,8 @@ enum err job_use_collection(struct collection *collection, const struct job_requ
 
 enum { JOB_WAITING_MAX = 10000, JOB_KEPT_MS = 3600 * 1000 }; /* of a range; the result */
 enum { JOB_ID_MAX = 40 }; /* bytes */
+/* Returns the factor of a range's limits. Gathered databases have as much room as they would if they were spread. */
+uint32_t job_limit_factor(const struct node *node, uint16_t range);
 
 enum job_state { JOB_STATE_WAITING, JOB_STATE_FINISHED, JOB_STATE_FAILED, JOB_STATE_CANCELLED };
 const char *job_state_name(enum job_state state);

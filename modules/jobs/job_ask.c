@@ -43,8 +43,9 @@ static bool answer_list(struct op_host *host, uint16_t bucket, struct node_execu
     struct listing listing = {.reply = execution->reply, .bucket = bucket};
     struct node_position position = {.only_range = execution->range};
     bool done;
-    enum err err = node_walk(
-        host->node, NODE_COMMITTED, bucket, &position, LISTED_MAX, &done, list_one, &listing);
+    uint32_t limit = LISTED_MAX * job_limit_factor(host->node, execution->range);
+    enum err err =
+        node_walk(host->node, NODE_COMMITTED, bucket, &position, limit, &done, list_one, &listing);
     return err == OK || execution_fail(execution, ANSWER_DAMAGED, err_text(err));
 }
 

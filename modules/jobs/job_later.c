@@ -2,6 +2,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/text.h"
+#include "cluster/map/map.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/usage.h"
 #include "exec/call/mode.h"
@@ -252,11 +253,20 @@ bool job_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 
 /* ---- commands in the range of the job ---- */
 
+uint32_t job_limit_factor(const struct node *node, uint16_t range)
+{
+    enum { FACTOR_MAX = 64 };
+    uint32_t ranges = node_ranges(node);
+    if (range != map_slot_range(SHARED_SLOT, ranges)) return 1;
+    return ranges < FACTOR_MAX ? ranges : FACTOR_MAX;
+}
+
 /* There may be no more of them; false: an error is answered. */
 static bool has_room(struct call *call, uint16_t range)
 {
     struct node *node = call->node;
-    if (node_count(node, NODE_PENDING, range, JOB_WAITING_BUCKET) < JOB_WAITING_MAX) return true;
+    uint32_t limit = JOB_WAITING_MAX * job_limit_factor(node, range);
+    if (node_count(node, NODE_PENDING, range, JOB_WAITING_BUCKET) < limit) return true;
     if (!node_counted(node)) {
         /* there may be fewer */
         call->abort = true;
@@ -265,7 +275,7 @@ static bool has_room(struct call *call, uint16_t range)
             &call->answer, ANSWER_AGAIN, "jobs are being counted; nothing was changed");
     }
     return answer_error(&call->answer, ANSWER_NO_ROOM,
-        "%d jobs wait already in this range of keys; nothing was changed", (int)JOB_WAITING_MAX);
+        "%u jobs wait already in this range of keys; nothing was changed", limit);
 }
 
 /* Appends the arguments of the call, with its owner behind the job's name. */

@@ -139,8 +139,8 @@ static void find_newest(struct op_host *host, uint16_t range, uint64_t number, u
     uint8_t at[KEY_SIZE_MAX];
     struct node_position position = node_position_behind(range, id_of(host, range, number, at));
     bool done;
-    (void)!node_walk(host->node, NODE_COMMITTED, JOB_WAITING_BUCKET, &position, JOB_WAITING_MAX,
-        &done, note_newest, newest); /* damaged ones are no jobs any more */
+    (void)!node_walk(host->node, NODE_COMMITTED, JOB_WAITING_BUCKET, &position, UINT64_MAX, &done,
+        note_newest, newest); /* damaged ones are no jobs any more */
 }
 
 static bool is_used(struct op_host *host, struct bytes id)

@@ -2,6 +2,7 @@
 #include "exec/call/collections.h"
 #include "exec/call/plan.h"
 #include "exec/dispatch/transaction.h"
+#include "modules/buckets/databases.h"
 #include "modules/migration/migration.h"
 #include "types/collection/stream.h"
 #include "types/hll.h"
@@ -67,15 +68,14 @@ const struct command *migration_resolve(uint32_t argc, const struct bytes *argv)
 
 /* ---- the commands ---- */
 
-static void run_one(struct call *one, uint16_t locked)
+static void run_one(struct call *one, bool is_locked)
 {
     one->command = migration_resolve(one->argc, one->argv);
     if (one->command == NULL) {
         reply_error(one, "the command cannot be replayed");
     } else if (!command_keys_fit(one->command, one->argc, one->argv, KEY_SIZE_MAX)) {
         reply_error(one, KEY_TOO_LONG_TEXT);
-    } else if (!command_has(one->command, COMMAND_CATALOG | COMMAND_PUBLISHES) &&
-        (locked >> one->bucket & 1) == 0) {
+    } else if (!command_has(one->command, COMMAND_CATALOG | COMMAND_PUBLISHES) && !is_locked) {
         reply_error(one, "its bucket is not locked");
     } else if (one->command->summary == NULL) {
         one->command->run(one);
@@ -93,11 +93,11 @@ static bool is_repeated_delete(const struct call *one)
 }
 
 /* Runs the command at argument *at, and moves that behind it. False: an error is answered. */
-static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buffer *reply)
+static bool replay(
+    struct call *call, const struct bucket_set *locked, uint32_t *at, struct buffer *reply)
 {
-    uint64_t bucket, count;
-    if (call->argc - *at < 3 ||
-        !bytes_decimal(call->argv[*at], NODE_BUCKETS_NUMBERED - 1, &bucket) ||
+    uint64_t database, count;
+    if (call->argc - *at < 3 || !bytes_decimal(call->argv[*at], DATABASES_MAX - 1, &database) ||
         !bytes_decimal(call->argv[*at + 1], call->argc - *at - 2, &count) || count == 0)
         return reply_error(call, "syntax error");
     struct call one = client_call(call->client, NULL, (uint32_t)count, call->argv + *at + 2);
@@ -106,14 +106,14 @@ static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buff
     reply->size = 0;
     one.answer.out = reply;
     one.execution = call->execution;
-    one.bucket = (uint16_t)bucket;
+    if (!database_number(call, (int64_t)database, &one.bucket)) return false;
     one.range = MIGRATION_RANGE;
     one.view = NODE_PENDING;
     one.effects_before = node_txn_effects(call->node);
     one.outbox_before = call->host->outbox.size;
     one.in_exec = one.replays = true;
     if (call->steps <= TRANSACTION_STEPS_MAX) {
-        run_one(&one, locked);
+        run_one(&one, bucket_set_has(locked, (uint16_t)database));
     } else {
         answer_error(
             &one.answer, ANSWER_TOO_LARGE, "the transaction is over the limit of steps of work");
@@ -132,36 +132,39 @@ static bool replay(struct call *call, uint16_t locked, uint32_t *at, struct buff
 /* ---- the record ---- */
 
 /* A bucket is locked only while it is empty, so a migration never overwrites or removes what clients have written. */
-static struct plan check_lock(struct call *call, uint16_t bucket, const struct migration *old)
+static struct plan check_lock(struct call *call, uint16_t database, const struct migration *old)
 {
     struct node *node = call->node;
     struct migration committed;
+    uint16_t bucket;
+    PLAN_TRY(database_find(call, database, &bucket));
     if (old->phase == MIGRATION_NONE) return plan_refuse(ANSWER_WRONG, "no migration has begun");
     if (node_bucket_range(node, bucket) != MIGRATION_RANGE ||
         node_bucket_settings(node, bucket)->layout.attempt != 0)
-        return plan_refusef(call, ANSWER_AGAIN, "bucket %u is not gathered yet", bucket);
+        return plan_refusef(call, ANSWER_AGAIN, "bucket %u is not gathered yet", database);
     /* node_bucket_lock() relies on a committed record */
     if (migration_read(node, NODE_COMMITTED, &committed) != OK || committed.stamp != old->stamp)
         return plan_wait(RETRY_ORDER);
     if (node_count(node, NODE_PENDING, MIGRATION_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
     PLAN_TRY(plan_wait_if(!node_counted(node), RETRY_TIME));
-    return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", bucket);
+    return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", database);
 }
 
 static void apply(struct call *call, const struct migration *old, struct migration *new)
 {
     ASSERT(old->stamp != new->stamp); /* a repeated batch must not run again */
-    ASSERT_IF(new->phase == MIGRATION_NONE, new->locked == 0); /* no lock expires with its record */
+    /* no lock expires with its record */
+    ASSERT_IF(new->phase == MIGRATION_NONE, bucket_set_is_empty(&new->locked));
     struct buffer record = {0}, reply = {0};
-    for (uint16_t bucket = 0; bucket < (uint16_t)NODE_BUCKETS_NUMBERED; bucket++) {
-        if (((new->locked & ~old->locked) >> bucket & 1) != 0 &&
-            !call_passes(call, check_lock(call, bucket, old)))
+    for (uint16_t database = 0; database < (uint16_t)DATABASES_MAX; database++) {
+        if (bucket_set_has(&new->locked, database) && !bucket_set_has(&old->locked, database) &&
+            !call_passes(call, check_lock(call, database, old)))
             return;
     }
     uint64_t ran_ns = call->client->ran_ns;
     bool sound = true;
     for (uint32_t at = FIRST_COMMAND; at < call->argc && sound;)
-        sound = replay(call, old->locked, &at, &reply);
+        sound = replay(call, &old->locked, &at, &reply);
     call->client->ran_ns = ran_ns; /* the batch is counted as a whole */
     buffer_deinit(&reply);
     if (!sound) return;

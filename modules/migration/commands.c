@@ -2,6 +2,7 @@
 #include "cluster/node/regroup.h"
 #include "exec/call/hooks.h"
 #include "modules/acl/rights.h"
+#include "modules/buckets/databases.h"
 #include "modules/buckets/layout.h"
 #include "modules/lua/eval.h"
 #include "modules/migration/migration.h"
@@ -81,6 +82,7 @@ static struct plan receive(struct call *call)
 {
     /* the commands of a migration do not follow MOVED, and count all keys at one node */
     call->client->direct = call->client->adds_up = false;
+    call->client->migrates = true;
     if (!node_knows_level(call->node)) return plan_await_level(call);
     if (node_level(call->node) >= LEVEL_MIGRATION) return plan_of(PLAN_PASS);
     return plan_refuse(ANSWER_WRONG, "no migration can begin until all nodes run the new version");

@@ -22,7 +22,7 @@ struct rdb_export {
     struct rdb_writer writer;
     uint32_t features;
     uint64_t keys[NODE_BUCKETS_MAX];
-    uint8_t databases[NODE_BUCKETS_MAX];
+    uint16_t databases[NODE_BUCKETS_MAX];
 };
 
 /* ---- the two passes ---- */
@@ -30,8 +30,7 @@ struct rdb_export {
 static bool begin_key(
     struct rdb_export *self, uint16_t bucket, struct bytes key, const struct value *value)
 {
-    ASSERT_IF(
-        self->writes, self->databases[bucket] < NODE_BUCKETS_NUMBERED || self->keys[bucket] == 0);
+    ASSERT_IF(self->writes, self->databases[bucket] < DATABASES_MAX || self->keys[bucket] == 0);
     if (self->writes) rdb_file_key(&self->writer, self->databases[bucket], key, value->expires_ms);
     self->keys[bucket] += !self->writes;
     return self->writes;
@@ -98,8 +97,9 @@ static void take_entry(struct spool *spool, struct backup_entry entry)
     enum on_export rule = stored_rules(stored)->export;
     if (rule == ON_EXPORT_CHECK &&
         bytes_equal(bytes_skip(entry.key, sizeof stored), bytes_of_text(MIGRATION_KEY)) &&
-        migration_decode(entry.value.bytes, &migration) && migration.locked != 0 &&
-        migration.phase != MIGRATION_FOLLOWING && self->config.bucket == NULL) {
+        migration_decode(entry.value.bytes, &migration) &&
+        !bucket_set_is_empty(&migration.locked) && migration.phase != MIGRATION_FOLLOWING &&
+        self->config.bucket == NULL) {
         spool_fail(&self->spool,
             "some buckets are still being copied from Redis; wait until that has ended");
     }
@@ -130,11 +130,15 @@ static void choose_databases(struct rdb_export *self)
 {
     ASSERT(!self->writes);
     uint8_t next = 0;
+    uint16_t highest = 0;
+    char text[160];
     for (size_t id = 0; id < NODE_BUCKETS_MAX && self->config.bucket == NULL; id++) {
-        char text[160];
         const char *name = self->spool.source.buckets[id].name;
-        self->databases[id] = (uint8_t)id;
-        if (id < NODE_BUCKETS_NUMBERED || self->keys[id] == 0) continue;
+        if (self->keys[id] == 0) continue;
+        if (database_of_name(bytes_of_text(name), &self->databases[id])) {
+            if (self->databases[id] > highest) highest = self->databases[id];
+            continue;
+        }
         while (next < NODE_BUCKETS_NUMBERED && self->keys[next] > 0)
             next++;
         if (next == NODE_BUCKETS_NUMBERED) {
@@ -147,6 +151,10 @@ static void choose_databases(struct rdb_export *self)
         self->config.note(self->config.ctx, text);
         self->databases[id] = next++;
     }
+    if (highest < NODE_BUCKETS_NUMBERED) return;
+    snprintf(text, sizeof text, "the server that loads this file needs `databases %d` or more",
+        highest + 1);
+    self->config.note(self->config.ctx, text);
 }
 
 static void begin_file(struct rdb_export *self)

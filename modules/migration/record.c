@@ -5,10 +5,12 @@
 #include "cluster/node/bucket.h"
 
 enum { SILENT_MS = 3000 }; /* a running command writes its record every second */
+/* The bits of the first databases begin the record. The others end it, where 0.8.0 does not look. */
+enum { FIRST_BITS = NODE_BUCKETS_NUMBERED / 8, OTHER_BITS = DATABASES_MAX / 8 - FIRST_BITS };
 
 void migration_encode(const struct migration *migration, struct buffer *out)
 {
-    codec_put_u16(out, migration->locked);
+    codec_put_bytes(out, bytes_of(migration->locked.bits, FIRST_BITS));
     codec_put_u8(out, migration->phase == MIGRATION_FOLLOWING ? NODE_READ_ONLY : NODE_LOADING);
     codec_put_u8(out, migration->phase);
     codec_put_u8(out, migration->running);
@@ -20,12 +22,14 @@ void migration_encode(const struct migration *migration, struct buffer *out)
     codec_put_text(out, migration->position);
     codec_put_u64(out, migration->answered);
     codec_put_text(out, migration->answer);
+    codec_put_bytes(out, bytes_of(migration->locked.bits + FIRST_BITS, OTHER_BITS));
 }
 
 bool migration_decode(struct bytes record, struct migration *migration_out)
 {
     struct codec_reader in = {.rest = record};
-    migration_out->locked = codec_get_u16(&in);
+    migration_out->locked = (struct bucket_set){0};
+    codec_get_copy(&in, FIRST_BITS, migration_out->locked.bits);
     (void)codec_get_u8(&in);
     migration_out->phase = codec_get_u8(&in);
     migration_out->running = codec_get_u8(&in) != 0;
@@ -37,18 +41,21 @@ bool migration_decode(struct bytes record, struct migration *migration_out)
     migration_out->position = codec_get_text(&in);
     migration_out->answered = codec_get_u64(&in);
     migration_out->answer = codec_get_text(&in);
+    if (!codec_at_end(&in))
+        codec_get_copy(&in, OTHER_BITS, migration_out->locked.bits + FIRST_BITS);
     return !in.failed && migration_out->phase < MIGRATION_PHASES &&
-        (migration_out->phase != MIGRATION_NONE || migration_out->locked == 0);
+        (migration_out->phase != MIGRATION_NONE || bucket_set_is_empty(&migration_out->locked));
 }
 
-enum node_lock migration_decode_lock(struct bytes record, uint16_t bucket)
+enum node_lock migration_decode_lock(struct bytes record, uint16_t database)
 {
-    ASSERT(bucket < NODE_BUCKETS_NUMBERED || bucket == NODE_ALL_BUCKETS);
-    struct codec_reader in = {.rest = record};
-    uint16_t locked = codec_get_u16(&in);
-    enum node_lock lock = codec_get_u8(&in) == NODE_READ_ONLY ? NODE_READ_ONLY : NODE_LOADING;
-    if (bucket != NODE_ALL_BUCKETS) locked = locked >> bucket & 1;
-    return locked != 0 || in.failed ? lock : NODE_UNLOCKED;
+    ASSERT(database < DATABASES_MAX || database == NODE_ALL_BUCKETS);
+    struct migration migration;
+    if (!migration_decode(record, &migration)) return NODE_LOADING;
+    bool is_locked = database == NODE_ALL_BUCKETS ? !bucket_set_is_empty(&migration.locked)
+                                                  : bucket_set_has(&migration.locked, database);
+    if (!is_locked) return NODE_UNLOCKED;
+    return migration.phase == MIGRATION_FOLLOWING ? NODE_READ_ONLY : NODE_LOADING;
 }
 
 enum err migration_read(struct node *node, enum node_view view, struct migration *migration_out)

@@ -1,6 +1,7 @@
 #ifndef MODULES_MIGRATION_RECORD_H
 #define MODULES_MIGRATION_RECORD_H
 
+#include "cluster/node/bucket.h"
 #include "cluster/node/node.h"
 #include "cluster/node/read.h"
 
@@ -17,7 +18,7 @@ enum migration_phase {
 
 /* Its texts are borrowed. */
 struct migration {
-    uint16_t locked; /* a bit for each numbered bucket */
+    struct bucket_set locked; /* databases, by number */
     uint8_t phase;
     bool running; /* false: the command has ended in order */
     uint64_t stamp; /* differs in each version of the record; 0: there is no record */
@@ -31,8 +32,8 @@ struct migration {
 
 void migration_encode(const struct migration *migration, struct buffer *out);
 bool migration_decode(struct bytes record, struct migration *migration_out);
-/* Decodes only the lock on a numbered bucket, or on any for NODE_ALL_BUCKETS. A record that is cut off locks all. */
-enum node_lock migration_decode_lock(struct bytes record, uint16_t bucket);
+/* Decodes only the lock on a database, or on any for NODE_ALL_BUCKETS. A record that is cut off locks all. */
+enum node_lock migration_decode_lock(struct bytes record, uint16_t database);
 /* Reads the record from the local replica. Without a record it is all zero. */
 enum err migration_read(
     struct node *node, enum node_view view, struct migration *migration_out) MUST_CHECK;

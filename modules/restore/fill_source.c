@@ -45,6 +45,7 @@ static void learn_bucket(struct source *source, struct bytes name, struct bytes 
         kind.id >= NODE_BUCKETS_MAX)
         return;
     struct source_bucket *bucket = &source->buckets[kind.id];
+    name = bucket_shown_name(name);
     memcpy(bucket->name, name.at, name.size);
     bucket->settings = kind.settings;
     source->collections = source->collections || kind.settings.together;

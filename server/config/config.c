@@ -115,8 +115,17 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         .most = SCRIPT_TIMEOUT_MAX_MS},
     {"script-memory", "SIZE", OPTION_SIZE, FIELD(server.script_memory), "64MiB",
         "memory that a Lua script may take", .least = 1 << 20, .most = (uint64_t)1 << 32},
+    {"databases", "N", OPTION_NUMBER, FIELD(server.databases), "16",
+        "number of numbered buckets; the same on all nodes", .least = NODE_BUCKETS_NUMBERED,
+        .most = DATABASES_MAX},
+    {"initial-layout", "gathered|spread", OPTION_CHOICE, FIELD(server.begins_spread), "gathered",
+        "how the numbered buckets of a new cluster begin; spread by default with redis-cluster yes "
+        "or gather-limit 0",
+        .words = "gathered|spread"},
+    {"follow-clients", "yes|no", OPTION_SWITCH, FIELD(server.follow_clients), "yes",
+        "the replica that gets most commands of a gathered bucket becomes its leader"},
     {"gather-limit", "SIZE", OPTION_SIZE, FIELD(server.gather_limit), "128MiB",
-        "buckets gather themselves into one range up to this size; 0 for never",
+        "a spread bucket is gathered automatically up to this size; 0 for never",
         .most = (uint64_t)1 << 50},
     {"slowlog-us", "MICROSECONDS", OPTION_MICROS, FIELD(server.slowlog_us), "10000",
         "commands that take longer go to SLOWLOG; off for none", .most = UINT64_MAX},
@@ -405,6 +414,9 @@ enum err config_finish(struct config *config)
     enum err result = OK;
     yield_port(config, "listen", &server->listen, server->tls_listen);
     yield_port(config, "http", &server->http, server->tls_http);
+    if (!config_given(config, "initial-layout") &&
+        (server->redis_cluster == REDIS_CLUSTER_YES || server->gather_limit == 0))
+        TRY(config_set(config, config_find("initial-layout"), CONFIG_DEFAULT, "", "spread"));
     if (!map_ranges_valid(server->ranges)) {
         config_say(config, "%s: ranges must be a power of two, up to %d",
             config->values[config_find("ranges")].place, MAP_RANGES_MAX);

@@ -68,6 +68,8 @@ struct server_config {
     char *notify_events; /* letters of classes, until a client sets others; NULL: none */
     uint32_t idle_timeout_s; /* 0: none */
     uint32_t script_timeout_ms;
+    uint32_t databases;
+    bool begins_spread, follow_clients;
     uint64_t gather_limit;
     uint64_t script_memory;
     uint64_t slowlog_us; /* slower commands are kept; UINT64_MAX: none */
@@ -163,6 +165,10 @@ struct report_cache {
         double busy; /* share of a core in the second before */
     } threads[1 + IO_THREADS_MAX];
     uint32_t unseen_switch; /* regroupings from this layout clock on are new events; 0: none are */
+    /* server/observe/layout_advice.c */
+    uint16_t measured_bucket, largest_bucket;
+    uint64_t largest_bytes;
+    uint32_t advised_members;
     struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
 };
 

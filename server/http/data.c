@@ -57,7 +57,8 @@ bool request_has_bucket(struct request *request, bool *make_out)
     if (err == OK) return true;
     if (err == ERR_INVALID) {
         request->outcome = outcome_bad_bucket();
-    } else if (node_alone(server->node)) {
+    } else if (node_alone(server->node) &&
+        !database_of_name(bytes_of_text(request->bucket_name), &(uint16_t){0})) {
         if (make_out != NULL) {
             *make_out = true;
             return true;

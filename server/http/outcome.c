@@ -43,7 +43,7 @@ struct outcome outcome_no_bucket(void)
 struct outcome outcome_bad_bucket(void)
 {
     return outcome_of(400, "bad_bucket",
-        "a bucket is a number up to 15, or a letter and up to 63 letters, digits, '_', '.' or '-'");
+        "a bucket is a database number, or a letter and up to 63 letters, digits, '_', '.' or '-'");
 }
 
 struct outcome outcome_too_long(struct request *request, const char *what, size_t most)

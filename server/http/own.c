@@ -167,7 +167,7 @@ static void make_bucket(struct request *request)
     if (err == ERR_INVALID || !read_wish(request, &wish, &layout)) return;
     /* a numbered one is always there, so it cannot be meant to be made */
     bool sets = (layout != LAYOUT_WISHES || wish.quota.given != 0) &&
-        (!wish.mode || (err == OK && bucket < NODE_BUCKETS_NUMBERED));
+        (!wish.mode || database_of_name(name, &bucket));
     if (!request_demand(request, sets ? "bucket|set BUCKET" : "bucket|create BUCKET")) return;
     struct op_client *client = request_client(request);
     bucket_callback *created = layout == LAYOUT_SPREAD ? on_created_to_spread : on_created;
@@ -192,7 +192,7 @@ static void make_bucket(struct request *request)
 static void drop_bucket(struct request *request)
 {
     struct bytes name = bytes_of_text(request->bucket_name);
-    if (request->has_bucket)
+    if (request->has_bucket && !database_of_name(name, &(uint16_t){0}))
         request_await_bucket(request, bucket_drop(request_client(request), name, on_changed));
     else
         request_fail(

@@ -19,6 +19,7 @@
  *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER; 503 until it is gathered
  *     POST /restore/ID?step=layout&bucket=NAME&layout=LAYOUT[&slot=N]      likewise; with a slot the layout is AUTO,
  *                                             and the empty bucket is gathered there
+ *     POST /restore/ID?step=spread&bucket=NAME             spreads an empty database that still has its initial layout
  *     POST /restore/ID?step=quota&bucket=NAME&max_keys=N&max_bytes=N&eviction=POLICY      likewise, for its quota
  *     PUT  /restore/ID?done=N[&ranges=N]      entries, as blocks of a backup have them, of a cluster with so many
  *                                             ranges
@@ -141,7 +142,8 @@ static void name_bucket(struct request *request, struct bytes name, uint64_t kin
         .mode = (uint8_t)kind, .policy = (uint8_t)(kind >> 8), .tree = (uint8_t)(kind >> 16)};
     uint16_t id;
     enum err err = node_bucket_find(request->http->server->node, name, &id);
-    if (err == ERR_INVALID || name.size > NODE_BUCKET_NAME_MAX)
+    /* a backup brings its databases along, whatever the setting is here */
+    if ((err == ERR_INVALID && !database_of_name(name, &id)) || name.size > NODE_BUCKET_NAME_MAX)
         request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
     else if (err == OK)
         take_bucket(request, id, name, &settings);
@@ -191,6 +193,19 @@ static void set_layout(struct request *request, const struct parameter *paramete
         request_await_bucket(request,
             bucket_place(request_client(request), name, wish, (uint16_t)slot,
                 is_layout ? on_layout : on_together));
+}
+
+static void spread_initial(struct request *request, struct bytes name)
+{
+    struct node *node = request->http->server->node;
+    uint16_t id;
+    if (node_bucket_find(node, name, &id) == OK &&
+        bucket_has_initial_layout(node_bucket_settings(node, id))) {
+        request_await_bucket(
+            request, bucket_spread_initial(request_client(request), name, on_layout));
+    } else {
+        take_number(request, "spread", 0);
+    }
 }
 
 static void set_quota(struct request *request, const struct parameter *parameters)
@@ -401,6 +416,8 @@ void request_run_restore(struct request *request)
     } else if (posts && (parameter_is(step, "together") || parameter_is(step, "layout")) &&
         parameters[AT_BUCKET].found) {
         set_layout(request, parameters);
+    } else if (posts && parameter_is(step, "spread") && parameters[AT_BUCKET].found) {
+        spread_initial(request, parameter_value(&parameters[AT_BUCKET]));
     } else if (posts && parameter_is(step, "quota") && parameters[AT_BUCKET].found) {
         set_quota(request, parameters);
     } else if (posts && (parameter_is(step, "replace") || parameter_is(step, "replaced")) &&

@@ -1,4 +1,5 @@
 #include "base/json_writer.h"
+#include "exec/call/crossings.h"
 #include "exec/call/mode.h"
 #include "modules/buckets/layout.h"
 #include "modules/buckets/together.h"
@@ -52,7 +53,9 @@ void buckets_tell(struct server *server, double seconds)
             .reads = rate(now->reads, then->reads, seconds),
             .writes = rate(now->writes, then->writes, seconds),
             .errors = rate(now->errors, then->errors, seconds)};
-        if (busy.reads + busy.writes + busy.errors > 0) count = sort_in(busiest, count, &busy);
+        memcpy(busy.crossings, crossings_of(&server->op, busy.bucket)->of, sizeof busy.crossings);
+        if (busy.reads + busy.writes + busy.errors > 0 || busy_has_crossings(&busy))
+            count = sort_in(busiest, count, &busy);
         *then = *now;
     }
     node_set_busy(server->node, busiest, count);
@@ -90,6 +93,10 @@ void report_bucket(struct server *server, uint16_t bucket, struct json_writer *j
         json_put_bool(json, "together", true);
         json_put_uint(json, "range", range);
         json_put_text(json, "cost", TOGETHER_COST);
+        for (enum crossing kind = 0; kind < CROSSINGS; kind++) {
+            json_put_uint(
+                json, crossing_field(kind), crossings_in_cluster(&server->op, bucket, kind));
+        }
     }
     if (bucket_has(server->node, bucket, MODE_TOGETHER)) {
         const struct bucket_layout *layout = &node_bucket_settings(server->node, bucket)->layout;

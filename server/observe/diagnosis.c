@@ -302,7 +302,8 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
     struct diagnosis_member *leader = member_at(diagnosis, range->leader);
     if (leader != NULL && is_up(leader) && blockage != BLOCKAGE_MAJORITY) leader->leads++;
     diagnosis->ranges++;
-    diagnosis->refusing[blockage] += refuses;
+    diagnosis->used_ranges += !range->unused;
+    diagnosis->refusing[blockage] += refuses && !range->unused;
     if (!complete) diagnosis->copies_missing += whole < range->wanted ? range->wanted - whole : 1;
 }
 
@@ -464,8 +465,10 @@ static void say_refusals(const struct diagnosis *diagnosis, struct verdict *verd
     uint32_t refusing = verdict->ranges_refusing;
     if (refusing == diagnosis->ranges && refusing > 1) {
         SAY(verdict->why, "all %u ranges refuse writes", refusing);
+    } else if (refusing == diagnosis->used_ranges && refusing < diagnosis->ranges) {
+        SAY(verdict->why, "all buckets refuse writes");
     } else {
-        SAY(verdict->why, "%u of %u ranges %s writes", refusing, diagnosis->ranges,
+        SAY(verdict->why, "%u of %u ranges %s writes", refusing, diagnosis->used_ranges,
             by_count(refusing, "refuses", "refuse"));
     }
     if (diagnosis->refusing[BLOCKAGE_DISK] == refusing) return; /* the next clause says it */
@@ -571,7 +574,7 @@ void diagnosis_conclude(const struct diagnosis *diagnosis, struct verdict *verdi
     if (verdict->ranges_refusing > 0) {
         say_refusals(diagnosis, verdict);
     } else if (diagnosis->users_unknown) {
-        verdict->ranges_refusing = diagnosis->ranges;
+        verdict->ranges_refusing = diagnosis->used_ranges;
         SAY(verdict->why, "%s refuses all commands until it has got the users from the others",
             self);
     } else if (diagnosis->meta_refuses) {

@@ -12,7 +12,7 @@
  * several times a second. */
 
 enum verdict_state { VERDICT_OK, VERDICT_DEGRADED, VERDICT_NO_WRITES };
-enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 12 };
+enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 14 };
 
 /* Its sentences have no capital of their own and no full stop. `why` has no times in it, and is the same on all nodes
  * that know the same. */
@@ -75,6 +75,7 @@ struct diagnosis_copy {
 
 struct diagnosis_range {
     bool meta; /* range 0: it has no keys of clients */
+    bool unused; /* no bucket has keys there, so it refuses no write */
     uint16_t leader; /* index of a member; DIAGNOSIS_NOBODY: none that evaluates writes */
     bool changing; /* its voters are */
     uint64_t uncommitted; /* its leader's first entry that awaits a majority; 0: none */
@@ -115,7 +116,7 @@ struct diagnosis {
     uint32_t moves; /* copies on their way to a member */
     bool moves_paused, repairs_paused;
     /* Counted by diagnosis_add(), of data ranges: */
-    uint32_t ranges, copies_missing;
+    uint32_t ranges, used_ranges, copies_missing;
     uint32_t refusing[BLOCKAGES];
     bool meta_short, meta_refuses;
 };

@@ -298,12 +298,16 @@ static bool may_count(const struct sample *sample, uint32_t bucket)
 
 static void info_keyspace(struct buffer *out, struct server *server, const struct sample *sample)
 {
-    (void)server;
-    for (uint32_t i = 0; i < NODE_BUCKETS_NUMBERED; i++) {
-        uint64_t keys = sample->key_counts->of[i].keys;
-        if (keys == 0 || !may_count(sample, i)) continue;
-        buffer_printf(out, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", i, U(keys),
-            U(sample->key_counts->of[i].expiring));
+    struct bucket_set visible = {0};
+    for (uint16_t id = 0; id < node_bucket_count(server->node); id++) {
+        if (node_is_database(server->node, id) && may_count(sample, id))
+            bucket_set_add(&visible, node_database_of(server->node, id));
+    }
+    for (uint16_t database = 0; database < DATABASES_MAX; database++) {
+        const struct key_count *count = &sample->key_counts->of[database];
+        if (count->keys == 0 || !bucket_set_has(&visible, database)) continue;
+        buffer_printf(out, "db%u:keys=%llu,expires=%llu,avg_ttl=0\r\n", database, U(count->keys),
+            U(count->expiring));
     }
 }
 
@@ -357,7 +361,7 @@ static void info_engine(struct buffer *out, struct server *server, const struct 
     report_count_keys(server);
     for (uint32_t i = NODE_BUCKETS_NUMBERED; i < server->report.buckets; i++) {
         const char *name = node_bucket_name(server->node, (uint16_t)i);
-        if (name != NULL && may_count(sample, i))
+        if (name != NULL && !node_is_database(server->node, (uint16_t)i) && may_count(sample, i))
             buffer_printf(out, "bucket_%s:keys=%llu\r\n", name, U(server->report.keys[i]));
     }
 }

@@ -18,6 +18,7 @@
 #include "modules/jobs/job.h"
 #include "modules/leaderless/leaderless.h"
 #include "server/core/tls.h"
+#include "server/observe/layout_advice.h"
 #include "server/observe/report_internal.h"
 
 /* Returns the second number of a file in /proc, or its sum with the first; 0 on failure. */
@@ -110,6 +111,7 @@ static void tell_load(struct server *server)
         load.disk_total = (uint64_t)disk.f_blocks * disk.f_frsize;
     }
     server_tls_tell(server, &load);
+    layout_measure(server, &load);
     node_set_load(server->node, &load);
     if (cache->answers_ns.count > 0) histogram_reset(&cache->answers_ns);
 }
@@ -216,7 +218,8 @@ const char *report_unready(struct server *server, bool for_writes)
     if (stats.damaged > 0)
         return "stored values failed their checksum: see the log, and check the disk";
     for (uint32_t id = 0; id <= node_ranges(server->node); id++) {
-        if (node_range_leader(server->node, (uint16_t)id) == 0)
+        if (node_range_leader(server->node, (uint16_t)id) == 0 &&
+            node_range_is_used(server->node, (uint16_t)id))
             return "at least one range has no known leader";
     }
     return NULL;

@@ -24,7 +24,9 @@ static void note_regroupings(struct server *server)
         const char *name = node_bucket_name(server->node, id);
         const char *how =
             settings->layout.wish == LAYOUT_AUTO ? "has gathered itself" : "was gathered";
-        if (name == NULL || settings->layout.switched < unseen) continue;
+        if (name == NULL || settings->layout.switched < unseen ||
+            bucket_has_initial_layout(settings))
+            continue;
         timeline_tell(server->timeline, TIMELINE_INFO, "bucket %s %s %s", name,
             settings->together ? how : "was spread",
             settings->together ? "into one range" : "over all ranges");

@@ -19,6 +19,7 @@ static void update_copies(struct server *server)
     server->op.deadline_ns = config->deadline_ms * UINT64_C(1000000);
     node_set_deadline(server->node, config->deadline_ms);
     node_set_replace_after(server->node, config->replace_after_s);
+    node_set_follows_clients(server->node, config->follow_clients);
     server->op.gather_limit = config->gather_limit;
     server->op.script_timeout_ms = config->script_timeout_ms;
     server->op.script_memory = config->script_memory;
@@ -42,7 +43,7 @@ static void update_scrub(struct server *server)
 static bool is_live(const struct setting *setting)
 {
     static const char names[] =
-        "allowed-hosts|client-memory|connections|deadline-ms|gather-limit|"
+        "allowed-hosts|client-memory|connections|deadline-ms|follow-clients|gather-limit|"
         "idle-timeout|jobs-timeout|log-format|log-level|output-limit|redis-cluster|"
         "replace-after|script-memory|script-timeout|scrub|sentinel-names|"
         "slowlog-len|slowlog-us";
@@ -154,6 +155,8 @@ const char *setting_refusal(
     uint32_t most = server->config.settings->connections_most;
     if (!is_live(setting)) {
         if (valid && is_in_force(server, setting, &parsed)) return NULL;
+        if (strcmp(spec->name, "databases") == 0)
+            return "can't set immutable config"; /* as Redis */
         if (option_word("name|ranges", spec->name) >= 0)
             return "can't set immutable config: it was fixed at the node's first start";
         snprintf(room, SETTING_ROOM, "can't set immutable config; restart the node with --%s %s",

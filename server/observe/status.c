@@ -21,6 +21,14 @@ void report_node_name(
     json_put_text(json, field, name == NULL ? unknown : name);
 }
 
+static bool has_gathered_bucket(const struct node *node, uint32_t range)
+{
+    for (uint16_t id = node_bucket_count(node); id-- > 0;) {
+        if (node_bucket_range(node, id) == range) return true;
+    }
+    return false;
+}
+
 static void range_of(
     struct json_writer *json, const char *field, struct server *server, uint32_t id)
 {
@@ -47,6 +55,8 @@ static void range_of(
     json_put_uint(json, "committed", range.committed);
     json_put_real(json, "catching_up", range.catching_up, 3);
     json_put_bool(json, "changing", range.changing);
+    json_put_bool(json, "used", node_range_is_used(server->node, (uint16_t)id));
+    json_put_bool(json, "gathered", id != META_RANGE && has_gathered_bucket(server->node, id));
     json_end(json);
 }
 
@@ -224,8 +234,8 @@ static void status_migration(struct json_writer *json, struct server *server)
     json_put_uint(json, "lag_bytes", migration.lag_bytes);
     json_put_uint(json, "lag_ms", migration.lag_ms);
     json_begin_array(json, "locked_buckets");
-    for (unsigned id = 0; id < NODE_BUCKETS_NUMBERED; id++) {
-        if ((migration.locked >> id & 1) != 0) json_put_uint(json, NULL, id);
+    for (uint16_t database = 0; database < DATABASES_MAX; database++) {
+        if (bucket_set_has(&migration.locked, database)) json_put_uint(json, NULL, database);
     }
     json_end(json);
     json_end(json);

@@ -9,6 +9,7 @@
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
 #include "server/core/tls.h"
+#include "server/observe/layout_advice.h"
 #include "server/observe/report_internal.h"
 
 enum {
@@ -263,6 +264,7 @@ static void judge_ranges(struct verdict_watch *watch, const struct node *node)
             count_moves(watch, &surveyed);
         }
         describe_range(watch, &surveyed, wanted, &range);
+        range.unused = !node_range_is_used(node, (uint16_t)id);
         diagnosis_add(diagnosis, &range, &watch->ranges[id]);
     }
 }
@@ -308,59 +310,12 @@ static struct verdict_watch *look(struct server *server)
     return watch;
 }
 
-/* Returns a gathered bucket of which the member has a copy; `runs`: one that it leads and clients use. NULL: none. */
-static const char *gathered_on(const struct node *node, uint16_t number, bool runs)
-{
-    for (uint16_t id = 0; id < node_bucket_count(node) && !node_alone(node); id++) {
-        struct survey_range range;
-        if (node_bucket_range(node, id) == 0) continue;
-        survey_range(node, node_bucket_range(node, id), &range);
-        struct node_busy busy = node_busy(node, id);
-        bool is_run = range.status.leader == number && (busy.reads | busy.writes) != 0;
-        if (runs ? is_run : replica_on(&range.status, number) != NULL)
-            return node_bucket_name(node, id);
-    }
-    return NULL;
-}
-
-/* Each of the three notes is added once, for the first member that it applies to. */
-static void note_buckets(
-    const struct verdict_watch *watch, const struct node *node, struct verdict *verdict)
-{
-    const char *refused = NULL, *stored = NULL, *run = NULL;
-    for (uint32_t i = 0; i < watch->count; i++) {
-        const struct survey_member *member = &watch->surveyed[i];
-        uint16_t id = (uint16_t)(member->load.troubles / NODE_CROSSSLOT - 1);
-        if (refused == NULL && id < node_bucket_count(node) &&
-            (refused = node_bucket_name(node, id)) != NULL) {
-            NOTE(verdict,
-                "clients of bucket %s get CROSSSLOT: run `BUCKET SET %s TOGETHER`, or AUTO with a "
-                "higher gather-limit if they use several buckets at once",
-                refused, refused);
-        }
-        if (stored == NULL && member->load.disk_free < member->load.disk_total / 5 &&
-            (stored = gathered_on(node, member->number, false)) != NULL) {
-            NOTE(verdict,
-                "bucket %s is in one range and must fit on %s, where less than a fifth of the "
-                "disk is free: add disk space, or add nodes and spread it",
-                stored, member->name);
-        }
-        if (run == NULL && (member->load.troubles & NODE_SATURATED) != 0 &&
-            (run = gathered_on(node, member->number, true)) != NULL) {
-            NOTE(verdict,
-                "bucket %s is in one range, and its leader %s is near the limit of one CPU core: "
-                "move load to another bucket, or spread it",
-                run, member->name);
-        }
-    }
-}
-
 void verdict_take(struct server *server, struct verdict *verdict_out)
 {
     const struct verdict_watch *watch = look(server);
     if (watch != NULL) {
         diagnosis_conclude(&watch->diagnosis, verdict_out);
-        note_buckets(watch, server->node, verdict_out);
+        layout_add_notes(server, watch->surveyed, watch->count, verdict_out);
         return;
     }
     *verdict_out = (struct verdict){.state = VERDICT_DEGRADED};
@@ -511,5 +466,7 @@ void verdict_tick(struct server *server)
     if (watch == NULL ||
         server_clock_ns(server) / 1000000 + 1 - watch->diagnosis.now_ms >= every_ms)
         watch = look(server);
-    if (watch != NULL) count_for_others(server, watch);
+    if (watch == NULL) return;
+    count_for_others(server, watch);
+    layout_log_advice(server, watch->surveyed, watch->count);
 }

@@ -134,10 +134,12 @@ static bool check_value(struct call *call, enum field field, bool negated, struc
         return users_find(call->host, value) != NULL ||
             reply_error(call, "No such user '%.*s'", QUOTED(value));
     case FIELD_DB:
-        if (node_bucket_find(call->node, value, &bucket) == OK) return true;
+        if (node_bucket_find(call->node, value, &bucket) == OK ||
+            (database_of_name(value, &bucket) && bucket < node_databases(call->node)))
+            return true;
         if (!is_number) return reply_error(call, "%s is not an integer or out of range", db);
         return reply_error(
-            call, "%s number should be between 0 and %d", db, NODE_BUCKETS_NUMBERED - 1);
+            call, "%s number should be between 0 and %u", db, node_databases(call->node) - 1);
     case FIELD_FLAGS:
         return are_among(value, "OSMPxbtRBdcuAUreTIiEN") ||
             reply_error(call, "Unknown flags found in the %s filter: %.*s",

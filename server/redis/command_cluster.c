@@ -112,6 +112,7 @@ static void describe_range(
     }
     /* whoever asks has reached this node */
     if (arc->node_count == 0) add_node(arc, topology->self, 0);
+    arc->led = arc->led || !node_range_is_used(node, (uint16_t)id);
 }
 
 static int compare_nodes(const struct arc *a, const struct arc *b)

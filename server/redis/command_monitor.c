@@ -60,9 +60,10 @@ void monitor_show(struct server *server, const struct call *call, const char *wh
     struct buffer line = {0};
     uint64_t monotonic_ns;
     int64_t us = node_wall_ns(server->node, &monotonic_ns) / 1000;
-    /* the bucket by its number, since libraries parse it */
+    /* a named bucket by its id, since libraries parse a number */
+    unsigned database = node_database_of(server->node, call->bucket);
     buffer_printf(&line, "+%lld.%06lld [%u %s]", (long long)(us / 1000000),
-        (long long)(us % 1000000), (unsigned)call->bucket, who);
+        (long long)(us % 1000000), database != DATABASES_MAX ? database : call->bucket, who);
     append_arguments(&line, call);
     buffer_printf(&line, "\r\n");
     if (!line.failed) {

@@ -45,7 +45,7 @@ struct parameter {
     const char *flag; /* that changes it at a start */
 };
 
-enum { REDIS_PARAMETERS = 50, PARAMETERS = REDIS_PARAMETERS + SETTINGS_MAX };
+enum { REDIS_PARAMETERS = 49, PARAMETERS = REDIS_PARAMETERS + SETTINGS_MAX };
 
 static void set_slowlog_us(struct server *server, int64_t value)
 {
@@ -261,7 +261,6 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
         script_timeout(server, "busy-reply-threshold"),
         push_limits_parameter(&server->push_limits),
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
-        {"databases", .number = 16},
         {"dir", .text = config->data == NULL ? "" : config->data, .flag = "--data DIR"},
         parameter_at("hash-max-listpack-entries", &limits->hash_entries, 0, INT64_MAX),
         parameter_at("hash-max-listpack-value", &limits->hash_value, 0, INT64_MAX),

@@ -116,7 +116,7 @@ static void count_meta(struct reader *reader, const struct backup_entry *entry)
         record.id >= NODE_BUCKETS_MAX)
         return;
     struct backup_bucket *live = &reader->buckets[record.id][record.settings.layout.flipped];
-    text_copy(live->name, sizeof live->name, meta.name);
+    text_copy(live->name, sizeof live->name, bucket_shown_name(meta.name));
 }
 
 static void count_key(struct reader *reader, const struct backup_entry *entry)

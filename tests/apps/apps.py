@@ -9,7 +9,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 import programs  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import KEEP_LEADER, Cluster  # noqa: E402
 from lib import Node, check, in_time, labels, main  # noqa: E402
 
 AT_A_TIME = 4
@@ -43,14 +43,14 @@ def test_on_one_node():
 
 @labels("long", "threads")
 def test_through_each_of_three_nodes():
-    with Cluster(3, ranges=4) as cluster:
+    with Cluster(3, ranges=4, args=KEEP_LEADER) as cluster:
         for db, node in enumerate(cluster):
             check_all([node], db)
 
 
-@labels("long", "threads")
+@labels("long", "threads", "spread")
 def test_each_is_the_first_to_use_its_bucket():
-    """In the other tests one program has the bucket gathered for all."""
+    """Each has to gather it, as in an older cluster."""
     for first in range(0, len(RUNNABLE), BUCKETS):
         with Cluster(3, ranges=4) as cluster, concurrent.futures.ThreadPoolExecutor(AT_A_TIME) as pool:
             failures = pool.map(lambda db, name: run_all([name], [cluster[db % 3]], db), range(BUCKETS), RUNNABLE[first:])

@@ -48,6 +48,7 @@ KNOWN_ERRORS = ("UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")
 _libc = ctypes.CDLL(None, use_errno=True)
 
 STAY_SPREAD = ("--gather-limit", "0")  # no bucket gathers itself, so keys of several ranges get CROSSSLOT
+KEEP_LEADER = ("--follow-clients", "no")  # commands through a follower keep being forwarded
 
 
 def number(name, fallback):
@@ -448,8 +449,9 @@ class Cluster:
         return counts
 
     def leader_of(self, key):
-        """The leader of a key's range in a spread bucket."""
-        return self.node(self.running()[0].status()["ranges"][range_of(key, self.ranges) - 1]["leader"])
+        """The leader of a key's range in a bucket with the test's initial layout."""
+        number = range_of(key, self.ranges) if lib.has_label("spread") else 1
+        return self.node(self.running()[0].status()["ranges"][number - 1]["leader"])
 
     def busiest(self):
         """The node that leads most ranges."""

@@ -42,7 +42,7 @@ import tempfile
 import threading
 import time
 
-from verdict import CheckFailed, TooSlow, fail_later, labels, run_functions, skip, skip_part  # noqa: F401
+from verdict import CheckFailed, TooSlow, fail_later, has_label, labels, run_functions, skip, skip_part  # noqa: F401
 
 SOURCE = os.environ.get("SOURCE") or os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 DURAMEN = os.environ.get("DURAMEN") or os.path.join(SOURCE, "build", "release", "duramen")
@@ -396,6 +396,8 @@ class Node:
         self.expected_codes = set()
         environment = own_environment()
         environment["DURAMEN_SECCOMP"] = "kill"  # so that every test shows that the filter fits
+        if has_label("spread"):
+            environment["DURAMEN_INITIAL_LAYOUT"] = "spread"
         environment.update({name: str(value) for name, value in self.env.items()})
         command = self.command()
         # what is preloaded would count and stop the calls of the wrapper, too

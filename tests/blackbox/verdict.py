@@ -18,6 +18,8 @@ _REPORT = os.environ.pop("TEST_REPORT", None)
 
 _failures: list[str] = []
 _skips: list[str] = []
+_labels: dict[Callable | None, tuple[str, ...]] = {}
+_running: Callable | None = None
 
 
 class CheckFailed(Exception):
@@ -28,9 +30,17 @@ class TooSlow(CheckFailed):
     """A measured time or rate has missed its bound. This is the only failure after which a test is repeated."""
 
 
-def labels(*_names: str) -> Callable:
-    """Says in which runs a test function is. tests/catalog.py lists the labels, and reads them from the source."""
-    return lambda function: function
+def labels(*names: str) -> Callable:
+    """Says how and in which runs a test function runs. tests/catalog.py lists the labels, and reads them from the source."""
+    def label(function: Callable) -> Callable:
+        _labels[function] = names
+        return function
+    return label
+
+
+def has_label(name: str) -> bool:
+    """Of the running test function, or of its script."""
+    return name in (*_labels.get(_running, ()), *getattr(sys.modules["__main__"], "TEST_LABELS", ()))
 
 
 def skip_part(reason: str) -> None:
@@ -53,6 +63,8 @@ def fail_later(reason: str) -> None:
 
 def _run_one(function: Callable, clean_up: Callable[[bool], None]) -> tuple[str, list[str]]:
     """Returns the verdict and its reasons."""
+    global _running
+    _running = function
     slow, script_skips = [], len(_skips)
     try:
         function()

@@ -17,6 +17,8 @@ from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from ledger import Load  # noqa: E402
 from lib import Node, check, in_time, labels, main, skip, take_seed  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 CUTS = int(os.environ.get("CUTS") or (60 if os.environ.get("DURAMEN_LONG") else 12))
 
 

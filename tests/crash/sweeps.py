@@ -14,7 +14,7 @@ sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder)
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from lib import ConnectionLost, Node, RespError, check, encode, eventually, in_time, labels, main, skip, take_seed  # noqa: E402
 
-TEST_LABELS = ["disk"]
+TEST_LABELS = ["disk", "spread"]
 
 ROUNDS = int(os.environ.get("ROUNDS") or 10)
 ELEMENTS = int(os.environ.get("ELEMENTS") or 4000)

@@ -531,10 +531,34 @@ uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range,
 
 enum err node_bucket_find(struct node *node, struct bytes name, uint16_t *bucket_out)
 {
+    if (database_of_name(name, bucket_out))
+        return *bucket_out < node_databases(node) ? OK : ERR_INVALID;
     if (node->bucket[0] == '\0' || !bytes_equal(bytes_of_text(node->bucket), name))
         return ERR_NOT_FOUND;
     *bucket_out = NODE_BUCKETS_NUMBERED;
     return OK;
+}
+
+enum err node_bucket_find_current(struct node *node, struct bytes name, uint16_t *bucket_out)
+{
+    return node_bucket_find(node, name, bucket_out);
+}
+
+uint32_t node_databases(const struct node *node)
+{
+    (void)node;
+    return NODE_BUCKETS_NUMBERED;
+}
+
+bool node_range_is_used(const struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+    return true;
+}
+
+void node_count_command(struct node *node, uint16_t bucket, uint16_t origin)
+{
+    (void)node, (void)bucket, (void)origin;
 }
 
 enum err node_bucket_create(struct node *node, struct bytes name,
@@ -1350,6 +1374,19 @@ enum err node_regroup_gather(
 {
     (void)node, (void)bucket, (void)slot, (void)bytes, (void)limit;
     return ERR_UNSUPPORTED;
+}
+
+enum err node_regroup_spread_initial(struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    return ERR_UNSUPPORTED;
+}
+
+uint64_t node_regroup_fence_index(
+    struct node *node, uint16_t range, uint16_t bucket, uint32_t switched)
+{
+    (void)node, (void)range, (void)bucket, (void)switched;
+    return 0;
 }
 
 bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step step, uint64_t number)

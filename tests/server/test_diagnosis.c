@@ -336,6 +336,6 @@ Test(diagnosis, everything_at_once_fits)
             .disk_total = 100 * GIB};
     }
     becomes(VERDICT_NO_WRITES, 3000);
-    cr_assert_eq(verdict.note_count + 3, VERDICT_NOTES_MAX); /* verdict.c adds three on buckets */
+    cr_assert_eq(verdict.note_count + 5, VERDICT_NOTES_MAX); /* layout_advice.c adds five */
     SAYS(verdict.why, "and 5 more are dead");
 }

@@ -168,6 +168,7 @@ def test_steps_are_refused_out_of_turn():
         eventually(lambda: step("POST", "bb?step=begin") == (200, {"done": 0}), what="the end of what the bucket had")
 
 
+@labels("spread")
 def test_what_was_cleared_in_part_comes_again():
     keys = [key_of_range(wanted, 8, "k").encode() for wanted in (1, 2)]
     for nodes in (1, 2):  # a node alone clears all ranges at once, a cluster one after the other

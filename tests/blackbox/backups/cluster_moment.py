@@ -14,6 +14,8 @@ import lib  # noqa: E402
 from cluster import Cluster, RespError, check, eventually, key_of_range, main, temp_folder  # noqa: E402
 from lib import labels  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 RANGES = 16
 
 

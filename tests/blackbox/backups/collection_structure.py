@@ -14,6 +14,8 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, check, eventually, labels, main, run, take_seed, temp_folder  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 ARGS = ["--ranges", "2", "--memory", "16MiB"]
 FAR = 4102444800000
 PARTS, LARGE = 2048, 0x80

@@ -12,7 +12,7 @@ import sys
 from typing import NamedTuple
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import SOURCE, Node, check, eventually, main, temp_folder  # noqa: E402
+from lib import SOURCE, Node, check, eventually, labels, main, temp_folder  # noqa: E402
 from regroup_backup import FAR, back_up, info, restored_folder, set_layout, succeed  # noqa: E402
 
 # Where a kind's sample is found afterwards. "moved" is in the staged set, and "flushed" is gone after FLUSHALL.
@@ -199,6 +199,7 @@ def check_regrouping(node: Node, before: dict[str, list[Entry]]) -> None:
     eventually(lambda: info(client)["bytes"] > 9000, what="the new count of the usage")
 
 
+@labels("spread")
 def test_every_kind_takes_every_path() -> None:
     expect("base/registry.h", set(NUMBERS), set(KINDS))
     expect("base/registry.h", set(re.findall(r"\(META_\w+, (\w+),", REGISTRY)), META_RESTORED | META_LEFT)

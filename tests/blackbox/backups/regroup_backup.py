@@ -17,6 +17,8 @@ from cluster import Cluster, check, eventually, key_of_range, main, temp_folder 
 from lib import Client, Node, Result, labels, run  # noqa: E402
 from released import V0_7, released  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 ARGS = ["--ranges", "4"]
 FAR = 4102444800000
 READS = {"string": ("GET",), "list": ("LRANGE", 0, -1), "hash": ("HGETALL",), "zset": ("ZRANGE", 0, -1, "WITHSCORES")}

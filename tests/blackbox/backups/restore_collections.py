@@ -120,6 +120,7 @@ def restore_twice(file, expected, target):
     compare(target, expected, ["1", "2", "queue"])
 
 
+@labels("spread")
 def test_into_a_folder_and_into_other_ranges():
     with Node(args=["--ranges", "4"]) as node:
         prepare_source(node.client())
@@ -131,6 +132,7 @@ def test_into_a_folder_and_into_other_ranges():
         restore_twice(file, expected, target)
 
 
+@labels("spread")
 def test_only_a_backup_that_older_programs_would_misread_has_the_new_format():
     for command in (("SADD", "s", 1), ("SET", "k" * 401, 1), ("BUCKET", "CREATE", "queue", "MODE", "leader", "TOGETHER")):
         with Node(args=["--ranges", "2"]) as node:
@@ -140,7 +142,7 @@ def test_only_a_backup_that_older_programs_would_misread_has_the_new_format():
                     check(file.read(9)[8] == form, write_first)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_long_keys_without_a_leader_need_the_new_format_too():
     def back_up_as(node, form):
         name = back_up(node)[0]
@@ -162,7 +164,7 @@ def test_long_keys_without_a_leader_need_the_new_format_too():
         back_up_as(node, 5)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_from_three_nodes_into_one_and_five():
     with Cluster(3, ranges=8) as cluster:
         prepare_source(cluster.client(0))
@@ -218,9 +220,10 @@ def test_what_expires_meanwhile_leaves_nothing():
         client.must("HPEXPIREAT", "small hash", end_ms, "FIELDS", 3, "f0", "f1", "f2")
         file = back_up(node)[0]
     with Node(args=["--ranges", "8"]) as target:
+        empty = back_up(target)[1]
         time.sleep(max(0, end_ms / 1000 - time.time()))
         restore(file, target)
-        eventually(lambda: target.client().cmd("DBSIZE") == 4 and back_up(target)[1] < 30, what="all of it is gone")
+        eventually(lambda: target.client().cmd("DBSIZE") == 4 and back_up(target)[1] < empty + 25, what="all of it is gone")
 
 
 @labels("long")

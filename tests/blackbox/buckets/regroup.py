@@ -18,6 +18,8 @@ from cluster import (  # noqa: E402
     take_seed, temp_folder)
 from lib import SOURCE, Client, labels, skip  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 RANGES = 8
 LONG = bool(os.environ.get("DURAMEN_LONG"))
 
@@ -197,7 +199,7 @@ def test_what_does_not_gather() -> None:
         client.must("MSET", *[word for i in range(40) for word in (i, "x" * 1000)])
         check(client.must("MSETNX", A, 1, B, 2) == 1)
         client.must("SELECT", 1)
-        client.must("MSET", A, 1, *[word for i in range(40) for word in (i, "x" * 1000)])
+        client.must("MSET", A, 1, *[word for i in range(120) for word in (i, "x" * 1000)])
         check("--gather-limit" in refusal(client) and "BUCKET SET 1 TOGETHER" in refusal(client))
         client.must("SELECT", 2)
         set_layout(client, "SPREAD", 2)
@@ -224,7 +226,7 @@ def test_a_few_large_values_do_not_make_a_bucket_too_large() -> None:
 
 
 @labels("long")
-def test_the_limit_holds_for_gathers_that_begin_at_once() -> None:
+def test_the_limit_is_for_each_bucket_by_itself() -> None:
     with ready_cluster(args=("--gather-limit", "64KiB")) as cluster:
         clients = [node.enter(bucket) for bucket, node in enumerate(cluster)]
         for client in clients:
@@ -235,7 +237,7 @@ def test_the_limit_holds_for_gathers_that_begin_at_once() -> None:
         time.sleep(0.05)
         cluster[0].thaw()
         replies = [client.read() for client in clients]
-        check(replies.count([]) == 1 and str(replies).count("--gather-limit") == 2, replies)
+        check(replies == [[]] * 3, replies)
 
 
 @labels("long")

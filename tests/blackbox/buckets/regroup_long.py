@@ -10,7 +10,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, main  # noqa: E402
 from lib import Client  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["long", "spread"]
 
 
 def is_regrouping(cluster: Cluster) -> bool:

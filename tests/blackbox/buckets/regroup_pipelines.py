@@ -11,7 +11,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, key_of_range, main  # noqa: E402
 from lib import Client  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["long", "spread"]
 
 RANGES = 8
 A, B = key_of_range(2, RANGES), key_of_range(5, RANGES)

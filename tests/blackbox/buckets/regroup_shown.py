@@ -12,7 +12,7 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ClusterNode, check, eventually, key_of_range, main, small_disk  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["long", "spread"]
 
 RANGES = 8
 A, B = key_of_range(2, RANGES), key_of_range(5, RANGES)
@@ -149,6 +149,7 @@ def test_a_full_disk_is_noted() -> None:
         cluster.settle(replicas=2)
         client = other.client()
         eventually(lambda: client.cmd("BUCKET", "SET", 1, "TOGETHER") == "OK")
+        other.enter(1).must("SET", "key", 1)
         check(notes(other, f"must fit on {small.name}") == [])
         fill_up(folder)
         eventually(lambda: notes(other, f"bucket 1 is in one range and must fit on {small.name}"), what="the note")

@@ -13,6 +13,8 @@ from cluster import (  # noqa: E402
     KNOWN_ERRORS, Cluster, ConnectionLost, RespError, answered, check, eventually, main, take_seed)
 from lib import Node, labels, run  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 KEYS = ["key%d" % i for i in range(20)]
 
 
@@ -73,7 +75,8 @@ def test_one_redis_through_any_node():
             check(client.cmd("JOB", "RUN", "kept", "KEYS", 2, "a", "b") == b"a program", "names are not in bucket 0")
             check(transact(client, ("SELECT", 1), ("SET", "a", 1), ("MSET", "b", 1, "c", 1)) == ["OK"] * 3)
             refused(transact(client, ("SET", "a", 2), ("SELECT", 0), ("SET", "a", 2)), "CROSSSLOT")
-            refused(transact(client, ("FLUSHALL",)), "several nodes")
+            node.client().must("SET", "in bucket 0", 1)
+            refused(transact(client, ("FLUSHALL",)), "has keys in other ranges")
             refused(client.cmd("COPY", "a", "a", "DB", 0), "CROSSSLOT")
             direct = node.client()
             direct.must("CLUSTER", "SLOTS")

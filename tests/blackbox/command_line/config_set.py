@@ -15,7 +15,7 @@ from lib import SOURCE, Node, RespError, check, eventually, labels, main, run, t
 CHANGES = {
     "allowed-hosts": ("a.example, b.example", "a.example,b.example"), "client-memory": ("1GiB", "1073741824"),
     "connections": ("20", "20"), "deadline-ms": ("500", "500"), "idle-timeout": ("5min", "300"), "jobs-timeout": ("3s", "3"),
-    "gather-limit": ("1MiB", "1048576"),
+    "gather-limit": ("1MiB", "1048576"), "follow-clients": ("off", "no"),
     "log-format": ("json", "json"), "log-level": ("debug", "debug"), "notify-keyspace-events": ("g", "g"),
     "output-limit": ("64KiB", "65536"), "redis-cluster": ("no", "no"), "replace-after": ("off", "off"),
     "script-memory": ("1MiB", "1048576"), "script-timeout": ("100ms", "100ms"), "sentinel-names": ("ours", "ours"),
@@ -45,7 +45,7 @@ def test_each_setting_changes_or_names_its_flag():
         for name, value in zip(before[::2], before[1::2]):
             if not name.startswith(b"tls-"):
                 check(client.cmd("CONFIG", "SET", name, value) == "OK", "it is that already", name, value)
-        for name in names - documented():
+        for name in names - documented() - {"databases"}:  # that has the text of Redis
             said = str(client.cmd("CONFIG", "SET", "log-level", "debug", name, "7"))
             check("restart the node with --%s " % name in said or "fixed at" in said, name, said)
         for name, (typed, _) in CHANGES.items():

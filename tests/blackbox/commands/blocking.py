@@ -183,7 +183,7 @@ def test_on_one_node():
         check(one.closed_by_server())
 
 
-@labels("long")
+@labels("long", "spread")
 def test_through_three_nodes():
     with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         for each in EVERYWHERE:
@@ -206,7 +206,7 @@ def test_who_waits_is_not_idle():
 # ---- nodes come and go
 
 
-@labels("long")
+@labels("long", "spread")
 def test_a_single_node_is_joined():
     with Cluster(1, ranges=4) as cluster:
         keys = [key_of_range(i + 1, 4) for i in range(4)]
@@ -290,12 +290,12 @@ def queues_outlive(go, back):
         check(sorted(taken) == sorted(pushed), len(taken), len(pushed))
 
 
-@labels("long")
+@labels("long", "spread")
 def test_leaders_are_killed():
     queues_outlive(lambda node: node.kill9(), lambda node: node.start())
 
 
-@labels("long")
+@labels("long", "spread")
 def test_leaders_hang():
     queues_outlive(lambda node: node.freeze(), lambda node: node.thaw())
 

@@ -203,7 +203,7 @@ def roles(cluster):
     return (leader, *(node for node in cluster if node is not leader))
 
 
-@labels("long", "serial")
+@labels("long", "serial", "spread")
 def test_through_three_nodes():
     with Cluster() as cluster:
         leader, first, second = roles(cluster)
@@ -212,7 +212,7 @@ def test_through_three_nodes():
         use_lists_and_streams(leader.client(SECONDS), first)
 
 
-@labels("long", "serial")
+@labels("long", "serial", "spread")
 def test_the_leader_dies_during_a_union():
     with Cluster() as cluster:
         leader, first, _ = roles(cluster)
@@ -251,7 +251,7 @@ def restore_during_a_purge(leader, entry):
     verify(leader)
 
 
-@labels("long", "serial")
+@labels("long", "serial", "spread")
 def test_a_restore_restarts_a_purge():
     for count in (1, 3):
         with Cluster(count) as cluster:
@@ -259,7 +259,7 @@ def test_a_restore_restarts_a_purge():
             restore_during_a_purge(nodes[0], nodes[-1])
 
 
-@labels("long", "serial")
+@labels("long", "serial", "spread")
 def test_long_commands_wait_for_their_turn_without_working():
     for count in (1, 3):
         with Cluster(count) as cluster:

@@ -9,7 +9,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, answered  # noqa: E402
+from cluster import KEEP_LEADER, Cluster, answered  # noqa: E402
 from lib import Node, RespError, check, eventually, in_time, labels, main, take_seed  # noqa: E402
 
 SEED = take_seed()
@@ -209,7 +209,7 @@ def test_a_transaction_logs_each_page_once():
 @labels("long")
 def test_the_work_of_a_transaction_is_limited():
     costly = ("SRANDMEMBER", "{s}", -4194000)  # pays nearly all steps beforehand, and so ends at once
-    with Cluster(3) as cluster:
+    with Cluster(3, args=KEEP_LEADER) as cluster:
         cluster.client().must("SADD", "{s}", "x")
         for i in range(3):  # where the key is led, and forwarded
             client = cluster.client(i)

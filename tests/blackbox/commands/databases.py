@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, main  # noqa: E402
-from lib import Client, Node  # noqa: E402
+from lib import Client, Node, labels  # noqa: E402
 
 TEST_LABELS = ["long"]
 
@@ -80,6 +80,7 @@ def test_on_one_node() -> None:
         eventually(lambda: not any(json.loads(node.http("GET", "/status")[2])["collections"].values()), what="the removal of all pages")
 
 
+@labels("spread")
 def test_through_each_of_three_nodes() -> None:
     with Cluster(3, ranges=8) as cluster:
         eventually(lambda: cluster.client().cmd("BUCKET", "SET", 15, "SPREAD") == "OK", what="the level")

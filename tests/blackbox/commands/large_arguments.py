@@ -35,6 +35,7 @@ def stored(node):
     return [int(line.split()[1]) for line in lines if line.startswith(names)]
 
 
+@labels("spread")
 def test_each_type_is_copied_whole():
     with Node() as node:
         with node.client() as client:
@@ -59,6 +60,7 @@ def test_each_type_is_copied_whole():
                 check(content(client, kind, kind) == wanted[kind], kind)
 
 
+@labels("spread")
 def test_a_collection_larger_than_a_log_record_is_renamed():
     with Node() as node, node.client() as client, node.client() as other:
         fill(client, "list", "a", 40, MIB)
@@ -76,6 +78,7 @@ def test_a_collection_larger_than_a_log_record_is_renamed():
         check(sorted(client.must("KEYS", "*")) == [b"e", b"runs"])
 
 
+@labels("spread")
 def test_a_quota_counts_the_renamed_collection_once():
     def used():
         return int(client.must("INFO", "memory").split(b"used_memory:")[1].split()[0])
@@ -92,7 +95,7 @@ def test_a_quota_counts_the_renamed_collection_once():
         check(client.must("EXISTS", "cold", "c") == 2, "the copy has evicted a key")
 
 
-@labels("long")
+@labels("long", "spread")
 def test_a_crash_during_the_copy_leaves_nothing_behind():
     with Node() as node:
         with node.client() as client, node.client() as other:

@@ -7,7 +7,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, RespError, check, eventually, main  # noqa: E402
-from lib import Node  # noqa: E402
+from lib import Node, labels  # noqa: E402
 
 
 def expect(client, commands, replies):
@@ -94,6 +94,7 @@ def expect_refused_watch(client, keys, error):
     expect(client, "MULTI; PING; EXEC", ["OK", "QUEUED", ["PONG"]])
 
 
+@labels("spread")
 def test_a_watch_that_only_duramen_refuses():
     with Cluster(2, ranges=2, args=["--client-memory", "1MiB", "--gather-limit", 0]) as cluster:
         cluster.client().must("BUCKET", "CREATE", "leaderless", "MODE", "quorum")

@@ -169,6 +169,7 @@ def keeps_to_one_range(client, key, other):
     check(client.must("EVAL_RO", "return redis.call('get', ARGV[1])", 0, key) == b"2")
 
 
+@labels("spread")
 def test_through_every_node():
     with Cluster(3, ranges=RANGES, args=[*SMALL, *STAY_SPREAD]) as cluster:
         clients, keys = [node.client() for node in cluster], every_range()
@@ -195,7 +196,7 @@ def test_through_every_node():
             check(answered(client, "FCALL", "lib_f", 0) == 5)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_scripts_outlast_all_nodes_and_need_no_round_trip():
     with Cluster(5, ranges=RANGES, args=SMALL) as cluster:
         keys = every_range()
@@ -216,7 +217,7 @@ def test_scripts_outlast_all_nodes_and_need_no_round_trip():
         check(questions <= 5 * (20 * (time.monotonic() - began) + 10), questions)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_readers_use_the_copy_and_what_is_known_needs_no_catalog():
     with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
         read = "return redis.call('get', KEYS[1])"
@@ -316,7 +317,7 @@ def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
             check(client.must("FUNCTION", "LOAD", "REPLACE", library(turn) + " for i = 1, 2e6 do end") == b"lib")
 
 
-@labels("long")
+@labels("long", "spread")
 def test_modes_of_buckets():
     with Cluster(3, ranges=RANGES, args=SMALL) as cluster:
         for mode in "directory", "quorum", "gossip":

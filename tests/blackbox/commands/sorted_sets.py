@@ -98,6 +98,7 @@ def check_ranges(client):
     same(client.must("TYPE", "{a}d"), "zset")
 
 
+@labels("spread")
 def test_keys_through_three_nodes():
     with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         for mode in ("directory", "quorum", "gossip"):

@@ -323,7 +323,7 @@ def test_other_modes():
         refused(clients[0].cmd("XREAD", "BLOCK", 0, "STREAMS", "s", "$"), "NOTINMODE")
 
 
-@labels("long")
+@labels("long", "spread")
 def test_waiting_through_each_node():
     with Cluster(3, ranges=4, args=STAY_SPREAD) as cluster:
         first = cluster.client()

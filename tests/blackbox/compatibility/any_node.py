@@ -6,7 +6,7 @@ import resource
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, check, eventually, main  # noqa: E402
+from cluster import KEEP_LEADER, Cluster, check, eventually, main  # noqa: E402
 from lib import Node  # noqa: E402
 
 TEST_LABELS = ["long"]
@@ -33,7 +33,7 @@ def waiter(node, command):
 
 
 def test_a_pipeline_serves_blocked_clients_after_each_command():
-    with Cluster(3, ranges=1) as cluster:
+    with Cluster(3, ranges=1, args=KEEP_LEADER) as cluster:
         eventually(lambda: cluster.client().cmd("BLPOP", "q", 0.001) is None, what="the level rises")
         for node in cluster:
             client = node.client()
@@ -74,7 +74,7 @@ def scan_in_turn(pool, *command):
 
 def test_a_scan_goes_on_through_any_node():
     names = [b"m%04d" % i for i in range(600)]
-    with Cluster(3, ranges=4) as cluster:
+    with Cluster(3, ranges=4, args=KEEP_LEADER) as cluster:
         writer = cluster.client()
         eventually(lambda: writer.cmd("SADD", "s", *names) == 600, what="the level rises")
         writer.must("HSET", "h", *[word for name in names for word in (name, 1)])
@@ -149,7 +149,7 @@ def test_a_monitor_sees_the_clients_of_all_nodes():
         return sorted(monitor.read().split("] ", 1)[1] for _ in range(count))
 
     script = "return redis.call('INCR', KEYS[1])"
-    with Cluster(3, ranges=1) as cluster:
+    with Cluster(3, ranges=1, args=KEEP_LEADER) as cluster:
         clients = [node.client() for node in cluster]
         eventually(lambda: all(client.cmd("EVAL", script, 1, "n") in range(999) for client in clients))
         monitors = []

@@ -12,7 +12,7 @@ import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KNOWN_ERRORS, Cluster, RespError, check, eventually, in_time, main, range_of  # noqa: E402
-from lib import SOURCE, Client, Node, skip, skip_part  # noqa: E402
+from lib import SOURCE, Client, Node, labels, skip, skip_part  # noqa: E402
 
 TEST_LABELS = ["long"]
 
@@ -132,6 +132,7 @@ def leader_by_answer(cluster, node, client, key, value):
     return name if answer == expected else None
 
 
+@labels("spread")
 def test_who_asks_for_the_slots_is_told_where_to_go_and_nobody_else():
     with Cluster(3, ranges=8) as cluster:
         spread(cluster)
@@ -156,6 +157,7 @@ def test_who_asks_for_the_slots_is_told_where_to_go_and_nobody_else():
             check(direct.must("GET", "key1") == b"1" and direct.must("GET", "key2") == b"2")
 
 
+@labels("spread")
 def test_a_transaction_is_sent_to_its_leader_whole():
     with Cluster(3, ranges=8, args=DIRECT) as cluster:
         spread(cluster)
@@ -183,6 +185,7 @@ def test_a_transaction_is_sent_to_its_leader_whole():
         check(replies[:3] == ["OK", "QUEUED", "QUEUED"] and replies[3].word == "CROSSSLOT", replies)
 
 
+@labels("spread")
 def test_a_readonly_connection_reads_from_the_replica():
     with Cluster(3, ranges=8, args=DIRECT) as cluster:
         leader_of = known(cluster)
@@ -269,12 +272,14 @@ def install_node_clients():
         skip_part(why.stdout.decode().strip())
 
 
-def start_clients(cluster):
+def start_clients(cluster, cluster_enabled=True):
     """Those that this machine has."""
     loads, ports = [], [str(node.resp_port) for node in cluster]
     here = os.path.join(SOURCE, "tests", "clients")
     if os.path.exists(os.path.join(BUILD, "clients", "installed-lock.json")):
         loads += [Load(["node", os.path.join(BUILD, "clients", "load.mjs"), name] + ports) for name in ("ioredis", "node-redis")]
+    if not cluster_enabled:
+        return loads
     for python in (sys.executable, "/usr/bin/python3"):
         if subprocess.run([python, "-c", "import redis.cluster"], stderr=subprocess.DEVNULL).returncode == 0:
             loads.append(Load([python, os.path.join(here, "load.py")] + ports))
@@ -344,6 +349,20 @@ def test_clients_follow_the_leaders():
         eventually(lambda: forwarded(cluster) < 0.02, what="clients use the nodes that came back")
         reports = [load.stop() for load in loads]
         for report in reports:
+            judge(cluster, report)
+
+
+@labels("long")
+def test_clients_work_with_the_default_settings():
+    with Cluster(3, ranges=8) as cluster:
+        known(cluster)
+        loads = start_clients(cluster, cluster_enabled=False)
+        for victim in cluster if loads else []:
+            eventually(lambda: victim.metric("duramen_commands_total") > 1000, what="the clients use each node")
+            victim.kill9()
+            victim.start()
+            cluster.settle()
+        for report in [load.stop() for load in loads]:
             judge(cluster, report)
 
 

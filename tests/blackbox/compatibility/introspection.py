@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, key_of_range, private  # noqa: E402
-from lib import Client, Node, RespError, check, encode, eventually, main  # noqa: E402
+from lib import Client, Node, RespError, check, encode, eventually, labels, main  # noqa: E402
 
 
 def fields(reply):
@@ -129,6 +129,7 @@ def is_in_info(client, line):
     return line.encode() + b"\r\n" in client.must("INFO", "clients", "persistence", "stats")
 
 
+@labels("spread")
 def test_client_pause():
     with Cluster(2, ranges=4, settle=False) as cluster:
         cluster.settle(replicas=2)
@@ -219,6 +220,7 @@ def test_saves_succeed():
         check(is_in_info(client, "rdb_saves:2") and client.cmd("BGSAVE", "NOW") == RespError("ERR syntax error"))
 
 
+@labels("spread")
 def test_every_node_is_sentinel_and_master():
     with Cluster(3, ranges=4) as cluster:
         ports = [node.resp_port for node in cluster]

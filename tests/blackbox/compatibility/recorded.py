@@ -21,7 +21,7 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 import sequences  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import KEEP_LEADER, Cluster  # noqa: E402
 from lib import Client, Node, check, labels, main  # noqa: E402
 
 FOLDER = os.path.join(lib.SOURCE, "tests", "golden", "sequences")
@@ -121,7 +121,7 @@ def test_the_others_on_one_node():
 
 @labels("long")
 def test_all_through_each_of_three_nodes():
-    with Cluster(3, ranges=4) as cluster:
+    with Cluster(3, ranges=4, args=KEEP_LEADER) as cluster:
         for first, node in enumerate(cluster):
             replay(node.resp_port, range(first, SEQUENCES, len(cluster)))
 

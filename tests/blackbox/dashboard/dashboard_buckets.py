@@ -8,7 +8,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import Cluster, check, eventually, main  # noqa: E402
-from lib import skip  # noqa: E402
+from lib import labels, skip  # noqa: E402
 from dashboard import CONTRAST, page_of  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
 
@@ -53,6 +53,7 @@ def test_buckets_are_followed():
         check(browser.complaints() == [], browser.complaints())
 
 
+@labels("spread")
 def test_a_regrouping_is_followed():
     with Cluster(3) as cluster, Browser() as browser:
         client = cluster[1].client()

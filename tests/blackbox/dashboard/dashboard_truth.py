@@ -17,7 +17,7 @@ from lib import labels, skip  # noqa: E402
 from dashboard import check_readable, page_of, views  # noqa: E402
 from situations import KEYS, agreed_report, situations  # noqa: E402
 
-TEST_LABELS = ["cluster"]
+TEST_LABELS = ["cluster", "spread"]
 
 PICTURES = sys.argv[2] if sys.argv[1:2] == ["--pictures"] else None
 DWELL_SECONDS = 20  # before a picture, so that the charts have something to show

@@ -90,6 +90,7 @@ def served(replies):
             raise reply
 
 
+@labels("spread")
 def test_through_any_node():
     with Cluster(3, ranges=RANGES) as cluster:
         clients = [node.client() for node in cluster]
@@ -162,7 +163,7 @@ def test_while_nodes_die_and_hang():
             reaches(client, subscribers)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_nothing_is_lost_with_a_leader():
     """Each message of a client whose own node lives comes once, and its write is there by then."""
     with Cluster(3, ranges=RANGES) as cluster:

@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, key_of_range  # noqa: E402
-from lib import Node, PushReply, check, eventually, main  # noqa: E402
+from lib import Node, PushReply, check, eventually, labels, main  # noqa: E402
 
 TEST_LABELS = ["io"]
 
@@ -220,6 +220,7 @@ def derived_key_changes_before_the_reply(cluster):
         check(told(client) in ([key], None), "the stale reply is never invalidated")
 
 
+@labels("spread")
 def test_derived_keys_on_three_nodes():
     with Cluster(3, ranges=8, args=["--memory", "64MiB"]) as cluster, cluster[0].client() as writer:
         for wanted in range(1, 9):

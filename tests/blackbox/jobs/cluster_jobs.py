@@ -106,6 +106,7 @@ def mistakes_change_nothing(client):
     check(refused(client.cmd("JOB", "SHOW", "bad"), "no job 'bad'"))
 
 
+@labels("spread")
 def test_mistakes_are_one_error_and_change_nothing():
     with start(3) as cluster:
         for node in cluster:
@@ -271,6 +272,8 @@ def test_too_many_jobs_are_refused():
     with start(1) as cluster:
         client = cluster.client()
         client.must("JOB", "DEFINE", "slow", NOTE % 10000)
+        check(submit_all(client, "slow", "k", range(16000))[1] == [], "a gathered database has the room of all ranges")
+        client.must("SELECT", "spread")
         taken, errors = submit_all(client, "slow", "k", range(16000))
         check(len(taken) >= 10000 and errors and refused(errors[0], "OOM 10000 jobs wait already"), len(taken), errors[:1])
 
@@ -326,7 +329,7 @@ def test_jobs_of_a_leader_that_is_gone_happen_once():
             in_time(any(left), "nothing was left to do")
 
 
-@labels("long")
+@labels("long", "spread")
 def test_jobs_run_in_order_whichever_node_took_them():
     """Submitted through one node after the other, while the lead of their range moves and some are cancelled."""
     with start(3) as cluster:

@@ -37,6 +37,7 @@ STEPS = re.compile(r"^```(\w*)\n(.*?)\n```$|<(http://127\.0\.0\.1:\d+/)>", re.M 
 
 def lines_of(text, figures_vary):
     if figures_vary:
+        text = re.sub(r"its leader is n[13]$", "its leader is alive", text, flags=re.M)
         text = re.sub(r"(?<![\w.:])[0-9][0-9,.:]*(?: ?(?:[KMGT]i?B|B|s|min)\b|%)?(?![\w:])", "N", text)
         text = re.sub(r" +", " ", text)
     return [line.rstrip() for line in text.split("\n") if line.strip()]

@@ -96,6 +96,18 @@ def test_recorded_streams() -> None:
         check(node.client().pipeline([("INCR", "before"), ("GET", "after")]) == [2, None])
 
 
+def test_a_database_above_15_is_followed() -> None:
+    with Peer("--databases", 256) as peer, Cluster(2, args=[*SMALL, "--databases", 256]) as cluster:
+        peer.client.must_all([("SELECT", 200), ("MSET", "copied", 1, "moved", 2)])
+        with Background(cluster[1], "follow", peer.url) as follower:
+            follower.catch_up(peer)
+            peer.client.must_all([("MOVE", "moved", 17), ("SELECT", 255), ("SET", "swapped", 3), ("SWAPDB", 255, 40)])
+            follower.catch_up(peer)
+            check(refused(cluster[0].enter(17).cmd("INCR", "moved"), "READONLY"))
+            duramen(cluster[0], "follow", "--promote")
+        check([cluster[0].enter(db).must("INCR", key) for db, key in ((200, "copied"), (17, "moved"), (40, "swapped"))] == [2, 3, 4])
+
+
 def test_a_followed_bucket_changes_only_with_its_source() -> None:
     with Peer() as peer, Cluster(3, args=SMALL) as cluster, Background(cluster[0], "follow", peer.url) as follower:
         cluster[0].enter(9).must("SET", "mine", 1)
@@ -270,6 +282,7 @@ def test_random_commands_while_all_is_killed() -> None:
             writer, patterns = Client(peer.port), COMMANDS
             if peer.info("redis_version").startswith("8.0."):  # its own replicas lose a field's expiry at HINCRBYFLOAT
                 patterns = [each.replace("HINCRBYFLOAT H W", "HINCRBYFLOAT H lasting") for each in COMMANDS]
+                skip_part("HINCRBYFLOAT of expiring fields: Redis 8.0 replicates it wrongly")
             with Background(cluster[0], "follow", peer.url) as follower:
                 with repeating(lambda: writer.pipeline(random_commands(rng, patterns))):
                     follower.catch_up(peer)

@@ -47,7 +47,6 @@ def test_the_files_of_three_servers() -> None:
                 duramen(node, "import", path, says="imported")
                 check_same(snapshot(client), NOTHING if pattern == "empty.rdb" else golden(folder, pattern.split(".")[0].rstrip("-*")))
                 empty(client)
-            check((b"together" in client.must("BUCKET", "INFO", 0)) == pattern.endswith("aof"), "only commands gather a bucket")
         one_file = b"".join(map(read, sorted(glob.glob(GOLDEN[1] + "/changes.aof/*.2.*"))))
         duramen(node, "import", "-", stdin=one_file + encode(["MULTI"]) + encode(["DEL", "counter"]) + b"*1\r\n$4\r\nEX", says="cut off")
         check_same(snapshot(client), golden(GOLDEN[1], "changes"))

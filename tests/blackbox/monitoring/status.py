@@ -115,6 +115,7 @@ def test_one_node():
     check(result.code == 1 and result.out == "" and "cannot be reached" in result.err, result)
 
 
+@labels("spread")
 def test_three_nodes_die_one_by_one():
     with Cluster(3, ranges=4, settle=False) as cluster:
         first, second, third = cluster
@@ -142,7 +143,7 @@ def test_a_removal_that_leaves_two_warns():
         check("either" in comes(cluster[0], "OK", "both nodes"))
 
 
-@labels("long")
+@labels("long", "spread")
 def test_nodes_that_hang():
     with Cluster(3, ranges=4) as cluster:
         comes(cluster[0], "OK")
@@ -157,7 +158,7 @@ def test_nodes_that_hang():
         check(len({comes(node, "OK").split("\n")[0] for node in cluster}) == 1)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_a_node_that_is_cut_off():
     if not can_cut():
         skip("links cannot be cut here")
@@ -171,7 +172,7 @@ def test_a_node_that_is_cut_off():
             comes(node, "OK", seconds=60)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_hand_overs_and_a_rolling_restart_refuse_nothing():
     with Cluster(3, ranges=16) as cluster:
         comes(cluster[0], "OK")
@@ -219,7 +220,7 @@ def test_watch_goes_on_through_other_members():
             watch.wait()
 
 
-@labels("long")
+@labels("long", "spread")
 def test_full_disks():
     folders = [small_disk(), small_disk()]
     with Cluster(0, ranges=4, args=["--memory", "16MiB"], settle=False) as cluster:
@@ -272,7 +273,7 @@ def test_damage_shows_until_it_is_gone():
         check(result.code == 0 and "is repaired" in result.out, result)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_five_nodes_count_each_key_once_and_repair():
     with Cluster(5, ranges=16, args=["--replace-after", "8s"]) as cluster:
         client = cluster[0].client()
@@ -308,7 +309,7 @@ def test_followers_count_keys_while_clients_write():
         in_time(unknown == 0, "times that the keys were not known", unknown)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_a_node_that_only_forwards_has_a_load():
     with Cluster(3, ranges=1) as cluster:
         leader = cluster.busiest()

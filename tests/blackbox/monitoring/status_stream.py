@@ -12,7 +12,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import key_of_range  # noqa: E402
-from lib import Node, check, eventually, main  # noqa: E402
+from lib import Node, check, eventually, labels, main  # noqa: E402
 
 TEST_LABELS = ["quick", "io"]
 
@@ -50,6 +50,7 @@ class Stream:
                 return name, data
 
 
+@labels("spread")
 def test_the_stream_tells_what_changes():
     with Node(args=["--ranges", 64]) as node:
         first = Stream(node)

@@ -71,6 +71,7 @@ def frame_of(address, *args):
     return json.loads(result.out)
 
 
+@labels("spread")
 def test_what_a_node_counts_and_who_may_see_it():
     with Node(args=["--slowlog-us", "0", "--ranges", "16"]) as node:
         client, monitor = node.client(), node.client()
@@ -117,6 +118,7 @@ def node_with_a_slow_command():
     return node
 
 
+@labels("spread")
 def test_the_screen_and_what_is_left_of_the_terminal():
     with node_with_a_slow_command() as node, Load(node, "shop", b"hot" + EVIL):
         top = ["top", "--node", node.resp_port, *FAST]
@@ -170,6 +172,7 @@ def three_nodes():
     return cluster
 
 
+@labels("spread")
 def test_three_nodes_add_up_and_one_hangs():
     with three_nodes() as cluster, Load(cluster[0], "one", "hot"), Load(cluster[1], "two", "hot"), Load(cluster[2], "three", "warm"):
         def whole():

@@ -14,7 +14,7 @@ from cluster import (  # noqa: E402
     private, range_of)
 from lib import skip  # noqa: E402
 
-TEST_LABELS = ["long", "confined"]
+TEST_LABELS = ["long", "confined", "spread"]
 
 GOOD_ROLES = ("voter", "learner")
 

@@ -9,7 +9,7 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KNOWN_ERRORS, Cluster, check, eventually, key_of_range, main, number, take_seed  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["long", "spread"]
 
 RANGES = 16
 KEYS = int(number("CLUSTER_KEYS", 4000))

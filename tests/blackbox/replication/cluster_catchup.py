@@ -10,7 +10,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Clients, check, eventually, key_of_range, main  # noqa: E402
 
-TEST_LABELS = ["long", "disk"]
+TEST_LABELS = ["long", "disk", "spread"]
 
 RANGES = 2
 ARGS = ["--memory", "64MiB", "--log-bytes", "256MiB"]  # at most 128 MiB of the log are kept for a replica

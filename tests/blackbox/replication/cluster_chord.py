@@ -10,7 +10,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Prober, RespError, check, eventually, key_of_range, main, range_of  # noqa: E402
 from lib import Node  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["long", "spread"]
 
 
 def route(node, key, bucket=None):

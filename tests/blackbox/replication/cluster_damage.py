@@ -15,7 +15,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ConnectionLost, NodeExited, RespError, check, eventually, main, number, take_seed  # noqa: E402
 
-TEST_LABELS = ["long", "disk"]
+TEST_LABELS = ["long", "disk", "spread"]
 
 PAGE = 4096
 RANGES = 8

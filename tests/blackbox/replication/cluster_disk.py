@@ -14,7 +14,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Clock, Cluster, RespError, check, eventually, in_time, main, private, small_disk, temp_folder  # noqa: E402
 from lib import skip, skip_part  # noqa: E402
 
-TEST_LABELS = ["long", "disk", "io"]
+TEST_LABELS = ["long", "disk", "io", "spread"]
 
 RANGES = 8
 REFUSALS = ("OOM", "UNKNOWN", "CLUSTERDOWN", "TRYAGAIN")

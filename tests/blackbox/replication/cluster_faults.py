@@ -17,11 +17,11 @@ import time
 
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder) for folder in ("..", "../../lib")]
 from cluster import Cluster, NodeExited, check, eventually, main, number, take_seed, temp_folder  # noqa: E402
-from lib import skip  # noqa: E402
+from lib import EXIT_USAGE, skip  # noqa: E402
 from cluster_load import Load  # noqa: E402
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 
-TEST_LABELS = ["long", "disk", "io"]
+TEST_LABELS = ["long", "disk", "io", "spread"]
 
 LONG = bool(os.environ.get("DURAMEN_LONG"))
 ROUNDS = int(number("FAULTS", 2 if LONG else 1))
@@ -48,6 +48,7 @@ def bring_back(cluster, node):
         told = node.stderr()
         if re.search(HOW_TO_GO_ON, told) is None:
             return "by itself"
+        node.expected_codes.add(EXIT_USAGE)  # a node that the cluster refuses ends by itself
         node.kill9()
     except NodeExited as exited:
         told = exited.stderr

@@ -17,7 +17,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ConnectionLost, Prober, RespError, check, in_time, main, number  # noqa: E402
 
-TEST_LABELS = ["long", "serial", "disk", "io"]
+TEST_LABELS = ["long", "serial", "disk", "io", "spread"]
 
 RANGES = 64
 

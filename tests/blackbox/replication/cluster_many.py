@@ -8,6 +8,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, main  # noqa: E402
 from lib import labels  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 NODES = 9
 INFORMED = 5  # voters of range 0 and its observers
 

@@ -8,7 +8,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Prober, check, eventually, key_of_range, main  # noqa: E402
 
-TEST_LABELS = ["long"]
+TEST_LABELS = ["long", "spread"]
 
 
 def copies(cluster, index=0):

@@ -9,7 +9,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Failures, check, eventually, main, number  # noqa: E402
 
-TEST_LABELS = ["long", "io"]
+TEST_LABELS = ["long", "io", "spread"]
 
 
 class Worker:

@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import STAY_SPREAD, Cluster, Failures, RespError, check, eventually, in_time, main  # noqa: E402
 from lib import encode, labels, run  # noqa: E402
 
-TEST_LABELS = ["io"]
+TEST_LABELS = ["io", "spread"]
 
 CROSSSLOT = ("CROSSSLOT Keys in request don't hash to the same slot: bucket 0 is too large to gather itself (--gather-limit); "
              "run BUCKET SET 0 TOGETHER")

@@ -9,6 +9,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
 from lib import Node, check, labels, main, skip  # noqa: E402
 
+TEST_LABELS = ["spread"]
+
 WRITES = 1000
 
 

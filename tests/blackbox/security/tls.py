@@ -339,6 +339,7 @@ def test_one_port_for_both_and_none_without_tls():
             check(plain.closed_by_server())
 
 
+@labels("spread")
 def test_clients_with_tls_are_told_addresses_with_tls():
     with tls_node("--replicas", "2") as first, tls_node("--join", first.ready["peer"]) as second:
         nodes = (first, second)

@@ -144,6 +144,7 @@ def backup_of(node, name, **env):
         return path, struct.unpack("<I", file.read(12)[8:])[0]
 
 
+@labels("spread")
 def test_users_are_in_backups():
     with Node() as node:
         admin = node.client()

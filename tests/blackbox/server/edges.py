@@ -7,6 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Node, NodeExited, RespError, check, eventually, main, range_of, temp_folder  # noqa: E402
+from lib import labels  # noqa: E402
 from pki import cert  # noqa: E402
 
 TEST_LABELS = ["long", "io"]
@@ -143,6 +144,7 @@ def test_a_connection_with_many_rights():
         client.must("FENCE", epochs[0], "SET", "k0", "v")
 
 
+@labels("spread")
 def test_through_another_node():
     with Cluster(3, args=["--deadline-ms", 60000]) as cluster:  # 5,000 writes and 42 MiB wait behind each other
         def elsewhere():

@@ -100,7 +100,7 @@ def test_on_one_node() -> None:
         check_reads(node, node)
 
 
-@labels("long")
+@labels("long", "spread")
 def test_through_another_node() -> None:
     with Cluster(3, ranges=1, args=ARGS) as cluster:
         eventually(lambda: cluster.client().cmd("HSET", "hash", 0, 0) == 1, what="the level")

@@ -145,7 +145,7 @@ def test_a_rolling_upgrade_under_load():
             check("damaged" not in node.stderr() and "differs" not in node.stderr(), node.stderr())
 
 
-@labels("long")
+@labels("long", "spread")
 def test_older_members_go_on_with_the_pages_of_a_newer_leader():
     model = Model()
     Node.program = released(V0_7)
