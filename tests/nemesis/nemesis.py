@@ -9,11 +9,13 @@ workloads  append  list-append transactions (MULTI, Lua, pipelines, WATCH), chec
            feed    a changefeed that resumes through any node, and must see each write once and end in the final state
            pubsub  at most once, in order, only what is committed
            cache   large collections in a bucket that evicts: each is whole or gone; the quota's count is right
+           order   whoever sees a pipelined write also sees those before it; its bucket keeps the initial layout
 faults     kill, killall, stop (SIGSTOP), term, join, remove, transfer, backup, regroup (buckets are gathered and spread),
            cut (root; in a network namespace of its own)
 at the end all replicas are compared, backups are restored (to a folder, and into a node with other ranges) and compared,
            all keys are deleted and no page of a collection may be left, and no node may have ended by itself.
-to see it fail:  --readonly (reads of old copies), or --valkey PROGRAM (a server that loses its last second when killed).
+to see it fail:  --readonly (reads of old copies), or --valkey PROGRAM (a server that loses its last second when killed);
+           for order, --extra='--initial-layout spread'.
 Exit code: 0 fine, 1 a violation, 2 the run says nothing. The last line is a summary.
 """
 
@@ -1018,6 +1020,40 @@ class Pubsub(Workload):
 
 # ---------------------------------------------------------------- eviction
 
+class Order(Workload):
+    bucket, KEYS = 4, 24
+
+    def setup(self, c):
+        self.acknowledged, self.overtaken = set(), set()
+
+    def workers(self):
+        return [self.write, self.read, self.read]
+
+    @staticmethod
+    def key(n, k):
+        return f"{k}:{n}" if n % 2 else f"{k}:{{{n}}}"
+
+    def write(self, rng, state):
+        c, n = state.setdefault("c", self.client(rng)), next(self.ids)
+        value = "x" * (20000 if n % 16 == 0 else 1)  # a range gets large values in several RPCs
+        replies = c.batch([("SET", self.key(n, k), value) for k in range(self.KEYS)] + [("RPUSH", "announced", n)]) or []
+        self.acknowledged.update((n, k) for k, reply in enumerate(replies) if c.judge(reply) == "ok")
+
+    def read(self, rng, state):
+        c = state.setdefault("c", self.client(rng))
+        status, popped = c("BRPOP", "announced", 0.2)
+        if status == "ok" and popped:
+            n = int(popped[1])
+            keys = [self.key(n, k) for k in range(self.KEYS)]
+            replies = c.batch([("EXISTS", key) for key in keys]) or []
+            self.overtaken.update((n, k) for k, reply in enumerate(replies) if reply == 0)
+            c("DEL", *keys)
+
+    def check(self, c):
+        for n, k in sorted(self.acknowledged & self.overtaken):
+            violation("pipeline-order", f"the last write of pipeline {n} was visible before its write {k}")
+
+
 class Cache(Workload):
     bucket, QUOTA = 3, 500000
     FILL = """redis.call('del', KEYS[1])
@@ -1075,6 +1111,7 @@ def compare(kind, what, one, other):
 
 
 def no_pages_left(nodes, what):
+    Client("final", Order.bucket, random.Random(0), nodes[0]).sure("DEL", "announced")
     for bucket in range(4):
         c = Client("final", bucket, random.Random(0), nodes[0])
         for key in c.sure("KEYS", "*"):
@@ -1140,6 +1177,9 @@ def run():
     for _ in range(A.nodes):
         W.add()
     W.settle()
+    for bucket in () if A.valkey else (0, 2, 3):
+        if W.rng.random() < 0.5:
+            Client("regroup", 0, W.rng).sure("BUCKET", "SET", bucket, "SPREAD")
     for workload in workloads:
         workload.setup(workload.client())
     seeds = itertools.count(A.seed * 1000)
@@ -1186,7 +1226,7 @@ if __name__ == "__main__":
 
     ap.add_argument("--seconds", type=float, default=60)
     ap.add_argument("--seed", type=int, default=int(time.time()) % 100000)
-    ap.add_argument("--workloads", type=words, default="append,bank,queue,stream,zset,feed,pubsub,cache")
+    ap.add_argument("--workloads", type=words, default="append,bank,queue,stream,zset,feed,pubsub,cache,order")
     ap.add_argument("--faults", type=words, default="kill,kill,killall,stop,stop,term,join,remove,transfer,backup,regroup,regroup",
                     help="add cut as root")
     ap.add_argument("--nodes", type=int, default=3, help="at the start, and at least")
