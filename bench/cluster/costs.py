@@ -47,7 +47,7 @@ def busiest_seconds(lab: Any, cluster: Any) -> float:
 
 def scale_out_rows(lab: Any) -> Iterator[Any]:
     lab.stop_shared()
-    clusters = {size: nodes.Cluster(lab, f"of{size}-", size, copies=3) for size in (3, 6, 9)}
+    clusters = {size: nodes.Cluster(lab, f"of{size}-", size, copies=3, settings=nodes.SPREAD) for size in (3, 6, 9)}
     for cluster in clusters.values():
         if not ring.let_leads_spread(cluster):
             raise nodes.Failure(f"the nodes lead {ring.leads_of(cluster)} ranges, and that stays so")

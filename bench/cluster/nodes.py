@@ -25,6 +25,8 @@ def load_bench_peers():
 peers = load_bench_peers()
 Failure, Skip, Row = peers.Failure, peers.Skip, peers.Row
 count, median, milliseconds = peers.count, peers.median, peers.milliseconds
+SPREAD = ("--initial-layout", "spread")  # for rows about sharding
+os.environ.setdefault("DURAMEN_FOLLOW_CLIENTS", "no")  # rows choose their leader; older programs have no such flag
 
 
 def wait_for(condition, seconds, what, pause=0.02):
@@ -113,8 +115,9 @@ class Cluster:
         return ",".join(node.resp for node in self.nodes)
 
     def leader(self, among=None):
-        """Who leads most ranges."""
-        leads = [part["leader"] for part in (among or self.nodes[0]).status()["ranges"]]
+        """Who leads the gathered buckets, or else most ranges."""
+        ranges = (among or self.nodes[0]).status()["ranges"]
+        leads = [part["leader"] for part in (ranges[:1] if ranges[0].get("gathered") else ranges)]
         name = max(set(leads), key=leads.count)
         return next((node for node in self.nodes if node.name == name), None)
 

@@ -33,11 +33,12 @@ class Probe:
 
     DRAIN = 5  # seconds for what is under way at the end
 
-    def __init__(self, nodes, ranges, pause=0.025, bucket="0"):
+    def __init__(self, nodes, ranges, pause=0.025, bucket="0", counts=False):
         self.addresses = [(host, int(port)) for host, port in (node.resp.split(":") for node in nodes)]
         self.keys = keys_of_ranges(ranges)
         self.pause = pause
         self.bucket = bucket
+        self.counts = counts  # writes are INCR
         self.requests = {part: [] for part in self.keys}  # that have ended
         self.running = True
         self.thread = threading.Thread(target=self.run, daemon=True)
@@ -64,13 +65,13 @@ class Probe:
                 turn += 1
                 address = self.addresses[turn % len(self.addresses)]
                 connection = idle[address].pop() if idle[address] else self.connect(address)
-                connection.sendall(b"SET %s %d\r\n" % (key.encode(), turn))
+                connection.sendall(b"INCR %s\r\n" % key.encode() if self.counts else b"SET %s %d\r\n" % (key.encode(), turn))
                 selector.register(connection, selectors.EVENT_READ, (address, part, time.monotonic()))
             for event, _ in selector.select(0.003):
                 connection, (address, part, sent) = event.fileobj, event.data
                 selector.unregister(connection)
                 reply = connection.recv(512)
-                error = "" if reply == b"+OK\r\n" else reply.split()[0].decode() if reply.split() else "connection lost"
+                error = "" if reply[:1] in (b"+", b":") else reply.split()[0].decode() if reply.split() else "connection lost"
                 self.requests[part].append(Request(sent, time.monotonic(), error))
                 if reply:
                     idle[address].append(connection)

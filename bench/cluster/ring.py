@@ -11,7 +11,7 @@ import threading
 import time
 import urllib.request
 
-from nodes import (Cluster, Failure, Node, Row, Skip, count, load_of, median, milliseconds, peers, processor_of,
+from nodes import (SPREAD, Cluster, Failure, Node, Row, Skip, count, load_of, median, milliseconds, peers, processor_of,
                    rate_row, rounds_of, seconds, wait_for)
 
 COPIES = 3
@@ -105,7 +105,7 @@ def off_the_mean(sizes):
 def balance_rows(lab):
     lab.stop_shared()
     keys = 50_000 if lab.options.quick else 1_000_000
-    cluster = Cluster(lab, "balance", 5, copies=COPIES)
+    cluster = Cluster(lab, "balance", 5, copies=COPIES, settings=SPREAD)
     first = cluster.nodes[0]
     try:
         lab.at_node(cluster.resp(), "--load-only", "--keys", keys)
@@ -155,7 +155,7 @@ def moves_are_done(node, name, wanted):
 
 def move_seconds(lab, row, move):
     """Five nodes with --move-keys small keys, and clients at the first four; move(cluster) returns when it is done."""
-    cluster = Cluster(lab, "move", 5, copies=3)
+    cluster = Cluster(lab, "move", 5, copies=3, settings=SPREAD)
     out = lab.path("move.json")
     try:
         lab.at_node(cluster.resp(), "--load-only", "--keys", lab.options.move_keys, "--value-size", 20)
@@ -262,7 +262,7 @@ def move_p99_rows(lab):
     size, value = (128 << 20) if lab.options.quick else (1 << 30), 1024
     keys = size * 4 // 3 // value
     flags = ["--workload", "mixed", "--ratio", "1:1", "--keys", keys, "--value-size", value, "--random-values"]
-    cluster = Cluster(lab, "moved", 3)
+    cluster = Cluster(lab, "moved", 3, settings=SPREAD)
     first, nodes = cluster.nodes[0], cluster.resp()
     try:
         lab.at_node(nodes, "--load-only", "--keys", keys, "--value-size", value, "--random-values")
@@ -297,7 +297,7 @@ def move_p99_rows(lab):
 
 
 def spread_rows(lab):
-    cluster = lab.cluster()
+    cluster = lab.cluster(*SPREAD)
     if not let_leads_spread(cluster):
         raise Failure(f"the nodes lead {leads_of(cluster)} ranges, and that stays so")
     home = leads(cluster.nodes[0])
@@ -350,7 +350,7 @@ def ranges_rows(lab):
     clusters = {}
     try:
         for ranges in (64, 1024):
-            clusters[ranges] = Cluster(lab, f"of{ranges}-", 3, settings=("--ranges", str(ranges)))
+            clusters[ranges] = Cluster(lab, f"of{ranges}-", 3, settings=("--ranges", str(ranges), *SPREAD))
             lab.at_node(clusters[ranges].resp(), "--load-only", "--keys", lab.options.keys)
             names = [node.name for node in clusters[ranges].nodes]
             lead(clusters[ranges], {part: names[part % 3] for part in leads(clusters[ranges].nodes[0])})
@@ -390,7 +390,7 @@ def cluster_backup_rows(lab):
     if zstd is None:
         raise Skip("zstd is not installed")
     keys = 1_000_000 if lab.options.quick else 5_000_000
-    cluster = Cluster(lab, "saved", 5, copies=COPIES)
+    cluster = Cluster(lab, "saved", 5, copies=COPIES, settings=SPREAD)
     try:
         lab.at_node(cluster.resp(), "--load-only", "--keys", keys, "--random-values")
         let_leads_spread(cluster)
