@@ -239,7 +239,7 @@ static void run_randomkey(struct call *call)
             bool done = false;
             if (!few && attempt == 0 && gathered != 0)
                 position = keyspace_random_start(call->host, gathered);
-            else if (!few && attempt == 0 && ranges > 1)
+            if (!few && attempt == 0 && ranges > 1)
                 position.range = (uint16_t)(1 + op_random(call->host, ranges));
             while (!done && !walk.found) {
                 enum err err = node_walk(call->node, call->view, call->bucket, &position,

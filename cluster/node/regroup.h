@@ -55,7 +55,7 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
 /* ---- what this node knows ---- */
 
 /* The slot of the databases that begin gathered or gather by themselves. Its range also has the scripts. */
-enum { SHARED_SLOT = 0 };
+enum { SHARED_SLOT = 0, SHARED_RANGE = 1 };
 /* The slot into which a bucket gathers for its own commands. */
 uint16_t node_gather_slot(const struct node *node, uint16_t bucket);
 /* The bucket may gather by itself, is not in the range of `slot`, and is not being regrouped. */

@@ -4,7 +4,6 @@
 
 #include "base/array.h"
 #include "base/units.h"
-#include "cluster/map/map.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/regroup.h"
@@ -137,9 +136,8 @@ static bool scan(struct op_host *host, uint16_t range, struct range_counts *coun
     uint64_t asked_ns, uint64_t until_ns)
 {
     uint64_t state = state_of(host->node, range);
-    bool is_shared = range == map_slot_range(SHARED_SLOT, node_ranges(host->node));
     uint64_t ns_per_key =
-        (uint64_t)SECOND * (is_shared ? 1 : node_ranges(host->node)) / KEYS_PER_SECOND;
+        (uint64_t)SECOND * (range == SHARED_RANGE ? 1 : node_ranges(host->node)) / KEYS_PER_SECOND;
     if (counts->spent_until_ns < asked_ns) counts->spent_until_ns = asked_ns;
     while (
         counts->last_state != state && counts->spent_until_ns < asked_ns + BURST_SECONDS * SECOND) {

@@ -2,7 +2,6 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/text.h"
-#include "cluster/map/map.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/usage.h"
 #include "exec/call/mode.h"
@@ -257,7 +256,7 @@ uint32_t job_limit_factor(const struct node *node, uint16_t range)
 {
     enum { FACTOR_MAX = 64 };
     uint32_t ranges = node_ranges(node);
-    if (range != map_slot_range(SHARED_SLOT, ranges)) return 1;
+    if (range != SHARED_RANGE) return 1;
     return ranges < FACTOR_MAX ? ranges : FACTOR_MAX;
 }
 
