@@ -119,7 +119,7 @@ def test_the_last_batch_of_a_killed_import_does_not_stop_the_next() -> None:
     commands = encode(["INCR", "n"]) * 3000
     with Node(args=SMALL) as node, Background(node, "import", "-") as second:
         client = node.client()
-        second.until(lambda: b"cmd=migration" in client.must("CLIENT", "LIST"), "it has read the record")
+        second.until(lambda: b"cmd=config" in client.must("CLIENT", "LIST"), "it has read the record")
         with Background(node, "import", "-") as first:
             feed(first, commands)
             first.until(lambda: client.must("MIGRATION", "COUNT", 0) == 1, "some commands have run")
@@ -137,7 +137,7 @@ def test_an_import_does_not_resume_one_that_has_finished_since() -> None:
         first.until(lambda: b"importing" in node.http("GET", "/status")[2], "it has begun")
         newest = node.client().must("CLIENT", "ID")
         with Background(node, "import", "-") as second:
-            second.until(lambda: b"cmd=migration" in client.must("CLIENT", "LIST", "ID", *range(newest + 1, newest + 9)),
+            second.until(lambda: b"cmd=config" in client.must("CLIENT", "LIST", "ID", *range(newest + 1, newest + 9)),
                          "it has read the record")
             first.process.communicate(data[-100:], 120)
             first.ends(0, "imported 60000 keys")
