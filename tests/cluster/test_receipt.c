@@ -178,6 +178,7 @@ Test(receipt, a_long_reply_is_kept_on_a_full_disk, .fini = end)
         snprintf(key, sizeof key, "k%d", i);
         if (node_admit(world.node, 5000) == OK) (void)put(key, 5000);
         run(10);
+        end_checkpoint();
     }
     cr_assert_eq(node_admit(world.node, 5000), ERR_FULL);
     reply_size = 5000;

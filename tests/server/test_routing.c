@@ -540,7 +540,7 @@ Test(routing, a_watched_absent_key_that_came_and_went_is_a_change)
     close(other);
 }
 
-Test(routing, a_watched_absent_key_does_not_outlive_a_change_of_leader)
+Test(routing, a_new_leader_without_the_log_fails_the_watch_of_an_absent_key)
 {
     int fd = dial();
     fake_node_leads_nothing(fixture->node);
@@ -555,7 +555,11 @@ Test(routing, a_watched_absent_key_does_not_outlive_a_change_of_leader)
     say(fd, "WATCH {w}a\r\n");
     answer_all();
     memset(fixture->node->serves, 1, sizeof fixture->node->serves);
-    ASK(fd, "MULTI\r\nSET {w}c 1\r\nEXEC\r\n", "+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n");
+    for (int i = 0; i <= FAKE_RANGES; i++)
+        fixture->node->terms[i]++;
+    say(fd, "MULTI\r\nSET {w}c 1\r\nEXEC\r\n");
+    answer_all();
+    EXPECT(fd, "+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n");
     close(fd);
 }
 
