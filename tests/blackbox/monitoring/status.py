@@ -14,7 +14,7 @@ from threading import Thread
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, can_cut, check, eventually, in_time, key_of_range, main, small_disk  # noqa: E402
-from lib import DURAMEN, Node, labels, own_environment, run, skip  # noqa: E402
+from lib import DURAMEN, Node, expect_outage, labels, own_environment, run, skip  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
 LABELS = {"OK": "ok", "DEGRADED": "degraded", "NO WRITES": "no_writes"}
@@ -245,6 +245,7 @@ def test_full_disks():
         eventually(lambda: write() and cluster.leaders(2)["n1"] == 0, what="it hands over by itself")
         comes(roomy, "DEGRADED", "disk of n1")
         check(refused(cluster[0], 4) == 0)
+        expect_outage()  # two of the three disks get full
         fill(cluster[1], folders[1])
         eventually(lambda: write() != "OK" and verdict(roomy)["state"] == "NO WRITES", 120, "a refusal, and the verdict says so")
         for folder in folders:
