@@ -195,8 +195,8 @@ enum err load_rdb(struct loader *loader, struct rdb_input *input)
     return ERR_CLOSED;
 }
 
-/* Files of Redis 7.0 do not say so. But the keys of a shard leave a long run of hash slots empty, although they use
- * many. */
+/* An RDB file of Redis 7.0 does not say that it is a shard. But a shard's keys use many hash slots, and still leave a
+ * long run of slots empty. */
 bool load_is_of_shard(const struct loader *loader)
 {
     enum { USED_LEAST = 64, EMPTY_LEAST = MAP_SLOTS / 4 };

@@ -47,7 +47,7 @@ enum { NODE_BUSY_MAX = 16 };
 struct node_busy {
     uint16_t bucket;
     uint32_t reads, writes, errors;
-    uint64_t crossings[CROSSINGS]; /* not each second, but in all */
+    uint64_t crossings[CROSSINGS]; /* totals, not rates */
 };
 
 static inline bool busy_has_crossings(const struct node_busy *busy)

@@ -80,7 +80,7 @@ bool together_admits(struct node *node, const struct effect *effect)
 uint32_t together_ranges(const struct node *node, uint16_t ranges_out[NODE_BUCKETS_MAX])
 {
     uint32_t count = 0;
-    bool has_initial = false; /* those are mostly empty, and count as one */
+    bool has_initial = false; /* databases with the initial layout count as one: most are empty */
     for (uint16_t id = 0; bucket_known(node, id) != NULL; id++) {
         bool is_initial = bucket_has_initial_layout(&bucket_known(node, id)->settings);
         if (is_initial && has_initial) continue;

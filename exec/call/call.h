@@ -230,10 +230,10 @@ struct call client_call(struct op_client *client, const struct command *command,
 const struct command *call_fenced(const struct call *call);
 /* Runs call->command: the one place that counts and times. Neither begins nor commits. */
 void call_run(struct call *call);
-/* Adds a command that has run to the statistics; its reply begins at `before`. */
-void call_count(const struct call *call, size_t before, uint64_t spent_ns);
 /* Likewise, for an answer that stands by itself: one that is too long becomes an error. */
 void call_run_limited(struct call *call);
+/* Adds a command that has run to the statistics; its reply begins at `before`. */
+void call_count(const struct call *call, size_t before, uint64_t spent_ns);
 /* Runs `inner`, the command that the call's COMMAND_WRAPS has among its arguments, as a part of the call. */
 void call_run_inner(struct call *call, const struct command *inner);
 /* Runs a command that may write in a transaction of its own, for which there is room, and says what its answer waits

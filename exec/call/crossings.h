@@ -11,7 +11,7 @@
 
 /* At the client's node, for a command that is being routed. */
 void crossings_check_command(const struct call *call);
-/* For a need that shows only while the command runs. */
+/* Counts a running command that turns out to need another range or bucket. */
 void crossings_count_refusal(const struct call *call, uint16_t bucket);
 
 /* Returns this node's counts. */

@@ -102,7 +102,7 @@ static bool visit_random(void *ctx, struct bytes key, const struct value *value)
     return false;
 }
 
-/* Past the last key it goes on at the first. It returns that one if keys have expired meanwhile. */
+/* The walk wraps around at the last key. If too many keys have expired meanwhile, the reply is the first key. */
 static bool answer_random(struct op_host *host, uint16_t bucket, struct node_execution *execution)
 {
     struct buffer *reply = execution->reply;

@@ -29,7 +29,7 @@ void keyspace_scan(struct call *call, const struct scan_arguments *scan);
 void keyspace_random(struct call *call);
 /* RANDOMKEY takes a random number of steps into a range, at most so many. */
 enum { RANDOM_STEPS_MAX = 256 };
-/* In a gathered bucket with more keys it starts behind its last result, and so reaches all of them in time. */
+/* In a gathered bucket with more keys, RANDOMKEY starts after its last result, and so can reach every key. */
 static inline struct node_position keyspace_random_start(const struct op_host *host, uint16_t range)
 {
     return node_position_behind(range, bytes_of(host->last_random.key, host->last_random.key_size));
