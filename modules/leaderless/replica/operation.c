@@ -437,7 +437,9 @@ void operation_on_config(struct leaderless *leaderless, const struct telling *te
     struct operation *operation = find(leaderless, telling->id);
     if (operation == NULL || operation->gossips || operation->held)
         return; /* it has asked for none */
-    if (config.index > operation->core.config.index) ask_again(leaderless, operation);
+    /* a report may have outdated that one too: then each reply would cause a request to every voter */
+    if (replica_set_of(leaderless, operation->range).config.index > operation->core.config.index)
+        ask_again(leaderless, operation);
 }
 
 static bool is_gone(const struct leaderless *leaderless, const struct operation *operation)
