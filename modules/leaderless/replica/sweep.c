@@ -28,6 +28,7 @@ struct sweep {
     bool any; /* it takes what it gets, if there is no majority */
     struct quorum_config voters;
     bool gives; /* it has all, and brings it to the new voters */
+    bool has_failed; /* an exchange of that step, later than PATIENCE_MS */
     bool done;
     uint64_t began_ns;
     uint64_t wanted_ns; /* when the range's leader last asked, by node_running_ns() */
@@ -111,7 +112,7 @@ static void begin(struct sweep *sweep, const struct quorum_config *voters)
 {
     ASSERT(sweep->fetches || voters->before_count > 0);
     sweep->voters = *voters;
-    sweep->gives = sweep->done = false;
+    sweep->gives = sweep->has_failed = sweep->done = false;
     begin_step(sweep);
     if (sweep->everywhere) list_outsiders(sweep);
 }
@@ -138,6 +139,10 @@ static bool has_enough(struct sweep *sweep)
     uint32_t lacks = count_unheard(sweep, false);
     uint64_t passed_ms = (sweep->leaderless->now_ns - sweep->began_ns) / 1000000;
     if (sweep->any) return lacks == 0 || passed_ms > SOON_MS;
+    /* the voters that stay are often a majority, and a new one would be left empty */
+    if (sweep->gives && lacks > 0 && !sweep->has_failed &&
+        leaderless_is_used(sweep->leaderless->node))
+        return false;
     return quorum_has_majority(&sweep->quorum) &&
         (!sweep->backup || lacks == 0 || passed_ms > PATIENCE_MS);
 }
@@ -151,6 +156,7 @@ static void look_at(struct sweep *sweep)
         if (sweep->fetches) node_wake(sweep->leaderless->node, sweep->awaits);
         return;
     }
+    sweep->began_ns = sweep->leaderless->now_ns;
     sweep->gives = true;
     begin_step(sweep);
 }
@@ -163,6 +169,8 @@ static void on_exchanged(void *ctx, uint16_t member, bool complete)
         /* if it failed, the next turn begins another */
         if (sweep->quorum.members[i].node == member) sweep->exchanges[i] = NULL;
     }
+    uint64_t passed_ms = (sweep->leaderless->now_ns - sweep->began_ns) / 1000000;
+    sweep->has_failed |= sweep->gives && !complete && passed_ms > PATIENCE_MS;
     quorum_set_heard(&sweep->quorum, member, complete);
     look_at(sweep);
 }
