@@ -100,6 +100,7 @@ enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
     PREFIX(META_NODE_PREFIX, node, MEMBER, SKIP, SKIP, 2) /* a member, by number */ \
     PREFIX(META_PROGRAM_PREFIX, program, MEMBER, SKIP, SKIP, 2) /* a member's version, by number */ \
     KEY(META_CLUSTER_KEY, cluster, MEMBER, SKIP, SKIP, 2) /* next member number, replication factor */ \
+    KEY(META_COMMANDED_KEY, commanded, MEMBER, SKIP, SKIP, 2) /* present once `member replicas` has run */ \
     KEY(META_LEVEL_KEY, level, MEMBER, COPY, SKIP, 5) /* the cluster's protocol level */ \
     KEY(META_PLACEMENT_KEY, placement, MEMBER, SKIP, SKIP, 2) /* the replicas of each range */ \
     KEY(META_MOVES_KEY, moves, MEMBER, COPY, SKIP, 2) /* settings for moving replicas */ \
@@ -147,7 +148,9 @@ REGISTRY_META_KEYS(REGISTRY_KEY, REGISTRY_PREFIX)
     ONE(WIRE_STOPPING, 31) /* the sender is shutting down and takes no more requests */ \
     ONE(WIRE_STAY, 32) /* control of requests that are blocked at the leader */ \
     ONE(WIRE_HOLD, 33) /* throttles client writes, so that a replica can catch up */ \
-    ONE(WIRE_PACKED, 34) /* several small messages: cluster/net/packing.h */
+    ONE(WIRE_PACKED, 34) /* several small messages: cluster/net/packing.h */ \
+    ONE(WIRE_MOVED, 35) /* a member at a new address asks whether its data directory is current */ \
+    ONE(WIRE_MOVED_REPLY, 36)
 
 enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
 

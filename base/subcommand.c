@@ -42,6 +42,7 @@ static const struct {
     {NULL, "sc|scr", "scrub"},
     {NULL, "req|requ|requi|requir|require", "requirepass"},
     {"serve|config", "rep|repl", "replicas"},
+    {"serve|config", "ac|acc|acce|accep|accept|accept-", "accept-loss"},
     {"serve|config", "da|dat", "data"},
     {"serve|config", "f|fo", "forget-after"},
     {"bench", "m", "memory"},

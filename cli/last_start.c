@@ -20,7 +20,7 @@
 
 /* They are of one start only, are in the identity, or loosen what is safe by default. */
 static const char never[] = "data|config|join|join-timeout|name|ranges|accept-loss|rescue|"
-                            "enable-debug-command|seccomp|core-dumps";
+                            "accept-older-copy|enable-debug-command|seccomp|core-dumps";
 static const char of_tls_ports[] = "tls-cert|tls-key|tls-ca|tls-clients";
 static const char for_clients[] = "listen|http|tls-listen|tls-http";
 static const char passwords[] = "requirepass|password-file";

@@ -162,6 +162,11 @@ static int run_with_settings(struct config *config, struct process *process)
         offsetof(struct config, server) == 0, "the table's fields are the server's, too");
     _Static_assert((int)CONFIG_SETTINGS <= SETTINGS_MAX, "CONFIG has room for all");
     struct settings settings = {config->rows, CONFIG_SETTINGS, .served = last_start_note, config};
+    for (int i = 0; i < CONFIG_SETTINGS; i++) {
+        const struct config_value *value = &config->values[i];
+        if (value->origin != CONFIG_DEFAULT)
+            config->rows[i].asked = value->asked != NULL ? value->asked : value->text;
+    }
     struct server_config server = config->server;
     server.machine_memory = machine_memory("");
     server.settings = &settings;

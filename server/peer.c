@@ -358,17 +358,18 @@ int peer_settle(struct server *server, struct folder *folder)
         bool early = identity.node_number != FIRST_NUMBER && !has_data(folder);
         if (peer_seeds(server) == NULL) return 0;
         if (early) return join_cluster(server, folder);
-        if (seeds_fit(server, folder, peer_seeds(server))) return 0;
+        if (seeds_fit(server, folder, identity.node_number, peer_seeds(server))) return 0;
         return SERVER_FAIL(EXIT_USAGE,
             "--join %s is another cluster than the one that %s belongs to; leave the "
             "setting out, or join with an empty folder",
             server->config.join, folder->path);
     }
-    if (peer_seeds(server) != NULL && folder_is_restored(&identity))
-        return SERVER_FAIL(EXIT_FAILED,
-            "%s holds data of a backup and cannot join another cluster; start it "
-            "without --join, then let empty nodes join it",
-            folder->path);
-    return peer_seeds(server) != NULL ? join_cluster(server, folder)
-                                      : found_cluster(server, folder);
+    if (peer_seeds(server) == NULL) return found_cluster(server, folder);
+    if (!folder_is_restored(&identity)) return join_cluster(server, folder);
+    if (seeds_fit(server, folder, FIRST_NUMBER, peer_seeds(server)))
+        return found_cluster(server, folder);
+    return SERVER_FAIL(EXIT_FAILED,
+        "%s holds data of a backup and cannot join another cluster, and one runs at %s; stop that "
+        "cluster or start without --join, then let empty nodes join this one",
+        folder->path, server->config.join);
 }

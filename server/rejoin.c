@@ -13,6 +13,7 @@
 #include "base/hash.h"
 #include "base/logger.h"
 #include "cluster/node/join.h"
+#include "cluster/node/level.h"
 #include "cluster/node/membership.h"
 #include "server/peer.h"
 
@@ -39,7 +40,7 @@ void rejoin_note_peers(struct server *server, const struct folder *folder)
     char text[FILE_SIZE], path[PATH_SIZE], fresh[PATH_SIZE];
     size_t size = describe_peers(server, text, sizeof text);
     uint64_t hash = hash64(0, bytes_of(text, size));
-    if (size == 0 || hash == server->peers_hash) return;
+    if (size == 0 || !node_knows_level(server->node) || hash == server->peers_hash) return;
     snprintf(path, sizeof path, "%s/peers", folder->path);
     snprintf(fresh, sizeof fresh, "%s/peers.new", folder->path);
     (void)unlink(fresh); /* whatever is there is not written through */

@@ -11,6 +11,7 @@
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"
 #include "server/rejoin.h"
+#include "server/wal_ends.h"
 
 enum {
     /* whoever is there may be slow to answer; who is alone is the one that may be meant to join others */
@@ -54,7 +55,8 @@ static void on_frame(
     (void)frame;
 }
 
-bool seeds_fit(struct server *server, struct folder *folder, const char *const *seeds)
+bool seeds_fit(
+    struct server *server, struct folder *folder, uint16_t number, const char *const *seeds)
 {
     const struct net *net = &server->io.net;
     struct start_history starts;
@@ -62,8 +64,9 @@ bool seeds_fit(struct server *server, struct folder *folder, const char *const *
     uint16_t count = 0;
     /* damage is found, and told, when the data is opened */
     if (folder_count_start(folder, &starts) != OK) return true;
+    /* a peer must not take this start for the newest while the folder may be a copy */
     struct net_identity identity = {
-        .node = folder->identity.node_number, .incarnation = starts.count};
+        .node = number, .incarnation = wal_ends_has_moved(server) ? 0 : starts.count};
     memcpy(identity.cluster_id, folder->identity.cluster_id, sizeof identity.cluster_id);
     memcpy(identity.store_id, folder->identity.node_id, sizeof identity.store_id);
     net->start(net->ctx, &identity, &asked, on_frame, on_event);

@@ -46,6 +46,7 @@
 #include "server/shutdown.h"
 #include "server/tls_ports.h"
 #include "server/turn.h"
+#include "server/wal_ends.h"
 
 /* A node's life: opens everything in order, runs the loop, closes in reverse. */
 
@@ -130,6 +131,7 @@ static int share_descriptors(struct server *server)
             "in systemd)",
             (unsigned long long)files.rlim_cur, LEAST);
     server->io_threads = io_threads_allowed(&server->config, files.rlim_cur);
+    if (server->config.io_threads != UINT64_MAX) server->config.io_threads = server->io_threads;
     uint64_t left = files.rlim_cur - (files.rlim_cur / 2 < OWN ? files.rlim_cur / 2 : OWN) -
         server->io_threads * IO_THREAD_DESCRIPTORS;
     server->handshakes_max = tls_ports_visitors(&server->config, left);
@@ -279,6 +281,7 @@ static struct node_config node_config_of(
         .deadline_ms = config->deadline_ms,
         .create = folder->new,
         .joined = folder->identity.node_number != 1,
+        .has_moved = wal_ends_has_moved(server),
         .background = true,
         .scrub = config->scrub,
         .checker = &structure_checker,
@@ -347,6 +350,7 @@ static int open_node(struct server *server, struct folder *folder)
         return SERVER_FAIL(exit_code_of(err), "%s: the data cannot be opened: %s%s%s%s",
             config->data, err_text(err), detail[0] != '\0' ? ": " : "", detail, way);
     }
+    wal_ends_restore(server, report.log.recovered);
     server->now_ns = server_clock_ns(server);
     secret_tick(server);
     operations_open(server);
@@ -466,6 +470,7 @@ static void close_all(struct server *server, bool checkpoint)
     login_close(server);
     audit_close(server);
     errands_close(&server->op);
+    wal_ends_close(server);
     /* first: its threads wake the node */
     peer_close(server);
     op_close(&server->op); /* what it asks of other nodes ends before the node */
@@ -534,7 +539,10 @@ static int run_once(struct server_config *config, struct process *process)
     int code = prepare_process(server);
     if (code == 0) code = bind_all(server);
     if (code == 0) code = process_settle(process, config);
+    if (code == 0 && config->seccomp == SECCOMP_KILL && strcmp(process->filter, "kills") != 0)
+        server->config.seccomp = SECCOMP_NO;
     if (code == 0) code = open_folder(server, &folder);
+    if (code == 0) code = wal_ends_open(server);
     if (code == 0) code = peer_settle(server, &folder);
     if (code == 0) code = open_disks(server, &folder);
     if (code == 0) code = turn_open_loop(server);

@@ -17,6 +17,7 @@
 #include "server/security/secret.h"
 #include "server/shutdown.h"
 #include "server/tls_ports.h"
+#include "server/wal_ends.h"
 
 /* A turn of the loop: the node takes the time; a wake reaps the log, which releases held replies; commands
  * run as their bytes arrive; at the end what was proposed leaves as one log write, and all output as one
@@ -191,6 +192,7 @@ static void on_tick(void *ctx)
     /* often: a member may be damaged in its first second, and needs them then */
     if (is_due(server, &server->round_ns, ROUND_MS)) {
         rejoin_note_peers(server, server->folder);
+        wal_ends_save(server);
         secret_tick(server);
         shutdown_leave_if_removed(server);
         verdict_tick(server);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "storage/engine_internal.h"
+#include "storage/patch.h"
 
 struct image {
     struct engine *engine;
@@ -157,4 +158,42 @@ enum err image_cursor_next(
         *value_out = later.value;
         return later.value.flags == VALUE_LOST ? ERR_CORRUPT : OK;
     }
+}
+
+/* ---- entries that the engine has not applied ---- */
+
+static enum err add_patch(struct image *image, const struct effect *effect,
+    const struct patch *patch, uint64_t index, bool may_be_ahead)
+{
+    uint8_t name[EFFECT_KEY_MAX], stored[KEY_SIZE_MAX_STORED], page[PATCH_VALUE_MAX];
+    struct bytes key = effect_stored_key(stored, effect->bucket, patch_key(effect, patch, name)),
+                 found;
+    struct value base, patched = {.version = index};
+    struct image_cursor cursor;
+    TRY(image_cursor_open(image, effect->range, key, &cursor));
+    enum err err = image_cursor_next(&cursor, &found, &base);
+    if (err == OK && !bytes_equal(found, key)) err = ERR_NOT_FOUND;
+    bool fits = err == OK && base.version == index - patch->age &&
+        patch_apply(patch, base.bytes, page, &patched.bytes);
+    image_cursor_close(&cursor);
+    if (fits) return memtable_put(image->later, effect->range, key, &patched);
+    bool is_ahead = err == ERR_NOT_FOUND || (err == OK && base.version >= index);
+    return is_ahead && may_be_ahead ? OK : ERR_CORRUPT;
+}
+
+enum err image_add_entry(
+    struct image *image, uint64_t index, struct bytes effects, bool may_be_ahead)
+{
+    ASSERT(image->fixed);
+    while (effects.size > 0) {
+        struct effect effect;
+        struct patch patch;
+        TRY(effect_next(&effects, &effect));
+        if (effect.kind != EFFECT_PATCH) TRY(layer_apply(image->later, NULL, &effect, index));
+        for (struct bytes rest = effect.value; effect.kind == EFFECT_PATCH && rest.size > 0;) {
+            TRY(patch_next(&rest, &patch));
+            TRY(add_patch(image, &effect, &patch, index, may_be_ahead));
+        }
+    }
+    return OK;
 }

@@ -21,6 +21,10 @@ enum err image_open(struct engine *engine, struct image **image_out) MUST_CHECK;
 enum err image_state(const struct image *image) MUST_CHECK;
 /* This is the moment: what is applied from now on is not in the image. image_state() is OK. */
 void image_fix(struct image *image);
+/* Applies an entry to a fixed image alone, before anybody reads it. `may_be_ahead`: the store may have later versions
+ * of pages. ERR_CORRUPT, ERR_NOMEM; after an error the range is of no use. */
+enum err image_add_entry(
+    struct image *image, uint64_t index, struct bytes effects, bool may_be_ahead) MUST_CHECK;
 /* The range's data is in the image. False: a snapshot was being installed, or has been, since it was opened. */
 bool image_has(const struct image *image, uint16_t range);
 /* About how many keys the range has in it; for showing progress. */

@@ -5,6 +5,7 @@
 #include "cli/common/layout.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
+#include "cluster/map/place.h"
 
 /* duramen member and duramen leader. */
 
@@ -64,8 +65,23 @@ static int change(const struct command_line *line, const char *more)
     return operator_change(line->values, path);
 }
 
+static int set_replicas(const struct command_line *line)
+{
+    char path[64];
+    uint64_t count = 0;
+    if (line->word_count < 2 ||
+        !bytes_decimal(bytes_of_text(line->words[1]), PLACE_REPLICAS_MAX, &count) || count == 0)
+        subcommand_refuse(line, "replicas needs a number from 1 to %d", PLACE_REPLICAS_MAX);
+    snprintf(path, sizeof path, "/admin/member/replicas?count=%u", (unsigned)count);
+    int code = operator_change(line->values, path);
+    if (code == CLI_DONE && count < 3)
+        cli_complain("warning: a range with fewer than 3 replicas stops when one of them fails");
+    return code;
+}
+
 static int run_member(const struct command_line *line)
 {
+    if (strcmp(line->words[0], "replicas") == 0) return set_replicas(line);
     if (strcmp(line->words[0], "list") != 0) return change(line, "");
     if (line->word_count > 1) subcommand_refuse_word(line, line->words[1]);
     if (!output_json()) return operator_show(line->values, "/status", member_print_table);
@@ -76,13 +92,15 @@ static int run_member(const struct command_line *line)
     return code;
 }
 
-const struct subcommand cli_member = {"member", "list, remove or replace members of the cluster",
-    run_member, OPERATOR(operator_options), "list\nremove NAME\nreplace NAME", 1, 2,
-    .actions = "list|remove|replace",
-    .missing = "write member list, member remove NAME or member replace NAME (a node is added with "
-               "`duramen serve --join`)",
+const struct subcommand cli_member = {"member",
+    "list, remove or replace members; set the number of replicas", run_member,
+    OPERATOR(operator_options), "list\nremove NAME\nreplace NAME\nreplicas N", 1, 2,
+    .actions = "list|remove|replace|replicas",
+    .missing = "write member list, member remove NAME, member replace NAME or member replicas N (a "
+               "node is added with `duramen serve --join`)",
     .doc = "Lists the members of the cluster, or removes one for good. replace lets a new node "
-           "with an empty folder join under the name of a dead one.\v"
+           "with an empty folder join under the name of a dead one. replicas sets how many "
+           "replicas each range has; from then on the nodes' setting of that name does not count.\v"
            "A change is refused if it would leave some data without a majority of its copies."};
 
 static int run_leader(const struct command_line *line)

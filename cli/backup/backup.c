@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cli/backup/salvage.h"
 #include "server/config/paths.h"
 
 /* duramen backup: its flags, and a backup to the one place that --out names. */
@@ -82,9 +83,12 @@ static int backup_to_stream(struct backup_input *input, int fd, const char *name
     }
     /* of no bytes: says whether it is open for writing at all, before anything is copied */
     if (write(fd, "", 0) != 0) return cli_error(CLI_FAILED, "%s cannot be written: %m", name);
-    if (backup_fetch_stream(&input->operator, input->key, fd, name) != FETCHED) return CLI_FAILED;
+    struct backup_losses losses;
+    if (backup_fetch_stream(&input->operator, input->key, fd, name, &losses) != FETCHED)
+        return CLI_FAILED;
     /* pipes and most devices know no sync */
-    if (fsync(fd) == 0 || errno == EINVAL || errno == ENOTSUP) return CLI_DONE;
+    if (fsync(fd) == 0 || errno == EINVAL || errno == ENOTSUP)
+        return salvage_conclude(&losses, name);
     return cli_error(CLI_FAILED, "%s cannot be synced: %m", name);
 }
 
@@ -187,9 +191,12 @@ static void check_flags(const struct command_line *line)
         subcommand_refuse(line, "--out names a file; give --dir s3://BUCKET/PREFIX");
     if (out != NULL && input->dir != NULL)
         subcommand_refuse(line, "--out and --dir exclude each other; give one of them");
-    if (input->dir != NULL && input->operator.local) {
+    if (input->operator.local && input->operator.salvage)
+        subcommand_refuse(line, "--local and --salvage exclude each other; give one of them");
+    if (input->dir != NULL && (input->operator.local || input->operator.salvage)) {
         subcommand_refuse(line,
-            "a --local backup may be old, and must not replace those in --dir; give --out FILE");
+            "a --%s backup may be old, and must not replace those in --dir; give --out FILE",
+            input->operator.local ? "local" : "salvage");
     }
     if (input->after != NULL && input->after[0] == '\0')
         subcommand_refuse(line, "--after is empty; give a command, or leave the flag out");
@@ -239,7 +246,10 @@ static const struct option_spec backup_options[] = {NODE_OPTIONS,
     {"make-key", "FILE", OPTION_TEXT, BACKUP(make_key), "",
         "write a new key for --key-file, and make no backup"},
     {"local", NULL, OPTION_SWITCH, INPUT(local), "",
-        "only what this node itself has, perhaps old: when a majority is lost for good"},
+        "only what this node itself has, perhaps old; it must have every range"},
+    {"salvage", NULL, OPTION_SWITCH, INPUT(salvage), "",
+        "when a majority is lost for good: the newest replica of each range from the nodes that "
+        "answer"},
     {0}};
 
 const struct subcommand cli_backup = {"backup", "back up a running cluster, once or regularly",

@@ -42,8 +42,8 @@ enum fetched {
 };
 
 /* The checksums are compared as the bytes pass. `name`: of the stream, for complaints. */
-enum fetched backup_fetch_stream(
-    struct operator_input *input, const struct encryption_key *key, int fd, const char *name);
+enum fetched backup_fetch_stream(struct operator_input *input, const struct encryption_key *key,
+    int fd, const char *name, struct backup_losses *losses_out);
 
 /* A file under its temporary name, locked against other backups. It is removed unless it gets its real name, also if
  * SIGTERM ends the process. */

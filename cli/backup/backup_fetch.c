@@ -18,6 +18,7 @@ struct download {
     char *cluster_at; /* in the name of an upload: gets the digits of the cluster's id */
     enum err wrong; /* what the check says of the bytes */
     struct backup_check check;
+    struct backup_losses *losses; /* is filled in; may be NULL */
     double started_s, shown_s;
 };
 
@@ -63,7 +64,9 @@ static enum fetched transfer(struct operator_input *input, struct download *down
     const char *why = download->check.detail;
     bool terminal = isatty(STDERR_FILENO) != 0;
     download->started_s = download->shown_s = cli_now_s();
-    struct client_request request = {.path = input->local ? "/backup?consistency=local" : "/backup",
+    struct client_request request = {.path = input->salvage ? "/backup?consistency=salvage"
+            : input->local                                  ? "/backup?consistency=local"
+                                                            : "/backup",
         .patience_s = PATIENCE_S,
         .on_body = write_body,
         .on_progress = terminal ? show_download : NULL,
@@ -91,15 +94,18 @@ static enum fetched transfer(struct operator_input *input, struct download *down
 static enum fetched fetch(struct operator_input *input, struct download *download)
 {
     enum fetched fetched = transfer(input, download);
+    if (fetched == FETCHED && download->losses != NULL)
+        *download->losses = backup_check_losses(&download->check);
     backup_check_deinit(&download->check);
     sink_deinit(&download->sink);
     return fetched;
 }
 
-enum fetched backup_fetch_stream(
-    struct operator_input *input, const struct encryption_key *key, int fd, const char *name)
+enum fetched backup_fetch_stream(struct operator_input *input, const struct encryption_key *key,
+    int fd, const char *name, struct backup_losses *losses_out)
 {
     struct download download = {.sink = {.fd = fd, .name = name, .key = key}};
+    download.losses = losses_out;
     return fetch(input, &download);
 }
 

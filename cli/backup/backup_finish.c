@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cli/backup/backup.h"
+#include "cli/backup/salvage.h"
 
 /* What follows a verified backup: the operator's command, the cluster's record of the success, the result. */
 
@@ -124,12 +125,13 @@ static void print_text(const char *name, const struct backup_info *info, const j
 static int print_json(
     const char *name, const struct backup_info *info, json_t *removed, json_t *kept, bool recorded)
 {
-    return result_print(json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b,s:o}", "file",
+    json_t *result = json_pack("{s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:o,s:b,s:o}", "file",
         result_text(name), "cluster_id", info->cluster_id, "started_ms", (json_int_t)info->wall_ms,
         "keys", (json_int_t)info->keys, "entries", (json_int_t)info->entries, "lsn",
         (json_int_t)info->end_lsn, "bytes", (json_int_t)info->bytes, "encrypted", info->encrypted,
         "removed", removed != NULL ? json_incref(removed) : json_array(), "recorded", recorded,
-        "kept", kept != NULL ? json_incref(kept) : json_array()));
+        "kept", kept != NULL ? json_incref(kept) : json_array());
+    return result_print(salvage_add_json(result, &info->losses));
 }
 
 int backup_finish(struct backup_input *input, const char *path, const char *name,
@@ -138,13 +140,15 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
     char how[128];
     if (!output_json()) print_text(name, info, removed);
     fflush(stdout);
+    if (salvage_conclude(&info->losses, name) != CLI_DONE) return CLI_FAILED;
     if (input->after != NULL && !run_command(input, path, how, sizeof how)) {
         return cli_fail("after_failed",
             "%s is a good backup, but the --after command %s; fix that, and run it on this file",
             name, how);
     }
     /* what one node has by itself may be old */
-    bool recorded = !input->operator.local && record_success(&input->operator, info);
+    bool recorded = !input->operator.local && !input->operator.salvage &&
+                     record_success(&input->operator, info);
     int code = output_json() ? print_json(name, info, removed, kept, recorded) : CLI_DONE;
     fflush(stdout);
     return code;

@@ -9,6 +9,7 @@
 #include "cli/backup/backup_key.h"
 #include "cli/backup/backup_structure.h"
 #include "cli/backup/restore.h"
+#include "cli/backup/salvage.h"
 #include "cli/common/result.h"
 #include "modules/restore/structure.h"
 #include "server/config/paths.h"
@@ -43,6 +44,7 @@ static void show_restore(void *ctx, uint64_t done, uint64_t total)
 enum err restore_read(const struct restore_input *input, const char *folder,
     struct backup_observer observer, struct backup_info *info_out, char *detail, size_t detail_size)
 {
+    observer.needs_all_ranges = !input->accepts_lost_ranges;
     observer.replay = input->chain.replay;
     observer.replayed = &input->chain.point;
     return place_read(input->file, input->key, folder, observer, info_out, detail, detail_size);
@@ -51,7 +53,7 @@ enum err restore_read(const struct restore_input *input, const char *folder,
 int restore_print_json(const struct restore_input *input, const char *place,
     const struct backup_info *info, const char *what)
 {
-    json_t *result = result_backup(place, info, what);
+    json_t *result = salvage_add_json(result_backup(place, info, what), &info->losses);
     if (input->chain.time_ms != 0)
         json_object_set_new(result, "at", json_string(chain_time_text(input->chain.time_ms).text));
     return result_print(result);
@@ -77,6 +79,7 @@ void restore_note_times(const struct restore_input *input, const struct backup_i
 {
     enum { NOTED_S = 60 };
     int64_t ahead_s = info->time_ms / 1000 - cli_wall_ms() / 1000;
+    salvage_warn(&info->losses);
     if (info->has_records && input->chain.replay != NULL)
         fprintf(stderr,
             "quorum and gossip buckets are not in the log: they are as of the full backup of %s, "
@@ -279,6 +282,8 @@ static const struct option_spec restore_options[] = {
     {"as", "NAME", OPTION_NAME, RESTORE(as), "", "restore that bucket under this name"},
     {"replace", NULL, OPTION_SWITCH, RESTORE(replace), "",
         "replace that bucket's keys, once the restored ones are verified"},
+    {"accept-lost-ranges", NULL, OPTION_SWITCH, RESTORE(accepts_lost_ranges), "",
+        "restore a salvaged backup although some of its ranges are gone"},
     BACKUP_KEY_OPTION("the key of an encrypted backup"), LOGIN_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
         "read and check everything, change nothing"},
@@ -339,6 +344,7 @@ static int verify_file(const char *path, const struct encryption_key *key, struc
     struct backup_observer observer = {.ctx = &structure, .entries = backup_structure_add};
     enum err err = place_read(path, key, NULL, observer, info, detail, sizeof detail);
     if (!backup_structure_end(&structure, err, detail, key, info)) return exit_code_of(err);
+    salvage_warn(&info->losses);
     if (structure.broken > 0 || structure.orphans > 0)
         return backup_structure_complain(&structure, false);
     return CLI_DONE;

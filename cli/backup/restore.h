@@ -9,7 +9,7 @@
 struct restore_input {
     struct operator_input operator; /* with --in, --data, --bucket, --key-file and --dry-run */
     const char *at, *before, *cluster, *as;
-    bool list, replace;
+    bool list, replace, accepts_lost_ranges;
     /* What is restored: a full backup, and if --in names a place, the log of this chain. */
     const char *file;
     const struct encryption_key *key;

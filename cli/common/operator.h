@@ -18,7 +18,7 @@ struct operator_input {
     bool last_chance; /* no other is left to be asked after it */
     struct client_login login; /* to be had by operator_login() */
     /* each command's table names the ones that it has: */
-    bool json, local, all, dry_run, together;
+    bool json, local, salvage, all, dry_run, together;
     const char *in, *out, *data, *bucket, *key_file, *layout;
     const char *mode, *protocol, *policy, *tree, *replicas, *max_keys, *max_bytes, *eviction;
     char directory[65]; /* the bucket that was found for lack of --bucket */

@@ -283,6 +283,9 @@ enum err members_apply(
         err = apply_cluster(members, value);
     } else if (bytes_equal(key, bytes_of_text(META_LEVEL_KEY))) {
         err = apply_level(members, value);
+    } else if (bytes_equal(key, bytes_of_text(META_COMMANDED_KEY))) {
+        members->commanded = value != NULL;
+        err = OK;
     }
     if (err == OK) members->epoch = index;
     return err;

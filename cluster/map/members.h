@@ -66,6 +66,8 @@ struct members {
     uint32_t count;
     uint16_t next_number;
     uint8_t replicas; /* wanted per range */
+    bool
+        commanded; /* `member replicas` has set that number, so the members' settings do not count */
     uint64_t epoch; /* index of the last change */
     uint16_t level; /* the protocol that is spoken; from 1, and never lowered */
     uint16_t goal; /* the next level: it is reached when all folders are prepared */
@@ -135,6 +137,7 @@ struct members_decision {
     bool cluster_changed; /* put the cluster record with the next two */
     uint16_t next_number;
     uint8_t replicas;
+    bool commanded; /* put META_COMMANDED_KEY too */
     bool level_changed; /* put the level's record with the next two */
     uint16_t level, goal;
 };
@@ -190,6 +193,9 @@ bool members_decide_remove(const struct members *members, const char *name,
 /* Operator: `member replace NAME`: a join under that name with a new folder will be accepted. This ends
  * if the old member comes back first. */
 bool members_decide_replace(const struct members *members, const char *name,
+    struct members_alive alive, struct members_decision *decision_out);
+/* Sets the number of replicas. `commanded`: by `member replicas`, not by the members' settings, which only raise it. */
+bool members_decide_replicas(const struct members *members, uint64_t replicas, bool commanded,
     struct members_alive alive, struct members_decision *decision_out);
 /* A member was dead for long, or is back for long enough (the caller measures how long). Down is
  * refused while more than a third look dead: then this node itself is probably cut off. */

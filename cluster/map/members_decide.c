@@ -464,6 +464,36 @@ bool members_decide_replace(const struct members *members, const char *name,
         "a node that joins as %s with an empty folder will take its place", name);
 }
 
+bool members_decide_replicas(const struct members *members, uint64_t replicas, bool commanded,
+    struct members_alive alive, struct members_decision *decision_out)
+{
+    ASSERT(commanded || (!members->commanded && replicas > members->replicas));
+    if (replicas < 1 || replicas > MEMBERS_REPLICAS_MAX)
+        return refuse(decision_out, "a range has 1 to %d replicas", MEMBERS_REPLICAS_MAX);
+    uint16_t numbers[MEMBERS_MAX];
+    uint32_t count = members_placeable(members, numbers);
+    bool drops_replicas = replicas < members->replicas && replicas < count;
+    for (uint32_t i = 0; i < count && drops_replicas; i++) {
+        if (looks_alive(alive, numbers[i])) continue;
+        return refuse(decision_out,
+            "%s looks dead, and a range could keep that replica in place of a live one; start or "
+            "remove that member first",
+            members_by_number(members, numbers[i])->name);
+    }
+    *decision_out = (struct members_decision){.cluster_changed = true,
+        .next_number = members->next_number,
+        .replicas = (uint8_t)replicas,
+        .commanded = commanded};
+    if (count < replicas) {
+        return accept(decision_out, 0,
+            "each range gets %u replicas when there are as many members; there are only %u now",
+            (unsigned)replicas, count);
+    }
+    return accept(decision_out, 0,
+        "each range gets %u replica%s; `duramen status` shows the progress", (unsigned)replicas,
+        replicas == 1 ? "" : "s");
+}
+
 static bool set_state(const struct member *member, uint8_t state, struct members_decision *decision)
 {
     struct member changed = *member;

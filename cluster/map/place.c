@@ -291,6 +291,7 @@ static uint32_t smaller(uint32_t a, uint32_t b)
 static void place_meta(struct place_work *work)
 {
     struct rule rule = {.replicas = smaller(work->zones >= 5 ? 5 : 3, work->count)};
+    if (rule.replicas < work->replicas) rule.replicas = work->replicas;
     rule.zones = smaller(work->zones, rule.replicas);
     trim(work, &rule, 0);
     fill(work, &rule, 0);

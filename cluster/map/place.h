@@ -51,8 +51,8 @@ struct place_work;
 size_t place_work_size(void);
 
 /* `placement`: the present one, all zeros if there is none; afterwards the next one. It has ranges + 1 elements: [0] is
- * range 0, which has 3 voters, or 5 with five zones or more, whatever `replicas` is, and does not count as load; all
- * other nodes are its learners. nodes: with distinct numbers, in any order. */
+ * range 0, which has 3 voters, or 5 with five zones or more, but no fewer than a data range. It does not count as
+ * load; all other nodes are its learners. nodes: with distinct numbers, in any order. */
 void place_change(struct place_range *placement, const struct place_node *nodes, uint32_t count,
     uint32_t ranges, uint32_t replicas, struct place_work *work);
 

@@ -1,4 +1,5 @@
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "cluster/node/membership_internal.h"
 
@@ -19,12 +20,13 @@ static void execute_transfer(
     if (member == NULL || group == NULL) {
         reply_text(reply, false, "there is no such member or range");
     } else if (member->number == node->config.number) {
-        reconciling_keep(node, group, 0);
-        reply_text(reply, true, "it leads already");
+        const struct lead *lead = lead_of(group);
+        reconciling_keep(node, group, lead->kept_ns != 0 ? lead->kept_giver : 0);
+        reply_text(reply, true, TRANSFER_DONE);
     } else if (!raft_config_is_voter(&group->raft.config, member->number)) {
         reply_text(reply, false,
-            "that member has no complete copy of the range; choose another (`duramen route KEY` "
-            "shows who has one)");
+            TRANSFER_NO_REPLICA "; choose another (`duramen route KEY` "
+                                "shows who has one)");
     } else if (!membership_looks_alive(node, member->number)) {
         reply_text(reply, false, "that member does not answer; start it, or choose another");
     } else if (!group_transfer(group, member->number)) {
@@ -44,6 +46,9 @@ static bool execute_on_member(
         members_decide_remove(&node->membership.table, name, alive, &decision);
     } else if (what == NODE_MEMBER_REPLACE) {
         members_decide_replace(&node->membership.table, name, alive, &decision);
+    } else if (what == NODE_MEMBER_REPLICAS) {
+        uint64_t replicas = strtoull(name, NULL, 10);
+        members_decide_replicas(&node->membership.table, replicas, true, alive, &decision);
     } else {
         snprintf(decision.detail, sizeof decision.detail,
             "the leader of range 0 runs version %s, which does not support this change; upgrade "

@@ -17,8 +17,7 @@ enum {
     ANNOUNCE_REFUSAL = 1, /* message.flags */
 };
 
-/* Describes this process for its announcements. */
-static struct members_identity own_identity(const struct node *node)
+struct members_identity own_identity(const struct node *node)
 {
     const struct node_config *config = &node->config;
     struct members_identity identity = {.starts = config->starts,
@@ -48,8 +47,7 @@ static bool program_is_told(const struct node *node)
         strcmp(self->tls_http, text_or_empty(node->config.tls_http)) == 0;
 }
 
-/* the record says what this process is */
-static bool announced(const struct node *node)
+bool node_is_announced(const struct node *node)
 {
     const struct member *self = members_by_number(&node->membership.table, node->config.number);
     return self != NULL && self->joined && self->incarnation == node->config.starts.count &&
@@ -58,8 +56,7 @@ static bool announced(const struct node *node)
         strcmp(self->http, text_or_empty(node->config.http)) == 0;
 }
 
-/* to a node that the transport does not know by number: it has none yet, or none any more */
-static void send_to_address(struct node *node, const char *address, struct message message)
+void send_to_address(struct node *node, const char *address, struct message message)
 {
     const struct net *net = &node->config.io->net;
     uint16_t slot = (uint16_t)(ANSWER_NUMBER + node->membership.joiner_slot++ % ANSWER_SLOTS);
@@ -126,7 +123,7 @@ void announce_tick(struct node *node)
         (founding && !node_serves(node, META_RANGE)))
         return;
     node->membership.announce_ns = node->host.now_ns + ANNOUNCE_MS * MILLISECOND;
-    bool told = announced(node), lost = left_alone(node), known = program_is_told(node);
+    bool told = node_is_announced(node), lost = left_alone(node), known = program_is_told(node);
     if (!(told && known) && node_serves(node, META_RANGE)) decide_self(node);
     if (node->config.io->net.ctx == NULL) return;
     uint8_t bytes[JOIN_MESSAGE_MAX];

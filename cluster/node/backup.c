@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/text.h"
 #include "cluster/node/backup_internal.h"
+#include "cluster/node/salvage.h"
 #include "storage/archive/backup.h"
 
 /* The node that is asked for a backup. It looks for a moment at which all ranges stand still:
@@ -16,6 +17,7 @@
  *   SEND      the leaders send their ranges at the same time, each as fast as the reader of the backup takes them
  *
  * A local backup is of what this node has, at a moment of its own: PREPARE, FIX and SEND, without the others.
+ * A salvage has these three phases too, with every node that answers, and holds no writes.
  * A *cut* is only the moment: leaders keep no image, and send nothing. One may run beside a backup.
  *
  * Any hold may have ended by itself, and any leader may have lost its range; then it says so, and there is another
@@ -47,11 +49,13 @@ struct source {
     struct buffer block; /* what has come of the one that is coming */
     uint64_t taken, allowed; /* chunks */
     uint64_t end; /* the number after the last chunk; 0: not known */
+    uint32_t layout_clock; /* in a salvage: at its moment, */
+    struct buffer chosen; /* and the ids of the ranges that it is to send */
 };
 
 struct node_backup {
     struct node *node;
-    bool local, is_cut;
+    bool local, is_cut, is_salvage;
     uint64_t id;
     enum phase phase;
     uint64_t opened_ns;
@@ -112,6 +116,7 @@ static void release_sources(struct node_backup *backup)
     for (size_t i = 0; i < backup->sources.count; i++) {
         ask(backup, &backup->sources.at[i], BACKUP_CLOSE);
         buffer_deinit(&backup->sources.at[i].block);
+        buffer_deinit(&backup->sources.at[i].chosen);
     }
     backup->sources.count = 0;
 }
@@ -244,18 +249,57 @@ static void fix_here(struct node_backup *backup)
     ask(backup, source, BACKUP_FIX_LOCAL);
 }
 
+/* Asks all members, and goes on without those that stay silent. */
+static void prepare_salvage(struct node_backup *backup)
+{
+    struct node *node = backup->node;
+    bool ready = add_source(backup, node->config.number) != NULL;
+    PEER_EACH (node, peer) {
+        if (peer->addressed) ready &= add_source(backup, peer->number) != NULL;
+    }
+    for (size_t i = 0; i < backup->sources.count; i++) {
+        struct source *source = &backup->sources.at[i];
+        const struct peer *peer = peer_find(node, source->node);
+        bool is_connected = source->node == node->config.number || peer->up;
+        if (since_ms(node, source->asked_ns) >= ASK_AGAIN_MS) ask(backup, source, BACKUP_PREPARE);
+        source->needed =
+            since_ms(node, source->heard_ns) <= (is_connected ? BACKUP_SILENCE_MS : BACKUP_LOST_MS);
+        ready &= !source->needed || source->state == SOURCE_READY;
+    }
+    /* a node at a new address reaches nobody at first */
+    if (!ready || (node->moved.checking && since_ms(node, backup->opened_ns) < BACKUP_SILENCE_MS))
+        return;
+    for (uint32_t id = 0; id < node->host.group_slots; id++) {
+        backup->holders[id] = 0;
+        backup->ranges[id] = SALVAGE_NOTHING;
+    }
+    enter(backup, PHASE_FIX);
+    for (size_t i = 0; i < backup->sources.count; i++) {
+        struct source *source = &backup->sources.at[i];
+        source->state = source->needed ? SOURCE_HELD : SOURCE_ENDED;
+        ask(backup, source, source->needed ? BACKUP_OFFER : BACKUP_CLOSE);
+    }
+}
+
 static void prepare(struct node_backup *backup)
 {
     struct node *node = backup->node;
     uint32_t leaderless = 0;
     if (node->host.now_ns < backup->pause_until_ns) return;
+    if (backup->is_salvage) {
+        prepare_salvage(backup);
+        return;
+    }
     bool ready = find_leaders(backup, &leaderless);
     if (ready)
         backup->leaderless_ns = 0;
     else if (backup->leaderless_ns == 0)
         backup->leaderless_ns = node->host.now_ns;
     else if (since_ms(node, backup->leaderless_ns) > BACKUP_SILENCE_MS) {
-        give_up(backup, ERR_CLOSED, "range %" PRIu32 " has no leader", leaderless);
+        give_up(backup, ERR_CLOSED,
+            "range %" PRIu32
+            " has no leader; if its majority is lost for good, use `duramen backup --salvage`",
+            leaderless);
         return;
     }
     for (size_t i = 0; i < backup->sources.count; i++) {
@@ -338,7 +382,8 @@ static void begin_send(struct node_backup *backup)
         .ranges = node->config.ranges,
         .lsn = stats.durable,
         .wall_ms = node->now_ms,
-        .format = backup->format,
+        .format = backup->is_salvage ? BACKUP_FORMAT : backup->format,
+        .is_salvaged = backup->is_salvage,
     };
     memcpy(header.cluster_id, node->config.cluster_id, sizeof header.cluster_id);
     snprintf(header.name, sizeof header.name, "%s", node->name);
@@ -352,6 +397,61 @@ static void begin_send(struct node_backup *backup)
         if (source->state != SOURCE_FIXED || backup->is_cut)
             end_source(backup, source); /* it has nothing to send */
     }
+}
+
+/* All offers have come. A regrouping may have switched between the moments of two nodes, and then the keys are not
+ * where range 0 says. */
+static void choose_offers(struct node_backup *backup)
+{
+    struct node *node = backup->node;
+    const struct source *meta = source_of(backup, backup->holders[META_RANGE]);
+    if (meta == NULL) {
+        give_up(backup, ERR_NOT_FOUND,
+            "no node that answers has range 0, which has the buckets' names and layouts; start "
+            "more "
+            "members, or restore a backup");
+        return;
+    }
+    for (uint16_t id = 0; id < node->host.group_slots; id++) {
+        struct source *source = source_of(backup, backup->holders[id]);
+        struct backup_range *range = &backup->ranges[id];
+        if (range->index == 0) range->index = 1;
+        if (range->term == 0) range->term = 1;
+        range->flags &= (uint8_t)~SALVAGE_DAMAGED;
+        if (node->buckets.closings == meta->layout_clock && !node_range_is_used(node, id))
+            range->flags |= BACKUP_RANGE_UNUSED;
+        if (source == NULL) continue;
+        if (source->layout_clock != meta->layout_clock) range->flags |= BACKUP_RANGE_IN_DOUBT;
+        codec_put_u16(&source->chosen, id);
+        if (!source->chosen.failed) continue;
+        give_up(backup, ERR_NOMEM, "there is no memory");
+        return;
+    }
+    backup_share_choose(
+        node->backups.shares[false], buffer_view(&source_of(backup, node->config.number)->chosen));
+    begin_send(backup);
+}
+
+static void on_offers(struct node_backup *backup, struct source *source, struct bytes content)
+{
+    if (source->state != SOURCE_HELD) return;
+    source->state = SOURCE_FIXED;
+    for (struct codec_reader in = {.rest = content}; in.rest.size >= 2 * sizeof(uint32_t);) {
+        uint32_t id = codec_get_u32(&in);
+        struct backup_range offer;
+        source->layout_clock = codec_get_u32(&in);
+        if (id >= backup->node->host.group_slots ||
+            backup_range_next(&in.rest, BACKUP_FORMAT, &offer) != OK) {
+            start_over(backup, ERR_CORRUPT, "a node's answer cannot be read");
+            return;
+        }
+        snprintf(offer.node, sizeof offer.node, "%s", name_of(backup, source->node));
+        if (salvage_choose(&backup->ranges[id], &offer)) backup->holders[id] = source->node;
+    }
+    for (size_t i = 0; i < backup->sources.count; i++) {
+        if (backup->sources.at[i].state == SOURCE_HELD) return;
+    }
+    choose_offers(backup);
 }
 
 static void on_fixed(struct node_backup *backup, struct source *source, struct bytes content)
@@ -374,7 +474,9 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
     if (backup->settled == backup->node->host.group_slots)
         begin_send(backup);
     else if (backup->local)
-        give_up(backup, ERR_NOT_FOUND, "node %s does not have every range", backup->node->name);
+        give_up(backup, ERR_NOT_FOUND,
+            "node %s does not have every range; use `duramen backup --salvage`",
+            backup->node->name);
 }
 
 /* ---- the content ---- */
@@ -430,13 +532,16 @@ static void allow(struct node_backup *backup, struct source *source)
     if (backup->out_bytes < OUT_BYTES) allowed = source->taken + window;
     bool due = since_ms(backup->node, source->asked_ns) >= ASK_AGAIN_MS;
     if (allowed - source->allowed <= window / 4 && !due) return;
-    struct buffer content = BUFFER_ON_STACK(16);
+    struct buffer content = {0};
     codec_put_u64(&content, source->taken);
     codec_put_u64(&content, allowed);
+    if (source->taken == 0) codec_put_bytes(&content, buffer_view(&source->chosen));
     source->allowed = allowed;
     source->asked_ns = backup->node->host.now_ns;
-    backup_tell(backup->node, source->node, backup->id, BACKUP_SEND, backup->attempt,
-        buffer_view(&content));
+    if (!content.failed)
+        backup_tell(backup->node, source->node, backup->id, BACKUP_SEND, backup->attempt,
+            buffer_view(&content));
+    buffer_deinit(&content);
 }
 
 static void on_chunk(struct node_backup *backup, struct source *source, struct bytes content)
@@ -488,6 +593,9 @@ static void on_failed(struct node_backup *backup, struct source *source, struct 
         snprintf(why, sizeof why, "node %s no longer has its part of the snapshot", name);
     else if (err == ERR_MISMATCH)
         snprintf(why, sizeof why, "node %s has only a part of a regrouping; ask another", name);
+    else if (err == ERR_UNSUPPORTED)
+        snprintf(why, sizeof why, "node %s runs a version without this kind of backup; upgrade it",
+            name);
     else if (err == ERR_FULL)
         snprintf(why, sizeof why, "more is written to node %s than its memory can hold", name);
     else
@@ -513,7 +621,7 @@ void backup_on_answer(struct node *node, uint16_t from, uint64_t id, enum backup
     } else if (attempt == backup->attempt && step == BACKUP_HELD && backup->phase == PHASE_HOLD) {
         on_held(backup, source, content);
     } else if (attempt == backup->attempt && step == BACKUP_FIXED && backup->phase == PHASE_FIX) {
-        on_fixed(backup, source, content);
+        (backup->is_salvage ? on_offers : on_fixed)(backup, source, content);
     } else if (step == BACKUP_CHUNK && backup->phase == PHASE_SEND) {
         on_chunk(backup, source, content);
     } else if (step == BACKUP_END && content.size >= 8) {
@@ -582,6 +690,7 @@ enum err node_backup_open(
     backup->node = node;
     backup->local = scope == BACKUP_LOCAL;
     backup->is_cut = is_cut;
+    backup->is_salvage = scope == BACKUP_SALVAGE;
     backup->opened_ns = node->host.now_ns;
     backup->holders = calloc(node->host.group_slots, sizeof *backup->holders);
     backup->ranges = calloc(node->host.group_slots, sizeof *backup->ranges);

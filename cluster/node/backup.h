@@ -19,6 +19,7 @@ enum backup_scope {
      * every range. */
     BACKUP_LOCAL,
     BACKUP_CUT, /* a file without entries: only the index of each range at one moment */
+    BACKUP_SALVAGE, /* the newest replica of each range among the nodes that answer: salvage.h */
 };
 
 /* ERR_BUSY: this node is asked for one already; ERR_UNSUPPORTED: older nodes make no cuts; ERR_NOMEM. To be closed

@@ -18,9 +18,10 @@ enum backup_step {
     BACKUP_HOLD, /* take no writes, and say when none is under way */
     BACKUP_LET_GO, /* take writes again */
     BACKUP_FIX, /* now is the moment */
-    BACKUP_SEND, /* u64 chunks that have come | u64 chunks that may be sent */
+    BACKUP_SEND, /* u64 chunks that have come | u64 chunks that may be sent | salvage: u16 ids of the chosen ranges */
     BACKUP_CLOSE,
     BACKUP_FIX_LOCAL, /* to itself: now, whoever leads */
+    BACKUP_OFFER, /* to any node, for a salvage: now, all replicas. BACKUP_FIXED has its layout clock for the format */
     /* from a leader */
     BACKUP_PREPARING = 16, /* it lives, and has nothing else to say */
     BACKUP_READY,
@@ -71,6 +72,8 @@ void backup_share_tick(struct node *node, struct backup_share *share);
 void backup_share_peer_down(struct node *node, struct backup_share *share, uint16_t number);
 /* For who is asked, of this node's own ranges: as backup_part_next(). */
 enum err backup_share_next(struct node *node, struct buffer *block_out) MUST_CHECK;
+/* Keeps only these ranges of a salvage, by ascending u16 ids. */
+void backup_share_choose(struct backup_share *share, struct bytes ids);
 void backup_share_free(struct node *node, struct backup_share *share);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "cluster/node/backup_internal.h"
+#include "cluster/node/salvage.h"
 #include "storage/archive/part.h"
 
 /* A leader's part in a backup. It keeps an image ready (storage/image.h); takes no writes while the moment is looked
@@ -41,6 +42,8 @@ struct backup_share {
     struct image *image; /* NULL: it is a cut */
     struct backup_part *part; /* NULL: nothing was asked for yet */
     ARRAY(struct share_range) ranges;
+    bool is_salvage;
+    uint32_t layout_clock; /* at the moment of a salvage */
 
     struct buffer block; /* what is left of the one that is being sent */
     struct buffer window[BACKUP_WINDOW];
@@ -278,7 +281,9 @@ static void tell_fixed(struct node *node, const struct backup_share *share)
     enum err err = OK;
     for (size_t i = 0; err == OK && i < share->ranges.count; i++) {
         codec_put_u32(&content, share->ranges.at[i].id);
-        codec_put_u32(&content, share->ranges.at[i].format - BACKUP_FORMAT_STRINGS);
+        codec_put_u32(&content,
+            share->is_salvage ? share->layout_clock
+                              : share->ranges.at[i].format - BACKUP_FORMAT_STRINGS);
         err = content.failed ? ERR_NOMEM : backup_range_append(&content, &share->ranges.at[i].at);
     }
     if (err == OK)
@@ -327,6 +332,32 @@ static void on_fix_local(struct node *node, struct backup_share *share, uint32_t
     share->state = SHARE_CONFIRMING;
 }
 
+/* A leader's offer is beyond doubt if a majority confirms the lead afterwards. */
+static void on_offer(struct node *node, struct backup_share *share, uint32_t attempt)
+{
+    if (share->state == SHARE_FIXED) tell_fixed(node, share);
+    if (share->state != SHARE_READY || image_state(share->image) != OK) return;
+    if (!ARRAY_ROOM(&share->ranges, node->host.group_slots)) {
+        fail(node, share, ERR_NOMEM);
+        return;
+    }
+    bool has_records = has_gathered(node, share);
+    image_fix(share->image);
+    share->attempt = attempt;
+    share->is_salvage = true;
+    share->layout_clock = node->buckets.closings;
+    for (uint16_t id = 0; id < node->host.group_slots; id++) {
+        struct share_range range = {.id = id, .format = BACKUP_FORMAT};
+        if (!salvage_offer(node, share->image, id, &range.at)) continue;
+        if (node_serves(node, id) && (has_records || share->gathered[id])) {
+            range.at.flags &= (uint8_t)~BACKUP_RANGE_IN_DOUBT;
+            range.ticket = node_read_ticket(node, id, NODE_COMMITTED);
+        }
+        share->ranges.at[share->ranges.count++] = range;
+    }
+    share->state = SHARE_CONFIRMING;
+}
+
 static void look_whether_confirmed(struct node *node, struct backup_share *share)
 {
     for (size_t i = 0; i < share->ranges.count; i++) {
@@ -334,6 +365,8 @@ static void look_whether_confirmed(struct node *node, struct backup_share *share
         enum ticket_state state = ticket == 0 ? TICKET_DONE : node_ticket(node, ticket);
         if (state == TICKET_WAITING) return;
         if (state == TICKET_DONE) continue;
+        share->ranges.at[i].at.flags |= BACKUP_RANGE_IN_DOUBT;
+        if (share->is_salvage) continue;
         fail(node, share, ERR_CLOSED);
         return;
     }
@@ -342,6 +375,18 @@ static void look_whether_confirmed(struct node *node, struct backup_share *share
 }
 
 /* ---- sending ---- */
+
+void backup_share_choose(struct backup_share *share, struct bytes ids)
+{
+    if (share == NULL || !share->is_salvage || share->part != NULL) return;
+    size_t kept = 0;
+    for (size_t i = 0; i < share->ranges.count && ids.size >= sizeof(uint16_t); i++) {
+        if (share->ranges.at[i].id != load_u16(ids.at)) continue;
+        share->ranges.at[kept++] = share->ranges.at[i];
+        ids = bytes_skip(ids, sizeof(uint16_t));
+    }
+    share->ranges.count = kept;
+}
 
 static enum err open_part(struct node *node, struct backup_share *share)
 {
@@ -457,6 +502,7 @@ static void on_send(struct node *node, struct backup_share *share, struct bytes 
     if (taken > share->made || taken < share->taken) return; /* late */
     if (taken > share->taken || share->made == share->taken) share->moved_ns = node->host.now_ns;
     share->taken = taken;
+    backup_share_choose(share, in.rest);
     if (allowed > share->allowed) share->allowed = allowed;
     if (share->ended && taken == share->made)
         send_end(node, share); /* the last one has got lost */
@@ -494,6 +540,8 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
         on_fix(node, share, attempt);
     } else if (step == BACKUP_FIX_LOCAL && from == node->config.number) {
         on_fix_local(node, share, attempt);
+    } else if (step == BACKUP_OFFER && share->image != NULL) {
+        on_offer(node, share, attempt);
     } else if (step == BACKUP_SEND && share->image != NULL) {
         on_send(node, share, content);
     } else {

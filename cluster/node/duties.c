@@ -140,14 +140,37 @@ static void meta_duties(struct node *node)
     txn_seal(node, META_RANGE);
 }
 
+/* The number of replicas rises to the lowest that the members' settings name, if each of them names one. */
+static void raise_replicas(struct node *node)
+{
+    const struct members *table = &node->membership.table;
+    uint8_t lowest = node->load.settings.replicas;
+    if (lowest <= table->replicas || table->commanded || !node_serves(node, META_RANGE) ||
+        !node_is_announced(node))
+        return;
+    for (uint32_t i = 0; i < table->count; i++) {
+        const struct member *member = &table->at[i];
+        uint8_t asked = load_of(node, member->number).settings.replicas;
+        bool stays = member->state != MEMBER_LEAVING && member->state != MEMBER_REMOVED;
+        if (stays && asked < lowest) lowest = asked;
+    }
+    struct members_decision decision;
+    if (lowest > table->replicas &&
+        members_decide_replicas(table, lowest, false, (struct members_alive){0}, &decision) &&
+        membership_propose(node, &decision) != 0)
+        log_info("the settings of all members raise the number of replicas", "replicas=%u", lowest);
+}
+
 void membership_tick(struct node *node)
 {
     membership_finish_load(node);
+    if (node->moved.checking) return;
     if (!node->membership.alone && node->host.now_ns >= node->membership.reconcile_ns)
         membership_note_alone(node);
     if (regroup_awaits_founding(node)) return;
     if (node->membership.alone) marks_store(node);
     level_tick(node);
+    raise_replicas(node);
     if (node->config.io->net.ctx == NULL) {
         announce_tick(node);
         return;

@@ -6,11 +6,12 @@
 /* How each member is doing, as it tells the others once a second: whoever places data or shows the cluster looks at
  * it. Hints: nothing that must be right depends on them. */
 
-enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (2 * NODE_BUSY_MAX + 3) * ENTRY_SIZE };
+enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (2 * NODE_BUSY_MAX + 4) * ENTRY_SIZE };
 enum { LOAD_FRESH_MS = 5000 };
 /* The list of buckets has no length, so what is newer has the form of one more bucket, with an id that none has. Older
  * members pass it on. */
 enum {
+    SETTINGS_ENTRY = 0xfffb,
     CROSSINGS_ENTRY = 0xfffc, /* of the bucket before it */
     GATHERED_ENTRY = 0xfffd,
     TLS_ENTRY = 0xfffe,
@@ -68,6 +69,13 @@ static struct bytes encode(const struct node_load *load, const struct node_busy 
         codec_put_u32(&out, load->gathered_bucket);
         codec_put_u64(&out, load->gathered_bytes);
     }
+    if (load->settings.databases != 0) {
+        codec_put_u32(&out, SETTINGS_ENTRY);
+        codec_put_u16(&out, (uint16_t)(load->settings.replicas | load->settings.ignored << 4));
+        codec_put_u16(&out, load->settings.databases);
+        codec_put_u32(&out, load->settings.replace_after_s);
+        codec_put_u32(&out, load->settings.forget_after_s);
+    }
     codec_put_u32(&out, PROCESS_ENTRY);
     codec_put_u32(&out, load->troubles);
     codec_put_u64(&out, load->memory_bytes);
@@ -109,6 +117,15 @@ static void take_entry(struct peer *peer, struct bytes entry)
     if (bucket == PROCESS_ENTRY) {
         peer->load.troubles = codec_get_u32(&in);
         peer->load.memory_bytes = codec_get_u64(&in);
+    }
+    if (bucket == SETTINGS_ENTRY) {
+        struct node_settings *settings = &peer->load.settings;
+        uint16_t word = codec_get_u16(&in);
+        settings->replicas = word & 0xf;
+        settings->ignored = word >> 4;
+        settings->databases = codec_get_u16(&in);
+        settings->replace_after_s = codec_get_u32(&in);
+        settings->forget_after_s = codec_get_u32(&in);
     }
     if (bucket == GATHERED_ENTRY) {
         peer->load.gathered_bucket = (uint16_t)codec_get_u32(&in);

@@ -135,6 +135,10 @@ void membership_set_address(struct node *node, uint16_t number, const char *addr
     ASSERT(number != node->config.number); /* nobody has a connection to himself */
     struct peer *peer = peer_of(node, number);
     if (net->ctx == NULL || peer == NULL) return;
+    if (node->moved.checking) {
+        snprintf(peer->address, sizeof peer->address, "%s", text_or_empty(address));
+        return;
+    }
     enum err err = net->set_peer(net->ctx, number, address);
     peer->addressed = address != NULL && err == OK;
     if (!peer->addressed) {
@@ -264,6 +268,7 @@ static bool put_cluster(struct node *node, const struct members_decision *decisi
         size_t size = members_cluster_encode(decision->next_number, decision->replicas, value);
         done = put_record(node, META_CLUSTER_KEY, value, size);
     }
+    if (decision->commanded && done) done = put_record(node, META_COMMANDED_KEY, &(uint8_t){1}, 1);
     if (decision->level_changed && done) {
         size_t size = members_level_encode(
             decision->level, decision->goal, release_with(decision->goal), value);

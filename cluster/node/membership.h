@@ -37,6 +37,12 @@ struct node_load {
     uint32_t tls_expires_s[NODE_TLS_PARTS]; /* Unix time, by enum tls_part; 0: none */
     uint16_t gathered_bucket; /* the largest gathered bucket of which it has a replica, */
     uint64_t gathered_bytes; /* and its estimated size; 0: there is none */
+    struct node_settings {
+        uint8_t replicas; /* 0: the setting is not given */
+        uint16_t ignored; /* 12 bits, for settings not in force: server/observe/ignored.c */
+        uint16_t databases; /* 0: its version does not tell its settings */
+        uint32_t replace_after_s, forget_after_s;
+    } settings;
 };
 
 /* What a spread bucket does to a command that depends on several ranges: exec/call/crossings.h. */
@@ -96,6 +102,10 @@ bool node_reaches(const struct node *node, uint16_t number);
 uint16_t node_preferred_leader(const struct node *node, uint16_t range);
 /* Copies of each range, as the cluster wants them. */
 uint32_t node_replicas(const struct node *node);
+/* `member replicas` has set that number, so the members' settings do not count. */
+bool node_replicas_commanded(const struct node *node);
+/* The member table here is current enough to have this start of this node. */
+bool node_is_announced(const struct node *node);
 /* Both are in the same zone; members without one are in one. False: one is not known. */
 bool node_share_zone(const struct node *node, uint16_t a, uint16_t b);
 /* Changes with every change of the placement that is known here. */
@@ -177,7 +187,11 @@ enum node_admin {
     NODE_LEADER_TRANSFER,
     NODE_MOVES_CHANGE,
     NODE_BACKUP_VERIFIED, /* name: empty, or the age in ms of a continuous backup's newest moment */
+    NODE_MEMBER_REPLICAS, /* name: the number */
 };
+/* The final replies to NODE_LEADER_TRANSFER, as all releases begin them. After others, ask the range again. */
+#define TRANSFER_DONE "it leads already"
+#define TRANSFER_NO_REPLICA "that member has no complete copy of the range"
 /* name: of a member. LEADER_TRANSFER: all ranges move to it (range 0xffff) or one range. MOVES_CHANGE: name is
  * what is to change (move_settings_change()). done()
  * gets a reply whose first byte is '+' (done) or '-' (refused, the rest says why). */

@@ -76,6 +76,10 @@ static inline void digest_add(
 }
 
 /* announce.c */
+/* Describes this process for its announcements. */
+struct members_identity own_identity(const struct node *node);
+/* Sends to a node that the transport does not know by number. */
+void send_to_address(struct node *node, const char *address, struct message message);
 /* Says where this process is until the table says so, and asks every peer that has not confirmed this start. */
 void announce_tick(struct node *node);
 /* The same, to a peer that has just been reached, if it has to confirm this start or the table does not say which
@@ -90,6 +94,15 @@ bool announce_on_join(struct node *node, const struct message *message);
  * with one voice; never a stranger. */
 void announce_refuse_self(struct node *node, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+
+/* moved.c */
+/* While node->moved.checking: asks the members. True: none has objected, so this node may connect. */
+bool moved_tick(struct node *node);
+/* While node->moved.checking, this takes every message. Else it takes WIRE_MOVED. */
+bool moved_on_message(struct node *node, const struct message *message);
+/* starts.c: false if this node knows of a start that the folder lacks, or of another reason to refuse it. */
+bool start_is_new(const struct node *node, const struct peer *peer,
+    const struct members_identity *identity, struct members_decision *decision_out);
 
 /* detector.c */
 /* Sends what the failure detector has to say. */

@@ -228,6 +228,7 @@ enum err node_open(
         node_free(node);
         return err;
     }
+    node->moved.checking = config->has_moved;
     receive_start(node);
     membership_first_peers(node);
     membership_table_changed(node);
@@ -321,6 +322,15 @@ bool node_may_sleep(struct node *node, uint32_t duration_ms)
         engine_may_sleep(node->host.engine, duration_ms, node->now_ms + duration_ms);
 }
 
+static void connect_after_move(struct node *node)
+{
+    node->moved.checking = false;
+    receive_start(node);
+    PEER_EACH (node, peer) {
+        if (peer->address[0] != '\0') membership_set_address(node, peer->number, peer->address);
+    }
+}
+
 void node_tick(struct node *node)
 {
     if (node->host.failed) return;
@@ -330,6 +340,7 @@ void node_tick(struct node *node)
     if (node->host.failed) return;
     tickets_tick(&node->host);
     requests_tick(node);
+    if (node->moved.checking && moved_tick(node)) connect_after_move(node);
     membership_tick(node);
     routing_tick(node);
     if (!node->membership.alone) {

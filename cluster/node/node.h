@@ -74,6 +74,7 @@ struct node_config {
     lsn_t accept_loss;
     bool create; /* a new folder: nothing was ever served from it */
     bool joined; /* with create: member of a cluster that exists (join.h), not its founder */
+    bool has_moved; /* `peer` is a new address: moved.h. The caller must set the own WAL end */
     bool background;
     bool scrub;
     const struct range_checker *checker; /* as in engine_config */

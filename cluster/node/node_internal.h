@@ -6,6 +6,7 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
+#include "cluster/node/moved.h"
 #include "cluster/node/node.h"
 #include "cluster/node/queue.h"
 #include "cluster/node/read.h"
@@ -47,6 +48,8 @@ struct peer {
     uint64_t boot;
     bool stopping; /* that process has said WIRE_STOPPING */
     uint64_t heard_ns; /* when a frame last came from it */
+    struct wal_end wal_end;
+    bool accepts_move; /* moved.c: of this node */
     /* starts.c */
     bool confirms; /* it knows nothing against this start of our folder */
     uint64_t started, started_boot; /* its newest start that is in the log or was taken here */
@@ -316,6 +319,13 @@ struct node_membership {
     char refusal[MEMBERS_DETAIL_MAX];
 };
 
+/* moved.c */
+struct node_moved {
+    bool checking; /* meanwhile no peer is `addressed`; its address waits in peer.address */
+    struct wal_end own_end;
+    uint64_t ask_ns, connected_ns;
+};
+
 struct node {
     struct replica_host host;
     /* node.c */
@@ -346,6 +356,7 @@ struct node {
     struct node_mend mend;
     struct node_backups backups;
     struct node_membership membership;
+    struct node_moved moved;
     struct node_use use;
 };
 

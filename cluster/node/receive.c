@@ -53,6 +53,15 @@ static bool take_part(
     return true;
 }
 
+/* Older releases send no LSN. A later start may have a shorter WAL, if the cluster has accepted an older copy. */
+static void note_wal_end(struct peer *peer, struct bytes body)
+{
+    if (body.size < WIRE_RAFT_SIZE + sizeof(lsn_t)) return;
+    lsn_t lsn = load_u64(body.at + WIRE_RAFT_SIZE);
+    if (peer->started > peer->wal_end.start || lsn > peer->wal_end.lsn)
+        peer->wal_end = (struct wal_end){peer->number, peer->started, lsn};
+}
+
 /* Passes the message to the handler of its type. False: the message is malformed. */
 static bool handle(
     struct node *node, struct peer *peer, enum net_lane lane, const struct message *message)
@@ -60,6 +69,7 @@ static bool handle(
     uint16_t from = peer->number;
     switch (message->type) {
     case WIRE_RAFT:
+        note_wal_end(peer, message->body);
         group_on_message(&node->host, from, message);
         return true;
     case WIRE_APPEND:
@@ -110,6 +120,8 @@ static bool handle(
         peer->stopping = true;
         return true;
     case WIRE_JOIN_REPLY:
+    case WIRE_MOVED:
+    case WIRE_MOVED_REPLY:
         wire_dropped(&node->host, NODE_DROP_LATE); /* an answer to an earlier question */
         return true;
     case WIRE_BACKUP:
@@ -155,6 +167,20 @@ static struct bytes unpack(struct replica_host *host, struct bytes frame)
     return rest;
 }
 
+/* A node without a number may only ask to join, or about its move. */
+static void on_stranger(struct node *node, struct bytes frame)
+{
+    struct message message;
+    bool is_valid = message_next(&frame, &message) == OK;
+    if (is_valid && (node->moved.checking || message.type == WIRE_MOVED)) {
+        if (!moved_on_message(node, &message)) wire_dropped(&node->host, NODE_DROP_MALFORMED);
+    } else if (!is_valid || message.type != WIRE_JOIN) {
+        wire_dropped(&node->host, NODE_DROP_STRANGER);
+    } else if (!announce_on_join(node, &message)) {
+        wire_dropped(&node->host, NODE_DROP_MALFORMED);
+    }
+}
+
 static void on_frame(
     void *receiver, const struct net_peer *from, enum net_lane lane, struct bytes frame)
 {
@@ -162,12 +188,8 @@ static void on_frame(
     if (node->host.failed || node->host.opening) return;
     node->host.stats.frames_received++;
     struct message message;
-    if (from->node == 0) {
-        /* a stranger may ask to join and nothing else */
-        if (message_next(&frame, &message) != OK || message.type != WIRE_JOIN)
-            wire_dropped(&node->host, NODE_DROP_STRANGER);
-        else if (!announce_on_join(node, &message))
-            wire_dropped(&node->host, NODE_DROP_MALFORMED);
+    if (from->node == 0 || node->moved.checking) {
+        on_stranger(node, frame);
         return;
     }
     struct peer *peer = peer_of(node, from->node);
@@ -196,7 +218,11 @@ static void on_frame(
 static void on_event(void *receiver, uint16_t number, enum net_event event)
 {
     struct node *node = receiver;
-    if (!node->host.failed && !node->host.opening) membership_event(node, number, event);
+    if (node->host.failed || node->host.opening) return;
+    if (!node->moved.checking)
+        membership_event(node, number, event);
+    else if (event == NET_PEER_UP && node->moved.connected_ns == 0)
+        node->moved.connected_ns = node->host.now_ns;
 }
 
 void receive_start(struct node *node)
@@ -206,6 +232,7 @@ void receive_start(struct node *node)
     struct net_identity identity = {
         .node = node->config.number, .incarnation = node->config.starts.count};
     memcpy(identity.cluster_id, node->config.cluster_id, sizeof identity.cluster_id);
+    if (node->moved.checking) identity = (struct net_identity){0};
     memcpy(identity.store_id, node->config.store_id, sizeof identity.store_id);
     net->start(net->ctx, &identity, node, on_frame, on_event);
     net->set_identity(net->ctx, &identity);

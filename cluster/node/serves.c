@@ -102,6 +102,11 @@ uint32_t node_replicas(const struct node *node)
     return node->membership.table.replicas;
 }
 
+bool node_replicas_commanded(const struct node *node)
+{
+    return node->membership.table.commanded;
+}
+
 int64_t node_wall_ns(const struct node *node, uint64_t *monotonic_ns_out)
 {
     const struct clock *clock = &node->config.io->clock;

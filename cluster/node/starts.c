@@ -1,6 +1,6 @@
 #include <stdio.h>
 
-#include "cluster/node/node_internal.h"
+#include "cluster/node/membership_internal.h"
 
 #include "base/codec.h"
 
@@ -35,7 +35,7 @@ void starts_logged(struct replica_host *host, struct bytes data)
     }
 }
 
-static bool start_is_new(const struct node *node, const struct peer *peer,
+bool start_is_new(const struct node *node, const struct peer *peer,
     const struct members_identity *identity, struct members_decision *decision_out)
 {
     struct member known = {.number = peer->number};

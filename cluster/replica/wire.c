@@ -282,9 +282,12 @@ void wire_send_raft(struct replica_host *host, uint16_t group, const struct raft
     ASSERT(message->type != RAFT_APPEND); /* it has entries: group_send_run() */
     enum net_lane lane = lane_of(message);
     bool lazy = message->lazy && lane == NET_CONTROL;
-    uint8_t *at = lazy ? wire_add_lazy(host, message->to, WIRE_RAFT, group, WIRE_RAFT_SIZE)
-                       : wire_add(host, message->to, lane, WIRE_RAFT, group, WIRE_RAFT_SIZE);
-    if (at != NULL) wire_encode_raft(at, message);
+    size_t size = WIRE_RAFT_SIZE + sizeof(lsn_t);
+    uint8_t *at = lazy ? wire_add_lazy(host, message->to, WIRE_RAFT, group, size)
+                       : wire_add(host, message->to, lane, WIRE_RAFT, group, size);
+    if (at == NULL) return;
+    wire_encode_raft(at, message);
+    store_u64(at + WIRE_RAFT_SIZE, host->log.durable); /* for cluster/node/moved.h */
 }
 
 void wire_flush(struct replica_host *host, uint16_t to, bool lazy_too)

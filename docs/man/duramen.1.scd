@@ -73,6 +73,9 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	empty folder to take the name and place of a dead one. Refused if some range would lose its majority. A removal that
 	leaves fewer than three running nodes warns.
 
+*member* replicas N
+	Gives each range N replicas. From then on the nodes' *--replicas* does not count.
+
 *leader* transfer NAME [--range N]
 	Moves the leadership of all ranges, or of one, to a member. It stays there for ten minutes, or until
 	the node that it was taken from starts anew.
@@ -109,11 +112,12 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *directory* KEY [--bucket NAME] [--node _HOST:PORT_]
 	Shows who has the right to a key, who waits for it, the tree by which requests for it travel, and what has happened lately.
 
-*backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:PORT_] [--local]
+*backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:PORT_] [--local | --salvage]
 	Copies all data of a running cluster, as of one moment, into one compressed and checksummed file. Any node can be asked.
 	The file appears, or is replaced, when all of it is on disk and was checked; until then it is called FILE.partial. \- is
 	standard output. To a device or a named pipe the backup is written as it comes. With \--local it is only what this node
-	itself has, perhaps old: for when a majority is lost for good. \--key-file encrypts it; *restore* and *verify* take
+	itself has, perhaps old. \--salvage needs no majority, and takes the newest replica of each range from the nodes that answer;
+	if a range is gone, it exits with 1, and *restore* needs \--accept-lost-ranges. \--key-file encrypts it; *restore* and *verify* take
 	the same flag. \--after runs a shell command once the file is verified, with its path as $1 and in DURAMEN_BACKUP_FILE, for
 	\--after-timeout at most; if that fails, so does the backup.
 
@@ -276,7 +280,7 @@ value may stand in quotes.
 	this node's share of copies and leaderships, relative to a node of weight 1
 
 *--replicas* N, DURAMEN_REPLICAS, default 3
-	copies of every range once there are enough nodes
+	replicas of each range; a higher number on all members takes effect, unless `duramen member replicas` has set one
 
 *--replace-after* TIME, DURAMEN_REPLACE_AFTER, default 10min
 	the copies of a node that has been dead this long are rebuilt on the others; or off
@@ -376,6 +380,9 @@ value may stand in quotes.
 
 *--accept-loss* LSN, on the command line only
 	cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged from there on is lost
+
+*--accept-older-copy* yes|no, on the command line only, default no
+	lets a snapshot of a member's disk replace that member at a new address; the original is refused from then on
 
 *--rescue* yes|no, on the command line only, default no
 	if you are locked out: the user default may do everything on this node, which then listens on loopback only

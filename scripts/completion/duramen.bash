@@ -7,7 +7,7 @@ _duramen()
         words='serve get set put del scan watch cli status top member leader move route bucket own directory backup compact restore verify import follow export bench sim passwd secret cert config completion version help --help --version'
     else
         case $command in
-        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --io-threads --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --databases --initial-layout --follow-clients --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
+        serve) words=' --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --io-threads --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --databases --initial-layout --follow-clients --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --accept-older-copy --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
         get) words=' --node --password-file --user --tls --ca --cert --key --bucket --raw --hex --hex-key --json --help' ;;
         set) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --file --raw --hex --hex-key --json --help' ;;
         put) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --file --raw --hex --hex-key --json --help' ;;
@@ -17,16 +17,16 @@ _duramen()
         cli) words=' --node --password-file --user --tls --ca --cert --key --bucket --raw --no-raw --hex --eval --history --json --help' ;;
         status) words=' --node --password-file --user --tls --ca --cert --key --json --watch --wait --details --help' ;;
         top) words=' --node --password-file --user --tls --ca --cert --key --interval --count --once --json --help' ;;
-        member) words='list remove replace --node --password-file --user --tls --ca --cert --key --json --help' ;;
+        member) words='list remove replace replicas --node --password-file --user --tls --ca --cert --key --json --help' ;;
         leader) words='transfer --node --password-file --user --tls --ca --cert --key --range --json --help' ;;
         move) words='list pause resume limit --node --password-file --user --tls --ca --cert --key --all --at-once --json --help' ;;
         route) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
         bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --mode --protocol --policy --tree --replicas --layout --together --max-keys --max-bytes --eviction --json --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --bucket --json --help' ;;
-        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --continuous --keep --every --after --after-timeout --key-file --make-key --local --json --help' ;;
+        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --continuous --keep --every --after --after-timeout --key-file --make-key --local --salvage --json --help' ;;
         compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        restore) words=' --in --list --at --before --cluster --data --node --bucket --as --replace --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
+        restore) words=' --in --list --at --before --cluster --data --node --bucket --as --replace --accept-lost-ranges --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
         verify) words=' --in --key-file --json --help' ;;
         import) words=' --node --password-file --user --tls --ca --cert --key --dry-run --skip-unsupported --merge --json --help' ;;
         follow) words=' --node --password-file --user --tls --ca --cert --key --promote --pause --force --cancel --restart --skip-unsupported --source-ca --source-cert --source-key --json --help' ;;
@@ -36,7 +36,7 @@ _duramen()
         passwd) words=' --json --help' ;;
         secret) words='new show combine status rotate --node --password-file --user --tls --ca --cert --key --until --use --new --old --json --help' ;;
         cert) words=' --dir --host --name --client --days --force --json --help' ;;
-        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --io-threads --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --databases --initial-layout --follow-clients --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
+        config) words='check show list reload --data --listen --http --tls-listen --tls-http --tls-cert --tls-key --tls-ca --tls-clients --require-tls --peer --join --join-timeout --cluster-secret-file --name --zone --weight --replicas --replace-after --forget-after --deadline-ms --leases --routing --ranges --memory --log-bytes --log-io --io --io-threads --requirepass --password-file --connections --output-limit --client-memory --idle-timeout --notify-keyspace-events --script-timeout --script-memory --databases --initial-layout --follow-clients --gather-limit --slowlog-us --slowlog-len --enable-debug-command --redis-cluster --sentinel-names --jobs-dir --jobs-timeout --scrub --accept-loss --accept-older-copy --rescue --allowed-hosts --log-level --log-format --audit-log --user --seccomp --core-dumps --config --json --help' ;;
         completion) words='bash zsh fish --json --help' ;;
         version) words=' --json --help' ;;
         esac

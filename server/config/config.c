@@ -59,7 +59,9 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "this node's share of copies and leaderships, relative to a node of weight 1",
         .least = PLACE_WEIGHT_LEAST, .most = PLACE_WEIGHT_MOST},
     {"replicas", "N", OPTION_NUMBER, FIELD(server.replicas), "3",
-        "copies of every range once there are enough nodes", .least = 1, .most = 7},
+        "replicas of each range; a higher number on all members takes effect, unless `duramen "
+        "member replicas` has set one",
+        .least = 1, .most = 7},
     {"replace-after", "TIME", OPTION_SECONDS, FIELD(server.replace_after_s), "10min",
         "the copies of a node that has been dead this long are rebuilt on the others; or off",
         .least = 1, .most = 31536000, .or_off = true},
@@ -150,6 +152,10 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged "
         "from there on is lost",
         .most = UINT64_MAX, .not_in_file = true, .only_flag = true},
+    {"accept-older-copy", "yes|no", OPTION_SWITCH, FIELD(server.accept_older_copy), "no",
+        "lets a snapshot of a member's disk replace that member at a new address; the original is "
+        "refused from then on",
+        .not_in_file = true, .only_flag = true},
     {"rescue", "yes|no", OPTION_SWITCH, FIELD(server.rescue), "no",
         "if you are locked out: the user default may do everything on this node, which then "
         "listens on loopback only",

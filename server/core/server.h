@@ -81,6 +81,7 @@ struct server_config {
     uint32_t jobs_timeout_s; /* of each of them */
     bool scrub;
     lsn_t accept_loss;
+    bool accept_older_copy;
     char *allowed_hosts; /* HTTP Host allow-list beside loopback names, comma-separated */
     char *log_level;
     bool log_json;
@@ -169,6 +170,7 @@ struct report_cache {
     uint16_t measured_bucket, largest_bucket;
     uint64_t largest_bytes;
     uint32_t advised_members;
+    uint32_t logged_settings; /* server/observe/ignored.c */
     struct histogram answers_ns; /* in this second, from a delivery of commands to their answers */
 };
 
@@ -315,6 +317,7 @@ struct server {
     uint64_t busy_ns;
     struct shutdown shutdown;
     uint64_t peers_hash; /* of what the folder's file `peers` has */
+    struct wal_ends *wal_ends;
     bool format_waits; /* the folder could not be made one of the present format */
     struct folder *folder;
 };

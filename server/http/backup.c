@@ -98,14 +98,17 @@ static bool open_backup(struct request *request)
     struct http *http = request->http;
     struct parameter consistency = {.name = "consistency"};
     if (request_query(request, &consistency, 1) != OK ||
-        (consistency.found && !parameter_is(&consistency, "local"))) {
-        return request_fail(
-            request, 400, "bad_query", "a backup takes ?consistency=local, and nothing else");
+        (consistency.found && !parameter_is(&consistency, "local") &&
+            !parameter_is(&consistency, "salvage"))) {
+        return request_fail(request, 400, "bad_query",
+            "a backup takes ?consistency=local or salvage, and nothing else");
     }
     enum err err = ERR_BUSY;
     if (http->backup == NULL) {
-        err = node_backup_open(
-            http->server->node, consistency.found ? BACKUP_LOCAL : BACKUP_WHOLE, &request->backup);
+        enum backup_scope scope = !consistency.found ? BACKUP_WHOLE
+            : parameter_is(&consistency, "local")    ? BACKUP_LOCAL
+                                                     : BACKUP_SALVAGE;
+        err = node_backup_open(http->server->node, scope, &request->backup);
     }
     if (err == OK) {
         http->backup = request;

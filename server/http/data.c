@@ -255,49 +255,71 @@ static bool ask_admin(struct request *request)
 {
     struct node *node = request->http->server->node;
     request->remote = (struct node_request){.done = on_admin, .ctx = request};
-    enum err err = node_admin_start(node, &request->remote, request->route->admin, request->code,
-        (uint16_t)request->admin_range);
+    enum err err = node_admin_start(
+        node, &request->remote, request->route->admin, request->code, request->transfer.range);
     request->remote_active = err == OK;
     if (err != OK) request->outcome = outcome_of(503, "unavailable", err_text(err));
     return err == OK;
 }
 
-/* All ranges were asked, one after the other: those whose replicas are elsewhere have refused. */
 static void sum_up_transfer(struct request *request)
 {
-    if (request->admin_done == 0) {
-        request->outcome = outcome_of(409, "refused", request->message);
-        return;
+    const struct transfer *transfer = &request->transfer;
+    char why[sizeof request->message];
+    memcpy(why, request->message, sizeof why);
+    if (transfer->done > 0) {
+        snprintf(request->message, sizeof request->message, "%u %s led by %s now", transfer->done,
+            transfer->done == 1 ? "range is" : "ranges are", request->code);
     }
-    snprintf(request->message, sizeof request->message, "%u ranges are led by %s now",
-        request->admin_done, request->code);
-    take_done(request, NULL);
+    if (transfer->done > 0 && transfer->open > 0) {
+        text_append(request->message, sizeof request->message, ", but not %u more: %s",
+            transfer->open, why);
+    }
+    if (transfer->done > 0 && transfer->open == 0)
+        take_done(request, NULL);
+    else
+        request->outcome = outcome_of(409, "refused", request->message);
+}
+
+/* A hand-over may fail after it has begun, so the ranges are asked in passes until the member itself answers for each
+ * one of which it has a replica. True: the next range is asked. */
+static bool continue_transfer(struct request *request, bool accepted, struct bytes sentence)
+{
+    enum { PASSES_MAX = 4 };
+    struct transfer *transfer = &request->transfer;
+    bool is_done = bytes_equal(sentence, bytes_of_text(TRANSFER_DONE));
+    bool is_open = !is_done && !bytes_have_prefix(sentence, bytes_of_text(TRANSFER_NO_REPLICA));
+    transfer->done += is_done;
+    transfer->open += is_open;
+    if (accepted)
+        sentence = bytes_of_text("that member does not take or keep the lead; see its log");
+    if (is_open || transfer->open == 0)
+        text_copy(request->message, sizeof request->message, sentence);
+    if (transfer->range++ < transfer->last) return ask_admin(request);
+    if (transfer->open == 0 || ++transfer->passes == PASSES_MAX) {
+        sum_up_transfer(request);
+        return false;
+    }
+    transfer->range = transfer->first;
+    transfer->done = transfer->open = 0;
+    return ask_admin(request);
 }
 
 static void on_admin(struct node_request *remote, enum node_outcome outcome, struct bytes reply)
 {
     struct request *request = remote->ctx;
-    bool all = request->admin_last > 0;
-    bool replied = outcome == NODE_REPLIED && reply.size > 0;
-    bool done = replied && reply.at[0] == '+';
+    char warning[VERDICT_NOTE_MAX];
     request->remote_active = false;
-    request->outcome = outcome_error(replied ? NODE_UNAVAILABLE : outcome, true);
-    if (replied) {
-        struct bytes sentence = bytes_of(reply.at + 1, reply.size - 1);
-        if (!all || !done) text_copy(request->message, sizeof request->message, sentence);
-        request->outcome = outcome_of(409, "refused", request->message);
-        request->admin_done += done;
-    }
-    if (all && replied && request->admin_range++ < request->admin_last) {
-        request->outcome = (struct outcome){0};
-        if (ask_admin(request)) return;
-    } else if (all && replied) {
-        sum_up_transfer(request);
-    } else if (done) {
-        char warning[VERDICT_NOTE_MAX];
-        bool warns = request->route->admin == NODE_MEMBER_REMOVE &&
+    if (outcome != NODE_REPLIED || reply.size == 0) {
+        request->outcome = outcome_error(outcome, true);
+    } else if (request->route->admin == NODE_LEADER_TRANSFER) {
+        if (continue_transfer(request, reply.at[0] == '+', bytes_skip(reply, 1))) return;
+    } else {
+        bool warns = request->route->admin == NODE_MEMBER_REMOVE && reply.at[0] == '+' &&
             verdict_warn_removal(request->http->server, request->code, warning);
-        take_done(request, warns ? warning : NULL);
+        text_copy(request->message, sizeof request->message, bytes_skip(reply, 1));
+        request->outcome = outcome_of(409, "refused", request->message);
+        if (reply.at[0] == '+') take_done(request, warns ? warning : NULL);
     }
     request_answer(request);
 }
@@ -384,8 +406,22 @@ void request_run_admin(struct request *request)
         return;
     }
     text_copy(request->code, sizeof request->code, parameter_value(&parameters[0]));
-    request->admin_range = (uint32_t)range;
-    request->admin_last = transfer && !parameters[1].found ? node_ranges(node) : 0;
+    request->transfer = (struct transfer){.first = (uint16_t)range,
+        .range = (uint16_t)range,
+        .last = (uint16_t)(parameters[1].found ? range : node_ranges(node))};
+    ask_admin(request);
+}
+
+void request_set_replicas(struct request *request)
+{
+    struct parameter count = {.name = "count"};
+    uint64_t replicas = 0;
+    if (request_query(request, &count, 1) != OK || !count.found ||
+        !parameter_number(&count, 1, NODE_VOTERS_MAX, &replicas)) {
+        request_fail(request, 400, "bad_query", "this takes ?count=N, from 1 to 7");
+        return;
+    }
+    snprintf(request->code, sizeof request->code, "%u", (unsigned)replicas);
     ask_admin(request);
 }
 

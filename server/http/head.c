@@ -62,6 +62,8 @@ static const struct route routes[] = {
         {.write = "cluster|forget"}},
     {"/admin/member/replace", AT_ROOT, TAIL_NONE, "POST", request_run_admin, 0, NODE_MEMBER_REPLACE,
         {.write = "cluster|forget"}},
+    {"/admin/member/replicas", AT_ROOT, TAIL_NONE, "POST", request_set_replicas, 0,
+        NODE_MEMBER_REPLICAS, {.write = "cluster|forget"}},
     {"/admin/leader/transfer", AT_ROOT, TAIL_NONE, "POST", request_run_admin, 0,
         NODE_LEADER_TRANSFER, {.write = "cluster|failover"}},
     {"/admin/move/pause", AT_ROOT, TAIL_NONE, "POST", request_change_moves, 0, NODE_MOVES_CHANGE,

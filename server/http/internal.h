@@ -147,8 +147,10 @@ struct request {
     bool users_restored; /* server/http/restore.c's */
     bool compares; /* the entries, or the kind of a bucket, with what is here; likewise */
     bool own_acquires; /* operation.own waits for the right */
-    uint32_t admin_range, admin_last; /* still to be asked: these */
-    uint32_t admin_done;
+    struct transfer {
+        uint16_t first, last, range; /* the ranges to hand over, and the one that is being asked */
+        uint16_t passes, done, open; /* the counts are of this pass */
+    } transfer;
     struct outcome outcome;
     struct ticket_waiter waiter;
     uint64_t began_ns;
@@ -450,6 +452,7 @@ static inline size_t request_events_waiting(const struct request *request)
 void request_run_key(struct request *request);
 void request_list_keys(struct request *request);
 void request_run_admin(struct request *request);
+void request_set_replicas(struct request *request);
 void request_record_backup(struct request *request);
 void request_change_moves(struct request *request);
 void request_compact(struct request *request);

@@ -18,6 +18,7 @@
 #include "modules/jobs/job.h"
 #include "modules/leaderless/leaderless.h"
 #include "server/core/tls.h"
+#include "server/observe/ignored.h"
 #include "server/observe/layout_advice.h"
 #include "server/observe/report_internal.h"
 
@@ -103,7 +104,8 @@ static void tell_load(struct server *server)
         .p50_us = micros_at(&cache->answers_ns, 0.5),
         .p99_us = micros_at(&cache->answers_ns, 0.99),
         .jobs = job_queue_length(&server->op),
-        .hints = report_quorum(server).hints};
+        .hints = report_quorum(server).hints,
+        .settings = ignored_check(server)};
     if (statvfs(server->config.data, &disk) == 0) {
         uint64_t left = (uint64_t)disk.f_bavail * disk.f_frsize;
         /* 0 says that writes are refused; they may be taken without a free byte, in room that is reserved */

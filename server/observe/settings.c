@@ -7,7 +7,10 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/text.h"
+#include "cluster/node/bucket.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/tuning.h"
+#include "modules/pubsub/messages.h"
 #include "server/core/tls.h"
 #include "server/observe/slowlog.h"
 
@@ -82,8 +85,20 @@ static bool is_text(const struct option_spec *spec)
     return spec->kind <= OPTION_WORD;
 }
 
+static bool has_initial_layout(const struct node *node)
+{
+    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
+        if (bucket_has_initial_layout(node_bucket_settings(node, id))) return true;
+    }
+    return false;
+}
+
+/* Returns the value in force, which for some settings is the cluster's. */
 static uint64_t number_of(const struct server *server, const struct option_spec *spec)
 {
+    if (strcmp(spec->name, "replicas") == 0) return node_replicas(server->node);
+    if (strcmp(spec->name, "ranges") == 0) return node_ranges(server->node);
+    if (strcmp(spec->name, "initial-layout") == 0) return !has_initial_layout(server->node);
     uint64_t number = 0; /* the low bytes come first */
     memcpy(&number, (const uint8_t *)&server->config + spec->offset, spec->size);
     return number;
@@ -104,6 +119,10 @@ const char *setting_text(
     if (spec->offset >= sizeof server->config || spec->kind == OPTION_SECRET) return NULL;
     if (spec->kind == OPTION_ADDRESS) return settings_served_at(server, spec->name);
     if (strcmp(spec->name, "name") == 0) return node_name(server->node);
+    if (spec->kind == OPTION_LETTERS) {
+        classes_text(messages_of(&server->op)->classes, room);
+        return room;
+    }
     if (is_text(spec)) {
         const char *text;
         memcpy(&text, (const uint8_t *)&server->config + spec->offset, sizeof text);
@@ -141,9 +160,27 @@ static bool is_in_force(
 {
     char room[SETTING_ROOM];
     const char *text = setting_text(server, setting, room);
+    uint32_t classes;
     if (text == NULL) return false;
+    if (setting->spec->kind == OPTION_LETTERS) {
+        return classes_parse(bytes_of_text(parsed->text), &classes) &&
+            classes == messages_of(&server->op)->classes;
+    }
     return is_text(setting->spec) ? strcmp(text, parsed->text) == 0
                                   : number_of(server, setting->spec) == parsed->number;
+}
+
+bool setting_is_ignored(const struct server *server, const struct setting *setting)
+{
+    const struct option_spec *spec = setting->spec;
+    struct option_value parsed;
+    if (setting->asked == NULL) return false;
+    if (spec->kind == OPTION_ADDRESS) {
+        return address_is_off(setting->asked) !=
+            address_is_off(settings_served_at(server, spec->name));
+    }
+    return parse(spec, bytes_of_text(setting->asked), &parsed) &&
+        !is_in_force(server, setting, &parsed);
 }
 
 const char *setting_refusal(
@@ -157,7 +194,9 @@ const char *setting_refusal(
         if (valid && is_in_force(server, setting, &parsed)) return NULL;
         if (strcmp(spec->name, "databases") == 0)
             return "can't set immutable config"; /* as Redis */
-        if (option_word("name|ranges", spec->name) >= 0)
+        if (strcmp(spec->name, "replicas") == 0)
+            return "can't set immutable config; run `duramen member replicas N`";
+        if (option_word("name|ranges|initial-layout", spec->name) >= 0)
             return "can't set immutable config: it was fixed at the node's first start";
         snprintf(room, SETTING_ROOM, "can't set immutable config; restart the node with --%s %s",
             spec->name, spec->argument);
@@ -181,6 +220,7 @@ void setting_change(struct server *server, struct setting *setting, struct bytes
     if (!is_live(setting)) return;
     bool valid = parse(setting->spec, value, &parsed);
     ASSERT(valid);
+    setting->asked = NULL;
     if (is_in_force(server, setting, &parsed)) return;
     log_info("a setting was changed until the node stops", "%s=%s", name, parsed.text);
     if (setting->room != NULL) memcpy(setting->room, parsed.text, sizeof parsed.text);

@@ -12,6 +12,8 @@ struct setting {
     /* Its field is one of struct server_config, if the offset is within that. */
     const struct option_spec *spec;
     char *room; /* for the text that a change gives it; the table's owner frees it */
+    const char *
+        asked; /* what the operator gave at the start; NULL: nothing, or CONFIG SET has replaced it */
     bool remembered; /* nobody gave it: the folder had it from the last start */
     bool picked; /* a remembered address whose port the system chose: another one will do */
 };
@@ -37,6 +39,8 @@ void settings_limit_connections(struct server *server, uint32_t wanted);
 /* Its value as a flag would take it, in its smallest unit; "" for none. NULL: it is not shown. */
 const char *setting_text(
     const struct server *server, const struct setting *setting, char room[SETTING_ROOM]);
+/* The operator gave it, and another value is in force. */
+bool setting_is_ignored(const struct server *server, const struct setting *setting);
 /* Why it cannot become `value` now; NULL: it can, if only because it is that already. Changes no setting. */
 const char *setting_refusal(
     struct server *server, struct setting *setting, struct bytes value, char room[SETTING_ROOM]);

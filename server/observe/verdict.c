@@ -9,6 +9,7 @@
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
 #include "server/core/tls.h"
+#include "server/observe/ignored.h"
 #include "server/observe/layout_advice.h"
 #include "server/observe/report_internal.h"
 
@@ -315,6 +316,7 @@ void verdict_take(struct server *server, struct verdict *verdict_out)
     const struct verdict_watch *watch = look(server);
     if (watch != NULL) {
         diagnosis_conclude(&watch->diagnosis, verdict_out);
+        ignored_add_notes(server, watch->surveyed, watch->count, verdict_out);
         layout_add_notes(server, watch->surveyed, watch->count, verdict_out);
         return;
     }

@@ -58,7 +58,20 @@ enum err backup_check_take(struct backup_check *check, struct bytes bytes) MUST_
 /* The latest time that a range had at the moment of the backup, once the ranges have come. */
 int64_t backup_check_time(const struct backup_check *check);
 
+/* What a salvaged file lacks. Each text names the ranges: "range 3", "ranges 0, 3, 9". */
+struct backup_losses {
+    bool is_salvaged;
+    struct backup_loss {
+        uint32_t count, used; /* ranges; and those among them that some bucket uses */
+        char text[400];
+    } in_doubt, gone, former; /* the last are among those that are gone */
+    bool has_old_meta; /* range 0 is in doubt */
+};
+/* Once the ranges have come. */
+struct backup_losses backup_check_losses(const struct backup_check *check);
+
 struct backup_info {
+    struct backup_losses losses;
     char cluster_id[33];
     char name[64];
     uint32_t format, ranges;
@@ -97,6 +110,8 @@ struct backup_observer {
     enum err (*read)(void *source, void *to, size_t size, size_t *size_out);
     void *source;
     struct backup_point *point; /* is set to that of the file, before any entries are given */
+    bool
+        needs_all_ranges; /* a salvaged file that lacks one ends with ERR_INVALID, before any entry is given */
     bool only_point; /* the rest of the file is not read */
     bool is_piece; /* the file must be a piece of the log, and entries() gets its blocks */
     /* The backup is read as if it were made at `replayed`, to which this log leads. */

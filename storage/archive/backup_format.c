@@ -22,9 +22,8 @@
 
 static const char header_magic[8] = {'D', 'U', 'R', 'A', 'B', 'K', 'U', 'P'};
 enum { BLOCK_MAGIC = 0x4b4c4244 /* "DBLK" */, LEVEL = 1, CRC_AT = 252 };
-enum {
-    PIECE_FORMATS = 0x20000
-}; /* is added to the format of a piece, so that older programs refuse it */
+/* These are added to the format, so that older programs refuse such files. */
+enum { PIECE_FORMATS = 0x20000, SALVAGED_FORMATS = 0x40000 };
 
 void backup_header_encode(uint8_t at[BACKUP_HEADER_SIZE], const struct backup_header *header)
 {
@@ -32,6 +31,7 @@ void backup_header_encode(uint8_t at[BACKUP_HEADER_SIZE], const struct backup_he
     memset(at, 0, BACKUP_HEADER_SIZE);
     memcpy(at, header_magic, sizeof header_magic);
     uint32_t format = header->format != 0 ? header->format : BACKUP_FORMAT_STRINGS;
+    if (header->is_salvaged) format += SALVAGED_FORMATS;
     store_u32(at + 8, header->is_piece ? PIECE_FORMATS + format : format);
     store_u32(at + 12, BACKUP_HEADER_SIZE);
     memcpy(at + 16, header->cluster_id, 16);
@@ -47,7 +47,7 @@ enum err backup_header_decode(
 {
     if (memcmp(at, header_magic, sizeof header_magic) != 0) return ERR_CORRUPT;
     if (load_u32(at + CRC_AT) != crc32c(0, at, CRC_AT)) return ERR_CORRUPT;
-    *format_out = load_u32(at + 8) & ~(uint32_t)PIECE_FORMATS;
+    *format_out = load_u32(at + 8) & ~(uint32_t)(PIECE_FORMATS | SALVAGED_FORMATS);
     if (*format_out > BACKUP_FORMAT || *format_out < BACKUP_FORMAT_LEAST) return ERR_MISMATCH;
     struct backup_header header = {
         .ranges = load_u32(at + 96),
@@ -55,6 +55,7 @@ enum err backup_header_decode(
         .wall_ms = (int64_t)load_u64(at + 112),
         .format = *format_out,
         .is_piece = (load_u32(at + 8) & PIECE_FORMATS) != 0,
+        .is_salvaged = (load_u32(at + 8) & SALVAGED_FORMATS) != 0,
     };
     memcpy(header.cluster_id, at + 16, 16);
     memcpy(header.name, at + 32, sizeof header.name);
@@ -253,8 +254,8 @@ int64_t backup_entry_expires(const struct backup_entry *entry)
     return plain ? (int64_t)load_u64(record.at + EXPIRY_AT) : 0;
 }
 
-/* Range: u64 index | u64 term | u64 hash | i64 wall_ms | u64 entries | name, zero-filled. Format 2 has the first
- * three. */
+/* Range: u64 index | u64 term | u64 hash | i64 wall_ms | u56 entries | u8 flags | name, zero-filled. Format 2 has the
+ * first three. */
 enum err backup_range_append(struct buffer *raw, const struct backup_range *range)
 {
     uint8_t *at = buffer_reserve(raw, BACKUP_RANGE_SIZE);
@@ -265,6 +266,7 @@ enum err backup_range_append(struct buffer *raw, const struct backup_range *rang
     store_u64(at + 16, range->hash);
     store_u64(at + 24, (uint64_t)range->wall_ms);
     store_u64(at + 32, range->entries);
+    at[39] = range->flags;
     memcpy(at + 40, range->node, strnlen(range->node, sizeof range->node - 1));
     buffer_wrote(raw, BACKUP_RANGE_SIZE);
     return OK;
@@ -280,6 +282,8 @@ enum err backup_range_next(struct bytes *rest, uint32_t format, struct backup_ra
     if (format > 2) {
         range.wall_ms = (int64_t)codec_get_u64(&in);
         range.entries = codec_get_u64(&in);
+        range.flags = (uint8_t)(range.entries >> 56);
+        range.entries &= UINT64_MAX >> 8;
         codec_get_copy(&in, sizeof range.node, range.node);
     }
     for (size_t i = strnlen(range.node, sizeof range.node - 1); i < sizeof range.node; i++)

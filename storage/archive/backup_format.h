@@ -46,6 +46,7 @@ struct backup_header {
     int64_t wall_ms; /* when it was begun */
     uint32_t format; /* the oldest that has all its content; 0: BACKUP_FORMAT_STRINGS */
     bool is_piece; /* its blocks have entries of the log: piece.h */
+    bool is_salvaged; /* its ranges are of different moments, and have flags */
 };
 
 enum backup_kind {
@@ -123,6 +124,15 @@ enum err backup_entry_append(struct buffer *raw, const struct backup_entry *entr
 enum err backup_entry_next(
     struct bytes *rest, uint32_t ranges, struct backup_entry *entry_out) MUST_CHECK;
 
+/* Flags of a range in a salvaged file. */
+enum {
+    BACKUP_RANGE_IN_DOUBT =
+        1, /* no leader has confirmed this replica, so it may lack acknowledged writes */
+    BACKUP_RANGE_GONE =
+        2, /* no replica was found. With IN_DOUBT, a former replica's data stands in */
+    BACKUP_RANGE_UNUSED = 4, /* no bucket's layout has keys there */
+};
+
 /* Where one range was at its moment. The block has all of them, ranges 0 to header.ranges, in order. What format 2 does
  * not have is zero. */
 struct backup_range {
@@ -132,6 +142,7 @@ struct backup_range {
     int64_t wall_ms;
     uint64_t entries; /* about how many follow; for showing progress */
     char node[64]; /* name of its leader, which has sent it */
+    uint8_t flags;
 };
 /* As for entries. */
 enum err backup_range_append(struct buffer *raw, const struct backup_range *range) MUST_CHECK;

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/crc32c.h"
+#include "base/text.h"
 #include "storage/archive/backup.h"
 
 /* The one parser of a backup's file. Every byte is treated as hostile: memory for a block grows only as its bytes
@@ -138,4 +139,34 @@ enum err backup_check_take(struct backup_check *check, struct bytes bytes)
         TRY(check->left > 0 ? take_content(check, &bytes) : take_head(check, &bytes));
     }
     return OK;
+}
+
+static struct backup_loss ranges_with(
+    const struct backup_check *check, uint8_t with, uint8_t without)
+{
+    enum { ROOM_FOR_REST = 40 };
+    struct backup_loss loss = {0};
+    char ids[sizeof loss.text - ROOM_FOR_REST] = "";
+    uint32_t named = 0;
+    for (uint32_t id = 0; id <= check->header.ranges; id++) {
+        if ((check->ranges[id].flags & (with | without)) != with) continue;
+        loss.count++;
+        loss.used += (check->ranges[id].flags & BACKUP_RANGE_UNUSED) == 0;
+        if (strlen(ids) + sizeof ", 65535" <= sizeof ids)
+            text_append(ids, sizeof ids, "%s%u", named++ > 0 ? ", " : "", id);
+    }
+    snprintf(loss.text, sizeof loss.text, "range%s %s", loss.count == 1 ? "" : "s", ids);
+    if (named < loss.count)
+        text_append(loss.text, sizeof loss.text, " and %u more", loss.count - named);
+    return loss;
+}
+
+struct backup_losses backup_check_losses(const struct backup_check *check)
+{
+    if (!check->header.is_salvaged) return (struct backup_losses){0};
+    return (struct backup_losses){.is_salvaged = true,
+        .in_doubt = ranges_with(check, BACKUP_RANGE_IN_DOUBT, BACKUP_RANGE_GONE),
+        .gone = ranges_with(check, BACKUP_RANGE_GONE, 0),
+        .former = ranges_with(check, BACKUP_RANGE_GONE | BACKUP_RANGE_IN_DOUBT, 0),
+        .has_old_meta = (check->ranges[0].flags & BACKUP_RANGE_IN_DOUBT) != 0};
 }

@@ -194,6 +194,13 @@ static enum err take_point(struct reader *reader)
     struct backup_observer *observer = &reader->observer;
     if (reader->has_point || check->blocks == 0) return OK;
     reader->has_point = true;
+    struct backup_loss gone = backup_check_losses(check).gone;
+    if (gone.count > 0 && observer->needs_all_ranges) {
+        return explain(reader, ERR_INVALID,
+            "was salvaged with %u of %u ranges gone, so nothing is restored; --accept-lost-ranges "
+            "restores all but %s.",
+            gone.count, check->header.ranges, gone.text);
+    }
     if (observer->replay != NULL) {
         memcpy(check->ranges, observer->replayed->ranges,
             (check->header.ranges + 1) * sizeof *check->ranges);
@@ -352,6 +359,7 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
 {
     const struct backup_check *check = &reader->check;
     *info_out = (struct backup_info){
+        .losses = backup_check_losses(check),
         .format = check->header.format,
         .ranges = check->header.ranges,
         .nodes = count_nodes(check),
@@ -386,6 +394,10 @@ struct target {
 static enum on_offline_restore rule_for(
     const struct target *target, const struct backup_entry *entry)
 {
+    /* a range is not served while its layout clock is ahead of range 0's */
+    if (target->header->is_salvaged && load_u16_be(entry->key.at) == NUMBERS_BUCKET &&
+        bytes_equal(bytes_skip(entry->key, 2), bytes_of_text(NUMBERS_CLOSINGS_KEY)))
+        return ON_OFFLINE_SKIP;
     if (entry->range != META_RANGE) return stored_rules(load_u16_be(entry->key.at))->offline;
     struct stored_meta meta = stored_decode_meta(entry->key);
     return target->header->format >= meta.format ? meta.offline : ON_OFFLINE_SKIP;

@@ -386,12 +386,10 @@ class Cluster:
                 who = "range %d at %s: " % (part["id"], node.name)
                 if part["leader"] is None:
                     return who + "no leader"
-                # in the meta group three vote, and the others are learners for good
-                least = min(wanted, 3) if part["id"] == 0 else wanted
                 # one that is down keeps its place; one more than that is on the way
                 most = max(wanted, min(replicas, len(states)))
                 moving = part["id"] != 0 and len(voters) != len(part["replicas"])
-                if not least <= len(voters) <= most or moving:
+                if not wanted <= len(voters) <= most or moving:
                     return who + "replicas %s" % [(r["name"], r["role"]) for r in part["replicas"]]
                 if part["changing"]:
                     return who + "those who voted before still have a say"

@@ -176,7 +176,8 @@ static void check_all(const struct cluster *cluster)
 {
     for (uint32_t r = 1; r <= cluster->ranges; r++)
         check_range(cluster, &cluster->at[r], cluster->replicas);
-    check_range(cluster, &cluster->at[0], zones_in(cluster) >= 5 ? 5 : 3);
+    uint32_t voters = zones_in(cluster) >= 5 ? 5 : 3;
+    check_range(cluster, &cluster->at[0], voters > cluster->replicas ? voters : cluster->replicas);
 }
 
 /* With equal weights: whoever has two copies more than another one cannot give it any, for the zones' sake. */

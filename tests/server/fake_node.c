@@ -1128,6 +1128,18 @@ bool node_accepted_loss(const struct node *node)
     return false;
 }
 
+bool node_replicas_commanded(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+bool node_is_announced(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
 uint32_t node_replicas(const struct node *node)
 {
     (void)node;

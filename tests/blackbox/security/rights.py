@@ -267,6 +267,7 @@ ROUTES = (
     ("POST", "/backup/verified", "+dump +acl|list %R~* allbuckets"),
     ("GET", "/backup/cut", "+dump +acl|list %R~* allbuckets"), ("PUT", "/backup/log", "+dump +acl|list %R~* allbuckets"),
     ("POST", "/admin/member/remove", "+cluster|forget"), ("POST", "/admin/member/replace", "+cluster|forget"),
+    ("POST", "/admin/member/replicas", "+cluster|forget"),
     ("POST", "/admin/leader/transfer", "+cluster|failover"), ("POST", "/admin/move/pause", "+cluster|setslot"),
     ("POST", "/admin/move/resume", "+cluster|setslot"), ("POST", "/admin/move/limit", "+cluster|setslot"),
     ("POST", "/admin/compact", "+config|set"), ("POST", "/admin/reload", "+config|set"),
