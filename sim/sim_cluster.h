@@ -60,7 +60,8 @@
     X(STAYS_FULL, "disks full for long, also over restarts")                                       \
     X(SLOW_SYNC, "disks whose syncs take up to 3 s")                                               \
     X(AHEAD, "wall clocks ahead for a while, then set right")                                      \
-    X(LATE, "restarts with a late wall clock")
+    X(LATE, "restarts with a late wall clock")                                                     \
+    X(REPLICAS, "changes of the number of replicas")
 
 #define SIM_FAULT_ENUM(name, text) SIM_FAULT_##name,
 enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };

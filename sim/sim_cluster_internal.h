@@ -75,6 +75,9 @@ struct machine {
     uint16_t level; /* of the cluster, as it knows */
     uint64_t stamps_returned_ns; /* when its process last set its stamps back, */
     uint64_t stamp_returns; /* and how often it has */
+    void (*told)(
+        void *ctx, uint16_t from, struct bytes message); /* as op_configure_node() sets it */
+    uint32_t told_in_turn;
     struct op_host op;
     struct clock work; /* of operations, where they take time: */
     uint64_t worked_ns;

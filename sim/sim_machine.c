@@ -196,6 +196,16 @@ static size_t memory_of(const struct sim_cluster *cluster)
     return MEMORY + (has_both ? STAGED_TALLY : 0);
 }
 
+/* A reply that causes several requests multiplies until the queues are full. */
+static void on_told(void *ctx, uint16_t from, struct bytes message)
+{
+    enum { STORM = 10000 };
+    struct machine *machine = CONTAINER_OF(ctx, struct machine, op);
+    if (++machine->told_in_turn == STORM)
+        sim_cluster_violation(machine->cluster, "m%u gets a storm of messages", machine->index);
+    machine->told(ctx, from, message);
+}
+
 static enum err open_node(struct machine *machine, struct engine_report *report)
 {
     struct sim_cluster *cluster = machine->cluster;
@@ -239,6 +249,8 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .wake = on_wake,
     };
     op_configure_node(&machine->op, &config);
+    machine->told = config.told;
+    config.told = on_told;
     memcpy(config.cluster_id, machine->cluster_id, sizeof config.cluster_id);
     memcpy(config.store_id, machine->store_id, sizeof config.store_id);
     enum err err = node_open(&config, report, &machine->node);
@@ -648,6 +660,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     struct prng *prng = &machine->cluster->prng;
     struct node *node = machine->node;
     machine->op.turn++;
+    machine->told_in_turn = 0;
     door_sweep(machine);
     node_turn_begin(node);
     workload_arrive(machine);

@@ -17,7 +17,7 @@ enum {
     CLOSE_BEHIND = 64,
     SHOWN_KEY = 40,
     STRUCTURE_ENTRIES = 64, /* between two checks of the collections of a range, on its leader */
-    META_VOTERS = 3, /* of the meta group in clusters of any size; everybody else is a learner */
+    META_VOTERS = 3, /* of the meta group, at least; everybody else is a learner */
     PROGRESS_MS = 5000, /* a range has taken a write within this while a majority is well */
 };
 
@@ -236,7 +236,8 @@ struct machine *monitor_machine_of(struct sim_cluster *cluster, uint16_t number)
 
 static uint32_t wanted_voters(const struct sim_cluster *cluster, uint16_t group)
 {
-    uint32_t members = 0, wanted = group == 0 ? META_VOTERS : cluster->replicas;
+    uint32_t members = 0, wanted = cluster->replicas;
+    if (group == 0 && wanted < META_VOTERS) wanted = META_VOTERS;
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         const struct machine *machine = &cluster->machines[i];
         members += machine->number != 0 && !machine->removing && !machine->removed;

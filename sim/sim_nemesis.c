@@ -600,13 +600,13 @@ static void admin_done(struct node_request *request, enum node_outcome outcome, 
 }
 
 static void admin_start(struct sim_cluster *cluster, struct machine *via, struct machine *target,
-    enum node_admin what, uint16_t range)
+    enum node_admin what, const char *name, uint16_t range)
 {
     struct admin *admin = &cluster->admin;
     *admin = (struct admin){.busy = true, .via = via->index, .target = target->index, .what = what};
     admin->request.done = admin_done;
     admin->request.ctx = cluster;
-    enum err err = node_admin_start(via->node, &admin->request, what, target->name, range);
+    enum err err = node_admin_start(via->node, &admin->request, what, name, range);
     if (err == OK) return;
     admin->busy = false;
     sim_cluster_note(cluster, "admin %d is refused at once: %s", (int)what, err_name(err));
@@ -622,12 +622,23 @@ static bool anybody_tainted(const struct sim_cluster *cluster)
     return false;
 }
 
+/* Not while a disk is lost or damaged: with fewer replicas, that one might be needed. */
+static void change_replicas(struct sim_cluster *cluster)
+{
+    struct admin *admin = &cluster->admin;
+    struct machine *via = any_machine(cluster, is_running);
+    char count[] = {(char)('1' + prng_below(&cluster->nemesis.prng, NODE_VOTERS_MAX)), '\0'};
+    if (via == NULL || admin->busy || anybody_tainted(cluster)) return;
+    admin_start(cluster, via, via, NODE_MEMBER_REPLICAS, count, 0);
+}
+
 static void membership(struct sim_cluster *cluster)
 {
     struct nemesis *nemesis = &cluster->nemesis;
     struct machine *machine;
     if (happens(nemesis, SIM_FAULT_JOIN) && (machine = any_machine(cluster, is_empty)) != NULL)
         machine_join(machine, false);
+    if (happens(nemesis, SIM_FAULT_REPLICAS)) change_replicas(cluster);
     bool remove = happens(nemesis, SIM_FAULT_REMOVE);
     bool transfer = happens(nemesis, SIM_FAULT_TRANSFER);
     if (cluster->admin.busy || (!remove && !transfer)) return;
@@ -637,11 +648,11 @@ static void membership(struct sim_cluster *cluster)
     if (remove && !anybody_tainted(cluster) && member_count(cluster) > 3 &&
         is_time(cluster, false)) {
         target->removing = target->removal_asked = true;
-        admin_start(cluster, via, target, NODE_MEMBER_REMOVE, 0);
+        admin_start(cluster, via, target, NODE_MEMBER_REMOVE, target->name, 0);
     } else if (transfer) {
         uint16_t range = (uint16_t)prng_below(&nemesis->prng, cluster->ranges + 1);
         if (prng_chance(&nemesis->prng, 1, 3)) range = 0xffff;
-        admin_start(cluster, via, target, NODE_LEADER_TRANSFER, range);
+        admin_start(cluster, via, target, NODE_LEADER_TRANSFER, target->name, range);
     }
 }
 
@@ -700,10 +711,24 @@ static void follow_removal(struct sim_cluster *cluster, struct machine *machine)
     machine->tainted = false;
 }
 
+/* A change may have an unknown outcome, so the checkers go by range 0's leader. */
+static void follow_replicas(struct sim_cluster *cluster)
+{
+    struct node_range meta;
+    const struct machine *leader = newest_leader(cluster, 0, &meta);
+    if (leader == NULL || !node_replicas_commanded(leader->node) ||
+        node_replicas(leader->node) == cluster->replicas)
+        return;
+    cluster->replicas = node_replicas(leader->node);
+    cluster->monitor.made = false;
+    count(cluster, SIM_FAULT_REPLICAS, "another number of replicas, says", leader->index);
+}
+
 void nemesis_tend(struct sim_cluster *cluster)
 {
     struct nemesis *nemesis = &cluster->nemesis;
     char why[160];
+    if (nemesis->scenario.rates[SIM_FAULT_REPLICAS] != 0) follow_replicas(cluster);
     if (monitor_whole(cluster, why, sizeof why)) {
         cluster->monitor.made = member_count(cluster) >= cluster->member_count;
         for (unsigned i = 0; i < cluster->machine_count; i++) {

@@ -468,6 +468,11 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_PAUSE] = 500,
             [SIM_FAULT_STOP] = 500,
             [SIM_FAULT_TRANSFER] = 2000}},
+    {.name = "replicas", .regrouped = COMMON, .rates = {MIXED_RATES, [SIM_FAULT_REPLICAS] = 4000}},
+    {.name = "quorum-replicas",
+        .expiry = true,
+        .quorum = true,
+        .rates = {MIXED_RATES, [SIM_FAULT_REPLICAS] = 4000}},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };
