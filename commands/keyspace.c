@@ -238,7 +238,7 @@ static void run_randomkey(struct call *call)
             struct node_position position = {.only_range = only_range(call)};
             bool done = false;
             if (!few && attempt == 0 && gathered != 0)
-                position = keyspace_random_start(call->host, gathered);
+                position = keyspace_random_start(call->host, call->bucket, gathered);
             if (!few && attempt == 0 && ranges > 1)
                 position.range = (uint16_t)(1 + op_random(call->host, ranges));
             while (!done && !walk.found) {
@@ -254,7 +254,8 @@ static void run_randomkey(struct call *call)
                     return;
                 }
             }
-            if (walk.found && count > RANDOM_STEPS_MAX) call->host->last_random = position;
+            if (walk.found && count > RANDOM_STEPS_MAX)
+                *keyspace_last_random(call->host, call->bucket) = position;
             if (walk.found) return;
         }
     }

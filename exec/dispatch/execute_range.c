@@ -114,14 +114,14 @@ static bool answer_random(struct op_host *host, uint16_t bucket, struct node_exe
     struct random random = {.reply = reply, .skip = op_random(host, count)};
     for (int attempt = resumes ? 0 : 1; attempt < 3 && !random.found && count > 0; attempt++) {
         struct node_position position = {.only_range = execution->range};
-        if (attempt == 0) position = keyspace_random_start(host, execution->range);
+        if (attempt == 0) position = keyspace_random_start(host, bucket, execution->range);
         bool done = false;
         while (!done && !random.found) {
             enum err err = store->walk(
                 host, bucket, &position, RANDOM_STEPS_MAX, &done, visit_random, &random);
             if (err != OK) return fail_with(execution, err);
         }
-        if (resumes) host->last_random = position;
+        if (resumes) *keyspace_last_random(host, bucket) = position;
         if (attempt == 1) random.skip = 0;
     }
     if (!random.found) {

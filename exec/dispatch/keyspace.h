@@ -30,9 +30,16 @@ void keyspace_random(struct call *call);
 /* RANDOMKEY takes a random number of steps into a range, at most so many. */
 enum { RANDOM_STEPS_MAX = 256 };
 /* In a gathered bucket with more keys, RANDOMKEY starts after its last result, and so can reach every key. */
-static inline struct node_position keyspace_random_start(const struct op_host *host, uint16_t range)
+static inline struct node_position *keyspace_last_random(struct op_host *host, uint16_t bucket)
 {
-    return node_position_behind(range, bytes_of(host->last_random.key, host->last_random.key_size));
+    return &host->last_random[bucket % NODE_BUCKETS_NUMBERED];
+}
+
+static inline struct node_position keyspace_random_start(
+    struct op_host *host, uint16_t bucket, uint16_t range)
+{
+    const struct node_position *last = keyspace_last_random(host, bucket);
+    return node_position_behind(range, bytes_of(last->key, last->key_size));
 }
 void keyspace_clear(struct call *call);
 /* Answers the keys in the call's bucket that are wanted: of `range`, or of all if they are together. */

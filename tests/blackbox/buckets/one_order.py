@@ -80,8 +80,10 @@ def test_commands_have_one_order_through_any_node() -> None:
 def test_randomkey_reaches_all_of_a_gathered_bucket() -> None:
     with Cluster(1, ranges=4) as cluster:
         cluster.client().must_all([("SET", f"{number:04}", 1) for number in range(5000)])
+        cluster[0].enter(1).must_all([("SET", f"z{number}", 1) for number in range(300)])
+        in_turn = [("SELECT", 0), ("RANDOMKEY",), ("SELECT", 1), ("RANDOMKEY",)] * 1000
         for node in (lambda: cluster[0], cluster.add):
-            check(len({key[:2] for key in node().client().must_all([("RANDOMKEY",)] * 1000)}) == 50)
+            check(len({key[:2] for key in node().client().must_all(in_turn)[1::4]}) == 50)
 
 
 def test_the_initial_layout_is_chosen_once() -> None:
