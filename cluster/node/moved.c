@@ -46,6 +46,9 @@ static bool is_current(const struct node *node, const struct peer *peer, struct 
     const struct members_identity *identity, struct members_decision *decision_out)
 {
     if (!start_is_new(node, peer, identity, decision_out)) return false;
+    /* a later start that the cluster has accepted may have been that of an older copy */
+    const struct member *member = members_by_number(&node->membership.table, peer->number);
+    if (member != NULL && member->incarnation > peer->wal_end.start) return true;
     if (peer->wal_end.start > has.start || peer->wal_end.lsn <= has.lsn) return true;
     snprintf(decision_out->detail, sizeof decision_out->detail,
         "this data directory is an older copy that lacks what %s has acknowledged since; start the "

@@ -33,7 +33,7 @@ static void on_elected(struct group *group)
     node_of(group->host)->membership.report_ns = 0; /* everybody should know at once */
     lead->well_ns = lead->transfer_ns = lead->reconcile_ns = 0; /* it looks anew at the others */
     lead->affinity = (struct affinity){0};
-    lead->kept_ns = 0;
+    lead->kept_ns = lead->shrink_ms = 0;
 }
 
 static uint32_t voters_wanted(const struct group *group)

@@ -84,6 +84,7 @@ struct lead {
     /* reconciling.c */
     uint64_t reconcile_ns; /* since when its replicas are changing; 0: they are not */
     uint64_t transfer_ns; /* when it last tried to give the lead back */
+    uint64_t shrink_ms; /* by Raft's clock: since when a live voter is to go; 0: none is */
     uint64_t well_ns; /* since when all replicas are well; 0: not looked at yet */
     uint64_t kept_ns, kept_boots; /* since when the lead stays, as it was moved on purpose */
     uint16_t kept_from, kept_giver;

@@ -226,6 +226,28 @@ static bool hands_over_when_full(struct node *node, struct group *group)
     return group_transfer(group, heirs[group->id % count]);
 }
 
+/* A machine that has just lost its power still counts as active. If the remaining voters needed it, the range would lose
+ * its majority for good. So a majority of them must answer after the removal of a live voter has come up. */
+static bool awaits_answers(
+    struct node *node, struct group *group, const struct reconcile_step *step)
+{
+    struct raft *raft = &group->raft;
+    struct lead *lead = lead_of(group);
+    if (step->kind != RECONCILE_REMOVE_VOTER ||
+        !is_active(node, raft, raft_progress_of(raft, step->node))) {
+        lead->shrink_ms = 0;
+        return false;
+    }
+    if (lead->shrink_ms == 0) lead->shrink_ms = raft->now_ms;
+    uint32_t answers = 0;
+    for (uint8_t i = 0; i < step->voter_count; i++) {
+        answers += step->voters[i] == node->config.number ||
+            raft_progress_of(raft, step->voters[i])->heard_ms > lead->shrink_ms;
+    }
+    if (answers * 2 > step->voter_count) lead->shrink_ms = 0;
+    return lead->shrink_ms != 0;
+}
+
 static void reconcile_group(struct node *node, struct group *group)
 {
     enum { TOLD_MS = 50 };
@@ -278,6 +300,7 @@ static void reconcile_group(struct node *node, struct group *group)
     } else if (lead_of(group)->reconcile_ns == 0) {
         lead_of(group)->reconcile_ns = node->host.now_ns;
     }
+    if (awaits_answers(node, group, &step)) return;
     if (take_step(group, &step) && step.kind == RECONCILE_PROMOTE)
         log_info("a learner became a voter", "range=%u member=%u", group->id, step.node);
 }

@@ -311,7 +311,14 @@ static void on_admin(struct node_request *remote, enum node_outcome outcome, str
     char warning[VERDICT_NOTE_MAX];
     request->remote_active = false;
     if (outcome != NODE_REPLIED || reply.size == 0) {
+        const struct transfer *transfer = &request->transfer;
         request->outcome = outcome_error(outcome, true);
+        snprintf(request->message, sizeof request->message,
+            "range %u does not answer, so the transfer stopped there; %s may lead other ranges "
+            "already",
+            transfer->range, request->code);
+        if (transfer->range > transfer->first || transfer->passes > 0)
+            request->outcome.message = request->message;
     } else if (request->route->admin == NODE_LEADER_TRANSFER) {
         if (continue_transfer(request, reply.at[0] == '+', bytes_skip(reply, 1))) return;
     } else {

@@ -218,7 +218,8 @@ def test_every_setting_has_flag_variable_and_key():
                "redis-cluster": "yes", "jobs-dir": "/somewhere", "jobs-timeout": "5m", "script-timeout": "50ms", "script-memory": "1GiB",
                "gather-limit": "1GiB", "io-threads": "3", "databases": "256", "initial-layout": "spread", "follow-clients": "no",
                "audit-log": "syslog", "user": "nobody:nogroup", "seccomp": "no", "core-dumps": "yes",
-               "scrub": "no", "accept-loss": "77", "rescue": "yes", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",
+               "scrub": "no", "accept-loss": "77", "accept-older-copy": "yes",
+               "rescue": "yes", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",
                "tls-listen": "a:1", "tls-http": "a:2", "tls-cert": "/c", "tls-key": "/k", "tls-ca": "/a", "tls-clients": "required", "require-tls": "yes",
                "log-format": "json", "data": "/somewhere"}
     skipped = {"config", "requirepass", "password-file"}
@@ -228,7 +229,7 @@ def test_every_setting_has_flag_variable_and_key():
         variable = "DURAMEN_" + name.upper().replace("-", "_")
         path = write(folder, "one.conf", "%s = %s\n" % (name, value))
         check(shown("--%s=%s" % (name, value))[name] == (value, "--" + name), name)
-        if name in ("accept-loss", "rescue"):  # are for one start
+        if name in ("accept-loss", "accept-older-copy", "rescue"):  # are for one start
             refused(2, "config", "check", "--config", path, says="no setting '%s' for files" % name)
             ignored = run("config", "show", env={variable: value})
             check("%s = %s" % (name, value) not in ignored.out and "command line only" in ignored.err, ignored)

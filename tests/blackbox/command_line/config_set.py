@@ -47,7 +47,7 @@ def test_each_setting_changes_or_names_its_flag():
                 check(client.cmd("CONFIG", "SET", name, value) == "OK", "it is that already", name, value)
         for name in names - documented() - {"databases"}:  # that has the text of Redis
             said = str(client.cmd("CONFIG", "SET", "log-level", "debug", name, "7"))
-            check("restart the node with --%s " % name in said or "fixed at" in said, name, said)
+            check("restart the node with --%s " % name in said or "fixed at" in said or "member %s N" % name in said, name, said)
         for name, (typed, _) in CHANGES.items():
             for wrong in ("? ?", typed + "\0", "9" * 5000):
                 said = client.cmd("CONFIG", "SET", "timeout", 9, name, wrong)

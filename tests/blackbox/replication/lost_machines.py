@@ -207,6 +207,19 @@ def test_replicas_change_under_load() -> None:
         check(refused.code == 1 and "looks dead" in refused.err and in_force(cluster[2], "replicas") == "5", "lowering", refused)
 
 
+@labels("long")
+def test_lowering_keeps_the_majority_if_a_member_has_just_gone_silent() -> None:
+    with Cluster(3, ranges=RANGES) as cluster:
+        check(cluster[0].run("leader", "transfer", "n1").code == 0)
+        cluster[2].freeze()
+        time.sleep(0.1)  # its last messages arrive
+        cluster[0].run("member", "replicas", 2)
+        time.sleep(2)
+        cluster[2].kill9()
+        eventually(lambda: cluster[0].run("member", "remove", "n3").code == 0, 30, "the dead member can be removed")
+        eventually(lambda: voters(cluster[0]) == [{"n1", "n2"}] * (RANGES + 1), what="the others have all ranges")
+
+
 def test_settings_raise_replicas_until_the_command_decides() -> None:
     def restart(node: ClusterNode, *args: object) -> None:
         node.term()
