@@ -6,6 +6,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/text.h"
+#include "cluster/node/backup.h"
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
 #include "server/core/tls.h"
@@ -311,12 +312,24 @@ static struct verdict_watch *look(struct server *server)
     return watch;
 }
 
+static void note_stalled_backup(struct server *server, struct verdict *verdict)
+{
+    enum { STALLED_S = 15 };
+    long long age_s = node_restorable_age_ms(server->node) / 1000;
+    if (age_s < STALLED_S) return;
+    NOTE(verdict,
+        "warning: the continuous backup has stopped advancing, and lacks the last %lld s; check "
+        "`duramen backup --continuous` and its messages",
+        age_s);
+}
+
 void verdict_take(struct server *server, struct verdict *verdict_out)
 {
     const struct verdict_watch *watch = look(server);
     if (watch != NULL) {
         diagnosis_conclude(&watch->diagnosis, verdict_out);
         ignored_add_notes(server, watch->surveyed, watch->count, verdict_out);
+        note_stalled_backup(server, verdict_out);
         layout_add_notes(server, watch->surveyed, watch->count, verdict_out);
         return;
     }
