@@ -282,7 +282,7 @@ struct collection *seek_first_filled(
     *none_out = false;
     if (blocks && !timeout_argument(call, call->argv[keys->timeout], &terms.timeout_ms))
         return NULL;
-    for (uint32_t i = keys->first; i < keys->end; i++) {
+    for (uint32_t i = keys->first; i < keys->end && !call_is_held(call); i++) {
         if (is_passed_over(call, call->argv[i], keys->type)) continue;
         struct collection *collection = call_open(call, call->argv[i], keys->type);
         *found_out = i;

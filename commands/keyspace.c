@@ -299,10 +299,22 @@ static bool clear(struct call *call, uint16_t bucket)
     return false;
 }
 
+/* On a single node. In a cluster, each range does this for itself. */
+static bool abandon_restore(struct call *call, uint16_t bucket)
+{
+    if (call->range != 0 || !node_alone(call->node)) return true;
+    for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
+        if (fill_unlock(call->host, (uint16_t)range, bucket)) continue;
+        reply_no_room(call);
+        return false;
+    }
+    return true;
+}
+
 static void run_flushdb(struct call *call)
 {
     if (!flushes_here(call)) return;
-    if (!clear(call, call->bucket)) return;
+    if (!clear(call, call->bucket) || !abandon_restore(call, call->bucket)) return;
     outbox_note_flush(call, call->bucket);
     reply_ok(call);
 }
@@ -344,6 +356,7 @@ static void run_flushall(struct call *call)
         reply_no_room(call);
         return;
     }
+    if (!abandon_restore(call, NODE_ALL_BUCKETS)) return;
     outbox_note_flush(call, NODE_BUCKETS_MAX);
     reply_ok(call);
 }

@@ -42,7 +42,7 @@ static const struct module *const in_closing_order[] = {&quota_module, &pubsub_m
     &changefeed_module, &clear_module, &leaderless_module, &job_module, &lua_module,
     &directory_module, &cursor_module, &key_counts_module, &watch_module, &users_module,
     &auto_gather_module, &databases_module, &coordinator_module, &mover_module, &leaf_hints_module,
-    NULL};
+    &restore_module, NULL};
 
 void modules_register(void)
 {
@@ -70,7 +70,8 @@ void modules_register(void)
         .notify_emptied = outbox_note_emptied,
         .notify_hash = outbox_note_hash,
         .gather = auto_gather,
-        .confirm_spread = together_check};
+        .confirm_spread = together_check,
+        .is_restoring = fill_is_locked};
     modules_set_closing_order(in_closing_order);
     for (size_t i = 0; i < sizeof in_turn_order / sizeof *in_turn_order; i++) {
         module_register(in_turn_order[i]);

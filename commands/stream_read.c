@@ -412,7 +412,8 @@ static void run_xread(struct call *call)
     bool grouped = command_has(call->command, COMMAND_WRITE); /* XREADGROUP */
     struct reading reading = {
         .call = call, .grouped = grouped, .most = UINT64_MAX, .mark = answer_size(&call->answer)};
-    if (!parse(&reading) || !open_sources(&reading) || serve_all(&reading)) return;
+    if (!parse(&reading) || (call_is_held(call) && wait_for_entries(&reading))) return;
+    if (!open_sources(&reading) || serve_all(&reading)) return;
     /* what cannot be read is no reason to wait */
     if (work_error(call_work(call)) != OK) return;
     /* nor are claim queues that are not up to date: the client's next command goes on with them */

@@ -60,7 +60,7 @@ size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKE
     const struct bucket_layout *layout = &settings->layout;
     encode_layout(layout, at + TOGETHER_SIZE);
     if (layout->wish != implied_layout(settings->together).wish || layout->failure != 0 ||
-        layout->switched != 0 || layout->attempt != 0)
+        layout->switched != 0 || layout->attempt != 0 || layout->version_base != 0)
         return layout->source != 0 ? BUCKET_RECORD_MAX : BUCKET_RECORD_LAYOUT;
     if (settings->together || record->closing != 0) return TOGETHER_SIZE;
     return settings->mode == BUCKET_LEADER ? ID_SIZE : MODE_SIZE;

@@ -101,7 +101,8 @@ struct bucket_layout {
     uint8_t failure; /* enum regroup_failure: why the last attempt was given up */
     bool flipped; /* the live records are stored under the staged numbers, and vice versa */
     uint32_t switched; /* the layout clock at the last switch; 0: there was none */
-    uint64_t version_base; /* added to stored versions, so that none repeats after a switch */
+    uint64_t
+        version_base; /* added to stored versions, so that none repeats after a switch or restore */
     /* The running attempt: */
     uint32_t attempt; /* the layout clock when it began; 0: there is none */
     uint16_t to_slot;
@@ -147,11 +148,12 @@ struct bucket_settings {
     struct bucket_quota quota; /* it has a record of its own */
 };
 
-/* The bucket was gathered from its beginning, and nobody has chosen a layout since. Each switch raises version_base. */
+/* The bucket was gathered from its beginning, and nobody has chosen a layout since. The beginning is the first
+ * tick of the layout clock, and any other switch is later. */
 static inline bool bucket_has_initial_layout(const struct bucket_settings *settings)
 {
     return settings->together && settings->layout.wish == LAYOUT_AUTO &&
-        settings->layout.version_base == 0;
+        settings->layout.switched <= 1;
 }
 
 /* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is together or closed: u8 together, u16 slot,

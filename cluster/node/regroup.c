@@ -2,6 +2,7 @@
 
 #include "cluster/map/map.h"
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/usage.h"
 
 /* The state of a regrouping, which is a part of the bucket's record in range 0, and the marks of a single node. */
 
@@ -142,6 +143,47 @@ enum err node_regroup_spread_initial(struct node *node, uint16_t bucket)
     return bucket_write(node, &record);
 }
 
+enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t floor)
+{
+    struct bucket_record record;
+    TRY(read_record(node, bucket, &record));
+    struct bucket_layout *layout = &record.settings.layout;
+    if (layout->version_base >= floor) return OK;
+    layout->version_base = floor;
+    /* a running attempt starts over, because its movers compare versions */
+    TRY(layout->attempt != 0
+            ? begin_attempt(node, &record, layout->to_slot, layout->bytes, layout->limit)
+            : together_advance_clock(node, &(uint32_t){0}));
+    return bucket_write(node, &record);
+}
+
+/* Returns the slot that a bucket gets when `source` replaces it. An operator's choice beats AUTO. */
+static uint16_t slot_after_replace(
+    const struct bucket_settings *own, const struct bucket_settings *source)
+{
+    uint16_t slot = own->layout.attempt != 0 ? own->layout.to_slot
+        : own->together                      ? own->slot
+                                             : SLOT_SPREAD;
+    enum layout_wish wish =
+        source->layout.wish != LAYOUT_AUTO ? source->layout.wish : own->layout.wish;
+    if (wish == LAYOUT_SPREAD) return SLOT_SPREAD;
+    return slot == SLOT_SPREAD && source->together ? source->slot : slot;
+}
+
+static enum err adopt_settings(
+    struct node *node, struct bucket_record *record, const struct bucket_record *source)
+{
+    struct bucket_layout *layout = &record->settings.layout;
+    const struct bucket_layout *restored = &source->settings.layout;
+    struct quota_wish wish = {node_bucket_settings(node, source->id)->quota, QUOTA_GIVES_ALL};
+    if (restored->wish == (layout->to_slot == SLOT_SPREAD ? LAYOUT_SPREAD : LAYOUT_TOGETHER))
+        layout->wish = restored->wish;
+    if (restored->version_base > layout->version_base)
+        layout->version_base = restored->version_base;
+    return quota_is_set(&wish.quota) ? node_quota_change(node, record->id, &wish, &(uint32_t){0})
+                                     : OK;
+}
+
 enum err node_bucket_replace(struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes)
 {
     struct bucket_record record, other;
@@ -153,9 +195,9 @@ enum err node_bucket_replace(struct node *node, uint16_t bucket, uint16_t source
     TRY(err);
     struct bucket_layout *layout = &record.settings.layout;
     if (layout->source == source) return OK;
-    uint16_t slot = record.settings.together ? record.settings.slot : SLOT_SPREAD;
+    uint16_t slot = slot_after_replace(&record.settings, &other.settings);
     layout->source = source;
-    TRY(begin_attempt(node, &record, layout->attempt != 0 ? layout->to_slot : slot, bytes, 0));
+    TRY(begin_attempt(node, &record, slot, bytes, 0));
     return bucket_write(node, &record);
 }
 
@@ -189,6 +231,7 @@ static enum err take_step(
         if (err == ERR_NOT_FOUND) return end_attempt(node, record);
         TRY(err);
         if (source.settings.layout.switched > layout->attempt) step = REGROUP_RESTART;
+        if (step == REGROUP_SWITCH) TRY(adopt_settings(node, record, &source));
         if (step == REGROUP_SWITCH) TRY(node_bucket_drop(node, layout->source));
     }
     switch (step) {

@@ -34,9 +34,12 @@ enum err node_regroup_gather(
 /* Within a txn: begins to spread a bucket that bucket_has_initial_layout(). Its layout stays AUTO. Errors as above. */
 enum err node_regroup_spread_initial(struct node *node, uint16_t bucket) MUST_CHECK;
 
+/* Within a txn: clients see only versions above `floor` from now on. Errors as above. */
+enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t floor) MUST_CHECK;
+
 /* Within a txn: the keys of the named bucket `source` take the place of the bucket's, and `source` ends. If both have
- * the mode leader, this begins an attempt. Else the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND;
- * ERR_AGAIN. */
+ * the mode leader, this begins an attempt, whose switch also brings the quota and layout of `source`, if it has any.
+ * Else the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND; ERR_AGAIN. */
 enum err node_bucket_replace(
     struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes) MUST_CHECK;
 

@@ -80,10 +80,19 @@ struct exec_hooks {
     /* Called before a CROSSSLOT. False: the client is blocked while this node asks whether the bucket's keys have been
      * put into one range. */
     bool (*confirm_spread)(struct call *call);
+
+    /* An unfinished restore locks the bucket, as the local replica of `range` shows; 0 stands for any range.
+     * NODE_ALL_BUCKETS asks only for a restore of the whole cluster. */
+    bool (*is_restoring)(struct op_host *host, uint16_t range, uint16_t bucket);
 };
 
 /* Filled by modules_register(), before any other thread looks at it. */
 extern struct exec_hooks exec_hooks;
+
+static inline bool call_is_restoring(const struct call *call)
+{
+    return exec_hooks.is_restoring(call->host, call->range, call->bucket);
+}
 
 /* Called when a transaction of commands has been committed or aborted. */
 static inline void host_end_transaction(struct op_host *host)

@@ -50,9 +50,25 @@ struct plan plan_for_lock(struct node *node, uint16_t bucket, bool writes)
         "the bucket follows a Redis; `duramen follow --promote` opens it for writes");
 }
 
+struct plan plan_for_restore(struct op_host *host, uint16_t range, uint16_t bucket, bool flushes)
+{
+    if ((flushes && bucket == NODE_ALL_BUCKETS) || !exec_hooks.is_restoring(host, range, bucket))
+        return plan_of(PLAN_PASS);
+    if (exec_hooks.is_restoring(host, range, NODE_ALL_BUCKETS)) {
+        return plan_refuse(ANSWER_LOADING,
+            "the cluster is being restored; if `duramen restore` has stopped, run it again, or "
+            "abandon it with FLUSHALL");
+    }
+    if (flushes) return plan_of(PLAN_PASS);
+    return plan_refuse(ANSWER_LOADING,
+        "the bucket is being restored; if `duramen restore` has stopped, run it again, or flush "
+        "or drop the bucket");
+}
+
 struct plan plan_for_other_bucket(const struct call *call, uint16_t bucket)
 {
     if (!call->replays) PLAN_TRY(plan_for_lock(call->node, bucket, true));
+    PLAN_TRY(plan_for_restore(call->host, call->range, bucket, false));
     return plan_for_access(call, node_bucket_access(call->node, bucket));
 }
 

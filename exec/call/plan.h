@@ -83,6 +83,8 @@ struct plan plan_await_layout(const struct call *call);
 struct plan plan_for_access(const struct call *call, enum node_access access);
 /* Refuses what the lock of a migration forbids to clients. */
 struct plan plan_for_lock(struct node *node, uint16_t bucket, bool writes);
+/* Refuses the use of a half restored bucket. A flush passes if it covers all of the restore, which it abandons. */
+struct plan plan_for_restore(struct op_host *host, uint16_t range, uint16_t bucket, bool flushes);
 /* Both checks, for a command that writes to a bucket among its arguments. */
 struct plan plan_for_other_bucket(const struct call *call, uint16_t bucket);
 /* For a command that needs keys of several ranges, in its own bucket and `other`: as exec_hooks.gather(). */

@@ -156,10 +156,19 @@ static inline bool passes_lock(struct call *call)
 {
     const struct command *command = call->command;
     uint16_t bucket = command_has(command, COMMAND_ALL_BUCKETS) ? NODE_ALL_BUCKETS : call->bucket;
-    return call->replays || node_bucket_lock(call->node, bucket) == NODE_UNLOCKED ||
-        !command_is_of_keys(command) ||
-        command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_NAMES) ||
-        call_passes(call, plan_for_lock(call->node, bucket, command_has(command, COMMAND_WRITE)));
+    if ((call->replays || node_bucket_lock(call->node, bucket) == NODE_UNLOCKED) &&
+        !call_is_restoring(call))
+        return true;
+    if (!command_is_of_keys(command) ||
+        command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_NAMES))
+        return true;
+    if (!call_passes(call, plan_for_lock(call->node, bucket, command_has(command, COMMAND_WRITE))))
+        return false;
+    /* a blocked client stays blocked during a restore, and the dispatcher checks directory buckets */
+    if (call_has_waited(call) || call->place != 0) return true;
+    bool flushes = command_has(command, COMMAND_KEYSPACE) &&
+        command_has(command, COMMAND_REMOVES) && !call->in_exec && !call->in_script;
+    return call_passes(call, plan_for_restore(call->host, call->range, bucket, flushes));
 }
 
 /* Raises op_host.depth; call_run() lowers it again. */

@@ -1,13 +1,21 @@
 #include "exec/call/wait.h"
 
 #include "base/check.h"
+#include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/wire/wire.h"
+
+enum { RESTORE_POLL_MS = 100 }; /* the end of a restore writes no key that would wake the client */
 
 /* The place of the call's argument among those of the whole command. */
 static uint32_t whole_index(const struct call *call, uint32_t index)
 {
     return (uint32_t)(call->argv - call->wait->argv) + index;
+}
+
+bool call_is_held(const struct call *call)
+{
+    return call_has_waited(call) && call_is_restoring(call);
 }
 
 bool call_wait(struct call *call, const struct wait_terms *terms)
@@ -27,6 +35,7 @@ bool call_wait(struct call *call, const struct wait_terms *terms)
         call->wait->waits = true;
         call->wait->terms = *terms;
         call->wait->terms.first = whole_index(call, terms->first);
+        if (call_is_held(call)) call->wait->terms.retry_ms = RESTORE_POLL_MS;
     }
     return true;
 }

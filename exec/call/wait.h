@@ -48,6 +48,9 @@ static inline bool call_has_waited(const struct call *call)
     return call->wait != NULL && call->wait->has_waited;
 }
 
+/* It has waited, and must go on waiting without a look at its keys, because they are being restored. */
+bool call_is_held(const struct call *call);
+
 /* The command has just said that it waits. */
 static inline bool call_waits(const struct call *call)
 {

@@ -251,6 +251,14 @@ struct plan dispatch_check_bucket(
     return plan_of(PLAN_PASS);
 }
 
+/* In modes other than leader, a restore writes keys as a client does, so the client's node checks the lock. */
+static struct plan check_restore(const struct call *call)
+{
+    if (!call_is_restoring(call) || command_has(call->command, COMMAND_KEYSPACE | COMMAND_NAMES))
+        return plan_of(PLAN_PASS);
+    return plan_abort_exec(call, plan_for_restore(call->host, call->range, call->bucket, false));
+}
+
 static struct plan check_bucket(
     const struct call *call, const struct origin *origin, const struct needs *needs)
 {
@@ -259,6 +267,7 @@ static struct plan check_bucket(
             command_takes_names(call->command, call->argc, call->argv));
     }
     if (origin_is_client(origin) && lacks_bucket(call)) return refuse_bucket(call);
+    if (origin_is_client(origin) && needs->mode->id != BUCKET_LEADER) PLAN_TRY(check_restore(call));
     if (needs->access == NODE_ACCESS_OPEN) return plan_of(PLAN_PASS);
     return plan_for_access(call, needs->access);
 }

@@ -349,6 +349,8 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
     if (bucket != ALL_BUCKETS || kind == FORWARD_CLEAR) {
         struct plan plan = dispatch_check_layout(node, execution, bucket);
         if (plan.action == PLAN_PASS) plan = plan_for_lock(node, bucket, kind == FORWARD_CLEAR);
+        if (plan.action == PLAN_PASS)
+            plan = plan_for_restore(host, execution->range, bucket, kind == FORWARD_CLEAR);
         if (plan.action == PLAN_WAIT) return false;
         if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
     }

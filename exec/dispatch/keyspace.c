@@ -534,8 +534,11 @@ void keyspace_clear(struct call *call)
             "new version; nothing was changed");
         return;
     }
+    if (!all && !call_passes(call, plan_for_restore(call->host, 0, call->bucket, true))) return;
     struct keyspace_command *command = command_new(call, WORK_CLEAR, bytes_of_text(""));
     if (command == NULL) return;
+    /* every range has the lock of a restore, also for a gathered bucket */
+    if (call_is_restoring(call)) command->ranges = scatter_ranges(call->node, ALL_BUCKETS);
     command->id = 1 + op_random(call->host, UINT64_MAX - 1);
     if (!all) {
         ask_all(call, command);

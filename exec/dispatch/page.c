@@ -263,7 +263,8 @@ struct page *page_new(const struct page_request *request, bool *asked_out)
     bool sifted = is_sifted(request);
     struct node *node = request->host->node;
     const struct mode *mode = mode_of(node, request->bucket);
-    bool walks = node_alone(node) && mode_has(mode, MODE_LEADERS);
+    bool walks = node_alone(node) && mode_has(mode, MODE_LEADERS) &&
+        !exec_hooks.is_restoring(request->host, 0, request->bucket); /* the ranges refuse */
     uint32_t ranges = sifted ? 1 : (walks ? 0 : node_ranges(node));
     ASSERT(request->prefix.size <= KEY_SIZE_MAX && request->after.size <= KEY_SIZE_MAX);
     struct page *page = calloc(1, sizeof *page + ranges * sizeof page->sources[0]);

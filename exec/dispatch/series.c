@@ -1,6 +1,7 @@
 #include "exec/dispatch/series.h"
 
 #include "exec/call/collections.h"
+#include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 
 /* The commands of a series differ only in their elements, so the plan of the first holds for all. Their replies wait in
@@ -28,7 +29,7 @@ static bool is_unobserved(const struct call *call)
     const struct op_host *host = call->host;
     return host->given == NULL && host->admitted == NULL && host->notifies == 0 &&
         host->quotas == NULL && call->client->author == 0 &&
-        node_bucket_lock(call->node, call->bucket) == NODE_UNLOCKED &&
+        node_bucket_lock(call->node, call->bucket) == NODE_UNLOCKED && !call_is_restoring(call) &&
         !node_key_is_awaited(call->node, call->bucket, call->argv[1]);
 }
 

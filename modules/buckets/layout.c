@@ -4,7 +4,7 @@
 #include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
-#include "exec/call/plan.h"
+#include "exec/call/hooks.h"
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/together.h"
 
@@ -20,6 +20,7 @@ enum step {
     STEP_PLACE, /* both */
     STEP_REPLACE,
     STEP_SPREAD_INITIAL,
+    STEP_RAISE_VERSIONS, /* above `limit` */
     STEPS
 };
 
@@ -238,6 +239,13 @@ struct bucket_op *bucket_spread_initial(
     return begin_change(client, name, &(struct change){.step = STEP_SPREAD_INITIAL}, done);
 }
 
+struct bucket_op *bucket_raise_versions(
+    struct op_client *client, struct bytes name, uint64_t floor, bucket_callback *done)
+{
+    return begin_change(
+        client, name, &(struct change){.step = STEP_RAISE_VERSIONS, .limit = floor}, done);
+}
+
 struct bucket_op *bucket_replace(
     struct op_client *client, struct bytes name, uint16_t source, bucket_callback *done)
 {
@@ -280,12 +288,17 @@ static uint64_t bytes_of_set(
     return bytes;
 }
 
+static uint16_t last_of(const struct bucket_set *buckets)
+{
+    uint16_t id = NODE_BUCKETS_MAX - 1;
+    while (id > 0 && !bucket_set_has(buckets, id))
+        id--;
+    return id;
+}
+
 static uint16_t source_of(const struct change *change)
 {
-    uint16_t source = NODE_BUCKETS_MAX - 1;
-    while (source > 0 && !bucket_set_has(&change->sharing, source))
-        source--;
-    return source;
+    return last_of(&change->sharing);
 }
 
 static enum err check_exists(const struct node *node, uint16_t bucket, uint32_t generation)
@@ -305,6 +318,8 @@ static enum err change_records(struct node *node, const struct change *change, u
             return node_bucket_replace(node, id, source_of(change), change->bytes);
         }
         if (change->step == STEP_SPREAD_INITIAL) return node_regroup_spread_initial(node, id);
+        if (change->step == STEP_RAISE_VERSIONS)
+            return node_bucket_raise_versions(node, id, change->limit);
         if (change->step != STEP_GATHER)
             TRY(node_regroup_wish(node, id, change->wish, change->bytes));
         if (change->step != STEP_WISH)
@@ -347,6 +362,11 @@ static bool layout_execute(
         !modules_is_restored(host, execution->range, source_of(&change))) {
         return execution_fail(execution, ANSWER_WRONG,
             "the restored keys were flushed or dropped before they could replace the bucket");
+    }
+    if (change.step == STEP_REPLACE &&
+        exec_hooks.is_restoring(host, execution->range, last_of(&change.buckets))) {
+        return execution_fail(execution, ANSWER_WRONG,
+            "another restore of the bucket is unfinished; flush or drop the bucket first");
     }
     for (uint16_t id = 0; execution->range == MIGRATION_RANGE && id < node_bucket_count(host->node);
         id++) {

@@ -21,6 +21,10 @@ struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum
 struct bucket_op *bucket_replace(
     struct op_client *client, struct bytes name, uint16_t source, bucket_callback *done);
 
+/* As node_bucket_raise_versions(), from LEVEL_RESTORE_LOCK on. NULL: no memory. */
+struct bucket_op *bucket_raise_versions(
+    struct op_client *client, struct bytes name, uint64_t floor, bucket_callback *done);
+
 /* As node_regroup_spread_initial(), for an empty bucket. NULL: no memory. */
 struct bucket_op *bucket_spread_initial(
     struct op_client *client, struct bytes name, bucket_callback *done);

@@ -27,7 +27,9 @@ struct part {
 struct fill {
     struct fill_request request;
     uint8_t id[FILL_ID_MAX];
-    enum fill_step step;
+    enum fill_step step, wanted; /* the running one, and that of fill_start() */
+    bool is_repeated;
+    struct answer_failure refusal; /* that FILL_CANCEL follows */
     bool keys; /* some range has keys */
     bool foreign; /* some range has keys that are not of this filling */
     bool
@@ -267,6 +269,7 @@ static void ask(struct scatter_slot *slot, struct buffer *body)
     if (fill->step == FILL_BEGIN) {
         codec_put_u64(body, (uint64_t)fill->request.time_ms);
         codec_put_u64(body, fill->request.epoch);
+        codec_put_u8(body, fill->request.locks);
     }
     if (!has_entries(fill->step)) return;
     codec_put_u32(body, part->count);
@@ -285,6 +288,7 @@ static void take_look(struct fill *fill, struct codec_reader *reader)
         fill->foreign = fill->foreign || !own;
         fill->unfinished = fill->unfinished || !ended;
     }
+    if (own && !ended) fill->unfinished = true; /* an empty range may still have its lock */
     if (own && done > fill->done) fill->done = done;
 }
 
@@ -387,10 +391,26 @@ static void on_direct_done(struct fill_direct *direct)
     answer(fill, direct->failure.error != ANSWER_SOUND ? &direct->failure : NULL);
 }
 
+/* Starts what must follow a change of the lock, if anything does. A step that has succeeded is repeated, which tells
+ * the followers that it is committed. */
+static bool follows_up_lock(struct fill *fill, const struct answer_failure *failure)
+{
+    if (!fill->request.locks || fill->is_repeated ||
+        (fill->step != FILL_BEGIN && fill->step != FILL_END))
+        return false;
+    fill->is_repeated = failure == NULL;
+    if (failure == NULL) return run(fill, fill->step) == OK;
+    fill->refusal = *failure;
+    return fill->step == FILL_BEGIN && failure->error == ANSWER_WRONG && !fill->keys &&
+        run(fill, FILL_CANCEL) == OK;
+}
+
 static void on_done(struct scatter *scatter, const struct answer_failure *failure)
 {
     struct fill *fill = fill_of(scatter);
     struct answer_failure refusal;
+    if (follows_up_lock(fill, failure)) return;
+    if (failure == NULL && fill->step == FILL_CANCEL) failure = &fill->refusal;
     if (failure == NULL && has_entries(fill->step)) {
         fill_direct_run(&fill->direct);
         return;
@@ -407,6 +427,10 @@ static void on_done(struct scatter *scatter, const struct answer_failure *failur
     }
     if (failure == NULL && fill->step == FILL_LOOK) {
         const char *why = judge(fill);
+        if (why == NULL && fill->wanted == FILL_LOOK) {
+            answer(fill, NULL);
+            return;
+        }
         if (why == NULL && run(fill, FILL_BEGIN) == OK) return;
         refusal = why == NULL ? answer_failure_of(ANSWER_FAILED, "out of memory")
                               : answer_failure_of(ANSWER_WRONG, why);
@@ -419,6 +443,7 @@ enum err fill_start(struct fill *fill, enum fill_step step)
 {
     size_t entries = fill->direct.entries.count;
     ASSERT(fill->scatter.running == 0 && fill->step == 0);
+    fill->wanted = step;
     fill->direct.done = on_direct_done;
     fill->direct.checks = step == FILL_CHECK;
     for (uint32_t range = 1; range <= fill->ranges; range++)

@@ -13,11 +13,12 @@
  * after the end of a client, or of any node, the same filling goes on. */
 
 enum fill_step {
-    FILL_LOOK = 1, /* is there anything? The filling's own */
+    FILL_LOOK = 1, /* may it begin? This changes nothing */
     FILL_BEGIN, /* all ranges join */
     FILL_PUT, /* entries */
     FILL_END, /* all is there: what is still under way from earlier tries is refused from now on */
     FILL_CHECK, /* entries again: whether they are here as they were put */
+    FILL_CANCEL, /* some range has refused FILL_BEGIN, so the others take their lock back */
 };
 
 enum { FILL_ID_MAX = 64 };
@@ -68,6 +69,7 @@ struct fill_request {
     int64_t time_ms;
     uint64_t epoch;
     uint32_t level; /* that the entries to come need */
+    bool locks; /* clients cannot use the buckets from FILL_BEGIN to FILL_END; both steps say so */
     /* failure NULL: the step is done, and committed. */
     void (*answered)(
         void *ctx, const struct answer_failure *failure, const struct fill_answer *answer);
@@ -96,6 +98,10 @@ void fill_free(struct fill *fill);
 
 /* In the open transaction, which clears the bucket, or all: no filling of it goes on in the range. False: no room. */
 bool fill_forget(struct op_host *host, uint16_t range, uint16_t bucket);
+/* Likewise, but also if the range has no keys: removes the lock of a restore of this one bucket, or of each. */
+bool fill_unlock(struct op_host *host, uint16_t range, uint16_t bucket);
+/* See exec_hooks.is_restoring. */
+bool fill_is_locked(struct op_host *host, uint16_t range, uint16_t bucket);
 /* This key and value of ONCE_BUCKET say that a restore has begun in their range and not ended: the range may have
  * parts whose headers are still to come. */
 bool fill_is_unfinished(struct bytes key, struct bytes record);

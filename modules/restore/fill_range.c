@@ -1,3 +1,5 @@
+#include <stdlib.h>
+
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/node/chore.h"
@@ -31,7 +33,10 @@
  *
  * The restore of one bucket has its own two records, so several can run at once. Their keys have the cluster's id, so
  * they do not count in a cluster that is restored from this one. The first ends with the u32 generation of the bucket's
- * number. */
+ * number.
+ *
+ * A record without an expiry *locks* its buckets against clients. All ranges have it before the first key arrives, and
+ * none loses it before the last key is compared, so any one range can answer for the whole bucket. */
 
 enum { RECORD_VERSION = 1, RECORD_HEAD = 10, ENDED_EXPIRY_MS = 3600 * 1000 };
 /* A filling that was given up long ago must not be taken up again over what clients have written since. */
@@ -46,6 +51,7 @@ struct filling {
     uint64_t done;
     int64_t time_ms; /* of the cluster that the entries come from, when it begins; 0: not said */
     uint64_t epoch;
+    bool locks; /* by this request, or by the record */
     /* what the range knows: */
     bool own; /* the record is of this filling */
     bool ended;
@@ -75,7 +81,7 @@ static size_t tail_size(uint16_t scope)
 
 /* Returns the record without its generation. ERR_NOT_FOUND also if it is of a dropped bucket with the same number. */
 static enum err get_record(
-    struct op_host *host, uint16_t range, uint16_t scope, struct bytes *record_out)
+    struct op_host *host, uint16_t range, uint16_t scope, struct value *record_out)
 {
     uint8_t at[KEY_SIZE_MAX];
     struct value value;
@@ -83,9 +89,10 @@ static enum err get_record(
         &value));
     if (value.bytes.size <= RECORD_HEAD + tail_size(scope) || value.bytes.at[0] != RECORD_VERSION)
         return ERR_NOT_FOUND;
-    *record_out = bytes_of(value.bytes.at, value.bytes.size - tail_size(scope));
+    value.bytes.size -= tail_size(scope);
+    *record_out = value;
     bool is_stale = scope != ALL_BUCKETS &&
-        node_bucket_state(host->node, scope, load_u32(record_out->at + record_out->size)) ==
+        node_bucket_state(host->node, scope, load_u32(value.bytes.at + value.bytes.size)) ==
             NODE_BUCKET_GONE;
     return is_stale ? ERR_NOT_FOUND : OK;
 }
@@ -139,17 +146,91 @@ bool fill_is_unfinished(struct bytes key, struct bytes record)
         record.size > RECORD_HEAD && !has_ended(record);
 }
 
+/* ---- the lock ---- */
+
+/* Every command asks, so a leader remembers which buckets it has found unlocked in its term. */
+struct lock_cache {
+    uint16_t any_range; /* one that this node has led lately */
+    struct unlocked {
+        uint64_t term;
+        struct bucket_set buckets;
+    } ranges[];
+};
+#define LOCKS(host) MODULE_STATE(host, restore_module, struct lock_cache *)
+
+static bool has_lock(struct op_host *host, uint16_t range, uint16_t scope)
+{
+    struct value record;
+    if (node_count(host->node, NODE_PENDING, range, ONCE_BUCKET) == 0) return false;
+    enum err err = get_record(host, range, scope, &record);
+    return err == OK ? record.expires_ms == 0 : err != ERR_NOT_FOUND;
+}
+
+/* Prefers a range that this node leads, because a follower may be behind. 0: the node has no replica. */
+static uint16_t choose_range(const struct node *node)
+{
+    uint16_t followed = 0;
+    for (uint16_t range = 1; range <= node_ranges(node); range++) {
+        if (node_serves(node, range)) return range;
+        if (followed == 0 && node_has(node, range)) followed = range;
+    }
+    return followed;
+}
+
+bool fill_is_locked(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    struct node *node = host->node;
+    struct lock_cache *cache = LOCKS(host);
+    if (cache == NULL)
+        cache = LOCKS(host) =
+            calloc(1, sizeof *cache + (node_ranges(node) + 1) * sizeof *cache->ranges);
+    bool caches = cache != NULL && bucket < NODE_BUCKETS_MAX;
+    if (caches) {
+        uint16_t asked = range != 0 ? range : cache->any_range;
+        const struct unlocked *known = &cache->ranges[asked];
+        if (bucket_set_has(&known->buckets, bucket) && known->term == node_term(node, asked))
+            return false;
+    }
+    if (range == 0) range = choose_range(node);
+    if (range == 0) return false;
+    if (has_lock(host, range, ALL_BUCKETS) || has_lock(host, range, bucket)) return true;
+    if (!caches || !node_serves(node, range)) return false;
+    struct unlocked *known = &cache->ranges[cache->any_range = range];
+    if (known->term != node_term(node, range))
+        *known = (struct unlocked){.term = node_term(node, range)};
+    bucket_set_add(&known->buckets, bucket);
+    return false;
+}
+
+bool fill_unlock(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    for (uint16_t each = 0; each < node_bucket_count(host->node); each++) {
+        if (overlap(bucket, each) && has_lock(host, range, each) && !forget(host, range, each))
+            return false;
+    }
+    return true;
+}
+
+static void on_close(struct op_host *host)
+{
+    free(LOCKS(host));
+    LOCKS(host) = NULL;
+}
+
+/* ---- the record of a request's restore ---- */
+
 static enum err read_record(struct filling *filling)
 {
     struct op_host *host = filling->host;
     struct value value;
-    struct bytes record;
+    struct value record;
     enum err err = get_record(host, filling->execution->range, filling->scope, &record);
     if (err == ERR_NOT_FOUND) return OK;
     TRY(err);
-    filling->own = bytes_equal(bytes_skip(record, RECORD_HEAD), filling->id);
-    filling->ended = filling->own && has_ended(record);
-    filling->known = filling->own ? load_u64(record.at + 2) : 0;
+    filling->own = bytes_equal(bytes_skip(record.bytes, RECORD_HEAD), filling->id);
+    filling->ended = filling->own && has_ended(record.bytes);
+    if (filling->own && record.expires_ms == 0) filling->locks = true;
+    filling->known = filling->own ? load_u64(record.bytes.at + 2) : 0;
     uint8_t at[KEY_SIZE_MAX];
     struct bytes seal = key_of(host, filling->execution->range, SEAL_NAME, filling->scope, at);
     err = node_get(host->node, NODE_PENDING, ONCE_BUCKET, seal, &value);
@@ -167,9 +248,11 @@ static bool write_record(struct filling *filling, bool ended, uint64_t done)
     ASSERT(filling->id.size > 0);
     /* after the end it matters only as long as a batch may still be under way, or a replacement */
     int64_t left_ms = ended && scope == ALL_BUCKETS ? ENDED_EXPIRY_MS : BROKEN_OFF_EXPIRY_MS;
+    int64_t expires_ms = filling->locks && !ended ? 0 : node_now_ms(node) + left_ms;
+    if (LOCKS(filling->host) != NULL) LOCKS(filling->host)->ranges[range] = (struct unlocked){0};
     uint8_t *at =
         node_put(node, ONCE_BUCKET, key_of(filling->host, range, RECORD_NAME, scope, key_at),
-            size + tail_size(scope), node_now_ms(node) + left_ms);
+            size + tail_size(scope), expires_ms);
     if (at == NULL) return false;
     at[0] = RECORD_VERSION;
     at[1] = ended;
@@ -178,7 +261,7 @@ static bool write_record(struct filling *filling, bool ended, uint64_t done)
     if (scope != ALL_BUCKETS) store_u32(at + size, filling->execution->generation);
     struct bytes key = key_of(filling->host, range, SEAL_NAME, scope, key_at);
     if (ended || !(filling->sealed || filling->seals)) return delete_if_there(node, key);
-    struct value seal = {.bytes = filling->id, .expires_ms = node_now_ms(node) + left_ms};
+    struct value seal = {.bytes = filling->id, .expires_ms = expires_ms};
     return node_put_value(node, range, ONCE_BUCKET, key, &seal);
 }
 
@@ -412,6 +495,11 @@ static const char *refusal(const struct filling *filling)
 {
     const char *holds_keys =
         filling->scope == ALL_BUCKETS ? FILL_HOLDS_KEYS : FILL_BUCKET_HOLDS_KEYS;
+    if (filling->step == FILL_CANCEL) return NULL;
+    if (filling->scope != ALL_BUCKETS &&
+        has_lock(filling->host, filling->execution->range, ALL_BUCKETS))
+        return "a restore of the whole cluster is unfinished; run it again, or abandon it with "
+               "FLUSHALL";
     if (filling->step == FILL_BEGIN) return filling->own || !has_keys(filling) ? NULL : holds_keys;
     if (!filling->own) return "another restore has begun here, or this one was over long ago";
     if (filling->step != FILL_END && filling->ended)
@@ -492,6 +580,7 @@ static bool write(struct filling *filling, struct codec_reader *reader)
     if (err != OK) return execution_refuse(execution, err);
     const char *why = refusal(filling);
     if (why != NULL) return execution_fail(execution, ANSWER_WRONG, why);
+    if (filling->step == FILL_CANCEL && !filling->own) return reply_taken(filling, TAKEN);
     bool begin = filling->step == FILL_BEGIN;
     uint64_t done = filling->done > filling->known || begin ? filling->done : filling->known;
     ASSERT_IF(!begin, filling->own && done >= filling->known);
@@ -502,8 +591,11 @@ static bool write(struct filling *filling, struct codec_reader *reader)
     enum taken taken = filling->step == FILL_PUT ? take_entries(filling, reader) : TAKEN;
     if (begin && begins_anew(filling) && !forget_done(filling)) taken = TAKEN_NO_ROOM;
     if (taken == TAKEN && begin && !go_on_from(filling)) taken = TAKEN_NO_ROOM;
-    if (taken == TAKEN && !write_record(filling, filling->step == FILL_END, done))
+    if (filling->step == FILL_CANCEL) {
+        if (!forget(filling->host, execution->range, filling->scope)) taken = TAKEN_NO_ROOM;
+    } else if (taken == TAKEN && !write_record(filling, filling->step == FILL_END, done)) {
         taken = TAKEN_NO_ROOM;
+    }
     if (taken == TAKEN)
         execution->ticket = node_txn_commit(node);
     else
@@ -523,13 +615,18 @@ static bool fill_execute(
     if (filling.step == FILL_BEGIN && !codec_at_end(reader)) { /* older nodes do not say it */
         filling.time_ms = (int64_t)codec_get_u64(reader);
         filling.epoch = codec_get_u64(reader);
+        filling.locks = !codec_at_end(reader) && codec_get_u8(reader) != 0;
     }
     if (reader->failed || execution->range == 0 || filling.step < FILL_LOOK ||
-        filling.step > FILL_CHECK || filling.id.size == 0 || filling.id.size > FILL_ID_MAX)
+        filling.step > FILL_CANCEL || filling.id.size == 0 || filling.id.size > FILL_ID_MAX)
         return execution_malformed(execution);
     if (entries && !knows_buckets(&filling, *reader))
         return execution->late &&
             execution_fail(execution, ANSWER_UNAVAILABLE, "a bucket is not known here yet");
+    if (filling.step == FILL_END && execution->layouts > node_layout_clock(host->node)) {
+        node_want_layouts(host->node); /* clients must see the raised versions */
+        return false;
+    }
     bool counts = filling.step == FILL_LOOK || filling.step == FILL_BEGIN;
     bool done;
     if (counts && !node_counted(host->node)) return false;
@@ -558,6 +655,7 @@ static bool loses_keys(struct node *node, uint16_t range, uint16_t bucket)
 /* A flush that removes keys makes the range forget its restore. */
 static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
 {
+    if (!fill_unlock(host, range, bucket)) return false;
     if (bucket != ALL_BUCKETS)
         return !loses_keys(host->node, range, bucket) || fill_forget(host, range, bucket);
     for (uint16_t each = 0; each < NODE_BUCKETS_MAX; each++) {
@@ -568,9 +666,9 @@ static bool on_flushing(struct op_host *host, uint16_t range, uint16_t bucket)
 
 static bool may_be_running(struct op_host *host, uint16_t range, uint16_t scope)
 {
-    struct bytes record;
+    struct value record;
     enum err err = get_record(host, range, scope, &record);
-    return err == OK ? !has_ended(record) : err != ERR_NOT_FOUND;
+    return err == OK ? !has_ended(record.bytes) : err != ERR_NOT_FOUND;
 }
 
 /* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. A
@@ -587,11 +685,12 @@ static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 
 static bool is_restored(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    struct bytes record;
-    return get_record(host, range, bucket, &record) == OK && has_ended(record);
+    struct value record;
+    return get_record(host, range, bucket, &record) == OK && has_ended(record.bytes);
 }
 
 struct module restore_module = {.requests = {[FORWARD_FILL] = fill_execute},
+    .close = on_close,
     .emptying = fill_forget,
     .flushing = on_flushing,
     .may_regroup = may_regroup,

@@ -83,6 +83,20 @@ bool log_replaces_leaderless(struct bytes effects)
     return ends_spare && names_leaderless;
 }
 
+bool log_is_idle(struct bytes effects)
+{
+    for (struct effect effect; effects.size > 0;) {
+        if (effect_next(&effects, &effect) != OK) return false;
+        if (stored_rules(effect.bucket)->backup == ON_BACKUP_SKIP &&
+            effect.kind != EFFECT_CLEAR_BUCKET)
+            continue;
+        if (effect.range != META_RANGE ||
+            !bytes_equal(effect.key, bytes_of_text(META_RESTORABLE_KEY)))
+            return false;
+    }
+    return true;
+}
+
 static bool take_entry(void *ctx, const struct past_entry *past)
 {
     struct reading *reading = ctx;

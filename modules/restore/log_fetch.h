@@ -24,6 +24,8 @@ void log_fetch_free(struct log_fetch *fetch);
 /* These effects of range 0 end a `restore --replace` of a quorum or gossip bucket. No log has that bucket's keys, and
  * an earlier full backup has only some or none of them. */
 bool log_replaces_leaderless(struct bytes effects);
+/* Returns whether the effects change nothing, or only the record of a continuous backup's progress. */
+bool log_is_idle(struct bytes effects);
 
 extern struct module log_fetch_module;
 

@@ -4,6 +4,7 @@
 #include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
+#include "exec/dispatch/execute.h"
 #include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"
 #include "server/http/internal.h"
@@ -16,6 +17,11 @@
  *                                             lowest: 409 if the bucket has others
  *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes][&streams=yes]    {"done":N}: where to go on;
  *                                             the cluster's time and epochs go on from there
+ *     POST /restore/ID?step=look              refuses as step=begin would, and changes nothing
+ *     POST .. &lock=yes                       with begin and end: clients get -LOADING in between
+ *     POST /restore/ID?step=evicts&bucket=NAME&max_keys=N&max_bytes=N      {"evicts":1} if its quota would evict
+ *                                             some of so much data
+ *     POST /restore/ID?step=versions&bucket=NAME&floor=N   the bucket's versions go on above N
  *     POST /restore/ID?step=together&bucket=NAME           as BUCKET SET NAME TOGETHER; 503 until it is gathered
  *     POST /restore/ID?step=layout&bucket=NAME&layout=LAYOUT[&slot=N]      likewise; with a slot the layout is AUTO,
  *                                             and the empty bucket is gathered there
@@ -54,6 +60,8 @@ enum {
     AT_LAYOUT,
     AT_SLOT,
     AT_STREAMS,
+    AT_LOCK,
+    AT_FLOOR,
     PARAMETERS
 };
 
@@ -224,6 +232,48 @@ static void set_quota(struct request *request, const struct parameter *parameter
             request_client(request), parameter_value(&parameters[AT_BUCKET]), &wish, on_quota_set));
 }
 
+static void predict_eviction(struct request *request, const struct parameter *parameters)
+{
+    struct node *node = request->http->server->node;
+    struct bucket_quota quota = {0};
+    bool exceeds = false;
+    uint16_t id;
+    if (node_bucket_find(node, parameter_value(&parameters[AT_BUCKET]), &id) == OK)
+        quota = node_bucket_settings(node, id)->quota;
+    for (int i = 0; i < QUOTA_MEASURES; i++) {
+        uint64_t amount = 0;
+        if (!parameter_number(&parameters[AT_MAX_KEYS + i], 0, INT64_MAX, &amount)) {
+            bad_query(request);
+            return;
+        }
+        if (quota.most.of[i] != 0 && (int64_t)amount > quota.most.of[i]) exceeds = true;
+    }
+    take_number(request, "evicts", exceeds && quota_evicts(&quota));
+}
+
+/* A leader of 0.8.0 does not know the step. */
+static void on_raised(struct bucket_op *op, const struct answer_failure *failure)
+{
+    bool is_unknown = failure != NULL && strcmp(failure->text, MALFORMED_TEXT) == 0;
+    finish_step(
+        request_of_client(op->waiter.client), is_unknown ? NULL : failure, "raised", !is_unknown);
+}
+
+static void raise_versions(struct request *request, const struct parameter *parameters)
+{
+    struct node *node = request->http->server->node;
+    struct bytes name = parameter_value(&parameters[AT_BUCKET]);
+    uint64_t floor = 0;
+    if (node_level(node) < LEVEL_RESTORE_LOCK ||
+        !parameter_number(&parameters[AT_FLOOR], 0, INT64_MAX / 2, &floor))
+        bad_query(request);
+    else if (node_bucket_find(node, name, &(uint16_t){0}) == ERR_INVALID)
+        request_fail(request, 400, "bad_bucket", "this is not a valid bucket name");
+    else
+        request_await_bucket(
+            request, bucket_raise_versions(request_client(request), name, floor, on_raised));
+}
+
 static void on_replacing(struct bucket_op *op, const struct answer_failure *failure)
 {
     finish_step(request_of_client(op->waiter.client), failure, "replacing", 1);
@@ -307,6 +357,7 @@ static void start(struct request *request, enum fill_step step, const struct par
     struct fill_request wanted = {.host = &request->http->server->op,
         .id = bytes_of(request->key, request->key_size),
         .level = parameters[AT_COLLECTIONS].found ? LEVEL_COLLECTIONS : 0,
+        .locks = parameters[AT_LOCK].found,
         .answered = on_filled,
         .ctx = request};
     uint64_t time_ms = 0, ranges = 0, bucket = 0;
@@ -314,6 +365,7 @@ static void start(struct request *request, enum fill_step step, const struct par
         !parameter_number(&parameters[AT_TIME], 0, INT64_MAX, &time_ms) ||
         !parameter_number(&parameters[AT_EPOCH], 0, (UINT64_C(1) << 53) - 1, &wanted.epoch) ||
         !parameter_number(&parameters[AT_RANGES], 0, MAP_RANGES_MAX, &ranges) ||
+        (wanted.locks && node_level(wanted.host->node) < LEVEL_RESTORE_LOCK) ||
         (parameters[AT_RANGES].found && !map_ranges_valid((uint32_t)ranges))) {
         bad_query(request);
         return;
@@ -396,7 +448,8 @@ void request_run_restore(struct request *request)
         {.name = "kind"}, {.name = "type"}, {.name = "make"}, {.name = "time_ms"},
         {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"},
         {.name = "max_keys"}, {.name = "max_bytes"}, {.name = "eviction"}, {.name = "users"},
-        {.name = "layout"}, {.name = "slot"}, {.name = "streams"}};
+        {.name = "layout"}, {.name = "slot"}, {.name = "streams"}, {.name = "lock"},
+        {.name = "floor"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];
@@ -416,6 +469,12 @@ void request_run_restore(struct request *request)
     } else if (posts && (parameter_is(step, "together") || parameter_is(step, "layout")) &&
         parameters[AT_BUCKET].found) {
         set_layout(request, parameters);
+    } else if (posts && parameter_is(step, "look")) {
+        start(request, FILL_LOOK, parameters);
+    } else if (posts && parameter_is(step, "evicts") && parameters[AT_BUCKET].found) {
+        predict_eviction(request, parameters);
+    } else if (posts && parameter_is(step, "versions") && parameters[AT_BUCKET].found) {
+        raise_versions(request, parameters);
     } else if (posts && parameter_is(step, "spread") && parameters[AT_BUCKET].found) {
         spread_initial(request, parameter_value(&parameters[AT_BUCKET]));
     } else if (posts && parameter_is(step, "quota") && parameters[AT_BUCKET].found) {

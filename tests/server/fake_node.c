@@ -1388,6 +1388,12 @@ enum err node_regroup_gather(
     return ERR_UNSUPPORTED;
 }
 
+enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t floor)
+{
+    (void)node, (void)bucket, (void)floor;
+    return ERR_UNSUPPORTED;
+}
+
 enum err node_regroup_spread_initial(struct node *node, uint16_t bucket)
 {
     (void)node, (void)bucket;
