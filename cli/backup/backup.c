@@ -176,11 +176,13 @@ static void check_flags(const struct command_line *line)
 {
     const struct backup_input *input = line->values;
     const char *out = input->operator.out, *place = out != NULL ? out : input->dir;
-    if (input->dir == NULL && (input->continuous || input->every_ms > 0 || input->keep > 0)) {
+    if (input->dir == NULL &&
+        (input->continuous || input->every_ms > 0 || input->keep > 0 || input->retain_ms > 0)) {
         subcommand_refuse(line, "--%s needs a folder for the backups; give --dir DIR%s",
             input->continuous         ? "continuous"
                 : input->every_ms > 0 ? "every"
-                                      : "keep",
+                : input->keep > 0     ? "keep"
+                                      : "retain",
             out != NULL ? " in place of --out" : "");
     }
     if (place == NULL || place[0] == '\0') {
@@ -230,14 +232,19 @@ static const struct option_spec backup_options[] = {NODE_OPTIONS,
     {"continuous", NULL, OPTION_SWITCH, BACKUP(continuous), "",
         "until stopped, also store the log in --dir every second; --every is then 6h by default"},
     {"keep", "N", OPTION_NUMBER, BACKUP(keep), "",
-        "keep the newest N good backups of this cluster in --dir, and the last one from before a "
-        "sharp drop in size; remove older ones; else all stay",
+        "keep all from the newest N good, planned backups of this cluster in --dir on, and the "
+        "last one from before a sharp drop in size; remove older ones",
         .least = 1, .most = 1000000},
+    {"retain", "TIME", OPTION_MILLIS, BACKUP(retain_ms), "",
+        "keep all that a restore into this span needs, such as 7d; without this and --keep, all "
+        "stay",
+        .least = 1, .most = UINT64_C(1) << 42},
     {"every", "TIME", OPTION_MILLIS, BACKUP(every_ms), "",
         "back up now, and then so often until stopped: 15m, 1h, 1d", .least = 100,
         .most = UINT64_C(1) << 40},
     {"after", "COMMAND", OPTION_TEXT, BACKUP(after), "",
-        "shell command to run after each verified backup, with the file as $1 and "
+        "shell command to run after each verified backup and each piece of the log, with the file "
+        "as $1 and "
         "DURAMEN_BACKUP_FILE; also DURAMEN_BACKUP_AFTER",
         .variable = "DURAMEN_BACKUP_AFTER"},
     {"after-timeout", "TIME", OPTION_MILLIS, BACKUP(after_ms), "6h",
@@ -256,12 +263,12 @@ const struct subcommand cli_backup = {"backup", "back up a running cluster, once
     run_backup, backup_options, sizeof(struct backup_input),
     .doc = "Copies the data of a running cluster, as of one moment, into one compressed and "
            "checksummed file. Any node can be asked. The file gets its name only when it is on "
-           "disk, and was read back and verified; only then are old backups removed. A device or "
+           "disk, and was read back and verified. A device or "
            "a pipe takes the backup as it comes.\v"
            "Examples:\n"
            "  duramen backup --out monday.backup\n"
            "  duramen backup --every 1h --keep 24 --dir /backup\n"
-           "  duramen backup --continuous --keep 8 --dir s3://backups/prod\n"
+           "  duramen backup --continuous --retain 7d --dir s3://backups/prod\n"
            "  duramen backup --make-key backup.key\n"
            "  duramen backup --dir /backup --key-file backup.key --after 'scp \"$1\" vault:'\n"
            "  duramen backup --node db1:7380 --out - | ssh vault 'cat > db1.backup'"};

@@ -1,10 +1,13 @@
 #ifndef CLI_BACKUP_BACKUP_H
 #define CLI_BACKUP_BACKUP_H
 
+#include <stdatomic.h>
+
 #include "cli/backup/backup_drop.h"
 #include "cli/backup/backup_folder.h"
 #include "cli/backup/backup_key.h"
 #include "cli/backup/place.h"
+#include "cli/backup/shell.h"
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
 
@@ -14,7 +17,8 @@ struct backup_input {
     struct operator_input operator; /* with --out, --key-file and --local */
     const char *dir, *after, *make_key;
     uint64_t every_ms, after_ms;
-    uint32_t keep; /* 0: all */
+    uint32_t keep; /* 0: not given */
+    uint64_t retain_ms; /* likewise */
     bool continuous;
     const struct encryption_key *key; /* NULL: no encryption */
 };
@@ -39,6 +43,8 @@ enum fetched {
     FETCHED,
     FETCH_BROKE_OFF, /* after a node had begun to send: another one may do better */
     FETCH_FAILED,
+    FETCH_UNWRITABLE, /* the destination has refused it */
+    FETCH_UNVERIFIED, /* it was stored, but reading it back has failed */
 };
 
 /* The checksums are compared as the bytes pass. `name`: of the stream, for complaints. */
@@ -57,7 +63,8 @@ struct partial {
 };
 /* Takes over what a killed process has left under that name. */
 bool partial_open(struct partial *partial, const char *path);
-/* Fills the file from its start, syncs it, reads it back from the disk and verifies it. */
+/* Fills the file from its start, syncs it, reads it back from the disk and verifies it. With FETCH_UNWRITABLE
+ * and FETCH_UNVERIFIED, *info_out has at most the cluster's id. */
 enum fetched partial_fill(struct partial *partial, struct operator_input *input,
     const struct encryption_key *key, struct backup_info *info_out);
 /* Gives it its real name, durably. */
@@ -72,6 +79,8 @@ enum err backup_read_back(const char *path, const struct encryption_key *key,
 
 /* ---- backup_finish.c: what follows a verified file ---- */
 
+void backup_start_after(
+    const struct backup_input *input, const char *path, struct shell *shell_out);
 /* Runs --after; if that succeeds, tells the cluster of the success. Prints the result, which calls the file `name`.
  * `removed`: the paths of old backups that went; `kept`: of those that stay because of a drop in size; both may be
  * NULL. Returns the exit code. */
@@ -88,10 +97,29 @@ struct series {
     struct operator_input named; /* as on the command line */
     char cluster_id[33]; /* of the last backup; "": there was none */
     bool denied_status; /* the user lacks the right to it */
+    bool is_extra; /* the next backup is outside the schedule */
+    bool has_restarted; /* it is so if the last planned one is younger than --every */
+    int64_t
+        own_ms; /* later backups in the folder were made by other commands, outside the schedule; 0: unknown */
 };
-/* One backup, and what follows it. Returns the exit code. *made_out is set as soon as there is a new file. */
-int backup_series_round(struct series *series, bool *made_out);
+/* A round sets this as it goes. Another process may watch it. */
+struct round_result {
+    struct backup_name name;
+    atomic_bool is_made; /* there is a new file of that name */
+    bool is_finished; /* and --after has got it */
+};
+/* One backup, and what follows it. Returns the exit code. */
+int backup_series_round(struct series *series, struct round_result *result);
+/* Only removes old backups of the series' cluster. */
+void backup_series_prune(struct series *series);
 void backup_series_choose_node(struct series *series);
+
+/* ---- retention.c: --keep and --retain ---- */
+
+/* Removes old backups of the series' cluster, and their log. `fresh` is the backup that was just made, or NULL. Appends
+ * paths to the two arrays, as backup_finish() takes them. False after complaining. */
+bool backup_remove_old(const struct series *series, const char *dir,
+    const struct backup_name *fresh, json_t *removed, json_t *kept);
 
 /* ---- continuous.c: runs until a signal comes, and returns the exit code ---- */
 

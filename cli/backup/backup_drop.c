@@ -18,11 +18,10 @@
 /* Less than this is no sharp drop in a small bucket, unless the bucket is emptied. */
 enum { SLACK_KEYS = 4, SLACK_BYTES = 1024 };
 
-struct backup_drops *backup_drops_new(int64_t now_ms)
+struct backup_drops *backup_drops_new(void)
 {
     struct backup_drops *drops = calloc(1, sizeof *drops);
     if (drops == NULL) return NULL;
-    drops->now_ms = now_ms;
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
         drops->buckets[id].least = (struct backup_size){UINT64_MAX, UINT64_MAX};
     return drops;

@@ -12,7 +12,7 @@ struct backup_size {
 };
 
 struct backup_drops {
-    int64_t now_ms; /* keys that expire by then count in no backup */
+    int64_t now_ms; /* of the newest backup: keys that expire by then count in no backup */
     struct backup_bucket here[NODE_BUCKETS_MAX]; /* in the backup at hand */
     struct bucket_history {
         struct backup_size
@@ -23,7 +23,7 @@ struct backup_drops {
 };
 
 /* NULL: no memory. Freed with free(). */
-struct backup_drops *backup_drops_new(int64_t now_ms);
+struct backup_drops *backup_drops_new(void);
 /* True: the backup must stay. Writes PATH.keep for a new drop. Warns then, and if the backup is `due` for removal. */
 bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due);
 /* The backup was removed: removes its PATH.keep, if there is one. */

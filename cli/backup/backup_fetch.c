@@ -19,6 +19,8 @@ struct download {
     enum err wrong; /* what the check says of the bytes */
     struct backup_check check;
     struct backup_losses *losses; /* is filled in; may be NULL */
+    char cluster_id[33]; /* after the transfer, if the header has come */
+    bool may_restart; /* after a failure: the node or S3 has given up just this attempt */
     double started_s, shown_s;
 };
 
@@ -31,6 +33,9 @@ static bool write_body(void *ctx, struct bytes bytes)
     bytes_hex(bytes_of(download->check.header.cluster_id, sizeof name.cluster / 2), name.cluster);
     if (download->cluster_at != NULL)
         memcpy(download->cluster_at, name.cluster, sizeof name.cluster - 1);
+    const struct backup_check *check = &download->check;
+    if (download->sink.upload != NULL && check->entries > 0)
+        download->sink.upload->expected = check->bytes / check->entries * check->expected;
     return sink_write(&download->sink, bytes);
 }
 
@@ -55,7 +60,7 @@ static void show_download(void *ctx, uint64_t received, uint64_t total)
 static enum fetched complain_of_write(const char *name)
 {
     (void)place_unwritable(name);
-    return FETCH_FAILED;
+    return FETCH_UNWRITABLE;
 }
 
 static enum fetched transfer(struct operator_input *input, struct download *download)
@@ -74,7 +79,7 @@ static enum fetched transfer(struct operator_input *input, struct download *down
     enum err err = operator_try(input, &request);
     if (terminal) fputs("\r\033[K", stderr);
     if (err == OK && download->check.complete && sink_end(&download->sink)) return FETCHED;
-    if (download->sink.failed) return FETCH_FAILED;
+    if (download->sink.failed) return FETCH_UNWRITABLE;
     if (err == OK) {
         download->wrong = ERR_CORRUPT;
         why = "it ends too early";
@@ -96,6 +101,11 @@ static enum fetched fetch(struct operator_input *input, struct download *downloa
     enum fetched fetched = transfer(input, download);
     if (fetched == FETCHED && download->losses != NULL)
         *download->losses = backup_check_losses(&download->check);
+    const struct backup_header *header = &download->check.header;
+    if (header->format != 0)
+        bytes_hex(bytes_of(header->cluster_id, sizeof header->cluster_id), download->cluster_id);
+    download->may_restart = download->wrong == ERR_CLOSED ||
+        (download->sink.upload != NULL && download->sink.upload->must_restart);
     backup_check_deinit(&download->check);
     sink_deinit(&download->sink);
     return fetched;
@@ -149,9 +159,9 @@ bool partial_open(struct partial *partial, const char *path)
     return partial->fd >= 0;
 }
 
-/* *given_up_out: by the node, which has said so. */
+/* *given_up_out: another attempt may succeed. */
 static enum fetched fetch_file(const struct partial *partial, struct operator_input *input,
-    const struct encryption_key *key, bool *given_up_out)
+    const struct encryption_key *key, struct backup_info *info_out, bool *given_up_out)
 {
     int fd = partial->fd;
     struct s3_upload upload = {.url = partial->path};
@@ -162,7 +172,8 @@ static enum fetched fetch_file(const struct partial *partial, struct operator_in
         return complain_of_write(partial->path);
     if (fd >= 0) sink_bypass_cache(&download.sink);
     enum fetched fetched = fetch(input, &download);
-    *given_up_out = download.wrong == ERR_CLOSED;
+    memcpy(info_out->cluster_id, download.cluster_id, sizeof download.cluster_id);
+    *given_up_out = download.may_restart;
     return fetched;
 }
 
@@ -174,7 +185,7 @@ enum fetched partial_fill(struct partial *partial, struct operator_input *input,
     /* a leader that dies while it sends takes its moment with it; the others have another one */
     for (int time = 1;; time++) {
         bool given_up = false;
-        enum fetched fetched = fetch_file(partial, input, key, &given_up);
+        enum fetched fetched = fetch_file(partial, input, key, info_out, &given_up);
         if (fetched == FETCHED) break;
         if (!given_up || time == TIMES) return fetched;
         cli_complain("the backup starts over");
@@ -182,11 +193,12 @@ enum fetched partial_fill(struct partial *partial, struct operator_input *input,
     if (partial->fd >= 0 && fsync(partial->fd) != 0) return complain_of_write(partial->path);
     enum err err = backup_read_back(partial->path, key, NULL, info_out, detail, sizeof detail);
     if (err == OK) return FETCHED;
-    bool stays = partial->fd < 0 && place_remove(partial->path) != OK;
-    cli_complain("the new backup failed verification and %s discarded; check the %s: %s",
-        stays ? "could not be" : "was", partial->fd < 0 ? "service" : "disk",
+    /* the object may be good, and only its download bad */
+    cli_complain("the new backup failed verification and %s: %s",
+        partial->fd < 0 ? "stays, like all older ones; run `duramen verify` on it"
+                        : "was discarded; check the disk",
         detail[0] != '\0' ? detail : err_text(err));
-    return FETCH_FAILED;
+    return FETCH_UNVERIFIED;
 }
 
 bool partial_rename(struct partial *partial, const char *path)

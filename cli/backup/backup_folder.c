@@ -17,16 +17,38 @@
 enum { MILLIS_AT = sizeof "duramen-20261226T104833." - 1, CLUSTER_AT = MILLIS_AT + 5, DIGITS = 8 };
 enum { YEAR_MAX = 9000 }; /* so that there is always a next name of the same length */
 
+static const char *const marker_names[MARKERS] = {"", "idle", "extra", "reading", "sent"};
+
 void backup_name_print(struct backup_name *name)
 {
     struct tm parts;
     time_t seconds = name->time_ms / 1000;
     strftime(name->text, sizeof name->text, STAMP, gmtime_r(&seconds, &parts));
     text_append(name->text, sizeof name->text, ".%03dZ-%s.%s", (int)(name->time_ms % 1000),
-        name->cluster, name->is_piece ? "" : "backup");
+        name->cluster, name->is_piece || name->marker != MARKER_NONE ? "" : "backup");
+    if (name->marker != MARKER_NONE) {
+        text_append(name->text, sizeof name->text, "%llu.%s", (unsigned long long)name->to,
+            marker_names[name->marker]);
+    }
     if (!name->is_piece) return;
     text_append(name->text, sizeof name->text, "%llu-%llu%s.log", (unsigned long long)name->from,
         (unsigned long long)name->to, name->has_events ? ".flush" : "");
+}
+
+struct backup_name backup_marker(struct backup_name name, enum marker marker, uint64_t number)
+{
+    name.is_piece = false;
+    name.marker = marker;
+    name.to = number;
+    backup_name_print(&name);
+    return name;
+}
+
+struct backup_path backup_path(const char *place, const struct backup_name *name)
+{
+    struct backup_path path;
+    snprintf(path.text, sizeof path.text, "%s/%s", place, name->text);
+    return path;
 }
 
 static struct backup_name name_of(int64_t time_ms, const char *cluster_id)
@@ -53,6 +75,11 @@ bool backup_name_parse(const char *text, struct backup_name *name_out)
         bytes_decimal(from, UINT64_MAX, &name_out->from) &&
         bytes_decimal(to, UINT64_MAX, &name_out->to);
     name_out->has_events = text_take_prefix(&rest, "flush");
+    if (text_cut(&from, '.', &to) && bytes_decimal(to, INT64_MAX, &name_out->to)) {
+        for (enum marker each = MARKER_IDLE; each < MARKERS; each++) {
+            if (bytes_is_word(from, marker_names[each])) name_out->marker = each;
+        }
+    }
     backup_name_print(name_out);
     return strcmp(name_out->text, text) == 0;
 }
@@ -67,12 +94,15 @@ static int oldest_first(const void *one, const void *other)
     return newest_first(other, one);
 }
 
-static enum err add_name(void *ctx, const char *text)
+static enum err add_name(void *ctx, const char *text, uint64_t size)
 {
     struct backup_folder *folder = ctx;
     struct backup_name name;
     if (!backup_name_parse(text, &name)) return OK;
-    backup_names *names = name.is_piece ? &folder->pieces : &folder->names;
+    name.size = size;
+    backup_names *names = name.is_piece ? &folder->pieces
+        : name.marker != MARKER_NONE    ? &folder->markers
+                                        : &folder->names;
     if (!ARRAY_ROOM(names, 1)) return ERR_NOMEM;
     names->at[names->count++] = name;
     return OK;
@@ -90,7 +120,7 @@ static enum err list_names(DIR *listing, struct backup_folder *folder)
             fstatat(dirfd(listing), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) {
             if (errno != ENOENT) return err_from_errno(errno);
         } else if (S_ISREG(status.st_mode)) {
-            TRY(add_name(folder, entry->d_name));
+            TRY(add_name(folder, entry->d_name, 0));
         }
     }
 }
@@ -118,6 +148,8 @@ enum err backup_folder_init(struct backup_folder *folder, const char *path)
         qsort(folder->names.at, folder->names.count, sizeof *folder->names.at, newest_first);
     if (folder->pieces.count > 0)
         qsort(folder->pieces.at, folder->pieces.count, sizeof *folder->pieces.at, oldest_first);
+    if (folder->markers.count > 0)
+        qsort(folder->markers.at, folder->markers.count, sizeof *folder->markers.at, oldest_first);
     return OK;
 }
 
@@ -125,6 +157,7 @@ void backup_folder_deinit(struct backup_folder *folder)
 {
     free(folder->names.at);
     free(folder->pieces.at);
+    free(folder->markers.at);
 }
 
 struct backup_name backup_folder_next(
@@ -137,4 +170,22 @@ struct backup_name backup_folder_next(
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id)
 {
     return strncmp(name->text + CLUSTER_AT, cluster_id, DIGITS) == 0;
+}
+
+bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name)
+{
+    struct backup_name marker = backup_marker(*name, MARKER_EXTRA, 0);
+    return folder->markers.count > 0 &&
+        bsearch(&marker, folder->markers.at, folder->markers.count, sizeof marker, oldest_first) !=
+        NULL;
+}
+
+int64_t backup_folder_planned_ms(const struct backup_folder *folder, const char *cluster_id)
+{
+    for (size_t i = 0; i < folder->names.count; i++) {
+        const struct backup_name *name = &folder->names.at[i];
+        if (backup_name_is_of(name, cluster_id) && !backup_folder_is_extra(folder, name))
+            return name->time_ms;
+    }
+    return 0;
 }

@@ -1,6 +1,7 @@
 #ifndef CLI_BACKUP_BACKUP_FOLDER_H
 #define CLI_BACKUP_BACKUP_FOLDER_H
 
+#include <limits.h>
 #include <stdint.h>
 
 #include "base/array.h"
@@ -8,23 +9,35 @@
 
 /* The backups in a folder or S3 prefix, by their names: duramen-20261226T104833.123Z-5f3a9c01.backup has the time in
  * UTC and the first digits of the cluster's id. Names sort in the order in which the backups were made. A piece of the
- * log ends in .FROM-TO.log instead, with its positions; or in .FROM-TO.flush.log, if it may have a flush or a drop. */
+ * log ends in .FROM-TO.log instead, with its positions; or in .FROM-TO.flush.log, if it may have a flush or a drop.
+ * A *marker* ends in .NUMBER.KIND, and its name is all that it says. */
 
 #define BACKUP_NAME_START "duramen-"
 enum { BACKUP_NAME_SIZE = 96 };
+
+enum marker {
+    MARKER_NONE,
+    MARKER_IDLE, /* nothing was written from the position NUMBER up to its time */
+    MARKER_EXTRA, /* the full backup of its time was not planned, so --keep does not count it */
+    MARKER_READING, /* a restore reads the full backup of its time, until the time NUMBER */
+    MARKER_SENT, /* --after has got all files up to its time */
+    MARKERS
+};
 
 struct backup_name {
     char text[BACKUP_NAME_SIZE];
     char cluster[9];
     bool is_piece, has_events;
+    enum marker marker;
     int64_t time_ms;
-    uint64_t from, to;
+    uint64_t from, to; /* `to` is also a marker's number */
+    uint64_t size; /* if the listing has told it */
 };
 typedef ARRAY(struct backup_name) backup_names;
 
 struct backup_folder {
     backup_names names; /* of full backups that are regular files, the newest first */
-    backup_names pieces; /* the oldest first */
+    backup_names pieces, markers; /* the oldest first */
 };
 
 /* Sets the text from the other members. */
@@ -32,6 +45,13 @@ void backup_name_print(struct backup_name *name);
 /* False: it is none of ours. */
 bool backup_name_parse(const char *text, struct backup_name *name_out);
 
+/* Returns a marker with the time and cluster of another name. */
+struct backup_name backup_marker(struct backup_name name, enum marker marker, uint64_t number);
+
+struct backup_path {
+    char text[PATH_MAX + BACKUP_NAME_SIZE];
+};
+struct backup_path backup_path(const char *place, const struct backup_name *name);
 /* The length of a folder's path without the slashes at its end. */
 int backup_folder_length(const char *path);
 /* Fills a zeroed `folder`, which needs backup_folder_deinit() also after an error. Then place_reason() says why. */
@@ -41,5 +61,8 @@ void backup_folder_deinit(struct backup_folder *folder);
 struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id);
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id);
+bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name);
+/* Returns the time of the cluster's newest full backup that was planned; 0: there is none. */
+int64_t backup_folder_planned_ms(const struct backup_folder *folder, const char *cluster_id);
 
 #endif

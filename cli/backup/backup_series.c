@@ -18,30 +18,24 @@
  *
  *     fetch, sync, verify, rename, sync the folder; remove old ones; run --after; tell the cluster
  *
- * Nothing is remembered outside the folder, so a round may be cut off anywhere. A file is removed only if it, and
- * --keep newer ones, were read whole in this very round and are of the cluster that has just been backed up, and if it
- * is not the last one from before a sharp drop in size (backup_drop.h). */
+ * Nothing is remembered outside the folder, so a round may be cut off anywhere. If the folder refuses the new
+ * backup, old ones are removed all the same, because they may be what fills it. */
 
 #define PARTIAL_NAME "duramen-next.partial"
 
 enum { LOCK_WAIT_S = 600, LOCK_STEP_MS = 50, RETRY_MS = 60000, STATUS_MS = 5000 };
 
-/* What has become of an older backup in this round. */
-struct fate {
-    uint64_t position; /* 0: it could not be read */
-    bool is_removed;
-};
-
 struct round {
+    struct series *series;
     struct backup_input *input;
-    const char *dir; /* absolute */
+    char *dir; /* absolute */
     int fd; /* of the folder; holds the lock */
     struct backup_folder older;
     struct backup_info info;
     char *path; /* of the new backup, once it has one */
     json_t *removed, *kept;
-    struct backup_drops *drops;
-    struct fate *fates; /* for each of older.names */
+    struct backup_name name; /* of the new backup */
+    enum fetched fetched;
 };
 
 /* NULL after complaining. */
@@ -101,8 +95,8 @@ static bool fill(struct round *round, struct partial *partial)
     enum { NODES_TRIED = 2 };
     struct operator_input *nodes = &round->input->operator;
     for (int tried = 1;; tried++) {
-        enum fetched fetched = partial_fill(partial, nodes, round->input->key, &round->info);
-        if (fetched != FETCH_BROKE_OFF) return fetched == FETCHED;
+        round->fetched = partial_fill(partial, nodes, round->input->key, &round->info);
+        if (round->fetched != FETCH_BROKE_OFF) return round->fetched == FETCHED;
         if (tried == NODES_TRIED || nodes->node_count == 1) return false;
         operator_next_node(nodes);
         cli_complain("the backup starts over through another node");
@@ -111,8 +105,25 @@ static bool fill(struct round *round, struct partial *partial)
 
 static bool list_older(struct round *round)
 {
+    backup_folder_deinit(&round->older);
+    round->older = (struct backup_folder){0};
     return backup_folder_init(&round->older, round->dir) == OK ||
         cli_complain("%s cannot be read: %s", round->dir, place_reason(round->dir));
+}
+
+static bool is_extra(const struct round *round, int64_t began_ms)
+{
+    enum { EARLY_MS = 1000 };
+    int64_t age_ms = began_ms - backup_folder_planned_ms(&round->older, round->info.cluster_id);
+    return round->series->is_extra ||
+        (round->series->has_restarted && age_ms + EARLY_MS < (int64_t)round->input->every_ms);
+}
+
+static void mark_extra(const struct round *round)
+{
+    if (place_mark(round->dir, backup_marker(round->name, MARKER_EXTRA, 0), NULL) == OK) return;
+    fprintf(stderr, "--keep will count %s, which cannot be marked as unplanned: %s\n",
+        round->name.text, place_reason(round->dir));
 }
 
 static bool give_name(struct round *round, struct partial *partial, int64_t began_ms)
@@ -125,6 +136,8 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
         return false;
     }
     round->path = path;
+    round->name = name;
+    if (is_extra(round, began_ms)) mark_extra(round);
     const struct backup_name *last = round->older.names.at;
     if (name.time_ms - began_ms > NOTED_MS) {
         cli_complain("the clock is behind the time in the name of %s, so the new backup is named "
@@ -160,6 +173,8 @@ static bool upload_backup(struct round *round)
     struct partial object = {
         .path = path, .fd = -1, .cluster_at = path + strlen(path) - strlen(unknown)};
     bool made = fill(round, &object) && give_name(round, &object, began_ms);
+    if (round->fetched == FETCH_UNVERIFIED && backup_name_parse(basename(path), &round->name))
+        mark_extra(round);
     if (made && s3_abort_uploads(round->dir, BACKUP_NAME_START, is_stale_upload, round) != OK)
         fprintf(stderr, "unfinished uploads of earlier backups may be left: %s\n", s3_reason());
     free(path);
@@ -173,6 +188,7 @@ static bool make_backup(struct round *round)
     int64_t began_ms = cli_wall_ms();
     char *path = path_in(round->dir, PARTIAL_NAME);
     bool made = path != NULL && partial_open(&partial, path);
+    if (!made) round->fetched = FETCH_UNWRITABLE;
     if (made) {
         made = fill(round, &partial) && list_older(round) && give_name(round, &partial, began_ms);
         partial_close(&partial);
@@ -181,134 +197,72 @@ static bool make_backup(struct round *round)
     return made;
 }
 
-/* ---- old backups ---- */
-
-static bool is_good(const struct round *round, const char *path, struct fate *fate)
-{
-    struct backup_info info;
-    char detail[512] = "";
-    enum err err =
-        backup_read_back(path, round->input->key, round->drops, &info, detail, sizeof detail);
-    if (err != OK && err != ERR_NOT_FOUND) {
-        cli_complain("an older file does not count as a backup, and stays until you remove it: %s",
-            detail[0] != '\0' ? detail : err_text(err));
-    }
-    if (err == OK) fate->position = info.position;
-    return err == OK && strcmp(info.cluster_id, round->info.cluster_id) == 0;
-}
-
-static bool remove_if_due(struct round *round, const char *path, bool due, struct fate *fate)
-{
-    if (backup_drops_judge(round->drops, path, due)) {
-        json_array_append_new(round->kept, result_text(path));
-    } else if (due) {
-        if (place_remove(path) != OK) {
-            return cli_complain(
-                "the old backup %s cannot be removed: %s", path, place_reason(path));
-        }
-        fate->is_removed = true;
-        backup_drops_forget(path);
-        json_array_append_new(round->removed, result_text(path));
-    }
-    return true;
-}
-
-/* Whether the piece has the moment of an older backup that is removed, or of one that stays. */
-static bool has_moment(
-    const struct round *round, const struct backup_name *piece, int64_t after_ms, bool of_removed)
-{
-    for (size_t i = 0; i < round->older.names.count; i++) {
-        const struct backup_name *name = &round->older.names.at[i];
-        const struct fate *fate = &round->fates[i];
-        if (!backup_name_is_of(name, piece->cluster) || fate->is_removed != of_removed) continue;
-        if (fate->position != 0 ? piece->from <= fate->position && fate->position <= piece->to
-                                : after_ms < name->time_ms && name->time_ms <= piece->time_ms)
-            return true;
-    }
-    return false;
-}
-
-/* All of the log stays from the oldest of the --keep backups on, which has this time and position. A backup that stays
- * for another reason keeps its log up to the next one. */
-static bool remove_old_pieces(struct round *round, int64_t time_ms, uint64_t position)
-{
-    struct backup_name before = {0};
-    bool is_needed = false, done = true;
-    backup_names *pieces = &round->older.pieces;
-    size_t due = 0; /* they are moved to the front */
-    for (size_t i = 0; i < pieces->count; i++) {
-        const struct backup_name *piece = &pieces->at[i];
-        if (!backup_name_is_of(piece, round->info.cluster_id)) continue;
-        if (piece->time_ms >= time_ms || piece->to >= position) break;
-        bool begins = has_moment(round, piece, before.time_ms, false);
-        bool stays = begins || (is_needed && piece->from <= before.to);
-        is_needed = begins || (stays && !has_moment(round, piece, before.time_ms, true));
-        before = *piece;
-        if (!stays) pieces->at[due++] = before;
-    }
-    /* the newest first: a gap that does not end at a full backup would count as damage */
-    while (due-- > 0 && done) {
-        char *path = path_in(round->dir, pieces->at[due].text);
-        done = path != NULL &&
-            (place_remove(path) == OK ||
-                cli_complain("%s cannot be removed: %s", path, place_reason(path)));
-        free(path);
-    }
-    return done;
-}
-
-static bool remove_old(struct round *round)
-{
-    const char *cluster_id = round->info.cluster_id;
-    size_t keep = round->input->keep, good = 1; /* the new one */
-    if (keep == 0 || round->older.names.count == 0) return true;
-    round->drops = backup_drops_new(round->info.time_ms);
-    round->fates = calloc(round->older.names.count, sizeof *round->fates);
-    if (round->drops == NULL || round->fates == NULL)
-        return cli_complain("%s", err_text(ERR_NOMEM));
-    struct fate oldest = {0}; /* of the --keep backups */
-    int64_t oldest_ms = round->info.wall_ms;
-    bool done =
-        is_good(round, round->path, &oldest) && remove_if_due(round, round->path, false, &oldest);
-    for (size_t i = 0; i < round->older.names.count && done; i++) {
-        if (!backup_name_is_of(&round->older.names.at[i], cluster_id)) continue;
-        char *path = path_in(round->dir, round->older.names.at[i].text);
-        done = path != NULL;
-        if (done && is_good(round, path, &round->fates[i])) {
-            done = remove_if_due(round, path, ++good > keep, &round->fates[i]);
-            if (good <= keep) oldest = round->fates[i];
-            if (good <= keep) oldest_ms = round->older.names.at[i].time_ms;
-        }
-        free(path);
-    }
-    return done && (good < keep || remove_old_pieces(round, oldest_ms, oldest.position));
-}
-
 /* ---- rounds ---- */
 
-int backup_series_round(struct series *series, bool *made_out)
+static bool round_begin(struct round *round, struct series *series)
 {
-    struct round round = {
-        .input = series->input, .fd = -1, .removed = json_array(), .kept = json_array()};
+    *round = (struct round){.series = series,
+        .input = series->input,
+        .dir = make_folder(series->input->dir),
+        .fd = -1,
+        .removed = json_array(),
+        .kept = json_array()};
+    return round->dir != NULL && lock_folder(round);
+}
+
+static void round_end(struct round *round)
+{
+    if (round->fd >= 0) close(round->fd);
+    backup_folder_deinit(&round->older);
+    json_decref(round->removed);
+    json_decref(round->kept);
+    free(round->path);
+    free(round->dir);
+}
+
+/* Without a new backup. Returns whether an old one was removed. */
+static bool make_room(struct round *round)
+{
+    (void)backup_remove_old(round->series, round->dir, NULL, round->removed, round->kept);
+    JSON_EACH (round->removed, path) {
+        fprintf(stderr, "%s was removed to make room\n", json_string_value(path));
+    }
+    json_array_clear(round->kept);
+    return json_array_size(round->removed) > 0;
+}
+
+void backup_series_prune(struct series *series)
+{
+    struct round round;
+    if (round_begin(&round, series)) (void)make_room(&round);
+    round_end(&round);
+}
+
+static bool try_backup(struct round *round)
+{
+    bool made = make_backup(round);
+    if (round->info.cluster_id[0] != '\0')
+        memcpy(round->series->cluster_id, round->info.cluster_id, sizeof round->info.cluster_id);
+    return made;
+}
+
+int backup_series_round(struct series *series, struct round_result *result)
+{
+    struct round round;
     int code = CLI_FAILED;
-    char *dir = make_folder(round.input->dir);
-    round.dir = dir;
-    *made_out = round.dir != NULL && lock_folder(&round) && make_backup(&round);
-    if (*made_out) {
-        memcpy(series->cluster_id, round.info.cluster_id, sizeof series->cluster_id);
-        bool removed = remove_old(&round);
+    bool made = round_begin(&round, series) && try_backup(&round);
+    if (round.fetched == FETCH_UNWRITABLE && make_room(&round)) made = try_backup(&round);
+    if (made) {
+        result->name = round.name;
+        result->is_made = true;
+        series->has_restarted = false;
+        bool removed = backup_remove_old(series, round.dir, &round.name, round.removed, round.kept);
         code = backup_finish(
             round.input, round.path, round.path, &round.info, round.removed, round.kept);
+        result->is_finished = code == CLI_DONE;
         if (!removed) code = CLI_FAILED;
     }
-    if (round.fd >= 0) close(round.fd);
-    backup_folder_deinit(&round.older);
-    free(round.fates);
-    json_decref(round.removed);
-    json_decref(round.kept);
-    free(round.drops);
-    free(round.path);
-    free(dir);
+    round_end(&round);
     return code;
 }
 
@@ -370,10 +324,12 @@ static _Noreturn void run_rounds(struct series *series)
 {
     uint64_t first_ms = uptime_ms(), every_ms = series->input->every_ms, retry_ms = RETRY_MS;
     output_begin_stream();
+    series->has_restarted = true;
     for (;;) {
-        bool made;
+        struct round_result result = {0};
         backup_series_choose_node(series);
-        if (backup_series_round(series, &made) != CLI_DONE) output_error_line();
+        if (backup_series_round(series, &result) != CLI_DONE) output_error_line();
+        bool made = result.is_made;
         uint64_t now_ms = uptime_ms(), wait_ms = every_ms - (now_ms - first_ms) % every_ms;
         if (made) {
             retry_ms = RETRY_MS;
@@ -382,7 +338,7 @@ static _Noreturn void run_rounds(struct series *series)
             retry_ms *= 2;
         }
         if (!made) {
-            fprintf(stderr, "no backup was made and none removed; trying again in %llu s\n",
+            fprintf(stderr, "no backup was made; trying again in %llu s\n",
                 (unsigned long long)(wait_ms + 999) / 1000);
         }
         sleep_until(now_ms + wait_ms);
@@ -392,8 +348,7 @@ static _Noreturn void run_rounds(struct series *series)
 int backup_series(struct backup_input *input)
 {
     struct series series = {.input = input, .named = input->operator};
-    bool made;
-    if (input->every_ms == 0) return backup_series_round(&series, &made);
+    if (input->every_ms == 0) return backup_series_round(&series, &(struct round_result){0});
     /* a mistake in the command is not to be repeated for ever */
     char *dir = make_folder(input->dir);
     bool is_usable = dir != NULL &&

@@ -2,12 +2,13 @@
 #include "cli/backup/chain.h"
 
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "base/codec.h"
 #include "base/text.h"
+#include "modules/restore/fill.h"
+#include "modules/restore/log_fetch.h"
 
 /* Pieces are taken in the order of their times. They may overlap, if two commands have run at once: an entry that the
  * point has passed is skipped. The ranges' rolling hashes prove that a piece continues what was read before. */
@@ -16,35 +17,6 @@ enum { REPLAY_MEMORY = 128 << 20 };
 
 #define EXPLAIN(chain, err, ...)                                                                   \
     err_explain(err, (chain)->detail, sizeof(chain)->detail, __VA_ARGS__)
-
-struct figure chain_time_text(int64_t time_ms)
-{
-    struct figure figure = {"?"};
-    struct tm parts;
-    time_t seconds = time_ms / 1000;
-    if (gmtime_r(&seconds, &parts) != NULL)
-        strftime(figure.text, sizeof figure.text, "%Y-%m-%dT%H:%M:%S", &parts);
-    text_append(figure.text, sizeof figure.text, ".%03dZ", (int)(time_ms % 1000));
-    return figure;
-}
-
-bool chain_time_parse(const char *text, int64_t *time_ms_out)
-{
-    struct tm parts = {0}, zone = {0};
-    int millis = 0;
-    const char *rest = strptime(text, "%Y-%m-%d", &parts);
-    if (rest == NULL || strspn(rest, "Tt ") != 1 ||
-        (rest = strptime(rest + 1, "%H:%M:%S", &parts)) == NULL)
-        return false;
-    if (*rest == '.' || *rest == ',') {
-        for (int unit = 100; *++rest >= '0' && *rest <= '9'; unit /= 10)
-            millis += (*rest - '0') * unit;
-    }
-    rest = *rest == 'z' ? rest + 1 : strptime(rest, "%z", &zone);
-    int month = parts.tm_mon;
-    *time_ms_out = (timegm(&parts) - zone.tm_gmtoff) * 1000 + millis;
-    return rest != NULL && *rest == '\0' && parts.tm_mon == month && *time_ms_out >= 0;
-}
 
 /* ---- the files ---- */
 
@@ -63,6 +35,7 @@ enum err chain_open(struct chain *chain, const char *place, const struct encrypt
 
 void chain_close(struct chain *chain)
 {
+    hold_release(chain->hold);
     backup_folder_deinit(&chain->all);
     backup_folder_deinit(&chain->own);
     log_replay_free(chain->replay);
@@ -83,44 +56,23 @@ static bool select_names(const backup_names *all, const char *cluster_id, backup
 enum err chain_select(struct chain *chain, const char *cluster_id)
 {
     return select_names(&chain->all.names, cluster_id, &chain->own.names) &&
+            select_names(&chain->all.markers, cluster_id, &chain->own.markers) &&
             select_names(&chain->all.pieces, cluster_id, &chain->own.pieces)
         ? OK
         : EXPLAIN(chain, ERR_NOMEM, "out of memory");
 }
 
-enum err chain_select_at(struct chain *chain, int64_t time_ms)
-{
-    const backup_names *names = &chain->all.names, *pieces = &chain->all.pieces;
-    size_t newest = 0;
-    while (newest + 1 < names->count && names->at[newest].time_ms > time_ms)
-        newest++;
-    const struct backup_name *name = &names->at[newest];
-    for (size_t i = 0; i < pieces->count && pieces->at[i].time_ms <= time_ms; i++) {
-        const struct backup_name *piece = &pieces->at[i];
-        if (piece->time_ms < name->time_ms || backup_name_is_of(piece, name->cluster)) continue;
-        for (size_t k = newest; k < names->count; k++) {
-            if (!backup_name_is_of(&names->at[k], piece->cluster)) continue;
-            return EXPLAIN(chain, ERR_INVALID,
-                "%s has backups of the clusters %s and %s from that time; choose one with "
-                "--cluster ID",
-                chain->place, piece->cluster, name->cluster);
-        }
-    }
-    return chain_select(chain, name->cluster);
-}
-
 const char *chain_path(struct chain *chain, const struct backup_name *name)
 {
-    size_t size = strlen(chain->place);
-    memcpy(chain->path, chain->place, size);
-    snprintf(chain->path + size, sizeof chain->path - size, "/%s", name->text);
-    return chain->path;
+    return memcpy(chain->path, backup_path(chain->place, name).text, sizeof chain->path);
 }
 
 static enum err read_file(
     struct chain *chain, const struct backup_name *name, struct backup_observer observer)
 {
     struct backup_info info;
+    struct place_cache cache = {.first = prefetch_take(chain->prefetch, name)};
+    observer.source = &cache;
     TRY(place_read(chain_path(chain, name), chain->key, NULL, observer, &info, chain->detail,
         sizeof chain->detail));
     if (backup_name_is_of(name, info.cluster_id)) return OK;
@@ -159,27 +111,65 @@ struct piece_reading {
     struct chain *chain;
     const struct backup_name *name;
     struct backup_point end;
-    struct backup_name *previous;
-    bool follows, has_link, fits_name;
+    bool follows, has_link, states_base, fits_name;
 };
 
-void chain_put_link(
-    struct buffer *out, const struct backup_name *name, const struct backup_name *previous)
+void chain_put_link(struct buffer *out, const struct backup_name *name,
+    const struct backup_name *previous, const struct backup_name *base)
 {
     codec_put_u64(out, (uint64_t)name->time_ms);
     codec_put_u64(out, name->from);
     codec_put_bytes(out, bytes_of_text(previous->text));
+    codec_put_u8(out, 0);
+    codec_put_bytes(out, bytes_of_text(base->text));
+}
+
+static bool take_name(struct bytes bytes, struct backup_name *name_out)
+{
+    char text[BACKUP_NAME_SIZE];
+    text_copy(text, sizeof text, bytes);
+    return bytes.size == 0 || backup_name_parse(text, name_out);
 }
 
 static void take_link(struct piece_reading *reading, struct codec_reader in)
 {
     const struct backup_name *name = reading->name;
-    char text[BACKUP_NAME_SIZE];
+    struct chain_link *link = &reading->chain->link;
+    struct bytes previous;
     bool fits = codec_get_u64(&in) == (uint64_t)name->time_ms && codec_get_u64(&in) == name->from &&
         point_position(&reading->end) == name->to;
-    text_copy(text, sizeof text, in.rest);
-    reading->fits_name = fits && (text[0] == '\0' || backup_name_parse(text, reading->previous));
+    reading->states_base = text_cut(&in.rest, 0, &previous);
+    reading->fits_name =
+        fits && take_name(previous, &link->previous) && take_name(in.rest, &link->base);
+    link->had_base = in.rest.size > 0;
     reading->has_link = true;
+}
+
+static void note_created(struct chain *chain, struct bytes effects)
+{
+    for (struct effect effect; effect_next(&effects, &effect) == OK;) {
+        struct bucket_record record;
+        uint64_t id;
+        if (effect.kind != EFFECT_PUT) continue;
+        if (text_take_prefix(&effect.key, META_DROPPED_PREFIX) &&
+            bytes_decimal(effect.key, NODE_BUCKETS_MAX - 1, &id))
+            chain->created[id][0] = '\0';
+        if (text_take_prefix(&effect.key, META_BUCKET_PREFIX) &&
+            !text_take_prefix(&effect.key, FILL_SPARE_PREFIX) &&
+            bucket_record_decode(effect.value, &record) && record.id < NODE_BUCKETS_MAX &&
+            bucket_mode_is_leaderless(record.settings.mode))
+            text_copy(chain->created[record.id], sizeof *chain->created, effect.key);
+    }
+}
+
+static void note_in_link(struct piece_reading *reading, const struct log_entry *entry)
+{
+    struct chain_link *link = &reading->chain->link;
+    if (entry->events.size > 0 && entry->time_ms < link->event_ms) link->event_ms = entry->time_ms;
+    /* 0.8.0 did not name its full backup, but recorded its progress only when it had one */
+    if (!reading->states_base && entry->range == META_RANGE && entry->effects.size > 0 &&
+        log_is_idle(entry->effects))
+        link->had_base = true;
 }
 
 static enum err take_block(void *ctx, struct bytes raw)
@@ -192,9 +182,11 @@ static enum err take_block(void *ctx, struct bytes raw)
     }
     for (struct log_entry entry; reading->fits_name && raw.size > 0;) {
         TRY(log_entry_next(&raw, &entry));
+        note_in_link(reading, &entry);
         if (entry.events.size > 0 && chain->on_events != NULL)
             TRY(chain->on_events(chain->ctx, &entry));
         enum err err = reading->follows ? point_advance(&chain->point, &entry) : ERR_EXISTS;
+        if (err == OK && entry.range == META_RANGE) note_created(chain, entry.effects);
         if (err == OK && chain->replay != NULL) err = log_replay_add(chain->replay, &entry);
         if (err == OK || err == ERR_EXISTS) continue;
         if (err == ERR_GAP || err == ERR_CORRUPT) return err;
@@ -205,14 +197,13 @@ static enum err take_block(void *ctx, struct bytes raw)
     return OK;
 }
 
-enum err chain_read_piece(struct chain *chain, const struct backup_name *name, bool follows,
-    struct backup_name *previous_out)
+enum err chain_read_piece(struct chain *chain, const struct backup_name *name, bool follows)
 {
     ASSERT(name->is_piece);
     ASSERT_IF(follows, chain->point.ranges != NULL);
-    struct piece_reading reading = {chain, name, .previous = previous_out, .follows = follows};
+    struct piece_reading reading = {chain, name, .follows = follows};
     struct backup_point *end = &reading.end;
-    *previous_out = (struct backup_name){0};
+    chain->link = (struct chain_link){.event_ms = name->time_ms};
     enum err err = read_file(chain, name,
         (struct backup_observer){
             .ctx = &reading, .entries = take_block, .point = end, .is_piece = true});
@@ -238,6 +229,27 @@ enum err chain_explain_missing(
 }
 
 /* ---- finding a point ---- */
+
+static enum err hold_base(
+    struct chain *chain, const struct backup_name *name, struct chain_base *base_out)
+{
+    hold_release(chain->hold);
+    chain->hold = hold_take(chain_path(chain, name));
+    memset(chain->created, 0, sizeof chain->created);
+    return chain_read_base(chain, name, base_out);
+}
+
+/* Moves the point's time on towards `time_ms`, for as long as nothing was written. */
+static void pass_idle_time(struct chain *chain, int64_t time_ms)
+{
+    uint64_t position = point_position(&chain->point);
+    for (size_t i = 0; i < chain->own.markers.count && !point_is_converted(&chain->point); i++) {
+        const struct backup_name *idle = &chain->own.markers.at[i];
+        int64_t until_ms = idle->time_ms < time_ms ? idle->time_ms : time_ms;
+        if (idle->marker == MARKER_IDLE && idle->to <= position && until_ms > chain->time_ms)
+            chain->time_ms = until_ms;
+    }
+}
 
 static bool has_piece_between(const struct chain *chain, int64_t from_ms, int64_t to_ms)
 {
@@ -276,7 +288,7 @@ static enum err find_base(
     struct chain_base converted = {0};
     for (size_t i = 0; i < names->count; i++) {
         if (names->at[i].time_ms > time_ms && i + 1 < names->count) continue;
-        TRY(chain_read_base(chain, &names->at[i], base));
+        TRY(hold_base(chain, &names->at[i], base));
         if (base->time_ms > time_ms || base->position > position) continue;
         if (!point_is_converted(&chain->point)) {
             if (converted.name == NULL ||
@@ -287,21 +299,23 @@ static enum err find_base(
         if (converted.name == NULL) converted = *base;
         if (!has_piece_between(chain, converted.time_ms, time_ms)) return OK;
     }
-    if (converted.name != NULL) return chain_read_base(chain, converted.name, base);
-    return EXPLAIN(chain, ERR_NOT_FOUND, "%s has nothing as old as that; the oldest state is of %s",
-        chain->place, chain_time_text(base->time_ms).text);
+    if (converted.name != NULL) return hold_base(chain, converted.name, base);
+    return EXPLAIN(chain, ERR_NOT_FOUND,
+        "%s has nothing as old as that; restore the oldest state with --at %s", chain->place,
+        time_text(base->time_ms).text);
 }
 
 /* The log goes on only at `next`. That is no damage if it began anew there, or if what is missing is not wanted. */
 static enum err judge_gap(struct chain *chain, const struct backup_name *next, int64_t time_ms)
 {
     ASSERT(next->from > point_position(&chain->point));
-    struct backup_name missing;
+    pass_idle_time(chain, time_ms);
     struct backup_point point = chain->point;
     int64_t reached_ms = chain->time_ms;
     if (reached_ms >= time_ms) return OK;
     chain->point.ranges = NULL;
-    enum err err = chain_read_piece(chain, next, false, &missing);
+    enum err err = chain_read_piece(chain, next, false);
+    struct backup_name missing = chain->link.previous;
     free(chain->point.ranges);
     chain->point = point;
     chain->time_ms = reached_ms;
@@ -318,7 +332,6 @@ static enum err follow_log(struct chain *chain, size_t first, int64_t time_ms, u
     double shown_s = cli_now_s();
     for (size_t i = first; i < chain->own.pieces.count; i++) {
         const struct backup_name *piece = &chain->own.pieces.at[i];
-        struct backup_name previous;
         uint64_t reached = point_position(&chain->point);
         if (piece->from > reached) return judge_gap(chain, piece, time_ms);
         if (piece->time_ms > time_ms || piece->to > position) break;
@@ -328,9 +341,9 @@ static enum err follow_log(struct chain *chain, size_t first, int64_t time_ms, u
                 log_replay_new(chain->point.header.ranges, REPLAY_MEMORY, cli_temporary_folder());
         }
         if (chain->replay == NULL) return EXPLAIN(chain, ERR_NOMEM, "out of memory");
-        TRY(chain_read_piece(chain, piece, true, &previous));
+        TRY(chain_read_piece(chain, piece, true));
         if (shows && cli_progress_due(&shown_s))
-            fprintf(stderr, "log read up to %s\033[K\r", chain_time_text(chain->time_ms).text);
+            fprintf(stderr, "log read up to %s\033[K\r", time_text(chain->time_ms).text);
     }
     return OK;
 }
@@ -340,7 +353,18 @@ enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position)
     ASSERT(chain->replay == NULL); /* a replay belongs to one full backup */
     struct chain_base base = {0};
     TRY(find_base(chain, time_ms, position, &base));
+    const backup_names *pieces = &chain->own.pieces;
+    size_t end = base.first_piece;
+    while (end < pieces->count && pieces->at[end].time_ms <= time_ms)
+        end++;
+    if (end > base.first_piece) {
+        chain->prefetch = prefetch_start(
+            chain->place, pieces->at + base.first_piece, end - base.first_piece, false);
+    }
     enum err err = follow_log(chain, base.first_piece, time_ms, position);
+    prefetch_stop(chain->prefetch);
+    chain->prefetch = NULL;
+    if (err == OK) pass_idle_time(chain, time_ms);
     ASSERT_IF(err == OK, chain->time_ms <= time_ms && point_position(&chain->point) <= position);
     ASSERT_IF(err == OK, point_position(&chain->point) >= base.position);
     if (err == ERR_CORRUPT || err == ERR_GAP || err == ERR_NOT_FOUND) {
@@ -349,7 +373,7 @@ enum err chain_seek(struct chain *chain, int64_t time_ms, uint64_t position)
         text_append(chain->detail, sizeof chain->detail,
             "; nothing was restored: put that file back, or restore the last good time with --at "
             "%s",
-            chain_time_text(chain->time_ms).text);
+            time_text(chain->time_ms).text);
     }
     (void)chain_path(chain, base.name);
     return err;
@@ -372,10 +396,9 @@ static enum err check_event(void *ctx, const struct log_entry *entry)
 static enum err precedes_events(struct chain *chain, const struct backup_name *piece, bool *yes_out)
 {
     struct event_check check = {&chain->point, true};
-    struct backup_name previous;
     chain->on_events = check_event;
     chain->ctx = &check;
-    enum err err = chain_read_piece(chain, piece, false, &previous);
+    enum err err = chain_read_piece(chain, piece, false);
     chain->on_events = NULL;
     chain->ctx = NULL;
     *yes_out = check.is_before;
@@ -394,7 +417,10 @@ enum err chain_seek_within(struct chain *chain, const struct backup_name *piece)
         TRY(chain_read_base(chain, name, &base));
         if (base.position <= piece->from) break;
         if (base.position < piece->to) TRY(precedes_events(chain, piece, &is_before));
-        if (is_before) return chain_read_base(chain, name, &base);
+        if (!is_before) continue;
+        TRY(hold_base(chain, name, &base));
+        pass_idle_time(chain, piece->time_ms);
+        return OK;
     }
     return ERR_NOT_FOUND;
 }

@@ -24,13 +24,19 @@ struct survey {
     struct chain *chain;
     backup_verifier *verify;
     int code;
-    bool lacks_key; /* for some files */
+    bool has_skipped; /* some files are archived, or need another key */
+    bool has_changed; /* retention has removed a listed file */
     ARRAY(struct chain_base) bases; /* the oldest first */
     const struct backup_name *piece; /* that is being read */
     unsigned piece_events;
     bool is_anchored; /* the log up to `reached` continues a full backup */
     uint64_t reached;
     int64_t last_ms; /* the newest point so far; 0: none */
+    size_t next_marker;
+    /* The first of the pieces so far whose full backup is missing, and that backup: */
+    const struct backup_name *orphan;
+    struct backup_name lost;
+    bool is_lost_needed; /* no older one leads to these pieces */
     json_t *spans, *events;
     struct event recent[RECENT_EVENTS]; /* a ring */
 };
@@ -39,34 +45,47 @@ static void report(struct survey *survey, enum err err)
 {
     bool is_damage = err == ERR_CORRUPT || err == ERR_GAP;
     if (err == ERR_NOT_FOUND) {
+        survey->has_changed = true;
         fprintf(stderr, "%s is listed but gone, as if --keep has just removed it\n",
             survey->chain->path);
         return;
     }
-    if (err == ERR_PERMISSION) {
-        /* after a change of the key, the other files can still be read */
-        if (!survey->lacks_key) fprintf(stderr, "%s\n", survey->chain->detail);
-        survey->lacks_key = true;
+    if (err == ERR_PERMISSION || err == ERR_UNSUPPORTED) {
+        /* the other files can still be read */
+        if (!survey->has_skipped || (err == ERR_UNSUPPORTED && survey->piece == NULL))
+            fprintf(stderr, "%s\n", survey->chain->detail);
+        survey->has_skipped = true;
         return;
     }
     fprintf(stderr, "%s", survey->chain->detail);
     if (is_damage && survey->last_ms != 0) {
-        fprintf(
-            stderr, " (the last good time before it is %s)", chain_time_text(survey->last_ms).text);
+        fprintf(stderr, " (the last good time before it is %s)", time_text(survey->last_ms).text);
     }
     fputc('\n', stderr);
     if (survey->code != CLI_DAMAGED) survey->code = is_damage ? CLI_DAMAGED : CLI_FAILED;
 }
 
-static void add_point(struct survey *survey, int64_t time_ms)
+static void extend_span(struct survey *survey, int64_t time_ms)
 {
-    struct figure time = chain_time_text(time_ms);
     if (time_ms <= survey->last_ms) return;
-    if (time_ms - survey->last_ms > CHAIN_GAP_MS)
-        json_array_append_new(survey->spans, json_pack("{ss}", "from", time.text));
     json_object_set_new(json_array_get(survey->spans, json_array_size(survey->spans) - 1), "to",
-        json_string(time.text));
+        json_string(time_text(time_ms).text));
     survey->last_ms = time_ms;
+}
+
+/* Adds the idle time after the point, too. */
+static void add_point(struct survey *survey, int64_t time_ms, uint64_t position)
+{
+    const backup_names *markers = &survey->chain->own.markers;
+    if (time_ms - survey->last_ms > CHAIN_GAP_MS)
+        json_array_append_new(survey->spans, json_pack("{ss}", "from", time_text(time_ms).text));
+    extend_span(survey, time_ms);
+    for (; survey->next_marker < markers->count; survey->next_marker++) {
+        const struct backup_name *idle = &markers->at[survey->next_marker];
+        if (idle->marker != MARKER_IDLE) continue;
+        if (idle->to > position) break;
+        extend_span(survey, idle->time_ms);
+    }
 }
 
 /* ---- flushes and drops: the id of one is the time of its first piece, and its number there ---- */
@@ -89,7 +108,7 @@ static struct event *event_of(
     json_array_append_new(survey->events,
         json_pack("{so ss so}", "id",
             json_sprintf("%lld-%u", (long long)piece_ms, ++survey->piece_events), "time",
-            chain_time_text(entry->time_ms < piece_ms ? entry->time_ms : piece_ms).text, "what",
+            time_text(entry->time_ms < piece_ms ? entry->time_ms : piece_ms).text, "what",
             result_text(event->what)));
     return event;
 }
@@ -103,7 +122,8 @@ static enum err on_events(void *ctx, const struct log_entry *entry)
     return OK;
 }
 
-const struct backup_name *chain_find_event(const struct chain *chain, const char *id)
+const struct backup_name *chain_find_event(
+    const struct chain *chain, const char *id, const char *cluster_id)
 {
     struct bytes rest = bytes_of_text(id), digits;
     uint64_t time_ms, number;
@@ -112,6 +132,7 @@ const struct backup_name *chain_find_event(const struct chain *chain, const char
         return NULL;
     for (size_t i = 0; i < chain->all.pieces.count; i++) {
         const struct backup_name *piece = &chain->all.pieces.at[i];
+        if (cluster_id != NULL && !backup_name_is_of(piece, cluster_id)) continue;
         if (piece->has_events && piece->time_ms == (int64_t)time_ms) return piece;
     }
     return NULL;
@@ -162,11 +183,58 @@ static bool is_missed(struct survey *survey, size_t index, const struct backup_n
     return older != NULL && !(has_base && backup_drops_has_mark(chain_path(chain, older->name)));
 }
 
+/* Retention removes a full backup only when a later one had begun before the pieces that stay. */
+static bool has_lost_base(const struct survey *survey)
+{
+    const struct chain *chain = survey->chain;
+    const struct backup_name *piece = survey->piece, *base = &chain->link.base;
+    if (!chain->link.had_base || survey->has_changed) return false;
+    if (base->text[0] == '\0') {
+        for (size_t i = 0; i < survey->bases.count; i++) {
+            const struct chain_base *each = &survey->bases.at[i];
+            if (each->name->time_ms <= piece->time_ms && each->position >= piece->from)
+                return false;
+        }
+        return !survey->is_anchored && !survey->has_skipped && survey->code == CLI_DONE;
+    }
+    for (size_t i = 0; i < chain->own.names.count; i++) {
+        int64_t time_ms = chain->own.names.at[i].time_ms;
+        if (time_ms == base->time_ms || (time_ms > base->time_ms && time_ms <= piece->time_ms))
+            return false;
+    }
+    return true;
+}
+
+static void report_lost_base(struct survey *survey)
+{
+    struct chain *chain = survey->chain;
+    if (survey->orphan == NULL) return;
+    fprintf(stderr, "the full backup %s is missing, %s the log from %s on\n",
+        survey->lost.text[0] != '\0' ? chain_path(chain, &survey->lost) : "of a log",
+        survey->is_lost_needed ? "so no restore can use" : "but an older one leads to",
+        survey->orphan->text);
+    if (survey->is_lost_needed) survey->code = CLI_DAMAGED;
+    survey->orphan = NULL;
+}
+
+/* Pieces are removed after their full backup, and the newest first. So those before a gap may be on their way out. */
+static void check_base(struct survey *survey, bool is_behind_gap)
+{
+    const struct chain_link *link = &survey->chain->link;
+    bool is_lost = has_lost_base(survey);
+    if (is_behind_gap && link->previous.text[0] != '\0') survey->orphan = NULL;
+    if (!is_lost || link->base.time_ms != survey->lost.time_ms) report_lost_base(survey);
+    if (!is_lost || survey->orphan != NULL) return;
+    survey->orphan = survey->piece;
+    survey->lost = link->base;
+    survey->is_lost_needed = !survey->is_anchored;
+}
+
 static void take_piece(struct survey *survey, size_t index)
 {
     struct chain *chain = survey->chain;
     const struct backup_name *piece = survey->piece = &chain->own.pieces.at[index];
-    struct backup_name previous = {0};
+    const struct backup_name *previous = &chain->link.previous;
     struct chain_base base = {0};
     bool reads_all = survey->verify != NULL, is_behind_gap = piece->from > survey->reached;
     for (size_t i = 0; i < survey->bases.count; i++) {
@@ -179,16 +247,18 @@ static void take_piece(struct survey *survey, size_t index)
     enum err err = reads_all && base.name != NULL ? chain_read_base(chain, base.name, &base) : OK;
     survey->is_anchored = continues || base.name != NULL;
     survey->piece_events = 0;
+    chain->link = (struct chain_link){0};
     if (err == OK && (reads_all || piece->has_events || is_behind_gap))
-        err = chain_read_piece(chain, piece, reads_all && survey->is_anchored, &previous);
+        err = chain_read_piece(chain, piece, reads_all && survey->is_anchored);
+    if (err == OK && reads_all) check_base(survey, is_behind_gap);
     if (err != OK) {
         report(survey, err);
         survey->is_anchored = false;
-    } else if (is_missed(survey, index, &previous)) {
-        report(survey, chain_explain_missing(chain, &previous, survey->reached));
+    } else if (is_missed(survey, index, previous)) {
+        report(survey, chain_explain_missing(chain, previous, survey->reached));
     }
     survey->reached = piece->to;
-    if (survey->is_anchored) add_point(survey, piece->time_ms);
+    if (survey->is_anchored) add_point(survey, piece->time_ms, piece->to);
 }
 
 static void walk(struct survey *survey)
@@ -196,27 +266,38 @@ static void walk(struct survey *survey)
     struct chain *chain = survey->chain;
     const backup_names *pieces = &chain->own.pieces;
     read_bases(survey);
-    if (survey->lacks_key && survey->bases.count == 0 && survey->code == CLI_DONE)
+    chain->prefetch =
+        prefetch_start(chain->place, pieces->at, pieces->count, survey->verify == NULL);
+    if (survey->has_skipped && survey->bases.count == 0 && survey->code == CLI_DONE)
         survey->code = CLI_FAILED;
     for (size_t piece = 0, base = 0; piece < pieces->count || base < survey->bases.count;) {
         if (base < survey->bases.count &&
             (piece == pieces->count ||
                 survey->bases.at[base].time_ms <= pieces->at[piece].time_ms)) {
-            add_point(survey, survey->bases.at[base++].time_ms);
+            add_point(survey, survey->bases.at[base].time_ms, survey->bases.at[base].position);
+            base++;
         } else if (survey->code == CLI_FAILED) {
             return; /* without the key or the network, every piece would fail */
         } else {
             take_piece(survey, piece++);
         }
     }
-    if (survey->lacks_key && survey->verify != NULL && survey->code == CLI_DONE)
+    report_lost_base(survey);
+    if (survey->has_skipped && survey->verify != NULL && survey->code == CLI_DONE)
         survey->code = CLI_FAILED;
-    if (pieces->count == 0 || survey->is_anchored || survey->lacks_key || survey->code != CLI_DONE)
-        return;
-    report(survey,
-        err_explain(ERR_GAP, chain->detail, sizeof chain->detail,
-            "%s continues no full backup of its cluster: that is missing, or is still being made",
-            chain_path(chain, &pieces->at[pieces->count - 1])));
+    if (survey->has_skipped || survey->code != CLI_DONE) return;
+    if (pieces->count > 0 && !survey->is_anchored) {
+        report(survey,
+            err_explain(ERR_GAP, chain->detail, sizeof chain->detail,
+                "%s continues no full backup of its cluster: that is missing, or is still being "
+                "made",
+                chain_path(chain, &pieces->at[pieces->count - 1])));
+    } else if (survey->next_marker < chain->own.markers.count) {
+        report(survey,
+            err_explain(ERR_GAP, chain->detail, sizeof chain->detail,
+                "the last piece of the log before %s is missing",
+                chain_path(chain, &chain->own.markers.at[survey->next_marker])));
+    }
 }
 
 /* Returns the exit code. */
@@ -237,6 +318,8 @@ static int survey_cluster(
     chain->on_events = on_events;
     chain->ctx = survey;
     walk(survey);
+    prefetch_stop(chain->prefetch);
+    chain->prefetch = NULL;
     json_array_append_new(chains,
         json_pack("{ss sI sI so so}", "cluster", cluster, "backups",
             (json_int_t)survey->bases.count, "pieces", (json_int_t)chain->own.pieces.count, "spans",

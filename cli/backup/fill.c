@@ -53,7 +53,9 @@ struct fill_run {
     const char *node;
     const struct client_login *login;
     struct restore_input *input;
-    struct backup_bucket sizes[NODE_BUCKETS_MAX];
+    bool is_older; /* the cluster is below LEVEL_RESTORE_LOCK */
+    bool locks; /* clients cannot use the buckets until the end */
+    uint64_t version; /* the highest that is stored in the backup */
     const char *bucket; /* of --bucket */
     struct source_bucket *only; /* with --bucket; it has the name under which it is filled */
     struct backup_info info; /* of the file, as the first pass has checked it */
@@ -148,6 +150,14 @@ __attribute__((format(printf, 3, 4))) static bool ask_step(
     char parameters[200];
     TEXT_FORMAT(parameters, sizeof parameters, format);
     return ask_patiently(run, parameters, (struct bytes){0}, number_out, run->detail) == 200;
+}
+
+/* The step has failed only because the cluster runs an older version. That failure is forgotten. */
+static bool is_unknown_step(struct fill_run *run)
+{
+    if (strcmp(run->code, "bad_query") != 0) return false;
+    run->code[0] = run->detail[0] = '\0';
+    return true;
 }
 
 /* ---- lanes ---- */
@@ -274,6 +284,7 @@ static enum err look(void *ctx, struct bytes raw)
     enum err err;
     while ((err = backup_entry_next(&raw, UINT16_MAX, &entry)) == OK) {
         run->bytes += entry.value.bytes.size;
+        if (entry.value.version > run->version) run->version = entry.value.version;
         TRY(source_look(&run->source, &entry));
     }
     return err == ERR_NOT_FOUND ? OK : err;
@@ -354,7 +365,7 @@ static bool find_buckets(struct fill_run *run, bool make)
 static bool keep_spread(struct fill_run *run, const char *name)
 {
     return name[0] == '\0' || ask_step(run, NULL, "step=spread&bucket=%s", name) ||
-        strcmp(run->code, "bad_query") == 0;
+        is_unknown_step(run);
 }
 
 /* Pages do not name their key, so what was together must be so before any arrives. It gets its old slot, and thus
@@ -406,18 +417,73 @@ static bool set_quotas(struct fill_run *run, bool lift)
     return true;
 }
 
-/* All buckets can be as they were, and all ranges join. */
+/* Clients may still have ETags of the cluster that was backed up. */
+static bool raise_versions(struct fill_run *run)
+{
+    uint64_t raised = !run->is_older;
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX && raised != 0; id++) {
+        const struct source_bucket *bucket = &run->source.buckets[id];
+        uint64_t floor = backup_version_floor(run->version + bucket->settings.layout.version_base,
+            run->source.time_ms, cli_wall_ms());
+        if (bucket->name[0] != '\0' && bucket->settings.mode == BUCKET_LEADER &&
+            !ask_step(run, &raised, "step=versions&bucket=%s&floor=%llu", bucket->name,
+                (unsigned long long)floor))
+            return false;
+    }
+    if (raised == 0)
+        fputs("warning: some nodes run an older version, so keep clients away until the restore "
+              "has ended, and have them forget their ETags\n",
+            stderr);
+    return true;
+}
+
+/* A bucket keeps its quota if the backup has none for it. */
+static bool check_quotas(struct fill_run *run)
+{
+    for (uint32_t id = 0; id < NODE_BUCKETS_MAX && !run->input->allow_eviction; id++) {
+        const struct source_bucket *bucket = &run->source.buckets[id];
+        const struct backup_bucket *size = &run->input->buckets[id];
+        uint64_t evicts;
+        if (bucket->name[0] == '\0' || size->keys == 0 || quota_is_set(&bucket->quota)) continue;
+        /* a quota does not count the bucket's number in front of each key */
+        uint64_t bytes = size->bytes - size->keys * sizeof(uint16_t);
+        if (!ask_step(run, &evicts, "step=evicts&bucket=%s&max_keys=%llu&max_bytes=%llu",
+                bucket->name, (unsigned long long)size->keys, (unsigned long long)bytes))
+            return is_unknown_step(run);
+        if (evicts == 0) continue;
+        return text_refuse(run->detail, sizeof run->detail,
+            "the quota of bucket %s would evict some of its %llu restored keys (%s), so nothing "
+            "was changed; raise the quota, or accept that with --allow-eviction",
+            bucket->name, (unsigned long long)size->keys, cli_bytes((double)bytes).text);
+    }
+    return true;
+}
+
+/* Asks whether the restore may begin, and changes nothing. */
+static bool check_target(struct fill_run *run)
+{
+    if (run->only != NULL && run->only->there == BUCKET_ABSENT)
+        return true; /* a dry run has not made it */
+    if (run->only == NULL && !(find_buckets(run, false) && check_quotas(run))) return false;
+    run->is_older = !ask_step(run, NULL, "step=look&lock=yes");
+    run->locks = !run->is_older && !run->input->replace;
+    return !run->is_older || is_unknown_step(run);
+}
+
+/* All ranges join. */
 static bool begin(struct fill_run *run)
 {
     const struct source *source = &run->source;
     /* in older formats no stream has released entries, claim queues or idempotent ids */
     bool has_new_streams = source->streams && run->info.format > BACKUP_FORMAT_USERS;
-    if (find_buckets(run, false) &&
-        ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s%s",
+    if (ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s%s%s",
             (long long)source->time_ms, (unsigned long long)source_epoch(source),
             source->collections ? "&collections=yes" : "", has_new_streams ? "&streams=yes" : "",
-            source->users.size > 0 ? "&users=yes" : ""))
-        return find_buckets(run, true) && set_layouts(run, false) && set_quotas(run, true);
+            source->users.size > 0 ? "&users=yes" : "", run->locks ? "&lock=yes" : ""))
+        return true;
+    if (run->locks && strcmp(run->code, "unavailable") == 0)
+        text_append(run->detail, sizeof run->detail,
+            "; clients may get -LOADING until the restore is complete");
     /* what older versions say of parameters that they do not know */
     if (strstr(run->detail, "a restore takes ?step=") != NULL)
         snprintf(run->detail, sizeof run->detail,
@@ -471,6 +537,17 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from)
         "%s was changed while it was read; let nothing write to it", run->input->file);
 }
 
+/* An earlier run has compared the keys, and some may have expired since. */
+static enum err count_compared(struct fill_run *run)
+{
+    struct backup_info info;
+    TRY(restore_read(run->input, NULL, (struct backup_observer){.now_ms = cli_wall_ms()}, &info,
+        run->detail, sizeof run->detail));
+    run->keys =
+        run->only != NULL ? run->input->buckets[run->only - run->source.buckets].keys : info.keys;
+    return OK;
+}
+
 /* ---- one bucket: with --replace a new one is filled and compared first, and then takes its place ---- */
 
 static void name_spare(const char *name, char spare[NODE_BUCKET_NAME_MAX + 1])
@@ -507,7 +584,7 @@ static bool narrow(struct fill_run *run)
     uint16_t id = 0;
     while (id < NODE_BUCKETS_MAX && strcmp(run->source.buckets[id].name, name) != 0)
         id++;
-    if (id == NODE_BUCKETS_MAX || (input->replace && run->sizes[id].keys == 0)) {
+    if (id == NODE_BUCKETS_MAX || (input->replace && input->buckets[id].keys == 0)) {
         return text_refuse(run->detail, sizeof run->detail,
             "this state has no %sbucket %s, so nothing was changed; choose an earlier one with "
             "--at or --before",
@@ -516,8 +593,7 @@ static bool narrow(struct fill_run *run)
     source_narrow(&run->source, id);
     run->only = &run->source.buckets[id];
     run->info.users = 0;
-    run->info.has_records = run->sizes[id].has_records;
-    run->info.keys = run->sizes[id].keys;
+    run->info.keys = input->buckets[id].keys;
     if (input->as != NULL) snprintf(run->only->name, sizeof run->only->name, "%s", input->as);
     if (!ask_step(run, &switched, "step=replaced&bucket=%s", run->only->name) &&
         strcmp(run->code, "busy") != 0) {
@@ -525,7 +601,7 @@ static bool narrow(struct fill_run *run)
         return text_refuse(run->detail, sizeof run->detail,
             "one bucket can be restored only when all nodes run version 0.8.0; upgrade them");
     }
-    if (!find_buckets(run, false)) return false;
+    if (!find_buckets(run, false) || !check_quotas(run)) return false;
     input->replace = input->replace && run->only->there != BUCKET_ABSENT;
     if (input->replace && bucket_set_has(&run->structure.broken_in, id)) {
         return text_refuse(run->detail, sizeof run->detail,
@@ -533,11 +609,11 @@ static bool narrow(struct fill_run *run)
             "another backup, or restore beside it with --as NAME",
             name);
     }
-    if (input->replace) {
-        name_spare(name, run->only->name);
-        run->only->quota = (struct bucket_quota){0};
-    }
-    if ((input->replace && !drop_spare(run)) || !find_buckets(run, true)) return false;
+    if (input->replace) name_spare(name, run->only->name);
+    if (input->replace) run->only->there = BUCKET_ABSENT;
+    if (!input->operator.dry_run &&(
+            (input->replace && !drop_spare(run)) || !find_buckets(run, true)))
+        return false;
     memcpy(whole, run->id, sizeof whole);
     snprintf(run->id, sizeof run->id, FILL_SCOPE_PREFIX "%u-%u-%.40s", run->only->there, id, whole);
     return true;
@@ -565,8 +641,9 @@ static bool replace_bucket(struct fill_run *run)
     const char *name = run->bucket;
     uint64_t before, after, there, spare;
     if (run->keys == 0)
-        return text_refuse(run->detail, sizeof run->detail,
-            "all keys of that state have expired since, so bucket %s was not changed", name);
+        return drop_spare(run) &&
+            text_refuse(run->detail, sizeof run->detail,
+                "all keys of that state have expired since, so bucket %s was not changed", name);
     if (!await_replaced(run, &before)) return false;
     /* a request that is repeated may find that the first has succeeded */
     bool has_begun = ask_step(run, NULL, "step=replace&bucket=%s", name);
@@ -580,10 +657,11 @@ static bool replace_bucket(struct fill_run *run)
             "was changed");
 }
 
-/* The newest point of a continuous backup moves, so the same command would restore another state. */
+/* The newest point moves, as does "10min ago", so the same command would restore another state. */
 static bool is_newest_point(const struct restore_input *input)
 {
-    return input->chain.replay != NULL && input->at == NULL && input->before == NULL;
+    return input->chain.time_ms != 0 && (input->at == NULL || strstr(input->at, "ago") != NULL) &&
+        input->before == NULL;
 }
 
 static int refuse(struct fill_run *run)
@@ -605,13 +683,17 @@ static int fill(struct fill_run *run)
     char parameters[64];
     uint64_t entries = checked->entries;
     if (run->bucket != NULL && !narrow(run)) return cli_fail(run->code, "%s", run->detail);
+    if (!check_target(run)) return refuse(run);
+    if (run->input->operator.dry_run) return restore_finish(run->input, checked, &run->structure);
     if (!begin(run)) return refuse(run);
     uint64_t from = run->from;
     if (from > 0)
         fprintf(stderr, "going on after %llu of %llu entries\n",
             (unsigned long long)(from < entries ? from : entries), (unsigned long long)entries);
-    enum err err = OK;
-    if (from < entries) err = send_pass(run, PASS_DATA, from);
+    bool is_prepared = find_buckets(run, true) && raise_versions(run) && set_layouts(run, false) &&
+        set_quotas(run, true);
+    enum err err = is_prepared ? OK : ERR_CLOSED;
+    if (err == OK && from < entries) err = send_pass(run, PASS_DATA, from);
     /* expiry of large values, jobs and chores change it: once they are there, it was compared */
     if (err == OK && from <= entries) err = send_pass(run, PASS_CHECK, 0);
     for (enum pass pass = PASS_LARGE; pass <= PASS_JOBS && err == OK; pass++) {
@@ -619,17 +701,19 @@ static int fill(struct fill_run *run)
         if (run->source.parts[part_of(pass)] > 0 && begun < entries)
             err = send_pass(run, pass, begun);
     }
+    if (err == OK && from > entries) err = count_compared(run);
     if (err == OK && !(set_quotas(run, false) && set_layouts(run, true))) err = ERR_CLOSED;
-    snprintf(parameters, sizeof parameters, "step=end&done=%llu",
-        SOURCE_PARTS * (unsigned long long)entries);
+    snprintf(parameters, sizeof parameters, "step=end&done=%llu%s",
+        SOURCE_PARTS * (unsigned long long)entries, run->locks ? "&lock=yes" : "");
     /* with the last request, for they may not allow another */
     struct bytes users = checked->users > 0 ? buffer_view(&run->source.users) : (struct bytes){0};
     if (err != OK || ask_patiently(run, parameters, users, NULL, run->detail) != 200 ||
         (run->input->replace && !replace_bucket(run))) {
         bool needs_time = is_newest_point(run->input);
-        cli_complain("the restore is not complete: %s; run the same command again to go on%s%s",
+        cli_complain("the restore is not complete%s: %s; run the same command again to go on%s%s",
+            run->locks ? ", and clients get -LOADING until it is" : "",
             run->detail[0] != '\0' ? run->detail : err_text(err), needs_time ? ", with --at " : "",
-            needs_time ? chain_time_text(run->input->chain.time_ms).text : "");
+            needs_time ? time_text(run->input->chain.time_ms).text : "");
         return err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     }
     restore_note_times(run->input, checked);
@@ -638,7 +722,6 @@ static int fill(struct fill_run *run)
             "the backup's %llu users are restored, and replace those of the same names\n",
             (unsigned long long)checked->users);
     if (run->structure.broken > 0) return backup_structure_complain(&run->structure, true);
-    if (from > entries) run->keys = checked->keys; /* they were compared before */
     if (checked->keys > run->keys)
         fprintf(stderr,
             "%llu keys of the backup have expired since, or were evicted by the quota of their "
@@ -682,7 +765,7 @@ static int fill_through_node(struct fill_run *run, struct operator_input *input)
 int cli_fill(struct restore_input *input)
 {
     char detail[512] = "";
-    if (strcmp(input->file, "-") == 0) {
+    if (strcmp(input->file, "-") == 0 && !input->operator.dry_run) {
         return cli_error(CLI_USAGE,
             "a cluster cannot be filled from standard input, as the backup is read "
             "several times; save it, and give --in FILE");
@@ -692,7 +775,8 @@ int cli_fill(struct restore_input *input)
     run->input = input;
     run->bucket = input->operator.bucket;
     run->terminal = isatty(STDERR_FILENO) != 0;
-    struct backup_observer observer = {.ctx = run, .entries = look, .buckets = run->sizes};
+    struct backup_observer observer = {.ctx = run, .entries = look};
+    input->cache.copies = !input->operator.dry_run;
     enum err err = restore_read(input, NULL, observer, &run->info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);

@@ -13,6 +13,7 @@
 #include "cli/common/result.h"
 #include "modules/restore/structure.h"
 #include "server/config/paths.h"
+#include "storage/folder.h"
 
 /* The commands that work on files while no node runs on them: restore and verify. */
 
@@ -41,12 +42,14 @@ static void show_restore(void *ctx, uint64_t done, uint64_t total)
         fprintf(stderr, "\r%llu\033[K", (unsigned long long)done);
 }
 
-enum err restore_read(const struct restore_input *input, const char *folder,
+enum err restore_read(struct restore_input *input, const char *folder,
     struct backup_observer observer, struct backup_info *info_out, char *detail, size_t detail_size)
 {
-    observer.needs_all_ranges = !input->accepts_lost_ranges;
+    observer.needs_all_ranges = !input->allow_lost_ranges;
     observer.replay = input->chain.replay;
     observer.replayed = &input->chain.point;
+    observer.source = &input->cache;
+    observer.buckets = input->buckets;
     return place_read(input->file, input->key, folder, observer, info_out, detail, detail_size);
 }
 
@@ -55,7 +58,7 @@ int restore_print_json(const struct restore_input *input, const char *place,
 {
     json_t *result = salvage_add_json(result_backup(place, info, what), &info->losses);
     if (input->chain.time_ms != 0)
-        json_object_set_new(result, "at", json_string(chain_time_text(input->chain.time_ms).text));
+        json_object_set_new(result, "at", json_string(time_text(input->chain.time_ms).text));
     return result_print(result);
 }
 
@@ -80,11 +83,17 @@ void restore_note_times(const struct restore_input *input, const struct backup_i
     enum { NOTED_S = 60 };
     int64_t ahead_s = info->time_ms / 1000 - cli_wall_ms() / 1000;
     salvage_warn(&info->losses);
-    if (info->has_records && input->chain.replay != NULL)
+    const char *only = input->operator.bucket;
+    for (size_t id = 0; id < NODE_BUCKETS_MAX && input->chain.time_ms > input->chain.base_ms;
+        id++) {
+        const struct backup_bucket *bucket = &input->buckets[id];
+        if (!bucket->is_leaderless || (only != NULL && strcmp(bucket->name, only) != 0)) continue;
         fprintf(stderr,
-            "quorum and gossip buckets are not in the log: they are as of the full backup of %s, "
-            "and need a new full backup after this restore\n",
-            chain_time_text(input->chain.base_ms).text);
+            "warning: quorum and gossip keys are not in the log, so bucket %s is %sas of the full "
+            "backup of %s, "
+            "and needs a new full backup after this restore\n",
+            bucket->name, bucket->keys == 0 ? "empty, " : "", time_text(input->chain.base_ms).text);
+    }
     if (ahead_s > NOTED_S)
         fprintf(stderr,
             "the cluster of the backup was %lld s ahead of this machine's clock, and the restored "
@@ -92,12 +101,26 @@ void restore_note_times(const struct restore_input *input, const struct backup_i
             (long long)ahead_s);
 }
 
+/* It is no data folder, and has files that are named as backups are. */
+static bool has_backups(const char *path)
+{
+    char identity[PATH_MAX];
+    struct backup_folder folder = {0};
+    snprintf(identity, sizeof identity, "%s/identity", path);
+    bool has = access(identity, F_OK) != 0 && backup_folder_init(&folder, path) == OK &&
+        folder.names.count + folder.pieces.count > 0;
+    backup_folder_deinit(&folder);
+    return has;
+}
+
 /* It is a folder or a prefix, and not one file. */
 static bool is_place(const char *path)
 {
     struct stat status;
     const char *dot = strrchr(path, '.');
-    if (s3_is_url(path)) return dot == NULL || strcmp(dot, ".backup") != 0;
+    if (s3_is_url(path))
+        return dot == NULL || strcmp(dot, ".backup") != 0 ||
+            (!backup_name_parse(basename(path), &(struct backup_name){0}) && has_backups(path));
     return strcmp(path, "-") != 0 && stat(path, &status) == 0 && S_ISDIR(status.st_mode);
 }
 
@@ -117,61 +140,15 @@ static int open_place(struct restore_input *input)
         input->file);
 }
 
-/* No full backup leads to the start of the piece, as `failure` says: --keep may have left only one from within it.
- * That is the last resort, because the flush may have begun in a removed piece, and because it deletes quorum and
- * gossip keys before its entry is in the log. */
-static enum err fall_back_within(
-    struct chain *chain, const struct backup_name *piece, enum err failure)
-{
-    char why[sizeof chain->detail];
-    memcpy(why, chain->detail, sizeof why);
-    enum err err = chain_seek_within(chain, piece);
-    if (err == OK)
-        fprintf(stderr,
-            "warning: the log before the flush or drop is gone, so %s is restored alone; buckets "
-            "lack keys if the flush had already begun\n",
-            chain->path);
-    if (err != ERR_NOT_FOUND) return err;
-    memcpy(chain->detail, why, sizeof why);
-    return failure;
-}
-
-/* Reads the log up to the point that the flags ask for, and says which that is. Returns the exit code. */
-static int choose_point(struct restore_input *input, int64_t time_ms)
-{
-    struct chain *chain = &input->chain;
-    const struct backup_name *piece =
-        input->before != NULL ? chain_find_event(chain, input->before) : NULL;
-    if (input->before != NULL && piece == NULL)
-        return cli_error(CLI_FAILED,
-            "%s has no flush or drop with the id '%s'; --list shows the ids", chain->place,
-            input->before);
-    if (piece != NULL) time_ms = piece->time_ms;
-    const char *cluster = piece != NULL ? piece->cluster : input->cluster;
-    enum err err = cluster != NULL ? chain_select(chain, cluster) : chain_select_at(chain, time_ms);
-    if (err == OK) err = chain_seek(chain, time_ms, piece != NULL ? piece->from : UINT64_MAX);
-    if (piece != NULL && (err == ERR_NOT_FOUND || err == ERR_GAP))
-        err = fall_back_within(chain, piece, err);
-    if (err != OK) return cli_error(exit_code_of(err), "%s", chain->detail);
-    input->file = chain->path;
-    if (!output_json())
-        printf("the state of cluster %s as of %s\n", chain->own.names.at->cluster,
-            chain_time_text(chain->time_ms).text);
-    fflush(stdout); /* a restore that is killed resumes with this time */
-    if (time_ms != INT64_MAX && time_ms - chain->time_ms > CHAIN_GAP_MS)
-        fprintf(stderr,
-            "that is %.0f s before the time: the backup has a gap there, or ends (see --list)\n",
-            (double)(time_ms - chain->time_ms) / 1000);
-    return CLI_DONE;
-}
-
 static void check_restore_flags(const struct command_line *line)
 {
     struct restore_input *flags = line->values;
     struct operator_input *input = &flags->operator;
     /* the environment's nodes count only if nothing else says where the backup goes */
     const char *nodes =
-        input->node_count > 0 || input->data != NULL ? NULL : secure_getenv("DURAMEN_NODE");
+        input->node_count > 0 || input->data != NULL || (input->dry_run && input->bucket == NULL)
+        ? NULL
+        : secure_getenv("DURAMEN_NODE");
     const char *advice =
         nodes != NULL && nodes[0] != '\0' ? operator_take_nodes(input, nodes) : NULL;
     if (advice != NULL)
@@ -199,26 +176,32 @@ static void check_restore_flags(const struct command_line *line)
         subcommand_refuse(line, "give only one of --as and --replace");
 }
 
-static bool has_bucket(const struct backup_bucket *buckets, const char *name)
+int restore_finish(const struct restore_input *flags, const struct backup_info *info,
+    const struct backup_structure *structure)
 {
-    for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
-        if (strcmp(buckets[id].name, name) == 0) return true;
-    }
-    return false;
+    const struct operator_input *input = &flags->operator;
+    restore_note_times(flags, info);
+    if (structure->broken > 0) return backup_structure_complain(structure, !input->dry_run);
+    return print_backup(flags, input->dry_run ? input->in : input->data, info,
+        input->dry_run ? "can be restored" : "restored");
 }
 
 static int restore(struct restore_input *flags)
 {
-    static struct backup_bucket buckets[NODE_BUCKETS_MAX];
     struct operator_input *input = &flags->operator;
     const struct encryption_key *key = flags->key;
-    if (input->node_count > 0 && !input->dry_run) return cli_fill(flags);
+    if (input->node_count > 0) return cli_fill(flags);
+    if (input->dry_run && input->data != NULL && folder_check_empty(input->data) == ERR_EXISTS)
+        return cli_error(CLI_FAILED,
+            "%s is not an empty folder, and nothing is restored over data; choose a new one",
+            input->data);
     struct backup_info info = {0};
     char detail[512] = "";
     bool terminal = isatty(STDERR_FILENO) != 0;
     struct restoring restoring = {0};
     struct backup_observer observer = {.ctx = &restoring,
-        .buckets = buckets,
+        .now_ms = cli_wall_ms(),
+        .skips_versions = true,
         .progress = terminal ? show_restore : NULL,
         .entries = backup_structure_add};
     enum err err = restore_read(
@@ -226,14 +209,7 @@ static int restore(struct restore_input *flags)
     if (terminal) fputs("\r\033[K", stderr);
     if (!backup_structure_end(&restoring.structure, err, detail, key, &info))
         return exit_code_of(err);
-    if (input->bucket != NULL && !has_bucket(buckets, input->bucket))
-        return cli_error(CLI_FAILED,
-            "this state has no bucket %s; choose another with --at or --before", input->bucket);
-    restore_note_times(flags, &info);
-    if (restoring.structure.broken > 0)
-        return backup_structure_complain(&restoring.structure, !input->dry_run);
-    return print_backup(flags, input->dry_run ? input->in : input->data, &info,
-        input->dry_run ? "can be restored" : "restored");
+    return restore_finish(flags, &info, &restoring.structure);
 }
 
 static int run_restore(const struct command_line *line)
@@ -242,18 +218,23 @@ static int run_restore(const struct command_line *line)
     struct encryption_key room;
     int64_t time_ms = INT64_MAX;
     check_restore_flags(line);
-    if (input->at != NULL && !chain_time_parse(input->at, &time_ms))
+    if (input->at != NULL && !time_parse(input->at, &time_ms))
         subcommand_refuse(line,
-            "--at needs a time with its zone; write it as 2026-12-29T10:15:00Z or "
-            "2026-12-29T11:15:00+01:00");
+            "--at needs a time with its zone; write it as 2026-12-29T11:15:00+01:00, "
+            "'2026-12-29 10:15 UTC' or '10min ago'");
     if (input->operator.data != NULL && path_check("--data", "folder", input->operator.data) != OK)
         return CLI_USAGE;
     input->key = backup_key_read(input->operator.key_file, &room);
     input->file = input->operator.in;
     int code = CLI_DONE;
-    if (is_place(input->file) && (code = open_place(input)) == CLI_DONE)
-        code = input->list ? chain_survey(&input->chain, input->cluster, NULL)
-                           : choose_point(input, time_ms);
+    if (!is_place(input->file)) {
+        input->chain.hold = hold_take(input->file);
+    } else if ((code = open_place(input)) == CLI_DONE && input->list) {
+        code = chain_survey(&input->chain, input->cluster, NULL);
+    } else if (code == CLI_DONE &&
+        (code = exit_code_of(restore_choose(input, time_ms))) != CLI_DONE) {
+        cli_complain("%s", input->chain.detail);
+    }
     if (code == CLI_DONE && !input->list) code = restore(input);
     chain_close(&input->chain);
     input->key = NULL;
@@ -268,7 +249,8 @@ static const struct option_spec restore_options[] = {
     {"list", NULL, OPTION_SWITCH, RESTORE(list), "",
         "show the times that can be restored, and the flushes and drops"},
     {"at", "TIME", OPTION_TEXT, RESTORE(at), "",
-        "the last state up to this time (RFC 3339); else the newest"},
+        "the state at this time (RFC 3339, '2026-12-29 10:15 UTC' or '10min ago'); else the "
+        "newest"},
     {"before", "ID", OPTION_TEXT, RESTORE(before), "",
         "the last state before this flush or drop of --list"},
     {"cluster", "ID", OPTION_TEXT, RESTORE(cluster), "",
@@ -282,8 +264,14 @@ static const struct option_spec restore_options[] = {
     {"as", "NAME", OPTION_NAME, RESTORE(as), "", "restore that bucket under this name"},
     {"replace", NULL, OPTION_SWITCH, RESTORE(replace), "",
         "replace that bucket's keys, once the restored ones are verified"},
-    {"accept-lost-ranges", NULL, OPTION_SWITCH, RESTORE(accepts_lost_ranges), "",
+    {"allow-lost-ranges", NULL, OPTION_SWITCH, RESTORE(allow_lost_ranges), "",
         "restore a salvaged backup although some of its ranges are gone"},
+    {"allow-older", NULL, OPTION_SWITCH, RESTORE(allow_older), "",
+        "accept an older state if the backups lack the one that is asked for"},
+    {"allow-empty", NULL, OPTION_SWITCH, RESTORE(allow_empty), "",
+        "accept quorum and gossip buckets without keys if no full backup has them"},
+    {"allow-eviction", NULL, OPTION_SWITCH, RESTORE(allow_eviction), "",
+        "accept that a quota of the cluster evicts restored keys"},
     BACKUP_KEY_OPTION("the key of an encrypted backup"), LOGIN_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
         "read and check everything, change nothing"},
@@ -348,18 +336,6 @@ static int verify_file(const char *path, const struct encryption_key *key, struc
     if (structure.broken > 0 || structure.orphans > 0)
         return backup_structure_complain(&structure, false);
     return CLI_DONE;
-}
-
-/* It is no data folder, and has files that are named as backups are. */
-static bool has_backups(const char *path)
-{
-    char identity[PATH_MAX];
-    struct backup_folder folder = {0};
-    snprintf(identity, sizeof identity, "%s/identity", path);
-    bool has = access(identity, F_OK) != 0 && backup_folder_init(&folder, path) == OK &&
-        folder.names.count + folder.pieces.count > 0;
-    backup_folder_deinit(&folder);
-    return has;
 }
 
 static int run_verify(const struct command_line *line)

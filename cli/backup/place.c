@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/file.h"
@@ -21,12 +22,30 @@ struct object {
     struct s3_download download;
     char *detail;
     size_t detail_size;
+    struct place_cache *cache;
 };
+
+/* A node may share the disk, so the copy takes at most half of its free space. */
+static void copy_bytes(struct place_cache *cache, struct bytes bytes, uint64_t object_size)
+{
+    struct statvfs disk;
+    if (cache->copied == 0) {
+        cache->copies = statvfs(cli_temporary_folder(), &disk) == 0 &&
+            disk.f_bavail * disk.f_frsize / 2 > object_size &&
+            (cache->fd = file_open_temporary(cli_temporary_folder())) >= 0;
+    }
+    cache->copies = cache->copies && file_write_all(cache->fd, bytes) == OK;
+    if (cache->copies) cache->copied += bytes.size;
+}
 
 static enum err read_object(void *source, void *to, size_t size, size_t *size_out)
 {
     struct object *object = source;
+    struct place_cache *cache = object->cache;
+    if (cache->is_copied) return file_read_all(cache->fd, to, size, size_out);
     enum err err = s3_read(&object->download, to, size, size_out);
+    if (err == OK && cache->copies)
+        copy_bytes(cache, bytes_of(to, *size_out), object->download.size);
     if (err == OK) return OK;
     return err_explain(err, object->detail, object->detail_size, "%s cannot be read: %s",
         object->download.url, s3_reason());
@@ -35,10 +54,16 @@ static enum err read_object(void *source, void *to, size_t size, size_t *size_ou
 enum err place_read(const char *path, const struct encryption_key *key, const char *folder,
     struct backup_observer observer, struct backup_info *info_out, char *detail, size_t detail_size)
 {
-    struct object object = {{.url = path}, detail, detail_size};
+    struct place_cache none = {0}, *cache = observer.source != NULL ? observer.source : &none;
+    struct object object = {cache->first, detail, detail_size, cache};
+    object.download.url = path;
+    cache->first = (struct s3_download){0};
     observer.read = s3_is_url(path) ? read_object : NULL;
     observer.source = &object;
     enum err err = backup_read(path, key, folder, &observer, info_out, detail, detail_size);
+    cache->is_copied =
+        err == OK && cache->copies && cache->copied > 0 && lseek(cache->fd, 0, SEEK_SET) == 0;
+    cache->copies = cache->is_copied;
     buffer_deinit(&object.download.part);
     return err;
 }
@@ -77,6 +102,17 @@ enum err place_put(const char *path, struct bytes content)
     bool written = fd >= 0 && file_write_all(fd, content) == OK && fsync(fd) == 0;
     if (fd >= 0) close(fd);
     return written ? file_sync_folder_of(path) : ERR_IO;
+}
+
+enum err place_mark(const char *place, struct backup_name marker, struct backup_name *previous)
+{
+    if (previous != NULL && strcmp(previous->text, marker.text) == 0) return OK;
+    TRY(place_put(backup_path(place, &marker).text, bytes_of_text("a marker of duramen backup\n")));
+    if (previous == NULL) return OK;
+    /* one that is left is still true */
+    if (previous->text[0] != '\0') (void)!place_remove(backup_path(place, previous).text);
+    *previous = marker;
+    return OK;
 }
 
 bool place_unwritable(const char *path)

@@ -1,13 +1,24 @@
 #ifndef CLI_BACKUP_PLACE_H
 #define CLI_BACKUP_PLACE_H
 
+#include "cli/backup/backup_folder.h"
 #include "cli/backup/s3.h"
 #include "storage/archive/backup.h"
 
 /* Files of backups, each named by a path or an s3:// URL. Right after an error, place_reason() says why. */
 
 const char *place_reason(const char *path);
-/* As backup_read(). */
+
+/* What a reader has of an object in S3. Zeroed at first. */
+struct place_cache {
+    struct s3_download first; /* may have the first part, which the next read takes */
+    /* The owner sets `copies` if it reads the object several times. A temporary file then keeps what was downloaded, if
+     * there is ample space, until the process ends. */
+    bool copies, is_copied;
+    int fd;
+    uint64_t copied;
+};
+/* As backup_read(). `observer.source` may be a struct place_cache. */
 enum err place_read(const char *path, const struct encryption_key *key, const char *folder,
     struct backup_observer observer, struct backup_info *info_out, char *detail,
     size_t detail_size) MUST_CHECK;
@@ -17,6 +28,9 @@ enum err place_remove(const char *path) MUST_CHECK;
 enum err place_get(const char *path, void *to, size_t capacity, size_t *size_out) MUST_CHECK;
 /* Creates a small file, durably. */
 enum err place_put(const char *path, struct bytes content) MUST_CHECK;
+/* Creates a marker, and then removes *previous, which becomes the new one. `previous` may be NULL, or have no text. */
+enum err place_mark(
+    const char *place, struct backup_name marker, struct backup_name *previous) MUST_CHECK;
 
 /* Encrypts bytes if it has a key, and writes them to a descriptor or an upload. The owner fills in the first part. */
 struct sink {

@@ -9,6 +9,7 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/text.h"
+#include "cli/backup/s3_account.h"
 #include "cli/backup/s3_sign.h"
 #include "cli/common/cli.h"
 
@@ -23,30 +24,34 @@ enum {
     CONNECT_S = 10,
     STALL_S = 15, /* without a byte; grows with each attempt */
     FIRST_READ = 256 << 10, /* has the head of a backup, and most pieces whole */
-    PART_BYTES = 8 << 20,
-    PARTS_OF_A_SIZE = 1000, /* then the size doubles, since an object has at most 10,000 parts */
     ANSWER_MAX = 64 << 20,
     URL_MAX = 1000,
     TEXT_SIZE = 2048,
 };
 
 struct s3_request {
-    const char *method, *url, *query;
+    const char *method, *url, *query; /* a request to STS has no URL */
     /* "name:value"; the name is in lower case, and sorts between host and x-amz- */
     const char *field;
     bool of_bucket; /* the key of `url` is left out */
     const char *tag; /* of XML, which a good answer has; may be NULL */
+    bool creates; /* an object, which gets the configured encryption and storage class */
     struct bytes body;
+    char hash[S3_HASH_SIZE], md5[S3_MD5_SIZE]; /* of the body */
     /* The result: */
     long status;
     struct buffer answer;
     char code[64], etag[128], range[80];
 };
 
-static CURL *curl;
-static char reason[400];
+static _Thread_local CURL *curl;
+static _Thread_local char reason[400];
 
-#define FAIL(err, ...) err_explain(err, reason, sizeof reason, __VA_ARGS__)
+enum err s3_fail(enum err err, const char *format, ...)
+{
+    TEXT_FORMAT(reason, sizeof reason, format);
+    return err;
+}
 
 const char *s3_reason(void)
 {
@@ -59,15 +64,9 @@ void s3_disconnect(void)
     curl = NULL;
 }
 
-static const char *setting(const char *name, const char *fallback)
+static const char *aws_domain(const struct s3_account *account)
 {
-    const char *value = secure_getenv(name);
-    return value != NULL && value[0] != '\0' ? value : fallback;
-}
-
-static const char *region(void)
-{
-    return setting("AWS_REGION", setting("AWS_DEFAULT_REGION", "us-east-1"));
+    return strncmp(account->region, "cn-", 3) == 0 ? "amazonaws.com.cn" : "amazonaws.com";
 }
 
 static const char *key_of(const char *url)
@@ -131,16 +130,18 @@ static size_t on_field(char *at, size_t one, size_t size, void *ctx)
 
 /* AWS wants the bucket in the host's name, unless its dots would not match the certificate. Most others want it in the
  * path. */
-static void put_address(struct buffer *out, const struct s3_request *request)
+static void put_address(
+    struct buffer *out, const struct s3_request *request, const struct s3_account *account)
 {
     char aws[128];
     const char *bucket = request->url + strlen("s3://");
     int size = (int)strcspn(bucket, "/");
-    snprintf(aws, sizeof aws, "s3.%s.amazonaws.com", region());
-    const char *endpoint = setting("AWS_ENDPOINT_URL_S3", setting("AWS_ENDPOINT_URL", aws));
+    snprintf(aws, sizeof aws, "s3.%s.%s", account->region, aws_domain(account));
+    const char *endpoint =
+        s3_setting("AWS_ENDPOINT_URL_S3", account->endpoint[0] != '\0' ? account->endpoint : aws);
     const char *usual =
         endpoint == aws && memchr(bucket, '.', (size_t)size) == NULL ? "virtual" : "path";
-    bool in_host = strcmp(setting("DURAMEN_S3_ADDRESSING", usual), "virtual") == 0;
+    bool in_host = strcmp(s3_setting("DURAMEN_S3_ADDRESSING", usual), "virtual") == 0;
     struct bytes host = bytes_of_text(endpoint);
     buffer_puts(out, text_take_prefix(&host, "http://") ? "http://" : "https://");
     (void)text_take_prefix(&host, "https://");
@@ -176,9 +177,18 @@ static struct bytes host_of(const char *address)
     return bytes_of(host, (size_t)((found != NULL && found < end ? found : end) - host));
 }
 
+static bool add_object_fields(struct curl_slist **fields)
+{
+    const char *key = s3_setting("DURAMEN_S3_SSE_KMS_KEY_ID", NULL);
+    return add_field(fields, "x-amz-server-side-encryption:",
+               s3_setting("DURAMEN_S3_SSE", key != NULL ? "aws:kms" : NULL)) &&
+        add_field(fields, "x-amz-server-side-encryption-aws-kms-key-id:", key) &&
+        add_field(fields, "x-amz-storage-class:", s3_setting("DURAMEN_S3_STORAGE_CLASS", NULL));
+}
+
 /* Adds all headers, signed with the present time. False: no memory. */
 static bool add_signed_fields(struct curl_slist **fields, const struct s3_request *request,
-    const char *address, const char *hash)
+    const char *address, const struct s3_account *account)
 {
     char date[32], host[URL_MAX];
     time_t now = cli_wall_ms() / 1000;
@@ -186,20 +196,24 @@ static bool add_signed_fields(struct curl_slist **fields, const struct s3_reques
     strftime(date, sizeof date, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &(struct tm){0}));
     text_copy(host, sizeof host, host_of(address));
     const char *type = request->method[0] == 'P' ? "application/octet-stream" : NULL;
-    bool ok = add_field(fields, "content-type:", type) && add_field(fields, "host:", host) &&
-        add_field(fields, "", request->field) && add_field(fields, "x-amz-content-sha256:", hash) &&
+    bool ok = add_field(fields, "content-md5:", type != NULL ? request->md5 : NULL) &&
+        add_field(fields, "content-type:", type) && add_field(fields, "host:", host) &&
+        add_field(fields, "", request->field) &&
+        add_field(fields, "x-amz-content-sha256:", request->hash) &&
         add_field(fields, "x-amz-date:", date) &&
-        add_field(fields, "x-amz-security-token:", setting("AWS_SESSION_TOKEN", NULL));
+        add_field(
+            fields, "x-amz-security-token:", account->token[0] != '\0' ? account->token : NULL) &&
+        (!request->creates || add_object_fields(fields));
     for (const struct curl_slist *field = *fields; field != NULL; field = field->next)
         buffer_printf(&headers, "%s\n", field->data);
-    struct s3_signing signing = {.key_id = setting("AWS_ACCESS_KEY_ID", ""),
-        .secret = setting("AWS_SECRET_ACCESS_KEY", ""),
-        .region = region(),
+    struct s3_signing signing = {.key_id = account->key_id,
+        .secret = account->secret,
+        .region = account->region,
         .time = date,
         .method = request->method,
         .target = strchr(strstr(address, "//") + 2, '/'),
         .headers = buffer_view(&headers),
-        .body_hash = hash};
+        .body_hash = request->hash};
     ok = ok && !headers.failed && s3_sign(&signing, &authorization) == OK &&
         add_field(fields, "Authorization: ", (const char *)authorization.at);
     buffer_deinit(&authorization);
@@ -213,8 +227,8 @@ static void set_options(struct s3_request *request, const char *address, struct 
     curl_easy_setopt(curl, CURLOPT_URL, address);
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method);
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    if (setting("AWS_CA_BUNDLE", NULL) != NULL)
-        curl_easy_setopt(curl, CURLOPT_CAINFO, setting("AWS_CA_BUNDLE", NULL));
+    if (s3_setting("AWS_CA_BUNDLE", NULL) != NULL)
+        curl_easy_setopt(curl, CURLOPT_CAINFO, s3_setting("AWS_CA_BUNDLE", NULL));
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
@@ -229,6 +243,45 @@ static void set_options(struct s3_request *request, const char *address, struct 
         curl, CURLOPT_POSTFIELDS, request->body.size > 0 ? (const char *)request->body.at : "");
 }
 
+static const char *advice_for(const struct s3_request *request)
+{
+    static const char *const by_code[][2] = {{"ExpiredToken", "renew the credentials"},
+        {"TokenRefreshRequired", "renew the credentials"},
+        {"InvalidToken", "check the session token"},
+        {"RequestTimeTooSkewed", "set this machine's clock"},
+        {"InvalidObjectState", "the object is archived, so have the service restore it first"},
+        {"NoSuchBucket", "create the bucket, or correct its name"},
+        {"Quota", "the bucket is full: raise its quota, or lower --keep or --retain"},
+        {"AccessDenied",
+            "check the permissions of the credentials, and whether the bucket's policy demands "
+            "DURAMEN_S3_SSE"},
+        {"AuthorizationHeaderMalformed", "check AWS_REGION"}};
+    if (request->url == NULL) return "check the role, its trust policy and the web identity token";
+    for (size_t i = 0; i < sizeof by_code / sizeof *by_code; i++) {
+        if (strstr(request->code, by_code[i][0]) != NULL) return by_code[i][1];
+    }
+    if (request->status / 100 == 3) return "check AWS_REGION and AWS_ENDPOINT_URL";
+    if (request->status == 403)
+        return "check the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+    return request->status == 404 ? "check the name" : "check the settings of the bucket";
+}
+
+/* The services have no common code for this. */
+static bool is_locked(const struct s3_request *request, const char *message)
+{
+    static const char *const words[] = {"object lock", "ObjectLock", "WORM", "retention"};
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        if (strcasestr(message, words[i]) != NULL || strcasestr(request->code, words[i]) != NULL)
+            return strcmp(request->method, "DELETE") == 0;
+    }
+    return false;
+}
+
+static const char *service_of(const struct s3_request *request)
+{
+    return request->url != NULL ? "S3" : "STS";
+}
+
 /* ERR_AGAIN: another attempt may succeed. An error may be in the body of a 200. */
 static enum err judge(struct s3_request *request)
 {
@@ -240,35 +293,39 @@ static enum err judge(struct s3_request *request)
     bool is_whole = request->tag == NULL ||
         (xml.size > 0 && memmem(xml.at, xml.size, request->tag, strlen(request->tag)) != NULL);
     if (succeeded && code[0] == '\0' && is_whole) return OK;
-    bool passes = succeeded || (request->status >= 500 && request->status != 501) ||
-        request->status == 408 || request->status == 409 || request->status == 429 ||
-        strcmp(code, "RequestTimeout") == 0 || strcmp(code, "XAmzContentSHA256Mismatch") == 0;
+    bool is_batch =
+        request->of_bucket && request->body.size > 0; /* its 200 lists refused removals */
+    bool passes = (succeeded && !is_batch) || (request->status >= 500 && request->status != 501) ||
+        request->status == 408 ||
+        (request->status == 409 && strcmp(request->method, "POST") != 0) ||
+        request->status == 429 || strcmp(code, "RequestTimeout") == 0 ||
+        strcmp(code, "XAmzContentSHA256Mismatch") == 0;
     bool is_absent = request->status == 404 && !request->of_bucket &&
         (code[0] == '\0' || strcmp(code, "NoSuchKey") == 0);
-    return FAIL(passes  ? ERR_AGAIN
-            : is_absent ? ERR_NOT_FOUND
-                        : ERR_IO,
-        "S3 answered %ld %s \"%s\"; %s", request->status, code,
-        xml_text(xml, "Message", text, sizeof text),
-        passes ? "check the service"
-            : request->status == 403
-            ? "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their permissions"
-            : "check the name, AWS_REGION and AWS_ENDPOINT_URL");
+    bool locked = is_locked(request, xml_text(xml, "Message", text, sizeof text));
+    enum err err = passes ? ERR_AGAIN : is_absent ? ERR_NOT_FOUND : ERR_IO;
+    if (locked || strcmp(code, "InvalidObjectState") == 0) err = ERR_UNSUPPORTED;
+    return s3_fail(err, "%s answered %ld %s \"%s\"; %s", service_of(request), request->status, code,
+        text,
+        locked       ? "it can be removed when its lock has ended"
+            : passes ? "check the service"
+                     : advice_for(request));
 }
 
-static enum err attempt(struct s3_request *request, long stall_s)
+static enum err attempt(struct s3_request *request, int tried)
 {
+    if (tried > 0) usleep(BACKOFF_FIRST_MS * 1000u << (tried - 1));
     request->answer.size = 0;
     request->code[0] = request->etag[0] = request->range[0] = '\0';
-    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, stall_s);
+    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)STALL_S + tried);
     CURLcode code = curl_easy_perform(curl);
     curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &request->status);
     if (code == CURLE_OK) return judge(request);
     bool lasts = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE ||
         code == CURLE_URL_MALFORMAT || code == CURLE_WRITE_ERROR;
-    return FAIL(lasts ? ERR_IO : ERR_AGAIN,
-        "S3 cannot be reached: %s; check AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the network",
-        curl_easy_strerror(code));
+    return s3_fail(lasts ? ERR_IO : ERR_AGAIN,
+        "%s cannot be reached: %s; check AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the network",
+        service_of(request), curl_easy_strerror(code));
 }
 
 static enum err prepare(const char *url)
@@ -276,39 +333,83 @@ static enum err prepare(const char *url)
     const char *name = url + strlen("s3://");
     if (name[strspn(name, PLAIN)] != '\0' || strcspn(name, "/") == 0 || strlen(url) > URL_MAX ||
         strstr(name, "//") != NULL || strstr(name, "./") != NULL)
-        return FAIL(ERR_INVALID, "write s3://BUCKET/PREFIX with only letters, digits and /._-");
-    if (setting("AWS_ACCESS_KEY_ID", NULL) == NULL ||
-        setting("AWS_SECRET_ACCESS_KEY", NULL) == NULL) {
-        return FAIL(
-            ERR_INVALID, "S3 needs credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
-    }
+        return s3_fail(ERR_INVALID, "write s3://BUCKET/PREFIX with only letters, digits and /._-");
     if (curl == NULL && curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK) curl = curl_easy_init();
-    return curl != NULL ? OK : FAIL(ERR_NOMEM, "out of memory");
+    return curl != NULL ? OK : s3_fail(ERR_NOMEM, "out of memory");
+}
+
+static enum err sign_and_attempt(
+    struct s3_request *request, const struct s3_account *account, int tried)
+{
+    struct buffer address = {0};
+    struct curl_slist *fields = NULL;
+    put_address(&address, request, account);
+    bool ok =
+        !address.failed && add_signed_fields(&fields, request, (const char *)address.at, account);
+    if (ok) set_options(request, (const char *)address.at, fields);
+    enum err err = ok ? attempt(request, tried) : s3_fail(ERR_NOMEM, "out of memory");
+    curl_slist_free_all(fields);
+    buffer_deinit(&address);
+    return err;
 }
 
 /* The caller frees the answer. */
 static enum err send_request(struct s3_request *request)
 {
-    struct buffer address = {0};
+    struct s3_account account;
     TRY(prepare(request->url));
-    put_address(&address, request);
-    char hash[S3_HASH_SIZE];
-    s3_hash(request->body, hash);
+    s3_hash(request->body, request->hash);
+    s3_md5(request->body, request->md5);
     enum err err = ERR_AGAIN;
-    for (int tried = 0; tried < ATTEMPTS && err == ERR_AGAIN; tried++) {
-        struct curl_slist *fields = NULL;
-        if (tried > 0) usleep(BACKOFF_FIRST_MS * 1000u << (tried - 1));
-        if (!address.failed &&
-            add_signed_fields(&fields, request, (const char *)address.at, hash)) {
-            set_options(request, (const char *)address.at, fields);
-            err = attempt(request, STALL_S + tried);
-        } else {
-            err = FAIL(ERR_NOMEM, "out of memory");
-        }
-        curl_slist_free_all(fields);
+    for (int tried = 0, renewed = 0; tried < ATTEMPTS && err == ERR_AGAIN; tried++) {
+        TRY(s3_account_get(&account, false));
+        err = sign_and_attempt(request, &account, tried);
+        if (err != ERR_IO || request->status < 400 || request->status > 403 || renewed++ > 0)
+            continue;
+        struct s3_account refused = account;
+        TRY(s3_account_get(&account, true));
+        if (memcmp(&refused, &account, sizeof account) != 0) err = ERR_AGAIN;
     }
-    buffer_deinit(&address);
     return err == ERR_AGAIN ? ERR_BUSY : err;
+}
+
+static void put_form_field(struct buffer *form, const char *name, struct bytes value)
+{
+    char *escaped =
+        curl_easy_escape(curl, value.size > 0 ? (const char *)value.at : "", (int)value.size);
+    if (escaped != NULL) buffer_printf(form, "&%s=%s", name, escaped);
+    if (escaped == NULL) form->failed = true;
+    curl_free(escaped);
+}
+
+enum err s3_assume_role(
+    struct s3_account *account, const char *role, const char *session, struct bytes token)
+{
+    enum { STS_ATTEMPTS = 4 }; /* the old credentials may still be good */
+    char aws[128];
+    struct buffer form = {0};
+    snprintf(aws, sizeof aws, "https://sts.%s.%s/", account->region, aws_domain(account));
+    buffer_puts(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15");
+    put_form_field(&form, "RoleArn", bytes_of_text(role));
+    put_form_field(&form, "RoleSessionName", bytes_of_text(session));
+    put_form_field(&form, "WebIdentityToken", token);
+    struct s3_request request = {
+        .method = "POST", .tag = "</Credentials>", .body = buffer_view(&form)};
+    set_options(&request,
+        s3_setting("AWS_ENDPOINT_URL_STS", account->endpoint[0] != '\0' ? account->endpoint : aws),
+        NULL);
+    curl_easy_setopt(curl, CURLOPT_DEFAULT_PROTOCOL, "https");
+    enum err err = form.failed ? s3_fail(ERR_NOMEM, "out of memory") : ERR_AGAIN;
+    for (int tried = 0; tried < STS_ATTEMPTS && err == ERR_AGAIN; tried++)
+        err = attempt(&request, tried);
+    struct bytes xml = buffer_view(&request.answer);
+    (void)xml_text(xml, "AccessKeyId", account->key_id, sizeof account->key_id);
+    (void)xml_text(xml, "SecretAccessKey", account->secret, sizeof account->secret);
+    (void)xml_text(xml, "SessionToken", account->token, sizeof account->token);
+    (void)xml_text(xml, "Expiration", account->expiration, sizeof account->expiration);
+    buffer_deinit(&request.answer);
+    buffer_deinit(&form);
+    return err == OK ? OK : err == ERR_AGAIN ? ERR_BUSY : ERR_IO;
 }
 
 /* Appends NAME=VALUE. The query has room for two texts that are all escapes. */
@@ -335,6 +436,28 @@ enum err s3_remove(const char *url)
     return send_delete(url, NULL);
 }
 
+enum err s3_remove_batch(const char *url, const char *const *names, size_t count)
+{
+    struct buffer xml = {0};
+    const char *folder = key_of(url);
+    buffer_puts(&xml, "<Delete><Quiet>true</Quiet>");
+    for (size_t i = 0; i < count; i++) {
+        buffer_printf(&xml, "<Object><Key>%s%s%s</Key></Object>", folder,
+            folder[0] != '\0' ? "/" : "", names[i]);
+    }
+    buffer_puts(&xml, "</Delete>");
+    struct s3_request request = {.method = "POST",
+        .url = url,
+        .query = "delete=",
+        .of_bucket = true,
+        .tag = "<DeleteResult",
+        .body = buffer_view(&xml)};
+    enum err err = xml.failed ? s3_fail(ERR_NOMEM, "out of memory") : send_request(&request);
+    buffer_deinit(&request.answer);
+    buffer_deinit(&xml);
+    return err;
+}
+
 /* ---- listing ---- */
 
 /* Returns the length of the folder's part. */
@@ -346,8 +469,8 @@ static size_t add_prefix(char query[QUERY_SIZE], const char *url, const char *pr
     return strlen(text) - strlen(prefix);
 }
 
-enum err s3_list(
-    const char *url, const char *prefix, enum err (*each)(void *ctx, const char *name), void *ctx)
+enum err s3_list(const char *url, const char *prefix,
+    enum err (*each)(void *ctx, const char *name, uint64_t size), void *ctx)
 {
     char query[QUERY_SIZE], token[TEXT_SIZE] = "", text[TEXT_SIZE];
     struct s3_request request = {.method = "GET",
@@ -364,13 +487,16 @@ enum err s3_list(
         err = send_request(&request);
         struct bytes page = buffer_view(&request.answer), object;
         for (struct bytes rest = page; err == OK && xml_next(&rest, "Contents", &object);) {
+            uint64_t size = 0;
+            (void)bytes_decimal(
+                bytes_of_text(xml_text(object, "Size", text, sizeof text)), UINT64_MAX, &size);
             if (strlen(xml_text(object, "Key", text, sizeof text)) > skipped)
-                err = each(ctx, text + skipped);
+                err = each(ctx, text + skipped, size);
         }
         goes_on = strcmp(xml_text(page, "IsTruncated", text, sizeof text), "true") == 0;
         (void)xml_text(page, "NextContinuationToken", text, sizeof text);
         if (err == OK && goes_on && (text[0] == '\0' || strcmp(text, token) == 0)) {
-            err = FAIL(ERR_IO,
+            err = s3_fail(ERR_IO,
                 "S3 gives no next page of the listing; the service must support ListObjectsV2");
         }
         memcpy(token, text, sizeof token);
@@ -379,9 +505,9 @@ enum err s3_list(
     return err;
 }
 
-static enum err end_listing(void *ctx, const char *name)
+static enum err end_listing(void *ctx, const char *name, uint64_t size)
 {
-    (void)ctx, (void)name;
+    (void)ctx, (void)name, (void)size;
     return ERR_EXISTS;
 }
 
@@ -416,13 +542,14 @@ enum err s3_abort_uploads(
 
 /* ---- reading ---- */
 
-static enum err read_part(struct s3_download *download)
+enum err s3_read_part(struct s3_download *download)
 {
     char field[80];
     struct bytes first, last;
     uint64_t offset = download->offset, stated = 0;
     snprintf(field, sizeof field, "range:bytes=%llu-%llu", (unsigned long long)offset,
-        (unsigned long long)offset + (offset == 0 ? FIRST_READ : PART_BYTES) - 1);
+        (unsigned long long)offset +
+            (offset == 0 && download->size <= FIRST_READ ? FIRST_READ : S3_PART_BYTES) - 1);
     struct s3_request request = {
         .method = "GET", .url = download->url, .field = field, .answer = download->part};
     enum err err = send_request(&request);
@@ -440,13 +567,13 @@ static enum err read_part(struct s3_download *download)
     download->has_ended = download->offset >= download->size;
     return is_sound && stated == offset
         ? OK
-        : FAIL(ERR_IO, "S3 sent other bytes than were asked for; check the service");
+        : s3_fail(ERR_IO, "S3 sent other bytes than were asked for; check the service");
 }
 
 enum err s3_read(struct s3_download *download, void *to, size_t size, size_t *size_out)
 {
     for (*size_out = 0; *size_out < size;) {
-        if (download->part.size == 0 && !download->has_ended) TRY(read_part(download));
+        if (download->part.size == 0 && !download->has_ended) TRY(s3_read_part(download));
         struct bytes part = buffer_view(&download->part);
         if (part.size == 0) break;
         if (part.size > size - *size_out) part.size = size - *size_out;
@@ -459,23 +586,35 @@ enum err s3_read(struct s3_download *download, void *to, size_t size, size_t *si
 
 /* ---- writing ---- */
 
-static size_t part_size(uint32_t before)
+/* An object has at most 10,000 parts, and R2 wants them equal. So the first part sets the size, with a margin over the
+ * estimate. Only an upload that would otherwise run out of parts gets larger ones. */
+static size_t part_size(struct s3_upload *upload)
 {
-    return (size_t)PART_BYTES << before / PARTS_OF_A_SIZE;
+    enum { PLANNED = 2500, EQUAL = 9000, PER_DOUBLING = 200, FIRST_MAX = 128 << 20 };
+    if (upload->part_size == 0) upload->part_size = S3_PART_BYTES;
+    if (upload->parts == 0 && upload->part.size == upload->part_size &&
+        upload->part_size < FIRST_MAX && upload->expected / PLANNED > upload->part_size)
+        upload->part_size *= 2;
+    return upload->part_size << (upload->parts < EQUAL
+                   ? 0
+                   : 1 + (upload->parts - EQUAL) / PER_DOUBLING);
 }
 
 static enum err begin_parts(struct s3_upload *upload)
 {
     char query[QUERY_SIZE] = "", text[TEXT_SIZE];
-    struct s3_request request = {
-        .method = "POST", .url = upload->url, .query = "uploads=", .tag = "</UploadId>"};
+    struct s3_request request = {.method = "POST",
+        .url = upload->url,
+        .query = "uploads=",
+        .tag = "</UploadId>",
+        .creates = true};
     enum err err = send_request(&request);
     add_parameter(
         query, "uploadId", xml_text(buffer_view(&request.answer), "UploadId", text, sizeof text));
     buffer_deinit(&request.answer);
     TRY(err);
     buffer_puts(&upload->listed, "<CompleteMultipartUpload>");
-    return (upload->id = strdup(query)) != NULL ? OK : FAIL(ERR_NOMEM, "out of memory");
+    return (upload->id = strdup(query)) != NULL ? OK : s3_fail(ERR_NOMEM, "out of memory");
 }
 
 static enum err send_part(struct s3_upload *upload)
@@ -498,10 +637,10 @@ enum err s3_write(struct s3_upload *upload, struct bytes bytes)
     upload->size += bytes.size;
     upload->checksum = crc32c(upload->checksum, bytes.at, bytes.size);
     while (bytes.size > 0) {
-        if (upload->part.size == part_size(upload->parts)) TRY(send_part(upload));
-        size_t room = part_size(upload->parts) - upload->part.size;
+        if (upload->part.size == part_size(upload)) TRY(send_part(upload));
+        size_t room = part_size(upload) - upload->part.size;
         codec_put_bytes(&upload->part, bytes_take(&bytes, bytes.size < room ? bytes.size : room));
-        if (upload->part.failed) return FAIL(ERR_NOMEM, "out of memory");
+        if (upload->part.failed) return s3_fail(ERR_NOMEM, "out of memory");
     }
     return OK;
 }
@@ -512,11 +651,11 @@ static enum err compare_stored(const struct s3_upload *upload)
     struct s3_download download = {.url = upload->url};
     uint32_t checksum = 0;
     enum err err = OK;
-    while (!download.has_ended && (err = read_part(&download)) == OK)
+    while (!download.has_ended && (err = s3_read_part(&download)) == OK)
         checksum = crc32c(checksum, download.part.at, download.part.size);
     buffer_deinit(&download.part);
     if (err != OK || (download.size == upload->size && checksum == upload->checksum)) return err;
-    return FAIL(ERR_EXISTS, "another object has this name; run only one backup into a prefix");
+    return s3_fail(ERR_EXISTS, "another object has this name; run only one backup into a prefix");
 }
 
 enum err s3_finish(struct s3_upload *upload)
@@ -525,19 +664,21 @@ enum err s3_finish(struct s3_upload *upload)
         .url = upload->url,
         .query = upload->id,
         .field = "if-none-match:*",
+        .creates = upload->id == NULL,
         .body = buffer_view(&upload->part)};
     if (upload->id != NULL) {
         TRY(send_part(upload));
         buffer_puts(&upload->listed, "</CompleteMultipartUpload>");
-        if (upload->listed.failed) return FAIL(ERR_NOMEM, "out of memory");
+        if (upload->listed.failed) return s3_fail(ERR_NOMEM, "out of memory");
         request.method = "POST";
         request.body = buffer_view(&upload->listed);
         request.tag = "<CompleteMultipartUploadResult";
     }
     enum err err = send_request(&request);
     request.field = NULL;
-    if (request.status == 501)
+    if (request.status == 501 || request.status == 400)
         err = send_request(&request); /* some services know no conditional writes */
+    upload->must_restart = request.status == 409 && upload->id != NULL;
     if (request.status == 412 || strcmp(request.code, "NoSuchUpload") == 0)
         err = compare_stored(upload);
     buffer_deinit(&request.answer);

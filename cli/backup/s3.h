@@ -3,11 +3,11 @@
 
 #include "base/buffer.h"
 
-/* Objects in S3 or a compatible service, named s3://BUCKET/KEY. The environment has the endpoint and the credentials.
- * Each request is repeated after a timeout or a server's error. One thread of a process may use these functions.
+/* Objects in S3 or a compatible service, named s3://BUCKET/KEY. s3_account.h has the endpoint and the credentials.
+ * Each request is repeated after a timeout or a server's error. Each thread has its own connection and reason.
  *
- * ERR_NOT_FOUND only if the service says that the key does not exist; ERR_BUSY: all attempts have failed.
- * After any error s3_reason() has a sentence. */
+ * ERR_NOT_FOUND only if the service says that the key does not exist; ERR_BUSY: all attempts have failed;
+ * ERR_UNSUPPORTED: the object is archived, or locked against removal. After any error s3_reason() has a sentence. */
 
 static inline bool s3_is_url(const char *path)
 {
@@ -15,18 +15,21 @@ static inline bool s3_is_url(const char *path)
 }
 
 const char *s3_reason(void);
-/* Closes the connection, which a child process must not share. */
+/* Closes this thread's connection, which a child process must not share. */
 void s3_disconnect(void);
 
-/* Calls each() with the names in the folder `url` that begin with `prefix`. Its error ends the listing. */
-enum err s3_list(const char *url, const char *prefix, enum err (*each)(void *ctx, const char *name),
-    void *ctx) MUST_CHECK;
+/* Calls each() with the names and sizes in the folder `url` that begin with `prefix`. Its error ends the listing. */
+enum err s3_list(const char *url, const char *prefix,
+    enum err (*each)(void *ctx, const char *name, uint64_t size), void *ctx) MUST_CHECK;
 /* Aborts the unfinished uploads there whose names is_stale() accepts. */
 enum err s3_abort_uploads(const char *url, const char *prefix,
     bool (*is_stale)(void *ctx, const char *name), void *ctx) MUST_CHECK;
 /* Fails if the service refuses to list the folder, but not if it is down. */
 enum err s3_check(const char *url) MUST_CHECK;
 enum err s3_remove(const char *url) MUST_CHECK;
+enum { S3_BATCH_MAX = 1000 };
+/* Removes objects of the folder `url` with one request, which not every service has. An error may leave some. */
+enum err s3_remove_batch(const char *url, const char *const *names, size_t count) MUST_CHECK;
 
 /* Zeroed but for `url`. The owner frees `part`. */
 struct s3_download {
@@ -35,6 +38,9 @@ struct s3_download {
     bool has_ended;
     struct buffer part;
 };
+enum { S3_PART_BYTES = 8 << 20 };
+/* Fetches the next part for s3_read(). The first part is small, unless the owner has set the expected `size`. */
+enum err s3_read_part(struct s3_download *download) MUST_CHECK;
 /* Reads `size` bytes, fewer only at the end. */
 enum err s3_read(struct s3_download *download, void *to, size_t size, size_t *size_out) MUST_CHECK;
 
@@ -44,6 +50,9 @@ struct s3_upload {
     char *id; /* the query that names a multipart upload */
     uint32_t parts, checksum;
     uint64_t size;
+    uint64_t expected; /* the owner may keep an estimate of the final size here */
+    size_t part_size;
+    bool must_restart; /* s3_finish() has met a conflict, which a new upload may avoid */
     struct buffer part, listed;
 };
 enum err s3_write(struct s3_upload *upload, struct bytes bytes) MUST_CHECK;

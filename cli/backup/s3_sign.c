@@ -1,5 +1,7 @@
 #include "cli/backup/s3_sign.h"
 
+#define OPENSSL_SUPPRESS_DEPRECATED /* EVP may lack MD5, by the system's configuration */
+#include <openssl/md5.h>
 #include <sodium.h>
 
 #include "base/codec.h"
@@ -12,6 +14,13 @@ void s3_hash(struct bytes bytes, char hash_out[S3_HASH_SIZE])
     uint8_t hash[crypto_hash_sha256_BYTES];
     crypto_hash_sha256(hash, bytes.size > 0 ? bytes.at : (const uint8_t *)"", bytes.size);
     bytes_hex(bytes_of(hash, sizeof hash), hash_out);
+}
+
+void s3_md5(struct bytes bytes, char md5_out[S3_MD5_SIZE])
+{
+    uint8_t digest[MD5_DIGEST_LENGTH];
+    MD5(bytes.at, bytes.size, digest);
+    sodium_bin2base64(md5_out, S3_MD5_SIZE, digest, sizeof digest, sodium_base64_VARIANT_ORIGINAL);
 }
 
 /* `key` may be `mac_out`. */

@@ -31,7 +31,7 @@ int salvage_conclude(const struct backup_losses *losses, const char *name)
     if (losses->gone.count == 0) return CLI_DONE;
     return cli_fail("ranges_gone",
         "no node that answers has %s; %s has the other ranges, and `duramen restore "
-        "--accept-lost-ranges` restores them",
+        "--allow-lost-ranges` restores them",
         losses->gone.text, name);
 }
 

@@ -117,7 +117,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	The file appears, or is replaced, when all of it is on disk and was checked; until then it is called FILE.partial. \- is
 	standard output. To a device or a named pipe the backup is written as it comes. With \--local it is only what this node
 	itself has, perhaps old. \--salvage needs no majority, and takes the newest replica of each range from the nodes that answer;
-	if a range is gone, it exits with 1, and *restore* needs \--accept-lost-ranges. \--key-file encrypts it; *restore* and *verify* take
+	if a range is gone, it exits with 1, and *restore* needs \--allow-lost-ranges. \--key-file encrypts it; *restore* and *verify* take
 	the same flag. \--after runs a shell command once the file is verified, with its path as $1 and in DURAMEN_BACKUP_FILE, for
 	\--after-timeout at most; if that fails, so does the backup.
 

@@ -330,7 +330,7 @@ complete -c duramen -n '__fish_seen_subcommand_from restore' -l node -d 'instead
 complete -c duramen -n '__fish_seen_subcommand_from restore' -l bucket -d 'with --node: only this bucket, while the others serve'
 complete -c duramen -n '__fish_seen_subcommand_from restore' -l as -d 'restore that bucket under this name'
 complete -c duramen -n '__fish_seen_subcommand_from restore' -l replace -d 'replace that buckets keys, once the restored ones are verified'
-complete -c duramen -n '__fish_seen_subcommand_from restore' -l accept-lost-ranges -d 'restore a salvaged backup although some of its ranges are gone'
+complete -c duramen -n '__fish_seen_subcommand_from restore' -l allow-lost-ranges -d 'restore a salvaged backup although some of its ranges are gone'
 complete -c duramen -n '__fish_seen_subcommand_from restore' -l key-file -d 'the key of an encrypted backup; also DURAMEN_BACKUP_KEY_FILE'
 complete -c duramen -n '__fish_seen_subcommand_from restore' -l password-file -d 'file whose first line is the password, if the node wants one; else DURAMEN_PASSWORD'
 complete -c duramen -n '__fish_seen_subcommand_from restore' -l user -d 'log in as this user; also DURAMEN_USERNAME'

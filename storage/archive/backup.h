@@ -69,6 +69,9 @@ struct backup_losses {
 };
 /* Once the ranges have come. */
 struct backup_losses backup_check_losses(const struct backup_check *check);
+/* Returns a version that no client has seen: neither in the cluster that had reached `highest` at `backup_ms` and has
+ * run on since, nor in one that was restored earlier. A restore at `now_ms` goes on from there. */
+uint64_t backup_version_floor(uint64_t highest, int64_t backup_ms, int64_t now_ms);
 
 struct backup_info {
     struct backup_losses losses;
@@ -86,14 +89,13 @@ struct backup_info {
     uint64_t bytes;
     uint32_t checksum; /* of the whole file: tells it from others */
     bool encrypted;
-    bool has_records; /* of quorum or gossip buckets, which no log has */
 };
 
 /* What a backup has of a bucket of clients, without expired keys and without its staging area. */
 struct backup_bucket {
     char name[65]; /* empty: it does not exist */
     uint64_t keys, bytes; /* with the parts of its collections */
-    bool has_records;
+    bool is_leaderless; /* of mode quorum or gossip, whose keys no log has */
 };
 
 struct encryption_key; /* storage/archive/encryption.h */
@@ -105,7 +107,8 @@ struct backup_observer {
     /* Gets the content of each checked block of entries, for backup_entry_next(). Its error ends the reading. */
     enum err (*entries)(void *ctx, struct bytes raw);
     struct backup_bucket *buckets; /* NODE_BUCKETS_MAX, by number: are filled in */
-    int64_t now_ms; /* keys that expire by then do not count; 0: by the backup's time */
+    int64_t now_ms; /* keys that expire by then, or by the backup's time, do not count */
+    bool skips_versions; /* a restored data directory goes on from backup_version_floor() */
     /* Stands in for the file, as an encryption_source that writes the reader's `detail` if it fails. */
     enum err (*read)(void *source, void *to, size_t size, size_t *size_out);
     void *source;

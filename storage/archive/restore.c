@@ -34,7 +34,7 @@
  * rename makes it a complete data folder. No file of the backup is used as it is.
  *
  * The restored store is a new cluster: it gets a new cluster id and node id, so that members of the old cluster
- * never take it for one of theirs. Every range goes on from the index it had, with the node that starts on it as
+ * never take it for one of theirs. Every range goes on from a higher index, with the node that starts on it as
  * its only member (RANGE_META_GENESIS); of range 0 only the names of buckets are restored, because members and
  * placement were the old cluster's. The log begins after the backup's LSN and is absent at first; the store's meta
  * says that this is intended.
@@ -54,7 +54,7 @@ struct reader {
     /* By number; [1]: under the staged one. Range 0 may come after the keys, and gives the live set its name. */
     struct backup_bucket (*buckets)[2];
     uint64_t entries, users, members;
-    bool has_records, has_marks, has_point;
+    bool has_marks, has_point;
     struct backup_observer observer;
     struct target *target; /* the store that gets the entries; NULL: they are only checked */
     char *detail;
@@ -117,6 +117,7 @@ static void count_meta(struct reader *reader, const struct backup_entry *entry)
         return;
     struct backup_bucket *live = &reader->buckets[record.id][record.settings.layout.flipped];
     text_copy(live->name, sizeof live->name, bucket_shown_name(meta.name));
+    live->is_leaderless = bucket_mode_is_leaderless(record.settings.mode);
 }
 
 static void count_key(struct reader *reader, const struct backup_entry *entry)
@@ -128,7 +129,6 @@ static void count_key(struct reader *reader, const struct backup_entry *entry)
         return;
     struct backup_bucket *bucket = &reader->buckets[stored.owner][stored.staged];
     bucket->keys += stored.kind == NODE_KEY_BUCKETS;
-    if (entry->value.flags == TYPE_RECORD) bucket->has_records = reader->has_records = true;
     bucket->bytes += entry->key.size + entry->value.bytes.size;
 }
 
@@ -176,6 +176,18 @@ int64_t backup_check_time(const struct backup_check *check)
     return time_ms;
 }
 
+/* A version is the index of a log entry. This counter runs faster than a range writes entries in the long run, and
+ * fits into 48 bits for 500 years. */
+uint64_t backup_version_floor(uint64_t highest, int64_t backup_ms, int64_t now_ms)
+{
+    enum { PER_MS = 16, BURST = 1 << 30 };
+    const int64_t origin_ms = INT64_C(1767225600000); /* 2026-01-01 */
+    uint64_t by_clock = now_ms > origin_ms ? (uint64_t)(now_ms - origin_ms) * PER_MS : 0;
+    uint64_t since =
+        backup_ms > 0 && now_ms > backup_ms ? (uint64_t)(now_ms - backup_ms) * PER_MS : 0;
+    return by_clock > highest + since + BURST ? by_clock : highest + since + BURST;
+}
+
 static enum err take_entries(void *ctx, struct bytes raw)
 {
     struct reader *reader = ctx;
@@ -197,7 +209,7 @@ static enum err take_point(struct reader *reader)
     struct backup_loss gone = backup_check_losses(check).gone;
     if (gone.count > 0 && observer->needs_all_ranges) {
         return explain(reader, ERR_INVALID,
-            "was salvaged with %u of %u ranges gone, so nothing is restored; --accept-lost-ranges "
+            "was salvaged with %u of %u ranges gone, so nothing is restored; --allow-lost-ranges "
             "restores all but %s.",
             gone.count, check->header.ranges, gone.text);
     }
@@ -206,7 +218,7 @@ static enum err take_point(struct reader *reader)
             (check->header.ranges + 1) * sizeof *check->ranges);
         TRY(log_replay_begin(observer->replay, take_entries, reader));
     }
-    if (observer->now_ms == 0) observer->now_ms = backup_check_time(check);
+    if (observer->now_ms < backup_check_time(check)) observer->now_ms = backup_check_time(check);
     return observer->point != NULL ? point_set(observer->point, &check->header, check->ranges) : OK;
 }
 
@@ -372,7 +384,6 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .users = reader->users,
         .bytes = reader->taken,
         .encrypted = reader->encryption != NULL,
-        .has_records = reader->has_records,
         .checksum = check->codec.chain,
     };
     if (reader->observer.replay != NULL) info_out->checksum += (uint32_t)info_out->position;
@@ -441,13 +452,18 @@ static enum err put_entries(struct target *target, struct kv_write *write)
 /* The node that starts on it has the old cluster's time, or keys would live longer than they had left, and what is
  * numbered by the time would go back. */
 static enum err put_ranges(
-    struct target *target, struct kv_write *write, const struct backup_check *check)
+    struct target *target, struct kv_write *write, const struct reader *reader)
 {
+    const struct backup_check *check = &reader->check;
     static const struct backup_range local = {.index = LOCAL_INDEX, .term = 1};
     struct range_meta meta = {.time_ms = backup_check_time(check), .flags = RANGE_META_GENESIS};
     for (uint32_t id = 0; id < target->config.ranges; id++) {
         const struct backup_range *range = id <= check->header.ranges ? &check->ranges[id] : &local;
         meta.index = range->index;
+        if (reader->observer.skips_versions && id != META_RANGE && range != &local) {
+            meta.index = backup_version_floor(range->index, meta.time_ms, reader->observer.now_ms);
+            if (meta.index >= BACKUP_LSN_END) return ERR_TOO_LARGE;
+        }
         meta.term = meta.hard_term = range->term;
         meta.hash = range->hash;
         TRY(meta_put_range(target->ops, write, id, &meta));
@@ -494,7 +510,7 @@ static enum err put_meta(struct target *target, struct kv_write *write, const ui
     TRY(ops->meta_put(write, META_STORE, bytes_of(node_id, 16)));
     TRY(meta_put_number(ops, write, META_RANGES, 4, target->config.ranges));
     TRY(meta_put_number(ops, write, META_LOG_ABSENT, 1, 1));
-    TRY(put_ranges(target, write, &reader->check));
+    TRY(put_ranges(target, write, reader));
     TRY(put_level_used(target, write));
     TRY(put_marks(target, write, reader));
     TRY(meta_put_number(ops, write, META_PROMISED, 8, lsn));

@@ -106,7 +106,7 @@ THIRD_PARTY = {
     "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|cli/backup/s3_sign\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
-    "openssl/": r"tls/\w+\.[ch]|modules/lua/sandbox/sha1\.c|tests/.*",
+    "openssl/": r"tls/\w+\.[ch]|modules/lua/sandbox/sha1\.c|cli/backup/s3_sign\.c|tests/.*",
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"modules/lua/sandbox/\w+\.[ch]",
     "zstd.h": r"storage/archive/backup_format\.c",

@@ -4,6 +4,7 @@
 import json
 import os
 import random
+import re
 import signal
 import struct
 import subprocess
@@ -226,8 +227,7 @@ def start_restore(file, node):
 
 
 def keys_of(cluster, index=0):
-    reply = cluster.client(index).cmd("DBSIZE")
-    return reply if isinstance(reply, int) else 0
+    return sum(map(int, re.findall(r"db0:keys=(\d+)", str(cluster.client(index).cmd("INFO", "keyspace")))))
 
 
 @labels("long")
@@ -244,7 +244,7 @@ def test_what_was_broken_off_goes_on():
             client.stdout.close()
             client.stderr.close()
         before = keys_of(cluster)
-        check(before < total, before)
+        check(before < total and cluster.client(2).cmd("DBSIZE").word == "LOADING", before)
         client = start_restore(file, cluster[1])
         eventually(lambda: keys_of(cluster) > before or client.poll() is not None, 60, "some more")
         cluster[2].kill9()

@@ -101,7 +101,9 @@ def record_restore():
             done = run("restore", "--in", back_up(source), "--node", "127.0.0.1:%d" % proxy.server_port)
             proxy.shutdown()
         check(done.code == 0 and "step=end" in requests[-1][1], done)
-        return content(source.client()), [each for each in requests if each[1].startswith("/restore/")]
+        # without the lock, as the commands of older releases send them
+        return content(source.client()), [(method, path.replace("&lock=yes", ""), body) for method, path, body in requests
+                                          if path.startswith("/restore/") and not re.search("step=(look|evicts|versions)", path)]
 
 
 def send(node, requests):
@@ -167,7 +169,7 @@ def test_a_restore_into_a_bucket_that_evicts():
     def restore(file, target):
         target.client().must("FLUSHALL")
         target.client().must("CONFIG", "SET", "maxmemory", "150kb", "maxmemory-policy", "allkeys-lru")
-        done = run("restore", "--in", file, "--node", target.http_address)
+        done = run("restore", "--in", file, "--node", target.http_address, "--allow-eviction")
         check(done.code == 0, done)
         return done
 

@@ -257,7 +257,9 @@ def test_the_newest_converted_backup_is_restored_if_the_log_has_lost_its_base() 
             finally:
                 shipper.terminate()
         os.unlink(os.path.join(folder, base))  # as the older command's --keep does
-        with Node(data=restored_folder(folder)) as copy:
+        check(run("restore", "--in", folder, "--dry-run").code == 1)
+        succeed("restore", "--in", folder, "--data", folder + "/data", "--allow-older")
+        with Node(data=folder + "/data") as copy:
             check(copy.client().must("GET", "k") == b"newer")
 
 

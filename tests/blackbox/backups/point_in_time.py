@@ -18,35 +18,13 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
+from backup_tools import listed, must, restored, stamp  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
 from lib import (  # noqa: E402
-    SOURCE, Client, ConnectionLost, Node, Result, check, eventually, in_time, labels, main, run, skip, temp_folder)
+    SOURCE, Client, ConnectionLost, Node, check, eventually, in_time, labels, main, skip, temp_folder)
 from redis_peers import SMALL, Background, check_same, duramen, fill_large, read, shipped, snapshot  # noqa: E402
 
 KEYS = [f"key:{i}" for i in range(20)]
-
-
-def must(*arguments: object, code: int = 0, says: str = "") -> Result:
-    result: Result = run(*arguments)
-    check(result.code == code and says in result.out + result.err, arguments, result)
-    return result
-
-
-def stamp(seconds: float) -> str:
-    return datetime.datetime.fromtimestamp(seconds, datetime.timezone(datetime.timedelta(hours=2))).isoformat()
-
-
-def listed(place: str, *flags: str) -> Any:
-    return json.loads(must("restore", "--in", place, "--list", "--json", *flags).out)["chains"][-1]
-
-
-@contextlib.contextmanager
-def restored(place: str, *flags: str) -> Iterator[Client]:
-    folder = temp_folder() + "/data"
-    must("restore", "--in", place, "--data", folder, *flags, says=" as of 20")
-    must("verify", folder)
-    with Node(data=folder, args=SMALL) as node:
-        yield node.client()
 
 
 @contextlib.contextmanager
@@ -445,7 +423,6 @@ def test_before_takes_a_backup_inside_the_piece_of_the_flush() -> None:
         for path in paths:
             os.remove(path)
         check_same(state_before_flush(), late)
-    must("restore", "--in", place, "--before", flush, "--data", temp_folder() + "/data", says="if the flush had already begun")
     os.remove(inside)
     must("restore", "--in", place, "--before", flush, "--data", temp_folder() + "/data", code=1, says="nothing as old as that")
 
@@ -500,8 +477,10 @@ def check_s3_faults(*first: Any) -> None:
             node.client().must_all([("SET", i, os.urandom(1 << 20)) for i in range(count)])
             duramen(node, "backup", "--dir", place)
         s3.fault = lambda method, target: (200, b"rot", {}) if method == "GET" and "?" not in target else None
-        duramen(node, "backup", "--dir", place, "--keep", 1, code=1, says="discarded")
-        check(len(s3.objects) == 6 and len(s3.uploads) == 1, list(s3.objects), list(s3.uploads))
+        duramen(node, "backup", "--dir", place, "--keep", 1, code=1, says="failed verification and stays")
+        check(sum(key.endswith(".backup") for key in s3.objects) == 7 and len(s3.uploads) == 1, list(s3.objects), list(s3.uploads))
+        for key in sorted(s3.objects)[-2:]:  # with its marker
+            del s3.objects[key]
         s3.fault = fault
         duramen(node, "backup", "--dir", place, "--keep", 4)
         check(len(s3.objects) == 4 and not s3.uploads, list(s3.objects))

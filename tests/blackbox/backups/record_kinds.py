@@ -12,6 +12,7 @@ import sys
 from typing import NamedTuple
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from backup_tools import crc32c  # noqa: E402
 from lib import SOURCE, Node, check, eventually, labels, main, temp_folder  # noqa: E402
 from regroup_backup import FAR, back_up, info, restored_folder, set_layout, succeed  # noqa: E402
 
@@ -78,15 +79,6 @@ def read_backup(file: str) -> tuple[bytes, list[Entry]]:
                              int.from_bytes(raw[16:key_at], "little")))
         raw = raw[value_at + value_size:]
     return data[:front], entries
-
-
-def crc32c(crc: int, data: bytes) -> int:
-    crc ^= 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
-    return crc ^ 0xFFFFFFFF
 
 
 def write_backup(file: str, data: bytes, entries: list[Entry]) -> None:

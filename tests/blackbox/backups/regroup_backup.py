@@ -280,9 +280,9 @@ def test_a_bucket_that_is_spread_before_its_keys_come() -> None:
 
         done = restore_with(file, target, spread)
         check(done.code == 1 and "bucket 0 is spread here" in done.err and "run the same command again" in done.err, done)
-        client.must("SET", "early", 1)
+        check(client.cmd("SET", "early", 1).word == "LOADING")
         succeed("restore", "--in", file, "--node", target.http_address)
-        check(layout(client) == ("together", True) and contents(client) == {**contents(source.client()), b"early": b"1"})
+        check(layout(client) == ("together", True) and contents(client) == contents(source.client()))
         verified(back_up(target))
 
 

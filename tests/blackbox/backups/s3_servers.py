@@ -1,5 +1,6 @@
 """S3 on loopback: a mock that can fail on demand, and SeaweedFS."""
 
+import base64
 import contextlib
 import hashlib
 import hmac
@@ -10,6 +11,7 @@ import re
 import shutil
 import subprocess
 import threading
+import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -17,7 +19,6 @@ from typing import Any
 from lib import eventually, temp_folder
 from redis_peers import free_port
 
-PAGE = 3
 Answer = tuple[int, bytes, dict[str, str]]
 
 
@@ -29,7 +30,9 @@ def error(status: int, code: str) -> Answer:
 def settings(port: int, token: str = "") -> Iterator[None]:
     """Sets the variables for all commands that are started meanwhile."""
     before = dict(os.environ)
-    os.environ.update(AWS_ENDPOINT_URL=f"http://127.0.0.1:{port}", AWS_ENDPOINT_URL_S3="", AWS_ACCESS_KEY_ID="key",
+    os.environ.update(AWS_ENDPOINT_URL=f"http://127.0.0.1:{port}", AWS_ENDPOINT_URL_S3="", AWS_PROFILE="",
+                      AWS_ENDPOINT_URL_STS=f"http://127.0.0.1:{port}/sts", AWS_WEB_IDENTITY_TOKEN_FILE="",
+                      AWS_CONFIG_FILE="/dev/null", AWS_SHARED_CREDENTIALS_FILE="/dev/null", AWS_ACCESS_KEY_ID="key",
                       AWS_SECRET_ACCESS_KEY="secret", AWS_SESSION_TOKEN=token, AWS_REGION="eu-test-1", no_proxy="127.0.0.1")
     try:
         yield
@@ -41,12 +44,18 @@ def settings(port: int, token: str = "") -> Iterator[None]:
 class Mock(http.server.ThreadingHTTPServer):
     """Has the bucket `bucket`. fault(method, target) returns an answer, "lose" (it is done, but not answered), "hang" or None."""
 
+    request_queue_size = 256
+
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects: dict[str, bytes] = {}
         self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
         self.fault: Callable[[str, str], Any] = lambda method, target: None
         self.lock = threading.Lock()
+        self.before: Callable[[str, str, Any], Any] = lambda method, target, fields: None  # may block this one request
+        self.tokens = {"token": float("inf")}  # session tokens, and when they expire
+        self.sts: Callable[[dict[str, str]], Answer] = lambda form: error(403, "AccessDenied")
+        self.page = 3
 
     def handle_error(self, *_: Any) -> None:
         """A client that is killed breaks its connection."""
@@ -56,9 +65,9 @@ class Mock(http.server.ThreadingHTTPServer):
             items = [f"<Upload><Key>{key}</Key><UploadId>{name}</UploadId></Upload>" for name, (key, _) in self.uploads.items()]
             return 200, "".join(items).encode(), {}
         keys = sorted(key for key in self.objects if key.startswith(query["prefix"]) and "+&=" + key > query.get("continuation-token", ""))
-        text = "".join(f"<Contents><Key>{key}</Key></Contents>" for key in keys[:PAGE])
-        if len(keys) > PAGE:
-            text += f"<IsTruncated>true</IsTruncated><NextContinuationToken>+&amp;={keys[PAGE - 1]}</NextContinuationToken>"
+        text = "".join(f"<Contents><Key>{key}</Key><Size>{len(self.objects[key])}</Size></Contents>" for key in keys[:self.page])
+        if len(keys) > self.page:
+            text += f"<IsTruncated>true</IsTruncated><NextContinuationToken>+&amp;={keys[self.page - 1]}</NextContinuationToken>"
         return 200, f"<ListBucketResult>{text}</ListBucketResult>".encode(), {}
 
     def multipart(self, method: str, key: str, query: dict[str, str], body: bytes) -> Answer:
@@ -76,6 +85,12 @@ class Mock(http.server.ThreadingHTTPServer):
         return 200, b"<CompleteMultipartUploadResult/>", {}
 
     def serve(self, method: str, key: str, query: dict[str, str], fields: Any, body: bytes) -> Answer:
+        if method[0] == "P" and fields["Content-MD5"] != base64.b64encode(hashlib.md5(body).digest()).decode():
+            return error(400, "InvalidRequest")  # as with Object Lock
+        if "delete" in query:
+            for each in re.findall("<Key>(.*?)</Key>", body.decode()):
+                self.objects.pop(each, None)
+            return 200, b"<DeleteResult/>", {}
         if query:
             return self.multipart(method, key, query, body) if key else self.listing(query)
         if method == "PUT" and key in self.objects and fields["If-None-Match"] == "*":
@@ -101,21 +116,26 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def is_signed(self, path: str, query: dict[str, str], body: bytes) -> bool:
         scope, names, signature = re.findall(r"=key/(.*), SignedHeaders=(.*), Signature=(.*)", self.headers["Authorization"])[0]
         request = [self.command, path, urllib.parse.urlencode(sorted(query.items()), quote_via=urllib.parse.quote),
-                   *(f"{name}:{self.headers[name]}" for name in names.split(";")), "", names, hashlib.sha256(body).hexdigest()]
+                   *(f"{name}:{self.headers[name]}" for name in sorted(names.split(";"))), "", names, hashlib.sha256(body).hexdigest()]
         text = "\n".join(["AWS4-HMAC-SHA256", self.headers["X-Amz-Date"], scope, hashlib.sha256("\n".join(request).encode()).hexdigest()])
         key = b"AWS4secret"
         for part in scope.split("/") + [text]:
             key = hmac.digest(key, part.encode(), "sha256")
-        wanted = {"x-amz-security-token:token", "x-amz-content-sha256:" + request[-1]}
+        wanted = {"x-amz-content-sha256:" + request[-1], *(f"{name}:{value}" for name, value in self.headers.items() if "x-amz-" in name)}
         return key.hex() == signature and wanted <= set(request) and "/eu-test-1/s3/" in scope
 
     def do_GET(self) -> None:
         path, _, text = self.path.partition("?")
         query, body = dict(urllib.parse.parse_qsl(text, True)), self.rfile.read(int(self.headers.get("Content-Length", 0)))
         bucket, _, key = path[1:].partition("/")
+        self.server.before(self.command, self.path, self.headers)
         with self.server.lock:
             answer = fault = self.server.fault(self.command, self.path)
-            if not self.is_signed(path, query, body) or bucket != "bucket":
+            if bucket == "sts":
+                answer = self.server.sts(dict(urllib.parse.parse_qsl(body.decode())))
+            elif self.server.tokens.get(self.headers["X-Amz-Security-Token"], 0) < time.time():
+                answer = error(400, "ExpiredToken")
+            elif not self.is_signed(path, query, body) or bucket != "bucket":
                 answer = error(403, "SignatureDoesNotMatch") if bucket == "bucket" else error(404, "NoSuchBucket")
             elif fault in (None, "lose"):
                 answer = self.server.serve(self.command, key, query, self.headers, body)

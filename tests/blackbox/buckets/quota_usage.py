@@ -184,7 +184,7 @@ def test_jobs_count():
 def restore(source, target):
     file = os.path.join(temp_folder(), "backup")
     check(run("backup", "--out", file, "--node", source.http_address).code == 0)
-    done = run("restore", "--in", file, "--node", target.http_address)
+    done = run("restore", "--in", file, "--node", target.http_address, "--allow-eviction")
     check(done.code == 0, done)
 
 

@@ -127,9 +127,9 @@ def test_salvage_names_the_ranges_that_are_gone() -> None:
     with Node() as empty, Node(data=folder + "/data", start=False) as node:
         for target in (("--data", node.data), ("--node", empty.http_address)):
             refused = run("restore", "--in", folder + "/file", *target)
-            check(refused.code == 1 and "--accept-lost-ranges" in refused.err, "refusal", refused)
+            check(refused.code == 1 and "--allow-lost-ranges" in refused.err, "refusal", refused)
             check(empty.client().must("BUCKET", "LIST") == [] and (target[0] == "--node" or os.listdir(folder) == ["file"]))
-            restored = run("restore", "--in", folder + "/file", *target, "--accept-lost-ranges")
+            restored = run("restore", "--in", folder + "/file", *target, "--allow-lost-ranges")
             check(restored.code == 0 and named(restored.err, "(is|are) gone") == gone, "restore", restored)
         for client in (empty.client(), node.start().client()):
             check_keys(client, kept, ("votes", "wide"))
@@ -165,7 +165,7 @@ def test_salvage_without_a_replica_of_range_0() -> None:
         _, gone = lose(cluster, {replica["name"] for replica in cluster.status()["meta"]["replicas"]})
         folder = temp_folder()
         made = cluster.running()[0].run("backup", "--salvage", "--out", folder + "/file")
-        check(run("restore", "--in", folder + "/file", "--data", folder + "/data", "--accept-lost-ranges").code == 0, "salvage", made)
+        check(run("restore", "--in", folder + "/file", "--data", folder + "/data", "--allow-lost-ranges").code == 0, "salvage", made)
     with Node(data=folder + "/data") as node:
         check_keys(node.client(), [key for key in KEYS if range_of(key, RANGES) not in gone], ("wide",))
 

@@ -1,0 +1,219 @@
+#define _GNU_SOURCE
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cli/backup/backup.h"
+#include "cli/backup/chain.h"
+
+/* Removes old backups (docs/decisions/0076-backups-are-removed-only-on-proof.md). A full backup is due only if it and
+ * enough newer ones for --keep and --retain were read whole in this very run, and are of one cluster. The last one
+ * before a sharp drop in size stays (backup_drop.h), and so does one that a restore holds (hold.h). */
+
+struct fate {
+    uint64_t position; /* 0: the backup could not be read */
+    bool is_due, is_removed;
+};
+
+struct retention {
+    const struct series *series;
+    struct chain chain;
+    struct backup_drops *drops;
+    struct fate *fates; /* for each of chain.own.names */
+    size_t oldest; /* all stays from this one on */
+    bool has_enough; /* these satisfy --keep and --retain */
+};
+
+static bool is_good(struct retention *self, const char *path, struct fate *fate)
+{
+    struct backup_info info;
+    char detail[512] = "";
+    enum err err =
+        backup_read_back(path, self->series->input->key, self->drops, &info, detail, sizeof detail);
+    if (err != OK && err != ERR_NOT_FOUND) {
+        cli_complain("a file does not count as a backup, and stays until you remove it: %s",
+            detail[0] != '\0' ? detail : err_text(err));
+    }
+    if (err == OK) fate->position = info.position;
+    if (err == OK && self->drops->now_ms == 0) self->drops->now_ms = info.time_ms;
+    return err == OK && strcmp(info.cluster_id, self->series->cluster_id) == 0;
+}
+
+static bool is_planned(struct retention *self, const struct backup_name *name, bool is_fresh)
+{
+    const struct series *series = self->series;
+    if (backup_folder_is_extra(&self->chain.own, name)) return false;
+    if (is_fresh) return !series->is_extra;
+    if (series->own_ms == 0 || name->time_ms <= series->own_ms) return true;
+    /* without the marker, only this run knows */
+    (void)!place_mark(self->chain.place, backup_marker(*name, MARKER_EXTRA, 0), NULL);
+    return false;
+}
+
+/* A restore to this time, or a later one, needs no older backup. */
+static bool reaches_back(struct chain *chain, const struct backup_name *name, int64_t time_ms)
+{
+    struct chain_base base;
+    return name->time_ms <= time_ms && chain_read_base(chain, name, &base) == OK &&
+        base.time_ms <= time_ms && !point_is_converted(&chain->point);
+}
+
+/* False: the fresh backup cannot be read. */
+static bool find_due(struct retention *self, const struct backup_name *fresh, json_t *kept)
+{
+    const struct backup_input *input = self->series->input;
+    bool has_span = input->retain_ms == 0;
+    int64_t now_ms = cli_wall_ms();
+    for (size_t i = 0, planned = 0; i < self->chain.own.names.count; i++) {
+        const struct backup_name *name = &self->chain.own.names.at[i];
+        const char *path = chain_path(&self->chain, name);
+        bool is_fresh = fresh != NULL && name->time_ms == fresh->time_ms;
+        if (!is_good(self, path, &self->fates[i])) {
+            if (is_fresh) return false;
+            continue;
+        }
+        /* this machine's clock may have jumped ahead of the cluster's */
+        if (is_fresh && self->drops->now_ms < now_ms) now_ms = self->drops->now_ms;
+        if (backup_drops_judge(self->drops, path, self->has_enough)) {
+            json_array_append_new(kept, result_text(path));
+        } else {
+            self->fates[i].is_due = self->has_enough;
+        }
+        if (self->has_enough) continue;
+        self->oldest = i;
+        planned += is_planned(self, name, is_fresh);
+        has_span = has_span || reaches_back(&self->chain, name, now_ms - (int64_t)input->retain_ms);
+        self->has_enough = planned >= input->keep && has_span &&
+            (fresh == NULL || name->time_ms <= fresh->time_ms);
+    }
+    return true;
+}
+
+/* Says why a file stays. False: that is a failure, and not a hold or a lock that will end. */
+static bool explain_stay(const char *path, enum err err)
+{
+    if (err != ERR_EXISTS && err != ERR_UNSUPPORTED)
+        return cli_complain("%s cannot be removed: %s", path, place_reason(path));
+    fprintf(stderr, "%s stays for now: %s\n", path,
+        err == ERR_EXISTS ? "a restore is reading it" : place_reason(path));
+    return true;
+}
+
+/* The oldest go first, and the first that must stay keeps all later ones. */
+static bool remove_backups(struct retention *self, json_t *removed)
+{
+    for (size_t i = self->chain.own.names.count; i-- > 0;) {
+        const struct backup_name *name = &self->chain.own.names.at[i];
+        const char *path = chain_path(&self->chain, name);
+        if (!self->fates[i].is_due) continue;
+        enum err err = hold_check(self->chain.place, name);
+        if (err == OK) err = place_remove(path);
+        if (err != OK) {
+            self->oldest = i;
+            return explain_stay(path, err);
+        }
+        self->fates[i].is_removed = true;
+        backup_drops_forget(path);
+        json_array_insert_new(removed, 0, result_text(path));
+    }
+    return true;
+}
+
+/* The newest go first: a gap that does not end at a full backup would count as damage. */
+static bool remove_files(struct chain *chain, const struct backup_name *names, size_t count)
+{
+    while (count > 1 && s3_is_url(chain->place)) {
+        const char *batch[S3_BATCH_MAX];
+        size_t size = 0;
+        for (; size < count && size < S3_BATCH_MAX; size++)
+            batch[size] = names[count - 1 - size].text;
+        if (s3_remove_batch(chain->place, batch, size) != OK) break;
+        count -= size;
+    }
+    while (count-- > 0) {
+        enum err err = place_remove(chain_path(chain, &names[count]));
+        if (err != OK) return explain_stay(chain->path, err);
+    }
+    return true;
+}
+
+/* Whether the piece has the moment of a backup that is removed, or of one that stays. */
+static bool has_moment(const struct retention *self, const struct backup_name *piece,
+    int64_t after_ms, bool of_removed)
+{
+    for (size_t i = 0; i < self->chain.own.names.count; i++) {
+        const struct backup_name *name = &self->chain.own.names.at[i];
+        const struct fate *fate = &self->fates[i];
+        if (fate->is_removed != of_removed) continue;
+        if (fate->position != 0 ? piece->from <= fate->position && fate->position <= piece->to
+                                : after_ms < name->time_ms && name->time_ms <= piece->time_ms)
+            return true;
+    }
+    return false;
+}
+
+/* `has_log`: the piece before the marker stays. */
+static bool needs_marker(
+    const struct retention *self, const struct backup_name *marker, bool has_log)
+{
+    if (marker->marker == MARKER_IDLE) return has_log;
+    for (size_t i = 0; i < self->chain.own.names.count; i++) {
+        if (self->chain.own.names.at[i].time_ms == marker->time_ms && !self->fates[i].is_removed)
+            return true;
+    }
+    return marker->marker == MARKER_SENT;
+}
+
+/* An older backup that stays for another reason keeps its log up to the next one. The names that are due are moved to
+ * the front of their lists. */
+static bool remove_log(struct retention *self)
+{
+    backup_names *pieces = &self->chain.own.pieces, *markers = &self->chain.own.markers;
+    int64_t oldest_ms = self->chain.own.names.at[self->oldest].time_ms;
+    struct backup_name before = {0};
+    bool is_needed = false, stays = false;
+    size_t due = 0, markers_due = 0;
+    for (size_t i = 0, k = 0;; i++) {
+        bool is_old = i < pieces->count && pieces->at[i].time_ms < oldest_ms &&
+            pieces->at[i].to < self->fates[self->oldest].position;
+        for (; k < markers->count &&
+            markers->at[k].time_ms < (is_old ? pieces->at[i].time_ms : oldest_ms);
+            k++) {
+            if (!needs_marker(self, &markers->at[k], stays))
+                markers->at[markers_due++] = markers->at[k];
+        }
+        if (!is_old) break;
+        const struct backup_name *piece = &pieces->at[i];
+        bool begins = has_moment(self, piece, before.time_ms, false);
+        stays = begins || (is_needed && piece->from <= before.to);
+        is_needed = begins || (stays && !has_moment(self, piece, before.time_ms, true));
+        before = *piece;
+        if (!stays) pieces->at[due++] = before;
+    }
+    return remove_files(&self->chain, pieces->at, due) &&
+        remove_files(&self->chain, markers->at, markers_due);
+}
+
+bool backup_remove_old(const struct series *series, const char *dir,
+    const struct backup_name *fresh, json_t *removed, json_t *kept)
+{
+    if (series->input->keep == 0 && series->input->retain_ms == 0) return true;
+    struct retention self = {.series = series};
+    struct chain *chain = &self.chain;
+    bool done = (chain_open(chain, dir, series->input->key) == OK &&
+                    chain_select(chain, series->cluster_id) == OK) ||
+        cli_complain("%s", chain->detail);
+    if (done && chain->own.names.count > 0) {
+        self.drops = backup_drops_new();
+        self.fates = calloc(chain->own.names.count, sizeof *self.fates);
+        done = self.drops != NULL && self.fates != NULL ? find_due(&self, fresh, kept)
+                                                        : cli_complain("out of memory");
+    }
+    if (done && self.has_enough) {
+        done = remove_backups(&self, removed);
+        done = remove_log(&self) && done;
+    }
+    chain_close(chain);
+    free(self.drops);
+    free(self.fates);
+    return done;
+}

@@ -1,0 +1,125 @@
+#!/usr/bin/env python3
+"""What --keep and --retain remove and spare, and what --after gets of a continuous backup."""
+
+import os
+import signal
+import sys
+import time
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import s3_servers  # noqa: E402
+from backup_tools import TINY, files, must, restored, stamp, time_of  # noqa: E402
+from lib import Node, check, labels, main, temp_folder  # noqa: E402
+from redis_peers import Background, duramen, read, shipped  # noqa: E402
+
+PLACE = "s3://bucket/prefix"
+
+
+def full_backups(s3: s3_servers.Mock) -> list[str]:
+    return sorted(key for key in list(s3.objects) if key.endswith(".backup"))
+
+
+@labels("long")
+def test_retain_keeps_its_span_and_no_more() -> None:
+    place, moments = temp_folder(), []
+    flags = ("--every", "2s", "--retain", "7s", "--keep", 1, "--dir", place)
+    with Node(args=TINY) as node, Background(node, "backup", "--continuous", *flags) as backup:
+        while read(backup.log).count(b": removed") < 2:
+            moments.append((node.client().must("INCR", "n"), shipped(backup, node)))
+    oldest, second, *_, last, _ = map(time_of, files(place, "backup"))
+    horizon = time.time() - 7
+    check(oldest <= horizon and second > last - 8 and time_of(files(place, "log")[0]) >= oldest - 4, os.listdir(place))
+    number, moment = next(each for each in moments if each[1] > horizon)
+    with restored(place, "--at", stamp(moment)) as copy:
+        check(int(copy.must("GET", "n")) == number)
+    must("verify", place)
+
+
+@labels("long")
+def test_unplanned_backups_do_not_count() -> None:
+    place, path = temp_folder(), temp_folder() + "/file"
+    with Node(args=TINY) as node:
+        node.client().must_all([("BUCKET", "CREATE", "q", "MODE", "quorum"), ("SELECT", "q"), ("SET", "k", 1)])
+        duramen(node, "backup", "--out", path)
+        with Background(node, "backup", "--continuous", "--keep", 2, "--dir", place) as backup:
+            moment = shipped(backup, node)
+            for _ in range(2):
+                duramen(node, "backup", "--dir", place)
+                duramen(node, "restore", "--in", path, "--bucket", "q", "--replace")  # the log begins anew
+                shipped(backup, node)
+        for _ in range(2):
+            with Background(node, "backup", "--every", "1h", "--keep", 2, "--dir", place) as restarted:
+                restarted.until(lambda: b"checked" in read(restarted.log), "a backup")
+        duramen(node, "backup", "--dir", place, "--keep", 2)
+        must("restore", "--in", place, "--dry-run", "--at", stamp(moment))
+        duramen(node, "backup", "--dir", place, "--keep", 2)
+        # the backups before each replacement stay, as before any drop
+        check(len(files(place, "backup")) - 2 == len(files(place, "keep")) == len(files(place, "extra")) == 2, os.listdir(place))
+
+
+def test_a_full_store_is_pruned_and_an_unreadable_one_is_not() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        for _ in range(5):
+            duramen(node, "backup", "--dir", PLACE)
+        made = full_backups(s3)
+        s3.fault = lambda method, target: s3_servers.error(403, "QuotaExceeded") if method == "PUT" else None
+        for flags, left in ((["--retain", "1d"], made), ([], made[1:])):
+            duramen(node, "backup", "--dir", PLACE, "--keep", 4, *flags, code=1, says="is full")
+            check(full_backups(s3) == left, full_backups(s3))
+        s3.fault = lambda method, target: s3_servers.error(403, "AccessDenied") if method == "GET" and target[8:] > made[-1] else None
+        duramen(node, "backup", "--dir", PLACE, "--keep", 1, code=1, says="stays")
+        check(full_backups(s3)[:-1] == made[1:])
+        s3.fault = lambda method, target: s3_servers.error(403, "ObjectLocked") if method == "DELETE" else None
+        duramen(node, "backup", "--dir", PLACE, "--keep", 1, says="when its lock has ended")
+
+
+@labels("long")
+def test_a_log_that_cannot_be_stored_makes_room() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        with Background(node, "backup", "--continuous", "--every", "1s", "--dir", PLACE) as backup:
+            backup.until(lambda: len(full_backups(s3)) >= 5, "five backups")
+        s3.fault = lambda method, target: s3_servers.error(403, "QuotaExceeded") if method == "PUT" and len(full_backups(s3)) > 2 else None
+        with Background(node, "backup", "--continuous", "--keep", 2, "--dir", PLACE) as backup:
+            shipped(backup, node)
+        check(len(full_backups(s3)) == 2)
+        must("verify", PLACE)
+
+
+def test_a_running_restore_keeps_its_backup() -> None:
+    with Node(args=TINY) as node, Node(args=TINY) as target, s3_servers.mock():
+        node.client().must("SET", "k", 1)
+        for bucket, place in enumerate((temp_folder(), PLACE)):
+            duramen(node, "backup", "--dir", place)
+            target.process.send_signal(signal.SIGSTOP)
+            with Background(target, "restore", "--in", place, "--bucket", 0, "--as", bucket) as restore:
+                restore.until(lambda: b"as of" in read(restore.log), "it has chosen")
+                duramen(node, "backup", "--dir", place, "--keep", 1, says="a restore is reading it")
+                target.process.send_signal(signal.SIGCONT)
+                restore.ends(0, "1 keys")
+            check(duramen(node, "backup", "--dir", place, "--keep", 1).out.count("removed") == 2)
+
+
+@labels("long")
+def test_after_gets_the_log_despite_failures_and_a_kill() -> None:
+    place, vault = temp_folder(), temp_folder() + "/vault"
+    with Node(args=TINY) as node, Background(node, "backup", "--continuous", "--dir", place, "--after", f'cp "$1" {vault}/') as backup:
+        backup.until(lambda: b"later files wait" in read(backup.log), "the command fails")
+        check(b"restorable" not in node.http("GET", "/status")[2])
+        os.mkdir(vault)
+        shipped(backup, node)
+        os.rename(vault, vault + ".away")
+        node.client().must("SET", "early", 1)
+        backup.until(lambda: read(backup.log).count(b"later files wait") == 2, "it fails again")
+        backup.kill()
+        os.rename(vault + ".away", vault)
+        backup.start()
+        shipped(backup, node)
+        node.client().must("SET", "late", 1)
+        backup.process.terminate()
+        backup.ends(0, "")
+    must("verify", vault)
+    with restored(vault) as copy:
+        check(copy.must("DBSIZE") == 2)
+
+
+main()
