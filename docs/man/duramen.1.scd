@@ -121,12 +121,13 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	the same flag. \--after runs a shell command once the file is verified, with its path as $1 and in DURAMEN_BACKUP_FILE, for
 	\--after-timeout at most; if that fails, so does the backup.
 
-*backup* --dir _DIR_ [--keep _N_] [--every _TIME_] [--key-file _FILE_] [--after _COMMAND_]
+*backup* --dir _DIR_ [--keep _N_] [--retain _TIME_] [--every _TIME_] [--key-file _FILE_] [--after _COMMAND_]
 	The same into a new file in DIR, named by the time in UTC. Then all but the newest N good backups of this cluster are
-	removed; other files stay. With \--every it goes on until it is stopped, also after failures. duramen-backup.timer runs it
+	removed, except those that a restore into the span of \--retain needs; other files stay.
+	With \--every it goes on until it is stopped, also after failures. duramen-backup.timer runs it
 	hourly, with the settings in /etc/duramen/backup.conf, once it is enabled.
 
-*backup* --continuous --dir _PLACE_ [--keep _N_] [--every _TIME_]
+*backup* --continuous --dir _PLACE_ [--keep _N_] [--retain _TIME_] [--every _TIME_]
 	Also stores the log every second. PLACE is a folder, or s3://BUCKET/PREFIX with the usual AWS variables.
 
 *backup* --make-key _FILE_
@@ -144,6 +145,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 *restore* --in _PLACE_ [--list | --at _TIME_ | --before _ID_] [--bucket _NAME_ [--as _NAME_ | --replace]]
 	With \--data or \--node, restores the state of a time; with \--bucket, only that bucket, while the cluster serves.
+	If the backups lack that state, it changes nothing, and names the flag that accepts what they have.
 
 *import* _FILE_|_DIR_ [--dry-run]
 	Loads an RDB file, or an append-only file or folder, of Redis or Valkey into the running cluster (\- is standard input).
