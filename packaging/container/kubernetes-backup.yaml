@@ -41,3 +41,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: scratch, mountPath: /var/tmp}  # for a restore that is run in this pod
+      volumes:
+        - {name: scratch, emptyDir: {}}
