@@ -209,6 +209,14 @@ static void report_lost_base(struct survey *survey)
 {
     struct chain *chain = survey->chain;
     if (survey->orphan == NULL) return;
+    /* a backup that stays for a drop in size may keep its log past some that were removed */
+    for (size_t i = survey->bases.count; i-- > 0 && !survey->is_lost_needed;) {
+        const struct backup_name *older = survey->bases.at[i].name;
+        if (older->time_ms > survey->lost.time_ms) continue;
+        if (!backup_drops_has_mark(chain_path(chain, older))) break;
+        survey->orphan = NULL;
+        return;
+    }
     fprintf(stderr, "the full backup %s is missing, %s the log from %s on\n",
         survey->lost.text[0] != '\0' ? chain_path(chain, &survey->lost) : "of a log",
         survey->is_lost_needed ? "so no restore can use" : "but an older one leads to",

@@ -439,7 +439,8 @@ def check_keeping(place: str) -> None:
             shipped(backup, node)
             client.must("FLUSHALL")
             removed = read(backup.log).count(b": removed")
-            backup.until(lambda: read(backup.log).count(b": removed") >= removed + 4, "more are removed")
+            # an idle node would have no pieces to remove
+            backup.until(lambda: client.must("INCR", "n") and read(backup.log).count(b": removed") >= removed + 4, "more are removed")
     must("verify", place, says="gap")
     chain = listed(place)
     spans = [datetime.datetime.fromisoformat(span["to"]) - datetime.datetime.fromisoformat(span["from"]) for span in chain["spans"]]
