@@ -300,6 +300,7 @@ static enum err reader_open(struct reader *reader, const struct encryption_key *
         return explain(reader, err, "is not a Duramen backup, or its header is damaged; " NAME_ONE);
     TRY(err);
     TRY(check_kind(reader));
+    if (reader->observer.is_piece) return OK; /* it has no keys to count */
     reader->last_keys = calloc((size_t)reader->check.header.ranges + 1, sizeof *reader->last_keys);
     reader->buckets = calloc(NODE_BUCKETS_MAX, sizeof *reader->buckets);
     return reader->last_keys != NULL && reader->buckets != NULL ? OK : ERR_NOMEM;
@@ -380,7 +381,7 @@ static void fill_info(const struct reader *reader, struct backup_info *info_out)
         .time_ms = backup_check_time(check),
         .position = point_position(&(struct backup_point){check->header, check->ranges}),
         .entries = reader->entries,
-        .keys = sum_buckets(reader),
+        .keys = reader->buckets != NULL ? sum_buckets(reader) : 0,
         .users = reader->users,
         .bytes = reader->taken,
         .encrypted = reader->encryption != NULL,
