@@ -97,8 +97,7 @@ enum err node_bucket_vouch(
 enum err node_bucket_open(
     struct node *node, uint16_t bucket, uint32_t closing, bool together) MUST_CHECK;
 
-/* A migration from Redis (modules/migration/record.h) locks numbered buckets that are together in MIGRATION_RANGE. */
-enum { MIGRATION_RANGE = 1 };
+/* A migration from Redis (modules/migration/record.h) locks numbered buckets that are together in SHARED_RANGE. */
 #define MIGRATION_KEY "state"
 /* Only a node with a replica of that range sees the lock. NODE_ALL_BUCKETS: that of any bucket. */
 enum node_lock node_bucket_lock(struct node *node, uint16_t bucket);

@@ -2,6 +2,7 @@
 
 #include "cluster/node/node_internal.h"
 #include "cluster/node/prefetch.h"
+#include "cluster/node/regroup.h"
 
 /* Reading: the committed state of a range with, for the pending view, what is proposed but not committed over it. */
 
@@ -78,14 +79,14 @@ enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
 {
     bool all = bucket == NODE_ALL_BUCKETS;
     if (!all &&
-        (node_bucket_range(node, bucket) != MIGRATION_RANGE || !node_is_database(node, bucket)))
+        (node_bucket_range(node, bucket) != SHARED_RANGE || !node_is_database(node, bucket)))
         return NODE_UNLOCKED;
-    if (engine_count_range(node->host.engine, MIGRATION_RANGE, MIGRATION_BUCKET) == 0 ||
-        (!node_has(node, MIGRATION_RANGE) && !node_serves(node, MIGRATION_RANGE)))
+    if (engine_count_range(node->host.engine, SHARED_RANGE, MIGRATION_BUCKET) == 0 ||
+        (!node_has(node, SHARED_RANGE) && !node_serves(node, SHARED_RANGE)))
         return NODE_UNLOCKED;
     struct value record;
-    enum err err = read_with_expired(node, NODE_PENDING, MIGRATION_RANGE, MIGRATION_BUCKET,
-        bytes_of_text(MIGRATION_KEY), &record);
+    enum err err = read_with_expired(
+        node, NODE_PENDING, SHARED_RANGE, MIGRATION_BUCKET, bytes_of_text(MIGRATION_KEY), &record);
     if (err == ERR_NOT_FOUND || node->config.decode_lock == NULL) return NODE_UNLOCKED;
     if (err != OK) return NODE_LOADING;
     return node->config.decode_lock(record.bytes, all ? bucket : node_database_of(node, bucket));

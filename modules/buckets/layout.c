@@ -368,7 +368,7 @@ static bool layout_execute(
         return execution_fail(execution, ANSWER_WRONG,
             "another restore of the bucket is unfinished; flush or drop the bucket first");
     }
-    for (uint16_t id = 0; execution->range == MIGRATION_RANGE && id < node_bucket_count(host->node);
+    for (uint16_t id = 0; execution->range == SHARED_RANGE && id < node_bucket_count(host->node);
         id++) {
         struct plan plan = plan_for_lock(host->node, id, true);
         if (plan.action == PLAN_REFUSE && bucket_set_has(&change.buckets, id))

@@ -7,7 +7,7 @@
 #include "types/collection/stream.h"
 #include "types/hll.h"
 
-/* MIGRATION APPLY runs at the leader of MIGRATION_RANGE, which has the record, all locked buckets and the functions. So
+/* MIGRATION APPLY runs at the leader of SHARED_RANGE, which has the record, all locked buckets and the functions. So
  * its commands need no routing. A source propagates only commands that have succeeded: any error here means that the
  * two sides differ, and aborts the transaction. */
 
@@ -107,7 +107,7 @@ static bool replay(
     one.answer.out = reply;
     one.execution = call->execution;
     if (!database_number(call, (int64_t)database, &one.bucket)) return false;
-    one.range = MIGRATION_RANGE;
+    one.range = SHARED_RANGE;
     one.view = NODE_PENDING;
     one.effects_before = node_txn_effects(call->node);
     one.outbox_before = call->host->outbox.size;
@@ -139,13 +139,13 @@ static struct plan check_lock(struct call *call, uint16_t database, const struct
     uint16_t bucket;
     PLAN_TRY(database_find(call, database, &bucket));
     if (old->phase == MIGRATION_NONE) return plan_refuse(ANSWER_WRONG, "no migration has begun");
-    if (node_bucket_range(node, bucket) != MIGRATION_RANGE ||
+    if (node_bucket_range(node, bucket) != SHARED_RANGE ||
         node_bucket_settings(node, bucket)->layout.attempt != 0)
         return plan_refusef(call, ANSWER_AGAIN, "bucket %u is not gathered yet", database);
     /* node_bucket_lock() relies on a committed record */
     if (migration_read(node, NODE_COMMITTED, &committed) != OK || committed.stamp != old->stamp)
         return plan_wait(RETRY_ORDER);
-    if (node_count(node, NODE_PENDING, MIGRATION_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
+    if (node_count(node, NODE_PENDING, SHARED_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
     PLAN_TRY(plan_wait_if(!node_counted(node), RETRY_TIME));
     return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", database);
 }
@@ -170,7 +170,7 @@ static void apply(struct call *call, const struct migration *old, struct migrati
     if (!sound) return;
     new->updated_ms = node_now_ms(call->node);
     migration_encode(new, &record);
-    if (migration_put(call, MIGRATION_RANGE, bytes_of_text(MIGRATION_KEY), &record,
+    if (migration_put(call, SHARED_RANGE, bytes_of_text(MIGRATION_KEY), &record,
             new->phase == MIGRATION_NONE ? new->updated_ms + ENDED_KEEP_MS : 0))
         reply_ok(call);
 }

@@ -9,7 +9,7 @@
 
 /* The rows of MIGRATION, and its small subcommands. COMMAND_CATALOG routes a command to the record's range. */
 
-_Static_assert((int)MIGRATION_RANGE == (int)CATALOG_RANGE && SHARED_SLOT == 0,
+_Static_assert((int)SHARED_RANGE == (int)CATALOG_RANGE && SHARED_SLOT == 0,
     "one range has the record, the functions and the gathered buckets");
 
 #define REQUEST_KEY "request"
@@ -33,7 +33,7 @@ static void run_get(struct call *call)
     static const char *const keys[] = {MIGRATION_KEY, REQUEST_KEY};
     struct value values[2] = {{.bytes = bytes_of("", 0)}, {.bytes = bytes_of("", 0)}};
     for (size_t i = 0; i < 2; i++) {
-        enum err err = node_get_in(call->node, call->view, MIGRATION_RANGE, MIGRATION_BUCKET,
+        enum err err = node_get_in(call->node, call->view, SHARED_RANGE, MIGRATION_BUCKET,
             bytes_of_text(keys[i]), &values[i]);
         if (err == OK || err == ERR_NOT_FOUND) continue;
         reply_unreadable(call, err);
@@ -48,7 +48,7 @@ static void run_request(struct call *call)
 {
     struct buffer record = {0};
     codec_put_bytes(&record, call->argv[2]);
-    if (migration_put(call, MIGRATION_RANGE, bytes_of_text(REQUEST_KEY), &record,
+    if (migration_put(call, SHARED_RANGE, bytes_of_text(REQUEST_KEY), &record,
             node_now_ms(call->node) + REQUEST_KEEP_MS))
         reply_ok(call);
 }
@@ -65,7 +65,7 @@ static void run_count(struct call *call)
     uint16_t bucket;
     if (bucket_argument(call, &bucket)) {
         answer_integer(
-            &call->answer, (int64_t)node_count(call->node, call->view, MIGRATION_RANGE, bucket));
+            &call->answer, (int64_t)node_count(call->node, call->view, SHARED_RANGE, bucket));
     }
 }
 
@@ -100,7 +100,7 @@ static const struct command_hooks apply_hooks = {.receive = receive, .prepare = 
 
 static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    return range != MIGRATION_RANGE || node_bucket_lock(host->node, bucket) == NODE_UNLOCKED;
+    return range != SHARED_RANGE || node_bucket_lock(host->node, bucket) == NODE_UNLOCKED;
 }
 
 struct module migration_module = {.may_regroup = may_regroup, .decode_lock = migration_decode_lock};

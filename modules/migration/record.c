@@ -63,14 +63,14 @@ enum err migration_read(struct node *node, enum node_view view, struct migration
     struct value record;
     *migration_out = (struct migration){0};
     enum err err = node_get_in(
-        node, view, MIGRATION_RANGE, MIGRATION_BUCKET, bytes_of_text(MIGRATION_KEY), &record);
+        node, view, SHARED_RANGE, MIGRATION_BUCKET, bytes_of_text(MIGRATION_KEY), &record);
     if (err != OK) return err == ERR_NOT_FOUND ? OK : err;
     return migration_decode(record.bytes, migration_out) ? OK : ERR_CORRUPT;
 }
 
 bool migration_observe(struct node *node, struct migration *migration_out)
 {
-    if (!node_has(node, MIGRATION_RANGE) ||
+    if (!node_has(node, SHARED_RANGE) ||
         migration_read(node, NODE_COMMITTED, migration_out) != OK ||
         migration_out->phase == MIGRATION_NONE)
         return false;

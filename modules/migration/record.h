@@ -4,6 +4,7 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/node.h"
 #include "cluster/node/read.h"
+#include "cluster/node/regroup.h"
 
 /* The state of the cluster's one migration from Redis. `duramen import` and `duramen follow` write it in the same
  * transaction as the data (docs/decisions/0086-migration-from-redis.md). */
