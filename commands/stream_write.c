@@ -181,7 +181,8 @@ struct trimming {
 };
 _Static_assert(sizeof(struct trimming) <= BUILD_STATE_SIZE, "it is the state of a build");
 
-/* Entries that have to stay are passed over, but not for ever: every XADD would pay for them. */
+/* Entries that have to stay are passed over, but not for ever: every XADD would pay for them. A replayed trim
+ * goes as far as its source did. */
 static bool trim_acknowledged(
     struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
 {
@@ -196,7 +197,7 @@ static bool trim_acknowledged(
     while (stream_group_next(stream, &group)) {
         if (stream_id_compare(group.last, span.last) < 0) span.last = group.last;
     }
-    while (done->removed < done->wanted && done->passed < PASSED_MAX &&
+    while (done->removed < done->wanted && (done->passed < PASSED_MAX || call->replays) &&
         stream_take(stream, &span, WALK_NO_VALUES, &entry)) {
         done->next = entry.id;
         if (!build_goes_on(call, 0)) return false;
@@ -238,23 +239,44 @@ static bool delete_references(
     return true;
 }
 
+/* Before a replayed trim of `count` entries: removes their pending entries. Redis keeps those of entries that were
+ * deleted earlier. */
+static bool delete_replayed_references(struct call *call, struct collection *stream, uint64_t count)
+{
+    struct stream_group group = {0};
+    struct stream_pending pending;
+    while (count > 0 && stream_group_next(stream, &group)) {
+        struct stream_span span = {stream_state(stream)->first, STREAM_ID_MAX};
+        while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending) &&
+            stream_rank(stream, pending.id) < count) {
+            if (!stream_find(stream, pending.id, NULL)) continue;
+            (void)stream_pending_remove(stream, group.number, pending.id);
+            if (!build_goes_on(call, 0)) return false;
+        }
+    }
+    return true;
+}
+
 /* Returns whether the trim has ended. */
 static bool continue_trim(
     struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
 {
     bool by_entry = trim->references == REFERENCES_NONE && stream_group_count(stream) > 0;
     if (!done->begun) {
-        done->begun = true;
         done->old_first =
             collection_count(stream) > 0 ? stream_state(stream)->first : STREAM_ID_MAX;
         done->wanted = trim->by == TRIM_NOT ? 0 : surplus(stream, trim);
         if (done->wanted > 0 && trim->about)
             done->wanted = whole_batches(call, stream, trim, done->wanted);
+        if (call->replays && trim->references == REFERENCES_DELETED &&
+            !delete_replayed_references(call, stream, done->wanted))
+            return false;
+        done->begun = true;
         done->removed = by_entry ? 0 : done->wanted;
         stream_cut(stream, done->removed);
     }
     if (by_entry) return done->wanted == 0 || trim_acknowledged(call, stream, trim, done);
-    return trim->references != REFERENCES_DELETED ||
+    return trim->references != REFERENCES_DELETED || call->replays ||
         (done->removed == 0 && trim->by != TRIM_BY_ID) ||
         delete_references(call, stream, trim, done);
 }

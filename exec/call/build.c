@@ -49,7 +49,7 @@ struct build {
     struct answer_failure failure;
     struct build_request request;
     uint16_t bucket;
-    bool in_script;
+    bool in_script, replays; /* as in its call */
     bool found; /* by a run of its command, once it was ready */
     bool follows_writes; /* of its own transaction */
     struct buffer sources; /* u16 bucket and key, for each */
@@ -365,6 +365,7 @@ static void run_slice(struct build *build)
     const struct position before = build->position;
     call.view = NODE_PENDING;
     call.in_script = build->in_script;
+    call.replays = build->replays;
     call.build = &slice;
     node_txn_begin(host->node);
     if (!before.finished && command != NULL) run_command(&call);
@@ -600,6 +601,7 @@ bool build_begin(const struct call *call, struct build_request request,
     build->request = (struct build_request){request.command, request.argc, build->argv};
     build->bucket = call->bucket;
     build->in_script = call->in_script;
+    build->replays = call->replays;
     build->follows_writes = call->in_exec;
     build->stamp = stamp;
     struct engine_stats stats;
