@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
@@ -348,7 +349,9 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
     if (state == NODE_BUCKET_GONE) return execution_fail(execution, ANSWER_WRONG, BUCKET_GONE_TEXT);
     if (bucket != ALL_BUCKETS || kind == FORWARD_CLEAR) {
         struct plan plan = dispatch_check_layout(node, execution, bucket);
-        if (plan.action == PLAN_PASS) plan = plan_for_lock(node, bucket, kind == FORWARD_CLEAR);
+        /* once SHARED_RANGE has accepted a FLUSHALL, a new lock must not stop it halfway */
+        if (plan.action == PLAN_PASS && (bucket != ALL_BUCKETS || execution->range == SHARED_RANGE))
+            plan = plan_for_lock(node, bucket, kind == FORWARD_CLEAR);
         if (plan.action == PLAN_PASS)
             plan = plan_for_restore(host, execution->range, bucket, kind == FORWARD_CLEAR);
         if (plan.action == PLAN_WAIT) return false;

@@ -424,6 +424,8 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         .writes = command->work == WORK_CLEAR,
         .may_have_run = command->work == WORK_CLEAR &&
             (command->scatter.may_have_run || mode_any_leaderless(node) != NULL),
+        /* range 1 refuses FLUSHALL if it has a locked bucket, which this node may not know */
+        .first_decides = command->bucket == ALL_BUCKETS,
         .mode = mode_of(node, command->bucket),
         .repeated = command->pattern.size,
         .wanted = adds_up(command) ? is_own : NULL,

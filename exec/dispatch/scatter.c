@@ -51,6 +51,16 @@ static bool ask_next(struct scatter *scatter, struct scatter_slot *slot)
     return err == OK;
 }
 
+static void fill_slots(struct scatter *scatter)
+{
+    ASSERT(scatter->running == 0);
+    for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
+        scatter->slots[i].scatter = scatter;
+        if (!ask_next(scatter, &scatter->slots[i]) || scatter->first_decides) break;
+        if ((i + 2) * scatter->repeated > SCATTER_REPEATED_MAX) break;
+    }
+}
+
 static void free_slots(struct scatter *scatter)
 {
     for (uint32_t i = 0; i < SCATTER_SLOTS; i++)
@@ -62,7 +72,10 @@ static const struct answer_failure *verdict(struct scatter *scatter)
 {
     ASSERT_IF(!scatter->failed, scatter->next > scatter->last);
     if (!scatter->failed) return NULL;
-    if (scatter->writes && scatter->may_have_run) {
+    /* a range checks its locks before it changes anything */
+    bool is_locked = scatter->first_decides &&
+        (scatter->failure.error == ANSWER_READ_ONLY || scatter->failure.error == ANSWER_LOADING);
+    if (scatter->writes && scatter->may_have_run && !is_locked) {
         scatter->failure = answer_failure_of(ANSWER_UNKNOWN,
             "some of the ranges have answered and some have not: it may have been applied in part");
     } else if (scatter->failure.text[0] == '\0') {
@@ -107,7 +120,13 @@ static void on_reply(void *ctx, struct rpc_reply *reply)
     } else if (!scatter->failed || scatter->writes) {
         take_reply(scatter, slot, reply->reader.rest);
     }
-    if (!slot->rpc.active) (void)ask_next(scatter, slot);
+    if (slot->rpc.active) return;
+    if (!scatter->first_decides) {
+        (void)ask_next(scatter, slot);
+    } else if (!scatter->failed) {
+        scatter->first_decides = false;
+        fill_slots(scatter);
+    }
     if (scatter->running > 0) return;
     free_slots(scatter);
     scatter->done(scatter, verdict(scatter));
@@ -127,11 +146,7 @@ enum err scatter_start(struct scatter *scatter)
     scatter->next = scatter->first;
     scatter->generation = node_bucket_generation(scatter->host->node);
     scatter->layouts = node_layout_clock(scatter->host->node);
-    for (uint32_t i = 0; i < SCATTER_SLOTS; i++) {
-        scatter->slots[i].scatter = scatter;
-        if (!ask_next(scatter, &scatter->slots[i])) break;
-        if ((i + 2) * scatter->repeated > SCATTER_REPEATED_MAX) break;
-    }
+    fill_slots(scatter);
     if (scatter->running > 0) return OK;
     free_slots(scatter);
     return ERR_NOMEM;

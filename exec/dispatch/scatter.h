@@ -26,6 +26,7 @@ struct scatter {
     bool writes; /* each range runs its request once */
     /* Some range may have applied the write. The owner sets this if even a request that fails may change data. */
     bool may_have_run;
+    bool first_decides; /* the other ranges are asked only after the first has succeeded */
     /* Of the bucket, or NULL. With MODE_MERGES a read asks this node's own replicas, once they have caught up. */
     const struct mode *mode;
     size_t repeated; /* bytes copied into each request; more means fewer requests at a time */

@@ -130,10 +130,12 @@ Test(keyspace, a_leader_empties_all_buckets_when_it_has_heard_of_the_newest)
     hear_of_bucket(&asker, BUCKET_LEADER);
     say("FLUSHALL");
     fake_node_answer(asker.node, &leader, NODE_REPLIED);
-    cr_assert_eq(asker.node->request_count, FAKE_RANGES);
+    cr_assert_eq(asker.node->request_count, 1, "range 1 may have a locked bucket");
     const struct node_request *request = asker.node->requests[0];
     cr_assert_not(execute(request->range, &request->body), "it would leave the new bucket's keys");
     hear_of_bucket(&leader, BUCKET_LEADER);
+    fake_node_answer(asker.node, &leader, NODE_REPLIED);
+    cr_assert_eq(asker.node->request_count, FAKE_RANGES - 1);
     answer_all();
     cr_assert(was_told("+OK"));
 }
