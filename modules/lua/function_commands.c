@@ -69,6 +69,10 @@ static bool fit_together(struct call *call, struct bytes libraries)
 static bool store(struct call *call, const struct buffer *libraries, bool takes_back)
 {
     struct bytes all = buffer_view(libraries);
+    if (!call->replays && node_bucket_lock(call->node, NODE_ALL_BUCKETS) != NODE_UNLOCKED) {
+        return answer_error(&call->answer, ANSWER_READ_ONLY,
+            "functions cannot be changed during a migration from Redis; `duramen status` shows it");
+    }
     if (libraries->failed) reply_no_memory(call);
     if (libraries->failed || !fit_together(call, all)) return false;
     enum err err = command_admit(call->node, call->command, all.size);
