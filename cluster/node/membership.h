@@ -19,6 +19,8 @@ enum {
     NODE_BROKEN = 64, /* the scrub has found a broken collection */
     NODE_SATURATED = 128, /* its event loop needs most of a core */
     NODE_BEHIND = 256, /* engine_is_behind() */
+    NODE_FOLLOWER_STOPPED = 1 << 14, /* buckets follow a Redis, but `duramen follow` does not run */
+    NODE_FOLLOWER_STALLED = 1 << 15, /* it runs, but does not keep up */
     NODE_CROSSSLOT = 1 << 16, /* times a bucket's id plus 1: it refuses commands of that bucket */
 };
 enum { NODE_TLS_PARTS = 3 };

@@ -29,11 +29,19 @@ struct migration {
     struct bytes position; /* where the command resumes, in a form of its own */
     uint64_t answered; /* the id of a request of `duramen follow --promote` */
     struct bytes answer;
+    /* A node of 0.8.0 drops the rest: */
+    bool
+        owns_functions; /* all libraries have come from the source, or the user has given them up */
+    bool has_skipped; /* some keys are left out, and only the running command knows which */
+    bool is_cut_off; /* the follower cannot reach a master of the source */
+    struct bytes
+        master; /* the address that it follows now; of a Redis Cluster, the first shard's */
 };
 
 void migration_encode(const struct migration *migration, struct buffer *out);
 bool migration_decode(struct bytes record, struct migration *migration_out);
-/* Decodes only the lock on a database, or on any for NODE_ALL_BUCKETS. A record that is cut off locks all. */
+/* Decodes only the lock on a database, or on any for NODE_ALL_BUCKETS. Every command asks, so the first 16
+ * databases need only the start of the record. What cannot be decoded is locked. */
 enum node_lock migration_decode_lock(struct bytes record, uint16_t database);
 /* Reads the record from the local replica. Without a record it is all zero. */
 enum err migration_read(
@@ -41,5 +49,7 @@ enum err migration_read(
 /* The same for reports: if the command has fallen silent, it is not `running` and the lag grows. False: this node knows
  * of no migration. */
 bool migration_observe(struct node *node, struct migration *migration_out);
+/* Returns NODE_FOLLOWER_STOPPED, NODE_FOLLOWER_STALLED or 0. Only the leader of the record's range reports these. */
+uint32_t migration_troubles(struct node *node);
 
 #endif

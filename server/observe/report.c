@@ -17,6 +17,7 @@
 #include "modules/buckets/auto_gather.h"
 #include "modules/jobs/job.h"
 #include "modules/leaderless/leaderless.h"
+#include "modules/migration/record.h"
 #include "server/core/tls.h"
 #include "server/observe/ignored.h"
 #include "server/observe/layout_advice.h"
@@ -87,7 +88,7 @@ static uint32_t troubles_of(struct server *server, const struct engine_stats *en
     uint64_t refused_ns = auto_gather_last_refusal(&server->op, &bucket);
     if (refused_ns != 0 && server->now_ns - refused_ns < 60 * SECOND)
         troubles |= NODE_CROSSSLOT * (bucket + 1u);
-    return troubles;
+    return troubles | migration_troubles(server->node);
 }
 
 /* Tells the other members how this one is doing. */

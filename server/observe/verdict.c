@@ -323,6 +323,19 @@ static void note_stalled_backup(struct server *server, struct verdict *verdict)
         age_s);
 }
 
+static void note_follower(const struct verdict_watch *watch, struct verdict *verdict)
+{
+    uint32_t troubles = 0;
+    for (uint32_t i = 0; i < watch->count; i++)
+        troubles |= watch->surveyed[i].load.troubles;
+    if ((troubles & (NODE_FOLLOWER_STOPPED | NODE_FOLLOWER_STALLED)) == 0) return;
+    NOTE(verdict, "the follower of Redis has stalled, so its buckets are out of date: %s",
+        (troubles & NODE_FOLLOWER_STOPPED) != 0
+            ? "`duramen follow` is not running; start it again, or end it with --promote or "
+              "--cancel"
+            : "its lag is over 5 s; see the output of `duramen follow`");
+}
+
 void verdict_take(struct server *server, struct verdict *verdict_out)
 {
     const struct verdict_watch *watch = look(server);
@@ -330,6 +343,7 @@ void verdict_take(struct server *server, struct verdict *verdict_out)
         diagnosis_conclude(&watch->diagnosis, verdict_out);
         ignored_add_notes(server, watch->surveyed, watch->count, verdict_out);
         note_stalled_backup(server, verdict_out);
+        note_follower(watch, verdict_out);
         layout_add_notes(server, watch->surveyed, watch->count, verdict_out);
         return;
     }
