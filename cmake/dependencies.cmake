@@ -36,7 +36,8 @@ library(URING liburing-dev 2.3 liburing) # io_uring_prep_recv_multishot
 library(JANSSON libjansson-dev 2.7 jansson) # json_string_length
 library(SODIUM libsodium-dev 1.0.15 libsodium) # Argon2id in crypto_pwhash_str
 library(XXHASH libxxhash-dev 0.8.0 libxxhash) # the final hash values of XXH3
-library(ZSTD libzstd-dev 1.3.0 libzstd) # ZSTD_getFrameContentSize
+library(ZSTD libzstd-dev 1.4.0 libzstd) # ZSTD_DCtx_setParameter
+library(ZLIB zlib1g-dev 1.2.6 zlib) # ZLIB_CONST
 library(CURL libcurl4-openssl-dev 7.85 libcurl) # CURLOPT_PROTOCOLS_STR
 library(EDIT libedit-dev 3.1 libedit) # wide characters
 library(SECCOMP libseccomp-dev 2.5 libseccomp) # SCMP_FLTATR_CTL_SSB

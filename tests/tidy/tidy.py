@@ -109,7 +109,8 @@ THIRD_PARTY = {
     "openssl/": r"tls/\w+\.[ch]|modules/lua/sandbox/sha1\.c|cli/backup/s3_sign\.c|tests/.*",
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"modules/lua/sandbox/\w+\.[ch]",
-    "zstd.h": r"storage/archive/backup_format\.c",
+    "zlib.h": r"cli/migration/unpack\.c",
+    "zstd.h": r"storage/archive/backup_format\.c|cli/migration/unpack\.c",
     "zstd_errors.h": r"storage/archive/backup_format\.c",
     "histedit.h": r"cli/client/prompt_editor\.c",
     "curl/curl.h": r"cli/(common/client_http|backup/s3)\.c",
@@ -169,7 +170,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
     # verify reads damaged pages in a child that may die of it; so may a run of the simulator, which has no LMDB;
     # and posix_spawn cannot tie a command to its parent's life
     # a continuous backup has no LMDB either, and makes its full backups in a child
-    ("fork", r"cli/backup/continuous\.c|storage/archive/verify\.c|sim/sim_campaign\.c|cli/common/guard\.c|tests/.*"),
+    ("fork", r"cli/backup/continuous\.c|storage/archive/verify\.c|sim/sim_campaign\.c|cli/(common/guard|migration/scratch_node)\.c|tests/.*"),
     ("vfork", r"modules/jobs/child\.c|tests/.*"),  # posix_spawn cannot set limits
     ("pthread_create", r"base/thread\.c|tests/.*"),
     ("system", r"tests/.*"),
