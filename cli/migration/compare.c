@@ -3,40 +3,44 @@
 #include "base/hash.h"
 #include "base/text.h"
 #include "cli/migration/follower.h"
+#include "types/collection/stream.h"
 #include "types/hll.h"
 
 /* Both sides get the same commands, in three rounds: for type and expiry, for the size, and for the content. A digest
  * of the replies stands for a key. Of a large value only the size and the ends are compared, as it may have to be read
- * while writers are paused. */
+ * while writers are paused.
+ *
+ * A reply counts against the source's maxmemory. So the target is asked first, which tells the size of each reply, and
+ * the source gets only as many commands at once as fit into a *window*. A value that exceeds it is read in pages. */
 
-enum { WHOLE_MAX = 1000, QUERIES_MAX = 3, SKEW_MS = 1000, NO_KEY = -2 };
+enum { WHOLE_MAX = 1000, TAIL = 100, SKEW_MS = 1000, NO_KEY = -2 };
+enum { WINDOW_MIN = 16 << 10 /* holds a HyperLogLog */, WINDOW_MAX = 256 << 10 };
 
 /* How the elements of a reply enter the digest. */
-enum digest { IN_ORDER, AS_STRING, AS_SCORED, AS_SET, AS_HASH, AS_GROUPS };
+enum digest { IN_ORDER, AS_STRING, AS_SCORED, AS_SET, AS_HASH, AS_GROUPS, IGNORED };
 
 struct query {
     const char *command, *arguments;
     enum digest digest;
-    enum { ALWAYS, IF_SMALL, IF_LARGE } when;
 };
 
 static const struct type_queries {
     const char *name;
-    struct query size, content[QUERIES_MAX];
+    struct query size, whole, page;
+    const char *scan; /* lists the members for `page`; NULL: `page` takes a range */
 } types[] = {
-    {"string", {0}, {{"GET", "", AS_STRING, ALWAYS}}},
-    {"list", {"LLEN", "", IN_ORDER, ALWAYS},
-        {{"LRANGE", "0 999", IN_ORDER, ALWAYS}, {"LRANGE", "-100 -1", IN_ORDER, IF_LARGE}}},
-    {"set", {"SCARD", "", IN_ORDER, ALWAYS}, {{"SMEMBERS", "", AS_SET, IF_SMALL}}},
-    {"hash", {"HLEN", "", IN_ORDER, ALWAYS}, {{"HGETALL", "", AS_HASH, IF_SMALL}}},
-    {"zset", {"ZCARD", "", IN_ORDER, ALWAYS},
-        {{"ZRANGE", "0 999 WITHSCORES", AS_SCORED, ALWAYS},
-            {"ZRANGE", "-100 -1 WITHSCORES", AS_SCORED, IF_LARGE}}},
-    {"stream", {"XLEN", "", IN_ORDER, ALWAYS},
-        {{"XRANGE", "- + COUNT 1000", IN_ORDER, ALWAYS},
-            {"XREVRANGE", "+ - COUNT 100", IN_ORDER, IF_LARGE},
-            {"XINFO GROUPS", "", AS_GROUPS, ALWAYS}}},
+    {"string", {"STRLEN", "", IGNORED}, {"GET", "", AS_STRING}, {"GETRANGE", "", IN_ORDER}, NULL},
+    {"stream", {"XLEN", "", IN_ORDER}, {"XRANGE", "- + COUNT 1000", IN_ORDER},
+        {"XRANGE", "", IN_ORDER}, NULL},
+    {"hash", {"HLEN", "", IN_ORDER}, {"HGETALL", "", AS_HASH}, {"HGET", "", IN_ORDER}, "HSCAN"},
+    {"set", {"SCARD", "", IN_ORDER}, {"SMEMBERS", "", AS_SET}, {"SISMEMBER", "", IN_ORDER},
+        "SSCAN"},
+    {"list", {"LLEN", "", IN_ORDER}, {"LRANGE", "0 999", IN_ORDER}, {"LRANGE", "", IN_ORDER}, NULL},
+    {"zset", {"ZCARD", "", IN_ORDER}, {"ZRANGE", "0 999 WITHSCORES", AS_SCORED},
+        {"ZRANGE", "WITHSCORES", AS_SCORED}, NULL},
 };
+static const struct type_queries *const strings = &types[0], *const streams = &types[1],
+                                        *const hashes = &types[2];
 
 /* What one side has replied to a query. */
 struct result {
@@ -45,16 +49,39 @@ struct result {
     const struct type_queries *type;
 };
 
-struct round {
-    struct buffer request;
-    bool is_hash[COMPARED_MAX]; /* in the target */
-    size_t count;
-    struct {
-        size_t key;
-        enum digest digest;
-        struct result source, target;
-    } queries[COMPARED_MAX * QUERIES_MAX];
+struct compared_key {
+    struct bytes name;
+    const struct type_queries *type; /* in the target */
+    uint64_t size; /* at the source */
+    bool is_gone, is_paged, differs;
 };
+
+struct sent_query {
+    struct compared_key *key;
+    enum digest digest;
+    size_t start, end; /* in the request */
+    size_t cost; /* bytes of the query or of its reply; SIZE_MAX: the target has refused it */
+    struct result source, target;
+};
+
+struct round {
+    struct feed *feed;
+    uint64_t database;
+    struct buffer request;
+    ARRAY(struct sent_query) queries;
+};
+
+size_t compare_window(const struct feed *feed)
+{
+    uint64_t share = feed->room / 16;
+    return share < WINDOW_MIN ? WINDOW_MIN : share < WINDOW_MAX ? share : WINDOW_MAX;
+}
+
+/* The source may have removed what expires up to this time. */
+static int64_t expired_by_ms(const struct follower *follower)
+{
+    return cli_wall_ms() + follower->clock_ahead_ms + SKEW_MS;
+}
 
 /* Servers print scores differently, and encode the same HyperLogLog differently. */
 static uint64_t hash_piece(
@@ -101,127 +128,371 @@ static struct result result_of(struct bytes reply, enum digest digest)
     return result;
 }
 
-static void begin_round(struct round *round, uint64_t database)
+/* ---- rounds ---- */
+
+static void begin_round(struct round *round)
 {
-    round->request.size = round->count = 0;
-    request_add(&round->request, "SELECT", NULL, figure_of(database).text);
+    round->request.size = round->queries.count = 0;
+    request_add(&round->request, "SELECT", NULL, figure_of(round->database).text);
 }
 
-static void add_query(struct round *round, const struct query *query, const struct bytes *keys,
-    size_t key, bool is_large)
+/* With a member, that is the only argument behind the key. */
+static void add_query(
+    struct round *round, struct query query, struct compared_key *key, const struct bytes *member)
 {
-    if (query->command == NULL || query->when == (is_large ? IF_SMALL : IF_LARGE)) return;
-    request_add(&round->request, query->command, &keys[key], query->arguments);
-    round->queries[round->count].key = key;
-    round->queries[round->count++].digest = query->digest;
+    struct buffer *request = &round->request;
+    size_t start = request->size;
+    if (member == NULL) {
+        request_add(request, query.command, &key->name, query.arguments);
+    } else {
+        resp_array(request, 3);
+        resp_bulk(request, bytes_of_text(query.command));
+        resp_bulk(request, key->name);
+        resp_bulk(request, *member);
+    }
+    struct sent_query *sent = ARRAY_ADD(&round->queries);
+    if (sent == NULL) request->failed = true;
+    if (sent != NULL) {
+        *sent = (struct sent_query){
+            .key = key, .digest = query.digest, .start = start, .end = request->size};
+    }
 }
 
-/* A key may have changed its type since the last round, so a refusal is only a difference. */
 static enum client_outcome take_target(struct client_resp *resp, void *ctx)
 {
     struct round *round = ctx;
     enum client_outcome outcome = client_resp_await(resp);
-    for (size_t i = 0; i < round->count && outcome == CLIENT_DONE; i++) {
+    for (size_t i = 0; i < round->queries.count && outcome == CLIENT_DONE; i++) {
+        struct sent_query *query = &round->queries.at[i];
+        size_t asked = query->end - query->start;
         outcome = client_resp_await(resp);
-        round->queries[i].target = result_of(resp->reply, round->queries[i].digest);
+        query->target = result_of(resp->reply, query->digest);
+        query->cost = outcome != CLIENT_DONE ? SIZE_MAX
+            : asked > resp->reply.size       ? asked
+                                             : resp->reply.size;
         if (outcome == CLIENT_REFUSED) outcome = CLIENT_DONE;
     }
     return outcome;
 }
 
-static enum err run_round(
-    struct round *round, struct client_resp *source, struct target *target, bool *differ_out)
+/* Leaves the last reply in the target's connection. */
+static enum err ask_target(struct round *round)
 {
-    if (round->count == 0) return OK;
-    if (!client_resp_write(source, &round->request)) return ERR_AGAIN;
-    if (!target_exchange(target, &round->request, take_target, round)) return ERR_CLOSED;
-    if (source_await(source) != CLIENT_DONE) return ERR_AGAIN;
-    for (size_t i = 0; i < round->count; i++) {
-        bool is_done = source_await(source) == CLIENT_DONE;
-        bool is_lacking =
-            client_resp_said(source, "ERR unknown command `PEXPIRETIME"); /* before Redis 7.0 */
-        if (!is_done && !is_lacking && !client_resp_said(source, "WRONGTYPE") &&
-            !client_resp_said(source, "ERR no such key"))
-            return ERR_AGAIN;
-        round->queries[i].source = result_of(source->reply, round->queries[i].digest);
-        if (!is_lacking &&
-            (!is_done || round->queries[i].source.digest != round->queries[i].target.digest))
-            differ_out[round->queries[i].key] = true;
+    struct follower *follower = round->feed->follower;
+    if (round->queries.count == 0) return round->request.failed ? ERR_NOMEM : OK;
+    TRY(follower_tick(follower, false));
+    return target_exchange(&follower->target, &round->request, take_target, round) ? OK
+                                                                                   : ERR_CLOSED;
+}
+
+/* A key may have changed its type since the last round, so such a refusal is only a difference. */
+static enum err take_source(struct client_resp *source, struct sent_query *query)
+{
+    bool is_done = source_await(source) == CLIENT_DONE;
+    if (client_resp_said(source, "ERR unknown command `PEXPIRETIME"))
+        return OK; /* before Redis 7.0 */
+    if (!is_done && !client_resp_said(source, "WRONGTYPE") &&
+        !client_resp_said(source, "ERR no such key"))
+        return ERR_AGAIN;
+    query->source = result_of(source->reply, query->digest);
+    if (!is_done || (query->digest != IGNORED && query->source.digest != query->target.digest))
+        query->key->differs = true;
+    return OK;
+}
+
+/* After ask_target(). A query that exceeds the window is left to paging if `may_page`, and else sent alone. */
+static enum err ask_source(struct round *round, bool may_page)
+{
+    struct feed *feed = round->feed;
+    size_t window = compare_window(feed);
+    for (size_t first = 0, end = 1; first < round->queries.count; first = end++) {
+        struct sent_query *queries = round->queries.at;
+        size_t cost = queries[first].cost;
+        if (cost > window && may_page) {
+            queries[first].key->is_paged = true;
+        } else if (cost == SIZE_MAX) {
+            queries[first].key->differs = true;
+        } else if (cost > window && cost > feed->room / 4) {
+            feed->follower->has_spared_source = true;
+        } else {
+            while (
+                end < round->queries.count && cost < window && queries[end].cost <= window - cost)
+                cost += queries[end++].cost;
+            struct buffer part = {.at = round->request.at,
+                .head = queries[first].start,
+                .size = queries[end - 1].end};
+            if (!client_resp_write(&feed->control, &part)) return ERR_AGAIN;
+            for (size_t i = first; i < end; i++)
+                TRY(take_source(&feed->control, &queries[i]));
+            TRY(follower_tick(feed->follower, false));
+        }
     }
     return OK;
 }
 
+static enum err ask_both(struct round *round, bool may_page)
+{
+    TRY(ask_target(round));
+    return ask_source(round, may_page);
+}
+
+/* ---- pages ---- */
+
+/* Returns where a stream continues behind the entries of this reply. */
+static struct stream_id next_id(struct bytes reply, bool is_reverse)
+{
+    struct answer_piece head;
+    struct stream_id id = {0};
+    for ((void)reply_take(&reply, &head); reply_take(&reply, &head); (void)reply_skip(&reply)) {
+        struct bytes sequence = reply_skip(&reply).text, ms;
+        (void)text_cut(&sequence, '-', &ms);
+        (void)bytes_decimal(ms, UINT64_MAX, &id.ms);
+        (void)bytes_decimal(sequence, UINT64_MAX, &id.sequence);
+    }
+    (void)(is_reverse ? stream_id_decrement : stream_id_increment)(&id);
+    return id;
+}
+
+/* Compares the elements or bytes from `first` up to `end`. A span of a stream begins or ends with the stream. */
+static enum err compare_span(
+    struct round *round, struct compared_key *key, uint64_t first, uint64_t end)
+{
+    size_t window = compare_window(round->feed);
+    bool is_stream = key->type == streams, is_reverse = is_stream && first > 0;
+    struct stream_id id = is_reverse ? STREAM_ID_MAX : STREAM_ID_MIN;
+    for (uint64_t count = key->type == strings ? window / 2 : 8; first < end && !key->differs;) {
+        char range[128];
+        struct query query = {
+            is_reverse ? "XREVRANGE" : key->type->page.command, range, key->type->page.digest};
+        if (count > end - first) count = end - first;
+        if (is_stream) {
+            snprintf(range, sizeof range, "%s-%s %s COUNT %s", figure_of(id.ms).text,
+                figure_of(id.sequence).text, is_reverse ? "-" : "+", figure_of(count).text);
+        } else {
+            snprintf(range, sizeof range, "%s %s %s", figure_of(first).text,
+                figure_of(first + count - 1).text, key->type->page.arguments);
+        }
+        begin_round(round);
+        add_query(round, query, key, NULL);
+        TRY(ask_target(round));
+        size_t cost = round->queries.at[0].cost;
+        if (cost <= window || count == 1) {
+            if (is_stream) id = next_id(round->feed->follower->target.resp.reply, is_reverse);
+            TRY(ask_source(round, false));
+            first += count;
+        }
+        count = count * (window * 3 / 4) / cost;
+        if (count == 0) count = 1;
+    }
+    return OK;
+}
+
+/* The two sides scan in different orders. Their sizes are equal, so it is enough to look up the target's members. */
+static enum err compare_members(struct round *round, struct compared_key *key)
+{
+    uint64_t cursor = 0;
+    do {
+        char arguments[64];
+        struct answer_piece piece;
+        snprintf(
+            arguments, sizeof arguments, "%s COUNT %d", figure_of(cursor).text, (int)WHOLE_MAX);
+        begin_round(round);
+        add_query(round, (struct query){key->type->scan, arguments, IGNORED}, key, NULL);
+        TRY(ask_target(round));
+        key->differs = round->queries.at[0].cost == SIZE_MAX;
+        struct bytes reply = round->feed->follower->target.resp.reply;
+        begin_round(round);
+        for (int i = 0; reply_take(&reply, &piece); i++) {
+            if (i == 1) (void)bytes_decimal(piece.text, UINT64_MAX, &cursor);
+            if (i > 2 && (key->type != hashes || i % 2 == 1))
+                add_query(round, key->type->page, key, &piece.text);
+        }
+        TRY(ask_both(round, false));
+    } while (cursor != 0 && !key->differs);
+    return OK;
+}
+
+static enum err compare_pages(struct round *round, struct compared_key *key)
+{
+    /* one more byte shows whether the target's string is longer */
+    if (key->type == strings) return compare_span(round, key, 0, key->size + 1);
+    if (key->type->scan != NULL) return key->size <= WHOLE_MAX ? compare_members(round, key) : OK;
+    if (key->size <= WHOLE_MAX) return compare_span(round, key, 0, key->size);
+    TRY(compare_span(round, key, 0, WHOLE_MAX));
+    return compare_span(round, key, key->size - TAIL, key->size);
+}
+
+/* ---- keys ---- */
+
 /* A source hides an expired field long before it deletes it, so such a hash cannot be compared. */
-static enum err excuse_expired_fields(struct round *round, struct target *target, uint64_t database,
-    const struct bytes *keys, size_t count, bool *differ)
+static enum err excuse_expired_fields(struct round *round, struct compared_key *keys, size_t count)
 {
     /* spaces would split it into arguments */
     static const char script[] =
         "EVAL_RO for\t_,field\tin\tipairs(redis.call('HKEYS',KEYS[1]))do\t"
         "local\tms=redis.call('HPEXPIRETIME',KEYS[1],'FIELDS',1,field)[1]"
         "if(ms>0)and(ms<=tonumber(ARGV[1]))then\treturn(1)end\tend\treturn(0) 1";
-    struct figure soon = figure_of((uint64_t)cli_wall_ms() + SKEW_MS);
-    begin_round(round, database);
-    for (size_t i = 0; i < count; i++) {
-        if (differ[i] && round->is_hash[i]) {
-            add_query(
-                round, &(struct query){.command = script, .arguments = soon.text}, keys, i, false);
-        }
+    struct figure soon = figure_of((uint64_t)expired_by_ms(round->feed->follower));
+    begin_round(round);
+    for (struct compared_key *key = keys; key < keys + count; key++) {
+        if (key->differs && key->type == hashes)
+            add_query(round, (struct query){script, soon.text, IGNORED}, key, NULL);
     }
-    if (round->count > 0 && !target_exchange(target, &round->request, take_target, round))
-        return ERR_CLOSED;
-    for (size_t i = 0; i < round->count; i++)
-        differ[round->queries[i].key] = round->queries[i].target.number != 1;
+    TRY(ask_target(round));
+    for (size_t i = 0; i < round->queries.count; i++)
+        round->queries.at[i].key->differs = round->queries.at[i].target.number != 1;
     return OK;
 }
 
-static enum err compare(struct round *round, struct client_resp *source, struct target *target,
-    uint64_t database, const struct bytes *keys, size_t count, bool *differ_out)
+static bool is_open(const struct compared_key *key)
 {
-    const struct type_queries *type[COMPARED_MAX];
-    bool is_large[COMPARED_MAX] = {0};
-    begin_round(round, database);
-    for (size_t i = 0; i < count; i++) {
-        differ_out[i] = false;
-        add_query(round, &(struct query){.command = "TYPE", .arguments = ""}, keys, i, false);
-        add_query(
-            round, &(struct query){.command = "PEXPIRETIME", .arguments = ""}, keys, i, false);
-    }
-    TRY(run_round(round, source, target, differ_out));
-    for (size_t i = 0; i < count; i++) {
-        int64_t expires_ms = round->queries[2 * i + 1].target.number;
-        const struct type_queries *ours = round->queries[2 * i].target.type;
-        round->is_hash[i] = ours != NULL && strcmp(ours->name, "hash") == 0;
-        type[i] = differ_out[i] ? NULL : round->queries[2 * i].source.type;
-        /* a paused source hides an expired key, but does not delete it */
-        if (expires_ms > 0 && expires_ms <= cli_wall_ms() + SKEW_MS &&
-            round->queries[2 * i + 1].source.number == NO_KEY)
-            differ_out[i] = false;
-    }
-    begin_round(round, database);
-    for (size_t i = 0; i < count; i++) {
-        if (type[i] != NULL) add_query(round, &type[i]->size, keys, i, false);
-    }
-    TRY(run_round(round, source, target, differ_out));
-    for (size_t i = 0; i < round->count; i++)
-        is_large[round->queries[i].key] = round->queries[i].source.number > WHOLE_MAX;
-    begin_round(round, database);
-    for (size_t i = 0; i < count * QUERIES_MAX; i++) {
-        size_t key = i / QUERIES_MAX;
-        if (type[key] != NULL && !differ_out[key])
-            add_query(round, &type[key]->content[i % QUERIES_MAX], keys, key, is_large[key]);
-    }
-    return run_round(round, source, target, differ_out);
+    return key->type != NULL && !key->differs && !key->is_gone;
 }
 
-enum err compare_keys(struct client_resp *source, struct target *target, uint64_t database,
-    const struct bytes *keys, size_t count, bool *differ_out)
+static enum err compare_types(struct round *round, struct compared_key *keys, size_t count)
 {
-    struct round *round = calloc(1, sizeof *round);
-    if (round == NULL) return ERR_NOMEM;
-    enum err err = compare(round, source, target, database, keys, count, differ_out);
-    if (err == OK) err = excuse_expired_fields(round, target, database, keys, count, differ_out);
-    buffer_deinit(&round->request);
-    free(round);
+    begin_round(round);
+    for (size_t i = 0; i < count; i++) {
+        add_query(round, (struct query){"TYPE", "", IN_ORDER}, &keys[i], NULL);
+        add_query(round, (struct query){"PEXPIRETIME", "", IN_ORDER}, &keys[i], NULL);
+    }
+    TRY(ask_both(round, false));
+    for (size_t i = 0; i + 1 < round->queries.count; i += 2) {
+        const struct sent_query *expiry = &round->queries.at[i + 1];
+        struct compared_key *key = expiry->key;
+        key->type = round->queries.at[i].target.type;
+        /* a paused source or a replica hides an expired key, but does not delete it */
+        key->is_gone = expiry->source.number == NO_KEY && expiry->target.number > 0 &&
+            expiry->target.number <= expired_by_ms(round->feed->follower);
+        if (key->is_gone) key->differs = false;
+    }
+    return OK;
+}
+
+static enum err compare_sizes(struct round *round, struct compared_key *keys, size_t count)
+{
+    size_t window = compare_window(round->feed);
+    begin_round(round);
+    for (struct compared_key *key = keys; key < keys + count; key++) {
+        if (!is_open(key)) continue;
+        if (key->type == streams)
+            add_query(round, (struct query){"XINFO GROUPS", "", AS_GROUPS}, key, NULL);
+        add_query(round, key->type->size, key, NULL);
+    }
+    TRY(ask_both(round, false));
+    for (size_t i = 0; i < round->queries.count; i++)
+        round->queries.at[i].key->size = (uint64_t)round->queries.at[i].source.number;
+    /* an estimate spares the target most of the replies that would turn out too large */
+    begin_round(round);
+    for (struct compared_key *key = keys; key < keys + count; key++) {
+        key->is_paged = key->size > (key->type == strings ? window : WHOLE_MAX);
+        if (is_open(key) && !key->is_paged && key->type != strings)
+            add_query(round, (struct query){"MEMORY USAGE", "", IGNORED}, key, NULL);
+    }
+    TRY(ask_target(round));
+    for (size_t i = 0; i < round->queries.count; i++)
+        round->queries.at[i].key->is_paged = round->queries.at[i].target.number > (int64_t)window;
+    return OK;
+}
+
+static enum err compare(struct round *round, struct compared_key *keys, size_t count)
+{
+    struct client_resp *source = &round->feed->control;
+    if (!source_send(source, "SELECT", figure_of(round->database).text) ||
+        source_await(source) != CLIENT_DONE)
+        return ERR_AGAIN;
+    TRY(compare_types(round, keys, count));
+    TRY(compare_sizes(round, keys, count));
+    begin_round(round);
+    for (struct compared_key *key = keys; key < keys + count; key++) {
+        if (is_open(key) && !key->is_paged) add_query(round, key->type->whole, key, NULL);
+    }
+    TRY(ask_both(round, true));
+    for (struct compared_key *key = keys; key < keys + count; key++) {
+        if (is_open(key) && key->is_paged) TRY(compare_pages(round, key));
+    }
+    return excuse_expired_fields(round, keys, count);
+}
+
+enum err compare_keys(
+    struct feed *feed, uint64_t database, const struct bytes *keys, size_t count, bool *differ_out)
+{
+    struct round round = {.feed = feed, .database = database};
+    struct compared_key compared[COMPARED_MAX] = {0};
+    for (size_t i = 0; i < count; i++)
+        compared[i].name = keys[i];
+    enum err err = compare(&round, compared, count);
+    for (size_t i = 0; i < count; i++)
+        differ_out[i] = compared[i].differs;
+    buffer_deinit(&round.request);
+    free(round.queries.at);
     return err;
+}
+
+/* ---- expiry ----
+ *
+ * A source propagates expiry as DEL, UNLINK or HDEL, as if a client had sent them. Its statistics do not tell the two
+ * apart: a replica has none, and one HDEL may stand for many fields. But the target still has the deadlines. */
+
+struct probes {
+    const struct follower *follower;
+    size_t count, expired;
+};
+
+static enum client_outcome take_deadlines(struct client_resp *resp, void *ctx)
+{
+    struct probes *probes = ctx;
+    probes->expired = 0;
+    for (size_t i = 0; i < probes->count; i++) {
+        enum client_outcome outcome = client_resp_await(resp);
+        if (outcome != CLIENT_DONE) return outcome;
+        outcome = client_resp_await(resp);
+        if (outcome != CLIENT_DONE && outcome != CLIENT_REFUSED) return outcome;
+        bool has_expired = outcome == CLIENT_DONE;
+        struct answer_piece time;
+        for (struct bytes rest = resp->reply; reply_take(&rest, &time);) {
+            if (time.number == -1 || time.number > expired_by_ms(probes->follower))
+                has_expired = false;
+        }
+        probes->expired += has_expired;
+    }
+    return CLIENT_DONE;
+}
+
+bool compare_count_expiries(void *ctx, struct bytes commands)
+{
+    struct follower *follower = ctx;
+    struct probes probes = {.follower = follower};
+    struct command_reader reader = {.rest = commands};
+    struct buffer request = {0};
+    struct bytes hash = {0}; /* of the last command, if that is an HDEL */
+    while (commands_next(&reader)) {
+        const struct bytes *argv = reader.argv.at;
+        size_t argc = reader.argv.count;
+        bool is_key = argc == 2 && (argument_is(argv[0], "del") || argument_is(argv[0], "unlink"));
+        /* a source may also delete the hash whose last field has expired */
+        bool ends_hash = is_key && hash.at != NULL && bytes_equal(hash, argv[1]);
+        follower->expiries += ends_hash;
+        hash = argument_is(argv[0], "hdel") ? argv[1] : (struct bytes){0};
+        if (is_key ? ends_hash : hash.at == NULL) continue;
+        probes.count++;
+        request_add(&request, "SELECT", NULL, figure_of(reader.database).text);
+        if (is_key) {
+            request_add(&request, "PEXPIRETIME", &argv[1], "");
+            continue;
+        }
+        struct figure count = figure_of(argc - 2);
+        const struct bytes head[] = {bytes_of_text("HPEXPIRETIME"), argv[1],
+            bytes_of_text("FIELDS"), bytes_of_text(count.text)};
+        resp_array(&request, argc + 2);
+        for (size_t i = 0; i < argc + 2; i++)
+            resp_bulk(&request, i < 4 ? head[i] : argv[i - 2]);
+    }
+    bool sound = reader.rest.size == 0 &&
+        (probes.count == 0 ||
+            target_exchange(&follower->target, &request, take_deadlines, &probes));
+    follower->expiries += probes.expired;
+    buffer_deinit(&request);
+    free(reader.argv.at);
+    return sound;
 }

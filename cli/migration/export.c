@@ -7,6 +7,7 @@
 
 #include "base/file.h"
 #include "cli/backup/backup.h"
+#include "cli/migration/scratch_node.h"
 #include "cli/migration/target.h"
 
 /* duramen export: fetches a backup, and converts it on this machine. */
@@ -15,6 +16,7 @@ struct export_input {
     struct operator_input operator;
     enum rdb_target target;
     const char *bucket;
+    bool skip, is_for_import;
 };
 
 struct download {
@@ -60,6 +62,8 @@ static bool export_to(struct download *self, struct export_input *input, int fd)
     struct export_config config = {.folder = cli_temporary_folder(),
         .target = input->target,
         .bucket = input->bucket,
+        .skips = input->skip,
+        .is_for_import = input->is_for_import,
         .write = write_out,
         .note = print_note,
         .ctx = self};
@@ -83,6 +87,14 @@ static bool export_to(struct download *self, struct export_input *input, int fd)
     return done &&
         (fsync(fd) == 0 || errno == EINVAL || errno == ENOTSUP ||
             cli_complain("%s cannot be synced: %m; check its disk", input->operator.out));
+}
+
+bool export_for_import(const struct operator_input *access, int fd)
+{
+    struct export_input input = {
+        .operator= * access, .target = RDB_FOR_REDIS_8, .is_for_import = true};
+    input.operator.out = cli_temporary_folder();
+    return export_to(&(struct download){0}, &input, fd);
 }
 
 static bool export_to_path(struct download *self, struct export_input *input)
@@ -135,9 +147,12 @@ static int run_export(const struct command_line *line)
 static const struct option_spec options[] = {NODE_OPTIONS,
     {"out", "FILE", OPTION_PATH, INPUT(out), "", "the RDB file; - is standard output"},
     {"for", "SERVER", OPTION_CHOICE, OPTION_FIELD(struct export_input, target), "any",
-        "redis-7, redis-8 or valkey: needed for hash fields that expire, which redis-7 makes "
+        "redis-7, redis-8, redis-8.0 or valkey: needed for hash fields that expire, which redis-7 "
+        "makes "
         "permanent",
-        .words = "any|redis-7|redis-8|valkey"},
+        .words = "any|redis-7|redis-8|valkey|redis-8.0"},
+    {"skip-unsupported", NULL, OPTION_SWITCH, OPTION_FIELD(struct export_input, skip), "",
+        "leave out the libraries that Redis cannot load, and name them"},
     {"bucket", "NAME", OPTION_TEXT, 'b', OPTION_FIELD(struct export_input, bucket), "",
         "only this bucket, as database 0"},
     {0}};

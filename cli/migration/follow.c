@@ -12,7 +12,7 @@ enum { POLL_US = 10000, REPEAT_MS = 300, SILENT_S = 5 };
 struct follow_input {
     struct operator_input operator;
     struct remote_access source;
-    bool promote, pause, force, cancel, restart, skip;
+    bool promote, pause, force, cancel, restart, skip, drop_functions;
 };
 
 static bool is_following(const struct migration *state)
@@ -71,8 +71,12 @@ static int end_following(struct follower *follower, const struct follow_input *i
             "the cluster follows no source; `duramen follow redis://HOST:PORT` begins that");
     }
     if (input->cancel) {
+        bool keeps_keys =
+            state->phase == MIGRATION_IMPORTING && bucket_set_is_empty(&state->locked);
         return target_clear(target) && target_finish(target)
-            ? result_done("cancelled: the locked buckets are empty and open")
+            ? result_done("cancelled: %s",
+                  keeps_keys ? "the keys that the import has loaded stay"
+                             : "the locked buckets are empty and open")
             : CLI_FAILED;
     }
     if (state->phase == MIGRATION_COPYING) {
@@ -82,6 +86,10 @@ static int end_following(struct follower *follower, const struct follow_input *i
             (int)state->source.size, state->source.at);
     }
     if (input->force) {
+        if (state->lag_bytes > 0) {
+            fprintf(stderr, "note: the follower had not applied %s of what the source had sent\n",
+                cli_bytes((double)state->lag_bytes).text);
+        }
         return target_finish(target)
             ? result_done("promoted without a comparison: the buckets are open for writes")
             : CLI_FAILED;
@@ -96,6 +104,7 @@ static int end_following(struct follower *follower, const struct follow_input *i
 static int follow(struct follower *follower, const struct follow_input *input)
 {
     follower->restarts = input->restart;
+    follower->drops_functions = input->drop_functions;
     if (!follower_run(follower)) return follower->loader.is_damaged ? CLI_DAMAGED : CLI_FAILED;
     if (follower->target.state.phase == MIGRATION_NONE)
         return result_done("promoted: the buckets are open for writes");
@@ -148,7 +157,9 @@ static const struct option_spec options[] = {NODE_OPTIONS,
     {"restart", NULL, OPTION_SWITCH, FIELD(restart), "",
         "take a new full copy instead of resuming"},
     {"skip-unsupported", NULL, OPTION_SWITCH, FIELD(skip), "",
-        "leave out the keys and commands that do not fit, and name them"},
+        "leave out the keys that do not fit, and name them"},
+    {"drop-functions", NULL, OPTION_SWITCH, FIELD(drop_functions), "",
+        "let a full copy remove the cluster's libraries that the source lacks"},
     {"source-ca", "FILE", OPTION_PATH, FIELD(source.ca), "",
         "TLS to the source, trusting these CAs in place of the system's"},
     {"source-cert", "FILE", OPTION_PATH, FIELD(source.cert), "",

@@ -7,12 +7,14 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/text.h"
+
 enum { WAIT_MS = 20, POLL_MS = 50, LOG_EVERY_S = 10, STEP_COMMANDS = 8192 };
 
 /* The phases of a follower:
  *
  *   COPYING --> FOLLOWING --> NONE     after the full copy; after the switch
- *   FOLLOWING --> COPYING              the source cannot resume
+ *   FOLLOWING --> COPYING              the source cannot resume, and its new copy has arrived
  *   COPYING --> NONE                   the first copy has failed */
 
 #define RESTART_ADVICE "add --restart to empty the followed buckets and copy them again"
@@ -24,13 +26,20 @@ static enum err measure_lag(struct follower *self)
     struct migration *state = &self->target.state;
     double now_s = cli_now_s();
     state->lag_bytes = state->lag_ms = 0;
+    state->is_cut_off = false;
+    if (!self->awaits_copy) state->has_skipped = self->loader.skipped.table.count > 0;
+    self->master = source_link_address(&self->feeds[0].link);
+    state->master = bytes_of_text(self->master.text);
     for (size_t i = 0; i < self->count; i++) {
         struct feed *feed = &self->feeds[i];
         struct link_state link = source_link_state(&feed->link);
         if (link.failed) cli_complain("%s", feed->link.resp.detail);
         if (link.failed) return ERR_CLOSED;
         uint64_t committed = self->positions[i].mark.offset, behind = link.end - feed->link.at;
-        if (state->phase == MIGRATION_FOLLOWING && link.copies == feed->link.copies) {
+        link.connected = link.connected && !feed->monitor.is_cut_off;
+        state->is_cut_off = state->is_cut_off || link.is_down || feed->monitor.is_cut_off;
+        if (state->phase == MIGRATION_FOLLOWING && !self->awaits_copy &&
+            link.copies == feed->link.copies) {
             behind = link.stream_offset + link.end - link.stream_at - committed;
             memcpy(self->positions[i].id, link.id, sizeof link.id); /* it changes at a failover */
             feed->link.committed = committed;
@@ -53,17 +62,16 @@ static void show_lag(struct follower *self)
 {
     const struct migration *state = &self->target.state;
     bool is_terminal = isatty(STDERR_FILENO) != 0;
-    uint64_t keys = 0;
     if (self->own_request != 0 || (!is_terminal && cli_now_s() - self->shown_s < LOG_EVERY_S) ||
         !cli_progress_due(&self->shown_s))
         return;
-    for (size_t i = 0; i < DATABASES_MAX; i++)
-        keys += self->loader.counts[i].keys;
     fprintf(stderr, "%s %s: lag %.2f s and %s; %s keys copied, %s commands%s",
-        state->phase == MIGRATION_FOLLOWING ? "following" : "copying", self->server.address,
-        (double)state->lag_ms / 1000, cli_bytes((double)state->lag_bytes).text,
-        figure_of(keys).text, figure_of(self->loader.commands).text,
-        is_terminal ? "\033[K\r" : "\n");
+        state->is_cut_off ? "stalled, no link to a master of"
+            : state->phase == MIGRATION_FOLLOWING && !self->awaits_copy ? "following"
+                                                                        : "copying",
+        self->count > 1 ? self->server.address : self->master.text, (double)state->lag_ms / 1000,
+        cli_bytes((double)state->lag_bytes).text, figure_of(count_all(&self->loader)).text,
+        figure_of(self->loader.commands).text, is_terminal ? "\033[K\r" : "\n");
 }
 
 enum err follower_tick(struct follower *self, bool waits)
@@ -122,6 +130,23 @@ static enum err copy_shard(struct follower *self, size_t index)
     return OK;
 }
 
+/* If the source is lost during the transfer, the old copy may be all that is left. */
+static enum err await_copies(struct follower *self)
+{
+    fprintf(stderr, "%s is copied again; its buckets are emptied when the copy has arrived\n",
+        self->server.address);
+    self->awaits_copy = true;
+    for (size_t i = 0; i < self->count;) {
+        struct link_state link = source_link_state(&self->feeds[i].link);
+        bool has_arrived =
+            link.copies != self->feeds[i].link.copies && link.stream_at != UINT64_MAX;
+        TRY(follower_tick(self, !has_arrived));
+        i += has_arrived;
+    }
+    self->awaits_copy = false;
+    return OK;
+}
+
 /* The shards of a cluster share their buckets, so all are copied if one cannot resume. */
 static enum err copy_all(struct follower *self)
 {
@@ -132,19 +157,19 @@ static enum err copy_all(struct follower *self)
             self->server.address, self->server.url);
         return ERR_CLOSED;
     }
-    if (target->state.phase == MIGRATION_FOLLOWING) {
-        fprintf(stderr, "%s cannot resume, so its buckets are emptied and copied again\n",
-            self->server.address);
-    }
     for (size_t i = 0; i < self->count; i++)
         self->feeds[i].link.copies_wanted = self->feeds[i].link.copies + 1;
+    if (target->state.phase == MIGRATION_FOLLOWING) TRY(await_copies(self));
+    /* the first copy replaces each library by its name, so that a failure loses none */
+    if (!self->is_first_copy) target->state.owns_functions = true;
+    load_deinit(&self->loader);
     memset(self->loader.counts, 0, sizeof self->loader.counts);
     ASSERT(target->state.phase == MIGRATION_COPYING || target->state.phase == MIGRATION_FOLLOWING);
     target->state.phase = MIGRATION_COPYING;
     if (!target_clear(target)) return ERR_CLOSED;
     for (size_t i = 0; i < self->count; i++)
         TRY(copy_shard(self, i));
-    if (!target_commit(target) || !load_verify(&self->loader, NULL)) return ERR_CLOSED;
+    if (!target_commit(target) || !count_verify(&self->loader, NULL)) return ERR_CLOSED;
     /* an empty source will most likely use database 0 */
     if (bucket_set_is_empty(&target->state.locked) && !target_lock(target, 0)) return ERR_CLOSED;
     /* clients may read from now on, so the whole copy must be committed */
@@ -170,6 +195,7 @@ enum err follower_apply(struct follower *self, size_t index, uint64_t limit)
         err = replay_next(replay);
     if (err == OK) (void)eventfd_write(self->event, 1); /* there may be more */
     if (self->target.units.count > 0 && !target_commit(&self->target)) return ERR_CLOSED;
+    self->feeds[index].link.committed = self->positions[index].mark.offset;
     return err == ERR_AGAIN ? OK : err;
 }
 
@@ -181,22 +207,26 @@ enum err follower_step(struct follower *self, bool waits)
     return OK;
 }
 
+static bool complain_of_slots(const struct follower *self)
+{
+    return cli_complain("the cluster of %s migrates slots, or has done so; when that has "
+                        "ended, " RESTART_ADVICE,
+        self->server.address);
+}
+
 static bool check_topology(const struct follower *self)
 {
     bool same = self->topology.shards.count == self->count && !self->topology.migrates;
     for (size_t i = 0; i < self->count && same; i++)
         same = self->topology.shards.at[i].slots == self->positions[i].slots;
-    return same ||
-        cli_complain("the cluster of %s migrates slots, or has done so; when that has "
-                     "ended, " RESTART_ADVICE,
-            self->server.address);
+    return same || complain_of_slots(self);
 }
 
 enum err follower_check_slots(struct follower *self, struct feed *feed)
 {
-    const char *address = feed->link.shard.nodes[source_link_state(&feed->link).node];
     if ((!feed->control.open &&
-            source_connect(&self->server, address, &feed->control) != CLIENT_DONE) ||
+            source_connect(&self->server, source_link_address(&feed->link).text, &feed->control) !=
+                CLIENT_DONE) ||
         !source_discover(&feed->control, &self->topology))
         return ERR_AGAIN;
     return check_topology(self) ? OK : ERR_CLOSED;
@@ -205,13 +235,9 @@ enum err follower_check_slots(struct follower *self, struct feed *feed)
 /* Keys that move to a new master leave only a DEL in the streams. */
 static enum err watch_slots(struct follower *self)
 {
-    if (self->positions[0].slots == 0 || cli_now_s() - self->checked_s < 1) return OK;
-    for (struct feed *feed = self->feeds; feed < self->feeds + self->count; feed++) {
-        if (source_link_state(&feed->link).connected &&
-            follower_check_slots(self, feed) == ERR_CLOSED)
-            return ERR_CLOSED;
+    for (size_t i = 0; i < self->count; i++) {
+        if (self->feeds[i].monitor.is_resharded && !complain_of_slots(self)) return ERR_CLOSED;
     }
-    self->checked_s = cli_now_s();
     return OK;
 }
 
@@ -221,6 +247,8 @@ static enum err stream(struct follower *self)
     struct target *target = &self->target;
     if (self->own_request != 0)
         return follower_promote(self, self->own_request == REQUEST_PAUSE_AND_SWITCH, 0);
+    if (!self->feeds[0].monitor.thread.started)
+        fputs("note: without INFO at the source, the follower cannot find a new master\n", stderr);
     while (target->state.phase == MIGRATION_FOLLOWING) {
         TRY(follower_step(self, true));
         TRY(watch_slots(self));
@@ -234,13 +262,54 @@ static enum err stream(struct follower *self)
 
 /* ---- beginning and end ---- */
 
+/* The same command resumes after a failover, at the master that the record names. */
+static bool connect_first(struct follower *self, struct client_resp *resp)
+{
+    const struct migration *state = &self->target.state;
+    text_copy(self->master.text, sizeof self->master.text, state->master);
+    bool has_moved = state->master.size > 0 &&
+        strcmp(self->master.text, self->server.address) != 0 && !self->restarts &&
+        bytes_equal(state->source, bytes_of_text(self->server.url));
+    return (has_moved && source_connect(&self->server, self->master.text, resp) == CLIENT_DONE) ||
+        source_connect(&self->server, self->server.address, resp) == CLIENT_DONE;
+}
+
+/* The source's libraries replace all others, so the cluster must have none of its own. */
+static bool check_libraries(struct follower *self, struct client_resp *resp)
+{
+    struct key_set here = {0}, there = {0};
+    if (self->drops_functions || self->target.state.owns_functions || self->own_request != 0)
+        return true;
+    bool sound = target_ask(&self->target, "FUNCTION LIST", NULL) &&
+        libraries_parse(self->target.resp.reply, &here);
+    self->drops_functions = here.table.count == 0;
+    if (sound && here.table.count > 0 && source_ask(resp, "FUNCTION LIST") == CLIENT_DONE)
+        sound = libraries_parse(resp->reply, &there);
+    const struct key_entry *own = sound ? libraries_extra(&here, &there) : NULL;
+    if (own != NULL) {
+        sound = cli_complain("the cluster has library %s, which %s does not list, and a full copy "
+                             "replaces all functions; "
+                             "load it there, or accept its loss with --drop-functions",
+            key_name_of(own->name).text, resp->node);
+    }
+    key_set_clear(&here);
+    key_set_clear(&there);
+    return sound;
+}
+
 /* Finds what would stop the copy, before the source forks. The user need not be allowed to run INFO. */
 static bool inspect(struct follower *self, struct client_resp *resp)
 {
-    if (source_connect(&self->server, self->server.address, resp) != CLIENT_DONE ||
-        !source_discover(resp, &self->topology) || source_ask(resp, "INFO") == CLIENT_UNAVAILABLE) {
+    bool answers = connect_first(self, resp) && source_discover(resp, &self->topology);
+    if (answers && !check_libraries(self, resp)) return false;
+    if (!answers || source_ask(resp, "INFO") == CLIENT_UNAVAILABLE) {
         return cli_complain("%s%s", resp->detail,
             self->own_request == 0 ? "" : "; if the source is gone for good, add --force");
+    }
+    if (client_resp_field(resp, "sentinel_masters").size > 0) {
+        return cli_complain(
+            "%s is a Sentinel; name the current master, and the follower will find its successors",
+            resp->node);
     }
     if (source_number(resp, "cluster_enabled", "") != 0 && self->topology.shards.at[0].slots == 0) {
         return cli_complain(
@@ -287,39 +356,48 @@ static bool adopt_record(void *ctx)
             (int)state->source.size, state->source.at);
     }
     if (!check_topology(self)) return false;
-    resumes = resumes && state->position.size == position.size;
+    /* without the names of the skipped keys, later commands would give them wrong values */
+    for (size_t i = 0; i < self->count && state->has_skipped; i++)
+        memset(self->positions[i].id, 0, REPLICATION_ID_SIZE);
     self->is_first_copy = state->phase <= MIGRATION_IMPORTING;
     *state = (struct migration){.locked = state->locked,
-        .phase = resumes ? MIGRATION_FOLLOWING : MIGRATION_COPYING,
+        .phase = state->phase == MIGRATION_FOLLOWING ? MIGRATION_FOLLOWING : MIGRATION_COPYING,
         .running = true,
         .stamp = state->stamp,
         .source = url,
-        .position = position};
+        .position = position,
+        .owns_functions = state->owns_functions || self->drops_functions};
     target->locks = true;
+    target->recover = self->loader.skips ? skip_refused : NULL;
+    target->ctx = self;
     target->advice = "to get past that command, " RESTART_ADVICE;
     return true;
 }
 
 static enum err follow(struct follower *self)
 {
+    bool knows_roles =
+        self->positions[0].slots != 0 || client_resp_field(&self->first, "role").size > 0;
     if (self->own_request == 0) self->target.patience_s = INFINITY;
     for (size_t i = 0; i < self->count; i++) {
         struct feed *feed = &self->feeds[i];
         feed->follower = self;
         feed->link.server = &self->server;
-        feed->link.shard = self->topology.shards.at[i];
+        feed->link.address = self->topology.shards.at[i].nodes[0];
         feed->replay = (struct replay){.loader = &self->loader,
             .input = {.read = read_feed, .ctx = feed},
             .is_shard = self->count > 1};
         feed->current_s = feed->sampled_s = self->shown_s = cli_now_s();
         replay_begin(&feed->replay, self->positions[i].mark);
-        if (strcmp(feed->link.shard.nodes[0], self->first.node) == 0) {
+        if (strcmp(feed->link.address.text, self->first.node) == 0) {
             feed->link.resp = self->first;
             self->first = (struct client_resp){0};
         }
-        if (!source_link_start(&feed->link, &self->positions[i], self->event)) return ERR_CLOSED;
+        if (!source_link_start(&feed->link, &self->positions[i], self->event) ||
+            (knows_roles && !monitor_start(&feed->monitor, &feed->link, &self->topology, i)))
+            return ERR_CLOSED;
     }
-    enum err err = self->target.state.phase == MIGRATION_FOLLOWING ? stream(self) : ERR_GAP;
+    enum err err = self->positions[0].id[0] != '\0' ? stream(self) : ERR_GAP;
     while (err == ERR_GAP) {
         err = copy_all(self);
         if (err == OK) err = stream(self);
@@ -346,7 +424,7 @@ bool follower_run(struct follower *self)
 {
     self->loader.target = &self->target;
     self->loader.name = self->server.url;
-    self->loader.keeps_expired = true;
+    self->loader.keeps_expired = self->loader.follows = true;
     self->loader.databases = self->target.databases;
     self->loader.prepare = prepare;
     self->event = eventfd(0, EFD_CLOEXEC);
@@ -360,11 +438,13 @@ bool follower_run(struct follower *self)
     if (sound) self->count = self->topology.shards.count;
     sound = sound && target_claim(&self->target, adopt_record, self) && leave(self, follow(self));
     for (size_t i = 0; i < self->count; i++) {
+        monitor_stop(&self->feeds[i].monitor);
         source_link_stop(&self->feeds[i].link);
         replay_deinit(&self->feeds[i].replay);
         client_resp_close(&self->feeds[i].control);
     }
     client_resp_close(&self->first);
+    load_deinit(&self->loader);
     free(self->feeds);
     free(self->positions);
     free(self->topology.shards.at);

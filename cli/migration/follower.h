@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "cli/migration/link.h"
 #include "cli/migration/load.h"
+#include "cli/migration/monitor.h"
 
 /* A replica of all shards of a source, which stores what it gets in the target. It also carries out the switch
  * (promote.c), since only it has the source's password. `duramen follow --promote` asks for that through the cluster.
@@ -23,8 +23,10 @@ static inline uint64_t request_id(const struct target *target)
 struct feed {
     struct follower *follower;
     struct source_link link;
+    struct monitor monitor;
     struct replay replay;
     struct client_resp control; /* for ordinary commands */
+    uint64_t room; /* during the switch: bytes until its master reaches maxmemory */
     /* The link had received up to `sampled` at `sampled_s`. All that it had at `current_s` is committed. */
     uint64_t sampled;
     double sampled_s, current_s;
@@ -36,7 +38,10 @@ struct follower {
     struct source_server server;
     int own_request; /* it runs only for this request, and takes no full copy; or 0 */
     bool restarts; /* it takes a full copy even if it could resume */
+    bool drops_functions; /* the cluster has none, or the user has given them up */
     bool is_first_copy;
+    bool awaits_copy; /* the buckets keep the old copy until the new one has arrived */
+    struct address master; /* of the first shard */
     struct client_resp
         first; /* the connection that a link takes over; its last reply is that of INFO */
     struct topology topology;
@@ -46,7 +51,13 @@ struct follower {
     int event;
     struct buffer answer; /* to the last request */
     bool has_yielded; /* to REQUEST_EXIT */
-    double polled_s, shown_s, checked_s;
+    double polled_s, shown_s;
+    /* During the switch: */
+    struct key_set paused; /* addresses */
+    int64_t clock_ahead_ms; /* of the source */
+    uint64_t expiries; /* among the writes of the streams */
+    bool
+        has_spared_source; /* an element was not compared, because the source has no memory for a copy */
 };
 
 /* Follows until a signal, a request or a failure ends it. The target is open. False: it has complained. */
@@ -63,10 +74,27 @@ enum err follower_check_slots(struct follower *self, struct feed *feed) MUST_CHE
 /* promote.c. Answers the request in the record, which has MIGRATION_NONE if the buckets are open now. */
 enum err follower_promote(struct follower *self, bool pauses, uint64_t id) MUST_CHECK;
 
+/* Sets the answer that refuses the switch. Returns ERR_AGAIN. */
+enum err follower_refuse(struct follower *self, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* pause.c. ERR_AGAIN: they have refused the switch.
+ *
+ * Pauses writes, and adds the node to `paused`. A brief pause ends by itself if this process dies. */
+enum err pause_node(struct follower *self, struct client_resp *node, bool for_a_day) MUST_CHECK;
+/* Pauses the replicas of all masters for a day, or only checks that this will work. */
+enum err pause_replicas(struct follower *self, bool only_checks) MUST_CHECK;
+/* Ends the pauses. Nodes that do not answer stay in `paused`. */
+void pause_undo(struct follower *self);
+
 /* compare.c. Says for each key whether it differs between the two sides at this moment.
- * ERR_AGAIN: the source has failed, and source->detail says why. */
+ * ERR_AGAIN: the source has failed, and feed->control.detail says why. */
 enum { COMPARED_MAX = 512 };
-enum err compare_keys(struct client_resp *source, struct target *target, uint64_t database,
-    const struct bytes *keys, size_t count, bool *differ_out) MUST_CHECK;
+enum err compare_keys(struct feed *feed, uint64_t database, const struct bytes *keys, size_t count,
+    bool *differ_out) MUST_CHECK;
+/* Returns how many bytes of replies the source may be asked for at once. */
+size_t compare_window(const struct feed *feed);
+/* For target.inspect, with the follower as `ctx`: counts the commands that only remove what has expired. */
+bool compare_count_expiries(void *ctx, struct bytes commands);
 
 #endif

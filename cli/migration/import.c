@@ -5,22 +5,28 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/codec.h"
 #include "base/file.h"
 #include "base/text.h"
 #include "cli/common/result.h"
 #include "cli/migration/load.h"
+#include "cli/migration/scratch_node.h"
+#include "cli/migration/unpack.h"
 #include "commands/families.h"
 
-/* duramen import. Files are read twice, so that a bad one changes nothing; a pipe is checked while it is loaded.
+/* duramen import. Files are read twice, so that a bad one changes nothing. Of a pipe, the first pass reads only
+ * the beginning, which is kept in memory.
  *
  * The keys of an RDB file go to open buckets with any layout. The record notes the file and its buckets, so that the
- * same file may be loaded again after an interruption. Commands need locked buckets, which a new run empties. */
+ * same file may be loaded again after an interruption. Commands need locked buckets, which a new run empties. With
+ * --merge they are first turned into an RDB file. */
 
 enum { IDLE_MS = 200, MANIFEST_MAX = 1 << 20, EOF_MARK_SIZE = 40 };
+enum { HEAD_KEYS = 1024, HEAD_BYTES = 32 << 20 }; /* of a pipe: enough for load_is_of_shard() */
 
 struct import_input {
     struct operator_input operator;
-    bool skip, merge;
+    bool skip, merge, allow_eviction;
 };
 
 struct import_position {
@@ -29,7 +35,7 @@ struct import_position {
 };
 
 struct part {
-    char *path;
+    char *path; /* NULL: a temporary file */
     int fd;
     bool is_base; /* of an append-only folder, so it must be whole */
 };
@@ -41,6 +47,8 @@ struct import {
     struct target target;
     ARRAY(struct part) parts;
     int fd; /* of the current one */
+    struct unpacker unpacker;
+    struct buffer head; /* of a pipe */
     bool is_pipe, is_last_pass, has_begun;
     bool is_shard; /* load_is_of_shard(), in the first pass */
     struct import_position position;
@@ -48,6 +56,10 @@ struct import {
     uint64_t before[DATABASES_MAX]; /* their keys at that time */
     uint64_t done, total; /* bytes */
     double began_s, shown_s;
+    struct {
+        uint64_t commands, expired, skipped;
+        double seconds;
+    } converted; /* by convert_commands() */
 };
 
 /* ---- the files ---- */
@@ -62,6 +74,11 @@ static bool add_part(struct import *self, const char *folder, const char *name, 
             is_standard ? self->name : name) < 0)
         return cli_complain("out of memory");
     if (!is_standard) part.fd = open(part.path, O_RDONLY | O_CLOEXEC);
+    for (size_t i = 0; i < 2 && part.fd < 0 && errno == ENOENT && folder[0] != '\0'; i++) {
+        char packed[PATH_MAX];
+        snprintf(packed, sizeof packed, "%s.%s", part.path, i == 0 ? "gz" : "zst");
+        part.fd = open(packed, O_RDONLY | O_CLOEXEC);
+    }
     size_t place = is_base ? 0 : self->parts.count;
     memmove(self->parts.at + place + 1, self->parts.at + place,
         (self->parts.count++ - place) * sizeof part);
@@ -135,6 +152,15 @@ static bool find_parts(struct import *self, const char *path)
     return is_read && add_listed_parts(self, path, bytes_of(manifest, size));
 }
 
+static void close_parts(struct import *self)
+{
+    for (size_t i = 0; i < self->parts.count; i++) {
+        if (self->parts.at[i].fd > STDIN_FILENO) close(self->parts.at[i].fd);
+        free(self->parts.at[i].path);
+    }
+    self->parts.count = 0;
+}
+
 static void show_progress(struct import *self)
 {
     enum { LOG_EVERY_S = 5 };
@@ -154,9 +180,22 @@ static void show_progress(struct import *self)
     fputs(is_terminal ? "\033[K\r" : "\n", stderr);
 }
 
-static enum err read_part(void *ctx, void *at, size_t capacity, size_t *size_out)
+/* ERR_GAP: the first pass has seen enough of a pipe. */
+static enum err read_raw(void *ctx, void *at, size_t capacity, size_t *size_out)
 {
     struct import *self = ctx;
+    bool keeps = self->is_pipe && !self->is_last_pass;
+    struct bytes head = buffer_view(&self->head);
+    if (keeps &&
+        (self->loader.keeps_expired || head.size >= HEAD_BYTES ||
+            count_all(&self->loader) >= HEAD_KEYS))
+        return ERR_GAP;
+    if (!keeps && head.size > 0) {
+        self->done += *size_out = head.size < capacity ? head.size : capacity;
+        memcpy(at, head.at, *size_out);
+        buffer_consume(&self->head, *size_out);
+        return OK;
+    }
     struct pollfd wanted = {.fd = self->fd, .events = POLLIN};
     for (bool is_ready = false; !is_ready;) {
         is_ready = poll(&wanted, 1, IDLE_MS) > 0;
@@ -169,21 +208,27 @@ static enum err read_part(void *ctx, void *at, size_t capacity, size_t *size_out
     if (size < 0) return ERR_CLOSED;
     self->done += *size_out = (size_t)size;
     show_progress(self);
-    return OK;
+    if (keeps) codec_put_bytes(&self->head, bytes_of(at, *size_out));
+    return self->head.failed ? ERR_NOMEM : OK;
+}
+
+static enum err read_part(void *ctx, void *at, size_t capacity, size_t *size_out)
+{
+    struct import *self = ctx;
+    enum err err = unpacker_read(&self->unpacker, at, capacity, size_out);
+    return err == ERR_CORRUPT ? load_damaged(&self->loader, self->unpacker.damage) : err;
 }
 
 /* ---- the cluster ---- */
 
 static bool is_resumed(const struct import *self, uint64_t bucket)
 {
-    return self->position.fingerprint == self->loader.fingerprint &&
+    return !self->loader.keeps_expired && self->position.fingerprint == self->loader.fingerprint &&
         bucket_set_has(&self->position.buckets, (uint16_t)bucket);
 }
 
 static bool check_bucket(struct import *self, uint64_t bucket)
 {
-    if (self->loader.keeps_expired)
-        return target_check_empty(&self->target, bucket, ", and run this command again");
     if (self->input->merge || is_resumed(self, bucket))
         return target_count_keys(&self->target, bucket, &self->before[bucket]);
     return target_check_empty(&self->target, bucket, ", or add to it with --merge");
@@ -206,6 +251,8 @@ static bool open_target(struct import *self, struct operator_input *input)
 {
     if (!target_open(&self->target, input)) return false;
     self->target.advice = "fix that, and run this command again";
+    self->target.recover = self->input->skip ? skip_refused : NULL;
+    self->target.ctx = &self->loader;
     return read_position(self);
 }
 
@@ -231,8 +278,8 @@ static bool prepare(struct loader *loader, uint64_t bucket)
     if (!self->has_begun && !begin(self)) return false;
     if (bucket == DATABASES_MAX || bucket_set_has(&self->prepared, (uint16_t)bucket)) return true;
     bucket_set_add(&self->prepared, (uint16_t)bucket);
-    if (self->target.locks) return target_lock(&self->target, bucket);
     if (!check_bucket(self, bucket)) return false;
+    if (self->target.locks) return target_lock(&self->target, bucket);
     /* programs of a standalone Redis need one range, and gathering costs nothing while the bucket is empty */
     if (self->before[bucket] == 0 && !self->is_shard && !target_gather(&self->target, bucket))
         return false;
@@ -244,16 +291,21 @@ static bool prepare(struct loader *loader, uint64_t bucket)
 static void abandon(struct import *self)
 {
     struct target *target = &self->target;
-    if (!self->has_begun || target->fenced || target->is_lost) return;
+    if (!self->has_begun) return;
     target->state.running = false;
     bool has_keys = !target->locks && !bucket_set_is_empty(&self->position.buckets);
-    (void)(has_keys ? target_commit(target) : target_clear(target) && target_finish(target));
-    if (has_keys && self->loader.is_damaged) {
-        fputs("the keys before the damage was noticed are loaded; importing a sound copy with "
-              "--merge replaces "
-              "them\n",
+    bool is_stored = !target->fenced && !target->is_lost &&
+        (has_keys ? target_commit(target) : target_clear(target) && target_finish(target));
+    if (has_keys) {
+        fprintf(stderr, "the keys that were loaded so far stay; %s replaces them\n",
+            self->loader.is_damaged ? "importing a sound copy with --merge"
+                                    : "importing the same file again");
+    } else if (!is_stored && !bucket_set_is_empty(&target->state.locked)) {
+        fputs("the buckets may stay locked until the next import, or `duramen follow --cancel`\n",
             stderr);
     }
+    if (self->loader.libraries.table.count > 0)
+        fputs("the libraries that were loaded so far stay\n", stderr);
 }
 
 /* ---- reading ---- */
@@ -306,7 +358,8 @@ static enum err read_file(struct import *self, struct replay *replay, bool may_b
     bool is_rdb = rdb_is_file(start);
     if (is_rdb) {
         TRY(load_rdb(loader, &replay->input));
-        if (self->has_begun && !(target_commit(&self->target) && load_verify(loader, self->before)))
+        if (self->has_begun &&
+            !(target_commit(&self->target) && count_verify(loader, self->before)))
             return ERR_CLOSED;
         TRY(peek(&replay->input, EOF_MARK_SIZE + 1, &start));
     }
@@ -326,10 +379,13 @@ static bool run_pass(struct import *self, struct target *target)
 {
     bool is_dry = self->input->operator.dry_run;
     enum err err = OK;
+    load_deinit(&self->loader);
     self->loader = (struct loader){.target = target,
         .databases = self->target.databases != 0 ? self->target.databases : NODE_BUCKETS_NUMBERED,
         .lists = is_dry,
         .skips = self->input->skip,
+        .merges = self->input->merge,
+        .may_evict = self->input->allow_eviction,
         .keeps_expired = self->loader.keeps_expired,
         .prepare = prepare};
     self->is_last_pass = target != NULL || is_dry;
@@ -338,28 +394,71 @@ static bool run_pass(struct import *self, struct target *target)
     for (size_t i = 0; i < self->parts.count && err == OK; i++) {
         const struct part *part = &self->parts.at[i];
         struct replay replay = {.loader = &self->loader, .input = {.read = read_part, .ctx = self}};
-        self->loader.name = part->path;
+        self->loader.name = part->path != NULL ? part->path : self->name;
         self->fd = part->fd;
+        self->unpacker = (struct unpacker){.raw = {.read = read_raw, .ctx = self}};
         if (!self->is_pipe) (void)lseek(part->fd, 0, SEEK_SET);
         err = read_file(self, &replay, i + 1 == self->parts.count && !part->is_base);
         replay_deinit(&replay);
+        unpacker_deinit(&self->unpacker);
     }
     if (isatty(STDERR_FILENO)) fputs("\033[K", stderr);
-    return err == OK || (err != ERR_CLOSED && cli_complain("%s", err_text(err)));
+    self->loader.name = self->name;
+    if (target == NULL && load_is_of_shard(&self->loader)) self->is_shard = true;
+    return err == OK || err == ERR_GAP || (err != ERR_CLOSED && cli_complain("%s", err_text(err)));
 }
 
 /* ---- the command ---- */
 
-/* Commands have changed the numbers of keys, so those are counted in the cluster. */
-static bool finish(struct import *self)
+/* The last pass. Commands change the numbers of keys, so those are counted in the cluster. */
+static bool load(struct import *self)
 {
-    if (!target_commit(&self->target)) return false;
+    struct target *target = &self->target;
+    if (!run_pass(self, target)) return false;
+    if (!self->has_begun) return true;
+    if (!target_commit(target)) return false;
     for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
-        if (target_has_locked(&self->target, bucket) &&
-            !target_count_keys(&self->target, bucket, &self->loader.counts[bucket].keys))
+        if (target_has_locked(target, bucket) &&
+            !(target_count_keys(target, bucket, &self->loader.counts[bucket].keys) &&
+                count_check_quota(&self->loader, target, bucket, false)))
             return false;
     }
-    return target_finish(&self->target);
+    if (!target_finish(target)) return false;
+    self->has_begun = false;
+    return count_result(&self->loader) ||
+        cli_complain("the import is complete, but its keys could not be counted");
+}
+
+static uint64_t count_skipped(const struct import *self)
+{
+    return self->converted.skipped + self->loader.skipped_others + self->loader.skipped.table.count;
+}
+
+/* Replaces the input with an RDB file of the keys that its commands leave, and makes the first pass over that. */
+static bool convert_commands(struct import *self, struct operator_input *cluster)
+{
+    struct scratch_node node;
+    uint64_t databases = self->target.databases;
+    int fd = file_open_temporary(cli_temporary_folder());
+    if (fd < 0)
+        return cli_complain("no file can be created in %s: %m; set TMPDIR", cli_temporary_folder());
+    target_close(&self->target);
+    bool done = scratch_node_start(&node, databases) && open_target(self, &node.access);
+    self->target.advice =
+        "that is the temporary node of --merge, in TMPDIR; the cluster is unchanged";
+    done = done && load(self) && export_for_import(&node.access, fd);
+    target_close(&self->target);
+    scratch_node_stop(&node);
+    self->converted.commands = self->loader.commands;
+    self->converted.expired = self->loader.expired;
+    self->converted.skipped = count_skipped(self);
+    self->converted.seconds = cli_now_s() - self->began_s;
+    close_parts(self);
+    self->parts.at[self->parts.count++] = (struct part){.fd = fd};
+    self->total = (uint64_t)lseek(fd, 0, SEEK_END);
+    self->prepared = (struct bucket_set){0};
+    self->has_begun = self->is_pipe = self->loader.keeps_expired = false;
+    return done && open_target(self, cluster) && run_pass(self, NULL);
 }
 
 static bool import_all(struct import *self, const struct command_line *line)
@@ -368,18 +467,26 @@ static bool import_all(struct import *self, const struct command_line *line)
     bool is_dry = input->operator.dry_run, connects = !is_dry || subcommand_given(line, "node");
     if (!find_parts(self, line->words[0]) || (connects && !open_target(self, &input->operator)))
         return false;
-    if ((is_dry || !self->is_pipe) && !run_pass(self, NULL)) return false;
-    self->is_shard = load_is_of_shard(&self->loader);
+    if (!run_pass(self, NULL)) return false;
+    if (input->merge && self->loader.keeps_expired && !is_dry &&
+        !convert_commands(self, &input->operator))
+        return false;
     if (self->loader.unsupported > 0 && !input->skip) {
         return cli_complain("%llu keys or commands of %s do not fit; remove them at the source, or "
                             "leave them out with --skip-unsupported",
             (unsigned long long)self->loader.unsupported, self->name);
     }
+    /* the first pass may have taken long */
+    if (connects && !(target_read(&self->target, true) && read_position(self))) return false;
     for (uint64_t bucket = 0; connects && bucket < DATABASES_MAX; bucket++) {
-        if (bucket_set_has(&self->loader.buckets, (uint16_t)bucket) && !check_bucket(self, bucket))
+        if (!bucket_set_has(&self->loader.buckets, (uint16_t)bucket)) continue;
+        if (!check_bucket(self, bucket) ||
+            (!self->loader.keeps_expired &&
+                !count_check_quota(
+                    &self->loader, &self->target, bucket, !is_resumed(self, bucket))))
             return false;
     }
-    return is_dry || (run_pass(self, &self->target) && (!self->has_begun || finish(self)));
+    return is_dry || load(self);
 }
 
 static int print_result(const struct import *self)
@@ -388,6 +495,8 @@ static int print_result(const struct import *self)
     bool is_dry = self->input->operator.dry_run;
     json_t *buckets = json_object();
     json_int_t keys = 0;
+    uint64_t commands = loader->commands + self->converted.commands;
+    uint64_t expired = loader->expired + self->converted.expired;
     for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         json_int_t count = (json_int_t)loader->counts[bucket].keys;
         if (count > 0) json_object_set_new(buckets, figure_of(bucket).text, json_integer(count));
@@ -397,17 +506,22 @@ static int print_result(const struct import *self)
     }
     if (output_json()) {
         return result_print(json_pack("{sb sI so sI sI sI sI}", "dry_run", is_dry, "keys", keys,
-            "buckets", buckets, "commands", (json_int_t)loader->commands, "libraries",
-            (json_int_t)loader->libraries, "expired", (json_int_t)loader->expired, "skipped",
-            (json_int_t)loader->unsupported));
+            "buckets", buckets, "commands", (json_int_t)commands, "libraries",
+            (json_int_t)loader->libraries.table.count, "expired", (json_int_t)expired, "skipped",
+            (json_int_t)count_skipped(self)));
     }
     json_decref(buckets);
     printf("%s %lld keys", is_dry ? "would import" : "imported", keys);
     if (is_dry && loader->commands > 0) printf(" and those that its commands write");
-    if (!is_dry) printf(" in %.1f s, counted in the cluster", cli_now_s() - self->began_s);
-    printf("; commands: %s, libraries: %s, expired: %s, skipped: %s\n",
-        figure_of(loader->commands).text, figure_of(loader->libraries).text,
-        figure_of(loader->expired).text, figure_of(loader->unsupported).text);
+    if (!is_dry) {
+        printf(" in %.1f s", cli_now_s() - self->began_s + self->converted.seconds);
+        if (loader->found != (uint64_t)keys)
+            printf("; their buckets have %s", figure_of(loader->found).text);
+        printf(", counted in the cluster");
+    }
+    printf("; commands: %s, libraries: %s, expired: %s, skipped: %s\n", figure_of(commands).text,
+        figure_of(loader->libraries.table.count).text, figure_of(expired).text,
+        figure_of(count_skipped(self)).text);
     return CLI_DONE;
 }
 
@@ -421,10 +535,9 @@ static int run_import(const struct command_line *line)
     if (!done && migration_interrupted)
         cli_complain("the import was interrupted; run the same command again");
     int code = done ? print_result(&self) : self.loader.is_damaged ? CLI_DAMAGED : CLI_FAILED;
-    for (size_t i = 0; i < self.parts.count; i++) {
-        if (self.parts.at[i].fd > STDIN_FILENO) close(self.parts.at[i].fd);
-        free(self.parts.at[i].path);
-    }
+    close_parts(&self);
+    load_deinit(&self.loader);
+    buffer_deinit(&self.head);
     free(self.parts.at);
     target_close(&self.target);
     return code;
@@ -434,9 +547,11 @@ static const struct option_spec options[] = {NODE_OPTIONS,
     {"dry-run", NULL, OPTION_SWITCH, INPUT(dry_run), "",
         "change nothing, and list what would not fit"},
     {"skip-unsupported", NULL, OPTION_SWITCH, OPTION_FIELD(struct import_input, skip), "",
-        "leave out the keys and commands that do not fit, and name them"},
+        "leave out the keys that do not fit, and name them"},
     {"merge", NULL, OPTION_SWITCH, OPTION_FIELD(struct import_input, merge), "",
-        "load an RDB file into buckets that have keys, replacing those with the same name"},
+        "load into buckets that have keys, replacing those with the same name"},
+    {"allow-eviction", NULL, OPTION_SWITCH, OPTION_FIELD(struct import_input, allow_eviction), "",
+        "succeed even if the quota of a bucket evicts keys"},
     {0}};
 
 const struct subcommand cli_import = {"import",
@@ -444,7 +559,8 @@ const struct subcommand cli_import = {"import",
     sizeof(struct import_input), "FILE|DIR|-", 1, 1,
     .missing = "name an RDB file, an append-only file or folder, or - for standard input",
     .doc = "Loads an RDB file, an append-only file or an append-only folder into a running "
-           "cluster. Each database goes to the bucket with its number, which must be empty. After "
+           "cluster. Files may be compressed with gzip or zstd. Each database goes to the bucket "
+           "with its number, which must be empty. After "
            "an interruption, run it again."
            "\vExamples:\n  duramen import dump.rdb --dry-run\n  duramen import "
            "/var/lib/redis/appendonlydir"};

@@ -10,7 +10,8 @@
 #include "base/text.h"
 
 enum {
-    ACK_MS = 100, /* also answers REPLCONF GETACK, and starts the stream behind a copy */
+    ACK_MS = 100, /* also starts the stream behind a copy */
+    COMMIT_POLL_MS = 1, /* while a commit is due: WAIT at the source needs its acknowledgement */
     SILENCE_S = 60, /* Redis' repl-timeout */
     BACKOFF_FIRST_MS = 25,
     BACKOFF_MAX_MS = 2000,
@@ -27,7 +28,6 @@ struct receiver {
     struct link_state state;
     double heard_s, acknowledged_s;
     uint32_t broken_copies; /* in a row */
-    bool has_told; /* that the link is down */
 };
 
 static void publish(struct receiver *self)
@@ -38,10 +38,19 @@ static void publish(struct receiver *self)
     (void)eventfd_write(self->link->event, 1);
 }
 
-/* Waits a moment for more bytes. False: the link is lost. */
-static bool receive(struct receiver *self)
+static bool has_moved(struct receiver *self)
 {
-    enum err err = client_resp_fill(self->resp, ACK_MS);
+    return strcmp(source_link_address(self->link).text, self->resp->node) != 0;
+}
+
+/* Waits a moment for more bytes. False: the link is lost. */
+static bool receive(struct receiver *self, int timeout_ms)
+{
+    if (has_moved(self)) {
+        client_resp_fail(self->resp, CLIENT_UNAVAILABLE, "is no longer the master");
+        return false;
+    }
+    enum err err = client_resp_fill(self->resp, timeout_ms);
     const char *why = err == ERR_AGAIN ? "it is silent"
         : errno == 0                   ? "it closed the connection"
                                        : strerror(errno);
@@ -61,7 +70,7 @@ static bool read_line(struct receiver *self, char text[LINE_SIZE])
         if (ends || line.size >= LINE_SIZE) {
             text_copy(text, LINE_SIZE, text_without_end(line));
             buffer_consume(&self->resp->in, line.size + ends);
-        } else if (!receive(self)) {
+        } else if (!receive(self, ACK_MS)) {
             return false;
         }
     }
@@ -115,7 +124,7 @@ static enum client_outcome receive_copy(struct receiver *self)
         if (size > left) size = left;
         if (!spool(self, size)) return CLIENT_REFUSED;
         if ((left -= size) == 0) break;
-        if (!receive(self)) return CLIENT_UNAVAILABLE;
+        if (!receive(self, ACK_MS)) return CLIENT_UNAVAILABLE;
     }
     buffer_consume(&self->resp->in, mark.size);
     self->state.stream_at = self->state.end;
@@ -147,6 +156,8 @@ static enum client_outcome synchronize(struct receiver *self, bool resumes)
         return refuse_line(self, line);
     }
     if (has_id) memcpy(state->id, id.at, id.size);
+    if (state->is_down) fprintf(stderr, "the link to %s is up again\n", self->resp->node);
+    state->is_down = false;
     if (continues) return CLIENT_DONE;
     state->copies++;
     state->copy_at = state->end;
@@ -164,19 +175,21 @@ static bool needs_copy(const struct receiver *self)
 static enum client_outcome receive_stream(struct receiver *self)
 {
     const struct source_link *link = self->link;
-    if (self->has_told) fprintf(stderr, "the link to %s is up again\n", self->resp->node);
-    self->has_told = false;
+    uint64_t acknowledged = 0, received;
     self->broken_copies = 0;
     self->state.connected = true;
     publish(self);
     do {
         if (!spool(self, buffer_view(&self->resp->in).size)) return CLIENT_REFUSED;
         if (needs_copy(self)) return CLIENT_DONE;
-        if (cli_now_s() - self->acknowledged_s < ACK_MS / 1000.0) continue;
-        self->acknowledged_s = cli_now_s();
+        received = self->state.stream_offset + self->state.end - self->state.stream_at;
         uint64_t offset = link->committed_copies == self->state.copies ? link->committed : 0;
+        if (offset == acknowledged && cli_now_s() - self->acknowledged_s < ACK_MS / 1000.0)
+            continue;
+        self->acknowledged_s = cli_now_s();
+        acknowledged = offset;
         if (!source_send(self->resp, "REPLCONF ACK", figure_of(offset).text)) break;
-    } while (receive(self));
+    } while (receive(self, acknowledged != 0 && acknowledged < received ? COMMIT_POLL_MS : ACK_MS));
     return CLIENT_UNAVAILABLE;
 }
 
@@ -188,7 +201,7 @@ static enum client_outcome run_connection(struct receiver *self)
     const struct source_link *link = self->link;
     enum client_outcome outcome = self->resp->open
         ? CLIENT_DONE
-        : source_connect(link->server, link->shard.nodes[self->state.node], self->resp);
+        : source_connect(link->server, source_link_address(self->link).text, self->resp);
     for (size_t i = 0; i < sizeof greetings / sizeof *greetings && outcome == CLIENT_DONE; i++) {
         if (source_ask(self->resp, greetings[i]) == CLIENT_UNAVAILABLE)
             outcome = CLIENT_UNAVAILABLE;
@@ -211,13 +224,12 @@ static void run_link(void *ctx)
         client_resp_close(self.resp);
         bool is_lost =
             outcome == CLIENT_UNAVAILABLE && !link->thread.stop && !migration_interrupted;
-        if (is_lost && !self.has_told) fprintf(stderr, "%s; reconnecting\n", self.resp->detail);
-        self.has_told = is_lost;
-        backoff_ms = self.state.connected     ? BACKOFF_FIRST_MS
-            : 2 * backoff_ms < BACKOFF_MAX_MS ? 2 * backoff_ms
-                                              : BACKOFF_MAX_MS;
-        /* after a failover, one of the replicas has the stream */
-        if (!self.state.connected) self.state.node = (self.state.node + 1) % link->shard.node_count;
+        if (is_lost && !self.state.is_down)
+            fprintf(stderr, "%s; reconnecting\n", self.resp->detail);
+        self.state.is_down = is_lost;
+        backoff_ms = self.state.connected || has_moved(&self) ? BACKOFF_FIRST_MS
+            : 2 * backoff_ms < BACKOFF_MAX_MS                 ? 2 * backoff_ms
+                                                              : BACKOFF_MAX_MS;
         self.state.connected = false;
         self.state.failed = outcome == CLIENT_REFUSED;
         publish(&self);
@@ -257,6 +269,21 @@ struct link_state source_link_state(struct source_link *link)
     struct link_state state = link->state;
     thread_unlock(&link->thread);
     return state;
+}
+
+struct address source_link_address(struct source_link *link)
+{
+    thread_lock(&link->thread);
+    struct address address = link->address;
+    thread_unlock(&link->thread);
+    return address;
+}
+
+void source_link_move(struct source_link *link, const char *address)
+{
+    thread_lock(&link->thread);
+    text_copy(link->address.text, sizeof link->address.text, bytes_of_text(address));
+    thread_unlock(&link->thread);
 }
 
 bool source_link_enter_copy(struct source_link *link)

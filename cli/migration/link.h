@@ -24,13 +24,13 @@ struct link_state {
     uint64_t stream_offset; /* the source's offset at `stream_at` */
     char id[REPLICATION_ID_SIZE];
     bool connected;
-    size_t node; /* of the shard */
+    bool is_down; /* the last connection is lost, and the source has accepted no other */
     bool failed; /* the thread has ended, and resp.detail says why */
 };
 
 struct source_link {
     const struct source_server *server;
-    struct shard shard;
+    struct address address; /* under the thread's lock, once that runs */
     struct client_resp resp; /* the thread's; it may be connected before the start */
     int spool, event;
     struct thread thread;
@@ -44,10 +44,13 @@ struct source_link {
     uint64_t at, freed;
 };
 
-/* Starts the thread of a link that has its server and shard. It signals news through the eventfd. Complains. */
+/* Starts the thread of a link that has its server and address. It signals news through the eventfd. Complains. */
 bool source_link_start(struct source_link *link, const struct shard_position *position, int event);
 void source_link_stop(struct source_link *link);
 struct link_state source_link_state(struct source_link *link);
+struct address source_link_address(struct source_link *link);
+/* Has the link resume at another node. Any thread may call it. */
+void source_link_move(struct source_link *link, const char *address);
 /* Moves the reader to the newest full copy. False: it has had that one. */
 bool source_link_enter_copy(struct source_link *link);
 /* As rdb_input.read(). After the end of a copy it reads the commands. ERR_AGAIN: nothing has come. ERR_GAP: a newer

@@ -7,20 +7,20 @@
 #include "base/text.h"
 #include "cluster/map/map.h"
 
-enum { LISTED_MAX = 1000, CLOCK_SKEW_MS = 60000 };
-
 bool load_reject(struct loader *loader, const char *format, ...)
 {
-    char what[512];
+    char what[1024];
     TEXT_FORMAT(what, sizeof what, format);
     if (!loader->lists && !loader->skips) {
         return cli_complain(
             "%s: %s; remove that at the source, or leave it out with --skip-unsupported",
             loader->name, what);
     }
-    if (++loader->unsupported > LISTED_MAX) return true;
+    loader->unsupported++;
     if (loader->lists) fprintf(output_json() ? stderr : stdout, "does not fit: %s\n", what);
-    if (loader->target != NULL) fprintf(stderr, "skipped: %s\n", what);
+    if (loader->target == NULL) return true;
+    fprintf(stderr, "skipped: %s\n", what);
+    loader->target->state.has_skipped = true;
     return true;
 }
 
@@ -43,6 +43,7 @@ static void take_field(struct loader *loader, const struct rdb_item *item)
     bool is_aof = bytes_is_word(item->key, "aof-preamble") || bytes_is_word(item->key, "aof-base");
     if (is_aof && bytes_is_word(item->value, "1") && bucket_set_is_empty(&loader->buckets))
         loader->keeps_expired = true;
+    if (bytes_is_word(item->key, "slot-info")) loader->has_slot_marks = true; /* of Valkey */
     if (bytes_is_word(item->key, "repl-stream-db"))
         (void)bytes_decimal(item->value, UINT32_MAX, &loader->stream_database);
 }
@@ -137,16 +138,13 @@ static bool take_key(struct loader *loader, const struct rdb_item *item)
         struct bytes why = item->kind == RDB_UNSUPPORTED
             ? item->value
             : bytes_of_text("the cluster has fewer databases (" DATABASE_ADVICE ")");
-        return !item->is_last ||
-            load_reject(loader, "key %s in database %llu: %.*s", key_name_of(item->key).text,
-                (unsigned long long)item->database, (int)why.size, why.at);
+        if (!item->is_last) return true;
+        loader->skipped_others += !loader->keeps_expired;
+        return load_reject(loader, "key %s in database %llu: %.*s", key_name_of(item->key).text,
+                   (unsigned long long)item->database, (int)why.size, why.at) &&
+            (!loader->keeps_expired || key_set_add(&loader->skipped, item->database, item->key));
     }
-    struct database_counts *counts = &loader->counts[item->database];
-    int64_t expires_ms = item->fields_expire ? 1 : item->expires_ms;
-    counts->keys += item->is_last;
-    if (item->is_last && expires_ms != 0 &&
-        (counts->expiring++ == 0 || expires_ms < counts->earliest_ms))
-        counts->earliest_ms = expires_ms;
+    count_key(loader, item);
     if (loader->target == NULL) {
         uint16_t slot = map_slot(item->key);
         loader->slots[slot / 64] |= UINT64_C(1) << slot % 64;
@@ -157,10 +155,13 @@ static bool take_key(struct loader *loader, const struct rdb_item *item)
 static bool take_item(void *ctx, const struct rdb_item *item)
 {
     struct loader *loader = ctx;
-    if (bucket_set_is_empty(&loader->buckets) && loader->libraries == 0 && loader->expired == 0)
+    if (bucket_set_is_empty(&loader->buckets) && loader->libraries.table.count == 0 &&
+        loader->expired == 0)
         loader->fingerprint = hash64(hash64(loader->fingerprint, item->key), item->value);
+    if (item->begins_slot) loader->has_slot_marks = true;
     if (item->has_key) return take_key(loader, item);
     if (item->kind == RDB_UNSUPPORTED) {
+        loader->skipped_others++;
         return load_reject(
             loader, "a record without a key: %.*s", (int)item->value.size, item->value.at);
     }
@@ -170,8 +171,7 @@ static bool take_item(void *ctx, const struct rdb_item *item)
     }
     struct bytes load[] = {
         bytes_of_text("FUNCTION"), bytes_of_text("LOAD"), bytes_of_text("REPLACE"), item->value};
-    loader->libraries++;
-    return load_use(loader, DATABASES_MAX) &&
+    return libraries_add(loader, item->value) && load_use(loader, DATABASES_MAX) &&
         (loader->target == NULL || target_add(loader->target, 0, 4, load));
 }
 
@@ -205,23 +205,11 @@ bool load_is_of_shard(const struct loader *loader)
         used += __builtin_popcountll(loader->slots[i]);
         if (empty < EMPTY_LEAST) empty = loader->slots[i] == 0 ? empty + 64 : 0;
     }
-    return used >= USED_LEAST && empty >= EMPTY_LEAST;
+    return loader->has_slot_marks || (used >= USED_LEAST && empty >= EMPTY_LEAST);
 }
 
-bool load_verify(struct loader *loader, const uint64_t *more)
+void load_deinit(struct loader *loader)
 {
-    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
-        const struct database_counts *counts = &loader->counts[bucket];
-        uint64_t found, least = counts->keys;
-        if (counts->keys == 0) continue;
-        if (!target_count_keys(loader->target, bucket, &found)) return false;
-        if (!loader->target->locks && counts->earliest_ms < cli_wall_ms() + CLOCK_SKEW_MS)
-            least -= counts->expiring;
-        if (found >= least && found <= counts->keys + (more != NULL ? more[bucket] : 0)) continue;
-        return cli_complain("bucket %llu has %llu keys, but %s has %llu for it; stop the clients "
-                            "that write there, check its quota, and run this command again",
-            (unsigned long long)bucket, (unsigned long long)found, loader->name,
-            (unsigned long long)counts->keys);
-    }
-    return true;
+    key_set_clear(&loader->skipped);
+    key_set_clear(&loader->libraries);
 }

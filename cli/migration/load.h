@@ -1,17 +1,22 @@
 #ifndef CLI_MIGRATION_LOAD_H
 #define CLI_MIGRATION_LOAD_H
 
+#include "cli/migration/key_set.h"
 #include "cli/migration/target.h"
 #include "cluster/map/map.h"
+#include "exec/call/command.h"
 #include "types/rdb/file.h"
 
 /* Turns RDB files (load.c) and streams of commands (replay.c) into batches for the target.
  *
  * ERR_CLOSED means that a function has complained, or that a signal has come. */
 
+enum { LIFE_BITS = 18 };
+
 struct database_counts {
-    uint64_t keys, expiring; /* the second are among the first */
-    int64_t earliest_ms; /* none of them has expired before this time */
+    uint64_t keys, bytes; /* a quota counts at least so many bytes */
+    uint64_t expiring
+        [LIFE_BITS]; /* among the keys, by the bit length of the seconds that they have to live */
 };
 
 struct loader {
@@ -19,6 +24,8 @@ struct loader {
     const char *name; /* of the input, for messages */
     bool lists; /* prints what Duramen cannot take, and goes on */
     bool skips; /* leaves that out */
+    bool merges, may_evict; /* --merge, --allow-eviction */
+    bool follows; /* the input is a running server */
     uint64_t databases; /* that the cluster has */
     bool keeps_expired; /* commands follow the RDB file, and may renew its keys */
     /* Called before each write, also for a library, with DATABASES_MAX. */
@@ -28,7 +35,14 @@ struct loader {
     uint64_t stream_database; /* in which the commands behind an RDB file begin */
     struct bucket_set buckets; /* the databases that are written */
     struct database_counts counts[DATABASES_MAX];
-    uint64_t expired, unsupported, libraries, commands;
+    uint64_t expired, commands;
+    uint64_t unsupported; /* calls of load_reject() */
+    struct key_set
+        skipped; /* keys that the source has and the target lacks; only kept if commands follow */
+    uint64_t skipped_others; /* further keys, records and commands */
+    struct key_set libraries;
+    uint64_t found; /* keys in the buckets, after count_result() */
+    bool has_slot_marks;
     uint64_t slots[MAP_SLOTS / 64]; /* without a target: a bit for each hash slot with a key */
     bool is_damaged; /* the complaint was about that */
     uint64_t token; /* of the collection that is being loaded */
@@ -40,18 +54,64 @@ struct loader {
 enum err load_rdb(struct loader *loader, struct rdb_input *input) MUST_CHECK;
 /* After a pass without a target: the keys are those of one shard of a Redis Cluster. */
 bool load_is_of_shard(const struct loader *loader);
-/* Compares the number of keys in each bucket with that of the file. `more`: bounds those from elsewhere, or NULL. */
-bool load_verify(struct loader *loader, const uint64_t *more);
+/* Frees the sets, and leaves them empty. */
+void load_deinit(struct loader *loader);
 
 #define DATABASE_ADVICE "raise the setting `databases` on all nodes"
 
-/* For replay.c: */
 bool load_use(struct loader *loader, uint64_t bucket);
 /* Reports something that Duramen cannot take. False: that ends the loading. */
 bool load_reject(struct loader *loader, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Complains that the input is damaged. Returns ERR_CLOSED. */
 enum err load_damaged(struct loader *loader, const char *how);
+
+/* ---- count.c ---- */
+
+void count_key(struct loader *loader, const struct rdb_item *item);
+uint64_t count_all(const struct loader *loader);
+/* Checks that the keys fit into the bucket's quota: before an RDB file is loaded, or before a bucket is unlocked.
+ * `adds`: the keys that the bucket has are not from this input. */
+bool count_check_quota(
+    const struct loader *loader, struct target *target, uint64_t bucket, bool adds);
+/* Compares the number of keys in each bucket with that of the RDB file. `before`: what the buckets had, or NULL. */
+bool count_verify(struct loader *loader, const uint64_t *before);
+/* After the buckets are unlocked: takes the keys that have expired or were evicted out of the counts. */
+bool count_result(struct loader *loader);
+
+/* ---- skip.c ---- */
+
+enum { REPLAYED_MAX = 32 << 20 };
+#define TOO_LARGE_TEXT "has an argument of over 16 MiB, or 32 MiB in all"
+
+/* A command of the source. */
+struct write {
+    const struct command *command; /* NULL: it cannot be replayed */
+    uint32_t argc;
+    const struct bytes *argv;
+    uint64_t databases[2]; /* of its first key and of the others, or those of SWAPDB */
+};
+
+struct write write_of(uint64_t database, uint32_t argc, const struct bytes *argv);
+/* Appends the write, or what is left of it without the keys that do not fit. */
+bool skip_filter(struct loader *loader, const struct write *write, struct commands *out);
+/* The source has emptied one database, or all. */
+void skip_flush(struct loader *loader, bool all, uint64_t database);
+/* For target.recover, with the loader as `ctx`. */
+bool skip_refused(void *ctx, struct bytes commands);
+
+/* ---- libraries.c ---- */
+
+/* Notes that the input has this library. */
+bool libraries_add(struct loader *loader, struct bytes text);
+/* Appends the commands that replay a subcommand of FUNCTION. */
+bool libraries_replay(struct loader *loader, const struct write *write, struct commands *out);
+/* Adds the libraries in a reply to FUNCTION LIST. */
+bool libraries_parse(struct bytes reply, struct key_set *set);
+/* Returns a library that only the first set has, or NULL. */
+const struct key_entry *libraries_extra(const struct key_set *one, const struct key_set *other);
+
+/* ---- replay.c ---- */
 
 /* An append-only file, or a replication stream. */
 struct replay {
@@ -63,7 +123,6 @@ struct replay {
     bool is_split; /* that is within a transaction */
     uint64_t writes; /* commands that have changed data */
     struct resp_parser parser;
-    char name[32]; /* of the command that has arrived in part */
     bool in_multi;
     struct commands unit;
 };

@@ -11,39 +11,36 @@
  *
  * ERR_AGAIN here means that the switch is refused, the answer says why, and the follower goes on. */
 
-enum { QUIET_MS = 500, CATCH_UP_S = 10, ROUNDS = 3, SUSPECT_BYTES_MAX = 16 << 20 };
-
-/* The first pause ends by itself if this process dies. The second keeps clients from writing where nobody reads. */
-#define PAUSE_BRIEFLY "CLIENT PAUSE 30000 WRITE"
-#define PAUSE_FOR_A_DAY "CLIENT PAUSE 86400000 WRITE"
+enum { QUIET_S = 10, CATCH_UP_S = 10, ROUNDS = 3, SUSPECT_BYTES_MAX = 16 << 20 };
 
 /* The source at a moment up to which the target has committed its streams. */
 struct barrier {
     uint64_t keys[DATABASES_MAX];
-    uint64_t writes; /* in the streams so far */
-    uint64_t removals; /* by expiry or eviction, which are among those but not of clients */
+    uint64_t writes; /* count_writes() */
+    uint64_t evictions; /* which are among those, but not of clients */
 };
 
 struct promotion {
     struct follower *follower;
     uint64_t id;
-    bool pauses, has_paused;
+    bool pauses;
+    struct barrier barrier; /* the last one */
+    bool is_quiet; /* no client has written since the barrier, and none may */
     struct buffer *suspects; /* for each shard and database: keys, as texts */
 };
 
-__attribute__((format(printf, 2, 3))) static enum err refuse(
-    struct promotion *self, const char *format, ...)
+enum err follower_refuse(struct follower *self, const char *format, ...)
 {
     char text[1024];
     TEXT_FORMAT(text, sizeof text, format);
-    self->follower->answer.size = 0;
-    buffer_puts(&self->follower->answer, text);
+    self->answer.size = 0;
+    buffer_puts(&self->answer, text);
     return ERR_AGAIN;
 }
 
 static enum err refuse_for(struct promotion *self, const struct client_resp *source)
 {
-    return refuse(self,
+    return follower_refuse(self->follower,
         "the two sides cannot be compared: %s; mend that, or open the buckets unchecked with "
         "--force",
         source->detail);
@@ -66,13 +63,22 @@ static enum err connect_all(struct promotion *self)
     struct follower *follower = self->follower;
     for (size_t i = 0; i < follower->count; i++) {
         struct client_resp *control = &follower->feeds[i].control;
+        /* while this process waited for that node, `follow --promote` would take it for dead */
+        if (follower->feeds[i].monitor.is_cut_off) {
+            return follower_refuse(follower,
+                "%s does not answer, or is a replica that has lost its master; wait for a master, "
+                "or open the buckets unchecked with --force",
+                source_link_address(&follower->feeds[i].link).text);
+        }
         client_resp_close(control);
         enum err err = follower_check_slots(follower, &follower->feeds[i]);
         if (err == ERR_CLOSED) return err;
         if (err != OK ||
-            source_connect(&follower->server, follower->topology.shards.at[i].nodes[0], control) !=
-                CLIENT_DONE)
+            source_connect(&follower->server, follower->topology.shards.at[i].nodes[0].text,
+                control) != CLIENT_DONE)
             return refuse_for(self, control);
+        (void)source_ask(
+            control, "CLIENT NO-TOUCH ON"); /* from Redis 7.2 on: keeps the order of eviction */
     }
     return OK;
 }
@@ -82,13 +88,7 @@ static enum err check_wanted(struct promotion *self)
 {
     return self->id == 0 || request_id(&self->follower->target) == self->id
         ? OK
-        : refuse(self, "the request was withdrawn; try again");
-}
-
-static enum err step(struct promotion *self, bool waits)
-{
-    TRY(follower_step(self->follower, waits));
-    return check_wanted(self);
+        : follower_refuse(self->follower, "the request was withdrawn; try again");
 }
 
 static enum err catch_up(struct promotion *self, size_t index, uint64_t offset)
@@ -108,48 +108,69 @@ static enum err catch_up(struct promotion *self, size_t index, uint64_t offset)
         if (*committed > before) until_s = cli_now_s() + CATCH_UP_S;
         TRY(follower_tick(follower, true));
     }
-    return refuse(self,
+    return follower_refuse(self->follower,
         "the link to %s does not catch up with its offset; look at the output of `duramen follow`",
         feed->control.node);
 }
 
-static enum err reach_barrier(struct promotion *self, struct barrier *barrier)
+/* Counts the writes in the streams so far, without those of expiry. */
+static uint64_t count_writes(const struct follower *follower)
 {
-    static const char *const removals[] = {
-        "expired_keys", "evicted_keys", "expired_subkeys", "expired_fields"};
+    uint64_t writes = 0;
+    for (size_t i = 0; i < follower->count; i++)
+        writes += follower->feeds[i].replay.writes;
+    return writes - follower->expiries;
+}
+
+static uint64_t room_of(const struct client_resp *info)
+{
+    uint64_t most = source_number(info, "maxmemory", ""),
+             used = source_number(info, "used_memory", "");
+    return most == 0 ? UINT64_MAX : most > used ? most - used : 0;
+}
+
+/* Moves the barrier to the present. */
+static enum err reach_barrier(struct promotion *self)
+{
+    struct follower *follower = self->follower;
+    struct barrier *barrier = &self->barrier;
+    uint64_t writes = barrier->writes, evictions = barrier->evictions;
     *barrier = (struct barrier){0};
     TRY(ask_all(self, "INFO"));
-    for (size_t i = 0; i < self->follower->count; i++) {
-        const struct client_resp *info = &self->follower->feeds[i].control;
-        bool is_replica = bytes_is_word(client_resp_field(info, "role"), "slave");
-        if (is_replica &&
-            (self->pauses || !bytes_is_word(client_resp_field(info, "master_link_status"), "up"))) {
-            return refuse(self,
+    int64_t time_ms =
+        (int64_t)(source_number(&follower->feeds[0].control, "server_time_usec", "") / 1000);
+    if (time_ms != 0) follower->clock_ahead_ms = time_ms - cli_wall_ms();
+    for (size_t i = 0; i < follower->count; i++) {
+        const struct client_resp *info = &follower->feeds[i].control;
+        if (self->pauses ? source_is_replica(info) : source_is_orphan(info)) {
+            return follower_refuse(self->follower,
                 "%s is a replica, and cannot stop writes at its master; stop them there, and "
                 "promote without --pause while its link is up",
                 info->node);
         }
-        for (uint64_t database = 0; database < self->follower->target.databases; database++)
+        for (uint64_t database = 0; database < follower->target.databases; database++)
             barrier->keys[database] += source_keys(info, database);
-        for (size_t k = 0; k < sizeof removals / sizeof *removals; k++)
-            barrier->removals += source_number(info, removals[k], "");
+        barrier->evictions += source_number(info, "evicted_keys", "");
+        follower->feeds[i].room = room_of(info);
         TRY(catch_up(self, i, source_number(info, "master_repl_offset", "")));
-        barrier->writes += self->follower->feeds[i].replay.writes;
     }
-    return OK;
+    barrier->writes = count_writes(follower);
+    if (!self->is_quiet ||
+        barrier->writes - writes <=
+            (barrier->evictions > evictions ? barrier->evictions - evictions : 0))
+        return OK;
+    return follower_refuse(self->follower, "writes still arrive at %s; %s",
+        follower->server.address,
+        self->pauses ? "its pause has ended early, so try again"
+                     : "stop the writers for 10 s, or have them paused with --pause");
 }
 
-/* Moves the barrier to the present, and refuses if clients have written in between. */
-static enum err check_quiet(struct promotion *self, struct barrier *barrier)
+static enum err step(struct promotion *self, bool waits)
 {
-    struct barrier before = *barrier;
-    TRY(reach_barrier(self, barrier));
-    uint64_t removals =
-        barrier->removals > before.removals ? barrier->removals - before.removals : 0;
-    if (barrier->writes - before.writes <= removals) return OK;
-    return refuse(self,
-        "writes still arrive at %s; stop the writers, or have them paused with --pause",
-        self->follower->server.address);
+    TRY(follower_step(self->follower, waits));
+    if (self->is_quiet && count_writes(self->follower) != self->barrier.writes)
+        TRY(reach_barrier(self));
+    return check_wanted(self);
 }
 
 /* ---- comparing ---- */
@@ -157,7 +178,7 @@ static enum err check_quiet(struct promotion *self, struct barrier *barrier)
 static enum err refuse_key(struct promotion *self, size_t list)
 {
     struct codec_reader in = {.rest = buffer_view(&self->suspects[list])};
-    return refuse(self,
+    return follower_refuse(self->follower,
         "key %s of database %zu differs between the two sides; copy again with `duramen follow URL "
         "--restart`, or accept that with --force",
         key_name_of(codec_get_text(&in)).text, list % DATABASES_MAX);
@@ -166,7 +187,7 @@ static enum err refuse_key(struct promotion *self, size_t list)
 /* Compares and frees these keys, and adds those that differ to their list of suspects. */
 static enum err examine(struct promotion *self, size_t list, struct buffer *texts)
 {
-    struct client_resp *source = &self->follower->feeds[list / DATABASES_MAX].control;
+    struct feed *feed = &self->follower->feeds[list / DATABASES_MAX];
     struct buffer *suspects = &self->suspects[list];
     struct codec_reader in = {.rest = buffer_view(texts)};
     enum err err = texts->failed ? ERR_NOMEM : OK;
@@ -176,12 +197,11 @@ static enum err examine(struct promotion *self, size_t list, struct buffer *text
         size_t count = 0;
         while (count < COMPARED_MAX && in.rest.size > 0)
             keys[count++] = codec_get_text(&in);
-        err = compare_keys(
-            source, &self->follower->target, list % DATABASES_MAX, keys, count, differ);
+        err = compare_keys(feed, list % DATABASES_MAX, keys, count, differ);
         for (size_t i = 0; i < count && err == OK; i++) {
             if (differ[i]) codec_put_text(suspects, keys[i]);
         }
-        if (err == ERR_AGAIN) err = refuse_for(self, source);
+        if (err == ERR_AGAIN) err = refuse_for(self, &feed->control);
         if (err == OK) {
             err = suspects->failed                   ? ERR_NOMEM
                 : suspects->size > SUSPECT_BYTES_MAX ? refuse_key(self, list)
@@ -194,7 +214,9 @@ static enum err examine(struct promotion *self, size_t list, struct buffer *text
 
 static enum err scan(struct promotion *self, size_t list)
 {
-    struct client_resp *source = &self->follower->feeds[list / DATABASES_MAX].control;
+    struct feed *feed = &self->follower->feeds[list / DATABASES_MAX];
+    struct client_resp *source = &feed->control;
+    int count = 7; /* doubles up to a little less than COMPARED_MAX, as SCAN may give more */
     char command[64];
     uint64_t cursor = 0;
     snprintf(command, sizeof command, "SELECT %zu", list % DATABASES_MAX);
@@ -202,10 +224,11 @@ static enum err scan(struct promotion *self, size_t list)
     do {
         struct answer_piece piece = {0};
         struct buffer keys = {0};
-        snprintf(command, sizeof command, "SCAN %s COUNT %d", figure_of(cursor).text,
-            COMPARED_MAX * 7 / 8);
+        snprintf(command, sizeof command, "SCAN %s COUNT %d", figure_of(cursor).text, count);
         if (source_ask(source, command) != CLIENT_DONE) return refuse_for(self, source);
         struct bytes reply = source->reply;
+        if (reply.size > compare_window(feed) && count > 7) count /= 2;
+        if (2 * reply.size < compare_window(feed) && 2 * count < COMPARED_MAX) count *= 2;
         for (int i = 0; reply_take(&reply, &piece); i++) {
             if (i == 1) (void)bytes_decimal(piece.text, UINT64_MAX, &cursor);
             if (i > 2) codec_put_text(&keys, piece.text);
@@ -218,10 +241,9 @@ static enum err scan(struct promotion *self, size_t list)
 /* Compares the suspects again, up to ROUNDS times. `is_final`: one that is left refuses the switch. */
 static enum err clear_suspects(struct promotion *self, bool is_final)
 {
-    struct barrier barrier;
     for (size_t list = 0; list < self->follower->count * DATABASES_MAX; list++) {
         for (int round = 0; round < ROUNDS && self->suspects[list].size > 0; round++) {
-            TRY(reach_barrier(self, &barrier));
+            TRY(reach_barrier(self));
             struct buffer keys = self->suspects[list];
             self->suspects[list] = (struct buffer){0};
             TRY(examine(self, list, &keys));
@@ -231,9 +253,9 @@ static enum err clear_suspects(struct promotion *self, bool is_final)
     return OK;
 }
 
-static enum err compare_counts(
-    struct promotion *self, const struct barrier *barrier, uint64_t *total_out)
+static enum err compare_counts(struct promotion *self, uint64_t *total_out)
 {
+    const struct barrier *barrier = &self->barrier;
     struct target *target = &self->follower->target;
     *total_out = 0;
     for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
@@ -242,12 +264,75 @@ static enum err compare_counts(
             return ERR_CLOSED;
         *total_out += keys;
         if (keys == barrier->keys[bucket]) continue;
-        return refuse(self,
+        return follower_refuse(self->follower,
             "the two sides differ: database %s has %s keys at the source and %s here; copy again "
             "with `duramen follow URL --restart`, or accept that with --force",
             figure_of(bucket).text, figure_of(barrier->keys[bucket]).text, figure_of(keys).text);
     }
     return OK;
+}
+
+/* Finds what the buckets lack, or would lose once they are unlocked. */
+static enum err check_fit(struct promotion *self)
+{
+    struct target *target = &self->follower->target;
+    const struct key_set *skipped = &self->follower->loader.skipped;
+    if (skipped->table.count > 0) {
+        return follower_refuse(self->follower,
+            "the two sides differ by %zu skipped keys, such as %s; delete them at the source, or "
+            "accept that with --force",
+            skipped->table.count,
+            key_name_of(LIST_HEAD_OF(&skipped->all, struct key_entry, link)->name).text);
+    }
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
+        struct bucket_usage usage = {0};
+        if (target_has_locked(target, bucket) && !target_usage(target, bucket, &usage))
+            return ERR_CLOSED;
+        if (!usage.evicts || !usage_exceeds(&usage, 100)) continue;
+        return follower_refuse(self->follower,
+            "bucket %s is over its quota, which would evict keys after the switch; raise the "
+            "quota, or accept that with --force",
+            figure_of(bucket).text);
+    }
+    return OK;
+}
+
+/* The masters of a Redis Cluster have their own libraries, and the target has them all. */
+static enum err diff_libraries(struct promotion *self, struct key_set *here, struct key_set *there)
+{
+    struct follower *follower = self->follower;
+    if (!target_ask(&follower->target, "FUNCTION LIST WITHCODE", NULL) ||
+        !libraries_parse(follower->target.resp.reply, here))
+        return ERR_CLOSED;
+    for (size_t i = 0; i < follower->count; i++) {
+        struct client_resp *source = &follower->feeds[i].control;
+        enum client_outcome outcome = source_ask(source, "FUNCTION LIST WITHCODE");
+        if (outcome == CLIENT_UNAVAILABLE) return refuse_for(self, source);
+        if (outcome == CLIENT_REFUSED) { /* before Redis 7.0, or without the permission */
+            if (here->table.count > 0) {
+                buffer_printf(
+                    &follower->answer, "\nthe functions were not compared: %s", source->detail);
+            }
+            return OK;
+        }
+        if (!libraries_parse(source->reply, there)) return ERR_CLOSED;
+    }
+    const struct key_entry *extra = libraries_extra(here, there);
+    if (extra == NULL && (extra = libraries_extra(there, here)) == NULL) return OK;
+    return follower_refuse(self->follower,
+        "library %s of the functions differs between the two sides; load or delete it on all "
+        "masters, copy again "
+        "with `duramen follow URL --restart`, or accept that with --force",
+        key_name_of(extra->name).text);
+}
+
+static enum err compare_libraries(struct promotion *self)
+{
+    struct key_set here = {0}, there = {0};
+    enum err err = diff_libraries(self, &here, &there);
+    key_set_clear(&here);
+    key_set_clear(&there);
+    return err;
 }
 
 /* ---- users ---- */
@@ -309,35 +394,46 @@ static void copy_users(struct follower *follower)
 
 /* ---- the steps ---- */
 
-static enum err stop_writes(struct promotion *self, struct barrier *barrier, double began_s)
+static enum err pause_masters(struct follower *follower, bool for_a_day)
+{
+    for (size_t i = 0; i < follower->count; i++)
+        TRY(pause_node(follower, &follower->feeds[i].control, for_a_day));
+    return OK;
+}
+
+static enum err stop_writes(struct promotion *self, double began_s)
 {
     if (self->pauses) {
         TRY(clear_suspects(self, false));
-        TRY(reach_barrier(self, barrier));
-        self->has_paused = true;
-        TRY(ask_all(self, PAUSE_BRIEFLY));
-        return reach_barrier(self, barrier);
+        TRY(reach_barrier(self));
+        TRY(pause_masters(self->follower, false));
     }
-    while (cli_now_s() - began_s < QUIET_MS / 1000.0)
+    while (!self->pauses && cli_now_s() - began_s < QUIET_S)
         TRY(step(self, true));
-    return check_quiet(self, barrier);
+    TRY(reach_barrier(self));
+    self->is_quiet = true;
+    return OK;
 }
 
 static enum err promote(struct promotion *self)
 {
     struct follower *follower = self->follower;
-    struct barrier barrier;
     uint64_t keys = 0;
     TRY(connect_all(self));
-    TRY(reach_barrier(self, &barrier));
+    TRY(reach_barrier(self));
     double began_s = cli_now_s();
-    TRY(compare_counts(self, &barrier, &keys));
-    if (!self->pauses) TRY(check_quiet(self, &barrier));
+    uint64_t evictions = self->barrier.evictions;
+    self->is_quiet = !self->pauses;
+    if (!self->pauses) follower->target.inspect = compare_count_expiries;
+    TRY(check_fit(self));
+    TRY(compare_counts(self, &keys));
+    if (self->pauses) TRY(pause_replicas(follower, true));
     for (size_t list = 0; list < follower->count * DATABASES_MAX; list++) {
-        if (barrier.keys[list % DATABASES_MAX] > 0) TRY(scan(self, list));
+        if (self->barrier.keys[list % DATABASES_MAX] > 0) TRY(scan(self, list));
     }
-    TRY(stop_writes(self, &barrier, began_s));
-    TRY(compare_counts(self, &barrier, &keys));
+    TRY(stop_writes(self, began_s));
+    TRY(check_fit(self));
+    TRY(compare_counts(self, &keys));
     TRY(clear_suspects(self, true));
     for (struct feed *feed = follower->feeds; feed < follower->feeds + follower->count; feed++) {
         enum err err = follower_check_slots(follower, feed);
@@ -347,27 +443,24 @@ static enum err promote(struct promotion *self)
     buffer_printf(&follower->answer,
         "promoted: both sides have the same %s keys, and the buckets are open for writes",
         figure_of(keys).text);
+    TRY(compare_libraries(self));
     if (self->pauses) {
+        TRY(pause_masters(follower, true));
+        TRY(pause_replicas(follower, false));
+    }
+    TRY(reach_barrier(self));
+    if (self->barrier.evictions > evictions) {
         buffer_printf(&follower->answer,
-            "\nwrites at %s stay paused for a day, or until CLIENT UNPAUSE",
-            follower->server.address);
+            "\nthe source is at its maxmemory, and has evicted %s keys meanwhile",
+            figure_of(self->barrier.evictions - evictions).text);
+    }
+    if (follower->has_spared_source) {
+        buffer_puts(&follower->answer,
+            "\nsome large elements were not compared, because the source lacks the memory to send "
+            "them");
     }
     copy_users(follower);
-    if (self->pauses) TRY(ask_all(self, PAUSE_FOR_A_DAY));
-    return check_quiet(self, &barrier);
-}
-
-/* Over new connections, since replies may be outstanding. */
-static void unpause(struct follower *follower)
-{
-    bool interrupted = atomic_exchange(&migration_interrupted, false);
-    for (struct feed *feed = follower->feeds; feed < follower->feeds + follower->count; feed++) {
-        struct client_resp resp = {0};
-        if (source_connect(&follower->server, feed->control.node, &resp) == CLIENT_DONE)
-            (void)source_ask(&resp, "CLIENT UNPAUSE");
-        client_resp_close(&resp);
-    }
-    if (interrupted) migration_interrupted = true;
+    return OK;
 }
 
 enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
@@ -380,16 +473,31 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
         .suspects = calloc(lists, sizeof(struct buffer))};
     if (promotion.suspects == NULL) return ERR_NOMEM;
     self->target.state.answer.size = self->answer.size = 0;
+    self->has_spared_source = false;
     enum err err = promote(&promotion);
-    ASSERT_IF(err == OK, self->target.units.count == 0 && promotion.has_paused == pauses);
-    if (err != OK && promotion.has_paused) unpause(self);
+    ASSERT_IF(err == OK, self->target.units.count == 0 && (self->paused.table.count > 0) == pauses);
+    self->target.inspect = NULL;
+    if (err != OK) pause_undo(self);
+    size_t pauses_at = self->answer.size;
+    LIST_EACH (&self->paused.all, struct key_entry, link, node) {
+        buffer_printf(&self->answer,
+            "\nwrites at %.*s %s paused for a day, or until CLIENT UNPAUSE", (int)node->name.size,
+            node->name.at, err == OK ? "stay" : "may stay");
+    }
+    key_set_clear(&self->paused);
     for (size_t i = 0; i < lists; i++) {
         buffer_deinit(&promotion.suspects[i]);
         client_resp_close(&self->feeds[i / DATABASES_MAX].control);
     }
     free(promotion.suspects);
-    if (err != OK && err != ERR_AGAIN) return err;
-    self->target.state.answered = id;
-    self->target.state.answer = buffer_view(&self->answer);
-    return (err == OK ? target_finish : target_commit)(&self->target) ? OK : ERR_CLOSED;
+    if (err == OK || err == ERR_AGAIN) {
+        self->target.state.answered = id;
+        self->target.state.answer = buffer_view(&self->answer);
+        err = (err == OK ? target_finish : target_commit)(&self->target) ? OK : ERR_CLOSED;
+    }
+    if (err != OK && self->answer.size > pauses_at) {
+        fprintf(stderr, "the switch has not finished%.*s\n", (int)(self->answer.size - pauses_at),
+            self->answer.at + pauses_at);
+    }
+    return err;
 }

@@ -1,12 +1,11 @@
 #include "base/text.h"
 #include "cli/migration/load.h"
-#include "modules/migration/migration.h"
 
 /* SELECT and MULTI are handled here: the target gets each command with its bucket, and each transaction as a unit.
  * A transaction that may be too large for the cluster becomes several units. Each still runs exactly once: a replay
  * that resumes between them takes the rest as single commands. */
 
-enum { COMMAND_MAX = 32 << 20, UNIT_BYTES = 4 << 20, UNIT_WORDS = 40000, REMARK_MAX = 1024 };
+enum { SKIPPED_MAX = 1 << 30, UNIT_BYTES = 4 << 20, UNIT_WORDS = 40000, REMARK_MAX = 1024 };
 
 void replay_begin(struct replay *replay, struct stream_mark mark)
 {
@@ -33,66 +32,41 @@ static enum err malformed(struct replay *replay)
     return load_damaged(replay->loader, how);
 }
 
-static enum err reject(struct replay *replay, struct bytes name, const char *why)
-{
-    return load_reject(replay->loader, "command %s %s", key_name_of(name).text, why) ? OK
-                                                                                     : ERR_CLOSED;
-}
-
-/* Finds the databases that a command writes to. */
-static void find_databases(
-    const struct command *command, uint32_t argc, const struct bytes *argv, uint64_t databases[2])
-{
-    bool swaps = strcmp(command->name, "swapdb") == 0;
-    if (swaps) (void)bytes_decimal(argv[1], UINT32_MAX, &databases[0]);
-    if (swaps || strcmp(command->name, "move") == 0)
-        (void)bytes_decimal(argv[2], UINT32_MAX, &databases[1]);
-    for (uint32_t i = 4; i < argc && strcmp(command->name, "copy") == 0; i++) {
-        if (argument_is(argv[i - 1], "db")) (void)bytes_decimal(argv[i], UINT32_MAX, &databases[1]);
-    }
-}
-
-/* The cluster may have the library already, from an earlier copy or from another master. */
-static void add_keyless(
-    struct replay *replay, const struct command *command, uint32_t argc, const struct bytes *argv)
-{
-    struct bytes replace = bytes_of_text("REPLACE");
-    if (strcmp(command->name, "function|load") == 0) {
-        commands_add(
-            &replay->unit, 0, 4, (struct bytes[]){argv[0], argv[1], replace, argv[argc - 1]});
-    } else if (strcmp(command->name, "function|restore") == 0 &&
-        !argument_is(argv[argc - 1], "flush")) {
-        commands_add(&replay->unit, 0, 4, (struct bytes[]){argv[0], argv[1], argv[2], replace});
-    } else {
-        commands_add(&replay->unit, 0, argc, argv);
-    }
-}
-
 static enum err take_write(struct replay *replay, uint32_t argc, const struct bytes *argv)
 {
-    const struct command *command = migration_resolve(argc, argv);
-    uint64_t databases[2] = {replay->database, replay->database};
-    if (command == NULL)
-        return reject(replay, argv[0], "is unknown to Duramen, or cannot be replayed");
-    if (!command_keys_fit(command, argc, argv, KEY_SIZE_MAX))
-        return reject(replay, argv[0], "does not fit: its " KEY_TOO_LONG_TEXT);
-    if (command_has(command, COMMAND_CATALOG | COMMAND_PUBLISHES)) {
-        if (!load_use(replay->loader, DATABASES_MAX)) return ERR_CLOSED;
-        add_keyless(replay, command, argc, argv);
-    } else {
-        find_databases(command, argc, argv, databases);
-        if (databases[0] >= replay->loader->databases ||
-            databases[1] >= replay->loader->databases) {
-            return reject(
-                replay, argv[0], "uses a database that the cluster lacks (" DATABASE_ADVICE ")");
-        }
-        if (!load_use(replay->loader, databases[0]) || !load_use(replay->loader, databases[1]))
-            return ERR_CLOSED;
-        commands_add(&replay->unit, databases[0], argc, argv);
+    struct loader *loader = replay->loader;
+    struct write write = write_of(replay->database, argc, argv);
+    bool is_keyless =
+        write.command != NULL && command_has(write.command, COMMAND_CATALOG | COMMAND_PUBLISHES);
+    if (is_keyless) write.databases[0] = 0;
+    for (size_t i = 0; i < 2; i++) {
+        bool has_bucket = !is_keyless && write.databases[i] < loader->databases;
+        if (!load_use(loader, has_bucket ? write.databases[i] : DATABASES_MAX)) return ERR_CLOSED;
     }
-    replay->writes += !command_has(command, COMMAND_PUBLISHES);
-    replay->loader->commands++;
-    return OK;
+    replay->writes += !is_keyless || !command_has(write.command, COMMAND_PUBLISHES);
+    loader->commands++;
+    bool is_function = is_keyless && argument_is(argv[0], "function");
+    return (is_function ? libraries_replay : skip_filter)(loader, &write, &replay->unit)
+        ? OK
+        : ERR_CLOSED;
+}
+
+static enum err refuse_migration(struct replay *replay, struct bytes name)
+{
+    cli_complain("%s has sent %s, so its cluster migrates slots; wait until that has ended, "
+                 "and follow with --restart or import RDB files",
+        replay->loader->name, key_name_of(name).text);
+    return ERR_CLOSED;
+}
+
+/* A shard's file has the keys that have moved to it. A follower cannot order them with the DEL of the other shard. */
+static enum err take_moved_key(struct replay *replay, uint32_t argc, const struct bytes *argv)
+{
+    struct bytes restore[10] = {bytes_of_text("RESTORE")};
+    if (replay->loader->follows) return refuse_migration(replay, argv[0]);
+    if (argc > sizeof restore / sizeof *restore) return malformed(replay);
+    memcpy(restore + 1, argv + 1, (argc - 1) * sizeof *argv);
+    return take_write(replay, argc, restore);
 }
 
 /* A bucket that is not locked has no key of the source, and keeps its own. */
@@ -101,6 +75,7 @@ static enum err take_flush(struct replay *replay, bool all, const struct bytes *
     const struct target *target = replay->loader->target;
     replay->writes++;
     if (replay->is_shard) return ERR_GAP;
+    skip_flush(replay->loader, all, replay->database);
     if (target != NULL && all) commands_add_flushes(&replay->unit, target);
     if (target != NULL && !all && target_has_locked(target, replay->database))
         commands_add(&replay->unit, replay->database, 1, name);
@@ -109,7 +84,18 @@ static enum err take_flush(struct replay *replay, bool all, const struct bytes *
 
 static enum err take(struct replay *replay, uint32_t argc, const struct bytes *argv)
 {
-    enum { WRITE = -1, PING, REPLCONF, SCRIPT, SELECT, MULTI, EXEC, FLUSHDB, FLUSHALL };
+    enum {
+        WRITE = -1,
+        PING,
+        REPLCONF,
+        SCRIPT,
+        SELECT,
+        MULTI,
+        EXEC,
+        FLUSHDB,
+        FLUSHALL,
+        RESTORE_ASKING
+    };
     static const char *const names[] = {"ping", "replconf", "script", "select", "multi", "exec",
         "flushdb", "flushall", "restore-asking", "cluster", "trimslots", NULL};
     int kind = argument_index(argv[0], names);
@@ -131,11 +117,10 @@ static enum err take(struct replay *replay, uint32_t argc, const struct bytes *a
     case FLUSHDB:
     case FLUSHALL:
         return take_flush(replay, kind == FLUSHALL, argv);
+    case RESTORE_ASKING:
+        return take_moved_key(replay, argc, argv);
     default:
-        cli_complain("%s has sent %s, so its cluster migrates slots; wait until that has ended, "
-                     "and follow with --restart or import RDB files",
-            replay->loader->name, key_name_of(argv[0]).text);
-        return ERR_CLOSED;
+        return refuse_migration(replay, argv[0]);
     }
 }
 
@@ -143,12 +128,13 @@ static enum err take(struct replay *replay, uint32_t argc, const struct bytes *a
 static enum err parse(
     struct replay *replay, size_t *size_out, uint32_t *argc_out, const struct bytes **argv_out)
 {
-    static const struct resp_limits limits = {.arguments_max = RESP_ARGUMENTS_MAX,
-        .bulk_max = VALUE_SIZE_MAX,
+    /* to skip the keys of a large command, all of it must be read */
+    bool reads_all = replay->loader->skips || replay->loader->lists;
+    const struct resp_limits limits = {.arguments_max = RESP_ARGUMENTS_MAX,
+        .bulk_max = reads_all ? RESP_ANNOUNCED_MAX : VALUE_SIZE_MAX,
         .inline_max = RESP_INLINE_MAX,
-        .command_max = COMMAND_MAX};
+        .command_max = reads_all ? SKIPPED_MAX : REPLAYED_MAX};
     struct bytes bytes = buffer_view(&replay->input.buffer), rest = bytes, line;
-    struct answer_piece head, name;
     const char *error;
     if (replay->parser.arguments_left < 0 && bytes.at[0] != '*') {
         if (bytes.at[0] != '#' && bytes.at[0] != '\n') return malformed(replay);
@@ -158,17 +144,18 @@ static enum err parse(
         *size_out = line.size + 1;
         return OK;
     }
-    bool is_at_start = replay->parser.refusal == NULL;
     switch (resp_parse(&replay->parser, &limits, bytes, size_out, argc_out, argv_out, &error)) {
     case RESP_COMMAND:
         return OK;
     case RESP_MORE:
-        if (is_at_start && reply_take(&rest, &head) && reply_take(&rest, &name))
-            text_copy(replay->name, sizeof replay->name, name.text);
         return ERR_AGAIN;
     case RESP_REFUSED:
-        return reject(replay, bytes_of_text(replay->name),
-            "has an argument of over 16 MiB, or 32 MiB in all");
+        cli_complain("%s: command %s does not fit (%s); %s", replay->loader->name,
+            key_name_of(bytes_of(replay->parser.refused.at, replay->parser.refused.size)).text,
+            error,
+            reads_all ? "use a new RDB file or full copy"
+                      : "leave its keys out with --skip-unsupported");
+        return ERR_CLOSED;
     default:
         return malformed(replay);
     }

@@ -4,9 +4,10 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/list.h"
 #include "base/text.h"
 
-enum { CONNECT_S = 3 };
+enum { CONNECT_S = 3, TIMEOUT_MS = 10000, HURRIED_MS = 2000 };
 
 /* Decodes %XX. False: the text is too long. */
 static bool unescape(struct bytes text, char *target, size_t capacity)
@@ -57,7 +58,10 @@ enum client_outcome source_await(struct client_resp *resp)
 {
     enum { STEP_MS = 100 };
     enum err err = ERR_AGAIN;
-    for (int waited = 0; err == ERR_AGAIN && waited < SOURCE_TIMEOUT_MS && !migration_interrupted;
+    int timeout_ms = CONTAINER_OF(resp->login, struct source_server, login)->is_hurried
+        ? HURRIED_MS
+        : TIMEOUT_MS;
+    for (int waited = 0; err == ERR_AGAIN && waited < timeout_ms && !migration_interrupted;
         waited += STEP_MS)
         err = client_resp_receive(resp, STEP_MS);
     if (err == ERR_AGAIN) client_resp_fail(resp, CLIENT_UNAVAILABLE, "does not answer");
@@ -133,35 +137,97 @@ uint64_t source_keys(const struct client_resp *resp, uint64_t database)
     return source_number(resp, field, "keys=");
 }
 
+/* ---- replicas ---- */
+
+/* Returns an address that the node at `asked` has named. A loopback address means that node's machine. */
+static struct address address_of(const char *asked, struct bytes host, struct bytes port)
+{
+    struct address address;
+    snprintf(address.text, sizeof address.text,
+        memchr(host.at, ':', host.size) != NULL ? "[%.*s]:%.*s" : "%.*s:%.*s", (int)host.size,
+        host.at, (int)port.size, port.at);
+    if (operator_is_loopback(address.text) && !operator_is_loopback(asked)) {
+        snprintf(address.text, sizeof address.text, "%.*s:%.*s", (int)(strrchr(asked, ':') - asked),
+            asked, (int)port.size, port.at);
+    }
+    return address;
+}
+
+bool source_is_replica(const struct client_resp *resp)
+{
+    return bytes_is_word(client_resp_field(resp, "role"), "slave");
+}
+
+bool source_is_orphan(const struct client_resp *resp)
+{
+    return source_is_replica(resp) &&
+        !bytes_is_word(client_resp_field(resp, "master_link_status"), "up");
+}
+
+struct address source_master(const struct client_resp *resp)
+{
+    return address_of(
+        resp->node, client_resp_field(resp, "master_host"), client_resp_field(resp, "master_port"));
+}
+
+/* slave0:ip=HOST,port=PORT,... */
+bool source_next_replica(const struct client_resp *resp, size_t *index, struct address *address_out)
+{
+    struct bytes host, port;
+    do {
+        char field[32];
+        snprintf(field, sizeof field, "slave%zu", (*index)++);
+        struct bytes rest = client_resp_field(resp, field);
+        if (!text_take_prefix(&rest, "ip=") || !text_cut(&rest, ',', &host) ||
+            !text_take_prefix(&rest, "port=") || !text_cut(&rest, ',', &port))
+            return false;
+    } while (bytes_is_word(port, "0"));
+    *address_out = address_of(resp->node, host, port);
+    return true;
+}
+
+static bool reply_has(const struct client_resp *resp, const char *text)
+{
+    return memmem(resp->reply.at, resp->reply.size, text, strlen(text)) != NULL;
+}
+
+/* The user may be allowed only one of the two commands. */
+bool source_has_sentinel(struct client_resp *resp)
+{
+    if (source_ask(resp, "PUBSUB NUMSUB __sentinel__:hello") == CLIENT_DONE)
+        return !reply_has(resp, "\n:0\r");
+    return source_ask(resp, "CLIENT LIST TYPE pubsub") == CLIENT_DONE &&
+        reply_has(resp, " name=sentinel-");
+}
+
 /* ---- Redis Cluster ---- */
 
 /* A line of CLUSTER NODES: id host:port@bus flags master ping pong epoch link slot... */
 struct cluster_node {
     struct bytes id, master;
-    char address[OPTION_ADDRESS_SIZE];
-    uint64_t slots;
+    struct address address;
+    uint64_t slots, epoch;
     bool migrates;
 };
 
 static bool next_node(struct bytes *lines, const char *asked, struct cluster_node *node)
 {
-    enum { ID, ADDRESS, FLAGS, MASTER, FIRST_SLOT = 8 };
+    enum { ID, ADDRESS, FLAGS, MASTER, EPOCH = 6, FIRST_SLOT = 8 };
     struct bytes line, word, address;
     if (!text_line(lines, &line)) return false;
     *node = (struct cluster_node){0};
     for (int i = 0; text_next_word(&line, " ", &word); i++) {
         if (i == ID) node->id = word;
         if (i == MASTER) node->master = word;
+        if (i == EPOCH) (void)bytes_decimal(word, UINT64_MAX, &node->epoch);
         if (i == ADDRESS && text_cut(&word, '@', &address)) {
             const uint8_t *colon = memrchr(address.at, ':', address.size);
             struct bytes host =
                 bytes_take(&address, colon != NULL ? (size_t)(colon - address.at) : 0);
-            snprintf(node->address, sizeof node->address,
-                memchr(host.at, ':', host.size) != NULL ? "[%.*s]%.*s" : "%.*s%.*s", (int)host.size,
-                host.at, (int)address.size, address.at);
+            node->address = address_of(asked, host, bytes_skip(address, colon != NULL));
         }
         if (i == FLAGS && text_take_prefix(&word, "myself"))
-            snprintf(node->address, sizeof node->address, "%s", asked);
+            snprintf(node->address.text, sizeof node->address.text, "%s", asked);
         if (i >= FIRST_SLOT && word.at[0] == '[') node->migrates = true;
         if (i >= FIRST_SLOT && word.at[0] != '[') node->slots = hash64(node->slots, word) | 1;
     }
@@ -175,10 +241,14 @@ static int compare_shards(const void *one, const void *other)
 
 bool source_discover(struct client_resp *resp, struct topology *topology)
 {
-    struct cluster_node master = {0}, node;
     enum client_outcome outcome = source_ask(resp, "CLUSTER NODES");
-    if (outcome == CLIENT_UNAVAILABLE) return false;
-    struct bytes all = outcome == CLIENT_DONE ? resp->reply : bytes_of("", 0);
+    return outcome != CLIENT_UNAVAILABLE &&
+        source_parse_nodes(resp, outcome == CLIENT_DONE ? resp->reply : bytes_of("", 0), topology);
+}
+
+bool source_parse_nodes(const struct client_resp *resp, struct bytes all, struct topology *topology)
+{
+    struct cluster_node master = {0}, node;
     topology->shards.count = 0;
     topology->migrates = false;
     for (struct bytes lines = all; next_node(&lines, resp->node, &master);) {
@@ -186,18 +256,21 @@ bool source_discover(struct client_resp *resp, struct topology *topology)
         if (master.slots == 0) continue;
         struct shard *shard = ARRAY_ADD(&topology->shards);
         if (shard == NULL) return false;
-        *shard = (struct shard){.slots = master.slots, .node_count = 1};
-        memcpy(shard->nodes[0], master.address, sizeof master.address);
+        *shard = (struct shard){.slots = master.slots,
+            .master = hash64(0, master.id),
+            .epoch = master.epoch,
+            .nodes = {master.address},
+            .node_count = 1};
         for (struct bytes others = all;
             next_node(&others, resp->node, &node) && shard->node_count < SHARD_NODES_MAX;) {
             if (bytes_equal(node.master, master.id))
-                memcpy(shard->nodes[shard->node_count++], node.address, sizeof node.address);
+                shard->nodes[shard->node_count++] = node.address;
         }
     }
     if (topology->shards.count == 0) {
         if (ARRAY_ADD(&topology->shards) == NULL) return false;
         topology->shards.at[0] = (struct shard){.node_count = 1};
-        memcpy(topology->shards.at[0].nodes[0], resp->node, sizeof resp->node);
+        memcpy(topology->shards.at[0].nodes[0].text, resp->node, sizeof resp->node);
     }
     qsort(topology->shards.at, topology->shards.count, sizeof *topology->shards.at, compare_shards);
     return true;

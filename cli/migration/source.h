@@ -6,19 +6,25 @@
 /* Connections to the Redis or Valkey that is followed, and the shards of its cluster. Nothing here complains: after a
  * failure resp->detail says why. */
 
-enum { SOURCE_TIMEOUT_MS = 10000, SHARD_NODES_MAX = 8 };
+enum { SHARD_NODES_MAX = 32 };
+
+struct address {
+    char text[OPTION_ADDRESS_SIZE];
+};
 
 struct source_server {
     char address[OPTION_ADDRESS_SIZE];
     char url[OPTION_ADDRESS_SIZE + 16]; /* without credentials */
     char user[256];
     struct client_login login;
+    bool is_hurried; /* its connections wait 2 s for a reply, not 10 s */
 };
 
 /* A master and its replicas. A server that is no cluster is one shard. */
 struct shard {
     uint64_t slots; /* a hash of them; 0: it is no cluster */
-    char nodes[SHARD_NODES_MAX][OPTION_ADDRESS_SIZE]; /* the master first */
+    uint64_t master, epoch; /* a hash of its id, and its config epoch */
+    struct address nodes[SHARD_NODES_MAX]; /* the master first */
     size_t node_count;
 };
 
@@ -43,6 +49,19 @@ enum client_outcome source_ask(struct client_resp *resp, const char *words);
 /* The number at the start of a field in the reply to INFO, behind `prefix`; 0 if there is none. */
 uint64_t source_number(const struct client_resp *resp, const char *field, const char *prefix);
 uint64_t source_keys(const struct client_resp *resp, uint64_t database);
+/* These read the reply to INFO, too. An orphan is a replica whose link to its master is down. */
+bool source_is_replica(const struct client_resp *resp);
+bool source_is_orphan(const struct client_resp *resp);
+struct address source_master(const struct client_resp *resp);
+/* Finds the next replica that listens on a port. *index begins with 0. */
+bool source_next_replica(
+    const struct client_resp *resp, size_t *index, struct address *address_out);
+/* Asks whether a Sentinel is connected to the server. */
+bool source_has_sentinel(struct client_resp *resp);
+/* Takes the lines of CLUSTER NODES; none if the server is no cluster. False: no memory. */
+bool source_parse_nodes(
+    const struct client_resp *resp, struct bytes all, struct topology *topology);
+/* Asks for those lines, and does that. */
 bool source_discover(struct client_resp *resp, struct topology *topology);
 
 #endif

@@ -66,6 +66,16 @@ void request_add(
     (void)put_words(request, after);
 }
 
+struct answer_piece reply_skip(struct bytes *rest)
+{
+    struct answer_piece first = {0}, piece;
+    if (!reply_take(rest, &first)) rest->size = 0;
+    for (int64_t left = first.type == ANSWER_ARRAY ? first.number : 0;
+        left > 0 && reply_take(rest, &piece); left--)
+        left += piece.type == ANSWER_ARRAY ? piece.number : 0;
+    return first;
+}
+
 /* ---- requests ---- */
 
 static bool may_pass(enum client_outcome outcome)
@@ -239,10 +249,54 @@ static enum client_outcome apply(struct target *target, size_t first, size_t end
     return outcome;
 }
 
+static bool end_unit(struct target *target, struct stream_mark mark)
+{
+    struct unit *unit = ARRAY_ADD(&target->units);
+    if (unit == NULL) return cli_complain("out of memory");
+    *unit = (struct unit){target->batch.bytes.size, target->batch.words, mark};
+    return true;
+}
+
+bool target_try(struct target *target, const char **error_out)
+{
+    ASSERT(target->units.count == 0 && target->mark == NULL);
+    if (target->batch.words == 0) return true;
+    if (!end_unit(target, (struct stream_mark){0})) return false;
+    enum client_outcome outcome = apply(target, 0, 1);
+    drop_batch(target);
+    if (outcome == CLIENT_REFUSED && error_out != NULL)
+        *error_out = strstr(target->resp.detail, "ERR in ");
+    return (error_out != NULL && *error_out != NULL) || judge(target, outcome);
+}
+
+/* The mark cannot advance within a unit. So the record forbids resuming until all commands have run. */
+static bool recover(struct target *target, size_t first)
+{
+    struct buffer batch = target->batch.bytes;
+    struct stream_mark *mark = target->mark, end = target->units.at[target->units.count - 1].mark;
+    struct bytes rest =
+        bytes_skip(buffer_view(&batch), first > 0 ? target->units.at[first - 1].end : 0);
+    target->batch = (struct commands){0};
+    target->units.count = 0;
+    target->mark = NULL;
+    target->state.has_skipped = true;
+    bool done = target->recover(target->ctx, rest);
+    drop_batch(target);
+    buffer_deinit(&batch);
+    target->mark = mark;
+    if (done && mark != NULL) *mark = end;
+    return done;
+}
+
 /* A batch may be refused only for its size, so it is halved until a single unit fails. */
 bool target_commit(struct target *target)
 {
     if (!target->locks && !(send_batch(target) && settle(target, 0))) return false;
+    if (target->inspect != NULL &&
+        !target->inspect(target->ctx, buffer_view(&target->batch.bytes))) {
+        drop_batch(target);
+        return false;
+    }
     enum client_outcome outcome;
     size_t first = 0, count = target->units.count, step = count;
     do {
@@ -251,6 +305,8 @@ bool target_commit(struct target *target)
         first += outcome == CLIENT_DONE ? step : 0;
         step = outcome == CLIENT_DONE ? 2 * step : step / 2;
     } while (first < count && step > 0 && !may_pass(outcome) && !target->fenced);
+    if (outcome == CLIENT_REFUSED && first < count && !target->fenced && target->recover != NULL)
+        return recover(target, first);
     drop_batch(target);
     return judge(target, outcome);
 }
@@ -264,20 +320,27 @@ void commands_add(struct commands *commands, uint64_t bucket, size_t argc, const
     commands->words += 2 + argc;
 }
 
+bool commands_next(struct command_reader *reader)
+{
+    struct bytes rest = reader->rest;
+    uint64_t count;
+    if (rest.size == 0 || !bytes_decimal(reply_skip(&rest).text, UINT32_MAX, &reader->database) ||
+        !bytes_decimal(reply_skip(&rest).text, UINT32_MAX, &count))
+        return false;
+    reader->argv.count = 0;
+    if (!ARRAY_ROOM(&reader->argv, count)) return cli_complain("out of memory");
+    while (reader->argv.count < count)
+        reader->argv.at[reader->argv.count++] = reply_skip(&rest).text;
+    reader->rest = rest;
+    return true;
+}
+
 void commands_add_flushes(struct commands *commands, const struct target *target)
 {
     struct bytes flush = bytes_of_text("FLUSHDB");
     for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         if (target_has_locked(target, bucket)) commands_add(commands, bucket, 1, &flush);
     }
-}
-
-static bool end_unit(struct target *target, struct stream_mark mark)
-{
-    struct unit *unit = ARRAY_ADD(&target->units);
-    if (unit == NULL) return cli_complain("out of memory");
-    *unit = (struct unit){target->batch.bytes.size, target->batch.words, mark};
-    return true;
 }
 
 static bool send_if_full(struct target *target)
@@ -386,18 +449,24 @@ bool target_check_empty(struct target *target, uint64_t bucket, const char *advi
             (unsigned long long)bucket, advice);
 }
 
-/* Sends a command whose reply has names and values, and returns one value. It is empty if the user lacks permission. */
-static struct answer_piece ask_field(
-    struct target *target, const char *command, const char *argument, const char *field)
+/* As target_ask(), but a refusal, as for lack of permission, only leaves the reply empty. */
+static bool ask_if_allowed(struct target *target, const char *command, const char *argument)
 {
     struct buffer request = {0};
-    struct answer_piece name, value;
+    if (!settle(target, 0)) return false;
     request_add(&request, command, NULL, argument);
-    bool done = exchange(target, &request, take_replies, &(size_t){1}) == CLIENT_DONE;
+    enum client_outcome outcome = exchange(target, &request, take_replies, &(size_t){1});
     buffer_deinit(&request);
+    return outcome == CLIENT_REFUSED || judge(target, outcome);
+}
+
+/* Returns one value of the last reply, which has names and values. */
+static struct answer_piece field_of(const struct target *target, const char *field)
+{
+    struct answer_piece name, value;
     struct bytes rest = target->resp.reply;
-    done = done && reply_take(&rest, &name);
-    while (done && reply_take(&rest, &name) && reply_take(&rest, &value)) {
+    (void)reply_take(&rest, &name);
+    while (reply_take(&rest, &name) && reply_take(&rest, &value)) {
         if (bytes_is_word(name.text, field)) return value;
     }
     return (struct answer_piece){0};
@@ -405,15 +474,28 @@ static struct answer_piece ask_field(
 
 static struct bytes setting_of(struct target *target, const char *name)
 {
-    return ask_field(target, "CONFIG GET", name, name).text;
+    return ask_if_allowed(target, "CONFIG GET", name) ? field_of(target, name).text
+                                                      : bytes_of("", 0);
+}
+
+bool target_usage(struct target *target, uint64_t bucket, struct bucket_usage *usage_out)
+{
+    if (!ask_if_allowed(target, "BUCKET INFO", figure_of(bucket).text)) return false;
+    struct bytes policy = field_of(target, "eviction").text;
+    *usage_out = (struct bucket_usage){.keys = (uint64_t)field_of(target, "keys").number,
+        .bytes = (uint64_t)field_of(target, "bytes").number,
+        .keys_max = (uint64_t)field_of(target, "max_keys").number,
+        .bytes_max = (uint64_t)field_of(target, "max_bytes").number,
+        .evicts = policy.size > 0 && !bytes_is_word(policy, "noeviction")};
+    return true;
 }
 
 bool target_gather(struct target *target, uint64_t bucket)
 {
     struct figure name = figure_of(bucket);
-    if (!settle(target, 0)) return false;
-    bool stays = ask_field(target, "BUCKET INFO", name.text, "together").number != 0 ||
-        !bytes_is_word(ask_field(target, "BUCKET INFO", name.text, "layout").text, "auto") ||
+    if (!ask_if_allowed(target, "BUCKET INFO", name.text)) return false;
+    bool stays = field_of(target, "together").number != 0 ||
+        !bytes_is_word(field_of(target, "layout").text, "auto") ||
         bytes_is_word(setting_of(target, "cluster-enabled"), "yes") ||
         bytes_is_word(setting_of(target, "gather-limit"), "0");
     return stays || target_ask(target, "MIGRATION GATHER", name.text);
@@ -439,6 +521,10 @@ bool target_clear(struct target *target)
     target->locks = true;
     target->mark = NULL;
     commands_add_flushes(&target->batch, target);
+    if (target->state.owns_functions) {
+        commands_add(&target->batch, 0, 2,
+            (struct bytes[]){bytes_of_text("FUNCTION"), bytes_of_text("FLUSH")});
+    }
     return end_unit(target, (struct stream_mark){0}) && target_commit(target);
 }
 
@@ -495,4 +581,5 @@ void target_close(struct target *target)
     for (size_t i = 0; i < SENT_MAX; i++)
         buffer_deinit(&target->sent[i].bytes);
     free(target->units.at);
+    *target = (struct target){0};
 }

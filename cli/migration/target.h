@@ -31,6 +31,13 @@ struct unit {
     struct stream_mark mark; /* behind it */
 };
 
+/* Reads encoded commands. The owner sets `rest`, and frees `argv`. */
+struct command_reader {
+    struct bytes rest;
+    uint64_t database;
+    ARRAY(struct bytes) argv;
+};
+
 enum { SENT_MAX = 16 };
 
 struct target {
@@ -53,6 +60,11 @@ struct target {
     struct stream_mark *mark; /* within state.position: advances with the units. May be NULL */
     struct commands batch;
     ARRAY(struct unit) units;
+    /* Both may be NULL. inspect() sees the commands of a batch before they are committed. If the cluster refuses a
+     * unit, recover() gets the commands from there on, and runs them with target_try(). */
+    bool (*inspect)(void *ctx, struct bytes commands);
+    bool (*recover)(void *ctx, struct bytes commands);
+    void *ctx;
     /* Without `locks`: */
     uint64_t database; /* that the batch has selected */
     struct sent_batch {
@@ -78,6 +90,19 @@ bool target_exchange(struct target *target, const struct buffer *request,
 bool target_count_keys(struct target *target, uint64_t bucket, uint64_t *keys_out);
 bool target_check_empty(struct target *target, uint64_t bucket, const char *advice);
 
+/* A bucket's quota. All zero: it has none, or the user may not see it. */
+struct bucket_usage {
+    uint64_t keys, bytes, keys_max, bytes_max;
+    bool evicts;
+};
+bool target_usage(struct target *target, uint64_t bucket, struct bucket_usage *usage_out);
+
+static inline bool usage_exceeds(const struct bucket_usage *usage, uint64_t percent)
+{
+    return (usage->keys_max != 0 && usage->keys * 100 > usage->keys_max * percent) ||
+        (usage->bytes_max != 0 && usage->bytes * 100 > usage->bytes_max * percent);
+}
+
 static inline bool target_has_locked(const struct target *target, uint64_t bucket)
 {
     return bucket < DATABASES_MAX && bucket_set_has(&target->state.locked, (uint16_t)bucket);
@@ -91,13 +116,18 @@ bool target_lock(struct target *target, uint64_t bucket);
 void commands_add(
     struct commands *commands, uint64_t bucket, size_t argc, const struct bytes *argv);
 void commands_add_flushes(struct commands *commands, const struct target *target);
+/* False at the end, and after complaining of a lack of memory, which leaves `rest` as it is. */
+bool commands_next(struct command_reader *reader);
 /* Moves the commands, which may be none, into the batch as one unit. A full batch is sent. */
 bool target_add_unit(struct target *target, struct commands *commands, struct stream_mark mark);
 /* The same for one command outside of a stream; also without `locks`. */
 bool target_add(struct target *target, uint64_t bucket, size_t argc, const struct bytes *argv);
 /* Commits the batch and the record. A batch that fails is dropped. */
 bool target_commit(struct target *target);
-/* Empties the locked buckets, and commits the record. */
+/* Commits the commands in target->batch as one unit. With `error_out`, a command that cannot run on its key is no
+ * failure, and sets that to the error. */
+bool target_try(struct target *target, const char **error_out);
+/* Empties the locked buckets, removes the functions if the migration owns them, and commits the record. */
 bool target_clear(struct target *target);
 /* Unlocks the buckets, and ends the migration. */
 bool target_finish(struct target *target);
@@ -105,6 +135,8 @@ bool target_finish(struct target *target);
 /* Appends a command: the words of `before`, then `key` unless that is NULL, then the words of `after`. */
 void request_add(
     struct buffer *request, const char *before, const struct bytes *key, const char *after);
+/* Takes one value off a reply, with all that is nested in it, and returns its first piece. */
+struct answer_piece reply_skip(struct bytes *rest);
 struct figure figure_of(uint64_t number);
 /* The beginning of a key, for messages. */
 struct key_name {

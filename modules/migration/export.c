@@ -25,6 +25,65 @@ struct rdb_export {
     uint16_t databases[NODE_BUCKETS_MAX];
 };
 
+__attribute__((format(printf, 2, 3))) static void note(
+    const struct rdb_export *self, const char *format, ...)
+{
+    char text[320];
+    TEXT_FORMAT(text, sizeof text, format);
+    if (!self->config.is_for_import) self->config.note(self->config.ctx, text);
+}
+
+/* ---- libraries ---- */
+
+/* Valkey and Duramen have `server` as a second name for `redis`. Redis does not start from a file with a library that
+ * uses this name while it is loaded. */
+static bool loads_in_redis(struct rdb_export *self, struct bytes text)
+{
+    struct clock clock = clock_real();
+    const struct script_limits limits = {.clock = &clock,
+        .time_ns = UINT64_C(10000000000),
+        .steps = UINT32_MAX,
+        .memory = 256 << 20,
+        .answer_size = 1 << 20};
+    struct buffer reply = {0};
+    struct answer answer = {.format = resp_format(2), .out = &reply};
+    struct interpreter *interpreter = script_open_as_redis(REDIS_COMPATIBLE_VERSION);
+    if (interpreter == NULL) {
+        spool_fail(&self->spool, "out of memory");
+        return false;
+    }
+    bool loads = script_compile(interpreter, SCRIPT_LIBRARY, text, &limits, &answer) != NULL;
+    script_close(interpreter);
+    buffer_deinit(&reply);
+    return loads;
+}
+
+static bool has_text(struct bytes bytes, const char *text)
+{
+    return memmem(bytes.at, bytes.size, text, strlen(text)) != NULL;
+}
+
+static void take_library(struct rdb_export *self, const struct catalog_library *library)
+{
+    const struct export_config *config = &self->config;
+    bool is_suspect = config->target != RDB_FOR_VALKEY && !config->is_for_import &&
+        has_text(library->text, "server");
+    bool loads = !is_suspect || loads_in_redis(self, library->text);
+    if (self->writes) {
+        if (loads || !config->skips) rdb_write_library(self->writer.out, library->text);
+    } else if (!loads && !config->skips && config->target != RDB_FOR_ANY) {
+        spool_fail(&self->spool,
+            "Redis cannot load library '%.*s', which uses `server`; load it here with `redis` in "
+            "its place, or leave it out with --skip-unsupported",
+            QUOTED(library->name));
+    } else if (!loads || (is_suspect && has_text(library->text, "server."))) {
+        note(self, "library '%.*s' uses `server`, which Redis lacks, so %s", QUOTED(library->name),
+            loads               ? "its functions may fail there"
+                : config->skips ? "it is left out"
+                                : "only Valkey loads this file");
+    }
+}
+
 /* ---- the two passes ---- */
 
 static bool begin_key(
@@ -89,25 +148,30 @@ static void check_output(struct rdb_export *self)
     }
 }
 
+static bool is_being_copied(const struct rdb_export *self, struct bytes record)
+{
+    uint16_t database = NODE_ALL_BUCKETS;
+    const char *only = self->config.bucket;
+    return (only == NULL || database_of_name(bytes_of_text(only), &database)) &&
+        migration_decode_lock(record, database) == NODE_LOADING;
+}
+
 static void take_entry(struct spool *spool, struct backup_entry entry)
 {
     struct rdb_export *self = (struct rdb_export *)spool;
     uint16_t stored = load_u16_be(entry.key.at);
-    struct migration migration;
     enum on_export rule = stored_rules(stored)->export;
     if (rule == ON_EXPORT_CHECK &&
         bytes_equal(bytes_skip(entry.key, sizeof stored), bytes_of_text(MIGRATION_KEY)) &&
-        migration_decode(entry.value.bytes, &migration) &&
-        !bucket_set_is_empty(&migration.locked) && migration.phase != MIGRATION_FOLLOWING &&
-        self->config.bucket == NULL) {
+        is_being_copied(self, entry.value.bytes)) {
         spool_fail(&self->spool,
             "some buckets are still being copied from Redis; wait until that has ended");
     }
-    if (rule == ON_EXPORT_FUNCTIONS && self->writes) {
+    if (rule == ON_EXPORT_FUNCTIONS) {
         struct codec_reader in = {.rest = entry.value.bytes};
         (void)codec_get_u64(&in); /* the version */
         for (struct catalog_library library; catalog_next_library(&in.rest, &library);)
-            rdb_write_library(self->writer.out, library.text);
+            take_library(self, &library);
     }
     enum source_part part = (entry.value.flags & VALUE_LARGE) != 0 ? SOURCE_LARGE : SOURCE_DATA;
     if (rule != ON_EXPORT_KEYS || source_take(&self->spool.source, part, &entry, &self->room) != OK)
@@ -131,7 +195,6 @@ static void choose_databases(struct rdb_export *self)
     ASSERT(!self->writes);
     uint8_t next = 0;
     uint16_t highest = 0;
-    char text[160];
     for (size_t id = 0; id < NODE_BUCKETS_MAX && self->config.bucket == NULL; id++) {
         const char *name = self->spool.source.buckets[id].name;
         if (self->keys[id] == 0) continue;
@@ -147,14 +210,11 @@ static void choose_databases(struct rdb_export *self)
                 "with `duramen export --bucket`");
             return;
         }
-        snprintf(text, sizeof text, "bucket %s becomes database %u", name, next);
-        self->config.note(self->config.ctx, text);
+        note(self, "bucket %s becomes database %u", name, next);
         self->databases[id] = next++;
     }
     if (highest < NODE_BUCKETS_NUMBERED) return;
-    snprintf(text, sizeof text, "the server that loads this file needs `databases %d` or more",
-        highest + 1);
-    self->config.note(self->config.ctx, text);
+    note(self, "the server that loads this file needs `databases %d` or more", highest + 1);
 }
 
 static void begin_file(struct rdb_export *self)
@@ -169,12 +229,16 @@ static void begin_file(struct rdb_export *self)
                                            : "a stream has a string of 16378 or 2097146 bytes");
         return;
     }
-    if ((lost & RDB_FIELD_EXPIRY) != 0) {
-        config->note(
-            config->ctx, "Redis 7.0 has no hash fields that expire, so they lose their expiry");
+    const char *needed = rdb_file_needs(&self->writer);
+    if (needed != NULL) {
+        note(self, "the file needs %s or later for its %s; --for %s writes one for older versions",
+            needed, config->target == RDB_FOR_VALKEY ? "hashes or streams" : "streams",
+            config->target == RDB_FOR_VALKEY ? "redis-7" : "redis-8.0");
     }
+    if ((lost & RDB_FIELD_EXPIRY) != 0)
+        note(self, "Redis 7.0 has no hash fields that expire, so they lose their expiry");
     if ((lost & RDB_STREAM_CLAIMS) != 0) {
-        config->note(config->ctx,
+        note(self,
             "entries that XNACK has released go to a consumer with an empty name, and the ids of "
             "XADD IDMP are left out; --for redis-8 keeps both");
     }

@@ -14,6 +14,9 @@ struct export_config {
     const char *folder; /* for the temporary file */
     enum rdb_target target;
     const char *bucket; /* only this one, as database 0; NULL: all */
+    bool skips; /* leaves out the libraries that the target cannot load */
+    bool
+        is_for_import; /* Duramen loads the file, so it gets all libraries, and there are no notes */
     bool (*write)(void *ctx, struct bytes bytes); /* takes the RDB file */
     void (*note)(void *ctx, const char *text); /* takes what the user should know about it */
     void *ctx;

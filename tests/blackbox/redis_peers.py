@@ -117,6 +117,18 @@ def read(path: str) -> bytes:
         return file.read()
 
 
+def written(data: bytes = b"") -> str:
+    path = os.path.join(temp_folder(), "file")
+    with open(path, "wb") as file:
+        file.write(data)
+    return path
+
+
+def library(name: str, function: str, table: str = "redis") -> str:
+    """Its one function returns the library's name."""
+    return f"#!lua name={name}\n{table}.register_function('{function}', function() return '{name}' end)"
+
+
 def duramen(node: Node, *arguments: object, code: int = 0, says: str = "", stdin: bytes | None = None) -> Result:
     result: Result = run(*arguments, "--node", node.http_address, stdin=stdin, timeout=900)
     check(result.code == code and says in result.out + result.err, arguments, result)

@@ -67,7 +67,7 @@ static uint64_t digest_of(struct bytes bytes, size_t step)
 {
     char detail[RDB_DETAIL_SIZE];
     struct run run = {.rest = bytes, .step = step};
-    struct loader loader = {.name = "input", .skips = true};
+    struct loader loader = {.name = "input", .skips = true, .databases = 16};
     struct replay replay = {.loader = &loader, .input = {.read = read_some, .ctx = &run}};
     (void)load_piece(&run, bytes, true);
     enum err err = rdb_is_file(bytes) ? rdb_read_file(&replay.input, visit, &run, detail) : OK;
@@ -75,6 +75,7 @@ static uint64_t digest_of(struct bytes bytes, size_t step)
     while (err == OK)
         err = replay_next(&replay);
     replay_deinit(&replay);
+    load_deinit(&loader);
     if (run.work != NULL) work_end(run.work, &run.spare);
     free(run.spare);
     return run.digest + loader.commands + (replay.complete << 32);

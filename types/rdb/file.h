@@ -36,6 +36,8 @@ struct rdb_item {
     uint64_t database;
     int64_t expires_ms; /* 0: never */
     bool fields_expire;
+    bool
+        begins_slot; /* Redis 7.4 and later mark the first key of each hash slot in a shard's file */
     uint64_t piece; /* counts from 0 for each key */
     bool is_last; /* item of its key */
 };
@@ -61,7 +63,13 @@ enum rdb_feature {
 };
 uint32_t rdb_features(struct collection *collection);
 
-enum rdb_target { RDB_FOR_ANY, RDB_FOR_REDIS_7, RDB_FOR_REDIS_8, RDB_FOR_VALKEY };
+enum rdb_target {
+    RDB_FOR_ANY,
+    RDB_FOR_REDIS_7,
+    RDB_FOR_REDIS_8,
+    RDB_FOR_VALKEY,
+    RDB_FOR_REDIS_8_0
+};
 
 /* The owner sets the first three fields. After a failure out->failed is set, and nothing more is written. */
 struct rdb_writer {
@@ -77,6 +85,8 @@ struct rdb_writer {
 /* Begins a file in the oldest format of the target that has the features. Returns those that it has no form for:
  * fields then lose their expiry, released entries go to a consumer without a name, and idempotent ids are dropped. */
 uint32_t rdb_file_begin(struct rdb_writer *writer, enum rdb_target target, uint32_t features);
+/* Returns the oldest server that loads the file, if that is not the first version of its target; else NULL. */
+const char *rdb_file_needs(const struct rdb_writer *writer);
 /* Begins a key; one of the next three must follow. Libraries go between keys, by rdb_write_library(). */
 void rdb_file_key(
     struct rdb_writer *writer, uint64_t database, struct bytes key, int64_t expires_ms);

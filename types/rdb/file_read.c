@@ -399,8 +399,11 @@ static void read_record(struct file *file, uint8_t code)
     case OPCODE_ENTERPRISE_IDLE:
     case OPCODE_ENTERPRISE_SLOT:
     case OPCODE_SIZES:
+        skip_lengths(file, code == OPCODE_SIZES ? 2 : 1);
+        return;
     case OPCODE_SLOT_SIZES:
-        skip_lengths(file, code == OPCODE_SLOT_SIZES ? 3 : code == OPCODE_SIZES ? 2 : 1);
+        skip_lengths(file, 3);
+        item->begins_slot = true;
         return;
     case OPCODE_FREQUENCY:
         skip(file, 1);

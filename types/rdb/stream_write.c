@@ -150,7 +150,7 @@ static bool put_entries(struct rdb_writer *writer, struct collection *stream)
     struct stream_span ahead = STREAM_ALL, span = STREAM_ALL;
     struct filling counted = {0}, filled = {0};
     struct stream_entry entry;
-    struct node node = {.for_redis_7 = writer->version == VERSION_STREAM_COUNTING};
+    struct node node = {.for_redis_7 = writer->version < VERSION_REDIS};
     while (writer->write != NULL && stream_take(stream, &ahead, 0, &entry))
         (void)begins_node(&counted, &entry);
     writer_number(out, LENGTH_32, 1);

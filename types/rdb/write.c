@@ -88,6 +88,7 @@ uint32_t rdb_file_begin(struct rdb_writer *writer, enum rdb_target target, uint3
 {
     static const uint32_t known[] = {[RDB_FOR_REDIS_7] = RDB_DISPUTED_SIZE,
         [RDB_FOR_REDIS_8] = RDB_DISPUTED_SIZE | RDB_FIELD_EXPIRY | RDB_STREAM_CLAIMS,
+        [RDB_FOR_REDIS_8_0] = RDB_DISPUTED_SIZE | RDB_FIELD_EXPIRY,
         [RDB_FOR_VALKEY] = RDB_DISPUTED_SIZE | RDB_FIELD_EXPIRY};
     uint32_t used = features & known[target];
     writer->version = VERSION_LIBRARIES;
@@ -95,10 +96,17 @@ uint32_t rdb_file_begin(struct rdb_writer *writer, enum rdb_target target, uint3
         writer->version = used != 0 ? VERSION_VALKEY : VERSION_STREAM_ACTIVE;
     if (target == RDB_FOR_REDIS_8)
         writer->version = used > RDB_FIELD_EXPIRY ? VERSION_REDIS : VERSION_FIELD_EXPIRY;
+    if (target == RDB_FOR_REDIS_8_0) writer->version = VERSION_FIELD_EXPIRY;
     writer->database = UINT64_MAX;
     buffer_printf(writer->out, writer->version == VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u",
         writer->version);
     return features & ~used;
+}
+
+const char *rdb_file_needs(const struct rdb_writer *writer)
+{
+    if (writer->version == VERSION_VALKEY) return "Valkey 9";
+    return writer->version == VERSION_REDIS ? "Redis 8.8" : NULL;
 }
 
 void rdb_file_key(

@@ -177,7 +177,7 @@ static void push_loading_globals(lua_State *lua)
 {
     lua_newtable(lua);
     int globals = lua_gettop(lua);
-    for (size_t i = 0; i < 2; i++) {
+    for (size_t i = 0; i < (interpreter_of(lua)->lacks_server ? 1 : 2); i++) {
         const char *name = i == 0 ? "redis" : "server";
         lua_newtable(lua);
         redis_fill_loading(lua, name);

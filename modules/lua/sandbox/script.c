@@ -376,7 +376,7 @@ static int open_protected(lua_State *lua)
     return 0;
 }
 
-struct interpreter *script_open(const char *version, uint64_t seed)
+static struct interpreter *open_interpreter(const char *version, uint64_t seed, bool lacks_server)
 {
     struct interpreter *interpreter = calloc(1, sizeof *interpreter);
     if (interpreter == NULL || !meter_open(&interpreter->meter)) {
@@ -386,6 +386,7 @@ struct interpreter *script_open(const char *version, uint64_t seed)
     lua_State *lua = interpreter->meter.main;
     prng_init(&interpreter->prng, seed);
     interpreter->version = version;
+    interpreter->lacks_server = lacks_server;
     int status = lua_cpcall(lua, open_protected, NULL);
     interpreter->version = NULL;
     if (status != 0) {
@@ -397,6 +398,16 @@ struct interpreter *script_open(const char *version, uint64_t seed)
         lua_rawgeti(lua, LUA_REGISTRYINDEX, place);
     collect(interpreter);
     return interpreter;
+}
+
+struct interpreter *script_open(const char *version, uint64_t seed)
+{
+    return open_interpreter(version, seed, false);
+}
+
+struct interpreter *script_open_as_redis(const char *version)
+{
+    return open_interpreter(version, 0, true);
 }
 
 void script_close(struct interpreter *interpreter)

@@ -71,6 +71,8 @@ struct script_limits {
 
 /* `version` is what scripts read as that of Redis, as "7.0.15". NULL: no memory. */
 struct interpreter *script_open(const char *version, uint64_t seed);
+/* The same, but as in Redis a library that is being loaded has no `server`. */
+struct interpreter *script_open_as_redis(const char *version);
 void script_close(struct interpreter *interpreter);
 /* Drops all of a kind that is compiled. */
 void script_forget(struct interpreter *interpreter, enum script_kind kind);

@@ -35,6 +35,7 @@ struct interpreter {
     size_t settled; /* bytes in use after the last whole collection between runs */
     struct prng prng;
     const char *version; /* while it is opened */
+    bool lacks_server; /* see script_open_as_redis() */
 
     /* Of one run, or of the loading of one library. */
     const struct script_run *run;

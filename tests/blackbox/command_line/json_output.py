@@ -28,8 +28,8 @@ def kill_n3(world):
 
 
 def cut_an_import(world):
-    with open("dump.rdb", "rb") as file:
-        check(run("import", "-", "--merge", "--node", world.node.http_address, stdin=file.read()[:-4]).code == 3)
+    cut = b"REDIS0009" + b"".join(b"\x00\x04%04d\x00" % i for i in range(2000))  # more than the first pass reads of a pipe
+    check(run("import", "-", "--merge", "--node", world.node.http_address, stdin=cut).code == 3)
 
 
 def join_two(world):

@@ -96,6 +96,13 @@ def test_recorded_streams() -> None:
         check(node.client().pipeline([("INCR", "before"), ("GET", "after")]) == [2, None])
 
 
+def test_a_partial_copy_cannot_be_read() -> None:
+    with Node(args=SMALL) as node, recorded(b"+FULLRESYNC %040d 0\r\n$99\r\nREDIS0009\0\1k\1v" % 1, []) as url:
+        with Background(node, "follow", url) as follower:
+            client = node.client()
+            follower.until(lambda: all(refused(reply, "LOADING") for reply in client.pipeline([("GET", "k"), ("DBSIZE",)])), "refusals")
+
+
 def test_a_database_above_15_is_followed() -> None:
     with Peer("--databases", 256) as peer, Cluster(2, args=[*SMALL, "--databases", 256]) as cluster:
         peer.client.must_all([("SELECT", 200), ("MSET", "copied", 1, "moved", 2)])
@@ -104,7 +111,7 @@ def test_a_database_above_15_is_followed() -> None:
             peer.client.must_all([("MOVE", "moved", 17), ("SELECT", 255), ("SET", "swapped", 3), ("SWAPDB", 255, 40)])
             follower.catch_up(peer)
             check(refused(cluster[0].enter(17).cmd("INCR", "moved"), "READONLY"))
-            duramen(cluster[0], "follow", "--promote")
+            duramen(cluster[0], "follow", "--promote", "--pause")
         check([cluster[0].enter(db).must("INCR", key) for db, key in ((200, "copied"), (17, "moved"), (40, "swapped"))] == [2, 3, 4])
 
 
@@ -165,14 +172,17 @@ def test_a_source_that_cannot_resume_is_copied_again() -> None:
             peer.client.must("DEL", "gone")
             fill_large(peer.client, 5000)
             eventually(lambda: int(peer.info("repl_backlog_histlen")) < 100000, what="the backlog is trimmed")
-            peer.client.must("CONFIG", "SET", "rdb-key-save-delay", 200000)
+            peer.client.must("CONFIG", "SET", "rdb-key-save-delay", 10 ** 8)
             follower.start()
-            follower.until(lambda: all(refused(reply, "LOADING") for reply in client.pipeline([("GET", "gone"), ("DBSIZE",)])), "refusals")
+            follower.until(lambda: b"copied again" in read(follower.log), "the follower asks for a copy")
+            time.sleep(0.2)  # for the flush, which must not come before the copy
+            check(client.cmd("GET", "gone") == b"1")
+            peer.client.must_all([("CONFIG", "SET", "rdb-key-save-delay", 0), ("CLIENT", "KILL", "TYPE", "replica")])
             follower.catch_up(peer)
             check_same(snapshot(client, 9), snapshot(peer.client))
             peer.client.must("FLUSHALL")
             follower.catch_up(peer)
-            check(client.must("KEYS", "*") == [b"marker"] and own.must("INCR", "mine") == 2 and peer.info("sync_full") == "2")
+            check(client.must("KEYS", "*") == [b"marker"] and own.must("INCR", "mine") == 2 and peer.info("sync_full") == "3")
             with Background(node, "follow", peer.url) as second:
                 follower.ends(1, "run only one")
                 second.catch_up(peer)
@@ -310,7 +320,8 @@ def test_random_commands_while_all_is_killed() -> None:
                     del group["consumers"]
                 check_same(*sides)
                 check(peer.info("sync_full") == "1" and int(peer.info("sync_partial_ok")) >= 2 and len(sides[0]["keys"]) > 30)
-                print(program, peer.info("total_commands_processed"), "commands;", duramen(cluster[2], "follow", "--promote").out[:50])
+                said = duramen(cluster[2], "follow", "--promote", "--pause").out
+                print(program, peer.info("total_commands_processed"), "commands;", said[:50])
 
 
 @labels("long")

@@ -16,17 +16,10 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, private  # noqa: E402
 from lib import Node, check, encode, eventually, labels, main, temp_folder  # noqa: E402
-from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, empty, fill_large, golden, read,  # noqa: E402
-                         refused, snapshot)
+from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, empty, fill_large, golden, library,  # noqa: E402
+                         read, refused, snapshot, written)
 
 NOTHING: dict[str, Any] = {"keys": [], "libraries": []}
-
-
-def written(data: bytes = b"") -> str:
-    path = os.path.join(temp_folder(), "file")
-    with open(path, "wb") as file:
-        file.write(data)
-    return path
 
 
 def by_redis_cli(node: Node, path: str) -> subprocess.CompletedProcess[str]:
@@ -82,19 +75,20 @@ def test_a_bad_file_changes_nothing() -> None:
 
 def test_an_interrupted_import_leaves_no_half_key_and_runs_again() -> None:
     with Peer() as peer, Cluster(3, args=SMALL + ["--redis-cluster", "yes"]) as cluster:
+        peer.client.must_all([("DEBUG", "POPULATE", 1100), ("SELECT", 1)])  # more than the first pass reads of a pipe
         fill_large(peer.client, 6000)
         data, wanted, client = read(peer.save()), snapshot(peer.client), cluster.client(0)
         client.must("MIGRATION", "GET")  # from now on this connection gets no MOVED, either, and counts the keys of all nodes
         duramen(cluster[0], "import", "-", stdin=data[:-5000], code=3, says="cut off")
-        found = snapshot(client)["keys"]
+        found = [key for key in snapshot(client)["keys"] if key["db"] == 1]
         check(len(found) == 4 and all(key in wanted["keys"] for key in found), [key["key"] for key in found])
-        check([node.client().pipeline([("MIGRATION", "GET"), ("DBSIZE",)])[1] for node in cluster.nodes] == [4] * 3)
+        check([node.client().pipeline([("MIGRATION", "GET"), ("SELECT", 1), ("DBSIZE",)])[2] for node in cluster.nodes] == [4] * 3)
         with Background(cluster[1], "import", "-") as again:
             feed(again, data[:len(data) // 2])
             time.sleep(1.3)  # so long the command keeps a batch that is not full
             cluster[1].kill9()
             again.process.communicate(data[len(data) // 2:], 120)
-            again.ends(0, "imported 5 keys")
+            again.ends(0, "imported 1105 keys")
         check_same(snapshot(client), wanted)
         duramen(cluster[0], "import", peer.rdb, code=1, says="not empty")
 
@@ -108,6 +102,7 @@ def test_commands_are_not_repeated_after_a_kill() -> None:
         first.kill()
         check(refused(client.cmd("GET", "n"), "LOADING"))
         duramen(node, "export", "--out", written(), code=1, says="still being copied")
+        duramen(node, "export", "--out", written(), "--bucket", 0, code=1, says="still being copied")
         status, _, body = node.http("GET", "/backup", headers={"User-Agent": "duramen/0.7.0"})
         check(status == 409 and b"an unfinished copy from Redis" in body, "0.7.0 would restore the keys without their lock", status)
         duramen(node, "import", written(commands))
@@ -207,19 +202,33 @@ def test_what_the_servers_write_differently() -> None:
         wanted = snapshot(client)
         # released stream entries and XADD IDMP need Redis 8.8
         for target, version in (("redis-8", r"Redis server v=8\.(?![0-7]\.)"), ("valkey", "Valkey"),
-                                ("redis-7", r"Redis server v=(7|8\.0)")):
+                                ("redis-8.0", r"Redis server v=8\.0"), ("redis-7", r"Redis server v=(7|8\.0)")):
             for key in wanted["keys"]:
                 if target == "valkey" and key["key"] == "stream:given-back":
                     key["value"]["groups"][0]["consumers"].insert(0, "")
                 if target == "redis-7":
                     key.pop("fields_expire_ms", None)
-            check(("note:" in duramen(node, "export", "--out", path, "--for", target).err) == (target != "redis-8"))
+            duramen(node, "export", "--out", path, "--for", target, says="needs Redis 8.8" if target == "redis-8" else "are left out")
+            check(target != "redis-8.0" or read(path).startswith(b"REDIS0012"))
             empty(other.client())
             duramen(other, "import", path)
             check_same(snapshot(other.client()), wanted)
             for program in [each for each in PEERS if re.match(version, subprocess.getoutput(each + " --version"))]:
                 with Peer(program=program, rdb=path) as peer:
                     check_same(snapshot(peer.client), wanted)
+
+
+def test_a_library_that_redis_cannot_load() -> None:
+    with Node(args=SMALL) as node:
+        client, path = node.client(), written()
+        client.must("FUNCTION", "LOAD", library("plain", "f", "local server = redis server"))
+        client.must("FUNCTION", "LOAD", library("newer", "g", "server"))
+        duramen(node, "export", "--out", path, "--for", "redis-7", code=1, says="library 'newer'")
+        duramen(node, "export", "--out", path, says="only Valkey loads")
+        check(duramen(node, "export", "--out", path, "--for", "valkey").err == "")
+        duramen(node, "export", "--out", path, "--for", "redis-7", "--skip-unsupported", says="left out")
+        with Peer(rdb=path) as peer:
+            check(peer.client.must("FCALL", "f", 0) == b"plain")
 
 
 @labels("long")

@@ -1,0 +1,186 @@
+#!/usr/bin/env python3
+"""An import gives the keys of its source, or says which are missing. SEED sets the random tests."""
+
+import gzip
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+from collections.abc import Sequence
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from lib import Node, check, encode, eventually, labels, main, skip, take_seed, temp_folder  # noqa: E402
+from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, empty, golden, library, pairs, read,  # noqa: E402
+                         snapshot, written)
+
+APPEND_ONLY = ["--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", 0]
+
+
+def file_of(*commands: Sequence[object]) -> str:
+    return written(b"".join(map(encode, commands)))
+
+
+def test_compressed_files() -> None:
+    def zstd(data: bytes) -> bytes:
+        return subprocess.run(["zstd", "-c"], input=data, capture_output=True, check=True).stdout
+
+    whole, commands = read(GOLDEN[0] + "/all.rdb"), b"".join(encode(["SET", i, os.urandom(9)]) for i in range(9000))
+    with Node(args=SMALL) as node:
+        client = node.client()
+        for pack in (lambda data: gzip.compress(data), zstd):
+            for damaged in (pack(commands)[:-900], pack(whole)[:-1] + b"\xaa", pack(whole) + b"more"):
+                duramen(node, "import", written(damaged), code=3, says="is damaged")
+            duramen(node, "import", written(pack(whole[:999]) + pack(whole[999:])))
+            check_same(snapshot(client), golden(GOLDEN[0], "all"))
+            empty(client)
+            duramen(node, "import", "-", stdin=pack(commands), says="imported 9000 keys")
+            empty(client)
+
+
+def test_quotas_and_expiry_are_counted() -> None:
+    with Peer(*APPEND_ONLY) as peer, Node(args=SMALL) as node:
+        client = node.client()
+        peer.client.must_all([("SET", i, "x" * 100, "EX", 50) for i in range(5000)])
+        client.must("BUCKET", "SET", 0, "MAXKEYS", 4000, "EVICTION", "allkeys-lru")
+        for path in (peer.save(), peer.folder + "/appendonlydir"):
+            duramen(node, "import", path, code=1, says="--allow-eviction")
+            check(client.must("DBSIZE") == 0)
+            counted = json.loads(duramen(node, "import", path, "--allow-eviction", "--json", says="evicted").out)
+            check(counted["keys"] == client.must("DBSIZE") <= 4000, counted)
+            empty(client)
+        said = duramen(node, "import", file_of(("SET", "old", 1, "PXAT", 5), ("SET", "new", 1), ("FUNCTION", "LOAD", library("a", "f"))))
+        check("imported 1 keys" in said.out and "libraries: 1, expired: 1" in said.out, said)
+        empty(client)
+        peer.client.must_all([("APPEND", i, os.urandom(100)) for i in range(5000)])
+        duramen(node, "import", "-", stdin=read(peer.save()), code=1, says="has reached its quota")
+
+
+def test_only_the_named_keys_are_skipped() -> None:
+    """A capital letter is a String, List, sEt or any Key, a Word or a Database. Some keys and one database do not fit."""
+    patterns = """SET S W; SET S W XX; SET S W KEEPTTL; MSET S W S W; MSETNX S W S W; APPEND S W; DEL K K; RENAME S S; RENAMENX L L
+        COPY S S DB D REPLACE; MOVE K D; RPUSH L W W; RPUSH L W; LMOVE L L LEFT RIGHT; RPOPLPUSH L L; SADD E W W; SMOVE E E W
+        SUNIONSTORE E E E; BITOP OR S S S; GETDEL S; SELECT D; SWAPDB 0 1""".replace("\n", ";").split(";")
+
+    def word(text: str) -> object:
+        if text in ("W", "D"):
+            return rng.choice([0, 0, 1, 1, 17])
+        if text not in ("S", "L", "E", "K"):
+            return text
+        return (rng.choice("SLE") if text == "K" else text) + rng.choice(["x" * 5000, *"0123456789"])
+
+    rng = random.Random(take_seed())
+    with Peer(*APPEND_ONLY, "--databases", 18) as peer, Node(args=SMALL) as node:
+        client = node.client()
+        for _ in range(4):
+            peer.client.pipeline([list(map(word, rng.choice(patterns).split())) for _ in range(400)])
+            said = duramen(node, "import", peer.folder + "/appendonlydir", "--skip-unsupported", "--json")
+            ours, theirs = snapshot(client, 2)["keys"], snapshot(peer.client, 18)["keys"]
+            check(len(ours) > 5 and all(key in theirs for key in ours), [key for key in ours if key not in theirs])
+            check(all(key in ours or f"skipped: key '{key['key'][:48]}" in said.err for key in theirs))
+            check(json.loads(said.out)["skipped"] >= len(theirs) - len(ours), said.out)
+            empty(client)
+
+
+@labels("long")
+def test_keys_that_outgrow_a_limit_are_skipped() -> None:
+    big = bytes(9 << 20)
+    with Peer(*APPEND_ONLY) as peer, Node() as node, Background(node, "follow", peer.url, "--skip-unsupported") as follower:
+        client = node.client()
+        follower.catch_up(peer)
+        peer.client.must_all([("MSET", "value", 1, "back", 1), ("MSET", "value", big * 2, "back", big * 2, "fits", 1), ("SET", "back", 2),
+                              ("RPUSH", "list", 1), ("RPUSH", "list", big), ("APPEND", "grows", big), ("APPEND", "grows", big),
+                              ("MULTI",), ("INCR", "fits"), ("SETBIT", "bits", 1 << 28, 1), ("SETBIT", "bits", 1, 1), ("INCR", "fits"),
+                              ("EXEC",)])
+        for _ in range(2):
+            peer.client.must_all([("APPEND", "grows", 1), ("RPUSH", "list", 2)])
+            follower.catch_up(peer)
+            check(client.pipeline([("MGET", "fits", "back"), ("DBSIZE",)]) == [[b"3", b"2"], 3], client.must("KEYS", "*"))
+            duramen(node, "follow", "--promote", "--pause", code=1, says="4 skipped keys")
+            follower.kill()
+            follower.start()
+        follower.catch_up(peer)
+        duramen(node, "follow", "--cancel")
+        said = duramen(node, "import", peer.folder + "/appendonlydir", "--skip-unsupported", says="skipped: 4")
+        check(set(re.findall(r"^skipped: key '(\w+)", said.err, re.M)) == {"value", "back", "list", "grows", "bits"}, said)
+        check(client.pipeline([("MGET", "fits", "back"), ("DBSIZE",)]) == [[b"3", b"2"], 3])
+
+
+def test_commands_of_a_second_shard_touch_only_its_keys() -> None:
+    os.environ["TMPDIR"] = scratch = temp_folder()
+    with Node(args=SMALL) as node:
+        client = node.client()
+        client.must("FUNCTION", "LOAD", library("mine", "own"))
+        duramen(node, "import", file_of(("FUNCTION", "LOAD", library("gone", "f")), ("FUNCTION", "FLUSH"), ("MSET", "moved", 1, "both", 7)))
+        second = file_of(("SET", "early", 1), ("FLUSHALL",), ("SET", "moved", 0), ("DEL", "moved"), ("INCR", "both"),
+                         ("RESTORE-ASKING", "came", 0, client.must("DUMP", "both")), ("FUNCTION", "LOAD", library("new", "f", "server")))
+        duramen(node, "import", second, code=1, says="--merge")
+        with Background(node, "import", "-", "--merge") as killed:
+            assert killed.process.stdin is not None
+            killed.process.stdin.write(read(second))
+            killed.until(lambda: os.listdir(scratch), "the temporary node starts")
+        eventually(lambda: not os.listdir(scratch), what="the temporary node is removed")
+        duramen(node, "import", second, "--merge", says="their buckets have 3, counted in the cluster; commands: 6, libraries: 1")
+        check(client.must("MGET", "moved", "both", "came") == [b"1", b"1", b"7"] and not os.listdir(scratch))
+        check(sorted(each[1] for each in client.must("FUNCTION", "LIST")) == [b"mine", b"new"])
+
+
+@labels("long", "spread")
+def test_a_piped_shard_stays_spread() -> None:
+    with Peer() as peer, Node(args=SMALL) as node:
+        client = node.client()
+        slots = client.pipeline([("CLUSTER", "KEYSLOT", i) for i in range(30000)])
+        peer.client.must_all([("SET", i, os.urandom(50)) for i, slot in enumerate(slots) if slot < 5000])
+        for data in (read(peer.save()), read(GOLDEN[1] + "/small-cluster.rdb"), read(GOLDEN[2] + "/small-cluster.rdb")):
+            duramen(node, "import", "-", stdin=data)
+            check(b"together" not in client.must("BUCKET", "INFO", 0))
+            empty(client)
+
+
+def test_trims_are_replayed_as_redis_runs_them() -> None:
+    def stream(key: str, count: int, pending: int) -> list[Sequence[object]]:
+        return [*(("XADD", key, i + 1, "n", i) for i in range(count)), ("XGROUP", "CREATE", key, "g", "$"),
+                ("XCLAIM", key, "g", "ann", 0, *range(1, pending + 1), "FORCE", "JUSTID")]
+
+    with Node(args=SMALL) as node:
+        duramen(node, "import", file_of(*stream("acked", 10200, 10100), ("XTRIM", "acked", "MAXLEN", 0, "ACKED"), *stream("delref", 6, 6),
+                                        ("XDEL", "delref", 1, 3), ("XTRIM", "delref", "MAXLEN", 2, "DELREF")))
+        length, pending = node.client().pipeline([("XLEN", "acked"), ("XPENDING", "delref", "g", "-", "+", 9)])
+        check(length == 10100 and [each[0] for each in pending] == [b"1-0", b"3-0", b"5-0", b"6-0"], length, pending)
+
+
+@labels("long")
+def test_random_trims_of_redis_8() -> None:
+    """Redis propagates some trims with ~ inexactly, so the model is what it loads from its own file."""
+    def command(i: int) -> list[object]:
+        key, group, near = f"s{i % 40}", rng.choice("gh"), max(1, i - 40 * rng.randrange(40))
+        policy, about = rng.choice(["KEEPREF", "DELREF", "ACKED"]), rng.choice("=~")
+        trim = rng.choice([f"MAXLEN {about} {rng.randrange(20)}", f"MINID {about} {near}"])
+        return list(rng.choice([f"XADD {key} {i} f v"] * 8 + [
+            f"XADD {key} {policy} {trim} {i} f v", f"XTRIM {key} {trim} {policy}", f"XDEL {key} {near}", f"XGROUP CREATE {key} {group} 0",
+            f"XREADGROUP GROUP {group} ann COUNT 5 STREAMS {key} >", f"XREADGROUP GROUP {group} ann COUNT 5 NOACK STREAMS {key} >",
+            f"XACKDEL {key} {group} {policy} IDS 1 {near}", f"XDELEX {key} {policy} IDS 1 {near}", f"XACK {key} {group} {near}"]).split())
+
+    programs = [each for each in PEERS if re.match(r"Redis server v=8\.(?![01]\.)", subprocess.getoutput(each + " --version"))]
+    if not programs:
+        skip("PEERS names no Redis 8.2 or later")
+    rng = random.Random(take_seed())
+    with Peer(*APPEND_ONLY, "--stream-node-max-entries", 4, program=programs[0]) as peer, Node() as node:
+        client = node.client()
+        peer.client.pipeline([command(i) for i in range(1, 12000)])
+        for policy in ("DELREF", "ACKED"):  # more than one transaction can do
+            peer.client.must("EVAL", """redis.call('XGROUP', 'CREATE', KEYS[1], 'g', 0, 'MKSTREAM')
+                for i = 1, 200000 do redis.call('XADD', KEYS[1], i, 'f', 'v') end
+                redis.call('XREADGROUP', 'GROUP', 'g', 'ann', 'COUNT', ARGV[1], 'STREAMS', KEYS[1], '>')
+                redis.call('XGROUP', 'SETID', KEYS[1], 'g', '$')""", 1, policy, 200000 if policy == "DELREF" else 12000)
+            peer.client.must_all([("XDEL", policy, 7), ("XTRIM", policy, "MAXLEN", 5, policy)])
+        peer.client.must("DEBUG", "LOADAOF")
+        duramen(node, "import", peer.folder + "/appendonlydir")
+        check_same(snapshot(client), snapshot(peer.client))
+        for key in client.must("KEYS", "*"):
+            ours, theirs = (dict(pairs(side.must("XINFO", "STREAM", key))) for side in (client, peer.client))
+            check(all(ours[name] == theirs[name] for name in (b"max-deleted-entry-id", b"recorded-first-entry-id")), ours, theirs)
+
+
+main()
