@@ -153,7 +153,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *follow* redis[s]://[_USER_:_PASSWORD_@]_HOST_:_PORT_
 	Copies a running Redis or Valkey and follows it; the same command resumes. *follow --promote* opens the buckets for writes.
 
-*export* --out _FILE_ [--for redis-7|redis-8|valkey]
+*export* --out _FILE_ [--for redis-7|redis-8|redis-8.0|valkey]
 	Writes the data of one moment as an RDB file.
 
 *verify* _DIR_|_FILE_
