@@ -85,12 +85,13 @@ static bool is_text(const struct option_spec *spec)
     return spec->kind <= OPTION_WORD;
 }
 
-static bool has_initial_layout(const struct node *node)
+/* The initial layout is not stored, but most databases are unused and keep it. */
+static bool began_spread(const struct node *node)
 {
-    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_NUMBERED; id++) {
-        if (bucket_has_initial_layout(node_bucket_settings(node, id))) return true;
-    }
-    return false;
+    uint32_t gathered = 0;
+    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_NUMBERED; id++)
+        gathered += node_bucket_range(node, id) != 0;
+    return gathered < NODE_BUCKETS_NUMBERED / 2;
 }
 
 /* Returns the value in force, which for some settings is the cluster's. */
@@ -98,7 +99,7 @@ static uint64_t number_of(const struct server *server, const struct option_spec 
 {
     if (strcmp(spec->name, "replicas") == 0) return node_replicas(server->node);
     if (strcmp(spec->name, "ranges") == 0) return node_ranges(server->node);
-    if (strcmp(spec->name, "initial-layout") == 0) return !has_initial_layout(server->node);
+    if (strcmp(spec->name, "initial-layout") == 0) return began_spread(server->node);
     uint64_t number = 0; /* the low bytes come first */
     memcpy(&number, (const uint8_t *)&server->config + spec->offset, spec->size);
     return number;
