@@ -278,7 +278,10 @@ static bool connect_first(struct follower *self, struct client_resp *resp)
 static bool check_libraries(struct follower *self, struct client_resp *resp)
 {
     struct key_set here = {0}, there = {0};
-    if (self->drops_functions || self->target.state.owns_functions || self->own_request != 0)
+    const struct migration *state = &self->target.state;
+    /* an earlier run has passed this check, unless it was of 0.8.0, which stores no master */
+    bool has_passed = state->phase == MIGRATION_FOLLOWING && state->master.size > 0;
+    if (self->drops_functions || state->owns_functions || has_passed || self->own_request != 0)
         return true;
     bool sound = target_ask(&self->target, "FUNCTION LIST", NULL) &&
         libraries_parse(self->target.resp.reply, &here);

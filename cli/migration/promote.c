@@ -11,7 +11,7 @@
  *
  * ERR_AGAIN here means that the switch is refused, the answer says why, and the follower goes on. */
 
-enum { QUIET_S = 10, CATCH_UP_S = 10, ROUNDS = 3, SUSPECT_BYTES_MAX = 16 << 20 };
+enum { QUIET_S = 10, CATCH_UP_S = 10, MONITOR_S = 2, ROUNDS = 3, SUSPECT_BYTES_MAX = 16 << 20 };
 
 /* The source at a moment up to which the target has committed its streams. */
 struct barrier {
@@ -63,6 +63,10 @@ static enum err connect_all(struct promotion *self)
     struct follower *follower = self->follower;
     for (size_t i = 0; i < follower->count; i++) {
         struct client_resp *control = &follower->feeds[i].control;
+        /* the link may have recovered since the monitor has last asked */
+        for (double until_s = cli_now_s() + MONITOR_S;
+            follower->feeds[i].monitor.is_cut_off && cli_now_s() < until_s;)
+            TRY(follower_step(follower, true));
         /* while this process waited for that node, `follow --promote` would take it for dead */
         if (follower->feeds[i].monitor.is_cut_off) {
             return follower_refuse(follower,
@@ -279,8 +283,9 @@ static enum err check_fit(struct promotion *self)
     const struct key_set *skipped = &self->follower->loader.skipped;
     if (skipped->table.count > 0) {
         return follower_refuse(self->follower,
-            "the two sides differ by %zu skipped keys, such as %s; delete them at the source, or "
-            "accept that with --force",
+            "the two sides differ by %zu skipped keys, such as %s; delete them at the source, "
+            "copy again with `duramen follow URL --restart` if they fit by now, or accept that "
+            "with --force",
             skipped->table.count,
             key_name_of(LIST_HEAD_OF(&skipped->all, struct key_entry, link)->name).text);
     }

@@ -103,6 +103,32 @@ def test_functions_are_replaced_and_locked() -> None:
 
 
 @labels("long")
+def test_the_source_may_delete_a_library_that_both_sides_had() -> None:
+    with Peer() as peer, Node(args=SMALL) as node:
+        for client in (peer.client, node.client()):
+            client.must("FUNCTION", "LOAD", library("one", "price"))
+        with Background(node, "follow", peer.url) as follower:
+            follower.catch_up(peer)
+            follower.kill()
+            peer.client.must("FUNCTION", "DELETE", "one")
+            follower.start()
+            arrives(follower, peer, node)
+        check(client.must("FUNCTION", "LIST") == [])
+
+
+@labels("long")
+def test_a_switch_right_after_a_failover() -> None:
+    with Peer() as master, replica_of(master) as replica, Node(args=SMALL) as node, Background(node, "follow", master.url) as follower:
+        arrives(follower, master, node)
+        eventually(lambda: b"cmd=info" in replica.client.must("CLIENT", "LIST"), what="the follower knows the replica")
+        master.process.kill()
+        master.process.wait()
+        replica.client.must("REPLICAOF", "NO", "ONE")
+        arrives(follower, replica, node)
+        duramen(node, "follow", "--promote", "--pause", says="promoted")
+
+
+@labels("long")
 def test_a_rare_write_refuses_the_switch_and_expiry_does_not() -> None:
     for program in PEERS:
         with Peer(program=program) as master, replica_of(master, program) as replica, Node(args=SMALL) as node:
