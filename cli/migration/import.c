@@ -52,6 +52,7 @@ struct import {
     bool is_pipe, is_last_pass, has_begun;
     bool is_shard; /* load_is_of_shard(), in the first pass */
     struct import_position position;
+    struct overlap overlap;
     struct bucket_set prepared;
     uint64_t before[DATABASES_MAX]; /* their keys at that time */
     uint64_t done, total; /* bytes */
@@ -121,10 +122,43 @@ static bool add_listed_parts(struct import *self, const char *folder, struct byt
             load_damaged(&self->loader, "its manifest is malformed") == OK);
 }
 
+static bool is_manifest_with(const char *name, const char *endings)
+{
+    const char *ending = NULL;
+    for (const char *at = name; (at = strstr(at, ".manifest")) != NULL; at++)
+        ending = at;
+    return ending != NULL && option_word(endings, ending) >= 0 && strncmp(name, "temp-", 5) != 0;
+}
+
 static int is_manifest(const struct dirent *entry)
 {
-    const char *dot = strrchr(entry->d_name, '.');
-    return dot != NULL && strcmp(dot, ".manifest") == 0 && strncmp(entry->d_name, "temp-", 5) != 0;
+    return is_manifest_with(entry->d_name, ".manifest");
+}
+
+static int is_packed_manifest(const struct dirent *entry)
+{
+    return is_manifest_with(entry->d_name, ".manifest.gz|.manifest.zst");
+}
+
+static enum err read_descriptor(void *fd, void *at, size_t capacity, size_t *size_out)
+{
+    return file_read_all(*(int *)fd, at, capacity, size_out);
+}
+
+static bool read_manifest(struct import *self, const char *path, char *at, size_t *size_out)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0) return cli_complain("%s cannot be read: %m; check its permissions", path);
+    struct unpacker unpacker = {.raw = {.read = read_descriptor, .ctx = &fd}};
+    enum err err = OK;
+    *size_out = 0;
+    for (size_t got = 1; err == OK && got > 0 && *size_out < MANIFEST_MAX; *size_out += got)
+        err = unpacker_read(&unpacker, at + *size_out, MANIFEST_MAX - *size_out, &got);
+    unpacker_deinit(&unpacker);
+    close(fd);
+    if (unpacker.damage != NULL)
+        return load_damaged(&self->loader, "its manifest cannot be decompressed") == OK;
+    return err == OK || cli_complain("%s cannot be read: %s", path, err_text(err));
 }
 
 static bool find_parts(struct import *self, const char *path)
@@ -134,6 +168,10 @@ static bool find_parts(struct import *self, const char *path)
     struct dirent **entries;
     size_t size = 0;
     int count = scandir(path, &entries, is_manifest, NULL);
+    if (count == 0) {
+        free(entries);
+        count = scandir(path, &entries, is_packed_manifest, NULL);
+    }
     if (count < 0) return add_part(self, "", path, false);
     if (count == 1) snprintf(file, sizeof file, "%s/%s", path, entries[0]->d_name);
     for (int i = 0; i < count; i++)
@@ -144,12 +182,9 @@ static bool find_parts(struct import *self, const char *path)
             "%s has %d manifests; name an RDB file, or Redis' appendonlydir, which has one", path,
             count);
     }
-    int fd = open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    bool is_read = (fd >= 0 && file_read_all(fd, manifest, sizeof manifest, &size) == OK) ||
-        cli_complain("%s cannot be read: %m; check its permissions", file);
-    if (fd >= 0) close(fd);
     self->loader.keeps_expired = true;
-    return is_read && add_listed_parts(self, path, bytes_of(manifest, size));
+    return read_manifest(self, file, manifest, &size) &&
+        add_listed_parts(self, path, bytes_of(manifest, size));
 }
 
 static void close_parts(struct import *self)
@@ -380,11 +415,13 @@ static bool run_pass(struct import *self, struct target *target)
     bool is_dry = self->input->operator.dry_run;
     enum err err = OK;
     load_deinit(&self->loader);
+    buffer_deinit(&self->overlap.request);
+    if (target == NULL) self->overlap = (struct overlap){.target = &self->target};
     self->loader = (struct loader){.target = target,
         .databases = self->target.databases != 0 ? self->target.databases : NODE_BUCKETS_NUMBERED,
         .lists = is_dry,
         .skips = self->input->skip,
-        .merges = self->input->merge,
+        .overlap = self->input->merge && self->target.databases != 0 ? &self->overlap : NULL,
         .may_evict = self->input->allow_eviction,
         .keeps_expired = self->loader.keeps_expired,
         .prepare = prepare};
@@ -420,7 +457,7 @@ static bool load(struct import *self)
     for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
         if (target_has_locked(target, bucket) &&
             !(target_count_keys(target, bucket, &self->loader.counts[bucket].keys) &&
-                count_check_quota(&self->loader, target, bucket, false)))
+                count_check_quota(&self->loader, target, bucket)))
             return false;
     }
     if (!target_finish(target)) return false;
@@ -482,8 +519,7 @@ static bool import_all(struct import *self, const struct command_line *line)
         if (!bucket_set_has(&self->loader.buckets, (uint16_t)bucket)) continue;
         if (!check_bucket(self, bucket) ||
             (!self->loader.keeps_expired &&
-                !count_check_quota(
-                    &self->loader, &self->target, bucket, !is_resumed(self, bucket))))
+                !count_check_quota(&self->loader, &self->target, bucket)))
             return false;
     }
     return is_dry || load(self);
@@ -538,6 +574,7 @@ static int run_import(const struct command_line *line)
     close_parts(&self);
     load_deinit(&self.loader);
     buffer_deinit(&self.head);
+    buffer_deinit(&self.overlap.request);
     free(self.parts.at);
     target_close(&self.target);
     return code;

@@ -144,7 +144,7 @@ static bool take_key(struct loader *loader, const struct rdb_item *item)
                    (unsigned long long)item->database, (int)why.size, why.at) &&
             (!loader->keeps_expired || key_set_add(&loader->skipped, item->database, item->key));
     }
-    count_key(loader, item);
+    if (!count_key(loader, item)) return false;
     if (loader->target == NULL) {
         uint16_t slot = map_slot(item->key);
         loader->slots[slot / 64] |= UINT64_C(1) << slot % 64;

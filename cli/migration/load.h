@@ -17,6 +17,16 @@ struct database_counts {
     uint64_t keys, bytes; /* a quota counts at least so many bytes */
     uint64_t expiring
         [LIFE_BITS]; /* among the keys, by the bit length of the seconds that they have to live */
+    uint64_t with_field_expiry; /* among those that may expire at once */
+};
+
+/* The keys that --merge will replace. The first pass looks them up in the buckets that have keys and a quota. */
+struct overlap {
+    struct target *target;
+    struct bucket_set seen, limited;
+    struct buffer request; /* looks up `count` keys of `database`; the owner frees it */
+    uint64_t database, count;
+    uint64_t keys[DATABASES_MAX], bytes[DATABASES_MAX];
 };
 
 struct loader {
@@ -24,7 +34,8 @@ struct loader {
     const char *name; /* of the input, for messages */
     bool lists; /* prints what Duramen cannot take, and goes on */
     bool skips; /* leaves that out */
-    bool merges, may_evict; /* --merge, --allow-eviction */
+    bool may_evict; /* --allow-eviction */
+    struct overlap *overlap; /* NULL without --merge, or without a cluster */
     bool follows; /* the input is a running server */
     uint64_t databases; /* that the cluster has */
     bool keeps_expired; /* commands follow the RDB file, and may renew its keys */
@@ -68,12 +79,10 @@ enum err load_damaged(struct loader *loader, const char *how);
 
 /* ---- count.c ---- */
 
-void count_key(struct loader *loader, const struct rdb_item *item);
+bool count_key(struct loader *loader, const struct rdb_item *item);
 uint64_t count_all(const struct loader *loader);
-/* Checks that the keys fit into the bucket's quota: before an RDB file is loaded, or before a bucket is unlocked.
- * `adds`: the keys that the bucket has are not from this input. */
-bool count_check_quota(
-    const struct loader *loader, struct target *target, uint64_t bucket, bool adds);
+/* Checks that the keys fit into the bucket's quota: before an RDB file is loaded, or before a bucket is unlocked. */
+bool count_check_quota(const struct loader *loader, struct target *target, uint64_t bucket);
 /* Compares the number of keys in each bucket with that of the RDB file. `before`: what the buckets had, or NULL. */
 bool count_verify(struct loader *loader, const uint64_t *before);
 /* After the buckets are unlocked: takes the keys that have expired or were evicted out of the counts. */

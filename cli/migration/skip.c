@@ -166,7 +166,9 @@ static bool filter_keyless(struct filter *self, const struct write *write, const
 {
     const uint64_t *databases = write->databases;
     if (is_named(write, "flushdb|swapdb")) {
-        for (size_t i = 0; i < 2 && why == NULL; i++)
+        bool lacks_both =
+            databases[0] >= self->loader->databases && databases[1] >= self->loader->databases;
+        for (size_t i = 0; i < 2 && why == NULL && !lacks_both; i++)
             why = misfit(self, (struct key_use){.database = databases[i]});
         if (why != NULL) {
             return cli_complain(
@@ -178,6 +180,7 @@ static bool filter_keyless(struct filter *self, const struct write *write, const
             if (entry->number == databases[0] || entry->number == databases[1])
                 entry->number = databases[entry->number == databases[0]];
         }
+        if (lacks_both) return true;
     }
     if (why == NULL) commands_add(self->out, databases[0], write->argc, write->argv);
     self->loader->skipped_others += why != NULL;
@@ -185,12 +188,29 @@ static bool filter_keyless(struct filter *self, const struct write *write, const
         load_reject(self->loader, "command %s %s", key_name_of(write->argv[0]).text, why);
 }
 
+/* BY and GET of SORT name keys by a pattern. Any skipped key that begins as a pattern does may be one of them. */
+static bool sorts_with_skipped(const struct filter *self, const struct write *write)
+{
+    if (self->skipped->table.count == 0 || !is_named(write, "sort")) return false;
+    for (uint32_t i = 3; i < write->argc; i++) {
+        struct bytes option = write->argv[i - 1], pattern = write->argv[i], prefix;
+        if (!(argument_is(option, "by") || argument_is(option, "get")) ||
+            !text_cut(&pattern, '*', &prefix))
+            continue;
+        LIST_EACH (&self->skipped->all, struct key_entry, link, entry) {
+            if (entry->number == write->databases[0] && bytes_have_prefix(entry->name, prefix))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* `why` says that the write cannot run whatever its keys are, or is NULL. */
 static bool filter(struct filter *self, const struct write *write, const char *why)
 {
     struct key_list keys = keys_of(write);
     if (keys.count == 0) return filter_keyless(self, write, why);
-    bool runs = why == NULL;
+    bool runs = why == NULL && !sorts_with_skipped(self, write);
     for (uint32_t i = 0; i < keys.count && runs; i++) {
         struct key_use use = use_at(write, &keys, i);
         runs = !is_missing(self, use) ||

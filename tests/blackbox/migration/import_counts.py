@@ -6,6 +6,7 @@ import json
 import os
 import random
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -55,6 +56,58 @@ def test_quotas_and_expiry_are_counted() -> None:
         empty(client)
         peer.client.must_all([("APPEND", i, os.urandom(100)) for i in range(5000)])
         duramen(node, "import", "-", stdin=read(peer.save()), code=1, says="has reached its quota")
+
+
+@labels("long")
+def test_a_folder_that_is_compressed_whole() -> None:
+    with Peer(*APPEND_ONLY) as peer, Node(args=SMALL) as node:
+        peer.client.must("MSET", "a", 1, "b", 2)
+        for program in (["gzip"], ["gzip", "-k"], ["zstd", "-q", "--rm"]):
+            folder = shutil.copytree(peer.folder + "/appendonlydir", temp_folder() + "/copy")
+            subprocess.run([*program, "-r", folder], check=True)
+            duramen(node, "import", folder, says="imported 2 keys")
+            empty(node.client())
+        os.truncate(folder + "/appendonly.aof.manifest.zst", 20)
+        duramen(node, "import", folder, code=3, says="its manifest")
+
+
+@labels("long")
+def test_a_merge_needs_quota_only_for_what_it_adds() -> None:
+    def dump(first: int, end: int) -> str:
+        peer.client.must_all([("FLUSHALL",), *(("SET", i, "x" * 1000) for i in range(first, end))])
+        return peer.save()
+
+    with Peer() as peer, Node(args=SMALL) as node:
+        client = node.client()
+        duramen(node, "import", dump(0, 900))
+        for keys, size, policy in ((1000, 0, "allkeys-lru"), (0, 1000000, "allkeys-lru"), (1000, 0, "noeviction")):
+            client.must("BUCKET", "SET", 0, "MAXKEYS", keys, "MAXBYTES", size, "EVICTION", policy)
+            for end in (20, 900):
+                duramen(node, "import", dump(0, end), "--merge", says=f"imported {end} keys")
+            duramen(node, "import", dump(800, 1100), "--merge", code=1, says="do not fit")
+            check(client.must("EXISTS", *range(900)) == client.must("DBSIZE") == 900)
+
+
+@labels("long")
+def test_evicted_hashes_do_not_count_as_expired() -> None:
+    with Node(args=SMALL) as node:
+        client, path = node.client(), written()
+        client.must_all([("HSETEX", i, "EX", 9999, "FIELDS", 1, "f", os.urandom(1000)) for i in range(1400)])
+        duramen(node, "export", "--out", path, "--for", "redis-8")
+        client.must_all([("FLUSHDB",), ("BUCKET", "SET", 0, "MAXBYTES", 1000000, "EVICTION", "allkeys-lru")])
+        duramen(node, "import", path, code=1, says="--allow-eviction")
+
+
+@labels("long")
+def test_commands_that_use_skipped_keys_without_naming_them() -> None:
+    long = "x" * 5000
+    with Node(args=SMALL) as node:
+        path = file_of(("RPUSH", "ids", long), ("SET", "name:" + long, "ann"), ("SORT", "ids", "ALPHA", "GET", "name:*", "STORE", "names"),
+                       ("SORT", "ids", "ALPHA", "GET", "age:*", "STORE", "ages"))
+        duramen(node, "import", path, "--skip-unsupported", says="skipped: key 'names'")
+        check(sorted(node.client().must("KEYS", "*")) == [b"ages", b"ids"])
+        path = file_of(("SELECT", 20), ("MSET", "a", 1, "b", 1), ("SWAPDB", 20, 21), ("SELECT", 21), ("DEL", "a"))
+        duramen(node, "import", path, "--skip-unsupported", says="skipped: 1\n")
 
 
 def test_only_the_named_keys_are_skipped() -> None:
