@@ -226,7 +226,7 @@ static bool hands_over_when_full(struct node *node, struct group *group)
     return group_transfer(group, heirs[group->id % count]);
 }
 
-/* A machine that has just lost its power still counts as active. If the remaining voters needed it, the range would lose
+/* A machine that has just lost power still counts as active. If the remaining voters needed it, the range would lose
  * its majority for good. So a majority of them must answer after the removal of a live voter has come up. */
 static bool awaits_answers(
     struct node *node, struct group *group, const struct reconcile_step *step)

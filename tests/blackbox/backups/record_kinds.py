@@ -40,7 +40,7 @@ KINDS = {
     "NODE_SIZE_BUCKETS": "offline recounted flushed",
 }
 META_RESTORED = {"bucket", "dropped", "quota", "user", "users", "closings", "marked", "level", "moves"}
-META_LEFT = {"switched", "node", "program", "cluster", "placement", "backup", "restorable"}
+META_LEFT = {"switched", "node", "program", "cluster", "placement", "backup", "restorable", "commanded"}
 STAGED, RANGES = 16384, 2
 
 with open(os.path.join(SOURCE, "base", "registry.h")) as header:
@@ -142,6 +142,7 @@ def write_samples(node: Node) -> None:
     client.must("BUCKET", "DROP", "gone")
     set_layout(client, "TOGETHER", 1)
     succeed("move", "limit", "1GiB", "--node", node.http_address)
+    succeed("member", "replicas", 3, "--node", node.http_address)
     for query in ("", "?log_age_ms=0"):
         check(node.http("POST", "/backup/verified" + query)[0] == 200)
 
