@@ -165,7 +165,11 @@ static void note_created(struct chain *chain, struct bytes effects)
 static void note_in_link(struct piece_reading *reading, const struct log_entry *entry)
 {
     struct chain_link *link = &reading->chain->link;
-    if (entry->events.size > 0 && entry->time_ms < link->event_ms) link->event_ms = entry->time_ms;
+    if (entry->events.size > 0) {
+        if (link->first_event_ms == 0 || entry->time_ms < link->first_event_ms)
+            link->first_event_ms = entry->time_ms;
+        if (entry->time_ms > link->last_event_ms) link->last_event_ms = entry->time_ms;
+    }
     /* 0.8.0 did not name its full backup, but recorded its progress only when it had one */
     if (!reading->states_base && entry->range == META_RANGE && entry->effects.size > 0 &&
         log_is_idle(entry->effects))
@@ -203,7 +207,7 @@ enum err chain_read_piece(struct chain *chain, const struct backup_name *name, b
     ASSERT_IF(follows, chain->point.ranges != NULL);
     struct piece_reading reading = {chain, name, .follows = follows};
     struct backup_point *end = &reading.end;
-    chain->link = (struct chain_link){.event_ms = name->time_ms};
+    chain->link = (struct chain_link){0};
     enum err err = read_file(chain, name,
         (struct backup_observer){
             .ctx = &reading, .entries = take_block, .point = end, .is_piece = true});

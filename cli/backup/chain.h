@@ -29,7 +29,7 @@ struct chain_link {
     struct backup_name
         base; /* the writer's last full backup; an empty text if it had none, or was of 0.8.0 */
     bool had_base;
-    int64_t event_ms; /* of its first flush or drop, or else its own time */
+    int64_t first_event_ms, last_event_ms; /* of its flushes and drops; 0: it has none */
 };
 
 /* Zeroed at first. It must stay where it is. */

@@ -135,6 +135,16 @@ static enum err fall_back_within(
         chain->path, time_text(chain->base_ms).text);
 }
 
+/* Returns the latest time that the flush or drop with this id can have. After a gap, one piece may span hours. The
+ * state before a piece does not need that piece to be readable. */
+static int64_t latest_event_ms(struct chain *chain, const struct backup_name *piece, const char *id)
+{
+    if (chain_read_piece(chain, piece, false) != OK) return piece->time_ms;
+    bool is_first = strcmp(strchrnul(id, '-'), "-1") == 0;
+    int64_t time_ms = is_first ? chain->link.first_event_ms : chain->link.last_event_ms;
+    return time_ms != 0 && time_ms < piece->time_ms ? time_ms : piece->time_ms;
+}
+
 static enum err seek_before(struct restore_input *input)
 {
     struct chain *chain = &input->chain;
@@ -144,9 +154,7 @@ static enum err seek_before(struct restore_input *input)
             chain->place, input->before, input->cluster != NULL ? " in that cluster" : "");
     }
     TRY(chain_select(chain, piece->cluster));
-    /* the state before a piece does not need that piece to be readable */
-    int64_t event_ms =
-        chain_read_piece(chain, piece, false) == OK ? chain->link.event_ms : piece->time_ms;
+    int64_t event_ms = latest_event_ms(chain, piece, input->before);
     enum err err = chain_seek(chain, piece->time_ms, piece->from);
     if (err == ERR_NOT_FOUND || err == ERR_GAP) err = fall_back_within(chain, piece, err);
     return err == OK ? check_time(input, event_ms, piece->from) : err;

@@ -225,4 +225,46 @@ def test_a_restore_that_loses_the_race_with_a_write_leaves_no_lock() -> None:
         check(refusals > 0)
 
 
+@labels("long")
+def test_before_a_late_flush_in_a_gap() -> None:
+    place = temp_folder()
+    with Node(args=TINY) as node, Background(node, "backup", "--continuous", "--dir", place) as backup:
+        shipped(backup, node)
+        node.client().must("SET", "k", 1)
+        shipped(backup, node)
+        backup.kill()
+        node.client().must_all([("FLUSHDB",), ("SET", "k", 2)])
+        time.sleep(8)
+        node.client().must("FLUSHDB")
+        backup.start()
+        shipped(backup, node)
+    early, late = listed(place)["events"]
+    must("restore", "--in", place, "--dry-run", "--before", early["id"])
+    must("restore", "--in", place, "--dry-run", "--before", late["id"], code=1, says="--allow-older")
+
+
+@labels("long")
+def test_before_a_flush_that_may_have_begun_in_a_lost_piece() -> None:
+    place = temp_folder()
+    with Node(args=TINY) as node, Background(node, "backup", "--continuous", "--dir", place) as backup:
+        client = node.client()
+        shipped(backup, node)
+        client.must_all([("SET", "k", 1), ("FLUSHDB",)])
+        shipped(backup, node)
+        backup.kill()
+        while ".flush." not in files(place, "log")[-1]:
+            os.remove(files(place, "log")[-1])
+        older = files(place, "*")
+        client.must("SET", "k", 2)
+        duramen(node, "backup", "--dir", place)
+        client.must("FLUSHDB")
+        backup.start()
+        shipped(backup, node)
+    for path in older:
+        os.remove(path)
+    dry = ("restore", "--in", place, "--dry-run")
+    refusal = must(*dry, "--before", listed(place)["events"][-1]["id"], code=1, says="may have begun")
+    must(*dry, *refusal.err.split()[-2:], says=" 1 keys")
+
+
 main()
