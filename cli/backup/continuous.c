@@ -60,13 +60,13 @@ struct shipper {
 };
 
 static volatile sig_atomic_t is_stopping;
-static const char unfinished[] = "stopped; the newest writes may not be in the backup\n";
+#define UNFINISHED "stopped; the newest writes may not be in the backup"
 
 static void on_signal(int number)
 {
     if (is_stopping) {
-        (void)!write(STDERR_FILENO, unfinished, sizeof unfinished - 1);
-        _exit(CLI_DONE);
+        (void)!write(STDERR_FILENO, UNFINISHED "\n", strlen(UNFINISHED "\n"));
+        _exit(CLI_FAILED);
     }
     is_stopping = number;
     alarm(LAST_PIECE_S);
@@ -521,6 +521,20 @@ static void catch_signals(void)
     sigaction(SIGALRM, &action, NULL);
 }
 
+/* Ends the child and waits for --after. Returns the exit code. */
+static int stop_shipping(struct shipper *self)
+{
+    if (self->child > 0 && kill(self->child, SIGTERM) == 0) waitpid(self->child, NULL, 0);
+    while (offsite_poll(&self->offsite)) /* until the alarm */
+        usleep(SHELL_POLL_US);
+    if (self->child == 0 && !self->is_stalled) offsite_save(&self->offsite, 0);
+    bool has_new_base = self->child_counts && self->result->is_made &&
+        (self->series->input->after == NULL || self->result->is_finished);
+    if (!self->is_stalled && (self->has_base || has_new_base)) return CLI_DONE;
+    return cli_error(CLI_FAILED, UNFINISHED ", because %s",
+        self->is_stalled ? "the last piece was not stored" : "the full backup was not finished");
+}
+
 int backup_continuous(struct series *series, const char *place)
 {
     enum { LEARN_EVERY = 10 }; /* rounds; the members may change */
@@ -542,8 +556,6 @@ int backup_continuous(struct series *series, const char *place)
         if (self.is_stalled) operator_next_node(self.nodes);
         if (self.is_stalled || round % LEARN_EVERY == 0) backup_series_choose_node(series);
         bool shipped = ship(&self);
-        if (is_last && !shipped) fputs(unfinished, stderr);
-        if (is_last) break;
         if (shipped && self.is_stalled) fputs("the log is being backed up again\n", stderr);
         if (!shipped && !self.is_stalled) output_error_line();
         if (shipped) self.unwritable_s = 0;
@@ -552,19 +564,17 @@ int backup_continuous(struct series *series, const char *place)
             : wait_ms < BACKOFF_MAX_MS ? 2 * wait_ms
                                        : wait_ms;
         self.is_stalled = !shipped;
+        if (is_last) break;
         double due_s = (shipped ? began_s : cli_now_s()) + wait_ms / 1000.0;
         tend_full_backup(&self);
         rest_until(&self, due_s);
         tend_full_backup(&self);
     }
-    if (self.child > 0 && kill(self.child, SIGTERM) == 0) waitpid(self.child, NULL, 0);
-    while (offsite_poll(&self.offsite)) /* until the alarm */
-        usleep(SHELL_POLL_US);
-    if (self.child == 0) offsite_save(&self.offsite, 0);
+    int code = stop_shipping(&self);
     free(self.offsite.queue.at);
     buffer_deinit(&self.idle_entries);
     chain_close(&self.chain);
     free(self.cut.ranges);
     free(self.fetched.ranges);
-    return CLI_DONE;
+    return code;
 }

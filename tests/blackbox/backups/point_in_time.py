@@ -303,7 +303,7 @@ def test_a_backup_that_stops_at_a_gap_says_so() -> None:
             duramen(node, "restore", "--in", place, "--bucket", "q", "--replace")
             backup.process.terminate()
             backup.process.send_signal(signal.SIGCONT)
-            backup.ends(0, "the newest writes may not be in the backup")
+            backup.ends(1, "the newest writes may not be in the backup")
 
 
 @labels("long")

@@ -122,4 +122,15 @@ def test_after_gets_the_log_despite_failures_and_a_kill() -> None:
         check(copy.must("DBSIZE") == 2)
 
 
+@labels("long")
+def test_a_stop_that_leaves_writes_out_is_a_failure() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        s3.fault = lambda method, target: s3_servers.error(403, "AccessDenied") if ".backup" in target else None
+        for place, flags, sign in ((PLACE, [], b"AccessDenied"), (temp_folder(), ["--after", "false"], b"later files wait")):
+            with Background(node, "backup", "--continuous", "--dir", place, *flags) as backup:
+                backup.until(lambda: sign in read(backup.log), "the failure")
+                backup.process.terminate()
+                backup.ends(1, "may not be in the backup")
+
+
 main()
