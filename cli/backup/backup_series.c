@@ -111,11 +111,22 @@ static bool list_older(struct round *round)
         cli_complain("%s cannot be read: %s", round->dir, place_reason(round->dir));
 }
 
+/* A single backup without retention, beside the log of a continuous backup. */
+static bool is_manual(const struct round *round)
+{
+    const struct backup_input *input = round->input;
+    if (input->every_ms > 0 || input->keep > 0 || input->retain_ms > 0) return false;
+    for (size_t i = 0; i < round->older.pieces.count; i++) {
+        if (backup_name_is_of(&round->older.pieces.at[i], round->info.cluster_id)) return true;
+    }
+    return false;
+}
+
 static bool is_extra(const struct round *round, int64_t began_ms)
 {
     enum { EARLY_MS = 1000 };
     int64_t age_ms = began_ms - backup_folder_planned_ms(&round->older, round->info.cluster_id);
-    return round->series->is_extra ||
+    return round->series->is_extra || is_manual(round) ||
         (round->series->has_restarted && age_ms + EARLY_MS < (int64_t)round->input->every_ms);
 }
 
@@ -220,10 +231,34 @@ static void round_end(struct round *round)
     free(round->dir);
 }
 
+/* The status that this one node gives, or NULL. */
+static json_t *ask_status(struct series *series, const char *node)
+{
+    struct operator_input alone = series->named;
+    struct client_request request = {.path = "/status", .within_ms = STATUS_MS};
+    alone.node_count = 0;
+    (void)operator_add_node(&alone, bytes_of_text(node));
+    bool answered = operator_try(&alone, &request) == OK;
+    if (request.status == 403) series->denied_status = true;
+    if (answered) return operator_json(&request);
+    buffer_deinit(&request.answer);
+    return NULL;
+}
+
 /* Without a new backup. Returns whether an old one was removed. */
 static bool make_room(struct round *round)
 {
-    (void)backup_remove_old(round->series, round->dir, NULL, round->removed, round->kept);
+    struct series *series = round->series;
+    if (series->cluster_id[0] == '\0') { /* a full disk may refuse even an empty file */
+        backup_series_choose_node(series);
+        json_t *status = ask_status(series, operator_node(&round->input->operator));
+        if (status != NULL) {
+            snprintf(
+                series->cluster_id, sizeof series->cluster_id, "%s", text_of(status, "cluster_id"));
+        }
+        json_decref(status);
+    }
+    (void)backup_remove_old(series, round->dir, NULL, round->removed, round->kept);
     JSON_EACH (round->removed, path) {
         fprintf(stderr, "%s was removed to make room\n", json_string_value(path));
     }
@@ -264,20 +299,6 @@ int backup_series_round(struct series *series, struct round_result *result)
     }
     round_end(&round);
     return code;
-}
-
-/* The status that this one node gives, or NULL. */
-static json_t *ask_status(struct series *series, const char *node)
-{
-    struct operator_input alone = series->named;
-    struct client_request request = {.path = "/status", .within_ms = STATUS_MS};
-    alone.node_count = 0;
-    (void)operator_add_node(&alone, bytes_of_text(node));
-    bool answered = operator_try(&alone, &request) == OK;
-    if (request.status == 403) series->denied_status = true;
-    if (answered) return operator_json(&request);
-    buffer_deinit(&request.answer);
-    return NULL;
 }
 
 /* Begins the round at a node of the cluster that was backed up so far, if one answers: a member that was wiped and

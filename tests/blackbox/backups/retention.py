@@ -9,7 +9,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
 from backup_tools import TINY, files, must, restored, stamp, time_of  # noqa: E402
-from lib import Node, check, labels, main, temp_folder  # noqa: E402
+from lib import Node, check, labels, main, run, temp_folder  # noqa: E402
 from redis_peers import Background, duramen, read, shipped  # noqa: E402
 
 PLACE = "s3://bucket/prefix"
@@ -131,6 +131,33 @@ def test_a_stop_that_leaves_writes_out_is_a_failure() -> None:
                 backup.until(lambda: sign in read(backup.log), "the failure")
                 backup.process.terminate()
                 backup.ends(1, "may not be in the backup")
+
+
+@labels("long")
+def test_manual_backups_do_not_count_after_a_restart() -> None:
+    place = temp_folder()
+    flags = ("backup", "--continuous", "--keep", 2, "--dir", place)
+    with Node(args=TINY) as node:
+        with Background(node, *flags) as backup:
+            moment = shipped(backup, node)
+            duramen(node, "backup", "--dir", place)
+            backup.until(lambda: time.time() > moment + 6, "the next backup is due")
+        with Background(node, *flags, "--every", "6s") as backup:
+            backup.until(lambda: b"checked" in read(backup.log), "the second planned backup")
+    must("restore", "--in", place, "--dry-run", "--at", stamp(moment))
+
+
+@labels("long")
+def test_a_folder_that_takes_no_new_file_is_pruned() -> None:
+    place = temp_folder()
+    with Node(args=TINY) as node:
+        for _ in range(3):
+            duramen(node, "backup", "--dir", place)
+        made = files(place, "backup")
+        os.mkdir(place + "/duramen-next.partial")
+        for span, left in (("1d", made), ("", made[1:])):
+            done = run("backup", "--node", node.http_address, "--dir", place, "--keep", 2, env={"DURAMEN_BACKUP_RETAIN": span})
+            check(done.code == 1 and files(place, "backup") == left, os.listdir(place))
 
 
 main()
