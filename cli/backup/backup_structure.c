@@ -4,8 +4,11 @@
 #include <stdlib.h>
 
 #include "cli/common/cli.h"
+#include "modules/restore/fill.h"
 #include "modules/restore/structure.h"
 #include "storage/archive/backup_format.h"
+
+#define PARTIAL_TEXT "this state was saved during an unfinished restore, so it may lack keys"
 
 enum { RANGE_IDS = UINT16_MAX + 1, LINES_MAX = 1000 };
 
@@ -49,10 +52,16 @@ static struct range_check *check_of(struct backup_structure *structure, uint16_t
 
 enum err backup_structure_add(void *structure, struct bytes entries)
 {
+    struct backup_structure *self = structure;
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&entries, UINT16_MAX, &entry)) == OK) {
         if (entry.range == 0) continue;
+        if (load_u16_be(entry.key.at) == ONCE_BUCKET &&
+            fill_locks_cluster(bytes_skip(entry.key, sizeof(uint16_t)), &entry.value)) {
+            self->is_partial = true;
+            if (self->refuses_partial) return ERR_INVALID;
+        }
         struct range_check *check = check_of(structure, entry.range);
         if (check == NULL) return ERR_NOMEM;
         structure_checker.add(check, entry.key, &entry.value);
@@ -71,6 +80,11 @@ bool backup_structure_end(struct backup_structure *structure, enum err err, cons
     }
     free(structure->ranges);
     structure->ranges = NULL;
+    if (structure->is_partial && structure->refuses_partial) {
+        return cli_complain(PARTIAL_TEXT "; nothing was restored: choose another state, or accept "
+                                         "this one with --allow-partial");
+    }
+    if (structure->is_partial) fputs("warning: " PARTIAL_TEXT "\n", stderr);
     if (!whole) return cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
     if (!checked) fputs(RANGE_CHECK_INCOMPLETE "\n", stderr);
     /* the key does not vouch for such a backup */

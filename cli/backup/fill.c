@@ -773,6 +773,7 @@ int cli_fill(struct restore_input *input)
     struct fill_run *run = calloc(1, sizeof *run);
     if (run == NULL) return CLI_FAILED;
     run->input = input;
+    run->structure.refuses_partial = !input->allow_partial;
     run->bucket = input->operator.bucket;
     run->terminal = isatty(STDERR_FILENO) != 0;
     struct backup_observer observer = {.ctx = run, .entries = look};

@@ -198,7 +198,7 @@ static int restore(struct restore_input *flags)
     struct backup_info info = {0};
     char detail[512] = "";
     bool terminal = isatty(STDERR_FILENO) != 0;
-    struct restoring restoring = {0};
+    struct restoring restoring = {.structure.refuses_partial = !flags->allow_partial};
     struct backup_observer observer = {.ctx = &restoring,
         .now_ms = cli_wall_ms(),
         .skips_versions = true,
@@ -270,6 +270,8 @@ static const struct option_spec restore_options[] = {
         "accept an older state if the backups lack the one that is asked for"},
     {"allow-empty", NULL, OPTION_SWITCH, RESTORE(allow_empty), "",
         "accept quorum and gossip buckets without keys if no full backup has them"},
+    {"allow-partial", NULL, OPTION_SWITCH, RESTORE(allow_partial), "",
+        "accept a state that was saved while the cluster was half restored"},
     {"allow-eviction", NULL, OPTION_SWITCH, RESTORE(allow_eviction), "",
         "accept that a quota of the cluster evicts restored keys"},
     BACKUP_KEY_OPTION("the key of an encrypted backup"), LOGIN_OPTIONS,

@@ -10,7 +10,7 @@
 struct restore_input {
     struct operator_input operator; /* with --in, --data, --bucket, --key-file and --dry-run */
     const char *at, *before, *cluster, *as;
-    bool list, replace, allow_older, allow_empty, allow_eviction, allow_lost_ranges;
+    bool list, replace, allow_older, allow_empty, allow_eviction, allow_lost_ranges, allow_partial;
     /* What is restored: a full backup, and if --in names a place, the log of this chain. */
     const char *file;
     const struct encryption_key *key;

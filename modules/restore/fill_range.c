@@ -148,6 +148,13 @@ bool fill_is_unfinished(struct bytes key, struct bytes record)
 
 /* ---- the lock ---- */
 
+bool fill_locks_cluster(struct bytes key, const struct value *record)
+{
+    struct bytes name = bytes_of_text(RECORD_NAME);
+    return record->expires_ms == 0 && fill_is_unfinished(key, record->bytes) &&
+        bytes_equal(bytes_skip(key, key.size - name.size), name);
+}
+
 /* Every command asks, so a leader remembers which buckets it has found unlocked in its term. */
 struct lock_cache {
     uint16_t any_range; /* one that this node has led lately */

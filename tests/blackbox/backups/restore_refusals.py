@@ -267,4 +267,23 @@ def test_before_a_flush_that_may_have_begun_in_a_lost_piece() -> None:
     must(*dry, *refusal.err.split()[-2:], says=" 1 keys")
 
 
+@labels("long")
+def test_a_state_from_within_a_restore() -> None:
+    place, data = temp_folder(), temp_folder() + "/data"
+    with Node(args=TINY) as node, Node(args=TINY) as target, Background(node, "backup", "--continuous", "--dir", place) as backup:
+        shipped(backup, node)
+        check(node.http("POST", "/restore/aa?step=begin&lock=yes")[0] == 200)
+        duramen(node, "backup", "--out", place + "/file")
+        shipped(backup, node)
+        for source in (place, place + "/file"):
+            must("restore", "--in", source, "--data", data, code=1, says="--allow-partial")
+            duramen(target, "restore", "--in", source, code=1, says="--allow-partial")
+        check(not os.path.exists(data))
+        duramen(target, "restore", "--in", place, "--allow-partial", says="may lack keys")
+        check(target.client().must("DBSIZE") == 0)
+        node.client().must("FLUSHALL")
+        shipped(backup, node)
+        must("restore", "--in", place, "--data", data)
+
+
 main()
