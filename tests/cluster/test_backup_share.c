@@ -317,7 +317,8 @@ Test(backup_share, a_survivor_gives_what_it_has_when_that_is_asked_for)
         work();
     }
     cr_assert_eq(node_backup_state(backup), ERR_CLOSED);
-    cr_assert_str_eq(node_backup_reason(backup), "range 1 has no leader");
+    cr_assert_str_eq(node_backup_reason(backup),
+        "range 1 has no leader; if its majority is lost for good, use `duramen backup --salvage`");
     node_backup_close(backup);
     work();
     cr_assert_eq(node_backup_open(world.node, BACKUP_LOCAL, &backup), OK);

@@ -105,6 +105,7 @@ CASES = [
     ("sim --scenario directory --nodes 2 --runs 1", '"costs"'),
     ("serve --data served --listen 0 --http off --peer off " + " ".join(SMALL), '"http":null'),
     join_two,
+    ("member replicas 3", "3 replicas"),
     ("member list", '"name":"n3"'),
     ("leader transfer n1", "n1"),
     kill_n3,

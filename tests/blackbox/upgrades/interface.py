@@ -33,7 +33,8 @@ PATHS = ("/", "/kv", "/kv/{key}", "/txn", "/buckets", "/buckets/{bucket}", "/buc
          "/health/live", "/health/ready", "/backup", "/restore/{id}",
          "/backup/verified", "/backup/cut", "/backup/log",
          "/admin/secret", "/admin/secret/rotate",
-         "/admin/compact", "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",
+         "/admin/compact", "/admin/member/replicas",
+         "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",
          "/admin/reload",
          "/admin/move/resume", "/admin/move/limit", "/publish/{channel}", "/subscribe", "/watch", "/buckets/{bucket}/watch",
          "/buckets/{bucket}/own")
