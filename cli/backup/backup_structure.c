@@ -57,10 +57,11 @@ enum err backup_structure_add(void *structure, struct bytes entries)
     enum err err;
     while ((err = backup_entry_next(&entries, UINT16_MAX, &entry)) == OK) {
         if (entry.range == 0) continue;
-        if (load_u16_be(entry.key.at) == ONCE_BUCKET &&
-            fill_locks_cluster(bytes_skip(entry.key, sizeof(uint16_t)), &entry.value)) {
-            self->is_partial = true;
-            if (self->refuses_partial) return ERR_INVALID;
+        uint16_t scope;
+        if (fill_entry_locks(entry.key, &entry.value, self->point.header.cluster_id, &scope)) {
+            if (scope != NODE_ALL_BUCKETS) bucket_set_add(&self->locked, scope);
+            self->is_partial |= scope == NODE_ALL_BUCKETS;
+            if (self->is_partial && self->refuses_partial) return ERR_INVALID;
         }
         struct range_check *check = check_of(structure, entry.range);
         if (check == NULL) return ERR_NOMEM;
@@ -78,6 +79,7 @@ bool backup_structure_end(struct backup_structure *structure, enum err err, cons
         if (range != NULL && !structure_checker.end(&range->check, whole)) checked = false;
         free(range);
     }
+    free(structure->point.ranges);
     free(structure->ranges);
     structure->ranges = NULL;
     if (structure->is_partial && structure->refuses_partial) {

@@ -15,6 +15,8 @@ struct backup_structure {
     uint64_t broken; /* collections */
     struct bucket_set broken_in; /* the buckets of those collections */
     uint64_t orphans; /* pages */
+    struct backup_point point; /* the caller gives this to the observer, if it needs: */
+    struct bucket_set locked; /* buckets that were themselves being restored */
     bool is_partial; /* the cluster was itself being restored */
     bool refuses_partial; /* set by the caller: then the read fails with ERR_INVALID */
 };

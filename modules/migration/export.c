@@ -8,6 +8,7 @@
 #include "modules/leaderless/replica/leaderless.h"
 #include "modules/lua/catalog.h"
 #include "modules/migration/record.h"
+#include "modules/restore/fill.h"
 #include "modules/restore/spool.h"
 
 /* A first pass over the keys finds the buckets and features in use; a second one writes. */
@@ -156,6 +157,16 @@ static bool is_being_copied(const struct rdb_export *self, struct bytes record)
         migration_decode_lock(record, database) == NODE_LOADING;
 }
 
+static bool is_being_restored(const struct rdb_export *self, const struct backup_entry *entry)
+{
+    uint16_t scope;
+    if (!fill_entry_locks(entry->key, &entry->value, self->spool.check.header.cluster_id, &scope))
+        return false;
+    if (scope == NODE_ALL_BUCKETS) return true;
+    const char *name = self->spool.source.buckets[scope].name, *only = self->config.bucket;
+    return only != NULL ? strcmp(name, only) == 0 : name[0] != '\0';
+}
+
 static void take_entry(struct spool *spool, struct backup_entry entry)
 {
     struct rdb_export *self = (struct rdb_export *)spool;
@@ -167,6 +178,8 @@ static void take_entry(struct spool *spool, struct backup_entry entry)
         spool_fail(&self->spool,
             "some buckets are still being copied from Redis; wait until that has ended");
     }
+    if (is_being_restored(self, &entry))
+        spool_fail(&self->spool, "some buckets are half restored; finish or abandon that restore");
     if (rule == ON_EXPORT_FUNCTIONS) {
         struct codec_reader in = {.rest = entry.value.bytes};
         (void)codec_get_u64(&in); /* the version */

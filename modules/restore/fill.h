@@ -105,8 +105,10 @@ bool fill_is_locked(struct op_host *host, uint16_t range, uint16_t bucket);
 /* This key and value of ONCE_BUCKET say that a restore has begun in their range and not ended: the range may have
  * parts whose headers are still to come. */
 bool fill_is_unfinished(struct bytes key, struct bytes record);
-/* Likewise, but only for a restore that has locked the whole cluster. */
-bool fill_locks_cluster(struct bytes key, const struct value *record);
+/* Of a backup's entry, with its stored key. True: it locks *scope_out, a bucket or NODE_ALL_BUCKETS. The lock of one
+ * bucket counts only in the cluster with that id. */
+bool fill_entry_locks(struct bytes key, const struct value *record, const uint8_t cluster_id[16],
+    uint16_t *scope_out);
 extern struct module restore_module;
 
 #endif

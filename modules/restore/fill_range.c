@@ -148,11 +148,19 @@ bool fill_is_unfinished(struct bytes key, struct bytes record)
 
 /* ---- the lock ---- */
 
-bool fill_locks_cluster(struct bytes key, const struct value *record)
+bool fill_entry_locks(
+    struct bytes key, const struct value *record, const uint8_t cluster_id[16], uint16_t *scope_out)
 {
-    struct bytes name = bytes_of_text(RECORD_NAME);
-    return record->expires_ms == 0 && fill_is_unfinished(key, record->bytes) &&
-        bytes_equal(bytes_skip(key, key.size - name.size), name);
+    char own[33];
+    struct bytes name = bytes_skip(key, sizeof(uint16_t)), front;
+    if (load_u16_be(key.at) != ONCE_BUCKET || record->expires_ms != 0 ||
+        !fill_is_unfinished(name, record->bytes))
+        return false;
+    *scope_out = fill_scope(bytes_skip(record->bytes, RECORD_HEAD));
+    bytes_hex(bytes_of(cluster_id, 16), own);
+    return *scope_out == ALL_BUCKETS ||
+        (text_cut(&name, '}', &front) && text_cut(&name, '/', &front) &&
+            text_take_prefix(&name, own));
 }
 
 /* Every command asks, so a leader remembers which buckets it has found unlocked in its term. */

@@ -26,7 +26,7 @@ _duramen()
         directory) words=' --node --password-file --user --tls --ca --cert --key --bucket --json --help' ;;
         backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --continuous --keep --retain --every --after --after-timeout --key-file --make-key --local --salvage --json --help' ;;
         compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
-        restore) words=' --in --list --at --before --cluster --data --node --bucket --as --replace --allow-lost-ranges --allow-older --allow-empty --allow-eviction --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
+        restore) words=' --in --list --at --before --cluster --data --node --bucket --as --replace --allow-lost-ranges --allow-older --allow-empty --allow-partial --allow-eviction --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
         verify) words=' --in --key-file --json --help' ;;
         import) words=' --node --password-file --user --tls --ca --cert --key --dry-run --skip-unsupported --merge --allow-eviction --json --help' ;;
         follow) words=' --node --password-file --user --tls --ca --cert --key --promote --pause --force --cancel --restart --skip-unsupported --drop-functions --source-ca --source-cert --source-key --json --help' ;;

@@ -273,6 +273,7 @@ def test_a_state_from_within_a_restore() -> None:
     with Node(args=TINY) as node, Node(args=TINY) as target, Background(node, "backup", "--continuous", "--dir", place) as backup:
         shipped(backup, node)
         check(node.http("POST", "/restore/aa?step=begin&lock=yes")[0] == 200)
+        duramen(node, "export", "--out", data, code=1, says="half restored")
         duramen(node, "backup", "--out", place + "/file")
         shipped(backup, node)
         for source in (place, place + "/file"):
@@ -284,6 +285,25 @@ def test_a_state_from_within_a_restore() -> None:
         node.client().must("FLUSHALL")
         shipped(backup, node)
         must("restore", "--in", place, "--data", data)
+
+
+@labels("long")
+def test_a_state_from_within_the_restore_of_one_bucket() -> None:
+    file, data, rdb = (temp_folder() + "/it" for _ in range(3))
+    with Node(args=TINY) as node, Node(args=TINY) as target:
+        node.client().must("SET", "k", "v")
+        check(node.http("POST", "/restore/bucket-3-aa?step=begin&lock=yes")[0] == 200)
+        duramen(node, "export", "--out", rdb, code=1, says="half restored")
+        duramen(node, "export", "--out", rdb, "--bucket", "0")
+        duramen(node, "backup", "--out", file)
+        duramen(target, "restore", "--in", file, code=1, says="--allow-partial")
+        duramen(target, "restore", "--in", file, "--bucket", "0")
+        must("restore", "--in", file, "--dry-run", code=1, says="bucket 3")
+        must("restore", "--in", file, "--data", data, "--allow-partial", says="may lack keys")
+    with Node(data=data) as restored:
+        duramen(restored, "export", "--out", rdb)
+        duramen(restored, "backup", "--out", file)
+        must("restore", "--in", file, "--dry-run")
 
 
 main()

@@ -190,7 +190,7 @@ def test_the_simulator_shows_a_placement():
 
 
 def test_every_scenario_of_the_simulator_is_in_the_help_and_the_manual():
-    listed = re.search(r"--scenario=NAME(.*?)Others have", run("sim", "--help").out, re.S).group(1)
+    listed = re.search(r"--scenario=NAME(.*?)Others\s+have", run("sim", "--help").out, re.S).group(1)
     with open(os.path.join(lib.SOURCE, "docs", "RELIABILITY.md"), encoding="utf-8") as file:
         manual = file.read()
     for source, least in (("sim_scenario.c", 20), ("sim_engine.c", 10)):
