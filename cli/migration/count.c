@@ -1,11 +1,12 @@
 #define _GNU_SOURCE
 #include <unistd.h>
 
+#include "base/codec.h"
 #include "cli/migration/load.h"
 
 /* Compares what an input has with what its buckets can hold, and with what they have afterwards. */
 
-enum { CLOCK_SKEW_MS = 60000, LOOKUPS_MAX = 512 };
+enum { CLOCK_SKEW_MS = 60000, LOOKUPS_MAX = 512, STATUS_MS = 5000 };
 
 #define EVICTION_ADVICE "raise the quota, or accept evictions with --allow-eviction"
 
@@ -115,6 +116,55 @@ bool count_check_quota(const struct loader *loader, struct target *target, uint6
             figure_of(bucket).text, usage.evicts ? EVICTION_ADVICE : "raise the quota");
 }
 
+/* Adds up how many keys of the bucket each member has evicted. False: not all of them can be asked. */
+static bool sum_evictions(const struct operator_input *input, uint64_t bucket, uint64_t *sum_out)
+{
+    struct key_set asked = {0};
+    size_t members = 1;
+    *sum_out = 0;
+    for (size_t i = 0; i < input->node_count && asked.table.count < members; i++) {
+        struct operator_input one = *input;
+        struct client_request request = {.path = "/status", .within_ms = STATUS_MS};
+        one.current = i;
+        operator_pin(&one);
+        (void)operator_try(&one, &request);
+        json_t *status = operator_json(&request);
+        members = 0;
+        JSON_EACH (json_object_get(status, "members"), member)
+            members += !text_is(member, "state", "left");
+        JSON_EACH (json_object_get(status, "buckets"), each) {
+            json_t *evicted = json_object_get(each, "evicted_keys");
+            if (evicted != NULL && text_is(each, "name", figure_of(bucket).text) &&
+                key_set_add(&asked, 0, bytes_of_text(text_of(status, "node"))))
+                *sum_out += (uint64_t)json_integer_value(evicted);
+        }
+        json_decref(status);
+    }
+    bool has_all = members > 0 && asked.table.count == members;
+    key_set_clear(&asked);
+    return has_all;
+}
+
+bool count_note_evictions(struct loader *loader, uint64_t bucket)
+{
+    struct database_counts *counts = &loader->counts[bucket];
+    struct bucket_usage usage;
+    if (!target_usage(loader->target, bucket, &usage)) return false;
+    counts->knows_evictions = usage.evicts && !loader->may_evict &&
+        sum_evictions(loader->target->input, bucket, &counts->evictions);
+    return true;
+}
+
+/* Returns `guess` if the members cannot say, as after a restart. */
+static bool has_evicted(const struct loader *loader, uint64_t bucket, bool guess)
+{
+    const struct database_counts *counts = &loader->counts[bucket];
+    uint64_t sum;
+    bool knows = counts->knows_evictions && sum_evictions(loader->target->input, bucket, &sum) &&
+        sum >= counts->evictions;
+    return knows ? sum > counts->evictions : guess;
+}
+
 bool count_verify(struct loader *loader, const uint64_t *before)
 {
     enum { EVICTING_PERCENT = 80 }; /* eviction may go some way below the quota */
@@ -132,7 +182,9 @@ bool count_verify(struct loader *loader, const uint64_t *before)
         /* it is not known when a hash loses its last field, and an eviction must not pass for that */
         bool lacks = found < lasting(loader, bucket, cli_wall_ms()) +
                 loader->counts[bucket].with_field_expiry + kept;
-        if (usage.evicts && usage_exceeds(&usage, lacks ? EVICTING_PERCENT : 100)) {
+        if (usage.evicts &&
+            (usage_exceeds(&usage, 100) ||
+                has_evicted(loader, bucket, lacks && usage_exceeds(&usage, EVICTING_PERCENT)))) {
             return cli_complain("bucket %s has reached its quota, which evicts: it had %s keys, "
                                 "got %s from %s, and has %s now; " EVICTION_ADVICE,
                 figure_of(bucket).text, figure_of(others).text, figure_of(keys).text, loader->name,
@@ -148,37 +200,79 @@ bool count_verify(struct loader *loader, const uint64_t *before)
     return true;
 }
 
-/* Sets each count to what its bucket has, if that is less. *gone_out is the difference. */
-static bool recount(struct loader *loader, uint64_t *gone_out)
+/* ---- the result ---- */
+
+/* Nodes evict in the background. Other clients, or keys that the policy spares, may keep a bucket over its quota. */
+static bool await_evictions(struct target *target, uint64_t bucket)
 {
-    *gone_out = loader->found = 0;
-    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
-        uint64_t found = 0, *keys = &loader->counts[bucket].keys;
-        if (*keys > 0 && !target_count_keys(loader->target, bucket, &found)) return false;
-        loader->found += found;
-        if (found >= *keys) continue;
-        *gone_out += *keys - found;
-        *keys = found;
+    enum { POLL_US = 20000, STUCK_S = 10 };
+    uint64_t keys, fewest = UINT64_MAX;
+    for (double shrunk_s = cli_now_s(); cli_now_s() - shrunk_s < STUCK_S; usleep(POLL_US)) {
+        struct bucket_usage usage;
+        if (!target_usage(target, bucket, &usage) || !target_count_keys(target, bucket, &keys))
+            return false;
+        /* the usage falls before an eviction is committed */
+        if (!usage.evicts || !usage_exceeds(&usage, 0) ||
+            (!usage_exceeds(&usage, 100) && keys <= usage.keys))
+            return true;
+        if (keys < fewest) fewest = keys, shrunk_s = cli_now_s();
     }
+    fprintf(stderr, "note: bucket %s is still over its quota\n", figure_of(bucket).text);
     return true;
+}
+
+/* Takes the reply to SELECT, and counts the keys that clients can read. DBSIZE has expired keys until a node removes
+ * them, and so has SCAN if their last field has expired. A user who may not read them gets no new count. */
+static enum client_outcome take_readable(struct client_resp *resp, void *keys_out)
+{
+    uint64_t cursor = 0, keys = 0;
+    enum client_outcome outcome = client_resp_await(resp);
+    for (bool goes_on = true; goes_on && outcome == CLIENT_DONE; goes_on = cursor != 0) {
+        outcome = client_resp_ask(resp, "SCAN", figure_of(cursor).text, "COUNT", "2000", NULL);
+        struct bytes rest = resp->reply;
+        struct answer_piece page;
+        if (outcome != CLIENT_DONE || !reply_take(&rest, &page)) break;
+        (void)bytes_decimal(reply_skip(&rest).text, UINT64_MAX, &cursor);
+        if (!reply_take(&rest, &page) || page.number == 0) continue;
+        struct buffer request = {0};
+        resp_array(&request, (size_t)page.number + 1);
+        resp_bulk(&request, bytes_of_text("EXISTS"));
+        codec_put_bytes(&request, rest);
+        outcome = client_resp_write(resp, &request) ? client_resp_await(resp) : CLIENT_UNAVAILABLE;
+        buffer_deinit(&request);
+        rest = resp->reply;
+        keys += (uint64_t)reply_skip(&rest).number;
+    }
+    if (outcome == CLIENT_DONE) *(uint64_t *)keys_out = keys;
+    return outcome == CLIENT_REFUSED ? CLIENT_DONE : outcome;
+}
+
+static bool count_bucket(struct loader *loader, uint64_t bucket, uint64_t *keys_out)
+{
+    struct buffer request = {0};
+    request_add(&request, "SELECT", NULL, figure_of(bucket).text);
+    bool done = (!loader->may_evict || await_evictions(loader->target, bucket)) &&
+        target_count_keys(loader->target, bucket, keys_out) &&
+        (!loader->keeps_expired ||
+            target_exchange(loader->target, &request, take_readable, keys_out));
+    buffer_deinit(&request);
+    return done;
 }
 
 bool count_result(struct loader *loader)
 {
-    enum { REMOVAL_US = 300000, FEW = 100, ROUNDS_MAX = 200 };
-    /* nodes remove expired keys, and those over a quota, in the background once a bucket is unlocked */
-    bool shrinks = loader->keeps_expired || loader->may_evict;
-    uint64_t gone, all = 0;
-    int rounds = 0;
-    do {
-        if (shrinks) usleep(REMOVAL_US);
-        if (!recount(loader, &gone)) return false;
-        all += gone;
-    } while (shrinks && gone > FEW && ++rounds < ROUNDS_MAX);
-    if (!loader->may_evict) loader->expired += all;
-    if (loader->may_evict && all > 0) {
+    uint64_t gone = loader->found = 0;
+    for (uint64_t bucket = 0; bucket < DATABASES_MAX; bucket++) {
+        uint64_t found = 0, *keys = &loader->counts[bucket].keys;
+        if (*keys > 0 && !count_bucket(loader, bucket, &found)) return false;
+        loader->found += found;
+        gone += without(*keys, found);
+        if (found < *keys) *keys = found;
+    }
+    if (!loader->may_evict) loader->expired += gone;
+    if (loader->may_evict && gone > 0) {
         fprintf(stderr, "note: %s keys were evicted by a quota, or have expired\n",
-            figure_of(all).text);
+            figure_of(gone).text);
     }
     return true;
 }

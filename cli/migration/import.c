@@ -319,7 +319,7 @@ static bool prepare(struct loader *loader, uint64_t bucket)
     if (self->before[bucket] == 0 && !self->is_shard && !target_gather(&self->target, bucket))
         return false;
     bucket_set_add(&self->position.buckets, (uint16_t)bucket);
-    return target_commit(&self->target);
+    return count_note_evictions(loader, bucket) && target_commit(&self->target);
 }
 
 /* After a failure. Keys of an RDB file are whole, and stay; half of the commands would be a state of no use. */

@@ -18,6 +18,8 @@ struct database_counts {
     uint64_t expiring
         [LIFE_BITS]; /* among the keys, by the bit length of the seconds that they have to live */
     uint64_t with_field_expiry; /* among those that may expire at once */
+    bool knows_evictions;
+    uint64_t evictions; /* from its bucket, before the import */
 };
 
 /* The keys that --merge will replace. The first pass looks them up in the buckets that have keys and a quota. */
@@ -83,6 +85,8 @@ bool count_key(struct loader *loader, const struct rdb_item *item);
 uint64_t count_all(const struct loader *loader);
 /* Checks that the keys fit into the bucket's quota: before an RDB file is loaded, or before a bucket is unlocked. */
 bool count_check_quota(const struct loader *loader, struct target *target, uint64_t bucket);
+/* For count_verify(), before the first key is sent to an open bucket. */
+bool count_note_evictions(struct loader *loader, uint64_t bucket);
 /* Compares the number of keys in each bucket with that of the RDB file. `before`: what the buckets had, or NULL. */
 bool count_verify(struct loader *loader, const uint64_t *before);
 /* After the buckets are unlocked: takes the keys that have expired or were evicted out of the counts. */

@@ -9,9 +9,11 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import Cluster, private  # noqa: E402
 from lib import Node, check, encode, eventually, labels, main, skip, take_seed, temp_folder  # noqa: E402
 from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, empty, golden, library, pairs, read,  # noqa: E402
                          snapshot, written)
@@ -59,6 +61,21 @@ def test_quotas_and_expiry_are_counted() -> None:
 
 
 @labels("long")
+def test_the_count_does_not_wait_for_expired_keys_to_be_removed() -> None:
+    """A node comes back to the keys of a locked bucket only after a while."""
+    old = [("SET", "old", 1, "PXAT", 5), ("HSET", "hash", "f", 1), ("HPEXPIREAT", "hash", 5, "FIELDS", 1, "f")]
+    with Node(args=SMALL) as node:
+        for pause in (1.3, 1.6, 1.9):
+            with Background(node, "import", "-") as loading:
+                assert loading.process.stdin is not None
+                loading.process.stdin.write(b"".join(map(encode, old + [("SET", i, 1) for i in range(2500)])))
+                time.sleep(pause)
+                loading.process.stdin.close()
+                loading.ends(0, "imported 2500 keys")
+            empty(node.client())
+
+
+@labels("long")
 def test_a_folder_that_is_compressed_whole() -> None:
     with Peer(*APPEND_ONLY) as peer, Node(args=SMALL) as node:
         peer.client.must("MSET", "a", 1, "b", 2)
@@ -86,6 +103,21 @@ def test_a_merge_needs_quota_only_for_what_it_adds() -> None:
                 duramen(node, "import", dump(0, end), "--merge", says=f"imported {end} keys")
             duramen(node, "import", dump(800, 1100), "--merge", code=1, says="do not fit")
             check(client.must("EXISTS", *range(900)) == client.must("DBSIZE") == 900)
+
+
+@labels("long")
+def test_a_nearly_full_cache_fails_only_if_it_evicts() -> None:
+    """Only the first keys of a pipe are looked up, so the others seem to be new."""
+    private()
+    with Peer() as peer, Cluster(3, args=SMALL) as cluster:
+        peer.client.must_all([("SET", i, os.urandom(1000)) for i in range(4500)])
+        cluster.client().must("BUCKET", "SET", 0, "MAXKEYS", 5000, "EVICTION", "allkeys-lru")
+        for node in cluster:
+            duramen(node, "import", "-", "--merge", stdin=read(peer.save()), says="imported 4500 keys")
+        peer.client.must_all([("SET", i, os.urandom(1000)) for i in range(4500, 5100)])
+        for node in cluster:
+            cluster.client().must("FLUSHDB")
+            duramen(node, "import", "-", stdin=read(peer.save()), code=1, says="has reached its quota")
 
 
 @labels("long")
