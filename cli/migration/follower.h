@@ -20,6 +20,8 @@ static inline uint64_t request_id(const struct target *target)
     return target->request[0] != '\0' ? strtoull(target->request + 1, NULL, 10) : 0;
 }
 
+enum { PAUSED_BY_SWITCH, PAUSED_BEFORE };
+
 struct feed {
     struct follower *follower;
     struct source_link link;
@@ -53,7 +55,7 @@ struct follower {
     bool has_yielded; /* to REQUEST_EXIT */
     double polled_s, shown_s;
     /* During the switch: */
-    struct key_set paused; /* addresses */
+    struct key_set paused; /* addresses, with PAUSED_BY_SWITCH or PAUSED_BEFORE */
     int64_t clock_ahead_ms; /* of the source */
     uint64_t expiries; /* among the writes of the streams */
     bool
@@ -84,7 +86,7 @@ enum err follower_refuse(struct follower *self, const char *format, ...)
 enum err pause_node(struct follower *self, struct client_resp *node, bool for_a_day) MUST_CHECK;
 /* Pauses the replicas of all masters for a day, or only checks that this will work. */
 enum err pause_replicas(struct follower *self, bool only_checks) MUST_CHECK;
-/* Ends the pauses. Nodes that do not answer stay in `paused`. */
+/* Ends the pauses. Nodes that do not answer, or were paused before, stay in `paused`. */
 void pause_undo(struct follower *self);
 
 /* compare.c. Says for each key whether it differs between the two sides at this moment.

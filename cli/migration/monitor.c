@@ -85,11 +85,30 @@ static void poll_cluster(struct monitor *self)
 
 /* ---- a master with replicas ---- */
 
+static bool ask_replication(struct monitor *self, struct client_resp *node)
+{
+    if (!ask(self, node, "INFO replication")) return false;
+    thread_lock(&self->thread);
+    (void)source_list_replicas(node, &self->replicas); /* the next poll tries again */
+    thread_unlock(&self->thread);
+    return true;
+}
+
+bool monitor_list_replicas(struct monitor *self, struct key_set *out)
+{
+    bool done = true;
+    thread_lock(&self->thread);
+    LIST_EACH (&self->replicas.all, struct key_entry, link, entry)
+        done = done && key_set_add(out, 0, entry->name);
+    thread_unlock(&self->thread);
+    return done;
+}
+
 static void poll_replicas(struct monitor *self)
 {
     struct client_resp *current = &self->current;
     struct address replica, master = {""};
-    bool answers = ask(self, current, "INFO replication");
+    bool answers = ask_replication(self, current);
     self->is_cut_off = !answers || source_is_orphan(current);
     if (answers) {
         text_copy(self->id, sizeof self->id, client_resp_field(current, "master_replid"));
@@ -104,7 +123,7 @@ static void poll_replicas(struct monitor *self)
     }
     for (struct client_resp *node = self->others; node < self->others + SHARD_NODES_MAX; node++) {
         if (node->node[0] == '\0') continue;
-        bool is_up = ask(self, node, "INFO replication");
+        bool is_up = ask_replication(self, node);
         if (is_up && source_is_replica(node)) continue;
         /* Without Sentinel, a replica that leaves a healthy master has been detached, and is no successor. */
         bool succeeds = is_up &&
@@ -150,6 +169,7 @@ bool monitor_start(
 void monitor_stop(struct monitor *self)
 {
     thread_stop(&self->thread);
+    key_set_clear(&self->replicas);
     forget(&self->current);
     for (size_t i = 0; i < SHARD_NODES_MAX; i++)
         forget(&self->others[i]);

@@ -14,6 +14,7 @@ struct monitor {
     atomic_bool
         is_cut_off; /* the link's node does not answer, or is a replica that has lost its master */
     atomic_bool is_resharded; /* slots migrate, or have done so */
+    struct key_set replicas; /* under the lock: all addresses that INFO has ever listed */
     /* The thread's: */
     struct source_server server; /* with a short timeout */
     struct shard shard;
@@ -26,6 +27,8 @@ struct monitor {
 /* The struct is zeroed, and the link runs. Complains. */
 bool monitor_start(
     struct monitor *self, struct source_link *link, const struct topology *topology, size_t index);
+/* Adds all replicas that it has seen outside a Redis Cluster. Complains. */
+bool monitor_list_replicas(struct monitor *self, struct key_set *out);
 void monitor_stop(struct monitor *self);
 
 #endif

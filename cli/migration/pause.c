@@ -1,21 +1,14 @@
+#include <errno.h>
+
 #include "base/text.h"
 #include "cli/migration/follower.h"
 
 /* --pause also pauses the source's replicas: a failover makes one of them a master, and keeps its pause. A paused
  * replica stops applying its master's stream, so the masters are paused first. */
 
-enum { CATCH_UP_S = 2 };
+enum { CATCH_UP_S = 2, HELD_UP_MS = 100 };
 
 #define PAUSE_ADVICE "or stop the writers and promote without --pause"
-
-static bool add_listed(struct key_set *replicas, const struct client_resp *info)
-{
-    struct address address;
-    for (size_t index = 0; source_next_replica(info, &index, &address);) {
-        if (!key_set_add(replicas, 0, bytes_of_text(address.text))) return false;
-    }
-    return true;
-}
 
 /* A replica that is promoted gets a new id. So one with its master's id has acknowledged no write of its own. */
 static bool is_replica_of(struct client_resp *node, const struct client_resp *master)
@@ -42,6 +35,29 @@ static enum err pause_replica(
     return is_replica_of(node, master) ? OK : ERR_AGAIN;
 }
 
+/* A master does not list a replica whose link is down. So this adds the former replicas, except those that are known to
+ * have ended or left. */
+static bool add_disconnected(
+    struct feed *feed, const struct source_server *server, struct key_set *replicas)
+{
+    struct key_set seen = {0};
+    bool done = monitor_list_replicas(&feed->monitor, &seen);
+    LIST_EACH (&seen.all, struct key_entry, link, entry) {
+        struct client_resp node = {0};
+        if (key_set_find(replicas, 0, entry->name) != NULL) continue;
+        text_copy(node.node, sizeof node.node, entry->name);
+        bool answers = source_connect(server, node.node, &node) == CLIENT_DONE;
+        bool belongs = answers
+            ? is_replica_of(&node, &feed->control) || !node.open || source_is_orphan(&node)
+            : strstr(node.detail, strerror(ECONNREFUSED)) == NULL;
+        client_resp_close(&node);
+        done = done && (!belongs || key_set_add(replicas, 0, entry->name)) &&
+            follower_tick(feed->follower, false) == OK;
+    }
+    key_set_clear(&seen);
+    return done;
+}
+
 /* `replicas` grows by the replicas of replicas. */
 static enum err visit_shard(
     struct follower *self, size_t index, struct key_set *replicas, bool pauses)
@@ -58,12 +74,13 @@ static enum err visit_shard(
     }
     if (source_ask(master, "INFO replication") != CLIENT_DONE)
         return follower_refuse(self, "%s; try again", master->detail);
-    if (!add_listed(replicas, master)) return ERR_CLOSED;
+    if (!source_list_replicas(master, replicas)) return ERR_CLOSED;
     /* a cluster also knows replicas that are disconnected, and names the addresses for clients */
     if (replicas->table.count < shard->node_count) key_set_clear(replicas);
     for (size_t i = 1; i < shard->node_count; i++) {
         if (!key_set_add(replicas, 0, bytes_of_text(shard->nodes[i].text))) return ERR_CLOSED;
     }
+    if (!add_disconnected(&self->feeds[index], &server, replicas)) return ERR_CLOSED;
     enum err err = OK;
     for (struct key_entry *entry = LIST_HEAD_OF(&replicas->all, struct key_entry, link);
         entry != NULL && err == OK; entry = LIST_NEXT_OF(entry, struct key_entry, link)) {
@@ -73,13 +90,14 @@ static enum err visit_shard(
             ? OK
             : ERR_AGAIN;
         if (err == OK && pauses) err = pause_replica(self, &node, master);
-        if (err == OK) err = add_listed(replicas, &node) ? follower_tick(self, false) : ERR_CLOSED;
+        if (err == OK)
+            err = source_list_replicas(&node, replicas) ? follower_tick(self, false) : ERR_CLOSED;
         client_resp_close(&node);
     }
     if (err != ERR_AGAIN) return err;
     return follower_refuse(self,
-        "a replica of %s cannot be paused, and could take writes after a failover: %s; repair or "
-        "remove that replica, " PAUSE_ADVICE,
+        "a replica of %s cannot be paused, and could take writes after a failover: %s; repair "
+        "that replica, remove it and restart `duramen follow`, " PAUSE_ADVICE,
         master->node, node.detail);
 }
 
@@ -94,11 +112,31 @@ enum err pause_replicas(struct follower *self, bool only_checks)
     return OK;
 }
 
+/* Redis does not show a pause in INFO. It answers these two commands together, unless a pause holds up the second,
+ * which names no script. */
+static bool is_paused(const struct follower *self, const char *address)
+{
+    struct client_resp node = {0};
+    struct buffer request = {0};
+    request_add(&request, "PING", NULL, "");
+    request_add(&request, "EVALSHA 0000000000000000000000000000000000000000 0", NULL, "");
+    bool waits = source_connect(&self->server, address, &node) == CLIENT_DONE &&
+        client_resp_write(&node, &request) && source_await(&node) == CLIENT_DONE &&
+        client_resp_receive(&node, HELD_UP_MS) == ERR_AGAIN;
+    buffer_deinit(&request);
+    client_resp_close(&node);
+    return waits;
+}
+
 enum err pause_node(struct follower *self, struct client_resp *node, bool for_a_day)
 {
+    struct bytes name = bytes_of_text(node->node);
+    bool was_paused = key_set_find(&self->paused, PAUSED_BY_SWITCH, name) == NULL &&
+        (key_set_find(&self->paused, PAUSED_BEFORE, name) != NULL || is_paused(self, node->node));
     enum client_outcome outcome =
         source_ask(node, for_a_day ? "CLIENT PAUSE 86400000 WRITE" : "CLIENT PAUSE 30000 WRITE");
-    if (outcome != CLIENT_REFUSED && !key_set_add(&self->paused, 0, bytes_of_text(node->node)))
+    if (outcome != CLIENT_REFUSED &&
+        !key_set_add(&self->paused, was_paused ? PAUSED_BEFORE : PAUSED_BY_SWITCH, name))
         return ERR_CLOSED;
     return outcome == CLIENT_DONE
         ? OK
@@ -113,7 +151,8 @@ void pause_undo(struct follower *self)
     LIST_EACH (&self->paused.all, struct key_entry, link, entry) {
         struct client_resp node = {0};
         text_copy(node.node, sizeof node.node, entry->name);
-        if (source_connect(&self->server, node.node, &node) == CLIENT_DONE &&
+        if (entry->number == PAUSED_BY_SWITCH &&
+            source_connect(&self->server, node.node, &node) == CLIENT_DONE &&
             source_ask(&node, "CLIENT UNPAUSE") == CLIENT_DONE)
             key_set_remove(&self->paused, entry);
         client_resp_close(&node);

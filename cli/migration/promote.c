@@ -487,7 +487,10 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
     LIST_EACH (&self->paused.all, struct key_entry, link, node) {
         buffer_printf(&self->answer,
             "\nwrites at %.*s %s paused for a day, or until CLIENT UNPAUSE", (int)node->name.size,
-            node->name.at, err == OK ? "stay" : "may stay");
+            node->name.at,
+            err == OK                           ? "stay"
+                : node->number == PAUSED_BEFORE ? "were paused before the switch, and may stay"
+                                                : "may stay");
     }
     key_set_clear(&self->paused);
     for (size_t i = 0; i < lists; i++) {

@@ -186,6 +186,15 @@ bool source_next_replica(const struct client_resp *resp, size_t *index, struct a
     return true;
 }
 
+bool source_list_replicas(const struct client_resp *resp, struct key_set *replicas)
+{
+    struct address address;
+    for (size_t index = 0; source_next_replica(resp, &index, &address);) {
+        if (!key_set_add(replicas, 0, bytes_of_text(address.text))) return false;
+    }
+    return true;
+}
+
 static bool reply_has(const struct client_resp *resp, const char *text)
 {
     return memmem(resp->reply.at, resp->reply.size, text, strlen(text)) != NULL;

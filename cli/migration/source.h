@@ -1,6 +1,7 @@
 #ifndef CLI_MIGRATION_SOURCE_H
 #define CLI_MIGRATION_SOURCE_H
 
+#include "cli/migration/key_set.h"
 #include "cli/migration/target.h"
 
 /* Connections to the Redis or Valkey that is followed, and the shards of its cluster. Nothing here complains: after a
@@ -56,6 +57,8 @@ struct address source_master(const struct client_resp *resp);
 /* Finds the next replica that listens on a port. *index begins with 0. */
 bool source_next_replica(
     const struct client_resp *resp, size_t *index, struct address *address_out);
+/* Adds them all. False: as for key_set_add(). */
+bool source_list_replicas(const struct client_resp *resp, struct key_set *replicas);
 /* Asks whether a Sentinel is connected to the server. */
 bool source_has_sentinel(struct client_resp *resp);
 /* Takes the lines of CLUSTER NODES; none if the server is no cluster. False: no memory. */

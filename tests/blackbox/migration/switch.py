@@ -129,6 +129,38 @@ def test_a_switch_right_after_a_failover() -> None:
 
 
 @labels("long")
+def test_a_disconnected_replica_is_paused_too() -> None:
+    with Peer() as master, replica_of(master) as replica, replica_of(master) as ended, replica_of(master) as detached:
+        with Node(args=SMALL) as node, Background(node, "follow", master.url) as follower:
+            arrives(follower, master, node)
+            eventually(lambda: b"cmd=info" in replica.client.must("CLIENT", "LIST"), what="the follower knows the replica")
+            ended.process.kill()
+            detached.client.must("REPLICAOF", "NO", "ONE")
+            replica.client.must_all([("CONFIG", "SET", "masterauth", "wrong"), ("CLIENT", "KILL", "TYPE", "master")])
+            eventually(lambda: master.info("connected_slaves") == "1", what="only the follower is connected")
+            replica.process.send_signal(signal.SIGSTOP)
+            duramen(node, "follow", "--promote", "--pause", code=1, says=f":{replica.port} does not answer")
+            replica.process.send_signal(signal.SIGCONT)
+            duramen(node, "follow", "--promote", "--pause", says=f":{replica.port} stay paused")
+        replica.client.must("REPLICAOF", "NO", "ONE")
+        check_paused(replica, "key")
+        detached.client.must("SET", "key", "its own")
+
+
+@labels("long")
+def test_a_failed_switch_ends_only_its_own_pause() -> None:
+    for program in PEERS:
+        with Peer(program=program) as peer, Node(args=SMALL) as node, Background(node, "follow", peer.url) as follower:
+            follower.catch_up(peer)
+            unreplicated(peer, "SET", "marker", "differs")
+            check("paused" not in duramen(node, "follow", "--promote", "--pause", code=1, says="differs").err)
+            peer.client.must("CLIENT", "PAUSE", 600000, "WRITE")
+            said = duramen(node, "follow", "--promote", "--pause", code=1, says="differs").err
+            check_paused(peer, "key")
+            check("were paused before" in said, said)
+
+
+@labels("long")
 def test_a_rare_write_refuses_the_switch_and_expiry_does_not() -> None:
     for program in PEERS:
         with Peer(program=program) as master, replica_of(master, program) as replica, Node(args=SMALL) as node:
