@@ -177,7 +177,8 @@ static void check_flags(const struct command_line *line)
     const struct backup_input *input = line->values;
     const char *out = input->operator.out, *place = out != NULL ? out : input->dir;
     if (input->dir == NULL &&
-        (input->continuous || input->every_ms > 0 || input->keep > 0 || input->retain_ms > 0)) {
+        (input->continuous || input->every_ms > 0 || input->keep > 0 ||
+            subcommand_given(line, "retain"))) {
         subcommand_refuse(line, "--%s needs a folder for the backups; give --dir DIR%s",
             input->continuous         ? "continuous"
                 : input->every_ms > 0 ? "every"

@@ -111,11 +111,21 @@ static bool list_older(struct round *round)
         cli_complain("%s cannot be read: %s", round->dir, place_reason(round->dir));
 }
 
-/* A single backup without retention, beside the log of a continuous backup. */
+/* A running --every has a read lock on its folder until it ends. That is independent of the flock() of a round. */
+static void show_schedule(const char *dir)
+{
+    int fd = s3_is_url(dir) ? -1 : file_open_folder(AT_FDCWD, dir);
+    if (fd >= 0) (void)fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
+}
+
+/* A single backup without retention, beside a schedule or the log of a continuous backup. */
 static bool is_manual(const struct round *round)
 {
     const struct backup_input *input = round->input;
     if (input->every_ms > 0 || input->keep > 0 || input->retain_ms > 0) return false;
+    struct flock lock = {.l_type = F_WRLCK};
+    if (round->fd >= 0 && fcntl(round->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK)
+        return true;
     for (size_t i = 0; i < round->older.pieces.count; i++) {
         if (backup_name_is_of(&round->older.pieces.at[i], round->info.cluster_id)) return true;
     }
@@ -375,6 +385,7 @@ int backup_series(struct backup_input *input)
     bool is_usable = dir != NULL &&
         (!s3_is_url(dir) || s3_check(dir) == OK ||
             cli_complain("%s cannot hold backups: %s", dir, s3_reason()));
+    if (is_usable) show_schedule(dir);
     int code = is_usable && input->continuous ? backup_continuous(&series, dir) : CLI_FAILED;
     free(dir);
     if (!is_usable || input->continuous) return code;

@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
 """What --keep and --retain remove and spare, and what --after gets of a continuous backup."""
 
+import fcntl
 import os
-import signal
+import struct
+import subprocess
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
 from backup_tools import TINY, files, must, restored, stamp, time_of  # noqa: E402
-from lib import Node, check, labels, main, run, temp_folder  # noqa: E402
+from lib import DURAMEN, Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from redis_peers import Background, duramen, read, shipped  # noqa: E402
 
 PLACE = "s3://bucket/prefix"
@@ -85,17 +87,26 @@ def test_a_log_that_cannot_be_stored_makes_room() -> None:
         must("verify", PLACE)
 
 
+def is_locked(path: str) -> bool:
+    with open(path, "rb") as file:
+        lock = fcntl.fcntl(file, fcntl.F_GETLK, struct.pack("h62x", fcntl.F_WRLCK))
+    return bool(struct.unpack_from("h", lock)[0] != fcntl.F_UNLCK)
+
+
 def test_a_running_restore_keeps_its_backup() -> None:
-    with Node(args=TINY) as node, Node(args=TINY) as target, s3_servers.mock():
+    """The restore's output is a full pipe, so it waits for any length of time when it has chosen its backup."""
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
         node.client().must("SET", "k", 1)
-        for bucket, place in enumerate((temp_folder(), PLACE)):
+        for bucket, place in enumerate((temp_folder(), PLACE), 1):
             duramen(node, "backup", "--dir", place)
-            target.process.send_signal(signal.SIGSTOP)
-            with Background(target, "restore", "--in", place, "--bucket", 0, "--as", bucket) as restore:
-                restore.until(lambda: b"as of" in read(restore.log), "it has chosen")
+            outlet, inlet = os.pipe()
+            os.write(inlet, bytes(fcntl.fcntl(inlet, fcntl.F_GETPIPE_SZ)))
+            command = [DURAMEN, "restore", "--in", place, "--bucket", "0", "--as", str(bucket), "--node", node.http_address]
+            with subprocess.Popen(command, stdout=inlet) as restore, open(outlet, "rb") as output:
+                os.close(inlet)
+                eventually(lambda: len(s3.objects) > 1 or any(map(is_locked, files(place, "backup"))), what="a marker or a lock")
                 duramen(node, "backup", "--dir", place, "--keep", 1, says="a restore is reading it")
-                target.process.send_signal(signal.SIGCONT)
-                restore.ends(0, "1 keys")
+                check(b"1 keys" in output.read() and restore.wait() == 0)
             check(duramen(node, "backup", "--dir", place, "--keep", 1).out.count("removed") == 2)
 
 
@@ -145,6 +156,26 @@ def test_manual_backups_do_not_count_after_a_restart() -> None:
         with Background(node, *flags, "--every", "6s") as backup:
             backup.until(lambda: b"checked" in read(backup.log), "the second planned backup")
     must("restore", "--in", place, "--dry-run", "--at", stamp(moment))
+
+
+@labels("long")
+def test_manual_backups_beside_a_schedule_do_not_count() -> None:
+    place = temp_folder()
+    flags = ("backup", "--every", "3s", "--keep", 2, "--dir", place)
+    with Node(args=TINY) as node, Background(node, *flags) as backup:
+        backup.until(lambda: b"checked" in read(backup.log), "the first backup")
+        duramen(node, "backup", "--dir", place)
+        backup.until(lambda: b"removed" in read(backup.log), "a removal")
+        check(read(backup.log).count(b"checked") >= 3, read(backup.log))
+
+
+@labels("long")
+def test_a_span_in_the_environment_is_only_for_folders() -> None:
+    with Node(args=TINY) as node:
+        command = ("backup", "--node", node.http_address, "--out", temp_folder() + "/file")
+        done = run(*command, env={"DURAMEN_BACKUP_RETAIN": "7d"})
+        check(done.code == 0, done)
+        must(*command, "--retain", "7d", code=2, says="--retain needs a folder")
 
 
 @labels("long")
