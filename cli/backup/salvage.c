@@ -16,6 +16,11 @@ void salvage_warn(const struct backup_losses *losses)
     if (!losses->is_salvaged) return;
     fputs("warning: this backup was salvaged, so its ranges are not of one moment\n", stderr);
     warn_of(&losses->in_doubt, "had no majority, and may lack acknowledged writes");
+    if (losses->in_doubt.used > 0) {
+        fputs("warning: any quorum and gossip keys of such a range come from one survivor, and "
+              "lack what other survivors had not yet sent to it\n",
+            stderr);
+    }
     if (losses->has_old_meta) {
         fputs("warning: range 0 has the users and buckets; check those that were created, changed "
               "or regrouped last\n",

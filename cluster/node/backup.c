@@ -399,11 +399,14 @@ static void begin_send(struct node_backup *backup)
     }
 }
 
-/* All offers have come. A regrouping may have switched between the moments of two nodes, and then the keys are not
+/* Waits for all offers. A regrouping may have switched between the moments of two nodes, and then the keys are not
  * where range 0 says. */
 static void choose_offers(struct node_backup *backup)
 {
     struct node *node = backup->node;
+    for (size_t i = 0; i < backup->sources.count; i++) {
+        if (backup->sources.at[i].state == SOURCE_HELD) return;
+    }
     const struct source *meta = source_of(backup, backup->holders[META_RANGE]);
     if (meta == NULL) {
         give_up(backup, ERR_NOT_FOUND,
@@ -432,46 +435,33 @@ static void choose_offers(struct node_backup *backup)
     begin_send(backup);
 }
 
-static void on_offers(struct node_backup *backup, struct source *source, struct bytes content)
-{
-    if (source->state != SOURCE_HELD) return;
-    source->state = SOURCE_FIXED;
-    for (struct codec_reader in = {.rest = content}; in.rest.size >= 2 * sizeof(uint32_t);) {
-        uint32_t id = codec_get_u32(&in);
-        struct backup_range offer;
-        source->layout_clock = codec_get_u32(&in);
-        if (id >= backup->node->host.group_slots ||
-            backup_range_next(&in.rest, BACKUP_FORMAT, &offer) != OK) {
-            start_over(backup, ERR_CORRUPT, "a node's answer cannot be read");
-            return;
-        }
-        snprintf(offer.node, sizeof offer.node, "%s", name_of(backup, source->node));
-        if (salvage_choose(&backup->ranges[id], &offer)) backup->holders[id] = source->node;
-    }
-    for (size_t i = 0; i < backup->sources.count; i++) {
-        if (backup->sources.at[i].state == SOURCE_HELD) return;
-    }
-    choose_offers(backup);
-}
-
 static void on_fixed(struct node_backup *backup, struct source *source, struct bytes content)
 {
     if (source->state != SOURCE_HELD) return;
     source->state = SOURCE_FIXED;
     for (struct codec_reader in = {.rest = content}; in.rest.size >= 2 * sizeof(uint32_t);) {
-        uint32_t id = codec_get_u32(&in), format = BACKUP_FORMAT_STRINGS + codec_get_u32(&in);
+        uint32_t id = codec_get_u32(&in), number = codec_get_u32(&in);
         struct backup_range range;
-        if (format > backup->format) backup->format = format;
-        if (id >= backup->node->host.group_slots || backup->holders[id] != source->node ||
+        if (id >= backup->node->host.group_slots ||
+            (!backup->is_salvage && backup->holders[id] != source->node) ||
             backup_range_next(&in.rest, BACKUP_FORMAT, &range) != OK) {
             start_over(backup, ERR_CORRUPT, "a node's answer cannot be read");
             return;
         }
         snprintf(range.node, sizeof range.node, "%s", name_of(backup, source->node));
+        if (backup->is_salvage) {
+            source->layout_clock = number;
+            if (salvage_choose(&backup->ranges[id], &range)) backup->holders[id] = source->node;
+            continue;
+        }
+        if (BACKUP_FORMAT_STRINGS + number > backup->format)
+            backup->format = BACKUP_FORMAT_STRINGS + number;
         backup->ranges[id] = range;
         backup->settled++;
     }
-    if (backup->settled == backup->node->host.group_slots)
+    if (backup->is_salvage)
+        choose_offers(backup);
+    else if (backup->settled == backup->node->host.group_slots)
         begin_send(backup);
     else if (backup->local)
         give_up(backup, ERR_NOT_FOUND,
@@ -594,8 +584,9 @@ static void on_failed(struct node_backup *backup, struct source *source, struct 
     else if (err == ERR_MISMATCH)
         snprintf(why, sizeof why, "node %s has only a part of a regrouping; ask another", name);
     else if (err == ERR_UNSUPPORTED)
-        snprintf(why, sizeof why, "node %s runs a version without this kind of backup; upgrade it",
-            name);
+        snprintf(why, sizeof why,
+            "node %s runs a version without this kind of backup; upgrade it%s", name,
+            backup->is_salvage ? ", or stop it to do without its replicas" : "");
     else if (err == ERR_FULL)
         snprintf(why, sizeof why, "more is written to node %s than its memory can hold", name);
     else
@@ -621,7 +612,7 @@ void backup_on_answer(struct node *node, uint16_t from, uint64_t id, enum backup
     } else if (attempt == backup->attempt && step == BACKUP_HELD && backup->phase == PHASE_HOLD) {
         on_held(backup, source, content);
     } else if (attempt == backup->attempt && step == BACKUP_FIXED && backup->phase == PHASE_FIX) {
-        (backup->is_salvage ? on_offers : on_fixed)(backup, source, content);
+        on_fixed(backup, source, content);
     } else if (step == BACKUP_CHUNK && backup->phase == PHASE_SEND) {
         on_chunk(backup, source, content);
     } else if (step == BACKUP_END && content.size >= 8) {

@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KEEP_LEADER, Cluster, ClusterNode, range_of  # noqa: E402
-from lib import Client, ConnectionLost, Node, NodeExited, check, eventually, labels, main, run, temp_folder  # noqa: E402
+from lib import DURAMEN, Client, ConnectionLost, Node, NodeExited, check, eventually, labels, main, run, temp_folder  # noqa: E402
+from released import V0_8, released  # noqa: E402
 
 RANGES = 8
 KEYS = [f"key:{i}" for i in range(300)]
@@ -156,6 +157,53 @@ def test_salvage_takes_the_newest_replica_with_its_whole_log() -> None:
         check(made.code == 0 and run("restore", "--in", folder + "/file", "--data", folder + "/data").code == 0, "salvage", made)
     with Node(data=folder + "/data") as node:
         check(node.client().must("HMGET", "large", *range(21)) == [b"new"] * 20 + [b"old"])
+
+
+@labels("long")
+def test_survivors_exchange_their_quorum_and_gossip_keys() -> None:
+    """n4 has missed the writes, n3 has lost its hints in a restart, and two of four voters are no majority."""
+    with Cluster(4, ranges=RANGES, args=("--replicas", 4), settle=False) as cluster:
+        cluster.settle(replicas=4)
+        cluster.client().must_all([("BUCKET", "CREATE", mode, "MODE", mode) for mode in ("quorum", "gossip")])
+        for name in ("later", "last"):  # a node that restarts may not know that its last entry is committed
+            cluster[3].enter(name)
+        writers = {mode: cluster[2].enter(mode) for mode in ("quorum", "gossip")}
+        cluster[3].kill9()
+        for mode, writer in writers.items():
+            writer.must_all([("SET", key, mode) for key in KEYS])
+        for node in cluster.nodes[:3]:
+            node.kill9()
+        folder = temp_folder()
+        cluster[3].start()
+        cluster[2].start()
+        eventually(lambda: all(stored_keys(cluster[3], mode) == len(KEYS) for mode in writers), what="n4 has the keys of n3")
+        made = cluster[3].run("backup", "--salvage", "--out", folder + "/file")
+        check("come from one survivor" in made.err, made)
+        check(made.code == 0 and run("restore", "--in", folder + "/file", "--data", folder + "/data").code == 0, "salvage", made)
+    with Node(data=folder + "/data") as node:
+        check_keys(node.client(), KEYS, ("quorum", "gossip"))
+
+
+@labels("long")
+def test_salvage_does_not_leave_out_a_node_of_0_8_unasked() -> None:
+    ClusterNode.program = released(V0_8)
+    try:
+        with Cluster(4, ranges=RANGES) as cluster:
+            cluster.client().must_all([("SET", key, "0") for key in KEYS])
+            cluster.caught_up()
+            for node in cluster.nodes[:2]:
+                node.kill9()
+            folder = temp_folder()
+            for node, code in ((cluster[2], 1), (cluster[3], 0)):
+                node.kill9()
+                node.program = DURAMEN
+                made = run("backup", "--salvage", "--out", folder + "/file", "--node", node.start().http_address)
+                check(made.code == code and ("upgrade it, or stop it" in made.err) == bool(code), made)
+    finally:
+        ClusterNode.program = DURAMEN
+    check(run("restore", "--in", folder + "/file", "--data", folder + "/data").code == 0)
+    with Node(data=folder + "/data") as restored:
+        check_keys(restored.client(), KEYS, ("0",))
 
 
 @labels("long")
