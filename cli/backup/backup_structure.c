@@ -3,12 +3,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/text.h"
 #include "cli/common/cli.h"
 #include "modules/restore/fill.h"
 #include "modules/restore/structure.h"
 #include "storage/archive/backup_format.h"
 
-#define PARTIAL_TEXT "this state was saved during an unfinished restore, so it may lack keys"
+#define PARTIAL_TEXT "this state was saved during an unfinished restore%s, so it may lack keys"
 
 enum { RANGE_IDS = UINT16_MAX + 1, LINES_MAX = 1000 };
 
@@ -61,13 +62,33 @@ enum err backup_structure_add(void *structure, struct bytes entries)
         if (fill_entry_locks(entry.key, &entry.value, self->point.header.cluster_id, &scope)) {
             if (scope != NODE_ALL_BUCKETS) bucket_set_add(&self->locked, scope);
             self->is_partial |= scope == NODE_ALL_BUCKETS;
-            if (self->is_partial && self->refuses_partial) return ERR_INVALID;
         }
         struct range_check *check = check_of(structure, entry.range);
         if (check == NULL) return ERR_NOMEM;
         structure_checker.add(check, entry.key, &entry.value);
     }
     return err == ERR_NOT_FOUND ? OK : err;
+}
+
+enum err backup_structure_accept(void *structure, char *detail, size_t detail_size)
+{
+    const struct backup_structure *self = structure;
+    char what[300] = "";
+    for (uint16_t id = 0; self->buckets != NULL && id < NODE_BUCKETS_MAX; id++) {
+        const char *name = self->buckets[id].name;
+        if (bucket_set_has(&self->locked, id) && name[0] != '\0' &&
+            (self->only == NULL || strcmp(name, self->only) == 0))
+            text_append(what, sizeof what, "%s bucket %s", what[0] != '\0' ? "," : " of", name);
+    }
+    if (what[0] == '\0' && !self->is_partial) return OK;
+    if (!self->refuses_partial) {
+        fprintf(stderr, "warning: " PARTIAL_TEXT "\n", what);
+        return OK;
+    }
+    return err_explain(ERR_INVALID, detail, detail_size,
+        PARTIAL_TEXT
+        "; nothing was restored: choose another state, or accept this one with --allow-partial",
+        what);
 }
 
 bool backup_structure_end(struct backup_structure *structure, enum err err, const char *detail,
@@ -82,11 +103,6 @@ bool backup_structure_end(struct backup_structure *structure, enum err err, cons
     free(structure->point.ranges);
     free(structure->ranges);
     structure->ranges = NULL;
-    if (structure->is_partial && structure->refuses_partial) {
-        return cli_complain(PARTIAL_TEXT "; nothing was restored: choose another state, or accept "
-                                         "this one with --allow-partial");
-    }
-    if (structure->is_partial) fputs("warning: " PARTIAL_TEXT "\n", stderr);
     if (!whole) return cli_complain("%s", detail[0] != '\0' ? detail : err_text(err));
     if (!checked) fputs(RANGE_CHECK_INCOMPLETE "\n", stderr);
     /* the key does not vouch for such a backup */

@@ -18,11 +18,16 @@ struct backup_structure {
     struct backup_point point; /* the caller gives this to the observer, if it needs: */
     struct bucket_set locked; /* buckets that were themselves being restored */
     bool is_partial; /* the cluster was itself being restored */
-    bool refuses_partial; /* set by the caller: then the read fails with ERR_INVALID */
+    /* The caller may set these: */
+    bool refuses_partial;
+    const struct backup_bucket *buckets; /* those of the observer */
+    const char *only; /* the bucket that is restored; NULL: all */
 };
 
 /* For backup_read(): `structure` is a struct backup_structure. ERR_NOMEM, ERR_CORRUPT. */
 enum err backup_structure_add(void *structure, struct bytes entries) MUST_CHECK;
+/* Likewise, as accept(): warns of what was half restored, or refuses it with ERR_INVALID. */
+enum err backup_structure_accept(void *structure, char *detail, size_t detail_size) MUST_CHECK;
 /* Ends a read of the backup that returned `err` and `detail`: completes the counts, frees all memory, and warns if
  * `key` was not needed. False after complaining of `err`. */
 bool backup_structure_end(struct backup_structure *structure, enum err err, const char *detail,

@@ -774,15 +774,16 @@ int cli_fill(struct restore_input *input)
     if (run == NULL) return CLI_FAILED;
     run->input = input;
     run->structure.refuses_partial = !input->allow_partial;
-    run->bucket = input->operator.bucket;
+    run->structure.buckets = input->buckets;
+    run->structure.only = run->bucket = input->operator.bucket;
     run->terminal = isatty(STDERR_FILENO) != 0;
     struct backup_observer observer = {.ctx = run, .entries = look, .point = &run->structure.point};
     input->cache.copies = !input->operator.dry_run;
     enum err err = restore_read(input, NULL, observer, &run->info, detail, sizeof detail);
     int code = err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED;
     if (run->terminal) fputs("\r\033[K", stderr);
-    if (backup_structure_end(&run->structure, err, detail, input->key, &run->info) &&
-        restore_check_locked(input, &run->structure))
+    if (err == OK) err = backup_structure_accept(&run->structure, detail, sizeof detail);
+    if (backup_structure_end(&run->structure, err, detail, input->key, &run->info))
         code = fill_through_node(run, &input->operator);
     source_deinit(&run->source);
     buffer_deinit(&run->room.value);

@@ -176,28 +176,6 @@ static void check_restore_flags(const struct command_line *line)
         subcommand_refuse(line, "give only one of --as and --replace");
 }
 
-bool restore_check_locked(
-    const struct restore_input *input, const struct backup_structure *structure)
-{
-    const char *only = input->operator.bucket;
-    bool has_written = input->operator.data != NULL && !input->operator.dry_run;
-    for (uint16_t id = 0; id < NODE_BUCKETS_MAX; id++) {
-        const char *name = input->buckets[id].name;
-        if (!bucket_set_has(&structure->locked, id) || name[0] == '\0' ||
-            (only != NULL && strcmp(name, only) != 0))
-            continue;
-        if (!input->allow_partial) {
-            return cli_complain("bucket %s was half restored when this state was saved; %s; choose "
-                                "another state, or accept this one with --allow-partial",
-                name,
-                has_written ? "the data directory is made, but may lack keys of that bucket"
-                            : "nothing was restored");
-        }
-        fprintf(stderr, "warning: bucket %s was half restored, so it may lack keys\n", name);
-    }
-    return true;
-}
-
 int restore_finish(const struct restore_input *flags, const struct backup_info *info,
     const struct backup_structure *structure)
 {
@@ -220,19 +198,20 @@ static int restore(struct restore_input *flags)
     struct backup_info info = {0};
     char detail[512] = "";
     bool terminal = isatty(STDERR_FILENO) != 0;
-    struct restoring restoring = {.structure.refuses_partial = !flags->allow_partial};
+    struct restoring restoring = {
+        .structure = {.refuses_partial = !flags->allow_partial, .buckets = flags->buckets}};
     struct backup_observer observer = {.ctx = &restoring,
         .now_ms = cli_wall_ms(),
         .skips_versions = true,
         .point = &restoring.structure.point,
         .progress = terminal ? show_restore : NULL,
-        .entries = backup_structure_add};
+        .entries = backup_structure_add,
+        .accept = backup_structure_accept};
     enum err err = restore_read(
         flags, input->dry_run ? NULL : input->data, observer, &info, detail, sizeof detail);
     if (terminal) fputs("\r\033[K", stderr);
     if (!backup_structure_end(&restoring.structure, err, detail, key, &info))
         return exit_code_of(err);
-    if (!restore_check_locked(flags, &restoring.structure)) return CLI_FAILED;
     return restore_finish(flags, &info, &restoring.structure);
 }
 
@@ -355,7 +334,8 @@ static int verify_file(const char *path, const struct encryption_key *key, struc
 {
     char detail[512] = "";
     struct backup_structure structure = {0};
-    struct backup_observer observer = {.ctx = &structure, .entries = backup_structure_add};
+    struct backup_observer observer = {
+        .ctx = &structure, .entries = backup_structure_add, .accept = backup_structure_accept};
     enum err err = place_read(path, key, NULL, observer, info, detail, sizeof detail);
     if (!backup_structure_end(&structure, err, detail, key, info)) return exit_code_of(err);
     salvage_warn(&info->losses);

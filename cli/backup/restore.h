@@ -38,8 +38,5 @@ void restore_note_times(const struct restore_input *input, const struct backup_i
 
 /* fill.c: fills an empty cluster or one bucket, or goes on with that. Says what came of it; returns the exit code. */
 int cli_fill(struct restore_input *input);
-/* False, after complaining: a bucket of this restore is half restored in the backup, and no flag allows that. */
-bool restore_check_locked(
-    const struct restore_input *input, const struct backup_structure *structure);
 
 #endif

@@ -107,6 +107,8 @@ struct backup_observer {
     /* Gets the content of each checked block of entries, for backup_entry_next(). Its error ends the reading. */
     enum err (*entries)(void *ctx, struct bytes raw);
     struct backup_bucket *buckets; /* NODE_BUCKETS_MAX, by number: are filled in */
+    /* When all is read and `buckets` are filled in, but before a folder appears. Its error ends the reading. */
+    enum err (*accept)(void *ctx, char *detail, size_t detail_size);
     int64_t now_ms; /* keys that expire by then, or by the backup's time, do not count */
     bool skips_versions; /* a restored data directory goes on from backup_version_floor() */
     /* Stands in for the file, as an encryption_source that writes the reader's `detail` if it fails. */

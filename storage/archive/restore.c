@@ -317,6 +317,15 @@ static void reader_close(struct reader *reader)
     backup_check_deinit(&reader->check);
 }
 
+static enum err finish_reading(struct reader *reader)
+{
+    const struct backup_observer *observer = &reader->observer;
+    if (observer->replay != NULL) TRY(log_replay_end(observer->replay));
+    if (observer->accept == NULL) return OK;
+    (void)sum_buckets(reader);
+    return observer->accept(observer->ctx, reader->detail, reader->detail_size);
+}
+
 static enum err read_all(struct reader *reader)
 {
     struct backup_check *check = &reader->check;
@@ -337,9 +346,8 @@ static enum err read_all(struct reader *reader)
         return explain(reader, ERR_CORRUPT,
             "is not complete, because the backup was aborted (%s); take another.", check->detail);
     if (err == ERR_CORRUPT) return damaged(reader, err, check->detail);
-    if (err == OK && check->complete && observer->replay != NULL)
-        return log_replay_end(observer->replay);
-    if (err != OK || check->complete) return err;
+    TRY(err);
+    if (check->complete) return finish_reading(reader);
     return explain(reader, ERR_CORRUPT,
         "is cut off at byte %" PRIu64
         ", before its footer; the backup is not complete and cannot be used, take another.",

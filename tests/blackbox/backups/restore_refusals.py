@@ -299,6 +299,8 @@ def test_a_state_from_within_the_restore_of_one_bucket() -> None:
         duramen(target, "restore", "--in", file, code=1, says="--allow-partial")
         duramen(target, "restore", "--in", file, "--bucket", "0")
         must("restore", "--in", file, "--dry-run", code=1, says="bucket 3")
+        must("restore", "--in", file, "--data", data, code=1, says="--allow-partial")
+        check(not os.listdir(os.path.dirname(data)))
         must("restore", "--in", file, "--data", data, "--allow-partial", says="may lack keys")
     with Node(data=data) as restored:
         duramen(restored, "export", "--out", rdb)
