@@ -212,6 +212,10 @@ static int run_backup(const struct command_line *line)
     if (input->make_key != NULL) return make_key(line);
     check_flags(line);
     bool folder = input->dir != NULL;
+    /* The variable is for a schedule. A manual run in the same environment removes nothing. */
+    if (!subcommand_given(line, "retain") && input->keep == 0 && input->every_ms == 0 &&
+        !input->continuous)
+        input->retain_ms = 0;
     if (input->continuous && input->every_ms == 0) input->every_ms = UINT64_C(6) * 3600 * 1000;
     if (path_check(folder ? "--dir" : "--out", folder ? "folder" : "file",
             folder ? input->dir : input->operator.out) != OK)

@@ -333,9 +333,13 @@ static int verify_folder(const char *path)
 static int verify_file(const char *path, const struct encryption_key *key, struct backup_info *info)
 {
     char detail[512] = "";
-    struct backup_structure structure = {0};
-    struct backup_observer observer = {
-        .ctx = &structure, .entries = backup_structure_add, .accept = backup_structure_accept};
+    struct backup_bucket buckets[NODE_BUCKETS_MAX] = {0};
+    struct backup_structure structure = {.buckets = buckets};
+    struct backup_observer observer = {.ctx = &structure,
+        .entries = backup_structure_add,
+        .accept = backup_structure_accept,
+        .point = &structure.point,
+        .buckets = buckets};
     enum err err = place_read(path, key, NULL, observer, info, detail, sizeof detail);
     if (!backup_structure_end(&structure, err, detail, key, info)) return exit_code_of(err);
     salvage_warn(&info->losses);

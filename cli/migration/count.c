@@ -176,7 +176,13 @@ bool count_verify(struct loader *loader, const uint64_t *before)
         if ((!loader->target->locks && !target_usage(loader->target, bucket, &usage)) ||
             !target_count_keys(loader->target, bucket, &found))
             return false;
-        if (usage.evicts && loader->may_evict) continue;
+        if (usage.evicts && loader->may_evict) {
+            if (others > 0 && (found < keys + others || usage_exceeds(&usage, 100))) {
+                fprintf(stderr, "note: the quota of bucket %s may have evicted old and new keys\n",
+                    figure_of(bucket).text);
+            }
+            continue;
+        }
         uint64_t kept =
             loader->overlap != NULL ? without(others, loader->overlap->keys[bucket]) : 0;
         /* it is not known when a hash loses its last field, and an eviction must not pass for that */

@@ -296,6 +296,7 @@ def test_a_state_from_within_the_restore_of_one_bucket() -> None:
         duramen(node, "export", "--out", rdb, code=1, says="half restored")
         duramen(node, "export", "--out", rdb, "--bucket", "0")
         duramen(node, "backup", "--out", file)
+        must("verify", file, says="unfinished restore of bucket 3")
         duramen(target, "restore", "--in", file, code=1, says="--allow-partial")
         duramen(target, "restore", "--in", file, "--bucket", "0")
         must("restore", "--in", file, "--dry-run", code=1, says="bucket 3")

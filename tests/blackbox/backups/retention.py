@@ -170,12 +170,16 @@ def test_manual_backups_beside_a_schedule_do_not_count() -> None:
 
 
 @labels("long")
-def test_a_span_in_the_environment_is_only_for_folders() -> None:
+def test_a_span_in_the_environment_is_only_for_schedules() -> None:
     with Node(args=TINY) as node:
         command = ("backup", "--node", node.http_address, "--out", temp_folder() + "/file")
         done = run(*command, env={"DURAMEN_BACKUP_RETAIN": "7d"})
         check(done.code == 0, done)
         must(*command, "--retain", "7d", code=2, says="--retain needs a folder")
+        place = temp_folder()
+        for _ in range(3):
+            run("backup", "--node", node.http_address, "--dir", place, env={"DURAMEN_BACKUP_RETAIN": "1ms"})
+        check(len(files(place, "backup")) == 3)
 
 
 @labels("long")
