@@ -40,7 +40,8 @@ static enum err settle_paths(struct config *config)
 /* The rest is for clients, what waits for the log, and the files that the system keeps in memory. */
 static enum err fit_memory(struct config *config)
 {
-    uint64_t most = machine_memory("") / 4 * 3;
+    uint64_t machine = machine_memory(""), most = machine / 4 * 3;
+    TRY(config_fit_defaults(config, machine));
     if (most > ENGINE_MEMORY_MAX) most = ENGINE_MEMORY_MAX;
     return config_fit_memory(config, most);
 }

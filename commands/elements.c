@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "commands/increment.h"
+#include "exec/call/disk_wait.h"
 #include "exec/call/refuse.h"
 #include "exec/call/score.h"
 #include "exec/call/wait.h"
@@ -107,7 +108,7 @@ static void show_selection(
     uint64_t left = collection_count(collection);
     collection_walk(collection, 0, (shown & SHOW_VALUE) != 0 ? 0 : WALK_NO_VALUES);
     while (count > 0 && collection_next(collection, &element)) {
-        if (op_random(call->host, left--) >= count) continue;
+        if (call_random(call, left--) >= count) continue;
         if (!reply_element(call, mark, &element, shown)) return;
         count--;
     }

@@ -1,5 +1,6 @@
 #include "exec/dispatch/keyspace.h"
 #include "commands/families.h"
+#include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/refuse.h"
@@ -15,6 +16,8 @@
 
 /* More keys are not looked at in one call of SCAN, whatever its COUNT: that is a hint, the cursor has the rest. */
 enum { SCAN_COUNT_MAX = 8192 };
+
+enum { AT_ONCE = 1000 }; /* keys between two looks at the clock: expired ones take time, too */
 
 struct keys_walk {
     struct call *call;
@@ -61,7 +64,6 @@ static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
 static enum err walk_in_time(
     struct keys_walk *walk, struct node_position *position, uint64_t limit, bool *done_out)
 {
-    enum { AT_ONCE = 1000 }; /* expired ones take time, too */
     struct call *call = walk->call;
     *done_out = false;
     while (!*done_out && limit > 0 && !is_enough(walk)) {
@@ -97,6 +99,7 @@ static void run_keys(struct call *call)
         .pattern = call->argv[1],
         .stop_at = SIZE_MAX,
         .work_max = UINT64_MAX};
+    if (call_defers_walk(call, &position, AT_ONCE)) return;
     size_t before = answer_size(&call->answer), mark = answer_array_begin(&call->answer);
     if (mark != SIZE_MAX) walk.stop_at = mark + call->host->answer_max(call->host->ctx);
     enum err err = walk_in_time(&walk, &position, UINT64_MAX, &done);
@@ -178,6 +181,7 @@ static void run_scan(struct call *call)
         return;
     }
     if (position.only_range != 0 && position.range != position.only_range) position.range = 0;
+    if (call_defers_walk(call, &position, count < AT_ONCE ? (uint64_t)count : AT_ONCE)) return;
     /* the cursor comes first in the reply and is known last: keys go behind, then both change places */
     size_t mark = answer_size(&call->answer);
     size_t array = answer_array_begin(&call->answer);
@@ -234,13 +238,14 @@ static void run_randomkey(struct call *call)
             uint64_t most = few ? count : count / ranges + 1;
             if (attempt == 2) most = 1; /* some are expired: whichever comes first */
             if (most > RANDOM_STEPS_MAX) most = RANDOM_STEPS_MAX;
-            struct random_walk walk = {.call = call, .skip = op_random(call->host, most)};
+            struct random_walk walk = {.call = call, .skip = call_random(call, most)};
             struct node_position position = {.only_range = only_range(call)};
             bool done = false;
             if (!few && attempt == 0 && gathered != 0)
                 position = keyspace_random_start(call->host, call->bucket, gathered);
             if (!few && attempt == 0 && ranges > 1)
-                position.range = (uint16_t)(1 + op_random(call->host, ranges));
+                position.range = (uint16_t)(1 + call_random(call, ranges));
+            if (call_defers_walk(call, &position, walk.skip + 1)) return;
             while (!done && !walk.found) {
                 enum err err = node_walk(call->node, call->view, call->bucket, &position,
                     walk.skip + 1, &done, random_visit, &walk);

@@ -1,5 +1,6 @@
 #include "commands/families.h"
 #include "commands/sliced.h"
+#include "exec/call/disk_wait.h"
 #include "modules/leaderless/commands.h"
 
 /* Sets. Those of a gossip bucket are another thing, with five of these commands: modules/leaderless/commands.c. */
@@ -148,7 +149,7 @@ static bool pop_in_slices(struct call *call, struct collection *set, uint64_t co
     progress_walk(progress, set);
     while (kept != NULL && progress_next(call, progress, set, &element)) {
         uint64_t left = collection_count(set) - progress->position + 1;
-        if (op_random(call->host, left) >= count - progress->count) {
+        if (call_random(call, left) >= count - progress->count) {
             (void)add(kept, element.member);
         } else if (!progress_add(
                        call, progress, count, (struct scored){.member = element.member})) {

@@ -284,6 +284,7 @@ static struct node_config node_config_of(
         .has_moved = wal_ends_has_moved(server),
         .background = true,
         .scrub = config->scrub,
+        .compression = config->compression,
         .checker = &structure_checker,
         .on_tickets = turn_on_tickets,
         .execute = on_execute,

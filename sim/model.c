@@ -23,6 +23,10 @@ void model_fill(uint64_t token, uint8_t *at, uint32_t size)
     prng_init(&prng, token);
     for (uint32_t i = 0; i < size; i++)
         at[i] = (uint8_t)(i % 8 == 0 ? prng_next(&prng) : at[i - 1] * 5u + i);
+    /* most values share one of a few texts, which a compression dictionary can learn */
+    for (uint32_t i = 8; i < size && token % 4 != 0; i++) {
+        if (i % 64 != 0) at[i] = (uint8_t)(i % 61 * (token % 4 * 2 + 1));
+    }
 }
 
 bool model_matches(const struct model_value *value, struct bytes bytes)

@@ -9,6 +9,7 @@
 #include "sim/sim_clock.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_kv.h"
+#include "sim/sim_store_audit.h"
 
 /* One node in a world that fails. Small limits (64 KiB slots, a memtable of 64 KiB, checkpoint steps of
  * 16 entries) make the rare paths common: segments roll over and are recycled, checkpoints are cut in
@@ -75,6 +76,7 @@ struct world {
     struct io io;
     struct node *node;
     struct sim_client client;
+    struct slow_backup backup;
     uint64_t starts;
     bool made; /* the folder was opened once */
     bool told; /* the model knows what this start of the node found */
@@ -173,6 +175,7 @@ static enum err open_node(struct world *world)
         .log_bytes_max = LOG_BYTES,
         .slot_size = SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
+        .compression = true,
         .create = !world->made,
         .ctx = world,
         .on_tickets = on_tickets,
@@ -220,6 +223,7 @@ static void restart(struct world *world, bool power)
     struct prng *prng = &world->prng;
     world->result->counts.crashes++;
     if (power && !sim_disk_is_cut(world->disk)) sim_disk_cut(world->disk);
+    slow_backup_end(&world->backup);
     node_close(world->node, false);
     world->node = NULL;
     if (!power && !sim_disk_is_cut(world->disk)) sim_disk_kill(world->disk);
@@ -310,7 +314,11 @@ static bool turn(struct world *world, bool chaos)
     node_turn_end(world->node, prng_chance(prng, 1, 8));
     for (uint64_t steps = prng_below(prng, 4); steps > 0; steps--)
         engine_checkpoint_step(node_engine(world->node));
+    if (world->step % 16 == 0)
+        slow_backup_step(&world->backup, &world->client, node_engine(world->node),
+            (uint16_t)(1 + world->step / 16 % RANGES));
     if (prng_chance(prng, 1, 64) && !sim_disk_is_cut(world->disk)) {
+        sim_verify_store(&world->client, node_engine(world->node), RANGES);
         sim_client_check_all(&world->client, world->node);
         node_turn_end(world->node, false);
     }
@@ -379,6 +387,7 @@ static void stop_and_start(struct world *world)
     engine_stats(node_engine(world->node), &stats);
     world->result->counts.checkpoints = stats.checkpoints;
     world->result->counts.expired = node_expired_count(world->node);
+    slow_backup_end(&world->backup);
     node_close(world->node, true);
     world->node = NULL;
     sim_disk_kill(world->disk);
@@ -444,6 +453,7 @@ void sim_engine_run(const struct sim_options *options, struct sim_result *result
     result->trace_hash = world.client.hash;
     if (world.node != NULL) {
         sim_disk_cut(world.disk);
+        slow_backup_end(&world.backup);
         node_close(world.node, false);
     }
     model_deinit(&world.client.model);

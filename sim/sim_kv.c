@@ -7,6 +7,8 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "sim/sim_map.h"
+#include "storage/compression.h"
+#include "storage/expiry_journal.h"
 
 /* All databases of a store are one ordered map (sim_map.h); a key there starts with the number of its database. A
  * snapshot is one reference to a root, and a transaction is a root of its own that replaces the store's at commit. */
@@ -21,6 +23,7 @@ enum {
     NAME_MAX_BYTES = FRONT + EXPIRY_FRONT + KEY_MAX,
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
     CLEARED_DISK_ROOM = 8 << 20,
+    DICTIONARY_SIZE = 128, /* so that a short run trains several */
     AT_ONCE = 16 << 20,
 };
 
@@ -30,12 +33,14 @@ struct kv_read {
     struct map_node *root;
     bool active;
     struct sim_cursor *cursors;
+    struct decompressor decompressor;
 };
 
 struct sim_cursor {
     struct kv_read *read;
     struct sim_cursor *next;
     uint16_t range;
+    struct buffer plain;
     size_t name_size; /* 0: before the first */
     uint8_t name[NAME_MAX_BYTES];
 };
@@ -45,6 +50,7 @@ struct kv_write {
     struct map_node *root;
     bool active;
     bool replaced; /* by the last put or del */
+    struct buffer *deferred;
     enum err failed;
 };
 
@@ -52,6 +58,7 @@ struct kv {
     struct store *store;
     uint32_t ranges;
     bool read_only;
+    struct compression *compression;
     struct kv_read *reads;
     struct kv_write write;
 };
@@ -141,6 +148,7 @@ static void sim_read_reset(struct kv_read *read)
     sim_map_drop(read->root);
     read->root = NULL;
     read->active = false;
+    value_arena_reset(&read->decompressor.values);
 }
 
 static enum err sim_read_renew(struct kv_read *read)
@@ -159,6 +167,7 @@ static void sim_cursor_close(void *ctx)
     while (*link != cursor)
         link = &(*link)->next;
     *link = cursor->next;
+    buffer_deinit(&cursor->plain);
     free(cursor);
 }
 
@@ -172,7 +181,21 @@ static void sim_read_end(struct kv_read *read)
     while (*link != read)
         link = &(*link)->next;
     *link = read->next;
+    decompressor_deinit(&read->decompressor);
     free(read);
+}
+
+static void sim_omit_compressed(struct kv_read *read, bool omits)
+{
+    read->decompressor.is_off = omits;
+}
+
+static enum err decode_node(struct kv_read *read, const struct map_node *node,
+    struct buffer *scratch, struct value *value_out)
+{
+    TRY(kv_value_decode((uint16_t)space_of(node), user_key(node), sim_map_value(node), value_out));
+    if (!value_out->is_compressed) return OK;
+    return compression_unpack(read->kv->compression, &read->decompressor, scratch, value_out);
 }
 
 static enum err sim_get(
@@ -183,7 +206,7 @@ static enum err sim_get(
     if (key.size > KEY_MAX) return ERR_NOT_FOUND;
     const struct map_node *node = map_get(read->root, range, key);
     if (node == NULL) return ERR_NOT_FOUND;
-    return kv_value_decode(range, key, sim_map_value(node), value_out);
+    return decode_node(read, node, NULL, value_out);
 }
 
 /* For a gate each key has a page of its own, which every commit moves, and no page is in memory. */
@@ -201,6 +224,16 @@ static void sim_get_batch(
     }
 }
 
+static void sim_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
+    const struct kv_gate *gate)
+{
+    (void)count;
+    uint64_t place = hash64(read->kv->store->commits, bytes_of(&tree, sizeof tree));
+    (void)gate->admit(gate->ctx,
+        &(struct kv_page){
+            .kind = KV_FOR_GET, .extent = {place * KV_PAGE_SIZE, KV_PAGE_SIZE}, .at = from.at});
+}
+
 static bool sim_is_in_memory(const void *at)
 {
     (void)at;
@@ -210,6 +243,14 @@ static bool sim_is_in_memory(const void *at)
 static void sim_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
 {
     (void)kv, (void)extent, (void)waits;
+}
+
+static void sim_read_ahead(
+    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count)
+{
+    ASSERT(read->active && (tree < read->kv->ranges || tree == KV_EXPIRY_INDEX));
+    for (size_t i = 1; i < count; i++)
+        ASSERT(bytes_compare(keys[i - 1].key, keys[i].key) < 0);
 }
 
 static bool sim_has_waited(struct kv_read *read)
@@ -269,7 +310,10 @@ static enum err sim_size(struct kv_read *read, uint16_t range, uint64_t *bytes_o
         sim_map_from(read->root, name_of(name_at, range, bytes_of(NULL, 0)), false);
     *bytes_out = 0;
     while (node != NULL && space_of(node) == range) {
+        struct value value;
         *bytes_out += sim_map_key(node).size + sim_map_value(node).size;
+        if (kv_value_decode(range, user_key(node), sim_map_value(node), &value) == OK)
+            *bytes_out += (uint64_t)compression_saving(&value);
         node = sim_map_from(read->root, sim_map_key(node), true);
     }
     return OK;
@@ -306,7 +350,7 @@ static enum err cursor_stand(struct sim_cursor *cursor, const struct map_node *n
     memcpy(cursor->name, node->data, node->key_size);
     *key_out =
         bytes_of(cursor->name + FRONT, cursor->name_size - FRONT); /* gone with the next move */
-    return kv_value_decode(cursor->range, *key_out, sim_map_value(node), value_out);
+    return decode_node(cursor->read, node, &cursor->plain, value_out);
 }
 
 static enum err sim_cursor_seek(
@@ -390,6 +434,10 @@ static void expiry_change(
     struct kv_write *write, uint16_t range, struct bytes key, int64_t expires_ms, bool add)
 {
     if (expires_ms <= 0) return;
+    if (write->deferred != NULL && key.size <= KV_KEY_HEAD) {
+        expiry_journal_note(write->deferred, (struct kv_expiry){expires_ms, range, key}, add);
+        return;
+    }
     uint8_t entry[EXPIRY_FRONT + KEY_MAX];
     store_u64_be(entry, (uint64_t)expires_ms);
     store_u16_be(entry + 8, range);
@@ -402,7 +450,19 @@ static void expiry_change(
     }
 }
 
-static enum err sim_put(
+static void sim_defer_expiry(struct kv_write *write, struct buffer *changes)
+{
+    write->deferred = changes;
+}
+
+static enum err sim_change_expiry(struct kv_write *write, struct kv_expiry expiry, bool adds)
+{
+    if (!write->active) return write->failed;
+    expiry_change(write, expiry.range, expiry.key, expiry.ms, adds);
+    return OK;
+}
+
+static enum err sim_put_packed(
     struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
 {
     if (!write->active) return write->failed;
@@ -416,14 +476,26 @@ static enum err sim_put(
     int64_t old_ms = old == NULL ? 0 : kv_value_expires(sim_map_value(old));
     write->replaced = old != NULL;
     if (old == NULL) count_change(write, range, key, 1);
-    expiry_change(write, range, key, old_ms, false);
-    expiry_change(write, range, key, value->expires_ms, true);
+    if (old_ms != value->expires_ms) {
+        expiry_change(write, range, key, old_ms, false);
+        expiry_change(write, range, key, value->expires_ms, true);
+    }
     uint8_t name_at[NAME_MAX_BYTES];
     struct bytes name = name_of(name_at, range, key);
     struct map_node *fresh = sim_map_node(name, kv_value_size(value));
     kv_value_encode(fresh->data + fresh->key_size, range, key, value);
     write->root = sim_map_insert(write->root, fresh);
     return OK;
+}
+
+static enum err sim_put(
+    struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
+{
+    struct buffer packed = {0};
+    struct value stored = compression_pack(write->kv->compression, range, value, &packed);
+    enum err err = sim_put_packed(write, range, key, &stored);
+    buffer_deinit(&packed);
+    return err;
 }
 
 static void remove_node(struct kv_write *write, uint16_t range, const struct map_node *node)
@@ -449,14 +521,6 @@ static enum err sim_del(struct kv_write *write, uint16_t range, struct bytes key
 static bool sim_replaced(const struct kv_write *write)
 {
     return write->replaced;
-}
-
-/* nothing is faster together here */
-static enum err sim_clear_ahead(
-    struct kv_write *write, const struct kv_clear *clears, uint32_t count)
-{
-    (void)clears, (void)count;
-    return write->active ? OK : write->failed;
 }
 
 static enum err sim_clear(
@@ -498,9 +562,17 @@ static enum err sim_meta_put(struct kv_write *write, const char *name, struct by
     return OK;
 }
 
+static enum err sim_meta_del(struct kv_write *write, const char *name)
+{
+    if (!write->active) return write->failed;
+    map_del(&write->root, SPACE_META, bytes_of_text(name));
+    return OK;
+}
+
 static enum err sim_commit(struct kv_write *write)
 {
     if (!write->active) return write->failed;
+    TRY(compression_save(write->kv->compression, write));
     struct store *store = write->kv->store;
     if (store->fail_after > 0 && --store->fail_after == 0) {
         write_end(write);
@@ -520,6 +592,7 @@ static enum err sim_commit(struct kv_write *write)
     sim_map_drop(store->root);
     store->root = sim_map_hold(write->root);
     store->commits++;
+    compression_committed(write->kv->compression);
     write_end(write);
     return OK;
 }
@@ -561,6 +634,10 @@ static enum err sim_open(const struct kv_config *config, struct kv **kv_out)
     kv->store = store;
     kv->ranges = config->ranges;
     kv->read_only = config->read_only;
+    if (compression_open(&sim_kv, kv, DICTIONARY_SIZE, &kv->compression) != OK) {
+        free(kv);
+        return ERR_NOMEM;
+    }
     store->open = kv;
     store->created = true;
     *kv_out = kv;
@@ -573,7 +650,13 @@ static void sim_close(struct kv *kv)
     ASSERT(!kv->write.active);
     ASSERT(kv->reads == NULL);
     kv->store->open = NULL;
+    compression_close(kv->compression);
     free(kv);
+}
+
+static struct compression *sim_compression(struct kv *kv)
+{
+    return kv->compression;
 }
 
 static void sim_stats(struct kv *kv, struct kv_stats *stats_out)
@@ -745,14 +828,18 @@ const struct kv_ops sim_kv = {
     .name = "sim",
     .open = sim_open,
     .close = sim_close,
+    .compression = sim_compression,
     .read_begin = sim_read_begin,
     .read_reset = sim_read_reset,
     .read_renew = sim_read_renew,
     .read_end = sim_read_end,
+    .omit_compressed = sim_omit_compressed,
     .get = sim_get,
     .get_batch = sim_get_batch,
+    .probe = sim_probe,
     .is_in_memory = sim_is_in_memory,
     .fetch = sim_fetch,
+    .read_ahead = sim_read_ahead,
     .has_waited = sim_has_waited,
     .has = sim_has,
     .count = sim_count,
@@ -766,12 +853,15 @@ const struct kv_ops sim_kv = {
     .expired = sim_expired,
     .write_begin = sim_write_begin,
     .put = sim_put,
+    .put_packed = sim_put_packed,
     .del = sim_del,
     .replaced = sim_replaced,
-    .clear_ahead = sim_clear_ahead,
+    .defer_expiry = sim_defer_expiry,
+    .change_expiry = sim_change_expiry,
     .clear = sim_clear,
     .range_reset = sim_range_reset,
     .meta_put = sim_meta_put,
+    .meta_del = sim_meta_del,
     .commit = sim_commit,
     .abort = sim_abort,
     .stats = sim_stats,

@@ -237,6 +237,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .slot_size = cluster->collectors != NULL || cluster->watchers != NULL ? COLLECTING_SLOT_SIZE
                                                                               : SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
+        .compression = true,
         .create = !machine->made,
         .joined = !machine->founder,
         .leases = machine->leases,

@@ -116,7 +116,9 @@ enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size)
 
 enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_config *config)
 {
-    *checkpoint = (struct checkpoint){.config = *config};
+    *checkpoint = (struct checkpoint){.config = *config,
+        .clearing = {.kv = config->kv, .table = config->table, .journal = config->journal},
+        .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background}};
     ASSERT(config->chunk_puts > 0);
     checkpoint->room_ahead = ROOM_AHEAD;
     if (config->starts_small && config->ops->reserve != NULL) {
@@ -130,25 +132,17 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
     atomic_store(&checkpoint->room_wanted, checkpoint->growth_min + 2 * checkpoint->room_ahead);
     room_look(checkpoint);
     if (!config->background) return OK;
-    /* behind the log and the loop wherever they want the processor */
+    /* behind the log and the loop, but never starved: writers are paced by it */
     return thread_start(&checkpoint->thread,
-        (struct thread_config){.name = "checkpoint", .step = work, .ctx = checkpoint, .nice = 19});
+        (struct thread_config){.name = "checkpoint", .step = work, .ctx = checkpoint, .nice = 5});
 }
 
 void checkpoint_deinit(struct checkpoint *checkpoint)
 {
     thread_stop(&checkpoint->thread);
-    free(checkpoint->cleared.at);
-    memset(&checkpoint->cleared, 0, sizeof checkpoint->cleared);
-}
-
-static void note_cleared(void *ctx, uint16_t range, uint16_t bucket)
-{
-    struct checkpoint *checkpoint = ctx;
-    struct kv_clear *cleared = ARRAY_ADD(&checkpoint->cleared);
-    /* a bucket that is not cleared would show removed keys again: as fatal as a lost write */
-    ASSERT(cleared != NULL);
-    *cleared = (struct kv_clear){.range = range, .bucket = bucket};
+    preparer_deinit(&checkpoint->preparer);
+    free(checkpoint->clearing.buckets.at);
+    undo_log_release(checkpoint->job.undo);
 }
 
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job)
@@ -157,14 +151,18 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     ASSERT(atomic_load(&checkpoint->state) == CHECKPOINT_IDLE);
     checkpoint->job = *job;
     checkpoint->position = (struct checkpoint_position){0};
-    checkpoint->cleared.count = 0;
     checkpoint->tight = false;
     checkpoint->repeats = 0;
     checkpoint->weight = checkpoint->config.chunk_puts;
-    memtable_each_cleared(job->memtable, note_cleared, checkpoint);
+    clearing_start(&checkpoint->clearing, job->memtable, job->stored);
     atomic_store(&checkpoint->merged, 0);
-    atomic_store(&checkpoint->total, memtable_count(job->memtable));
+    atomic_store(&checkpoint->total,
+        memtable_count(job->memtable) + job->expiring + clearing_work(&checkpoint->clearing, NULL));
+    checkpoint->entries = 0;
+    preparer_start(
+        &checkpoint->preparer, job->memtable, checkpoint->config.table->ranges, job->undo);
     checkpoint->started_ns = now_ns(checkpoint);
+    atomic_store(&checkpoint->progress_ns, checkpoint->started_ns);
     atomic_store(&checkpoint->state, CHECKPOINT_RUNNING);
     thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
@@ -173,7 +171,11 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
 bool checkpoint_collect(struct checkpoint *checkpoint)
 {
     int expected = CHECKPOINT_DONE;
-    return atomic_compare_exchange_strong(&checkpoint->state, &expected, CHECKPOINT_IDLE);
+    if (!atomic_compare_exchange_strong(&checkpoint->state, &expected, CHECKPOINT_IDLE))
+        return false;
+    undo_log_release(checkpoint->job.undo);
+    checkpoint->job.undo = NULL;
+    return true;
 }
 
 double checkpoint_progress(const struct checkpoint *checkpoint)
@@ -181,6 +183,12 @@ double checkpoint_progress(const struct checkpoint *checkpoint)
     if (atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) return 1.0;
     uint64_t total = atomic_load(&checkpoint->total);
     return total == 0 ? 0.0 : (double)atomic_load(&checkpoint->merged) / (double)total;
+}
+
+double checkpoint_stored_share(const struct checkpoint *checkpoint)
+{
+    if (atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) return 1.0;
+    return (double)checkpoint->entries / (double)(memtable_count(checkpoint->job.memtable) + 1);
 }
 
 double checkpoint_remaining_ns(const struct checkpoint *checkpoint)
@@ -198,7 +206,7 @@ struct step {
     uint64_t entries;
     uint64_t weight; /* entries, big values counting more: what bounds a transaction */
     uint64_t weight_max;
-    bool finished;
+    bool is_full, finished;
 };
 
 /* the transaction touches a range that it may not complete */
@@ -206,36 +214,6 @@ static enum err note_partial(struct checkpoint *checkpoint, struct step *step, u
 {
     struct range_table *table = checkpoint->config.table;
     return range_table_write_partial(table, checkpoint->config.ops, step->write, range);
-}
-
-/* One bucket of a range, or a part of it: for a disk that has no room for all of them together. */
-static enum err step_clear_some(struct checkpoint *checkpoint, struct step *step)
-{
-    const struct kv_ops *ops = checkpoint->config.ops;
-    const struct kv_clear *clear = &checkpoint->cleared.at[step->at.cleared_done];
-    bool done = false;
-    TRY(note_partial(checkpoint, step, clear->range));
-    TRY(ops->clear(step->write, clear->range, clear->bucket, (uint32_t)step->weight_max, &done));
-    if (done) step->at.cleared_done++;
-    return OK;
-}
-
-/* All clears are one transaction, for the index by expiry loses the keys of all of them together. */
-static enum err step_clear(struct checkpoint *checkpoint, struct step *step)
-{
-    const struct kv_ops *ops = checkpoint->config.ops;
-    const struct kv_clear *clears = checkpoint->cleared.at + step->at.cleared_done;
-    size_t count = checkpoint->cleared.count - step->at.cleared_done;
-    if (checkpoint->tight) return step_clear_some(checkpoint, step);
-    TRY(ops->clear_ahead(step->write, clears, (uint32_t)count));
-    for (size_t i = 0; i < count; i++) {
-        bool done = false;
-        TRY(note_partial(checkpoint, step, clears[i].range));
-        TRY(ops->clear(step->write, clears[i].range, clears[i].bucket, UINT32_MAX, &done));
-        ASSERT(done);
-    }
-    step->at.cleared_done = checkpoint->cleared.count;
-    return OK;
 }
 
 static enum err step_put_entries(struct checkpoint *checkpoint, struct step *step, bool *all_out)
@@ -251,16 +229,20 @@ static enum err step_put_entries(struct checkpoint *checkpoint, struct step *ste
         memtable_cursor_next(&cursor);
     *all_out = false;
     while (memtable_cursor_get(&cursor, &entry)) {
-        if (step->weight >= step->weight_max) return OK;
+        step->is_full = step->weight >= step->weight_max;
+        step->weight += entry_weight(&entry);
+        if (!preparer_take(
+                &checkpoint->preparer, checkpoint->entries + step->entries, &entry.value))
+            step->is_full = true;
+        if (step->is_full) return OK;
         if (entry.tombstone) {
             TRY(ops->del(step->write, entry.range, entry.key));
         } else {
-            TRY(ops->put(step->write, entry.range, entry.key, &entry.value));
+            TRY(ops->put_packed(step->write, entry.range, entry.key, &entry.value));
         }
         /* before a snapshot can have the entry itself: whoever still has to ask the store is told of older ones only */
         memtable_settle(checkpoint->job.memtable, &entry, ops->replaced(step->write));
         step->entries++;
-        step->weight += 1 + entry.value.bytes.size / DISK_BLOCK;
         ASSERT(entry.key.size <= sizeof step->at.key);
         memcpy(step->at.key, entry.key.at, entry.key.size);
         step->at.key_size = (uint16_t)entry.key.size;
@@ -294,13 +276,61 @@ static enum err step_metas(struct checkpoint *checkpoint, struct step *step)
     return OK;
 }
 
+/* A journal from before a crash is applied first, and the job's own one last. */
+static bool applies_journal(const struct checkpoint *checkpoint)
+{
+    const struct expiry_journal *journal = checkpoint->config.journal;
+    return journal->committed.pages > 0 &&
+        (journal->is_recovered || checkpoint->position.range == checkpoint->config.table->ranges);
+}
+
+/* A job of one step gains nothing by a journal, and a full disk has no room for one. */
+static bool defers_expiry(const struct checkpoint *checkpoint)
+{
+    return checkpoint->config.journal->is_enabled && !checkpoint->tight &&
+        !is_short_of_room(checkpoint) &&
+        memtable_count(checkpoint->job.memtable) > checkpoint->config.chunk_puts;
+}
+
+static bool is_clearing(const struct checkpoint *checkpoint)
+{
+    return checkpoint->position.cleared.done < checkpoint->clearing.buckets.count;
+}
+
+/* This snapshot ends before the write transaction begins, since the map cannot grow while there is one. */
+static enum err step_prepare(struct checkpoint *checkpoint, struct step *step)
+{
+    struct kv_read *read;
+    enum err err = OK;
+    if (!applies_journal(checkpoint) && !is_clearing(checkpoint))
+        return preparer_advance(&checkpoint->preparer, checkpoint->entries, step->weight_max);
+    TRY(checkpoint->config.ops->read_begin(checkpoint->config.kv, &read));
+    if (applies_journal(checkpoint)) {
+        err = expiry_journal_load(checkpoint->config.journal, read, step->weight_max);
+    } else {
+        if (checkpoint->job.undo != NULL && checkpoint->clearing.keys > 0)
+            undo_log_pin(checkpoint->job.undo);
+        clearing_read(&checkpoint->clearing, &step->at.cleared, read, step->weight_max);
+    }
+    checkpoint->config.ops->read_end(read);
+    return err;
+}
+
 static enum err step_fill(struct checkpoint *checkpoint, struct step *step)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    if (step->at.cleared_done < checkpoint->cleared.count) return step_clear(checkpoint, step);
-    while (step->at.range < checkpoint->config.table->ranges && step->weight < step->weight_max)
+    struct expiry_journal *journal = checkpoint->config.journal;
+    if (applies_journal(checkpoint))
+        return expiry_journal_apply(journal, step->write, step->weight_max);
+    if (is_clearing(checkpoint))
+        return clearing_write(
+            &checkpoint->clearing, &step->at.cleared, step->write, step->weight_max);
+    if (defers_expiry(checkpoint)) ops->defer_expiry(step->write, &journal->changes);
+    while (step->at.range < checkpoint->config.table->ranges && !step->is_full &&
+        step->weight < step->weight_max)
         TRY(step_put_range(checkpoint, step));
-    if (step->at.range < checkpoint->config.table->ranges) return OK;
+    TRY(expiry_journal_append(journal, step->write));
+    if (step->at.range < checkpoint->config.table->ranges || journal->pending.pages > 0) return OK;
     TRY(step_metas(checkpoint, step));
     TRY(meta_put_number(ops, step->write, META_APPLIED, 8, checkpoint->job.lsn));
     TRY(meta_put_number(ops, step->write, META_PROMISED, 8, checkpoint->job.promised));
@@ -314,9 +344,15 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     thread_lock(&checkpoint->thread);
     checkpoint->position = step->at;
     atomic_fetch_add(&checkpoint->puts, step->entries);
-    atomic_fetch_add(&checkpoint->merged, step->entries);
+    checkpoint->entries += step->entries;
+    const struct expiry_journal *journal = checkpoint->config.journal;
+    uint64_t now = now_ns(checkpoint);
+    uint64_t merged = checkpoint->entries + clearing_work(&checkpoint->clearing, &step->at.cleared);
+    if (journal->sorted.count > 0 && !journal->is_recovered)
+        merged += checkpoint->job.expiring * journal->pending.applied / journal->sorted.count;
+    atomic_store(&checkpoint->merged, merged);
+    atomic_store(&checkpoint->progress_ns, now);
     if (step->finished) {
-        uint64_t now = now_ns(checkpoint);
         atomic_store(&checkpoint->last_ns, now - checkpoint->started_ns);
         atomic_store(&checkpoint->ended_ns, now);
         atomic_fetch_add(&checkpoint->checkpoints, 1);
@@ -348,8 +384,10 @@ static enum err step_run(struct checkpoint *checkpoint)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
     struct step step = {.at = checkpoint->position, .weight_max = step_weight(checkpoint)};
+    enum err err = step_prepare(checkpoint, &step);
+    /* also after an error: if that is damage, only a write reports it to the owner */
     TRY(ops->write_begin(checkpoint->config.kv, &step.write));
-    TRY(kv_finish(ops, step.write, step_fill(checkpoint, &step)));
+    TRY(kv_finish(ops, step.write, err != OK ? err : step_fill(checkpoint, &step)));
     atomic_store(&checkpoint->failing, false);
     step_learn(checkpoint, OK); /* when the job is done, the owner may begin the next one */
     step_publish(checkpoint, &step);
@@ -363,6 +401,7 @@ enum err checkpoint_step(struct checkpoint *checkpoint)
     pthread_mutex_lock(&table->order);
     enum err err = step_run(checkpoint);
     range_table_outcome(table, err == OK);
+    expiry_journal_outcome(checkpoint->config.journal, err == OK);
     pthread_mutex_unlock(&table->order);
     if (err != OK) step_learn(checkpoint, err);
     room_look(checkpoint);
@@ -377,7 +416,7 @@ enum err checkpoint_step(struct checkpoint *checkpoint)
     return err;
 }
 
-enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts)
+enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts, uint64_t until_ns)
 {
     if (!checkpoint->thread.started) {
         while (atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING) {
@@ -392,6 +431,10 @@ enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts)
     while (atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING) {
         if (atomic_load(&checkpoint->failures) - failures >= attempts) {
             err = ERR_FULL;
+            break;
+        }
+        if (now_ns(checkpoint) >= until_ns) {
+            err = ERR_BUSY;
             break;
         }
         thread_wait_for(&checkpoint->thread, 1000000000u);

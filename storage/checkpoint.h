@@ -4,8 +4,11 @@
 #include "base/array.h"
 #include "base/io.h"
 #include "base/thread.h"
+#include "storage/clearing.h"
 #include "storage/effect.h"
+#include "storage/expiry_journal.h"
 #include "storage/kv.h"
+#include "storage/preparer.h"
 #include "storage/range_table.h"
 #include "wal/wal.h"
 
@@ -28,6 +31,7 @@ struct checkpoint_config {
     struct kv *kv;
     const struct clock *clock;
     struct range_table *table;
+    struct expiry_journal *journal;
     uint32_t chunk_puts;
     bool background;
     bool starts_small; /* reserves little disk space while the store has little data */
@@ -37,6 +41,9 @@ struct checkpoint_config {
 
 struct checkpoint_job {
     const struct memtable *memtable; /* may be empty: then the metas are what moves */
+    const struct tally *stored; /* the store's numbers of keys; only for checkpoint_start() */
+    struct undo_log *undo; /* of a running backup, or NULL; the checkpoint releases it */
+    uint64_t expiring; /* about so many of its entries have an expiry */
     lsn_t lsn; /* everything up to here is in memtable or store */
     lsn_t promised;
     uint64_t segment;
@@ -44,7 +51,7 @@ struct checkpoint_job {
 
 /* How much of a job is in the store. */
 struct checkpoint_position {
-    size_t cleared_done; /* of checkpoint.cleared */
+    struct clearing_position cleared;
     uint32_t range; /* entries of lower ranges are in the store */
     uint16_t key_size; /* and those of `range` up to this key */
     uint8_t key[KEY_SIZE_MAX_STORED];
@@ -57,7 +64,8 @@ struct checkpoint {
     struct checkpoint_job job;
 
     struct checkpoint_position position; /* written by the worker, under the lock */
-    ARRAY(struct kv_clear) cleared; /* lose what they have before the memtable's entries come */
+    struct clearing clearing; /* comes before the memtable's entries */
+    struct preparer preparer;
     uint64_t weight; /* of the next step; the worker's alone */
     uint32_t repeats; /* of the last step; the worker's alone */
     bool tight; /* a step of this job found no room; the worker's alone */
@@ -72,8 +80,11 @@ struct checkpoint {
     _Atomic uint64_t room_looked_ns;
     _Atomic bool room_asked; /* for another look */
 
-    _Atomic uint64_t merged; /* entries done */
+    _Atomic uint64_t entries; /* that are stored */
+    _Atomic uint64_t
+        merged; /* work done, in entries: those with an expiry count again for the index */
     _Atomic uint64_t total;
+    _Atomic uint64_t progress_ns; /* when the job began, or its last step was committed */
     _Atomic uint32_t pause_us;
     _Atomic uint64_t failures;
     _Atomic bool failing; /* the last step failed */
@@ -96,8 +107,10 @@ bool checkpoint_collect(struct checkpoint *checkpoint);
 /* One step in the caller's thread (only if there is no thread). OK: there was progress, or nothing
  * to do; else why the step failed (the next call repeats it). */
 enum err checkpoint_step(struct checkpoint *checkpoint);
-/* Blocks until the running job is done: OK; or until steps have failed `attempts` times: an error. */
-enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts) MUST_CHECK;
+/* Blocks until the running job is done: OK; or until steps have failed `attempts` times: an error. ERR_BUSY:
+ * the thread is still at work at `until_ns`. */
+enum err checkpoint_wait(
+    struct checkpoint *checkpoint, uint32_t attempts, uint64_t until_ns) MUST_CHECK;
 /* OK: disk space is reserved for the store to grow by `size` bytes. ERR_AGAIN: not known yet, wake() follows when it
  * is; ERR_FULL: the disk has no more room. Reserves more than asked for, so that callers seldom wait. */
 enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size) MUST_CHECK;
@@ -110,6 +123,8 @@ void checkpoint_room_grow(struct checkpoint *checkpoint);
 void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size);
 /* Share of the running job that is done, 0..1; 1 when idle. */
 double checkpoint_progress(const struct checkpoint *checkpoint);
+/* The same of the memtable's entries alone. */
+double checkpoint_stored_share(const struct checkpoint *checkpoint);
 /* How long the rest takes at the speed so far. For the owner. */
 double checkpoint_remaining_ns(const struct checkpoint *checkpoint);
 

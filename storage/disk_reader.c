@@ -111,11 +111,10 @@ static bool should_be_direct(struct disk_reader *reader, const struct kv_page *p
         direct_reads_open(&reader->direct);
 }
 
-/* Returns the number of the new read; 0: the page is in memory, or the queue is full. */
+/* Returns the number of the new read; 0: the page is in memory. */
 static uint64_t read_if_absent(
     struct disk_reader *reader, const struct kv_page *page, bool is_direct)
 {
-    if (reader->added - reader->ended == DISK_READS_MAX) return 0;
     if (probe(reader, page, is_direct)) return 0;
     uint64_t number = ++reader->added;
     struct kv_extent extent = page->extent;
@@ -170,6 +169,10 @@ const uint8_t *disk_reader_need(
     } else if (recent->offset == offset && recent->number == 0 &&
         now_ns - recent->seen_ns < (is_branch ? BRANCH_RECENT_NS : RECENT_NS)) {
         return page->at;
+    }
+    if (reader->added - reader->ended == DISK_READS_MAX) {
+        *number_out = reader->added;
+        return reader->config.ops->is_in_memory(page->at) ? page->at : NULL;
     }
     /* another page's read keeps the place until it is used, because a direct read leaves no other trace */
     bool is_taken = has_read && !read_of(reader, recent->number)->is_used;

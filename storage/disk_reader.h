@@ -50,7 +50,7 @@ enum err disk_reader_open(
     struct disk_reader *reader, struct disk_reader_config config, bool background) MUST_CHECK;
 void disk_reader_close(struct disk_reader *reader);
 /* Returns where the caller may read the page: page->at, or a copy that lasts until disk_reader_submit(). NULL: it must
- * wait for the read *number_out. It need not if too many reads wait, or if the page was in memory a moment ago. */
+ * wait for the read *number_out, and then ask again. It need not if the page was in memory a moment ago. */
 const uint8_t *disk_reader_need(
     struct disk_reader *reader, const struct kv_page *page, uint64_t now_ns, uint64_t *number_out);
 /* Starts the reads that were added, if there are at least `least`. */

@@ -1,12 +1,13 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/prefetch.h"
+#include "storage/compression.h"
 #include "storage/engine_internal.h"
 
 /* Two layers in memory over the bottom store. `active` takes what is applied; when it is big enough it
  * becomes `sealed`, which the checkpoint brings into the store while a new active fills. There is at
  * most one sealed layer: if the active one is full again before the checkpoint is through, writers
- * are slowed, first by delaying log writes a little (throttle_us), then by refusing (ERR_AGAIN).
+ * are slowed, first evenly (engine_pace_ms()), and at last by refusing (ERR_AGAIN).
  *
  * Lookups go active, sealed, store. While a checkpoint is under way the store holds a part of the
  * sealed layer already; that does no harm, as the sealed layer is asked first and says the same. */
@@ -14,12 +15,18 @@
 enum {
     CHECKPOINT_PAUSE_US = 5000,
     SEAL_AGE_MS = 60000,
+    SEAL_AGE_MS_MAX = 300000,
+    SEAL_AGE_PER_CHECKPOINT = 30, /* times the duration of the last one */
+    SCALE_BYTES = 256 << 20,
     THROTTLE_SLACK_PERCENT = 20,
     THROTTLE_US_MAX = 4000,
     /* Of the active memtable: where pacing begins, and how full it shall be when the checkpoint ends. */
-    PACE_FROM_PERCENT = 40,
+    PACE_FROM_PERCENT = 15,
     PACE_TO_PERCENT = 90,
-    PACE_NS_MAX = 25000000,
+    PACE_CREDIT_MS = 25,
+    PACE_MARGIN_MS = 100, /* added to the estimate of the checkpoint's end */
+    PACE_WAIT_MS_MAX = 250, /* that estimate is poor at first */
+    PACE_STALL_MS = 2000, /* a checkpoint without progress for so long slows nobody */
     ADMIT_WAIT_MS = 10000,
     FULL_AGE_MS = 200, /* of what is applied on a full disk: removals make room only in the store */
     FULL_LOOK_MS = 1000, /* and others may have made some */
@@ -65,6 +72,19 @@ static uint64_t age_ms(const struct engine *engine)
     return (engine_now_ns(engine) - engine->active.first_ns) / 1000000u;
 }
 
+/* A larger memtable may also take more of the WAL: a checkpoint costs less for each key, the more keys it has. */
+static uint64_t memory_scale(const struct engine *engine)
+{
+    return 1 + engine->seal_bytes / SCALE_BYTES;
+}
+
+/* Likewise, checkpoints that are due only to age take a small share of the time. */
+static uint64_t seal_age_ms(const struct engine *engine)
+{
+    uint64_t age = atomic_load(&engine->checkpoint.last_ns) / 1000000u * SEAL_AGE_PER_CHECKPOINT;
+    return age < SEAL_AGE_MS ? SEAL_AGE_MS : age < SEAL_AGE_MS_MAX ? age : SEAL_AGE_MS_MAX;
+}
+
 /* Whether the store can take no more checkpoints, whatever thread has found that out. */
 bool engine_is_condemned(const struct engine *engine)
 {
@@ -97,7 +117,7 @@ enum err engine_seal(struct engine *engine)
     TRY(layer_open(engine, &fresh));
     engine->sealed = engine->active;
     engine->active = fresh;
-    engine->seal_wanted = false;
+    engine->seal_wanted = engine->has_paced = false;
     engine->seals++;
     /* Data comes in although the oldest record that is not applied has not moved. While the log is replayed it
      * does not move at all: nobody knows yet which of the later records count. */
@@ -106,8 +126,13 @@ enum err engine_seal(struct engine *engine)
     engine->sealed.last = engine->applied;
     want_metas(engine);
     if (engine->image != NULL) image_on_seal(engine->image);
+    uint64_t entries = memtable_count(engine->sealed.memtable),
+             expiries = engine->sealed.expiry.entries.count;
     struct checkpoint_job job = {
         .memtable = engine->sealed.memtable,
+        .stored = &engine->stored,
+        .undo = undo_log_hold(image_undo_log(engine->image)),
+        .expiring = expiries < entries ? expiries : entries,
         .lsn = engine->sealed.last,
         .promised = engine->promised > engine->sealed.last ? engine->promised : engine->sealed.last,
         .segment = engine->segment,
@@ -154,8 +179,10 @@ static void tell_waiters(struct engine *engine)
         }
     }
     engine->waiter_count = kept;
+    engine->is_telling = true;
     for (uint32_t i = 0; i < count; i++)
         ready[i].done(ready[i].ctx, OK);
+    engine->is_telling = false;
 }
 
 static void forget_cleared(void *ctx, uint16_t range, uint16_t bucket)
@@ -205,7 +232,7 @@ static bool log_is_due(struct engine *engine)
     bool pressed = stats.bytes > engine->config.log_bytes_max / 2 && stats.slots_spare < 2;
     /* a seal helps only if records between the last one and now have become needless */
     uint64_t slots = slots_since_seal(engine);
-    if (slots == 0 || !(pressed || slots >= SEAL_SLOTS)) return false;
+    if (slots == 0 || !(pressed || slots >= SEAL_SLOTS * memory_scale(engine))) return false;
     return low_water_moved(engine);
 }
 
@@ -222,7 +249,7 @@ static uint64_t growth_with(struct engine *engine, size_t size)
     uint64_t entries = memtable_count(engine->active.memtable) + 1;
     uint64_t bytes = bytes_to_store(&engine->active) + size;
     if (engine->sealed.memtable != NULL) {
-        double left = 1 - checkpoint_progress(&engine->checkpoint);
+        double left = 1 - checkpoint_stored_share(&engine->checkpoint);
         entries += (uint64_t)(left * (double)memtable_count(engine->sealed.memtable));
         bytes += (uint64_t)(left * (double)bytes_to_store(&engine->sealed));
     }
@@ -242,7 +269,7 @@ static bool active_is_due(struct engine *engine)
     if (!engine->active.used) return false;
     if (layer_bytes(&engine->active) >= engine->seal_bytes) return true;
     uint64_t age = age_ms(engine);
-    return age >= SEAL_AGE_MS ||
+    return age >= seal_age_ms(engine) ||
         (age >= FULL_AGE_MS && (engine->full || lacks_room(engine, SMALL_WRITE)));
 }
 
@@ -273,7 +300,10 @@ void engine_fit_cache(struct engine *engine)
 
 static void maintain(struct engine *engine)
 {
-    if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
+    if (checkpoint_collect(&engine->checkpoint)) {
+        engine_publish(engine);
+        if (!engine->active.used) engine_reserve_anew(engine); /* the reserve may shrink */
+    }
     if (engine->sealed.memtable == NULL && active_is_due(engine)) {
         enum err err = engine_seal(engine);
         if (err != OK)
@@ -283,11 +313,18 @@ static void maintain(struct engine *engine)
     }
     engine_fit_cache(engine);
     /* the pause between steps leaves the disk to the log, unless writers are ahead */
-    bool behind = overfill(engine) > -THROTTLE_SLACK_PERCENT / 200.0 || engine->waiter_count > 0;
+    bool behind = overfill(engine) > -THROTTLE_SLACK_PERCENT / 200.0 || engine->waiter_count > 0 ||
+        engine->has_paced;
     atomic_store(&engine->checkpoint.pause_us, behind ? 0 : CHECKPOINT_PAUSE_US);
 }
 
 /* ---- writes ---- */
+
+bool engine_awaits_checkpoint(const struct engine *engine)
+{
+    return engine->waiting_since_ns != 0 && engine->sealed.memtable != NULL &&
+        !atomic_load(&engine->checkpoint.failing);
+}
 
 bool engine_is_stuck(const struct engine *engine)
 {
@@ -399,34 +436,36 @@ enum err engine_admit_removal(struct engine *engine, size_t size)
     return admit(engine, size, true);
 }
 
-/* How long the next WAL write must wait so that the active memtable lasts until the checkpoint ends. A full one would
- * stop all writers until then, which takes seconds in a large store. */
-static uint64_t pace_ns(struct engine *engine)
+/* Each byte that enters the active memtable costs its share of the time that the checkpoint still needs. */
+uint32_t engine_pace_ms(struct engine *engine)
 {
+    struct checkpoint *checkpoint = &engine->checkpoint;
     size_t bytes = layer_bytes(&engine->active), before = engine->paced_bytes;
     engine->paced_bytes = bytes;
     if (engine->sealed.memtable == NULL || bytes < engine->seal_bytes / 100 * PACE_FROM_PERCENT)
         return 0;
     uint64_t now_ns = engine_now_ns(engine);
+    if (atomic_load(&checkpoint->failing) ||
+        now_ns > atomic_load(&checkpoint->progress_ns) + (uint64_t)PACE_STALL_MS * 1000000u)
+        return 0;
     size_t goal = engine->seal_bytes / 100 * PACE_TO_PERCENT;
-    double room = bytes < goal ? (double)(goal - bytes) : 1;
-    double share = bytes > before ? (double)(bytes - before) / room : 0;
-    /* time that has passed without a delay counts, up to a limit */
-    double from_ns = (double)(int64_t)(engine->paced_until_ns - now_ns);
-    double wait_ns = (from_ns > -PACE_NS_MAX ? from_ns : -PACE_NS_MAX) +
-        share * checkpoint_remaining_ns(&engine->checkpoint);
-    if (wait_ns > PACE_NS_MAX) wait_ns = PACE_NS_MAX;
-    engine->paced_until_ns = now_ns + (uint64_t)(int64_t)wait_ns;
-    return wait_ns > 0 ? (uint64_t)wait_ns : 0;
+    if (bytes >= goal) return PACE_CREDIT_MS;
+    double share = bytes > before ? (double)(bytes - before) / (double)(goal - before) : 0;
+    /* time that has passed without a wait counts, up to a limit */
+    double from_ms = (double)(int64_t)(engine->paced_until_ns - now_ns) / 1e6;
+    double wait_ms = (from_ms > -PACE_CREDIT_MS ? from_ms : -PACE_CREDIT_MS) +
+        share * (checkpoint_remaining_ns(checkpoint) / 1e6 + PACE_MARGIN_MS);
+    if (wait_ms > PACE_WAIT_MS_MAX) wait_ms = PACE_WAIT_MS_MAX;
+    engine->paced_until_ns = now_ns + (uint64_t)(int64_t)(wait_ms * 1e6);
+    engine->has_paced |= wait_ms > 0;
+    return wait_ms > 0 ? (uint32_t)wait_ms : 0;
 }
 
-/* The first delay leaves CPU and disk to a checkpoint that falls behind. */
+/* This delay leaves CPU and disk to a checkpoint that falls behind. */
 static uint32_t throttle_us(struct engine *engine)
 {
     double over = overfill(engine);
     uint32_t delay_us = over <= 0 ? 0 : (uint32_t)((over < 1 ? over : 1) * THROTTLE_US_MAX);
-    uint32_t paced_us = (uint32_t)(pace_ns(engine) / 1000);
-    if (paced_us > delay_us) delay_us = paced_us;
     engine->throttled += delay_us > 0;
     return delay_us;
 }
@@ -527,7 +566,7 @@ static bool note_expiring(void *ctx, uint16_t range, struct bytes key, int64_t e
 bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until_ms)
 {
     bool seals = engine->sealed.memtable != NULL || engine->seal_wanted ||
-        (engine->active.used && age_ms(engine) + duration_ms >= SEAL_AGE_MS);
+        (engine->active.used && age_ms(engine) + duration_ms >= seal_age_ms(engine));
     bool expires = expiry_heap_is_due(&engine->active.expiry, until_ms);
     if (seals || expires || engine->full || !wal_is_quiet(engine->wal) ||
         atomic_load(&engine->compaction.state) != COMPACTION_IDLE || engine_reading(engine) != OK)
@@ -670,7 +709,7 @@ void engine_checkpoint(struct engine *engine, void (*done)(void *ctx, enum err e
     engine->waiters[engine->waiter_count++] =
         (struct waiter){.done = done, .ctx = ctx, .seal = engine->seals + 1};
     engine->seal_wanted = true;
-    maintain(engine);
+    if (!engine->is_telling) maintain(engine);
 }
 
 void engine_checkpoint_forget(struct engine *engine, const void *ctx)
@@ -685,6 +724,7 @@ void engine_checkpoint_forget(struct engine *engine, const void *ctx)
 bool engine_range_in_memory(const struct engine *engine, uint16_t range)
 {
     ASSERT(range <= engine->config.ranges);
+    if (engine->journal.is_recovered) return true;
     const struct memtable *memtables[] = {engine->active.memtable, engine->sealed.memtable};
     for (int i = 0; i < 2; i++) {
         if (memtables[i] == NULL) continue;
@@ -722,9 +762,9 @@ enum err install_begin(struct engine *engine, uint16_t range, const struct range
 {
     ASSERT(!engine_range_in_memory(engine, range));
     bool empty = is_store_empty(engine, range);
+    if (engine->image != NULL) image_on_install(engine->image, range); /* before the worker wakes */
     TRY(sinks_begin(&engine->sinks, range, empty, meta_while, done, ctx, install_out));
     engine->installing[range] = true;
-    if (engine->image != NULL) image_on_install(engine->image, range);
     return OK;
 }
 
@@ -734,6 +774,12 @@ bool engine_checkpoint_step(struct engine *engine)
     /* a failed step is counted and repeated; the caller only wants to know if there is more */
     (void)!checkpoint_step(&engine->checkpoint);
     return true;
+}
+
+void engine_raise_format(struct engine *engine)
+{
+    engine->journal.is_enabled = true;
+    if (engine->config.compression) compression_enable(engine->config.kv->compression(engine->kv));
 }
 
 struct wal *engine_wal(struct engine *engine)

@@ -47,6 +47,7 @@ struct engine_config {
     bool
         create; /* nothing was ever served from here; if not set, a missing store or log is damage */
     bool turns; /* engine_flush() follows engine_poll() before the owner sleeps */
+    bool compression; /* from engine_raise_format() on */
     bool scrub; /* visit every stored value in the background */
     const struct range_checker *checker; /* for the scrub; may be NULL */
     void *ctx;
@@ -69,6 +70,8 @@ struct engine_config {
     /* Records after the result stay in the log although they are checkpointed (others need them); the engine
      * keeps at most half of log_bytes_max for that. NULL: none. */
     lsn_t (*keep_after)(void *ctx);
+    /* False: another node removes the range's expired keys, so engine_expired() may skip them. May be NULL. */
+    bool (*leads)(void *ctx, uint16_t range);
     /* From any thread: engine_poll() has something to do. May be NULL. */
     void *wake_ctx;
     void (*wake)(void *wake_ctx);
@@ -92,6 +95,8 @@ enum err engine_open(const struct engine_config *config, struct engine_report *r
 enum err engine_shorten_log(struct engine *engine) MUST_CHECK;
 /* checkpoint: write everything to the bottom store first (a clean shutdown). */
 void engine_close(struct engine *engine, bool checkpoint);
+/* The folder has format 7, so the store may get compressed values and an expiry journal. */
+void engine_raise_format(struct engine *engine);
 
 /* The engine's parts; they stay its own. */
 struct wal *engine_wal(struct engine *engine);
@@ -105,10 +110,15 @@ lsn_t engine_checkpointed(const struct engine *engine);
 enum err engine_admit(struct engine *engine, size_t size) MUST_CHECK;
 /* The same for a write that only removes keys: it is allowed on a full disk, so that room can be made there. */
 enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
+/* Writes get ERR_AGAIN until the running checkpoint ends. */
+bool engine_awaits_checkpoint(const struct engine *engine);
 /* Writes have got ERR_AGAIN for ten seconds without a break. */
 bool engine_is_stuck(const struct engine *engine);
 /* The memtable fills faster than the running checkpoint proceeds. Writers are slowed only later. */
 bool engine_is_behind(const struct engine *engine);
+/* Returns how long clients should wait with their next writes, so that the active memtable lasts until the checkpoint
+ * ends. A full one would stop all writers until then, which takes seconds in a large store. Once a turn. */
+uint32_t engine_pace_ms(struct engine *engine);
 /* Writes are refused for want of disk space, or a small one would be if it came. It ends by itself when there is room;
  * if only large ones lack it, also some seconds after the last of them. */
 bool engine_is_full(struct engine *engine);
@@ -148,10 +158,13 @@ enum { ENGINE_READ_AHEAD = 12 << 10 };
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
 /* Returns 0, or the highest number of the disk reads that the keys wait for. */
 uint64_t engine_prefetch(struct engine *engine);
+/* The same for about `count` stored keys from `from` on, which a cursor will read. `tree` as in kv_ops.probe(). */
+uint64_t engine_prefetch_walk(
+    struct engine *engine, uint32_t tree, struct bytes from, uint64_t count);
 /* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and has them read
  * in the background. */
 bool engine_is_cold(const struct engine *engine);
-/* Turns engine_is_cold() on after a major page fault, and off when its time is over. Once a turn. */
+/* Turns engine_is_cold() on after a major page fault, and off when its time is over. At least once a turn. */
 void engine_watch_faults(struct engine *engine);
 /* This disk read has ended. engine_poll() finds out after config.wake(), or when engine_read_event() is readable. */
 bool engine_has_read(const struct engine *engine, uint64_t number);
@@ -169,7 +182,8 @@ bool engine_damaged(const struct engine *engine, size_t index, struct damage_pla
 enum err engine_damaged_look(struct engine *engine, const struct damage_place *place) MUST_CHECK;
 
 /* Walks a range in key order over all layers, as a single snapshot, from the first key >= from
- * (> from if `after`). each() returns false to stop. ERR_CORRUPT: there was a damaged value (the walk
+ * (> from if `after`). Key and value last only during each(), which returns false to stop.
+ * ERR_CORRUPT: there was a damaged value (the walk
  * went on; the value is counted in the stats). */
 enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, bool after,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
@@ -188,6 +202,8 @@ uint64_t engine_count(const struct engine *engine, uint16_t bucket);
 uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_t bucket);
 /* Finds out which keys in memory are new, and so count, for at most 2 ms a turn. True: this is known of all. */
 bool engine_settle(struct engine *engine);
+/* Returns the disk read that engine_settle() waits for, or 0; and about how many keys it has left. */
+uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out);
 /* Whether the key exists, expired or not. */
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key);
 /* Calls each() for up to `limit` keys that exist and expired at or before `until` (ms since 1970). Looks at a bounded
@@ -239,7 +255,7 @@ void snapshot_close(struct snapshot *snapshot);
  * first change on, the stored meta has RANGE_META_INSTALLING, so that after a crash a part is not taken for the whole.
  * Sorted entries are appended to an empty database: no log write, few syncs. */
 struct install;
-/* A memtable has something of the range. */
+/* A memtable has something of the range, or the expiry journal may have. A checkpoint ends that. */
 bool engine_range_in_memory(const struct engine *engine, uint16_t range);
 /* `meta_while` is stored at the begin. done(ctx, result) comes from engine_poll(), after install_finish() or on
  * failure. */

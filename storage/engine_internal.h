@@ -87,9 +87,11 @@ struct engine {
     uint64_t watch_ns; /* when engine_watch_faults() may count page faults again */
     uint64_t cold_until_ns; /* 0: not engine_is_cold() */
     struct disk_reader disk_reader;
-    size_t paced_bytes; /* of the active memtable, at the last engine_flush() */
+    size_t paced_bytes; /* of the active memtable, at the last engine_pace_ms() */
     uint64_t paced_until_ns; /* when that much may have been written */
+    bool has_paced; /* writers, during this checkpoint */
     struct checkpoint checkpoint;
+    struct expiry_journal journal;
     struct scrub scrub;
     struct compaction compaction;
     struct range_table *table;
@@ -105,6 +107,7 @@ struct engine {
     bool seal_wanted;
     struct waiter waiters[WAITERS_MAX];
     uint32_t waiter_count;
+    bool is_telling; /* them: one may ask again, but the store must stay as it is for the others */
     uint64_t seals;
     uint64_t sealed_segment; /* newest of the log at the last seal */
     struct kv_expiry expiry; /* where the walk of the store's expired keys goes on */
@@ -112,6 +115,12 @@ struct engine {
     uint64_t expiry_restart_ns; /* when it starts over; 0: not planned */
     struct tally stored; /* keys of the store before the running checkpoint */
     uint64_t settle_until_ns; /* in this turn; 0: not begun */
+    struct {
+        uint64_t read; /* from the disk */
+        uint64_t backlog,
+            entries; /* unsettled ones and all of that memtable, when the wait began */
+    } settle_wait;
+    uint64_t expiry_read; /* the disk read that the walk of expired keys waits for */
     struct damage *damage;
     struct image *image; /* follows what is applied; NULL: nobody wants one */
     uint64_t throttled;
@@ -162,6 +171,11 @@ bool engine_is_compacting(const struct engine *engine);
  * with VALUE_LOST. ERR_NOT_FOUND: the patch is to be skipped. Else why the store cannot be read. */
 enum err engine_patched(struct engine *engine, const struct patch *patch, uint64_t index,
     uint8_t at[PATCH_VALUE_MAX], struct effect *put) MUST_CHECK;
+
+/* ---- engine_prefetch.c ---- */
+
+/* Returns 0, or a disk read that kv_ops.has() would have to wait for. */
+uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct bytes key);
 
 /* ---- engine_read.c ---- */
 

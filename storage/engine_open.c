@@ -12,6 +12,7 @@
 enum {
     CHUNK_PUTS = 5000,
     CLOSE_ATTEMPTS = 3,
+    CLOSE_MS = 20000, /* container engines kill a process 30 s after SIGTERM */
     START_CHECK_MS = 2000,
     START_CHECK_VALUE = 64 << 10, /* larger ones are not read: the scrub has time for them */
 };
@@ -190,6 +191,7 @@ static enum err check_store(struct engine *engine, struct engine_report *report,
     struct start_check start = {.engine = engine, .report = report, .until_ns = until_ns};
     struct kv_check check = {
         .ops = engine->config.kv,
+        .kv = engine->kv,
         .read = engine->read,
         .ranges = engine->config.ranges,
         .value_max = START_CHECK_VALUE,
@@ -247,7 +249,8 @@ static enum err seal_in_replay(struct engine *engine)
 {
     if (engine->sealed.memtable != NULL) {
         bool failing = atomic_load(&engine->checkpoint.failing);
-        enum err err = checkpoint_wait(&engine->checkpoint, failing ? 0 : CLOSE_ATTEMPTS);
+        enum err err =
+            checkpoint_wait(&engine->checkpoint, failing ? 0 : CLOSE_ATTEMPTS, UINT64_MAX);
         if (err == ERR_FULL) return OK;
         TRY(err);
         if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
@@ -332,6 +335,7 @@ static void engine_free(struct engine *engine)
     disk_reader_close(&engine->disk_reader);
     scrub_deinit(&engine->scrub);
     checkpoint_deinit(&engine->checkpoint);
+    expiry_journal_close(&engine->journal);
     layer_close(&engine->active);
     layer_close(&engine->sealed);
     if (engine->spare != NULL) memtable_free(engine->spare);
@@ -354,6 +358,7 @@ static struct streams_config streams_config_of(const struct engine *engine)
         .table = engine->table,
         .damage = engine->damage,
         .promised = &engine->promised_room,
+        .reserved = &engine->checkpoint.room_wanted,
         .background = engine->config.background,
         .wake_ctx = engine->config.wake_ctx,
         .wake = engine->config.wake,
@@ -385,6 +390,8 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     bool fresh = false;
     TRY(meta_load(engine, report, &fresh));
     TRY(check_and_warm(engine, report));
+    expiry_journal_open(&engine->journal, ops, engine->read);
+    engine->seal_wanted = engine->journal.is_recovered;
     ops->read_reset(engine->read);
     for (uint32_t range = 0; range <= config->ranges; range++)
         engine_load_counts(engine, (uint16_t)range);
@@ -396,6 +403,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
         .kv = engine->kv,
         .clock = &config->io->clock,
         .table = engine->table,
+        .journal = &engine->journal,
         .chunk_puts = config->chunk_puts == 0 ? chunk_puts_of(config->memory) : config->chunk_puts,
         .starts_small = config->slot_size == 0,
         .background = config->background,
@@ -452,7 +460,7 @@ enum err engine_open(
 }
 
 /* runs checkpoints until everything applied is in the bottom store */
-static enum err drain(struct engine *engine)
+static enum err drain(struct engine *engine, uint64_t until_ns)
 {
     /* ranges may have voted or moved on without a change of data */
     bool metas = true;
@@ -462,7 +470,7 @@ static enum err drain(struct engine *engine)
             metas = false;
         }
         atomic_store(&engine->checkpoint.pause_us, 0);
-        TRY(checkpoint_wait(&engine->checkpoint, CLOSE_ATTEMPTS));
+        TRY(checkpoint_wait(&engine->checkpoint, CLOSE_ATTEMPTS, until_ns));
         if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
     }
     return OK;
@@ -473,7 +481,7 @@ enum err engine_shorten_log(struct engine *engine)
     uint64_t segments = wal_segment(engine->wal) - engine->segment;
     uint64_t bytes_max = engine->config.log_bytes_max;
     if (bytes_max == 0 || segments * slot_size(engine) <= bytes_max) return OK;
-    enum err err = drain(engine);
+    enum err err = drain(engine, UINT64_MAX);
     return err == ERR_FULL ? OK : err; /* a node on a full disk has to start */
 }
 
@@ -481,7 +489,9 @@ void engine_close(struct engine *engine, bool checkpoint)
 {
     if (checkpoint && engine->failed == OK) {
         wal_idle(engine->wal);
-        enum err err = drain(engine);
+        enum err err = drain(engine, engine_now_ns(engine) + (uint64_t)CLOSE_MS * 1000000u);
+        thread_stop(&engine->checkpoint.thread);
+        if (err == OK) engine_reserve_anew(engine);
         if (err != OK && engine_is_condemned(engine)) err = ERR_UNREADABLE;
         if (err != OK)
             log_warn("closing without a checkpoint; the next start replays the log", "error=%s",

@@ -10,6 +10,7 @@
 
 enum {
     WATCH_NS = 2000000, /* between two system calls that count page faults */
+    PROBE_BYTES_MAX = DISK_READS_MAX / 2 * KV_PAGE_SIZE,
     READS_AT_ONCE = 8, /* fewer disk reads wait for the end of the turn */
 };
 
@@ -81,10 +82,54 @@ static const uint8_t *admit(void *ctx, const struct kv_page *page)
     return NULL;
 }
 
+struct probing {
+    struct engine *engine;
+    uint64_t extent_max;
+    uint64_t bytes; /* that wait for the disk */
+};
+
+/* What is read ahead must still be in the page cache when it is needed. */
+static const uint8_t *admit_probed(void *ctx, const struct kv_page *page)
+{
+    struct probing *probing = ctx;
+    struct kv_page part = *page;
+    if (probing->bytes >= PROBE_BYTES_MAX) return NULL;
+    if (part.extent.size > probing->extent_max) part.extent.size = probing->extent_max;
+    const uint8_t *at = admit(probing->engine, &part);
+    if (at == NULL) probing->bytes += part.extent.size;
+    return at;
+}
+
+static uint64_t probe_store(
+    struct engine *engine, uint32_t tree, struct bytes from, uint64_t count, uint64_t extent_max)
+{
+    if (engine_reading(engine) != OK) return 0;
+    engine_watch_faults(engine);
+    if (!engine_is_cold(engine)) return 0;
+    struct probing probing = {.engine = engine, .extent_max = extent_max};
+    engine->prefetch.now_ns = engine_now_ns(engine);
+    engine->config.kv->probe(
+        engine->read, tree, from, count, &(struct kv_gate){admit_probed, &probing});
+    disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
+    return engine_prefetch(engine);
+}
+
+uint64_t engine_prefetch_walk(
+    struct engine *engine, uint32_t tree, struct bytes from, uint64_t count)
+{
+    return probe_store(engine, tree, from, count, UINT64_MAX);
+}
+
+uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct bytes key)
+{
+    return probe_store(engine, range, key, 1, KV_PAGE_SIZE);
+}
+
 /* Copies the values of keys that only the bottom store can have into the row cache. */
 static void load_rows(struct engine *engine, const struct prefetch_key *const *keys, size_t count)
 {
     struct kv_lookup lookups[KV_BATCH_MAX];
+    if (count == KV_BATCH_MAX) engine_watch_faults(engine); /* many more may follow */
     bool is_cold = engine_is_cold(engine);
     if (count < (is_cold ? 1 : 2) || engine_reading(engine) != OK) return;
     for (size_t i = 0; i < count; i++)

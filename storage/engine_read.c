@@ -10,6 +10,7 @@
 enum {
     EXPIRED_VISITS = 1000, /* keys that one call of engine_expired() looks at */
     EXPIRED_AGAIN_MS = 10000, /* until a key that was handed out is looked at again */
+    READS_AHEAD = 256, /* keys whose pages are requested together */
     SETTLE_NS = 2000000, /* of a turn, for finding out which keys are new */
 };
 
@@ -228,6 +229,19 @@ static int choose(struct engine_cursor *cursor)
     return winner;
 }
 
+/* A flushed bucket stays in the store until a checkpoint has removed it, and may be huge. */
+static enum err skip_stored_bucket(struct engine_cursor *cursor)
+{
+    struct memtable_entry *entry = &cursor->entry[STORE];
+    uint8_t next[2];
+    store_u16_be(next, (uint16_t)(load_u16_be(entry->key.at) + 1));
+    cursor->advance[STORE] = false;
+    if (load_u16_be(next) == 0) return load_store(cursor, ERR_NOT_FOUND);
+    return load_store(cursor,
+        cursor->engine->config.kv->cursor_seek(
+            cursor->store, bytes_of(next, sizeof next), &entry->key, &entry->value));
+}
+
 /* Nearly all of a large store: there is nothing in memory to merge with, and there will be nothing. */
 static enum err next_of_store(
     struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
@@ -252,7 +266,10 @@ enum err engine_cursor_next(
         int winner = choose(cursor);
         if (winner < 0) return ERR_NOT_FOUND;
         const struct memtable_entry *entry = &cursor->entry[winner];
-        if (entry->tombstone || hidden(cursor, winner, entry->key)) continue;
+        bool is_hidden = hidden(cursor, winner, entry->key);
+        if (is_hidden && winner == STORE && cursor->store_error == OK)
+            TRY(skip_stored_bucket(cursor));
+        if (entry->tombstone || is_hidden) continue;
         *key_out = entry->key;
         if (winner == STORE && cursor->store_error != OK) {
             damage_note(cursor->engine->damage, cursor->range, entry->key);
@@ -307,15 +324,46 @@ static bool exists_in(
     return engine->config.kv->has(engine->read, entry->range, entry->key, NULL) != ERR_NOT_FOUND;
 }
 
-/* False: the time of this turn is up, or the store cannot be read. */
+/* Starts the disk reads for the next unsettled entries. False: writers add entries faster than such waits settle them,
+ * so a count would never end, and the loop has to read in this turn. */
+static bool await_backlog(struct engine *engine, const struct memtable *memtable, uint64_t read)
+{
+    size_t backlog = memtable_backlog(memtable);
+    for (size_t i = 1; i < backlog && i < READS_AHEAD; i++) {
+        struct memtable_entry entry;
+        uint64_t next = memtable_backlog_at(memtable, i, &entry)
+            ? engine_prefetch_header(engine, entry.range, entry.key)
+            : 0;
+        if (next > read) read = next;
+    }
+    bool is_outrun = backlog < READS_AHEAD && engine->settle_wait.backlog != 0 &&
+        backlog >= engine->settle_wait.backlog &&
+        memtable_count(memtable) != engine->settle_wait.entries;
+    engine->settle_wait.read = is_outrun ? 0 : read;
+    engine->settle_wait.backlog = backlog;
+    engine->settle_wait.entries = memtable_count(memtable);
+    return !is_outrun;
+}
+
+uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out)
+{
+    *keys_out = engine->settle_wait.backlog;
+    return engine_has_read(engine, engine->settle_wait.read) ? 0 : engine->settle_wait.read;
+}
+
+/* False: the time of this turn is up, a disk read is under way, or the store cannot be read. */
 static bool settle(struct engine *engine, struct memtable *memtable, const struct memtable *older)
 {
     struct memtable_entry entry;
+    bool may_wait = true;
     while (memtable_unsettled(memtable, &entry)) {
+        if (!engine_has_read(engine, engine->settle_wait.read)) return false;
         uint64_t now = engine_now_ns(engine);
         if (engine->settle_until_ns == 0) engine->settle_until_ns = now + SETTLE_NS;
         bool late = now > engine->settle_until_ns;
-        if (late || engine_reading(engine) != OK) return false;
+        if ((late && may_wait) || engine_reading(engine) != OK) return false;
+        uint64_t read = may_wait ? engine_prefetch_header(engine, entry.range, entry.key) : 0;
+        if (read != 0 && (may_wait = await_backlog(engine, memtable, read))) return false;
         memtable_settle(memtable, &entry, exists_in(engine, older, &entry));
     }
     return true;
@@ -352,7 +400,10 @@ static int64_t count_range(const struct engine *engine, uint16_t range, uint16_t
 bool engine_settle(struct engine *engine)
 {
     struct memtable *active = engine->active.memtable, *sealed = engine->sealed.memtable;
-    return (sealed == NULL || settle(engine, sealed, NULL)) && settle(engine, active, sealed);
+    bool is_done =
+        (sealed == NULL || settle(engine, sealed, NULL)) && settle(engine, active, sealed);
+    if (is_done) engine->settle_wait.backlog = 0;
+    return is_done;
 }
 
 uint64_t engine_count(const struct engine *engine, uint16_t bucket)
@@ -414,30 +465,60 @@ static void expired_in_memory(struct expired_walk *walk, struct expiry_heap *hea
     }
 }
 
+static void resume_at(struct engine *engine, struct kv_expiry place)
+{
+    ASSERT(place.key.size <= sizeof engine->expiry_key);
+    place.key.at = memcpy(engine->expiry_key, place.key.at, place.key.size);
+    engine->expiry = place;
+}
+
+static void plan_restart(struct engine *engine)
+{
+    if (engine->expiry_restart_ns == 0)
+        engine->expiry_restart_ns = engine_now_ns(engine) + (uint64_t)EXPIRED_AGAIN_MS * 1000000u;
+}
+
+/* From the first key that is not in memory on, the walk only starts disk reads. The next call resumes at that key. */
 static bool expired_in_store(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
 {
     struct expired_walk *walk = ctx;
     struct engine *engine = walk->engine;
     if (walk->limit == 0 || walk->visits == 0) {
-        /* the next call goes on here */
-        engine->expiry = (struct kv_expiry){
-            .ms = expires_ms, .range = range, .key = bytes_of(engine->expiry_key, key.size)};
-        ASSERT(key.size <= sizeof engine->expiry_key);
-        memcpy(engine->expiry_key, key.at, key.size);
+        if (engine->expiry_read == 0) resume_at(engine, (struct kv_expiry){expires_ms, range, key});
         return false;
     }
     walk->visits--;
     struct value value;
+    if (range > engine->config.ranges) return true; /* the index has no checksums */
     if (find_in_memory(engine, range, key, &value) != MEMTABLE_MISS) return true;
+    if (engine->config.leads != NULL && !engine->config.leads(engine->config.ctx, range)) {
+        plan_restart(engine);
+        return true;
+    }
+    uint64_t read = engine_prefetch_header(engine, range, key);
+    if (read != 0 && engine->expiry_read == 0) {
+        resume_at(engine, (struct kv_expiry){expires_ms, range, key});
+        walk->visits = READS_AHEAD;
+    }
+    if (read > engine->expiry_read) engine->expiry_read = read;
+    if (engine->expiry_read != 0) return true;
     /* An entry may be left over: who replaced a damaged value could not know what entry it had. */
     int64_t stored_ms = 0;
     bool real = engine->config.kv->has(engine->read, range, key, &stored_ms) == OK &&
         stored_ms == expires_ms;
     if (!real) return true;
-    if (engine->expiry_restart_ns == 0)
-        engine->expiry_restart_ns = engine_now_ns(engine) + (uint64_t)EXPIRED_AGAIN_MS * 1000000u;
+    plan_restart(engine);
     hand_out_expired(walk, range, key);
     return true;
+}
+
+/* A walk that has reached the present needs a new page too seldom to look for one. */
+static uint64_t prefetch_index(struct engine *engine, struct kv_expiry from)
+{
+    uint8_t at[KV_KEY_HEAD];
+    if (from.key.size == 0) return 0;
+    return engine_prefetch_walk(
+        engine, KV_EXPIRY_INDEX, expiry_index_place(at, from), EXPIRED_VISITS + READS_AHEAD);
 }
 
 bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
@@ -456,6 +537,9 @@ bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
     if (engine->expiry_restart_ns != 0 && engine_now_ns(engine) >= engine->expiry_restart_ns)
         engine_expiry_restart(engine);
     struct kv_expiry from = engine->expiry;
+    if (!engine_has_read(engine, engine->expiry_read)) return true;
+    engine->expiry_read = prefetch_index(engine, from);
+    if (engine->expiry_read != 0) return true;
     engine->expiry = (struct kv_expiry){.ms = until + 1};
     enum err err = engine->config.kv->expired(engine->read, from, until, expired_in_store, &walk);
     /* the store itself says once that pages are unreadable */

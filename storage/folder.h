@@ -24,7 +24,7 @@ enum {
     FOLDER_FORMAT_STRINGS = 3,
     FOLDER_FORMAT_COLLECTIONS = 4,
     FOLDER_FORMAT_USERS = 5, /* it may have users, whose rights older programs would not heed */
-    FOLDER_FORMAT = 6, /* the folder may have records of protocol 6 */
+    FOLDER_FORMAT = 7, /* 6: it may have records of protocol 6; 7: and compressed values */
 };
 
 struct folder_identity {

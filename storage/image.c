@@ -8,7 +8,7 @@
 
 struct image {
     struct engine *engine;
-    struct kv_read *read; /* the store as of the seal; NULL: the checkpoint is not done */
+    struct undo_log *store; /* the store as of the seal; NULL: the checkpoint is not done */
     struct memtable *later; /* applied after the seal, up to the moment; NULL: not sealed yet */
     bool fixed;
     enum err failed;
@@ -19,8 +19,13 @@ struct image {
 static void on_checkpoint(void *ctx, enum err err)
 {
     struct image *image = ctx;
-    if (err == OK) err = image->engine->config.kv->read_begin(image->engine->kv, &image->read);
+    const struct engine_config *config = &image->engine->config;
+    const char *folder = config->background ? config->kv_folder : NULL;
+    if (err == OK)
+        err =
+            undo_log_open(config->kv, image->engine->kv, config->ranges + 1, folder, &image->store);
     if (err != OK) image->failed = err;
+    ASSERT_IF(err == OK, image->engine->sealed.memtable == NULL);
 }
 
 enum err image_open(struct engine *engine, struct image **image_out)
@@ -48,7 +53,7 @@ void image_close(struct image *image)
     ASSERT(engine->image == image);
     engine->image = NULL;
     engine_checkpoint_forget(engine, image);
-    if (image->read != NULL) engine->config.kv->read_end(image->read);
+    if (image->store != NULL) undo_log_close(image->store);
     if (image->later != NULL) memtable_free(image->later);
     free(image);
 }
@@ -56,12 +61,12 @@ void image_close(struct image *image)
 enum err image_state(const struct image *image)
 {
     if (image->failed != OK) return image->failed;
-    return image->read == NULL ? ERR_AGAIN : OK;
+    return image->store == NULL ? ERR_AGAIN : OK;
 }
 
 void image_fix(struct image *image)
 {
-    ASSERT(image->failed == OK && image->read != NULL && !image->fixed);
+    ASSERT(image->failed == OK && image->store != NULL && !image->fixed);
     image->fixed = true;
 }
 
@@ -73,11 +78,14 @@ bool image_has(const struct image *image, uint16_t range)
 
 uint64_t image_estimate(const struct image *image, uint16_t range)
 {
-    uint64_t sum = 0;
-    const struct kv_ops *ops = image->engine->config.kv;
-    if (ops->counts(image->read, range, kv_add_count, &sum) != OK) sum = 0;
+    uint64_t sum = undo_log_keys(image->store, range);
     uint64_t later = memtable_range_count(image->later, range);
     return sum > later ? sum : later; /* most of what is written again was there before */
+}
+
+struct undo_log *image_undo_log(const struct image *image)
+{
+    return image == NULL ? NULL : image->store;
 }
 
 /* ---- what the engine tells ---- */
@@ -103,6 +111,7 @@ void image_on_effect(struct image *image, const struct effect *effect, uint64_t 
 void image_on_install(struct image *image, uint16_t range)
 {
     if (!image->fixed) image->replaced[range] = true;
+    if (!image->replaced[range]) undo_log_pin(image->store);
 }
 
 /* ---- reading ---- */
@@ -111,10 +120,8 @@ enum err image_cursor_open(
     struct image *image, uint16_t range, struct bytes first, struct image_cursor *cursor_out)
 {
     ASSERT(image->fixed && image_has(image, range));
-    const struct kv_ops *ops = image->engine->config.kv;
-    struct image_cursor cursor = {.image = image, .range = range};
-    TRY(ops->cursor_open(image->read, range, &cursor.store));
-    cursor.found = ops->cursor_seek(cursor.store, first, &cursor.key, &cursor.value);
+    struct image_cursor cursor = {.image = image, .range = range, .taken = true};
+    TRY(undo_cursor_open(image->store, range, first, &cursor.store));
     memtable_seek(image->later, range, first, &cursor.later);
     *cursor_out = cursor;
     return OK;
@@ -122,7 +129,7 @@ enum err image_cursor_open(
 
 void image_cursor_close(struct image_cursor *cursor)
 {
-    cursor->image->engine->config.kv->cursor_close(cursor->store);
+    undo_cursor_close(cursor->store);
 }
 
 static bool is_cleared(const struct image_cursor *cursor)
@@ -133,10 +140,9 @@ static bool is_cleared(const struct image_cursor *cursor)
 enum err image_cursor_next(
     struct image_cursor *cursor, struct bytes *key_out, struct value *value_out)
 {
-    const struct kv_ops *ops = cursor->image->engine->config.kv;
     for (;;) {
         if (cursor->taken)
-            cursor->found = ops->cursor_next(cursor->store, &cursor->key, &cursor->value);
+            cursor->found = undo_cursor_next(cursor->store, &cursor->key, &cursor->value);
         cursor->taken = false;
         bool stored = cursor->found == OK || cursor->found == ERR_CORRUPT;
         if (!stored && cursor->found != ERR_NOT_FOUND) return cursor->found;

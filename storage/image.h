@@ -2,12 +2,13 @@
 #define STORAGE_IMAGE_H
 
 #include "storage/engine.h"
+#include "storage/undo_log.h"
 
 /* The data of all ranges as of one moment that the owner chooses, kept while the node goes on.
  *
  * The store alone knows no such moment: a checkpoint brings it to where the memtable was sealed, some time later. So an
  * image is the store as of one checkpoint, and beside it, in memory, what was applied from that seal up to the moment.
- * No write has to wait for this. Until image_close() the store's file grows by what is written meanwhile.
+ * No write has to wait for this. An undo log keeps the values that later checkpoints replace.
  *
  * Calls belong to the engine's owner unless said otherwise. */
 
@@ -29,6 +30,8 @@ enum err image_add_entry(
 bool image_has(const struct image *image, uint16_t range);
 /* About how many keys the range has in it; for showing progress. */
 uint64_t image_estimate(const struct image *image, uint16_t range);
+/* NULL without an image, or until its checkpoint is done. A reader pauses the log before it waits. */
+struct undo_log *image_undo_log(const struct image *image);
 /* At any time, while nobody reads it. */
 void image_close(struct image *image);
 
@@ -36,7 +39,7 @@ void image_close(struct image *image);
  * may be another than the owner's. */
 struct image_cursor {
     struct image *image;
-    void *store;
+    struct undo_cursor *store;
     struct memtable_cursor later;
     struct bytes key; /* the store's entry, if there is one */
     struct value value;

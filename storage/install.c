@@ -250,7 +250,9 @@ static enum err leave_room(const struct streams_config *config, const struct loa
     if (bytes == 0) return OK;
     uint64_t wanted = config->ops->growth(config->kv, 0, bytes) +
         atomic_load_explicit(config->promised, memory_order_relaxed);
-    return config->ops->reserve(config->kv, wanted) < wanted ? ERR_FULL : OK;
+    /* a smaller request would shrink the reserve that admission relies on */
+    uint64_t kept = atomic_load(config->reserved);
+    return config->ops->reserve(config->kv, wanted > kept ? wanted : kept) < wanted ? ERR_FULL : OK;
 }
 
 /* lock held, let go of meanwhile: one transaction for all that are ready */

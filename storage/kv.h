@@ -22,6 +22,8 @@
 /* A key of more bytes is long, and these are its head. */
 enum { KV_KEY_HEAD = 480 };
 
+struct buffer;
+struct compression;
 struct kv;
 struct kv_read; /* a read transaction: one consistent snapshot */
 struct kv_write; /* the write transaction */
@@ -39,6 +41,7 @@ struct kv_config {
 struct kv_stats {
     uint64_t file_bytes;
     uint64_t used_bytes; /* pages in use */
+    uint64_t saved_bytes; /* by compression */
     uint64_t
         disk_bytes; /* that the file takes: without its holes, and with what is reserved for it to grow */
     uint64_t spare_bytes; /* of these, what give_back() may find: free pages that have disk space */
@@ -56,12 +59,6 @@ struct kv_expiry {
     int64_t ms;
     uint16_t range;
     struct bytes key;
-};
-
-/* a bucket of a range that is to lose its keys */
-struct kv_clear {
-    uint16_t range;
-    uint16_t bucket;
 };
 
 /* Bytes of the store's file. */
@@ -103,11 +100,19 @@ struct kv_lookup {
 };
 enum { KV_BATCH_MAX = 16 };
 
+/* One key of kv_ops.read_ahead(). */
+struct kv_ahead {
+    struct bytes key;
+    bool removes;
+};
+enum { KV_AHEAD_MAX = 1024, KV_EXPIRY_INDEX = UINT16_MAX + 1 };
+
 struct kv_ops {
     const char *name;
     /* ERR_NOT_FOUND: there is none; ERR_GAP: it has all but the last range; ERR_MISMATCH: it is of a newer version */
     enum err (*open)(const struct kv_config *config, struct kv **kv_out);
     void (*close)(struct kv *kv);
+    struct compression *(*compression)(struct kv *kv);
 
     /* Every call may return ERR_UNREADABLE: a page is damaged or cannot be read. This does not say whether a key
      * exists. Other keys may still be read (perhaps from a newer snapshot); a cursor or write transaction that got
@@ -119,6 +124,8 @@ struct kv_ops {
     void (*read_reset)(struct kv_read *read);
     enum err (*read_renew)(struct kv_read *read);
     void (*read_end)(struct kv_read *read);
+    /* While this is on, compressed values are checked as usual, but are returned without bytes. */
+    void (*omit_compressed)(struct kv_read *read, bool omits);
 
     /* ERR_NOT_FOUND, ERR_CORRUPT (checksum), or the value, which borrows until read_reset() or read_end(). */
     enum err (*get)(
@@ -127,10 +134,18 @@ struct kv_ops {
      * that a key is absent. `gate` may be NULL. */
     void (*get_batch)(
         struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
+    /* Shows the gate the pages of about `count` entries from `from` on, as far as it admits those above them. `tree` is
+     * a range, or KV_EXPIRY_INDEX. */
+    void (*probe)(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
+        const struct kv_gate *gate);
     /* For a gate: touching this address would not wait for the disk, as far as is known. */
     bool (*is_in_memory)(const void *at);
     /* Starts to read the extent into the page cache; with `waits`, waits for that read. Any thread may call it. */
     void (*fetch)(const struct kv *kv, struct kv_extent extent, bool waits);
+    /* Starts the disk reads that writes of up to KV_AHEAD_MAX sorted keys will need, and may wait for some of them.
+     * `tree` is a range, or KV_EXPIRY_INDEX. */
+    void (*read_ahead)(
+        struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count);
     /* The store's file, opened with O_DIRECT; -1: the file system cannot do that. */
     int (*direct_file)(const struct kv *kv);
     /* Whether the calling thread has waited for the disk since the last call. */
@@ -151,7 +166,7 @@ struct kv_ops {
 
     /* Cursor over one range. seek: first key >= from. next: the one after. ERR_NOT_FOUND at the
      * end; ERR_CORRUPT: the value fails its checksum; the key and the version as stored are filled in, and the cursor
-     * can go on. The key borrows until the cursor moves or is closed, the value as that of get(). */
+     * can go on. Key and value borrow until the cursor moves or is closed. */
     enum err (*cursor_open)(struct kv_read *read, uint16_t range, void **cursor_out);
     enum err (*cursor_seek)(
         void *cursor, struct bytes from, struct bytes *key_out, struct value *value_out);
@@ -185,13 +200,16 @@ struct kv_ops {
     enum err (*write_begin)(struct kv *kv, struct kv_write **write_out);
     enum err (*put)(
         struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
+    /* The same for a result of compression_pack(). */
+    enum err (*put_packed)(
+        struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
     enum err (*del)(struct kv_write *write, uint16_t range, struct bytes key); /* absent is OK */
     /* Whether the key of the last put() or del() existed before. */
     bool (*replaced)(const struct kv_write *write);
-    /* First call of a transaction that clears buckets, with all of them, in order of bucket and range, each once: the
-     * index by expiry then loses their keys together, which is faster than one by one. Each must then be cleared
-     * completely. */
-    enum err (*clear_ahead)(struct kv_write *write, const struct kv_clear *clears, uint32_t count);
+    /* For the rest of the transaction, writes of keys that are not long leave the expiry index alone, and note its
+     * changes in this buffer (expiry_journal.h). change_expiry() makes such a change; a second time it does nothing. */
+    void (*defer_expiry)(struct kv_write *write, struct buffer *changes);
+    enum err (*change_expiry)(struct kv_write *write, struct kv_expiry expiry, bool adds);
     /* Removes up to `limit` keys of a bucket in a range; *done_out: none is left. */
     enum err (*clear)(
         struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);
@@ -199,13 +217,14 @@ struct kv_ops {
      * keys; *done_out: nothing is left. */
     enum err (*range_reset)(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
     enum err (*meta_put)(struct kv_write *write, const char *name, struct bytes value);
+    enum err (*meta_del)(struct kv_write *write, const char *name); /* absent is OK */
     enum err (*commit)(struct kv_write *write);
     void (*abort)(struct kv_write *write);
 
     void (*stats)(struct kv *kv, struct kv_stats *stats_out);
     /* Disk space is reserved in advance, so that accepted writes reach the store even if other programs fill the disk.
-     * growth(): the most bytes by which `entries` entries of `bytes` bytes in all can make the store grow. Any thread,
-     * cheap. */
+     * growth(): the bytes to reserve for `entries` entries of `bytes` bytes in all. That is the worst case, unless the
+     * disk has far more free space than that. Any thread, cheap. */
     uint64_t (*growth)(const struct kv *kv, uint64_t entries, uint64_t bytes);
     /* Reserves disk space until the store can grow by `wanted` bytes. Returns the bytes by which it certainly can:
      * fewer if the disk has no more. Any thread. Both are NULL if space does not matter. */
@@ -240,7 +259,7 @@ static inline void kv_add_count(void *sum, uint16_t bucket, uint64_t count)
 
 /* The stored form of a value (docs/formats/store.md):
  *   u32 crc32c over (u16 range, key, everything after this field) | u8 flags | u8 options |
- *   u48 version | [i64 expires_ms, if bit 0 of options] | bytes
+ *   u48 version | [i64 expires_ms, if bit 0 of options] | bytes, compressed if bit 1
  * Shared by kv implementations, so that both check the same thing. Versions are below 2^48.
  * kv_value_encode() writes kv_value_size() bytes to `at`. */
 size_t kv_value_size(const struct value *value);

@@ -4,7 +4,9 @@
 #include <stdio.h>
 
 #include "base/text.h"
+#include "storage/compression.h"
 #include "storage/effect.h"
+#include "storage/expiry_journal.h"
 
 /* The sum of a range shows that an entry is missing, old or there twice; it does not show that a search
  * would miss one because a branch page leads to the wrong leaf. So the first and the last key of each leaf are
@@ -220,11 +222,22 @@ static void walk_expiry(struct walk *walk)
 enum err kv_check(struct kv_check *check)
 {
     struct walk walk = {.check = check};
+    uint32_t dictionaries = compression_damage(check->ops->compression(check->kv));
+    if (dictionaries > 0)
+        found(check, false,
+            "compression dictionaries with a damaged copy: %u; a node repairs those whose other "
+            "copy is sound",
+            dictionaries);
+    check->ops->omit_compressed(check->read, check->visit == NULL);
     for (uint32_t range = 0; range <= check->ranges && !walk.stopped; range++) {
         go_on(&walk, range);
         if (!walk.stopped) walk_range(&walk, (uint16_t)range);
     }
-    if (!walk.stopped && check->expiry) walk_expiry(&walk);
+    check->ops->omit_compressed(check->read, true);
+    /* after a crash in a checkpoint, the index is exact only once a node has applied its journal */
+    if (!walk.stopped && check->expiry && !expiry_journal_exists(check->ops, check->read))
+        walk_expiry(&walk);
+    check->ops->omit_compressed(check->read, false);
     check->complete = !walk.stopped;
     if (check->findings > KV_CHECK_FINDINGS_MAX) {
         uint64_t more = check->findings - KV_CHECK_FINDINGS_MAX;

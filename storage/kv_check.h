@@ -11,6 +11,7 @@
 
 struct kv_check {
     const struct kv_ops *ops;
+    struct kv *kv;
     struct kv_read *read;
     uint32_t ranges; /* highest range id */
     bool expiry; /* the index by expiry, too */

@@ -52,6 +52,7 @@ struct cursor {
     MDB_val key; /* of the last one that was read; of size 0: none */
     uint8_t name[KEY_NAME_MAX]; /* that is looked for, among long keys */
     size_t skim; /* values that are larger are not read; 0: all are */
+    struct buffer plain; /* the value that it stands on, if that is compressed */
     struct lmdb_walk walk;
     struct lmdb_long_walk *long_walk; /* NULL: it has met no long key yet */
     bool in_long; /* it stands on the key of that walk, and `key` on some name with its head */
@@ -261,6 +262,7 @@ static enum err lmdb_read_begin(struct kv *kv, struct kv_read **read_out)
     struct kv_read *read = calloc(1, sizeof *read + kv->range_count * sizeof *read->roots);
     if (read == NULL) return ERR_NOMEM;
     read->kv = kv;
+    read->decompressor.values.folder = kv->folder;
     snapshot_enter(kv);
     int code = lmdb_txn_begin(kv->env, &read->txn);
     if (code != MDB_SUCCESS) {
@@ -288,6 +290,7 @@ static void lmdb_read_reset(struct kv_read *read)
     forget_spoiled(read);
     mdb_txn_reset(read->txn);
     read->active = false;
+    value_arena_reset(&read->decompressor.values);
     read->pages.map = NULL; /* it may move now */
     snapshot_leave(read->kv);
 }
@@ -311,7 +314,13 @@ static void lmdb_read_end(struct kv_read *read)
     forget_spoiled(read);
     mdb_txn_abort(read->txn);
     if (read->active) snapshot_leave(read->kv);
+    decompressor_deinit(&read->decompressor);
     free(read);
+}
+
+static void lmdb_omit_compressed(struct kv_read *read, bool omits)
+{
+    read->decompressor.is_off = omits;
 }
 
 /* The transaction has met a bad page: what is asked next is read in another. Without one (no room for readers) the
@@ -372,7 +381,8 @@ static enum err lmdb_get(
     MDB_val name = val_of(lmdb_name(key, at)), stored;
     int code = lmdb_entry_get(read->txn, read->kv->ranges[range], &name, &stored);
     if (code != MDB_SUCCESS) return read_result(read, range, code);
-    return lmdb_decode(range, bytes_of_val(name), stored, value_out);
+    TRY(lmdb_decode(range, bytes_of_val(name), stored, value_out));
+    return lmdb_unpack(read, NULL, value_out);
 }
 
 static enum err lmdb_has(
@@ -456,7 +466,11 @@ static enum err meta_read(
     if (stored.mv_size < META_FRONT || stored.mv_size > META_MAX) return ERR_CORRUPT;
     struct bytes value =
         bytes_of((const uint8_t *)stored.mv_data + META_FRONT, stored.mv_size - META_FRONT);
-    if (load_u32(stored.mv_data) != lmdb_meta_checksum(name, value)) return ERR_CORRUPT;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return ERR_CORRUPT;
+    bool is_sound = load_u32(stored.mv_data) == lmdb_meta_checksum(name, value);
+    fault_guard_end(&guard);
+    if (!is_sound) return ERR_CORRUPT;
     *value_out = value;
     return OK;
 }
@@ -480,6 +494,14 @@ enum err lmdb_sum_read(MDB_txn *txn, const struct kv *kv, uint16_t range, uint64
     if (err == OK && value.size != sizeof *sum_out) err = ERR_CORRUPT;
     if (err == OK) *sum_out = load_u64(value.at);
     return err;
+}
+
+uint64_t lmdb_saved_read(MDB_txn *txn, const struct kv *kv, uint16_t range)
+{
+    char name[32];
+    struct bytes value = {0};
+    snprintf(name, sizeof name, SAVED_FORMAT, (unsigned)range);
+    return meta_read(txn, kv, name, &value) == OK && value.size == 8 ? load_u64(value.at) : 0;
 }
 
 static enum err lmdb_sum(struct kv_read *read, uint16_t range, uint64_t *sum_out)
@@ -540,12 +562,13 @@ static enum err cursor_failed(struct cursor *cursor, int code)
 }
 
 static inline __attribute__((always_inline)) enum err read_value(
-    const struct cursor *cursor, struct bytes name, MDB_val stored, struct value *value_out)
+    struct cursor *cursor, struct bytes name, MDB_val stored, struct value *value_out)
 {
     struct bytes bytes = bytes_of_val(stored);
     bool whole = cursor->skim == 0 || bytes.size <= cursor->skim;
     if (whole) value_ahead(stored);
     enum err err = whole ? kv_value_decode(cursor->range, name, bytes, value_out) : OK;
+    if (whole && err == OK) err = lmdb_unpack(cursor->read, &cursor->plain, value_out);
     if (!whole || err != OK) /* the front is on the value's first page */
         *value_out = (struct value){
             .version = kv_value_version(bytes), .expires_ms = whole ? 0 : kv_value_expires(bytes)};
@@ -670,6 +693,7 @@ static void lmdb_cursor_close(void *ctx)
     mdb_cursor_close(cursor->lmdb);
     if (cursor->long_walk != NULL) mdb_cursor_close(cursor->long_walk->pieces);
     free(cursor->long_walk);
+    buffer_deinit(&cursor->plain);
     free(cursor);
 }
 
@@ -914,7 +938,7 @@ static void lmdb_close(struct kv *kv)
 {
     if (kv == NULL) return;
     ASSERT(atomic_load(&kv->active) == 0);
-    lmdb_pages_deinit(&kv->pages);
+    compression_close(kv->compression);
     if (kv->env != NULL) mdb_env_close(kv->env);
     if (kv->folder_fd >= 0) close(kv->folder_fd);
     if (kv->direct_file >= 0) close(kv->direct_file);
@@ -957,10 +981,12 @@ static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)
         /* slots of processes that died; on failure they only cost file space */
         int dead = 0;
         (void)mdb_reader_check(kv->env, &dead);
-        (void)mdb_env_get_fd(kv->env, &kv->pages.file); /* an open environment has one */
+        (void)mdb_env_get_fd(kv->env, &kv->file); /* an open environment has one */
         kv->direct_file = openat(kv->folder_fd, "data.mdb", O_RDONLY | O_DIRECT | O_CLOEXEC);
         err = databases_open(kv, config->grows && !config->read_only);
     }
+    if (err == OK)
+        err = compression_open(&kv_lmdb, kv, COMPRESSION_DICTIONARY_SIZE, &kv->compression);
     if (err == OK && config->create && !config->read_only) err = sync_names(kv);
     if (err != OK) {
         lmdb_close(kv);
@@ -970,100 +996,27 @@ static enum err lmdb_open(const struct kv_config *config, struct kv **kv_out)
     return OK;
 }
 
-/* ---- stats */
-
-/* The next list of free pages, after that of transaction *txn; its length comes first. false at the end. */
-static bool free_next(MDB_cursor *cursor, uint64_t *txn, uint64_t *pages_out)
+static struct compression *lmdb_compression(struct kv *kv)
 {
-    struct fault_guard guard;
-    if (FAULT_CAUGHT(&guard)) return false;
-    MDB_val key, list;
-    bool more = mdb_cursor_get(cursor, &key, &list, MDB_NEXT) == MDB_SUCCESS &&
-        key.mv_size == sizeof *txn && list.mv_size >= sizeof *pages_out;
-    if (more) {
-        uint64_t next = load_u64(key.mv_data);
-        *pages_out = load_u64(list.mv_data);
-        more = next > *txn;
-        *txn = next;
-    }
-    fault_guard_end(&guard);
-    return more;
-}
-
-static uint64_t free_pages(MDB_txn *txn)
-{
-    MDB_cursor *cursor;
-    uint64_t total = 0, id = 0, pages;
-    if (lmdb_cursor_new(txn, FREE_LISTS, &cursor) != MDB_SUCCESS) return 0;
-    while (free_next(cursor, &id, &pages))
-        total += pages;
-    mdb_cursor_close(cursor);
-    return total;
-}
-
-uint64_t lmdb_free_bytes(struct kv *kv)
-{
-    struct kv_read *read;
-    if (lmdb_read_begin(kv, &read) != OK) return 0;
-    uint64_t pages = free_pages(read->txn);
-    lmdb_read_end(read);
-    return pages * 4096;
-}
-
-bool lmdb_range_stat(struct kv_read *read, uint32_t range, MDB_stat *stat_out)
-{
-    struct fault_guard guard;
-    if (FAULT_CAUGHT(&guard)) return false;
-    int code = mdb_stat(read->txn, read->kv->ranges[range], stat_out);
-    fault_guard_end(&guard);
-    return code == MDB_SUCCESS;
-}
-
-static void lmdb_stats(struct kv *kv, struct kv_stats *stats_out)
-{
-    *stats_out = (struct kv_stats){0};
-    for (uint32_t i = 0; i < kv->range_count + OTHERS; i++)
-        stats_out->unreadable += atomic_load(&kv->unreadable[i]);
-    struct stat file;
-    if (fstatat(kv->folder_fd, FAULT_FILE, &file, 0) == 0) {
-        stats_out->file_bytes = (uint64_t)file.st_size;
-        stats_out->disk_bytes = (uint64_t)file.st_blocks * 512;
-    }
-    struct kv_read *read;
-    if (lmdb_read_begin(kv, &read) != OK) return;
-    MDB_envinfo info;
-    mdb_env_info(kv->env, &info);
-    stats_out->map_bytes = info.me_mapsize;
-    stats_out->readers = info.me_numreaders;
-    uint64_t page = 4096;
-    for (uint32_t range = 0; range < kv->range_count; range++) {
-        MDB_stat stat;
-        if (!lmdb_range_stat(read, range, &stat)) continue;
-        page = stat.ms_psize;
-        stats_out->entries += stat.ms_entries;
-        if (stat.ms_depth > stats_out->depth) stats_out->depth = stat.ms_depth;
-    }
-    uint64_t pages = info.me_last_pgno + 1;
-    uint64_t unused = free_pages(read->txn);
-    stats_out->used_bytes = (pages > unused ? pages - unused : 0) * page;
-    uint64_t needed = stats_out->used_bytes + atomic_load(&kv->ahead);
-    if (stats_out->disk_bytes > needed) stats_out->spare_bytes = stats_out->disk_bytes - needed;
-    if (stats_out->spare_bytes > unused * page) stats_out->spare_bytes = unused * page;
-    lmdb_read_end(read);
+    return kv->compression;
 }
 
 const struct kv_ops kv_lmdb = {
     .name = "lmdb",
     .open = lmdb_open,
     .close = lmdb_close,
+    .compression = lmdb_compression,
     .read_begin = lmdb_read_begin,
     .read_reset = lmdb_read_reset,
     .read_renew = lmdb_read_renew,
     .read_end = lmdb_read_end,
+    .omit_compressed = lmdb_omit_compressed,
     .get = lmdb_get,
     .get_batch = lmdb_get_batch,
+    .probe = lmdb_probe,
     .is_in_memory = lmdb_is_in_memory,
     .fetch = lmdb_fetch,
+    .read_ahead = lmdb_read_ahead,
     .direct_file = lmdb_direct_file,
     .has_waited = lmdb_has_waited,
     .has = lmdb_has,
@@ -1081,12 +1034,15 @@ const struct kv_ops kv_lmdb = {
     .expired = lmdb_expired,
     .write_begin = lmdb_write_begin,
     .put = lmdb_put,
+    .put_packed = lmdb_put_packed,
     .del = lmdb_del,
     .replaced = lmdb_replaced,
-    .clear_ahead = lmdb_clear_ahead,
+    .defer_expiry = lmdb_defer_expiry,
+    .change_expiry = lmdb_change_expiry,
     .clear = lmdb_clear,
     .range_reset = lmdb_range_reset,
     .meta_put = lmdb_meta_put,
+    .meta_del = lmdb_meta_del,
     .commit = lmdb_commit,
     .abort = lmdb_abort,
     .stats = lmdb_stats,

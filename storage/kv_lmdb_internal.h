@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "base/array.h"
+#include "storage/compression.h"
 #include "storage/fault.h"
 #include "storage/kv.h"
 #include "storage/lmdb_pages.h"
@@ -30,6 +31,7 @@ enum {
     FREE_LISTS = 0, /* the MDB_dbi of LMDB's lists of free pages */
 };
 #define SUM_FORMAT "sum/%05u"
+#define SAVED_FORMAT "saved/%05u"
 /* In the store's folder: the last process ended because of damage, and this says where. */
 #define MARK_FILE "damaged"
 #define GIB (UINT64_C(1) << 30)
@@ -44,12 +46,13 @@ struct range_write {
     size_t last_size; /* at least as great as the last key of the range; 0: the range is empty */
     uint8_t last[KEY_NAME_MAX];
     uint64_t sum; /* of the range, as it will be committed */
+    int64_t saved; /* by compression, likewise */
+    bool has_saved; /* the store has that number */
     bool sum_changed;
     bool sum_lost; /* a damaged value went, and nobody knows what it had added: count anew */
     uint16_t bucket; /* the bucket that `keys` is about: neighbours in key order share it */
     int64_t keys; /* came and went, not yet in kv_write.changes */
     int64_t expiring; /* the same of keys that expire */
-    uint64_t leaving; /* keys of buckets that were announced to be cleared */
 };
 
 struct count_change {
@@ -67,8 +70,8 @@ struct kv_write {
     enum err failed; /* why it is gone */
     MDB_cursor *expiry;
     MDB_cursor *pieces;
+    struct buffer *deferred; /* kv_ops.defer_expiry(); NULL: the index is changed at once */
     bool replaced; /* by the last put or del */
-    bool swept; /* the index has nothing of the buckets that are cleared */
     struct lmdb_tree others[OTHERS]; /* as range_write.tree */
     struct range_write **ranges; /* by id; allocated at first use, kept */
     uint16_t *touched; /* ids of the ranges with a cursor */
@@ -86,9 +89,10 @@ struct kv {
     MDB_dbi main; /* LMDB's own: a record for each of the others */
     MDB_dbi *ranges;
     struct lmdb_pages pages; /* for the write transaction */
+    struct compression *compression;
     uint32_t range_count;
     bool read_only;
-    int folder_fd, direct_file;
+    int folder_fd, file, direct_file;
     char *folder;
     atomic_bool condemned;
     atomic_bool *
@@ -107,6 +111,7 @@ struct kv {
     uint64_t room; /* what reserve() said last */
     _Atomic uint64_t size; /* of all pages, when room was last reserved */
     _Atomic uint64_t ahead; /* blocks that the file had behind its end then */
+    _Atomic uint64_t available; /* those, and the free space of the disk then */
 
     atomic_int active; /* snapshots in use; -1 while the map moves */
     atomic_bool grow_waits;
@@ -126,6 +131,7 @@ struct kv_read {
     MDB_txn *
         spoiled; /* the first of this snapshot, if a bad page was met in it: holds what was borrowed */
     bool active;
+    struct decompressor decompressor;
     long waits; /* of the thread, at the last lmdb_has_waited() */
     struct lmdb_pages pages; /* for lmdb_get_batch(); without a map: not known for this snapshot */
     struct lmdb_root roots[]; /* by range: as lmdb_get_batch() found them last */
@@ -140,6 +146,14 @@ static inline MDB_val val_of(struct bytes bytes)
 static inline struct bytes bytes_of_val(MDB_val val)
 {
     return bytes_of(val.mv_data, val.mv_size);
+}
+
+/* Makes a value plain that has passed its checksum; as compression_unpack(). */
+static inline enum err lmdb_unpack(
+    struct kv_read *read, struct buffer *scratch, struct value *value)
+{
+    if (!value->is_compressed) return OK;
+    return compression_unpack(read->kv->compression, &read->decompressor, scratch, value);
 }
 
 /* LMDB's or the system's error as ours. */
@@ -164,6 +178,8 @@ enum err lmdb_decode(uint16_t range, struct bytes key, MDB_val stored, struct va
 int lmdb_count_get(
     MDB_txn *txn, const struct kv *kv, uint16_t range, const uint16_t *bucket, uint64_t *count_out);
 enum err lmdb_sum_read(MDB_txn *txn, const struct kv *kv, uint16_t range, uint64_t *sum_out);
+/* Bytes that compression saves in a range. It serves only estimates, so a damaged record counts as 0. */
+uint64_t lmdb_saved_read(MDB_txn *txn, const struct kv *kv, uint16_t range);
 /* The keys of records in the databases of counts and of expiry (docs/formats/store.md), written to `at`;
  * expiry.key is a name. */
 MDB_val lmdb_count_name(uint8_t at[COUNT_NAME], uint16_t range, const uint16_t *bucket);
@@ -185,8 +201,11 @@ void lmdb_walk_on(
 /* kv_ops of the same names */
 void lmdb_get_batch(
     struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
+void lmdb_read_ahead(
+    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count);
+void lmdb_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
+    const struct kv_gate *gate);
 int lmdb_direct_file(const struct kv *kv);
-bool lmdb_is_in_memory(const void *at);
 void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits);
 bool lmdb_has_waited(struct kv_read *read);
 /* kv_ops.behind */
@@ -254,13 +273,17 @@ static inline struct bytes lmdb_name(struct bytes key, uint8_t at[KEY_NAME_MAX])
 enum err lmdb_write_begin(struct kv *kv, struct kv_write **write_out);
 enum err lmdb_put(
     struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
+enum err lmdb_put_packed(
+    struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
 enum err lmdb_del(struct kv_write *write, uint16_t range, struct bytes key);
 bool lmdb_replaced(const struct kv_write *write);
-enum err lmdb_clear_ahead(struct kv_write *write, const struct kv_clear *clears, uint32_t count);
 enum err lmdb_clear(
     struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);
 enum err lmdb_range_reset(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
 enum err lmdb_meta_put(struct kv_write *write, const char *name, struct bytes value);
+enum err lmdb_meta_del(struct kv_write *write, const char *name);
+void lmdb_defer_expiry(struct kv_write *write, struct buffer *changes);
+enum err lmdb_change_expiry(struct kv_write *write, struct kv_expiry expiry, bool adds);
 enum err lmdb_commit(struct kv_write *write);
 void lmdb_abort(struct kv_write *write);
 bool lmdb_is_condemned(const struct kv *kv);
@@ -269,14 +292,11 @@ uint64_t lmdb_disk_free(const struct kv *kv);
 /* Allocates the first page of the lock file, which LMDB writes through a map, where a full disk raises SIGBUS. The
  * only error is ERR_FULL: LMDB reports all others itself. */
 enum err lmdb_allocate_lock_file(const struct kv *kv) MUST_CHECK;
-/* Of pages that are on LMDB's lists of free ones. */
-uint64_t lmdb_free_bytes(struct kv *kv);
 /* kv_ops of the same names, in kv_lmdb_space.c */
 uint64_t lmdb_growth(const struct kv *kv, uint64_t entries, uint64_t bytes);
 uint64_t lmdb_reserve(struct kv *kv, uint64_t wanted);
 enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t *given_out);
-/* False: the record of the range's database cannot be read. */
-bool lmdb_range_stat(struct kv_read *read, uint32_t range, MDB_stat *stat_out);
+void lmdb_stats(struct kv *kv, struct kv_stats *stats_out);
 enum err lmdb_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out);
 /* The file can get no more blocks, whether the disk is full or a quota is used up. kv->writer is held. */
 bool lmdb_lacks_blocks(struct kv *kv);

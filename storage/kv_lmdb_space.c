@@ -29,6 +29,7 @@ enum {
     FRONT_PAGES = 4096, /* of those that LMDB takes next: they keep their blocks */
     RUN_LEAST = 4, /* pages: a smaller hole is not worth its place in the file's map */
     MOVE_PAGES = 64, /* at a time: others wait for what comes free, and may be faster */
+    SURPLUS_MAX = 64 << 20, /* of the reserve, beyond twice what is wanted */
     LEND_LEAST = 1 << 20,
     LEND_MOST =
         32 << 20, /* free on the disk: with more the log would make another slot, and keep it */
@@ -156,7 +157,7 @@ static uint64_t pages_end(const struct kv *kv)
 static uint64_t blocks_of(const struct kv *kv)
 {
     struct stat status;
-    return fstat(kv->pages.file, &status) == 0 ? (uint64_t)status.st_blocks * 512 : 0;
+    return fstat(kv->file, &status) == 0 ? (uint64_t)status.st_blocks * 512 : 0;
 }
 
 /* OK or the system's error. */
@@ -165,7 +166,7 @@ static enum err change_blocks(const struct kv *kv, int how, uint64_t page, uint6
     int done;
     do {
         done = fallocate(
-            kv->pages.file, how | FALLOC_FL_KEEP_SIZE, (off_t)(page * PAGE), (off_t)(count * PAGE));
+            kv->file, how | FALLOC_FL_KEEP_SIZE, (off_t)(page * PAGE), (off_t)(count * PAGE));
     } while (done != 0 && errno == EINTR);
     if (done == 0) return OK;
     return errno == EOPNOTSUPP || errno == ENOSYS ? ERR_UNSUPPORTED : err_from_errno(errno);
@@ -181,8 +182,7 @@ uint64_t lmdb_disk_free(const struct kv *kv)
  * rid of all behind it, and before that it may have to get longer. */
 static void cut_ahead(struct kv *kv, uint64_t end)
 {
-    if (ftruncate(kv->pages.file, (off_t)end) != 0 || ftruncate(kv->pages.file, (off_t)end) != 0)
-        return;
+    if (ftruncate(kv->file, (off_t)end) != 0 || ftruncate(kv->file, (off_t)end) != 0) return;
     if (kv->reserved > end) kv->reserved = end;
 }
 
@@ -212,15 +212,102 @@ enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t 
     return err;
 }
 
+/* ---- stats */
+
+/* The next list of free pages, after that of transaction *txn; its length comes first. false at the end. */
+static bool free_next(MDB_cursor *cursor, uint64_t *txn, uint64_t *pages_out)
+{
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return false;
+    MDB_val key, list;
+    bool more = mdb_cursor_get(cursor, &key, &list, MDB_NEXT) == MDB_SUCCESS &&
+        key.mv_size == sizeof *txn && list.mv_size >= sizeof *pages_out;
+    if (more) {
+        uint64_t next = load_u64(key.mv_data);
+        *pages_out = load_u64(list.mv_data);
+        more = next > *txn;
+        *txn = next;
+    }
+    fault_guard_end(&guard);
+    return more;
+}
+
+static uint64_t free_pages(MDB_txn *txn)
+{
+    MDB_cursor *cursor;
+    uint64_t total = 0, id = 0, pages;
+    if (lmdb_cursor_new(txn, FREE_LISTS, &cursor) != MDB_SUCCESS) return 0;
+    while (free_next(cursor, &id, &pages))
+        total += pages;
+    mdb_cursor_close(cursor);
+    return total;
+}
+
+static uint64_t lmdb_free_bytes(struct kv *kv)
+{
+    struct kv_read *read;
+    if (kv_lmdb.read_begin(kv, &read) != OK) return 0;
+    uint64_t pages = free_pages(read->txn);
+    kv_lmdb.read_end(read);
+    return pages * 4096;
+}
+
+static bool lmdb_range_stat(struct kv_read *read, uint32_t range, MDB_stat *stat_out)
+{
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return false;
+    int code = mdb_stat(read->txn, read->kv->ranges[range], stat_out);
+    fault_guard_end(&guard);
+    return code == MDB_SUCCESS;
+}
+
+void lmdb_stats(struct kv *kv, struct kv_stats *stats_out)
+{
+    *stats_out = (struct kv_stats){0};
+    for (uint32_t i = 0; i < kv->range_count + OTHERS; i++)
+        stats_out->unreadable += atomic_load(&kv->unreadable[i]);
+    struct stat file;
+    if (fstatat(kv->folder_fd, FAULT_FILE, &file, 0) == 0) {
+        stats_out->file_bytes = (uint64_t)file.st_size;
+        stats_out->disk_bytes = (uint64_t)file.st_blocks * 512;
+    }
+    struct kv_read *read;
+    if (kv_lmdb.read_begin(kv, &read) != OK) return;
+    MDB_envinfo info;
+    mdb_env_info(kv->env, &info);
+    stats_out->map_bytes = info.me_mapsize;
+    stats_out->readers = info.me_numreaders;
+    uint64_t page = 4096;
+    for (uint32_t range = 0; range < kv->range_count; range++) {
+        MDB_stat stat;
+        if (!lmdb_range_stat(read, range, &stat)) continue;
+        page = stat.ms_psize;
+        stats_out->entries += stat.ms_entries;
+        if (stat.ms_entries > 0)
+            stats_out->saved_bytes += lmdb_saved_read(read->txn, kv, (uint16_t)range);
+        if (stat.ms_depth > stats_out->depth) stats_out->depth = stat.ms_depth;
+    }
+    uint64_t pages = info.me_last_pgno + 1;
+    uint64_t unused = free_pages(read->txn);
+    stats_out->used_bytes = (pages > unused ? pages - unused : 0) * page;
+    uint64_t needed = stats_out->used_bytes + atomic_load(&kv->ahead);
+    if (stats_out->disk_bytes > needed) stats_out->spare_bytes = stats_out->disk_bytes - needed;
+    if (stats_out->spare_bytes > unused * page) stats_out->spare_bytes = unused * page;
+    kv_lmdb.read_end(read);
+}
+
 /* ---- room */
 
 /* Per entry the page it splits, which a store that was loaded in order has full; of its own bytes, half empty pages.
- * A transaction writes new copies of all it touches before the older ones come free, and lists those. */
+ * A transaction writes new copies of all it touches before the older ones come free, and lists those. The splits
+ * would double a large file and seldom happen, so they are reserved only when the disk begins to fill. */
 uint64_t lmdb_growth(const struct kv *kv, uint64_t entries, uint64_t bytes)
 {
     enum { COPIES = 8 << 20, LISTED = 256 };
     uint64_t size = atomic_load_explicit(&kv->size, memory_order_relaxed);
     uint64_t splits = entries < size / PAGE ? entries * PAGE : size;
+    if (atomic_load_explicit(&kv->available, memory_order_relaxed) > 2 * (bytes + splits) + PLENTY)
+        splits = 0;
     return 2 * bytes + splits + size / LISTED + COPIES;
 }
 
@@ -256,7 +343,7 @@ static bool spare_find(struct kv *kv, struct spare *spare)
     }
     while (spare->end == spare->from) {
         if (!run_before(spare)) return false;
-        off_t data = lseek(kv->pages.file, (off_t)(spare->from * PAGE), SEEK_DATA);
+        off_t data = lseek(kv->file, (off_t)(spare->from * PAGE), SEEK_DATA);
         if (data < 0 || data >= (off_t)(spare->end * PAGE)) spare->end = spare->from;
     }
     return true;
@@ -332,7 +419,13 @@ static uint64_t reserve(struct kv *kv, uint64_t wanted)
 {
     uint64_t end = pages_end(kv);
     atomic_store_explicit(&kv->size, end, memory_order_relaxed);
+    uint64_t disk_free = lmdb_disk_free(kv);
+    /* after a start, the size of the reserve is not known */
+    bool has_surplus = kv->reserved == 0 ? blocks_of(kv) > end + SURPLUS_MAX
+                                         : kv->reserved > end + 2 * wanted + SURPLUS_MAX;
+    if (has_surplus && disk_free >= PLENTY) cut_ahead(kv, end);
     if (kv->reserved < end) kv->reserved = end;
+    atomic_store_explicit(&kv->available, disk_free + kv->reserved - end, memory_order_relaxed);
     uint64_t kept = lmdb_growth(kv, 0, 0);
     take_ahead(kv, end + (wanted > kept ? wanted : kept));
     if (kv->reserved < end + kept) move_ahead(kv, end + kept);
@@ -405,7 +498,8 @@ enum err lmdb_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out)
 {
     MDB_stat stat;
     if (!lmdb_range_stat(read, range, &stat)) return ERR_UNREADABLE;
-    *bytes_out = (uint64_t)(stat.ms_leaf_pages + stat.ms_overflow_pages) * stat.ms_psize;
+    *bytes_out = (uint64_t)(stat.ms_leaf_pages + stat.ms_overflow_pages) * stat.ms_psize +
+        lmdb_saved_read(read->txn, read->kv, range);
     return OK;
 }
 

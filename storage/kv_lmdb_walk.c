@@ -1,6 +1,4 @@
 #define _GNU_SOURCE
-#include <fcntl.h>
-#include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -16,27 +14,24 @@
  * LMDB has no call to search for several keys at once either, so a batch of lookups reads the pages in the same way. */
 
 enum {
-    PAGE = 4096,
     AHEAD_FIRST = 8, /* leaves */
     AHEAD_MAX = 128,
     REST_FIRST = 2, /* leaves between two questions whether the walk has waited */
     REST_MAX = 32,
-    LOOKS = 4,
-    PIECE = 32, /* leaves; of a longer piece the system may read only the begin */
 };
 
-/* The tree of a range as this snapshot has it, and the pages that it is on. Within a guarded section. */
-static int tree_of(MDB_txn *txn, const struct kv *kv, uint16_t range, struct lmdb_pages *pages_out,
+/* A range or KV_EXPIRY_INDEX as this snapshot has it, and the pages that it is on. Within a guarded section. */
+static int tree_of(MDB_txn *txn, const struct kv *kv, uint32_t tree, struct lmdb_pages *pages_out,
     struct lmdb_tree *tree_out)
 {
     char text[16];
-    lmdb_database_name(kv, range, text);
+    lmdb_database_name(kv, tree == KV_EXPIRY_INDEX ? kv->range_count + OTHER_EXPIRY : tree, text);
     MDB_val name = val_of(bytes_of_text(text)), record;
     int code = mdb_get(txn, kv->main, &name, &record);
     if (code != MDB_SUCCESS) return code;
     MDB_envinfo info;
     mdb_env_info(kv->env, &info);
-    lmdb_pages_around(record.mv_data, info.me_last_pgno, pages_out);
+    lmdb_pages_around(kv->file, record.mv_data, info.me_last_pgno, pages_out);
     lmdb_tree_named(bytes_of_val(record), tree_out);
     return MDB_SUCCESS;
 }
@@ -88,7 +83,8 @@ static void get_together(
     for (size_t i = 0; i < count; i++) {
         struct kv_lookup *lookup = &lookups[i];
         lookup->found =
-            kv_value_decode(lookup->range, lookup->key, searches[i].data, &lookup->value) == OK;
+            kv_value_decode(lookup->range, lookup->key, searches[i].data, &lookup->value) == OK &&
+            lmdb_unpack(read, NULL, &lookup->value) == OK;
     }
 }
 
@@ -102,50 +98,44 @@ void lmdb_get_batch(
     fault_guard_end(&guard);
 }
 
-bool lmdb_is_in_memory(const void *at)
-{
-    unsigned char there = 0;
-    return mincore(lmdb_memory_page(at), 1, &there) != 0 || (there & 1) != 0;
-}
-
-/* Errors are left to the reader that needs the page. */
 void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
 {
-    const uint64_t end = extent.offset + extent.size, piece = (uint64_t)PIECE * PAGE;
-    if (waits) {
-        uint8_t last;
-        (void)!pread(kv->pages.file, &last, 1, (off_t)end - 1);
-        return;
-    }
-    for (uint64_t at = extent.offset; at < end; at += piece) {
-        (void)posix_fadvise(kv->pages.file, (off_t)at, (off_t)(end - at < piece ? end - at : piece),
-            POSIX_FADV_WILLNEED);
-    }
+    uint8_t last;
+    if (waits)
+        (void)!pread(kv->file, &last, 1, (off_t)(extent.offset + extent.size) - 1);
+    else
+        lmdb_fetch_extent(kv->file, extent);
+}
+
+void lmdb_read_ahead(struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count)
+{
+    ASSERT(read->active);
+    struct lmdb_pages pages;
+    struct lmdb_tree found;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return; /* the write will meet the damage, and report it */
+    if (tree_of(read->txn, read->kv, tree, &pages, &found) == MDB_SUCCESS)
+        lmdb_tree_fetch(&pages, &found, keys, count);
+    fault_guard_end(&guard);
+}
+
+void lmdb_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
+    const struct kv_gate *gate)
+{
+    ASSERT(read->active);
+    struct lmdb_pages pages;
+    struct lmdb_tree found;
+    uint8_t name[KEY_NAME_MAX];
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return; /* the reader will meet the damage, and report it */
+    if (tree_of(read->txn, read->kv, tree, &pages, &found) == MDB_SUCCESS)
+        lmdb_tree_probe(&pages, &found, lmdb_name(from, name), count, gate);
+    fault_guard_end(&guard);
 }
 
 int lmdb_direct_file(const struct kv *kv)
 {
     return kv->direct_file;
-}
-
-static bool are_in_memory(const struct lmdb_pages *pages, const uint64_t *leaves, size_t count)
-{
-    for (size_t i = 0; i < LOOKS; i++) {
-        uint64_t leaf = leaves[(count - 1) * i / (LOOKS - 1)];
-        if (leaf <= pages->last && !lmdb_is_in_memory(pages->map + leaf * PAGE)) return false;
-    }
-    return true;
-}
-
-/* The disk reads them while the walk goes on; neighbours in one piece. */
-static void ask_for(const struct kv *kv, const uint64_t *leaves, size_t count)
-{
-    for (size_t first = 0, end; first < count; first = end) {
-        end = first + 1;
-        while (end < count && leaves[end] == leaves[end - 1] + 1)
-            end++;
-        lmdb_fetch(kv, (struct kv_extent){leaves[first] * PAGE, (end - first) * PAGE}, false);
-    }
 }
 
 /* Whether this thread has waited for a page since the last call with this counter. */
@@ -178,8 +168,7 @@ static bool read_ahead(
     if (FAULT_CAUGHT(&guard)) return false; /* the walk itself will come to it */
     if (tree_of(txn, kv, range, &pages, &tree) == MDB_SUCCESS)
         count = lmdb_tree_ahead(&pages, &tree, key, leaves, walk->ahead);
-    bool wanted = count > known && !are_in_memory(&pages, leaves + known, count - known);
-    if (wanted) ask_for(kv, leaves + known, count - known);
+    bool wanted = count > known && lmdb_pages_fetch(&pages, leaves + known, count - known);
     fault_guard_end(&guard);
     return wanted;
 }

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "storage/expiry_journal.h"
 #include "storage/kv_lmdb_internal.h"
 
 /* The write transaction of kv_lmdb.c.
@@ -28,7 +29,7 @@ static void write_forget(struct kv_write *write)
     write->touched_count = 0;
     write->changes.count = 0;
     write->expiry = write->pieces = NULL;
-    write->swept = false;
+    write->deferred = NULL;
     write->txn = NULL;
 }
 
@@ -186,9 +187,11 @@ static int trees_load(struct kv_write *write)
         lmdb_note_unreadable(kv, kv->range_count + OTHER_FREE);
         return MDB_CORRUPTED;
     }
-    enum err err = lmdb_pages_begin(&kv->pages, mdb_txn_id(write->txn) - 1);
+    MDB_val name = val_of(bytes_of_text("meta")), record;
+    enum err err = mdb_get(write->txn, kv->main, &name, &record) == MDB_SUCCESS
+        ? lmdb_pages_begin(&kv->pages, kv->file, record.mv_data, mdb_txn_id(write->txn) - 1)
+        : ERR_UNREADABLE;
     fault_guard_end(&guard);
-    if (err == ERR_NOMEM) return ENOMEM;
     if (err != OK) {
         lmdb_note_unreadable(kv, kv->range_count + OTHER_FREE);
         return MDB_CORRUPTED;
@@ -256,7 +259,8 @@ static enum err write_range(struct kv_write *write, uint16_t range, struct range
     write->touched[write->touched_count++] = range;
     state->sum_changed = false;
     state->keys = state->expiring = 0;
-    state->leaving = 0;
+    state->saved = (int64_t)lmdb_saved_read(write->txn, write->kv, range);
+    state->has_saved = state->saved != 0;
     enum err err = lmdb_sum_read(write->txn, write->kv, range, &state->sum);
     state->sum_lost = err == ERR_CORRUPT;
     if (err != OK && err != ERR_CORRUPT) return write_give_up(write, err);
@@ -287,10 +291,12 @@ static void sum_remove(
     struct range_write *state, uint16_t range, struct bytes key, struct bytes stored)
 {
     struct value value;
-    if (lmdb_decode(range, key, val_of(stored), &value) == OK)
+    if (lmdb_decode(range, key, val_of(stored), &value) == OK) {
         state->sum -= kv_entry_sum(key, value.version);
-    else
+        state->saved -= compression_saving(&value);
+    } else {
         state->sum_lost = true;
+    }
     state->sum_changed = true;
 }
 
@@ -320,6 +326,11 @@ static int sums_write(struct kv_write *write)
         snprintf(name, sizeof name, SUM_FORMAT, (unsigned)range);
         store_u64(sum, state->sum);
         code = meta_write(write, name, bytes_of(sum, sizeof sum));
+        if (code == MDB_SUCCESS && (state->has_saved || state->saved > 0)) {
+            snprintf(name, sizeof name, SAVED_FORMAT, (unsigned)range);
+            store_u64(sum, state->saved > 0 ? (uint64_t)state->saved : 0);
+            code = meta_write(write, name, bytes_of(sum, sizeof sum));
+        }
         if (code != MDB_SUCCESS) return code;
     }
     return MDB_SUCCESS;
@@ -352,6 +363,10 @@ static int count_change(struct kv_write *write, uint16_t range, struct bytes key
 static int expiry_change(
     struct kv_write *write, struct kv_expiry expiry, struct bytes rest, bool add)
 {
+    if (write->deferred != NULL && !lmdb_is_long(expiry.key)) {
+        expiry_journal_note(write->deferred, expiry, add);
+        return MDB_SUCCESS;
+    }
     uint8_t name[EXPIRY_FRONT + KEY_NAME_MAX];
     MDB_val entry = lmdb_expiry_name(name, expiry), stored = val_of(rest);
     if (rest.size > INLINE_MAX) write->others[OTHER_EXPIRY].has_overflow = true;
@@ -360,12 +375,34 @@ static int expiry_change(
         if (code != MDB_SUCCESS) return code;
     }
     int code = look_before_other(write, OTHER_EXPIRY, bytes_of_val(entry), !add);
-    if (code == MDB_SUCCESS)
+    if (code != MDB_SUCCESS) return code;
+    /* most new entries are the latest, and appending them leaves full pages */
+    bool may_be_last = add && write->others[OTHER_EXPIRY].high.size == 0;
+    code = may_be_last ? mdb_cursor_put(write->expiry, &entry, &stored, MDB_APPEND) : MDB_KEYEXIST;
+    if (code == MDB_KEYEXIST)
         code = add ? mdb_cursor_put(write->expiry, &entry, &stored, MDB_NOOVERWRITE)
                    : lmdb_cursor_move(write->expiry, &entry, &stored, MDB_SET);
     if (code == MDB_SUCCESS) write->ranges[expiry.range]->expiring += add ? 1 : -1;
     if (code == MDB_SUCCESS && !add) code = mdb_cursor_del(write->expiry, 0);
     return code == MDB_NOTFOUND || code == MDB_KEYEXIST ? MDB_SUCCESS : code;
+}
+
+void lmdb_defer_expiry(struct kv_write *write, struct buffer *changes)
+{
+    write->deferred = changes;
+}
+
+enum err lmdb_change_expiry(struct kv_write *write, struct kv_expiry expiry, bool adds)
+{
+    if (write->txn == NULL) return write->failed;
+    ASSERT(write->deferred == NULL && !lmdb_is_long(expiry.key));
+    struct range_write *state;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
+    enum err err = write_range(write, expiry.range, &state);
+    int code = err == OK ? expiry_change(write, expiry, bytes_of(NULL, 0), adds) : MDB_SUCCESS;
+    fault_guard_end(&guard);
+    return code == MDB_SUCCESS ? err : write_fail(write, code, false);
 }
 
 /* Brings the index from the old expiry of a key (0: none) to the new one. */
@@ -415,6 +452,7 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     kv_value_encode(place.mv_data, range, key, value);
     sum_add(state, key, value->version);
+    state->saved += compression_saving(value);
     if (beyond) {
         state->last_size = key.size;
         memcpy(state->last, key.at, key.size);
@@ -435,7 +473,7 @@ static enum err put_long(
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
-enum err lmdb_put(
+enum err lmdb_put_packed(
     struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
 {
     if (write->txn == NULL) return write->failed;
@@ -449,6 +487,16 @@ enum err lmdb_put(
     return err;
 }
 
+enum err lmdb_put(
+    struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
+{
+    struct buffer packed = {0};
+    struct value stored = compression_pack(write->kv->compression, range, value, &packed);
+    enum err err = lmdb_put_packed(write, range, key, &stored);
+    buffer_deinit(&packed);
+    return err;
+}
+
 /* Removes the entry the cursor of the range stands on. */
 static int remove_current(
     struct kv_write *write, uint16_t range, MDB_cursor *cursor, struct bytes key, MDB_val stored)
@@ -457,7 +505,7 @@ static int remove_current(
     if (code != MDB_SUCCESS) return code;
     sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
     int64_t old_ms = kv_value_expires(bytes_of_val(stored));
-    if (!write->swept) code = expiry_move(write, range, key, bytes_of(NULL, 0), old_ms, 0);
+    code = expiry_move(write, range, key, bytes_of(NULL, 0), old_ms, 0);
     if (code == MDB_SUCCESS) code = count_change(write, range, key, -1);
     return code == MDB_SUCCESS ? mdb_cursor_del(cursor, 0) : code;
 }
@@ -487,6 +535,7 @@ static int remove_long(struct kv_write *write, uint16_t range, struct bytes key)
 static int remove_first(struct kv_write *write, uint16_t range, MDB_val *name, MDB_val *stored)
 {
     MDB_cursor *cursor = write->ranges[range]->cursor;
+    write->ranges[range]->tree.is_swept = true;
     if (!lmdb_is_long(bytes_of_val(*name))) {
         int code = remove_current(write, range, cursor, bytes_of_val(*name), *stored);
         /* after a removal the cursor stands before the entry that followed */
@@ -539,23 +588,19 @@ static uint64_t expiring_now(struct kv_write *write, uint16_t range)
     return stored + (uint64_t)write->ranges[range]->expiring;
 }
 
-/* A database is emptied: LMDB frees the pages without looking at them. */
-static int drop_tree(
-    struct kv_write *write, uint32_t database, const struct lmdb_tree *tree, MDB_dbi handle)
-{
-    if (lmdb_tree_whole(&write->kv->pages, tree) == OK) return mdb_drop(write->txn, handle, 0);
-    lmdb_note_unreadable(write->kv, database);
-    return MDB_CORRUPTED;
-}
-
+/* LMDB frees the pages without looking at them. */
 static int drop_entries(struct kv_write *write, uint16_t range)
 {
     struct range_write *state = write->ranges[range];
     state->last_size = 0;
     state->sum = 0;
+    state->saved = 0;
     state->sum_changed = true;
     state->sum_lost = false;
-    return drop_tree(write, range, &state->tree, write->kv->ranges[range]);
+    if (lmdb_tree_whole(&write->kv->pages, &state->tree) == OK)
+        return mdb_drop(write->txn, write->kv->ranges[range], 0);
+    lmdb_note_unreadable(write->kv, range);
+    return MDB_CORRUPTED;
 }
 
 /* Empties a range at once if all of it is in the bucket and nothing of it is in another database. */
@@ -608,106 +653,6 @@ static enum err clear_bucket(
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     *done_out = done;
     return OK;
-}
-
-static int by_bucket(const void *a, const void *b)
-{
-    const struct kv_clear *one = a, *other = b;
-    if (one->bucket != other->bucket) return one->bucket < other->bucket ? -1 : 1;
-    return (int)one->range - (int)other->range;
-}
-
-/* Takes the entries of cleared buckets out of the index by expiry, in its own order. */
-static int expiry_sweep(struct kv_write *write, const struct kv_clear *clears, uint32_t count)
-{
-    MDB_val name, nothing;
-    int code = lmdb_cursor_move(write->expiry, &name, &nothing, MDB_FIRST);
-    while (code == MDB_SUCCESS) {
-        const uint8_t *at = name.mv_data;
-        if (name.mv_size < EXPIRY_FRONT + 2) return MDB_CORRUPTED;
-        struct kv_clear clear = {
-            .range = load_u16_be(at + 8), .bucket = load_u16_be(at + EXPIRY_FRONT)};
-        if (bsearch(&clear, clears, count, sizeof clear, by_bucket) != NULL) {
-            write->ranges[clear.range]->expiring--;
-            code = look_before_other(write, OTHER_EXPIRY, bytes_of_val(name), true);
-            if (code == MDB_SUCCESS) code = mdb_cursor_del(write->expiry, 0);
-        }
-        if (code == MDB_SUCCESS) code = cursor_next(write->expiry, &name, &nothing);
-    }
-    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
-}
-
-/* What all the clears remove: of keys that expire at most `*keys_out`; `*all_out`: everything that ever expires. */
-static int clears_measure(struct kv_write *write, const struct kv_clear *clears, uint32_t count,
-    uint64_t indexed, uint64_t *keys_out, bool *all_out)
-{
-    uint64_t whole = 0;
-    *keys_out = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        struct range_write *state = write->ranges[clears[i].range];
-        uint16_t range = clears[i].range;
-        uint64_t keys, expiring;
-        MDB_stat entries;
-        int code = lmdb_count_get(write->txn, write->kv, range, &clears[i].bucket, &keys);
-        if (code == MDB_SUCCESS)
-            code = lmdb_count_get(write->txn, write->kv, range, NULL, &expiring);
-        if (code == MDB_SUCCESS) code = mdb_stat(write->txn, write->kv->ranges[range], &entries);
-        if (code != MDB_SUCCESS) return code;
-        *keys_out += keys < expiring ? keys : expiring;
-        state->leaving += keys;
-        if (keys > 0 && state->leaving == entries.ms_entries) whole += expiring;
-    }
-    *all_out = whole == indexed;
-    return MDB_SUCCESS;
-}
-
-/* The index by expiry is emptied, of ranges that lose all their keys. */
-static int expiry_drop(struct kv_write *write, const struct kv_clear *clears, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        uint64_t expiring = 0;
-        int code = lmdb_count_get(write->txn, write->kv, clears[i].range, NULL, &expiring);
-        if (code != MDB_SUCCESS) return code;
-        write->ranges[clears[i].range]->expiring = -(int64_t)expiring;
-    }
-    return drop_tree(write, write->kv->range_count + OTHER_EXPIRY, &write->others[OTHER_EXPIRY],
-        write->kv->expiry);
-}
-
-/* Clearing removes keys in their own order, and the index has another: each removal there is a search, and a page
- * more that the transaction writes. So it is emptied at once where all of it goes, and walked where much does. */
-static enum err clear_ahead(struct kv_write *write, const struct kv_clear *clears, uint32_t count)
-{
-    enum { STEPS_PER_SEARCH = 8 };
-    ASSERT(write->touched_count == 0);
-    MDB_stat index;
-    uint64_t keys = 0;
-    bool all = false;
-    int code = mdb_stat(write->txn, write->kv->expiry, &index);
-    if (code == MDB_SUCCESS && index.ms_entries == 0) return OK;
-    for (uint32_t i = 0; i < count && code == MDB_SUCCESS; i++) {
-        struct range_write *ignored;
-        TRY(write_range(write, clears[i].range, &ignored));
-    }
-    if (code == MDB_SUCCESS)
-        code = clears_measure(write, clears, count, index.ms_entries, &keys, &all);
-    if (code == MDB_SUCCESS && keys < index.ms_entries / STEPS_PER_SEARCH) return OK;
-    if (code == MDB_SUCCESS && write->expiry == NULL)
-        code = mdb_cursor_open(write->txn, write->kv->expiry, &write->expiry);
-    if (code == MDB_SUCCESS)
-        code = all ? expiry_drop(write, clears, count) : expiry_sweep(write, clears, count);
-    write->swept = true;
-    return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
-}
-
-enum err lmdb_clear_ahead(struct kv_write *write, const struct kv_clear *clears, uint32_t count)
-{
-    if (write->txn == NULL) return write->failed;
-    struct fault_guard guard;
-    if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
-    enum err err = clear_ahead(write, clears, count);
-    fault_guard_end(&guard);
-    return err;
 }
 
 enum err lmdb_clear(
@@ -792,6 +737,18 @@ enum err lmdb_meta_put(struct kv_write *write, const char *name, struct bytes va
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
+enum err lmdb_meta_del(struct kv_write *write, const char *name)
+{
+    if (write->txn == NULL) return write->failed;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
+    MDB_val key = val_of(bytes_of_text(name));
+    int code = look_before_other(write, OTHER_META, bytes_of_val(key), true);
+    if (code == MDB_SUCCESS) code = mdb_del(write->txn, write->kv->meta, &key, NULL);
+    fault_guard_end(&guard);
+    return code == MDB_SUCCESS || code == MDB_NOTFOUND ? OK : write_fail(write, code, false);
+}
+
 static int count_store(
     struct kv_write *write, uint16_t range, const uint16_t *bucket, int64_t delta)
 {
@@ -833,6 +790,7 @@ static int counts_write(struct kv_write *write)
 enum err lmdb_commit(struct kv_write *write)
 {
     if (write->txn == NULL) return write->failed;
+    TRY(compression_save(write->kv->compression, write));
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
     int code = counts_write(write);
@@ -842,6 +800,7 @@ enum err lmdb_commit(struct kv_write *write)
     fault_guard_end(&guard);
     if (code != MDB_SUCCESS) return write_fail(write, code, committing);
     write_forget(write);
+    compression_committed(write->kv->compression);
     lmdb_lent(write->kv);
     pthread_mutex_unlock(&write->kv->writer);
     return OK;

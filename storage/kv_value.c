@@ -17,6 +17,7 @@ enum {
     HEADER_EXPIRES = 20,
 
     OPTION_EXPIRES = 1,
+    OPTION_COMPRESSED = 2,
 };
 
 static size_t header_size(int64_t expires_ms)
@@ -44,6 +45,7 @@ void kv_value_encode(uint8_t *at, uint16_t range, struct bytes key, const struct
     size_t header = header_size(value->expires_ms);
     at[FLAGS] = value->flags;
     at[OPTIONS] = value->expires_ms != 0 ? OPTION_EXPIRES : 0;
+    if (value->is_compressed) at[OPTIONS] |= OPTION_COMPRESSED;
     store_u32(at + VERSION, (uint32_t)value->version);
     store_u16(at + VERSION + 4, (uint16_t)(value->version >> 32));
     if (value->expires_ms != 0) store_u64(at + EXPIRES, (uint64_t)value->expires_ms);
@@ -76,7 +78,7 @@ enum err kv_value_decode(
     if (stored.size < HEADER) return ERR_CORRUPT;
     uint32_t crc = checksum(range, key, stored.at + FLAGS, stored.size - FLAGS);
     if (crc != load_u32(stored.at + CRC)) return ERR_CORRUPT;
-    if ((stored.at[OPTIONS] & ~OPTION_EXPIRES) != 0) return ERR_CORRUPT;
+    if ((stored.at[OPTIONS] & ~(OPTION_EXPIRES | OPTION_COMPRESSED)) != 0) return ERR_CORRUPT;
     int64_t expires_ms = kv_value_expires(stored);
     bool has_expiry = (stored.at[OPTIONS] & OPTION_EXPIRES) != 0;
     if (has_expiry != (expires_ms != 0)) return ERR_CORRUPT;
@@ -86,6 +88,7 @@ enum err kv_value_decode(
         .expires_ms = expires_ms,
         .version = kv_value_version(stored),
         .flags = stored.at[FLAGS],
+        .is_compressed = (stored.at[OPTIONS] & OPTION_COMPRESSED) != 0,
     };
     return OK;
 }

@@ -2,11 +2,15 @@
 #include "storage/lmdb_pages.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/prefetch.h"
+#include "storage/fault.h"
 
 /* page: u64 number | u16 | u16 kind | u16 end of the offsets | u16 start of the nodes | u16 offsets...
  * node: u16 u16 size of the data (leaf) | u16 flags | u16 size of the key | key | data, or the page that has it
@@ -100,31 +104,6 @@ uint8_t *lmdb_memory_page(const void *at)
 {
     uintptr_t size = (uintptr_t)sysconf(_SC_PAGESIZE);
     return (uint8_t *)((uintptr_t)at - (uintptr_t)at % size);
-}
-
-void lmdb_pages_deinit(struct lmdb_pages *pages)
-{
-    if (pages->map != NULL) munmap((void *)(uintptr_t)pages->map, pages->mapped);
-    pages->map = NULL;
-    pages->size = pages->mapped = 0;
-}
-
-/* With room for the file to grow: a new map would be without its pages. */
-static enum err map_all(struct lmdb_pages *pages)
-{
-    struct stat status;
-    if (fstat(pages->file, &status) != 0) return ERR_UNREADABLE;
-    size_t size = (size_t)status.st_size;
-    if (size < 2 * (size_t)PAGE) return ERR_UNREADABLE;
-    if (size > pages->mapped) {
-        lmdb_pages_deinit(pages);
-        void *map = mmap(NULL, 2 * size, PROT_READ, MAP_SHARED, pages->file, 0);
-        if (map == MAP_FAILED) return ERR_NOMEM;
-        pages->map = map;
-        pages->mapped = 2 * size;
-    }
-    pages->size = size;
-    return OK;
 }
 
 static const uint8_t *page_at(const struct lmdb_pages *pages, uint64_t number)
@@ -261,6 +240,115 @@ static bool value_is_sound(const struct lmdb_pages *pages, const uint8_t *leaf, 
     return !bytes_equal(node_key(node), key) || node_data(pages, node) != NULL;
 }
 
+/* ---- reading ahead ---- */
+
+bool lmdb_is_in_memory(const void *at)
+{
+    unsigned char there = 0;
+    return mincore(lmdb_memory_page(at), 1, &there) != 0 || (there & 1) != 0;
+}
+
+void lmdb_fetch_extent(int file, struct kv_extent extent)
+{
+    /* of a longer piece the kernel may read only the beginning */
+    const uint64_t end = extent.offset + extent.size, piece = 128 << 10;
+    for (uint64_t at = extent.offset; at < end; at += piece) {
+        (void)posix_fadvise(
+            file, (off_t)at, (off_t)(end - at < piece ? end - at : piece), POSIX_FADV_WILLNEED);
+    }
+}
+
+static int by_number(const void *a, const void *b)
+{
+    return (load_u64(a) > load_u64(b)) - (load_u64(a) < load_u64(b));
+}
+
+bool lmdb_pages_fetch(const struct lmdb_pages *pages, uint64_t *numbers, size_t count)
+{
+    enum { SAMPLES_MIN = 4, SAMPLE_EVERY = 16 };
+    size_t stride = count / (SAMPLES_MIN + count / SAMPLE_EVERY) + 1, at = 0;
+    while (at < count &&
+        (numbers[at] > pages->last || lmdb_is_in_memory(pages->map + numbers[at] * PAGE)))
+        at += stride;
+    if (at >= count) return false;
+    qsort(numbers, count, sizeof *numbers, by_number);
+    for (size_t first = 0, end; first < count; first = end) {
+        end = first + 1;
+        while (end < count && numbers[end] <= numbers[end - 1] + 1)
+            end++;
+        lmdb_fetch_extent(pages->file,
+            (struct kv_extent){
+                numbers[first] * PAGE, (numbers[end - 1] - numbers[first] + 1) * PAGE});
+    }
+    return true;
+}
+
+enum { WANTED_PER_KEY = 3 };
+
+/* Lists the first pages of a leaf node's value, if it has pages of its own. Returns how many. */
+static size_t list_value_pages(const uint8_t *node, uint64_t numbers_out[WANTED_PER_KEY])
+{
+    size_t count = 0;
+    if (load_u16(node + NODE_FLAGS) != NODE_BIG) return 0;
+    for (; count < WANTED_PER_KEY && count * PAGE < load_u32(node) + (size_t)PAGE_FRONT; count++)
+        numbers_out[count] = load_u64(node + NODE_FRONT + node_key(node).size) + count;
+    return count;
+}
+
+/* Starts to read all that a sound page points to. */
+static void fetch_below(const struct lmdb_pages *pages, const uint8_t *page)
+{
+    uint64_t numbers[PAGE / NODE_FRONT * WANTED_PER_KEY];
+    size_t count = 0;
+    for (unsigned i = 0; i < node_count(page) && i < PAGE / NODE_FRONT; i++) {
+        if (load_u16(page + PAGE_KIND) == KIND_BRANCH)
+            numbers[count++] = node_child(node_at(page, i));
+        else
+            count += list_value_pages(node_at(page, i), numbers + count);
+    }
+    (void)lmdb_pages_fetch(pages, numbers, count);
+}
+
+/* Moves a key from the page *place to the one below. Lists the pages that its write needs there; returns how many. */
+static size_t descend(const struct lmdb_pages *pages, const struct kv_ahead *key, uint64_t *place,
+    uint64_t numbers_out[WANTED_PER_KEY])
+{
+    const uint8_t *page = page_at(pages, *place);
+    if (page == NULL) return 0;
+    unsigned index = child_for(page, key->key);
+    const uint8_t *node = node_at(page, index);
+    if (load_u16(page + PAGE_KIND) != KIND_BRANCH)
+        return bytes_equal(node_key(node), key->key) ? list_value_pages(node, numbers_out) : 0;
+    size_t count = 0;
+    if (key->removes && index > 0) numbers_out[count++] = node_child(node_at(page, index - 1));
+    numbers_out[count++] = *place = node_child(node);
+    if (key->removes && index + 1 < node_count(page))
+        numbers_out[count++] = node_child(node_at(page, index + 1));
+    return count;
+}
+
+void lmdb_tree_fetch(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
+    const struct kv_ahead *keys, size_t count)
+{
+    uint64_t places[KV_AHEAD_MAX], wanted[KV_AHEAD_MAX * WANTED_PER_KEY];
+    ASSERT(count <= KV_AHEAD_MAX);
+    for (size_t i = 0; i < count; i++)
+        places[i] = tree->root;
+    for (int level = 1; level < tree->depth + tree->has_overflow && level < LMDB_DEPTH_MAX;
+        level++) {
+        size_t size = 0;
+        for (size_t i = 0; i < count; i++) {
+            size_t added = descend(pages, &keys[i], &places[i], wanted + size);
+            bool repeats = size >= added &&
+                memcmp(wanted + size - added, wanted + size, added * sizeof *wanted) == 0;
+            if (!repeats) size += added;
+        }
+        (void)lmdb_pages_fetch(pages, wanted, size);
+    }
+}
+
+/* ---- trees ---- */
+
 void lmdb_tree_named(struct bytes record, struct lmdb_tree *tree_out)
 {
     *tree_out = (struct lmdb_tree){.root = LMDB_EMPTY};
@@ -291,6 +379,7 @@ enum err lmdb_tree_path(
         bool known = !spot.leaf && tree->checked[level] == spot.page;
         const uint8_t *page = known ? page_at(pages, spot.page) : check_page(pages, &spot);
         if (page == NULL) return ERR_UNREADABLE;
+        if (tree->is_swept && tree->checked[level] != spot.page) fetch_below(pages, page);
         tree->checked[level] = spot.page;
         tree->leaf = page;
         if (spot.leaf) break;
@@ -310,11 +399,11 @@ enum err lmdb_tree_path(
     return value_is_sound(pages, tree->leaf, key) ? OK : ERR_UNREADABLE;
 }
 
-void lmdb_pages_around(const uint8_t *inside, uint64_t last, struct lmdb_pages *pages_out)
+void lmdb_pages_around(int file, const uint8_t *inside, uint64_t last, struct lmdb_pages *pages_out)
 {
     const uint8_t *page = inside - (uintptr_t)inside % PAGE;
     uint64_t number = load_u64(page);
-    *pages_out = (struct lmdb_pages){.file = -1};
+    *pages_out = (struct lmdb_pages){.file = file};
     if (number > last) return; /* damaged: as if there were no pages */
     pages_out->map = page - number * PAGE;
     pages_out->size = (last + 1) * PAGE;
@@ -367,6 +456,53 @@ static const uint8_t *admit(const struct lmdb_pages *pages, const struct kv_gate
     return gate == NULL ? page.at : gate->admit(gate->ctx, &page);
 }
 
+/* Shows the gate the pages of a leaf node's value, if it has pages of its own. */
+static void admit_value(
+    const struct lmdb_pages *pages, const struct kv_gate *gate, const uint8_t *node)
+{
+    if (load_u16(node + NODE_FLAGS) != NODE_BIG) return;
+    (void)admit(pages, gate, KV_FOR_GET, load_u64(node + NODE_FRONT + node_key(node).size),
+        (load_u32(node) + PAGE_FRONT - 1) / PAGE + 1);
+}
+
+struct probe {
+    const struct lmdb_pages *pages;
+    const struct kv_gate *gate;
+    struct bytes from;
+    int64_t left; /* entries */
+    int64_t leaf_entries; /* a guess for leaves that are not in memory */
+};
+
+static void probe_below(struct probe *probe, uint64_t number, unsigned depth)
+{
+    enum { BRANCH_LEAVES = 64 };
+    fault_step();
+    const uint8_t *page =
+        admit(probe->pages, probe->gate, depth > 1 ? KV_BRANCH : KV_FOR_GET, number, 1);
+    if (page == NULL) {
+        probe->left -= probe->leaf_entries * (depth > 1 ? BRANCH_LEAVES : 1);
+        return;
+    }
+    for (unsigned i = child_for(page, probe->from); i < node_count(page) && probe->left > 0; i++) {
+        const uint8_t *node = node_at(page, i);
+        if (depth > 1) {
+            probe_below(probe, node_child(node), depth - 1);
+            continue;
+        }
+        if (bytes_compare(node_key(node), probe->from) >= 0)
+            admit_value(probe->pages, probe->gate, node);
+        probe->leaf_entries = node_count(page);
+        probe->left--;
+    }
+}
+
+void lmdb_tree_probe(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
+    struct bytes from, uint64_t count, const struct kv_gate *gate)
+{
+    struct probe probe = {pages, gate, from, (int64_t)count, .leaf_entries = 16};
+    if (tree->depth <= LMDB_DEPTH_MAX) probe_below(&probe, tree->root, tree->depth);
+}
+
 /* The search has come to this node of a leaf. */
 static void end_search(const struct lmdb_pages *pages, struct lmdb_search *search,
     const uint8_t *node, const struct kv_gate *gate)
@@ -375,8 +511,7 @@ static void end_search(const struct lmdb_pages *pages, struct lmdb_search *searc
     uint32_t size = load_u32(node);
     unsigned flags = load_u16(node + NODE_FLAGS);
     if (!bytes_equal(node_key(node), search->key)) return;
-    if (flags == NODE_BIG)
-        (void)admit(pages, gate, KV_FOR_GET, load_u64(data), (size + PAGE_FRONT - 1) / PAGE + 1);
+    admit_value(pages, gate, node);
     if (flags != 0 || size > PAGE) return;
     search->data = bytes_of(data, size);
     prefetch_bytes(data, size);
@@ -454,6 +589,7 @@ static bool walk(const struct lmdb_pages *pages, struct spot spot, unsigned dept
     if (spot.leaf && each == NULL) return true;
     const uint8_t *page = check_page(pages, &spot);
     if (page == NULL) return false;
+    if (depth > 2 || each != NULL) fetch_below(pages, page);
     if (spot.leaf) return each(pages, page, left);
     for (unsigned i = 0; i < node_count(page); i++) {
         if (!walk(pages, child_of(&spot, page, i, depth == 2), depth - 1, each, left)) return false;
@@ -496,9 +632,12 @@ static bool free_leaf(const struct lmdb_pages *pages, const uint8_t *leaf, uint6
     return true;
 }
 
-enum err lmdb_pages_begin(struct lmdb_pages *pages, uint64_t txn)
+enum err lmdb_pages_begin(struct lmdb_pages *pages, int file, const uint8_t *inside, uint64_t txn)
 {
-    TRY(map_all(pages));
+    struct stat status;
+    if (fstat(file, &status) != 0 || status.st_size < 2 * (off_t)PAGE) return ERR_UNREADABLE;
+    lmdb_pages_around(file, inside, (uint64_t)status.st_size / PAGE - 1, pages);
+    if (pages->map == NULL) return ERR_UNREADABLE;
     const uint8_t *head = pages->map + (txn % 2) * PAGE + PAGE_FRONT;
     bool whole = load_u32(head) == MAGIC && load_u32(head + HEAD_VERSION) == VERSION &&
         load_u32(head + HEAD_FREE) == PAGE && load_u64(head + HEAD_TXN) == txn;

@@ -961,18 +961,27 @@ const struct tally *memtable_keys(const struct memtable *memtable)
     return &memtable->keys;
 }
 
+size_t memtable_backlog(const struct memtable *memtable)
+{
+    return memtable->unsettled.count;
+}
+
+bool memtable_backlog_at(
+    const struct memtable *memtable, size_t index, struct memtable_entry *entry_out)
+{
+    ASSERT(index < memtable->unsettled.count);
+    const struct record *record =
+        record_at(memtable, memtable->unsettled.at[memtable->unsettled.count - 1 - index]);
+    *entry_out = (struct memtable_entry){
+        .record = record, .range = record->range, .key = record_key(record)};
+    return (record->state & RECORD_DEAD) == 0 &&
+        __atomic_load_n(&record->below, __ATOMIC_SEQ_CST) == BELOW_UNKNOWN;
+}
+
 bool memtable_unsettled(struct memtable *memtable, struct memtable_entry *entry_out)
 {
-    while (memtable->unsettled.count > 0) {
-        const struct record *record =
-            record_at(memtable, memtable->unsettled.at[memtable->unsettled.count - 1]);
-        if ((record->state & RECORD_DEAD) == 0 &&
-            __atomic_load_n(&record->below, __ATOMIC_SEQ_CST) == BELOW_UNKNOWN) {
-            *entry_out = (struct memtable_entry){
-                .record = record, .range = record->range, .key = record_key(record)};
-            return true;
-        }
-        memtable->unsettled.count--;
+    for (; memtable->unsettled.count > 0; memtable->unsettled.count--) {
+        if (memtable_backlog_at(memtable, 0, entry_out)) return true;
     }
     return false;
 }

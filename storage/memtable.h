@@ -23,6 +23,7 @@ struct value {
     int64_t expires_ms; /* 0: never */
     uint64_t version; /* of the record that wrote it: index within the range, or LSN (embedded) */
     uint8_t flags; /* data type */
+    bool is_compressed; /* only inside an implementation of kv_ops: storage/compression.h */
 };
 
 struct memtable_entry {
@@ -113,6 +114,11 @@ void memtable_cursor_next(struct memtable_cursor *cursor);
 const struct tally *memtable_keys(const struct memtable *memtable);
 /* An entry that is not settled; false: all are. */
 bool memtable_unsettled(struct memtable *memtable, struct memtable_entry *entry_out);
+/* At least as many as memtable_unsettled() will still return. */
+size_t memtable_backlog(const struct memtable *memtable);
+/* One of those, counted from the next. False: it is settled already. */
+bool memtable_backlog_at(
+    const struct memtable *memtable, size_t index, struct memtable_entry *entry_out);
 /* Settles an entry: `is_below` says whether older layers have its key. No effect if it was settled. For a sealed
  * memtable the checkpoint's thread may do this at the same time as the owner. */
 void memtable_settle(

@@ -17,6 +17,7 @@ struct streams_config {
     struct damage *damage;
     const _Atomic uint64_t
         *promised; /* bytes by which the store may have to grow for accepted writes */
+    const _Atomic uint64_t *reserved; /* what the checkpoint has last asked for */
     bool background;
     void *wake_ctx;
     void (*wake)(void *ctx); /* from the threads; may be NULL */

@@ -409,9 +409,9 @@ static enum err open_part(struct node *node, struct backup_share *share)
         .wake = node->config.wake,
     };
     /* a program that reads the file's format is to start on what it has restored */
-    if (!users && node_level(node) > LEVEL_COLLECTIONS)
-        config.level_size = members_level_encode(
-            LEVEL_COLLECTIONS, LEVEL_COLLECTIONS, release_with(LEVEL_COLLECTIONS), config.level);
+    uint16_t level = users ? backup_format_level(BACKUP_FORMAT) : LEVEL_COLLECTIONS;
+    if (node_level(node) > level)
+        config.level_size = members_level_encode(level, level, release_with(level), config.level);
     enum err err = backup_part_open(&config, &share->part);
     free(ids);
     return err;

@@ -39,7 +39,8 @@ enum {
     LEVEL_PACKING = 6, /* frames of small messages are packed */
     LEVEL_PATCHES = 6, /* log entries have patches of pages */
     LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
-    LEVEL_RESTORE_LOCK = 6, /* a restore locks its buckets, and raises their versions */
+    LEVEL_RESTORE_LOCK = 7, /* a restore locks its buckets, and raises their versions */
+    LEVEL_COMPRESSION = 7, /* a store may have compressed values, and an expiry journal */
 };
 
 #endif

@@ -19,17 +19,21 @@ enum {
     NODE_BROKEN = 64, /* the scrub has found a broken collection */
     NODE_SATURATED = 128, /* its event loop needs most of a core */
     NODE_BEHIND = 256, /* engine_is_behind() */
+    NODE_PACES_FOR_CHECKPOINT = 512, /* it has slowed writers within the last seconds */
+    NODE_PACES_FOR_REPLICA = 1024,
     NODE_FOLLOWER_STOPPED = 1 << 14, /* buckets follow a Redis, but `duramen follow` does not run */
     NODE_FOLLOWER_STALLED = 1 << 15, /* it runs, but does not keep up */
     NODE_CROSSSLOT = 1 << 16, /* times a bucket's id plus 1: it refuses commands of that bucket */
 };
 enum { NODE_TLS_PARTS = 3 };
+/* Returns the NODE_PACES_ flags of this node. */
+uint32_t node_pacing(const struct node *node);
 
 /* How a member is doing, in its own words, of about the last second. All zero: it has not said yet. */
 struct node_load {
     uint64_t disk_free, disk_total; /* bytes, of the file system that has its data */
     uint64_t store_bytes; /* of the bottom store, in use */
-    uint64_t memory_bytes; /* resident; 0: its version does not say */
+    uint64_t memory_bytes; /* resident, without the page cache; 0: its version does not say */
     uint32_t troubles; /* NODE_DAMAGED, ... */
     uint32_t commands_per_second; /* of its own clients, wherever they run */
     /* From a command's arrival to its last byte's departure, in microseconds; the commands of one delivery are one. */

@@ -194,6 +194,12 @@ bool node_holds_writes(const struct node *node, uint16_t range)
     return node->host.now_ns < node->host.catchup.throttle.held_until_ns[range];
 }
 
+uint32_t node_pacing(const struct node *node)
+{
+    return (throttle_is_active(&node->host, THROTTLE_CHECKPOINT) ? NODE_PACES_FOR_CHECKPOINT : 0) |
+        (throttle_is_active(&node->host, THROTTLE_REPLICA) ? NODE_PACES_FOR_REPLICA : 0);
+}
+
 /* ---- clients first ---- */
 
 static void touch(bool *touched, const struct node_move *moves, uint32_t count)
@@ -231,7 +237,7 @@ static void adapt(struct node *node, const struct node_move *moves, uint32_t cou
     }
     if (pace->limit == 0) return;
     /* clients that are slowed for a catch-up are served best by a faster copy */
-    if (throttle_is_active(&node->host)) suffer = false;
+    if (throttle_is_active(&node->host, THROTTLE_REPLICA)) suffer = false;
     if (sends_to[self])
         pace_adapt(pace, suffer);
     else

@@ -99,6 +99,11 @@ static void on_durable(void *ctx, lsn_t lsn)
     if (!node->host.failed) tell_tickets(node);
 }
 
+static bool leads_range(void *ctx, uint16_t range)
+{
+    return node_serves(node_of(ctx), range);
+}
+
 static enum err open_engine(struct node *node, struct engine_report *report)
 {
     const struct node_config *config = &node->config;
@@ -119,6 +124,7 @@ static enum err open_engine(struct node *node, struct engine_report *report)
         .create = config->create,
         .turns = true,
         .scrub = config->scrub,
+        .compression = config->compression,
         .checker = config->checker,
         .ctx = &node->host,
         .on_durable = on_durable,
@@ -127,6 +133,7 @@ static enum err open_engine(struct node *node, struct engine_report *report)
         .range_meta = recovery_range_meta,
         .low_water = recovery_low_water,
         .keep_after = keep_after,
+        .leads = leads_range,
         .wake_ctx = config->ctx,
         .wake = config->wake,
     };

@@ -76,7 +76,7 @@ struct node_config {
     bool joined; /* with create: member of a cluster that exists (join.h), not its founder */
     bool has_moved; /* `peer` is a new address: moved.h. The caller must set the own WAL end */
     bool background;
-    bool scrub;
+    bool scrub, compression;
     const struct range_checker *checker; /* as in engine_config */
     bool leases; /* answer reads by lease */
     bool chord; /* asks its way to a range's leader, instead of listening to all leaders */

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_NODE_PREFETCH_H
 #define CLUSTER_NODE_PREFETCH_H
 
-#include "cluster/node/node.h"
+#include "cluster/node/read.h"
 
 /* Prefetching makes the next reads faster, and changes no result. */
 
@@ -9,6 +9,13 @@
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key);
 /* Fetches the keys that were noted. Returns 0, or the number of a disk read that one of them waits for. */
 uint64_t node_prefetch(struct node *node);
+/* The same for the next `count` keys of a node_walk() within one range. */
+uint64_t node_prefetch_walk(
+    struct node *node, uint16_t bucket, const struct node_position *position, uint64_t count);
+/* Returns 0, or the disk read that node_counted() waits for. */
+uint64_t node_counting_read(const struct node *node);
+/* Updates node_is_cold() within a long command. */
+void node_watch_faults(struct node *node);
 /* The loop has lately waited for the disk, so node_prefetch() looks for keys that are not in memory. */
 bool node_is_cold(const struct node *node);
 /* The disk read has ended, as in engine_has_read(). */
@@ -17,7 +24,7 @@ bool node_has_read(const struct node *node, uint64_t number);
 /* For node_execution.awaits. */
 static inline uint64_t node_awaits_read(uint64_t number)
 {
-    return UINT64_C(1) << 62 | number;
+    return number == 0 ? 0 : UINT64_C(1) << 62 | number;
 }
 
 #endif

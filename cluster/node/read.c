@@ -64,6 +64,25 @@ uint64_t node_prefetch(struct node *node)
     return engine_prefetch(node->host.engine);
 }
 
+uint64_t node_prefetch_walk(
+    struct node *node, uint16_t bucket, const struct node_position *position, uint64_t count)
+{
+    uint8_t at[KEY_SIZE_MAX_STORED];
+    uint16_t range = position->range != 0 ? position->range
+        : position->only_range != 0       ? position->only_range
+                                          : 1;
+    if (range > node->config.ranges) return 0;
+    struct bytes key = bytes_of(position->key, position->range != 0 ? position->key_size : 0);
+    key = effect_stored_key(at, node_stored_bucket(node, range, bucket), key);
+    /* a walk also reads the entries before and after those that it visits */
+    return engine_prefetch_walk(node->host.engine, range, key, count + 2);
+}
+
+void node_watch_faults(struct node *node)
+{
+    engine_watch_faults(node->host.engine);
+}
+
 bool node_is_cold(const struct node *node)
 {
     return engine_is_cold(node->host.engine);
@@ -405,8 +424,23 @@ static int64_t pending_count(struct node *node, uint16_t range, uint16_t bucket)
 bool node_counted(struct node *node)
 {
     if (engine_settle(node->host.engine)) return true;
-    if (node->config.wake != NULL) node->config.wake(node->config.ctx);
+    if (node_counting_read(node) == 0 && node->config.wake != NULL)
+        node->config.wake(node->config.ctx);
     return false;
+}
+
+bool node_counted_roughly(struct node *node)
+{
+    enum { READS_MAX = 1024 };
+    uint64_t keys;
+    return node_counted(node) ||
+        (engine_settle_read(node->host.engine, &keys) != 0 && keys > READS_MAX);
+}
+
+uint64_t node_counting_read(const struct node *node)
+{
+    uint64_t keys;
+    return engine_settle_read(node->host.engine, &keys);
 }
 
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket)

@@ -54,6 +54,8 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
 /* Whether node_count() is exact in this turn. If not, some more was found out about it: the loop is woken, and who
  * counts asks again in the next turn. */
 bool node_counted(struct node *node);
+/* For reports: also true if an exact count needs many disk reads. Overwritten keys then count twice. */
+bool node_counted_roughly(struct node *node);
 /* Keys of a bucket, expired ones not yet removed included; only_range as above. Never too low. */
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket);
 

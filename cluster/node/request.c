@@ -533,6 +533,19 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
     return execution.stays ? EVALUATION_STAYS : EVALUATION_DONE;
 }
 
+/* The deadline bounds the wait for a majority, not that for this node's own disk. */
+static void extend_deadline(struct node *node, struct execution_item *item)
+{
+    uint64_t renewed_ns = request_deadline_ns(node);
+    if (renewed_ns < item->deadline_ns + (uint64_t)node->config.deadline_ms * 1000000 / 4 ||
+        node->host.now_ns >= item->deadline_ns ||
+        item->extended_ns >= (uint64_t)NODE_PACED_MS_MAX * 1000000 || node_level(node) < LEVEL_BULK)
+        return;
+    item->extended_ns += renewed_ns - item->deadline_ns;
+    item->deadline_ns = renewed_ns;
+    item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
+}
+
 /* False: there is no room for it now. */
 static bool run_execution(struct node *node, struct execution_item *item)
 {
@@ -544,6 +557,8 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
+        if (awaits != 0 && awaits == node_awaits_read(node_counting_read(node)))
+            extend_deadline(node, item);
         return awaits != 0 && await(node, item, awaits);
     }
     node->host.stats.executed++;
@@ -580,6 +595,9 @@ static void run_executions(struct node *node)
             item_enqueue(node, item);
         }
     }
+    if (origin_count == 0 || !engine_awaits_checkpoint(node->host.engine)) return;
+    LIST_EACH (queue, struct execution_item, link, item)
+        extend_deadline(node, item);
 }
 
 static void send_replies(struct node *node)

@@ -23,7 +23,7 @@ enum reply_how {
     REPLY_REFUSED,
     REPLY_FORGOTTEN, /* not known, and no further attempt will find out */
     REPLY_STAYS, /* not the last: with the body that the request has from now on */
-    REPLY_WORKING, /* not the last: the request awaits a build, and its deadline begins anew. From LEVEL_BULK on */
+    REPLY_WORKING, /* not the last: the request waits here, and its deadline begins anew. From LEVEL_BULK on */
 };
 
 struct execution_item {
@@ -43,6 +43,7 @@ struct execution_item {
     uint16_t attempt;
     bool forgotten; /* it is answered so */
     uint64_t deadline_ns;
+    uint64_t extended_ns; /* added to the deadline while it waited for space or for the disk */
     ticket_t ticket;
     struct buffer reply;
     size_t size;

@@ -230,7 +230,8 @@ static uint64_t estimate(struct node *node, uint16_t range, uint16_t bucket, boo
         at_least ? EFFECT_HEADER : (sample.bytes - sample.largest) / (sample.records - 1);
     uint64_t bytes = sample.bytes + each * (count - sample.records);
     engine_stats(node->host.engine, &stats);
-    uint64_t most = stats.kv.used_bytes + stats.memtable_bytes + stats.sealed_bytes;
+    uint64_t most =
+        stats.kv.used_bytes + stats.kv.saved_bytes + stats.memtable_bytes + stats.sealed_bytes;
     return bytes < most ? bytes : most;
 }
 

@@ -11,6 +11,10 @@
 enum err node_admit(struct node *node, size_t size) MUST_CHECK;
 /* The same for a transaction that only removes: a full disk does not refuse it. */
 enum err node_admit_removal(struct node *node, size_t size) MUST_CHECK;
+/* Uncommitted entries take too much memory, and some are of this range (0: of any). Its clients wait for those. */
+bool node_is_congested(const struct node *node, uint16_t range);
+/* A write that has not been proposed after so long is refused. */
+enum { NODE_PACED_MS_MAX = 30000 };
 /* Client writes to the range have to wait a moment, so that a replica can catch up. Range 0: to any range. */
 bool node_holds_writes(const struct node *node, uint16_t range);
 void node_txn_begin(struct node *node);

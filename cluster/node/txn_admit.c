@@ -62,6 +62,16 @@ enum err node_admit_removal(struct node *node, size_t size)
     return engine_admit_removal(node->host.engine, logged_size(node, size));
 }
 
+/* The entry cache exceeds its limit only by entries that it cannot evict yet. */
+bool node_is_congested(const struct node *node, uint16_t range)
+{
+    enum { EXCESS_MAX = 4 << 20 };
+    if (node->host.cache.bytes <= node->host.cache.max + EXCESS_MAX) return false;
+    const struct group *group = range == 0 ? NULL : group_of(&node->host, range);
+    return node->host.log.marks.count > 0 || node->host.proposals.bytes > 0 ||
+        (group != NULL && group->leading && group->raft.last > group->applied);
+}
+
 bool txn_can_grow(struct node *node, size_t size)
 {
     enum { FULL_DISK_MAX = 1 << 20 };

@@ -31,6 +31,8 @@ void catchup_start(struct group *group, const struct raft_append *append)
         (void)outgoing_start(group, append->to, 0);
         return;
     }
+    if (progress != NULL && raft_config_is_voter(&group->raft.config, append->to))
+        throttle_follow(group, append->to);
     feed_want(group, append->to);
 }
 

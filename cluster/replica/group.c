@@ -719,6 +719,7 @@ void group_on_append(struct replica_host *host, uint16_t from, const struct mess
     struct raft_accept accept;
     step(group, &raft_message, run.terms, run.configs, count, &accept);
     if (accept.first <= accept.last) log_accepted(group, &accept, raft_message.index, &run);
+    if (run.count > 0) group->lags = raft_message.commit > group->raft.last + THROTTLE_CAUGHT_UP;
     group_ready(group);
 }
 

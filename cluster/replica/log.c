@@ -11,6 +11,7 @@ static void keep_logged(struct group *group, struct entry *entry)
     ASSERT(entry->lsn > 0 && entry->index <= group->raft.last);
     group->log_lsn = entry->lsn;
     group->logged_bytes += entry->size;
+    group->logged_ns = group->host->now_ns;
     entries_logged(&group->entries, entry->index, entry->lsn);
     group_keep(group, entry);
 }

@@ -109,6 +109,8 @@ struct group {
     uint64_t logged_bytes; /* of its recent entries; throttle.c ages the sum */
     /* a reader on this node still needs the entries from here on; 0: none does */
     uint64_t kept_from;
+    uint64_t logged_ns; /* when it last logged an entry */
+    bool lags; /* follower: the leader has committed far more than it has sent */
     uint64_t hold_renew_ns; /* when the lag rule's hold has to be sent again */
     lsn_t carried_lsn; /* entries up to carried_last were logged once more there; 0: that is done */
     uint64_t carried_last;

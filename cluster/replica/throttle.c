@@ -4,7 +4,7 @@
 
 #include "cluster/replica/catchup_internal.h"
 
-/* Two rules decide when writers are held.
+/* Three rules decide when writers are held.
  *
  * The WAL rule. The WAL keeps at most half of its budget for replicas. The room that is left of that half, divided by
  * the time that the catch-up still needs, is the rate at which the WAL may grow. A token bucket enforces the lowest
@@ -14,7 +14,9 @@
  *
  * The lag rule. While a replica replays the log, its range may get one new entry for every two that the replica takes.
  *
- * Neither rule applies to a replica that makes no progress, and every hold expires by itself. So a dead, stalled or
+ * The checkpoint rule. A replica's active memtable must last until its checkpoint ends: engine_pace_ms().
+ *
+ * No rule applies to a replica that makes no progress, and every hold expires by itself. So a dead, stalled or
  * paused receiver costs at most its own snapshot. */
 
 enum {
@@ -27,7 +29,7 @@ enum {
     LAG_STALL_MS = 500, /* likewise for the lag rule, which stops writers altogether */
     GRACE_MS = 2000, /* most replays end by themselves within this time */
     MARGIN_S = 2, /* added to every estimate of time */
-    CAUGHT_UP = 128, /* entries behind; a learner within this distance is promoted */
+    WRITTEN_MS = 500, /* a range without an entry for so long is not held for a checkpoint */
     ACTIVE_MS = 3000,
     LOG_EVERY_MS = 60000,
     HOLD_HEAD = 8,
@@ -137,30 +139,69 @@ void throttle_on_hold(struct replica_host *host, struct bytes body)
     }
 }
 
-/* `body` has `count` ranges after its head. Returns when to send it again, so that it does not expire in between. */
-static uint64_t hold(struct replica_host *host, uint8_t *body, uint32_t count, uint32_t ms)
+static void log_reason(const struct replica_host *host, enum throttle_reason reason)
 {
-    struct throttle *throttle = throttle_of(host);
+    if (reason == THROTTLE_CHECKPOINT) {
+        log_warn("writes are slowed because checkpoints cannot store them any faster; raise "
+                 "--memory, or use a faster disk",
+            "node=%s", host->config.name);
+    } else {
+        log_info("writes are slowed so that a replica or a bucket's new copy can catch up; a "
+                 "replica slows them less with a higher `duramen move limit` or --log-bytes",
+            "node=%s", host->config.name);
+    }
+}
+
+/* `body` has `count` ranges after its head. Returns when to send it again, so that it does not expire in between. */
+static uint64_t hold(struct replica_host *host, enum throttle_reason reason, uint8_t *body,
+    uint32_t count, uint32_t ms)
+{
+    struct throttle_holds *holds = &throttle_of(host)->holds[reason];
     struct bytes message = bytes_of(body, HOLD_HEAD + 2 * (size_t)count);
     store_u32(body, ms);
     store_u32(body + 4, count);
-    if (host->config.hooks->hold(host, message)) {
+    if (host->config.hooks->hold(host, message) || reason == THROTTLE_CHECKPOINT) {
         throttle_on_hold(host, message);
-        throttle->asked_ns = host->now_ns;
-        if (throttle->logged_ns == 0 || ms_since(host, throttle->logged_ns) > LOG_EVERY_MS) {
-            throttle->logged_ns = host->now_ns;
-            log_info("writes are slowed so that a replica or a bucket's new copy can catch up; a "
-                     "replica slows them less with a higher `duramen move limit` or --log-bytes",
-                "node=%s", host->config.name);
+        holds->asked_ns = host->now_ns;
+        if (holds->logged_ns == 0 || ms_since(host, holds->logged_ns) > LOG_EVERY_MS) {
+            holds->logged_ns = host->now_ns;
+            log_reason(host, reason);
         }
     }
     return host->now_ns + (uint64_t)ms * 1000000 / 2;
 }
 
-bool throttle_is_active(const struct replica_host *host)
+bool throttle_is_active(const struct replica_host *host, enum throttle_reason reason)
 {
-    uint64_t asked_ns = host->catchup.throttle.asked_ns;
+    uint64_t asked_ns = host->catchup.throttle.holds[reason].asked_ns;
     return asked_ns != 0 && ms_since(host, asked_ns) < ACTIVE_MS;
+}
+
+/* ---- the checkpoint rule ---- */
+
+/* The memtable of a replica that is catching up fills with old writes, which no hold could slow. */
+static bool is_written_by_clients(const struct group *group)
+{
+    return group != NULL && ms_since(group->host, group->logged_ns) < WRITTEN_MS &&
+        (group->leading ||
+            (!group->lags &&
+                raft_config_is_voter(&group->raft.config, group->host->config.number)));
+}
+
+static void pace_for_checkpoint(struct replica_host *host)
+{
+    uint32_t ms = engine_pace_ms(host->engine), count = 0;
+    if (ms < HOLD_MIN_MS || host->now_ns < throttle_of(host)->paced_ns) return;
+    uint8_t *body = malloc(HOLD_HEAD + 2 * (size_t)host->group_slots);
+    for (uint32_t i = META_RANGE + 1; body != NULL && i <= host->group_slots; i++) {
+        if (is_written_by_clients(host->groups[i]))
+            store_u16(body + HOLD_HEAD + 2 * (size_t)count++, (uint16_t)i);
+    }
+    if (count > 0) {
+        throttle_of(host)->paced_ns =
+            hold(host, THROTTLE_CHECKPOINT, body, count, ms < HOLD_MAX_MS ? ms : HOLD_MAX_MS);
+    }
+    free(body);
 }
 
 /* ---- the lag rule ---- */
@@ -170,7 +211,7 @@ static void hold_range(struct group *group)
     uint8_t body[HOLD_HEAD + 2];
     if (group->host->now_ns < group->hold_renew_ns) return;
     store_u16(body + HOLD_HEAD, group->id);
-    group->hold_renew_ns = hold(group->host, body, 1, LAG_HOLD_MS);
+    group->hold_renew_ns = hold(group->host, THROTTLE_REPLICA, body, 1, LAG_HOLD_MS);
 }
 
 void throttle_hold_range(struct group *group, uint64_t progress_ns)
@@ -195,7 +236,8 @@ static bool follow(struct replica_host *host, struct laggard *laggard)
         return true;
     }
     if (progress->next < group->raft.first) return false; /* it needs another snapshot */
-    if (progress->match + CAUGHT_UP >= group->raft.last && progress->next >= group->entries.first) {
+    if (progress->match + THROTTLE_CAUGHT_UP >= group->raft.last &&
+        progress->next >= group->entries.first) {
         restart_replay(laggard, host->now_ns);
         return !raft_config_is_voter(&group->raft.config, laggard->peer);
     }
@@ -306,7 +348,7 @@ static void hold_busy_ranges(struct replica_host *host, uint32_t ms)
         if (host->groups[i] != NULL && host->groups[i]->logged_bytes > total / writing / BUSY_PART)
             store_u16(body + HOLD_HEAD + 2 * (size_t)count++, (uint16_t)i);
     }
-    throttle_of(host)->renew_ns = hold(host, body, count, ms);
+    throttle_of(host)->renew_ns = hold(host, THROTTLE_REPLICA, body, count, ms);
     free(body);
 }
 
@@ -339,7 +381,8 @@ static void enforce(struct replica_host *host, bool begins)
         age_logged(host, 1);
     }
     /* ranges that the last hold left out may have become busy */
-    if (grown > 0 && ms_since(host, throttle->asked_ns) >= HOLD_MIN_MS) throttle->renew_ns = 0;
+    if (grown > 0 && ms_since(host, throttle->holds[THROTTLE_REPLICA].asked_ns) >= HOLD_MIN_MS)
+        throttle->renew_ns = 0;
     if (ms_since(host, throttle->in_debt_ns) > DEBT_MAX_MS) {
         throttle->credit = 0;
     } else if (host->now_ns >= throttle->renew_ns) {
@@ -360,6 +403,7 @@ void throttle_turn(struct replica_host *host)
     }
     if (ms_since(host, throttle->planned_ns) >= PLAN_MS) plan(host);
     if (throttle->rate != 0) enforce(host, !limited);
+    pace_for_checkpoint(host);
 }
 
 void throttle_free(struct replica_host *host)

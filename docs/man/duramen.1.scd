@@ -380,6 +380,9 @@ value may stand in quotes.
 *--scrub* yes|no, DURAMEN_SCRUB, default yes
 	checks every stored value in the background
 
+*--compression* yes|no, DURAMEN_COMPRESSION, default yes
+	compresses values with zstd when they are written to the store
+
 *--accept-loss* LSN, on the command line only
 	cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged from there on is lost
 

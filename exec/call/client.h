@@ -111,8 +111,10 @@ struct op_client {
     bool migrates; /* it is `duramen import` or `duramen follow` */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
-    uint8_t disk_waits; /* how often the client's next command has waited for the disk */
+    uint16_t disk_waits; /* how often the client's next command has waited for the disk */
     uint64_t disk_read; /* it waits for this disk read now; 0: for none */
+    uint64_t random_seed; /* of that command: call_random(); 0: it has none yet */
+    uint64_t paced_ns; /* when that command first got RETRY_SPACE; 0: it has not */
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */

@@ -5,6 +5,7 @@
 #include "cluster/node/prefetch.h"
 #include "exec/call/build.h"
 #include "exec/call/collections.h"
+#include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
@@ -58,22 +59,13 @@ static uint64_t number_of(struct bytes key)
     return load_u64_be(key.at + VALUE_ID_SIZE);
 }
 
-static bool waits_for_disk(const struct part_store *parts, struct bytes key)
-{
-    struct call *call = parts->waiter;
-    if (call == NULL || call->cold_pages == 0) return false;
-    call->cold_pages--;
-    node_prefetch_add(call->node, part_bucket(parts), key);
-    call->client->disk_read = node_prefetch(call->node);
-    return call->client->disk_read != 0;
-}
-
 static enum err get(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
 {
     struct part_store *parts = (struct part_store *)store;
     struct value value;
-    if (waits_for_disk(parts, key)) return ERR_BUSY;
     if (number_of(key) > parts->highest_read) parts->highest_read = number_of(key);
+    if (part_must_wait(parts, key)) return ERR_BUSY;
+    parts->last_read = number_of(key);
     TRY(node_get_in(parts->host->node, parts->view, parts->range, part_bucket(parts), key, &value));
     *bytes_out = value.bytes;
     return OK;
@@ -111,7 +103,8 @@ static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE]
 
 static uint64_t random_below(struct collection_store *store, uint64_t most)
 {
-    return op_random(((struct part_store *)store)->host, most);
+    const struct part_store *parts = (struct part_store *)store;
+    return parts->waiter != NULL ? call_random(parts->waiter, most) : op_random(parts->host, most);
 }
 
 static void prefetch(struct collection_store *store, const uint8_t *keys, size_t count)

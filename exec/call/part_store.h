@@ -14,8 +14,9 @@ struct part_store {
     uint16_t range, bucket;
     struct bytes key; /* of the collection; its slot is that of new ids */
     uint64_t highest_read; /* number of a part; those of new parts are higher */
+    uint64_t last_read, next_ahead; /* for part_must_wait() */
     size_t written; /* bytes */
-    /* While this call has cold_pages, reading a page that is not in memory gives ERR_BUSY. May be NULL. */
+    /* If this call may start over, reading a page that is not in memory gives ERR_BUSY. May be NULL. */
     struct call *waiter;
     struct purge *purge; /* the pass that a chore has continued; else NULL */
 };

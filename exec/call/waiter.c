@@ -232,6 +232,7 @@ void client_end_waiters(struct op_client *client)
 void client_end_command(struct op_client *client)
 {
     client->disk_waits = 0;
+    client->random_seed = client->paced_ns = 0;
     client->is_counted = false;
     LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
         if (waiter->kind->per_command) waiter_end(waiter);

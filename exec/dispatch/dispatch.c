@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "cluster/node/prefetch.h"
 #include "exec/call/build.h"
 #include "exec/call/hooks.h"
 #include "exec/dispatch/op.h"
@@ -208,7 +209,7 @@ static struct plan refuse_bucket(const struct call *call)
     return plan_refuse(ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
 }
 
-/* The call writes to a range whose writers are slowed so that a replica can catch up. It waits at its client's node and
+/* The call writes to a range whose writers are slowed for a checkpoint or a replica. It waits at its client's node and
  * not at the leader, where it would use up its deadline. */
 static bool is_held(const struct call *call, const struct needs *needs)
 {
@@ -316,6 +317,7 @@ static struct plan check_room(
     bool of_queue = of_client && command_has(call->command, COMMAND_EXEC);
     size_t size = origin->bytes + (of_queue ? call->client->multi.bytes : call->size);
     enum err err = command_admit(call->node, writer, size);
+    if (err == OK && of_client && node_is_congested(call->node, call->range)) err = ERR_AGAIN;
     if (err == OK) return plan_of(PLAN_PASS);
     if (err == ERR_AGAIN) {
         call->host->throttled += of_client;
@@ -323,6 +325,16 @@ static struct plan check_room(
     }
     enum answer_error error = command_refusal(err, &text);
     return of_queue ? plan_abort_exec(call, plan_refuse(error, text)) : plan_refuse(error, text);
+}
+
+/* DBSIZE is exact. Reports such as INFO, which read no keys, do not wait long for the disk. */
+static struct plan check_counted(const struct call *call, const struct needs *needs)
+{
+    bool is_report = (needs->flags & COMMAND_READ) == 0;
+    if ((is_report ? node_counted_roughly : node_counted)(call->node)) return plan_of(PLAN_PASS);
+    if (call->execution != NULL)
+        call->execution->awaits = node_awaits_read(node_counting_read(call->node));
+    return plan_wait(RETRY_TIME);
 }
 
 /* Checks that this node has all that it needs for its own part of a plan. */
@@ -340,8 +352,7 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
         if (call->command->hooks != NULL ||
             command_has(call->command, COMMAND_WRAPS | COMMAND_EXEC))
             PLAN_TRY(dispatch_prepare(call));
-        PLAN_TRY(plan_wait_if(
-            (needs->flags & COMMAND_COUNTS) != 0 && !node_counted(call->node), RETRY_TIME));
+        if ((needs->flags & COMMAND_COUNTS) != 0) PLAN_TRY(check_counted(call, needs));
         if (origin->leased != NULL) PLAN_TRY(acquire_lease(call, origin));
     }
     bool writes_here = runs ? action != PLAN_RUN_STALE : needs->mode->coordinator != NULL;

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/build.h"
+#include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/watch.h"
@@ -81,7 +82,7 @@ static void release_lease(const struct context *context)
 /* A blocked client's command may run outside of its RPC, and an RPC that is late must be answered now. */
 static bool may_wait_for_disk(const struct context *context)
 {
-    return node_is_cold(context->host->node) && context->wait == NULL && !context->execution->late;
+    return context->wait == NULL && !context->execution->late;
 }
 
 /* ---- a single command ---- */
@@ -344,7 +345,7 @@ static enum err admit(struct context *context, struct batch *batch)
     return batch->disk_full ? node_admit_removal(node, size) : err;
 }
 
-static enum batched run_batched(struct context *context, struct batch *batch)
+static enum batched run_batched(struct context *context, struct batch *batch, bool is_first)
 {
     struct buffer *reply = context->execution->reply;
     uint16_t bucket = codec_get_u16(&context->reader);
@@ -358,16 +359,21 @@ static enum batched run_batched(struct context *context, struct batch *batch)
     bool stores = writes && !command_has(call.command, COMMAND_REMOVES);
     if (writes && !batch->writes) context->reader.failed = true; /* no transaction is open */
     bool runs = action == PLAN_RUN && !context->reader.failed && !(stores && batch->disk_full);
+    call.is_later_in_batch = !is_first;
+    if (runs && may_wait_for_disk(context)) call_allow_disk_waits(&call);
     if (runs && writes) call_run(&call);
     if (runs && !writes) call_run_limited(&call);
     batch->wakes = runs && writes && node_txn_wakes(call.node, call.effects_before);
     bool fits = buffer_view(reply).size <= batch->most && !call_too_long(&call, frame);
-    if (action == PLAN_REFUSE || (runs && !call.abort && fits)) {
+    if (action == PLAN_REFUSE || (runs && !call.abort && call.retry != RETRY_DISK && fits)) {
         forward_end_frame(reply, frame);
         return BATCHED_DONE;
     }
     reply->size = reply->head + before;
-    return runs && writes ? BATCHED_SPOILS : BATCHED_LEFT;
+    bool has_only_read = call.retry == RETRY_DISK &&
+        node_txn_effects(call.node) == call.effects_before &&
+        call.host->outbox.size == call.outbox_before && call.host->quotas == NULL;
+    return runs && writes && !has_only_read ? BATCHED_SPOILS : BATCHED_LEFT;
 }
 
 /* Runs the next commands until one is not done or wakes a blocked client, or the time is over. Returns how many
@@ -379,7 +385,7 @@ static uint32_t run_some(struct context *context, struct batch *batch, enum batc
     batch->wakes = false;
     while (answered < batch->count && *last_out == BATCHED_DONE && !batch->wakes &&
         context->client.ran_ns <= BATCH_NS)
-        answered += (*last_out = run_batched(context, batch)) == BATCHED_DONE;
+        answered += (*last_out = run_batched(context, batch, answered == 0)) == BATCHED_DONE;
     return answered;
 }
 
@@ -473,7 +479,7 @@ static bool execute_batch(struct context *context)
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u32(reply, 0);
-    if (may_wait_for_disk(context)) {
+    if (may_wait_for_disk(context) && node_is_cold(node)) {
         context->client.disk_read = prefetch_batch(context, batch.count);
         if (context->client.disk_read != 0) return false;
     } else if (batch.count > 1) {
@@ -487,7 +493,9 @@ static bool execute_batch(struct context *context)
     }
     ASSERT_IF(execution->ticket != 0, batch.writes && batch.answered > 0);
     if (context->reader.failed) return execution_malformed(execution);
-    if (batch.answered == 0 && exec_hooks.quota_is_awaited(execution)) return false;
+    if (batch.answered == 0 &&
+        (context->client.disk_read != 0 || exec_hooks.quota_is_awaited(execution)))
+        return false;
     if (execution->ticket == 0)
         execution->ticket = node_read_ticket(node, execution->range, batch.view);
     return true;

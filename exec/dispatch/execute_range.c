@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
 #include "exec/call/mode.h"
@@ -51,6 +52,17 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
         (walk->reply->size < WALK_BYTES && walk->work < GLOB_WORK_MAX && op_in_time(walk->host));
 }
 
+/* True: the RPC is evaluated again when the first pages of its walk are in memory. */
+static bool defers_walk(struct op_host *host, struct node_execution *execution, uint16_t bucket,
+    const struct node_position *position, uint64_t count)
+{
+    enum { KEYS_AHEAD = 1000 };
+    if (execution->late) return false;
+    execution->awaits = node_awaits_read(
+        node_prefetch_walk(host->node, bucket, position, count < KEYS_AHEAD ? count : KEYS_AHEAD));
+    return execution->awaits != 0;
+}
+
 static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_reader *reader,
     struct node_execution *execution)
 {
@@ -68,6 +80,7 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_read
         .host = host, .reply = &keys, .pattern = pattern, .typed = typed, .type = type};
     struct node_position position = {.only_range = execution->range};
     if (resume) position = node_position_behind(execution->range, after);
+    if (defers_walk(host, execution, bucket, &position, limit)) return false;
     bool done = false;
     const struct mode_store *store = mode_of(host->node, bucket)->store;
     enum err err = store->walk(host, bucket, &position, limit, &done, visit_key, &walk);
@@ -116,6 +129,7 @@ static bool answer_random(struct op_host *host, uint16_t bucket, struct node_exe
     for (int attempt = resumes ? 0 : 1; attempt < 3 && !random.found && count > 0; attempt++) {
         struct node_position position = {.only_range = execution->range};
         if (attempt == 0) position = keyspace_random_start(host, bucket, execution->range);
+        if (defers_walk(host, execution, bucket, &position, count)) return false;
         bool done = false;
         while (!done && !random.found) {
             enum err err = store->walk(
@@ -202,6 +216,11 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     const struct mode *mode = mode_of(host->node, bucket);
     bool homes = objects && bucket < NODE_BUCKETS_MAX && mode_has(mode, MODE_LEADERS);
     uint16_t stored = (uint16_t)(bucket + (homes ? NODE_HOME_BUCKETS : 0));
+    struct bytes first = resume ? after : prefix;
+    if (first.size <= KEY_SIZE_MAX) {
+        struct node_position position = node_position_behind(execution->range, first);
+        if (defers_walk(host, execution, stored, &position, limit)) return false;
+    }
     enum err err = mode->store->page(
         host, execution->range, stored, prefix, after, limit, &more, visit_entry, &page);
     if (err == OK && page.typed) err = buffer_append(&page.entries, page.types.at, page.types.size);
@@ -332,6 +351,13 @@ static bool clear_range(struct op_host *host, uint16_t bucket, struct codec_read
     return true;
 }
 
+/* Only INFO asks for the counts of all buckets. */
+static bool has_counts(struct node *node, enum forward_kind kind, uint16_t bucket)
+{
+    if (kind == FORWARD_COUNT && bucket != ALL_BUCKETS) return node_counted(node);
+    return (kind != FORWARD_COUNT && kind != FORWARD_RANDOM) || node_counted_roughly(node);
+}
+
 bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec_reader *reader,
     struct node_execution *execution)
 {
@@ -357,7 +383,10 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
         if (plan.action == PLAN_WAIT) return false;
         if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
     }
-    if ((kind == FORWARD_COUNT || kind == FORWARD_RANDOM) && !node_counted(node)) return false;
+    if (!has_counts(node, kind, bucket)) {
+        execution->awaits = node_awaits_read(node_counting_read(node));
+        return false;
+    }
     if (kind == FORWARD_CLEAR) return clear_range(host, bucket, reader, execution);
     const struct mode *mode = mode_of(node, bucket);
     bool merges = mode_has(mode, MODE_MERGES);

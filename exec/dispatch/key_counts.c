@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
+#include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
@@ -21,6 +22,7 @@ enum {
     BURST_SECONDS = 4,
     BYTES_PER_KEY = 1024, /* of values, which cost as much of the budget as a key */
     SLICE_KEYS = 256,
+    KEYS_PER_READ = KEYS_PER_SECOND / 64, /* of the budget, for a slice that needs the disk */
     HURRIED_NS = 2000000,
 };
 #define ASK_FOR_NS (SECOND / 4)
@@ -105,6 +107,9 @@ static uint64_t scan_slice(struct node *node, uint16_t range, struct range_count
     struct node_position position = node_position_behind(range, buffer_view(&counts->after));
     bool done = count_keys(node, range, counts->bucket) == 0;
     if (!counts->resumes) position.range = 0;
+    /* on a cold store, an estimate has to do */
+    if (!done && node_prefetch_walk(node, counts->bucket, &position, SLICE_KEYS) != 0)
+        return KEYS_PER_READ;
     if (!done) {
         enum err err = node_walk(
             node, NODE_COMMITTED, counts->bucket, &position, SLICE_KEYS, &done, visit, &slice);

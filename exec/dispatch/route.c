@@ -222,8 +222,7 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
     bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
-    if (runs_here && node_is_cold(call->node) && prefetch_must_wait(call))
-        return defer(call, RETRY_DISK);
+    if (runs_here && prefetch_must_wait(call)) return defer(call, RETRY_DISK);
     if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
         uint32_t count = series_run(call, queue);
         if (count > 0) return count;
@@ -252,6 +251,13 @@ static bool join_flight(struct call *call)
     return false;
 }
 
+static bool is_paced_too_long(struct op_client *client)
+{
+    uint64_t now_ns = client->host->turn_ns(client->host->ctx);
+    if (client->paced_ns == 0) client->paced_ns = now_ns;
+    return now_ns - client->paced_ns >= (uint64_t)NODE_PACED_MS_MAX * 1000000;
+}
+
 static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size,
     const struct resp_queue *queue)
 {
@@ -269,6 +275,13 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);
     ASSERT((taken > 0) == (call.retry == RETRY_NONE));
     ASSERT_IF(call.retry == RETRY_DISK, client->disk_read != 0);
+    if (call.retry != RETRY_SPACE && call.retry != RETRY_DISK) client->paced_ns = 0;
+    if (call.retry == RETRY_SPACE && !client->blocked && is_paced_too_long(client)) {
+        op_refuse(
+            client, argc, argv, "TRYAGAIN writes have been slowed for 30 s; nothing was changed");
+        call.retry = RETRY_NONE;
+        taken = 1;
+    }
     client->retry = call.retry;
     if (taken > 0) client->bucket_checked = false;
     if (taken > 0) client_end_command(client);

@@ -66,7 +66,6 @@ static bool run_all(struct call call, struct series *series)
     call.view = NODE_PENDING;
     call.answer.out = &series->replies;
     call.in_series = true;
-    call.cold_pages = (uint16_t)(call.cold_pages * series->count);
     do {
         set_arguments(&call, series->queue, done);
         call.command->run(&call);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "cluster/node/prefetch.h"
 #include "cluster/node/usage.h"
 #include "modules/pubsub/messages.h"
 
@@ -183,6 +184,8 @@ static bool visit(void *ctx, struct bytes key, const struct value *value)
     return visit_at_marker(evictor, key, value);
 }
 
+enum { SAMPLES_AHEAD = 256 }; /* keys whose disk reads start early: a write cannot wait for them */
+
 /* False: it has gone round without seeing a key. */
 static bool sample(struct evictor *evictor)
 {
@@ -197,6 +200,7 @@ static bool sample(struct evictor *evictor)
         if (node_serves(node, hand->only_range))
             (void)node_use(node, hand->only_range, evictor->bucket, &use);
         if (use.of[QUOTA_KEYS] > 0) {
+            (void)node_prefetch_walk(node, evictor->bucket, hand, SAMPLES_AHEAD);
             enum err err = node_walk(
                 node, NODE_PENDING, evictor->bucket, hand, SAMPLES, &done, visit, evictor);
             done = done || (err != OK && err != ERR_CORRUPT);
@@ -219,6 +223,7 @@ static bool sample_at_marker(struct evictor *evictor, uint64_t keys)
     struct node_position *marker = &evictor->markers[evictor->marker_turns++ % MARKERS];
     if (marker->only_range != evictor->hand.only_range) return false;
     bool done;
+    (void)node_prefetch_walk(evictor->host->node, evictor->bucket, marker, SAMPLES_AHEAD);
     if (node_walk(evictor->host->node, NODE_PENDING, evictor->bucket, marker, SAMPLES, &done,
             visit_at_marker, evictor) != OK ||
         done)

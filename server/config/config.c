@@ -148,6 +148,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "an executable that runs for longer is ended", .least = 1, .most = 3600},
     {"scrub", "yes|no", OPTION_SWITCH, FIELD(server.scrub), "yes",
         "checks every stored value in the background"},
+    {"compression", "yes|no", OPTION_SWITCH, FIELD(server.compression), "yes",
+        "compresses values with zstd when they are written to the store"},
     {"accept-loss", "LSN", OPTION_NUMBER, FIELD(server.accept_loss), "",
         "cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged "
         "from there on is lost",
@@ -436,20 +438,43 @@ enum err config_finish(struct config *config)
     return result;
 }
 
-enum err config_fit_memory(struct config *config, uint64_t most)
+/* A default shrinks silently. */
+static enum err lower_size(struct config *config, const char *name, uint64_t *size, uint64_t most)
 {
-    struct config_value *value = &config->values[config_find("memory")];
+    struct config_value *value = &config->values[config_find(name)];
     uint64_t mib = (most > CONFIG_MEMORY_LEAST ? most : CONFIG_MEMORY_LEAST) >> 20;
-    if (config->server.memory <= mib << 20) return OK;
+    if (*size <= mib << 20) return OK;
     char text[32];
     snprintf(text, sizeof text, "%lluMiB", (unsigned long long)mib);
     char *copy = strdup(text);
     if (copy == NULL) return ERR_NOMEM;
-    config_say(config, "%s: memory is %s, of which this node can use no more than %s here",
-        value->place[0] != '\0' ? value->place : "default", value->text, text);
+    if (value->origin != CONFIG_DEFAULT)
+        config_say(config, "%s: %s is %s, of which this node can use no more than %s here",
+            value->place, name, value->text, text);
     free(value->asked);
     value->asked = value->text;
     value->text = copy;
-    config->server.memory = mib << 20;
+    *size = mib << 20;
     return OK;
+}
+
+static enum err lower_default(
+    struct config *config, const char *name, uint64_t *size, uint64_t most)
+{
+    bool is_given = config->values[config_find(name)].origin != CONFIG_DEFAULT;
+    return is_given ? OK : lower_size(config, name, size, most);
+}
+
+enum err config_fit_memory(struct config *config, uint64_t most)
+{
+    return lower_size(config, "memory", &config->server.memory, most);
+}
+
+enum err config_fit_defaults(struct config *config, uint64_t machine)
+{
+    struct server_config *server = &config->server;
+    TRY(lower_default(config, "memory", &server->memory, machine / 8 * 3));
+    TRY(lower_default(config, "client-memory", &server->client_memory, machine / 16 * 3));
+    TRY(lower_default(config, "script-memory", &server->script_memory, machine / 8));
+    return lower_default(config, "output-limit", &server->output_limit, machine / 8);
 }

@@ -14,7 +14,7 @@
 
 enum config_origin { CONFIG_DEFAULT, CONFIG_FOLDER, CONFIG_FILE, CONFIG_ENVIRONMENT, CONFIG_FLAG };
 
-enum { CONFIG_SETTINGS = 61, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
+enum { CONFIG_SETTINGS = 62, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
 
 struct config_value {
     char *text; /* as it was meant (base/text.h), checked; addresses in full form; NULL: unset */
@@ -70,6 +70,8 @@ enum err config_finish(struct config *config) MUST_CHECK;
 enum err config_check_tls(const struct config *config) MUST_CHECK;
 /* Lowers `memory` to what there is, and says so. */
 enum err config_fit_memory(struct config *config, uint64_t most) MUST_CHECK;
+/* Lowers the memory settings that were not given, so that together they fit into `machine` bytes. */
+enum err config_fit_defaults(struct config *config, uint64_t machine) MUST_CHECK;
 /* True if it was set anywhere. */
 bool config_given(const struct config *config, const char *name);
 

@@ -9,26 +9,44 @@
 
 enum { PATH_SIZE = 4200 };
 
-/* The number in the file, or UINT64_MAX: there is none ("max"), or no file. Of a quota and its period, their ratio. */
-static uint64_t read_limit(const char *path)
+/* A file of a control group that sets a limit. */
+struct limit {
+    const char *controller; /* "" in version 2 */
+    const char *name;
+    const char *period; /* the file with the divisor, if that has one of its own */
+};
+
+/* Reads up to two numbers. The others stay as they are: "max", or no file. */
+static void read_numbers(const char *folder, const char *name, int64_t *first, int64_t *second)
 {
-    uint64_t limit = UINT64_MAX, period = 0;
+    char path[2 * PATH_SIZE];
+    snprintf(path, sizeof path, "%s/%s", folder, name);
     FILE *file = fopen(path, "re");
-    if (file == NULL) return UINT64_MAX;
-    if (fscanf(file, "%" SCNu64 " %" SCNu64, &limit, &period) < 1) limit = UINT64_MAX;
+    if (file == NULL) return;
+    (void)!fscanf(file, "%" SCNd64 " %" SCNd64, first, second);
     fclose(file);
-    return period == 0 ? limit : (limit + period - 1) / period;
+}
+
+/* UINT64_MAX: there is none. Of a quota and its period, their ratio. */
+static uint64_t read_limit(const char *folder, const struct limit *kind)
+{
+    int64_t limit = -1, period = 1;
+    read_numbers(folder, kind->name, &limit, &period);
+    if (kind->period != NULL) read_numbers(folder, kind->period, &period, &period);
+    return limit <= 0 || period <= 0 ? UINT64_MAX : (uint64_t)((limit - 1) / period + 1);
 }
 
 /* The least limit of the group and those around it. In a container the path may be that of the host, of which only the
  * end of the way up is there. */
-static uint64_t limit_of_group(const char *root, const char *mount, char *group, const char *name)
+static uint64_t limit_of_group(const char *root, char *group, const struct limit *kind)
 {
     uint64_t least = UINT64_MAX;
     for (;;) {
         char path[PATH_SIZE];
-        int size = snprintf(path, sizeof path, "%s%s%s/%s", root, mount, group, name);
-        uint64_t limit = size > 0 && (size_t)size < sizeof path ? read_limit(path) : UINT64_MAX;
+        int size =
+            snprintf(path, sizeof path, "%s/sys/fs/cgroup/%s%s", root, kind->controller, group);
+        uint64_t limit =
+            size > 0 && (size_t)size < sizeof path ? read_limit(path, kind) : UINT64_MAX;
         if (limit < least) least = limit;
         char *end = strrchr(group, '/');
         if (end == NULL) return least;
@@ -36,28 +54,29 @@ static uint64_t limit_of_group(const char *root, const char *mount, char *group,
     }
 }
 
-/* A line of /proc/self/cgroup: `0::PATH`, or `N:memory:PATH` of the first version. */
-static uint64_t limit_of_line(const char *root, char *line, const char *name)
+/* A line of /proc/self/cgroup: `0::PATH`, or `N:cpu,cpuacct:PATH` of the first version. */
+static uint64_t limit_of_line(const char *root, char *line, const struct limit *kind)
 {
     char *controllers = strchr(line, ':');
     char *group = controllers == NULL ? NULL : strchr(controllers + 1, ':');
     if (group == NULL) return UINT64_MAX;
     *group++ = '\0';
     group[strcspn(group, "\n")] = '\0';
-    if (controllers[1] == '\0') return limit_of_group(root, "/sys/fs/cgroup", group, name);
-    if (strcmp(controllers + 1, "memory") != 0 || strcmp(name, "memory.max") != 0)
-        return UINT64_MAX;
-    return limit_of_group(root, "/sys/fs/cgroup/memory", group, "memory.limit_in_bytes");
+    for (char *rest = controllers + 1; rest != NULL;) {
+        if (strcmp(strsep(&rest, ","), kind->controller) == 0)
+            return limit_of_group(root, group, kind);
+    }
+    return UINT64_MAX;
 }
 
-/* Lowers `least` to the limit that the process's control groups have in their file `name`. */
-static uint64_t within_groups(const char *root, const char *name, uint64_t least)
+/* Lowers `least` to the limit that the process's control groups have in that file. */
+static uint64_t within_groups(const char *root, struct limit kind, uint64_t least)
 {
     char path[PATH_SIZE], line[PATH_SIZE];
     snprintf(path, sizeof path, "%s/proc/self/cgroup", root);
     FILE *file = fopen(path, "re");
     while (file != NULL && fgets(line, sizeof line, file) != NULL) {
-        uint64_t limit = limit_of_line(root, line, name);
+        uint64_t limit = limit_of_line(root, line, &kind);
         if (limit < least) least = limit;
     }
     if (file != NULL) fclose(file);
@@ -66,8 +85,10 @@ static uint64_t within_groups(const char *root, const char *name, uint64_t least
 
 uint64_t machine_memory(const char *root)
 {
-    return within_groups(
-        root, "memory.max", (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE));
+    uint64_t bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    bytes = within_groups(root, (struct limit){"", "memory.max", NULL}, bytes);
+    bytes = within_groups(root, (struct limit){"", "memory.high", NULL}, bytes);
+    return within_groups(root, (struct limit){"memory", "memory.limit_in_bytes", NULL}, bytes);
 }
 
 uint32_t machine_cpus(const char *root)
@@ -75,5 +96,7 @@ uint32_t machine_cpus(const char *root)
     cpu_set_t allowed;
     long cpus = sched_getaffinity(0, sizeof allowed, &allowed) == 0 ? CPU_COUNT(&allowed)
                                                                     : sysconf(_SC_NPROCESSORS_ONLN);
-    return (uint32_t)within_groups(root, "cpu.max", (uint64_t)cpus);
+    uint64_t least = within_groups(root, (struct limit){"", "cpu.max", NULL}, (uint64_t)cpus);
+    return (uint32_t)within_groups(
+        root, (struct limit){"cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us"}, least);
 }

@@ -79,7 +79,7 @@ struct server_config {
     char *sentinel_names; /* of the services in SENTINEL MASTERS, comma-separated */
     char *jobs_dir; /* folder of executables that clients may run as jobs; NULL or empty: none */
     uint32_t jobs_timeout_s; /* of each of them */
-    bool scrub;
+    bool scrub, compression;
     lsn_t accept_loss;
     bool accept_older_copy;
     char *allowed_hosts; /* HTTP Host allow-list beside loopback names, comma-separated */
@@ -255,6 +255,10 @@ struct server {
     struct list visited; /* by sessions_tick(), the next one first */
     uint64_t next_session_id;
     uint64_t client_bytes; /* memory in all connections' buffers */
+    struct {
+        bool is_paced; /* sessions_pace_input() */
+        uint64_t receiver, until_ns; /* the id of the client that may send a large command then */
+    } input;
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
     struct resp_limits limits[2]; /* before and after authentication */

@@ -74,7 +74,7 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
         op_client_flush(client);
         request->throttled = false;
     } else if (client->retry == RETRY_LAYOUT || client->retry == RETRY_BUILD ||
-        client->retry == RETRY_DISK) {
+        client->retry == RETRY_DISK || client->retry == RETRY_SPACE) {
         request->throttled = false;
         /* the dispatcher limits this wait, or a build or a disk read ends it */
         request_defer(request);

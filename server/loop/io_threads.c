@@ -211,7 +211,8 @@ static void obey(struct loop_remote *remote, uint32_t bits)
     struct loop_stream *wire = &remote->wire;
     if ((bits & ORDER_START) != 0)
         loop_start_tls(remote->io->loop, wire, &remote->wire_ops, remote->fd, remote->tls);
-    if ((bits & ORDER_PAUSE) != 0) loop_pause(wire);
+    /* a resume may have replaced a pause that was to end a multishot receive */
+    if ((bits & (ORDER_PAUSE | ORDER_RESUME)) != 0) loop_pause(wire);
     if ((bits & ORDER_RESUME) != 0) loop_resume(wire);
     if ((bits & ORDER_SEND) != 0) send_pieces(remote);
     if ((bits & ORDER_END_SENDING) != 0) loop_end_sending(wire);
@@ -428,6 +429,12 @@ enum err io_threads_start(struct loop *loop, uint32_t count)
         TRY(start_thread(io));
     }
     return OK;
+}
+
+void io_threads_set_paced(struct loop *loop, bool paces)
+{
+    for (uint32_t i = 0; i < loop->io_thread_count; i++)
+        loop->io_threads[i].loop->paces = paces;
 }
 
 void io_threads_stop(struct loop *loop)

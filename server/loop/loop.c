@@ -254,6 +254,12 @@ void loop_resume(struct loop_stream *stream)
     stream->carrier->resume(stream);
 }
 
+void loop_set_paced(struct loop *loop, bool paces)
+{
+    loop->paces = paces;
+    io_threads_set_paced(loop, paces);
+}
+
 bool loop_send(struct loop_stream *stream, const void *at, size_t size)
 {
     ASSERT((stream->flags & LOOP_SENDING) == 0);

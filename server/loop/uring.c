@@ -89,7 +89,7 @@ static void arm_receive(struct loop_uring *self, struct loop_stream *stream, uin
 {
     ASSERT((stream->flags & LOOP_RECEIVING) == 0);
     struct io_uring_sqe *entry = new_entry(self);
-    if (stream->ops->paced) {
+    if (stream->ops->paced || (self->loop.paces && !stream->ops->is_peer)) {
         io_uring_prep_recv(entry, stream->fd, NULL, BUFFER_SIZE, 0);
         entry->ioprio |= (uint16_t)poll_first;
     } else {

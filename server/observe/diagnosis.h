@@ -12,7 +12,7 @@
  * several times a second. */
 
 enum verdict_state { VERDICT_OK, VERDICT_DEGRADED, VERDICT_NO_WRITES };
-enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 29 };
+enum { VERDICT_TEXT_MAX = 640, VERDICT_NOTE_MAX = 320, VERDICT_NOTES_MAX = 30 };
 
 /* Its sentences have no capital of their own and no full stop. `why` has no times in it, and is the same on all nodes
  * that know the same. */

@@ -105,6 +105,10 @@ static void metrics_process(struct buffer *out, struct server *server, const str
     buffer_printf(out, "duramen_start_time_seconds %.3f\n", (double)server->started_wall_ms / 1000);
     gauge(out, "uptime_seconds", "Seconds since the process started.", sample->uptime_s);
     gauge(out, "resident_memory_bytes", "Resident memory of the process.", sample->rss);
+    gauge(out, "own_memory_bytes",
+        "Resident memory without the page cache, which the kernel can evict.", sample->own_memory);
+    counter(out, "loop_major_faults_total",
+        "Page faults for which the event loop waited for the disk.", sample->loop_faults);
     about(out, "cpu_seconds_total", "counter", "Processor time used.");
     buffer_printf(
         out, "duramen_cpu_seconds_total{mode=\"user\"} %.6f\n", (double)sample->cpu_user_us / 1e6);
@@ -225,6 +229,13 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
         counters->slow_readers);
     counter(out, "throttled_total",
         "Times a command had to wait for room in the log or the memtable.", server->op.throttled);
+    uint32_t pacing = node_pacing(server->node);
+    about(out, "writes_slowed", "gauge",
+        "1 while this node slows writers, so that its checkpoint or a replica can keep up.");
+    buffer_printf(out,
+        "duramen_writes_slowed{reason=\"checkpoint\"} %d\n"
+        "duramen_writes_slowed{reason=\"replica\"} %d\n",
+        (pacing & NODE_PACES_FOR_CHECKPOINT) != 0, (pacing & NODE_PACES_FOR_REPLICA) != 0);
     struct pubsub_stats pubsub = messages_stats(&server->op);
     gauge(out, "subscribers", "Clients with subscriptions.", pubsub.subscribers);
     counter(out, "messages_published_total", "Messages published on this node.", pubsub.published);
@@ -342,6 +353,8 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     gauge(out, "store_file_bytes", "Size of the LMDB file.", engine->kv.file_bytes);
     gauge(out, "store_disk_bytes", "Disk space that the LMDB file takes.", engine->kv.disk_bytes);
     gauge(out, "store_used_bytes", "LMDB pages in use.", engine->kv.used_bytes);
+    gauge(out, "store_compression_saved_bytes",
+        "Bytes by which compression has shrunk the stored values.", engine->kv.saved_bytes);
     gauge(out, "store_map_bytes", "LMDB map size.", engine->kv.map_bytes);
     gauge(out, "store_entries", "Entries in LMDB.", engine->kv.entries);
     gauge(out, "store_readers", "LMDB reader slots in use.", engine->kv.readers);

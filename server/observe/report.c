@@ -23,20 +23,27 @@
 #include "server/observe/layout_advice.h"
 #include "server/observe/report_internal.h"
 
-/* Returns the second number of a file in /proc, or its sum with the first; 0 on failure. */
-static uint64_t proc_number(const char *path, bool with_first)
+/* Returns the sum of the first two numbers of a file in /proc; 0 on failure. */
+static uint64_t proc_sum(const char *path)
 {
     unsigned long long first, second;
     FILE *file = fopen(path, "re");
     if (file == NULL) return 0;
     if (fscanf(file, "%llu %llu", &first, &second) != 2) first = second = 0;
     fclose(file);
-    return with_first ? first + second : second;
+    return first + second;
 }
 
-static uint64_t resident_bytes(void)
+/* Returns the resident memory without the mapped page cache, which the kernel can evict. */
+static uint64_t own_memory(uint64_t *page_cache_out)
 {
-    return proc_number("/proc/self/statm", false) * (uint64_t)sysconf(_SC_PAGESIZE);
+    unsigned long long resident, shared;
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (file == NULL || fscanf(file, "%*u %llu %llu", &resident, &shared) != 2)
+        resident = shared = 0;
+    if (file != NULL) fclose(file);
+    *page_cache_out = shared * (uint64_t)sysconf(_SC_PAGESIZE);
+    return (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
 static uint64_t micros(struct timeval time)
@@ -50,7 +57,9 @@ void sample_take(struct server *server, struct sample *sample)
     struct rusage usage;
     *sample = (struct sample){0};
     engine_stats(node_engine(server->node), &sample->engine);
-    sample->rss = resident_bytes();
+    sample->own_memory = own_memory(&sample->page_cache);
+    sample->rss = sample->own_memory + sample->page_cache;
+    if (getrusage(RUSAGE_THREAD, &usage) == 0) sample->loop_faults = (uint64_t)usage.ru_majflt;
     if (statvfs(server->config.data, &disk) == 0) {
         sample->disk_free = (uint64_t)disk.f_bavail * disk.f_frsize;
         sample->disk_total = (uint64_t)disk.f_blocks * disk.f_frsize;
@@ -88,7 +97,7 @@ static uint32_t troubles_of(struct server *server, const struct engine_stats *en
     uint64_t refused_ns = auto_gather_last_refusal(&server->op, &bucket);
     if (refused_ns != 0 && server->now_ns - refused_ns < 60 * SECOND)
         troubles |= NODE_CROSSSLOT * (bucket + 1u);
-    return troubles | migration_troubles(server->node);
+    return troubles | node_pacing(server->node) | migration_troubles(server->node);
 }
 
 /* Tells the other members how this one is doing. */
@@ -99,7 +108,7 @@ static void tell_load(struct server *server)
     struct statvfs disk;
     engine_stats(node_engine(server->node), &engine);
     struct node_load load = {.store_bytes = engine.kv.used_bytes,
-        .memory_bytes = resident_bytes(),
+        .memory_bytes = own_memory(&(uint64_t){0}),
         .troubles = troubles_of(server, &engine),
         .commands_per_second = (uint32_t)(cache->asked_per_s + 0.5),
         .p50_us = micros_at(&cache->answers_ns, 0.5),
@@ -132,7 +141,7 @@ void report_tick(struct server *server)
     uint64_t at = server_clock_ns(server);
     double seconds = (double)(at - cache->rated_ns) / 1e9;
     /* the event loop is the main thread; the time in which it waits for a core counts, too */
-    uint64_t cpu_us = proc_number("/proc/self/schedstat", true) / 1000;
+    uint64_t cpu_us = proc_sum("/proc/self/schedstat") / 1000;
     if (cache->rated_ns != 0 && seconds > 0) {
         cache->loop_share +=
             (rate_of(cpu_us, cache->loop_cpu_us, seconds) / 1e6 - cache->loop_share) / 3;

@@ -17,7 +17,8 @@
 struct sample {
     const struct op_client *client; /* who asks for INFO */
     struct engine_stats engine;
-    uint64_t rss;
+    uint64_t rss, own_memory, page_cache; /* the first is the sum of the others */
+    uint64_t loop_faults; /* major page faults of the event loop */
     uint64_t disk_free, disk_total;
     uint64_t cpu_user_us, cpu_system_us;
     uint64_t uptime_s;

@@ -291,6 +291,8 @@ static void status_storage(
     json_end(json);
     json_begin_object(json, "memory");
     json_put_uint(json, "rss", sample->rss);
+    json_put_uint(json, "own", sample->own_memory);
+    json_put_uint(json, "page_cache", sample->page_cache);
     json_put_uint(json, "memtable", engine->memtable_bytes);
     json_put_uint(json, "sealed", engine->sealed_bytes);
     json_put_uint(json, "limit", engine->memory_limit);

@@ -323,6 +323,20 @@ static void note_stalled_backup(struct server *server, struct verdict *verdict)
         age_s);
 }
 
+static void note_pacing(const struct verdict_watch *watch, struct verdict *verdict)
+{
+    for (uint32_t i = 0; i < watch->count; i++) {
+        uint32_t troubles = watch->surveyed[i].load.troubles;
+        if ((troubles & (NODE_PACES_FOR_CHECKPOINT | NODE_PACES_FOR_REPLICA)) == 0) continue;
+        NOTE(verdict, "writes are being slowed by %s, %s", watch->surveyed[i].name,
+            (troubles & NODE_PACES_FOR_CHECKPOINT) != 0
+                ? "whose checkpoints cannot store them any faster: more memory or a faster disk "
+                  "helps"
+                : "so that a replica can catch up");
+        return;
+    }
+}
+
 static void note_follower(const struct verdict_watch *watch, struct verdict *verdict)
 {
     uint32_t troubles = 0;
@@ -344,6 +358,7 @@ void verdict_take(struct server *server, struct verdict *verdict_out)
         ignored_add_notes(server, watch->surveyed, watch->count, verdict_out);
         note_stalled_backup(server, verdict_out);
         note_follower(watch, verdict_out);
+        note_pacing(watch, verdict_out);
         layout_add_notes(server, watch->surveyed, watch->count, verdict_out);
         return;
     }
@@ -389,7 +404,11 @@ static uint64_t bytes_of_a_copy(const struct server *server, const struct verdic
     struct engine_stats engine;
     uint32_t own = watch->members[watch->diagnosis.self].whole;
     engine_stats(node_engine(server->node), &engine);
-    if (own > 0) return (engine.kv.used_bytes + engine.memtable_bytes + engine.sealed_bytes) / own;
+    if (own > 0) {
+        return (engine.kv.used_bytes + engine.kv.saved_bytes + engine.memtable_bytes +
+                   engine.sealed_bytes) /
+            own;
+    }
     for (uint32_t i = 0; i < watch->count; i++) {
         if (watch->members[i].whole > 0)
             return watch->surveyed[i].load.store_bytes / watch->members[i].whole;
@@ -451,7 +470,7 @@ static uint64_t keys_here(struct server *server, uint16_t range)
 bool verdict_cluster_keys(struct server *server, uint64_t *keys_out)
 {
     struct node *node = server->node;
-    bool exact = node_counted(node);
+    bool exact = node_counted_roughly(node);
     uint64_t keys = 0;
     for (uint32_t id = 1; id <= node_ranges(node); id++) {
         struct survey_range range;

@@ -187,6 +187,8 @@ static void note_activity(struct session *session)
 void session_settle(struct session *session)
 {
     op_client_flush(&session->client);
+    if (session->server->input.is_paced && !stopped(session) && !session_may_receive(session))
+        session_wait_for_retry(session);
     bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
     /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
     if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
@@ -263,6 +265,7 @@ void session_continue(struct session *session)
 
 void sessions_retry(struct server *server)
 {
+    sessions_pace_input(server);
     if (server->paused.count == 0) return;
     uint64_t until_ns = op_clock_ns(&server->op) + RETRIES_NS;
     /* each once: those that must wait on go to the end of the list */

@@ -15,6 +15,10 @@ void session_count(struct session *session, uint64_t bytes);
 void session_account(struct session *session);
 void session_limit_strangers(const struct session *grown);
 bool session_output_crowded(const struct session *session);
+/* Call in each turn. Sets server->input.is_paced while client memory is short. */
+void sessions_pace_input(struct server *server);
+/* While input is paced. False: the session has part of a large command, and must wait for its turn. */
+bool session_may_receive(struct session *session);
 void session_drop_slow_reader(struct session *session);
 void session_shrink(struct session *session);
 

@@ -8,6 +8,7 @@
  * makes it an error, before anything is changed), and no command is run while half of that is waiting: so there
  * is a bound for a peer that does not read, and one that reads is never cut off. The former is dropped when it has
  * not taken a byte for STALLED_MAX_S.
+ * From a third of the budget on, clients take turns to send large commands.
  * Over the budget for all clients, commands that are half here and big are refused (their bytes are
  * skipped as they come), and sessions with more than CLIENT_LITTLE of output wait until it is taken.
  *
@@ -69,6 +70,45 @@ void session_limit_strangers(const struct session *grown)
         server->counters.connections_rejected++;
         session_close(session);
     }
+}
+
+/* Without this, each client that must wait could still deliver megabytes that the kernel has received already. */
+void sessions_pace_input(struct server *server)
+{
+    uint64_t threshold = server->config.client_memory / (server->input.is_paced ? 4 : 3);
+    bool paces = threshold != 0 && server->client_bytes > threshold;
+    if (paces == server->input.is_paced) return;
+    server->input.is_paced = paces;
+    loop_set_paced(server->loop, paces);
+    if (!paces) return;
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (session->conn.throttled) continue;
+        loop_pause(&session->conn.stream);
+        loop_resume(&session->conn.stream);
+    }
+}
+
+/* Large commands that all arrive together would use up the budget before any of them is complete. */
+bool session_may_receive(struct session *session)
+{
+    enum { TURN_NS = 50000000 };
+    struct server *server = session->server;
+    bool has_turn = server->input.receiver == session->client.id;
+    if (session->conn.queue.input.size <= CLIENT_LITTLE) {
+        if (has_turn) server->input.until_ns = 0;
+        return true;
+    }
+    if (!session->client.known || (session->flags & SESSION_ENDED) != 0 ||
+        clients_over_budget(server))
+        return true;
+    if (server->now_ns < server->input.until_ns) return has_turn;
+    if (has_turn || node_holds_writes(server->node, 0)) {
+        server->input.receiver = 0;
+        return false;
+    }
+    server->input.receiver = session->client.id;
+    server->input.until_ns = server->now_ns + TURN_NS;
+    return true;
 }
 
 /* so much output waits for the peer that no further command is run for it */

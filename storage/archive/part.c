@@ -159,7 +159,10 @@ static enum err gather(struct backup_part *part, uint32_t *entries_out)
 static enum err make_block(struct backup_part *part, struct buffer *block)
 {
     uint32_t entries;
-    TRY(gather(part, &entries));
+    enum err err = gather(part, &entries);
+    undo_log_pause(image_undo_log(part->config.image));
+    if (err == ERR_NOT_FOUND) undo_log_finish(image_undo_log(part->config.image));
+    TRY(err);
     return backup_pack_unplaced(BACKUP_ENTRIES, entries, buffer_view(&part->raw), block);
 }
 

@@ -21,6 +21,7 @@
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
 #include "storage/archive/encryption.h"
+#include "storage/compression.h"
 #include "storage/cut_off.h"
 #include "storage/engine.h"
 #include "storage/engine_meta.h"
@@ -423,6 +424,14 @@ static enum on_offline_restore rule_for(
     return target->header->format >= meta.format ? meta.offline : ON_OFFLINE_SKIP;
 }
 
+/* The data must fit on a disk like the one that it came from. */
+static enum err open_target(struct target *target)
+{
+    TRY(target->ops->open(&target->config, &target->kv));
+    compression_enable(target->ops->compression(target->kv));
+    return OK;
+}
+
 /* ERR_MISMATCH: the store has no place for it yet. */
 static enum err put_record(
     struct target *target, struct kv_write *write, const struct backup_entry *entry)
@@ -534,7 +543,7 @@ static enum err add_local(struct target *target)
     target->local = (uint16_t)target->config.ranges++;
     target->config.create = false;
     target->config.grows = true;
-    return target->ops->open(&target->config, &target->kv);
+    return open_target(target);
 }
 
 /* Writes what is collected in one transaction; again from its start when the store had to grow. */
@@ -611,12 +620,15 @@ static enum err fill_folder(struct reader *reader, const char *path)
     snprintf(wal, sizeof wal, "%s/wal", path);
     if (mkdir(db, 0700) != 0 || mkdir(wal, 0700) != 0) return err_from_errno(errno);
     target.config = (struct kv_config){.folder = db, .ranges = identity.ranges + 1, .create = true};
-    TRY(target.ops->open(&target.config, &target.kv));
+    TRY(open_target(&target));
     reader->target = &target;
     enum err err = read_all(reader);
     reader->target = NULL;
     if (err == OK) err = finish_target(&target, identity.node_id, reader);
     if (err == OK) err = count_entries(&target, reader);
+    struct kv_stats stats = {0};
+    if (err == OK) target.ops->stats(target.kv, &stats);
+    if (stats.saved_bytes > 0) identity.format = FOLDER_FORMAT;
     if (target.kv != NULL) target.ops->close(target.kv);
     buffer_deinit(&target.batch);
     identity.restored_lsn = header->lsn;

@@ -196,6 +196,7 @@ static void walk_store(struct walk *walk, const char *folder)
     struct kv_check check = {
         .versions = versions,
         .ops = walk->ops,
+        .kv = kv,
         .read = walk->read,
         .ranges = walk->ranges,
         .expiry = true,

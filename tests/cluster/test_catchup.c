@@ -497,7 +497,7 @@ static void begin_slowed(void)
 {
     begin_busy(1, 1);
     tick_for(3000);
-    cr_assert(throttle_is_active(&world.node->host));
+    cr_assert(throttle_is_active(&world.node->host, THROTTLE_REPLICA));
 }
 
 Test(catchup, a_dead_receiver_holds_no_writer)

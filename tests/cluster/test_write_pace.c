@@ -20,7 +20,8 @@ Test(write_pace, writers_are_slowed_down_and_never_wait_for_a_whole_checkpoint)
         if (ms % STEP_EVERY_MS == 0) (void)engine_checkpoint_step(world.node->host.engine);
         pass(1);
         turn();
-        if (node_ticket(world.node, ticket) == TICKET_WAITING) continue;
+        if (node_ticket(world.node, ticket) == TICKET_WAITING || node_holds_writes(world.node, 1))
+            continue;
         for (int i = 0; i < BATCH; i++) {
             cr_assert_eq(node_admit(world.node, VALUE), OK, "after %d ms", ms);
             snprintf(key, sizeof key, "%u", written++);

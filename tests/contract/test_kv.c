@@ -599,6 +599,7 @@ static uint64_t check_whole(struct store *store)
 {
     struct kv_read *read = reading(store);
     struct kv_check check = {.ops = store->ops,
+        .kv = store->kv,
         .read = read,
         .ranges = RANGES - 1,
         .expiry = true,
@@ -608,12 +609,13 @@ static uint64_t check_whole(struct store *store)
     return check.values;
 }
 
-/* Buckets 1 and 2 of three ranges, every other key with an expiry. Which share of them is cleared decides how the index
- * by expiry loses them. */
+/* Buckets 1 and 2 of three ranges, every other key with an expiry. */
 CONTRACT(buckets_that_are_cleared_together_leave_the_index_whole)
 {
     struct {
-        struct kv_clear clears[7];
+        struct clear {
+            uint16_t range, bucket;
+        } clears[7];
         uint32_t count;
         unsigned left;
     } rounds[] = {
@@ -629,9 +631,8 @@ CONTRACT(buckets_that_are_cleared_together_leave_the_index_whole)
         put(store, write, 1, numbered(3, 1), "v", 77);
         cr_assert_eq(store->ops->commit(write), OK);
         write = begin(store);
-        cr_assert_eq(store->ops->clear_ahead(write, rounds[i].clears, rounds[i].count), OK);
         for (uint32_t at = 0; at < rounds[i].count; at++) {
-            const struct kv_clear *clear = &rounds[i].clears[at];
+            const struct clear *clear = &rounds[i].clears[at];
             bool done = false;
             cr_assert_eq(
                 store->ops->clear(write, clear->range, clear->bucket, UINT32_MAX, &done), OK);

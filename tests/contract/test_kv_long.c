@@ -79,6 +79,7 @@ static void ignore(void *ctx, bool missing, const char *sentence)
 static bool is_sound(struct store *store)
 {
     struct kv_check check = {.ops = store->ops,
+        .kv = store->kv,
         .read = reading(store),
         .ranges = RANGES - 1,
         .expiry = true,

@@ -128,6 +128,40 @@ uint64_t node_prefetch(struct node *node)
     return node->thrashes ? ++node->disk_reads : 0;
 }
 
+uint64_t node_prefetch_walk(
+    struct node *node, uint16_t bucket, const struct node_position *position, uint64_t count)
+{
+    (void)bucket, (void)position, (void)count;
+    return node_prefetch(node);
+}
+
+uint64_t node_counting_read(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
+void node_watch_faults(struct node *node)
+{
+    (void)node;
+}
+
+bool node_counted_roughly(struct node *node)
+{
+    return node_counted(node);
+}
+
+bool node_is_congested(const struct node *node, uint16_t range)
+{
+    return node_holds_writes(node, range);
+}
+
+uint32_t node_pacing(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
 bool node_is_cold(const struct node *node)
 {
     return node->cold || node->thrashes;

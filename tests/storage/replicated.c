@@ -309,8 +309,12 @@ void replica_check_store(struct replica *replica)
     const struct kv_ops *ops = replica->engine->config.kv;
     struct kv_read *read;
     cr_assert_eq(ops->read_begin(replica->engine->kv, &read), OK);
-    struct kv_check check = {
-        .ops = ops, .read = read, .ranges = REPLICA_RANGES, .expiry = true, .found = found};
+    struct kv_check check = {.ops = ops,
+        .kv = replica->engine->kv,
+        .read = read,
+        .ranges = REPLICA_RANGES,
+        .expiry = true,
+        .found = found};
     cr_assert_eq(kv_check(&check), OK);
     ops->read_end(read);
 }

@@ -91,12 +91,13 @@ Test(disk_reader, admits_a_page_that_was_evicted_right_after_its_read)
     cr_assert_eq(need(0, 2 * SECOND), 0);
 }
 
-Test(disk_reader, leaves_the_read_to_the_caller_when_its_queue_is_full)
+Test(disk_reader, makes_the_caller_wait_while_its_queue_is_full)
 {
     for (uint32_t page = 0; page < DISK_READS_MAX; page++)
         cr_assert_eq(need(page, SECOND), page + 1);
-    cr_assert_eq(need(DISK_READS_MAX, SECOND), 0);
+    cr_assert_eq(need(DISK_READS_MAX, SECOND), DISK_READS_MAX);
     read_all();
+    cr_assert_eq(need(DISK_READS_MAX, SECOND), DISK_READS_MAX + 1);
     for (uint32_t page = 0; page < DISK_READS_MAX; page++)
         cr_assert(in_memory[page]);
 }

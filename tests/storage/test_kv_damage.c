@@ -314,6 +314,7 @@ static struct kv_check check(const struct store *store, size_t value_max, unsign
     struct kv_read *read;
     cr_assert_eq(kv_lmdb.read_begin(store->kv, &read), OK);
     struct kv_check check = {.ops = &kv_lmdb,
+        .kv = store->kv,
         .read = read,
         .ranges = RANGES - 1,
         .value_max = value_max,

@@ -243,8 +243,12 @@ static void check(struct side *side)
     struct kv_read *read;
     enum err err = kv_lmdb.read_begin(engine_kv(side->engine), &read);
     ASSERT(err == OK);
-    struct kv_check check = {
-        .ops = &kv_lmdb, .read = read, .ranges = RANGES, .expiry = true, .found = found};
+    struct kv_check check = {.ops = &kv_lmdb,
+        .kv = engine_kv(side->engine),
+        .read = read,
+        .ranges = RANGES,
+        .expiry = true,
+        .found = found};
     err = kv_check(&check);
     ASSERT(err == OK);
     kv_lmdb.read_end(read);

@@ -208,7 +208,9 @@ def test_every_kind_takes_every_path() -> None:
     with Node(data=restored_folder(file)) as node:
         restored = stored(node)
         expect("an offline restore and a backup", set(samples(restored)), having("offline"))
-        expect("their range 0", meta_words(set(entries) & set(restored)), META_RESTORED)
+        # the node has raised the level above that of backups, which gave its record a new version
+        old, new = ({one._replace(version=0) if one.key == b"level" else one for one in some} for some in (entries, restored))
+        expect("their range 0", meta_words(old & new), META_RESTORED)
         check(samples(restored)["REGROUP_BUCKET"][0].value == bytes(8), "the attempt is reset")
         check_export(node)
         check_regrouping(node, samples(restored))

@@ -4,9 +4,11 @@
 import ctypes
 import itertools
 import os
+import random
 import re
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -16,7 +18,7 @@ from lib import Client, Node, check, labels, main, skip  # noqa: E402
 TEST_LABELS = ["disk"]
 
 KEYS, ROUND = 40000, 300
-ARGS = ("--memory", "16MiB", "--scrub", "no")
+ARGS = ("--memory", "16MiB", "--scrub", "no", "--compression", "no")  # compressed, these values have few pages
 PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 
 
@@ -51,7 +53,7 @@ def waits(node: Node) -> tuple[int, int]:
     return faults, int(re.findall(rb"^duramen_disk_reads_total (\d+)", node.http("GET", "/metrics")[2], re.M)[0])
 
 
-def each_kind_of_read(node: Node, leads: bool) -> dict[str, Callable[[], bool]]:
+def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
     """No key is read twice, so none is in the row cache."""
     client = node.client()
     unread = iter(sorted(range(KEYS), key=lambda i: i * 7919 % KEYS))
@@ -77,14 +79,14 @@ def each_kind_of_read(node: Node, leads: bool) -> dict[str, Callable[[], bool]]:
         "a script": each(lambda i: client.must("EVAL", "return redis.call('get', KEYS[1])", 1, f"k{i}") == value(i)),
         "HGET": each(lambda i: client.must("HGET", "hash", i) == value(i + 1)[:200]),
         "HDEL": each(lambda i: client.must("HDEL", "hash", i) == 1),
-        **({"a series of HSET": series} if leads else {}),  # pages of a forwarded pipeline are read on the loop
+        "a series of HSET": series,
     }
 
 
 def check_reads(entry: Node, leader: Node) -> None:
     client = leader.client()
     fill(client)
-    for kind, run in each_kind_of_read(entry, entry is leader).items():
+    for kind, run in each_kind_of_read(entry).items():
         client.must("DBSIZE")  # counting looks up the keys that were written, and would do so later
         page_out(leader)
         before = waits(leader)
@@ -106,6 +108,86 @@ def test_through_another_node() -> None:
         eventually(lambda: cluster.client().cmd("HSET", "hash", 0, 0) == 1, what="the level")
         leader = cluster.busiest()
         check_reads(next(node for node in cluster if node is not leader), leader)
+
+
+def check_long_reads(entry: Node, leader: Node) -> None:
+    """Each of these reads hundreds of pages."""
+    client = entry.client()
+    texts = [random.randbytes(120).hex().encode() for _ in range(KEYS)]
+    for first in range(0, KEYS, 1000):
+        some = texts[first:first + 1000]
+        pairs = [word for i, text in enumerate(some, first) for word in (i, text)]
+        client.must_all([("HSET", "hash", *pairs), ("SADD", "set", *some), ("LPUSH", "list", *some), ("ZADD", "zset", *pairs),
+                         ("MSET", *pairs), *(("XADD", "stream", "*", "f", text) for text in some)])
+
+    def scan() -> int:
+        cursor, keys = client.must("SCAN", 0, "COUNT", 500)
+        while cursor != b"0":
+            cursor, more = client.must("SCAN", cursor, "COUNT", 500)
+            keys += more
+        return len(keys)
+
+    def count_after_overwrites() -> bool:
+        client.must_all([("SET", i, texts[i]) for i in range(0, KEYS, 7)])
+        return b"db0:keys=" in client.must("INFO") and client.must("DBSIZE") == KEYS + 5
+
+    reads: dict[str, Callable[[], bool]] = {
+        "HGETALL": lambda: sorted(client.must("HGETALL", "hash")[1::2]) == sorted(texts),
+        "HMGET": lambda: client.must("HMGET", "hash", *range(0, KEYS, 19)) == texts[::19],
+        "SMEMBERS": lambda: sorted(client.must("SMEMBERS", "set")) == sorted(texts),
+        "SRANDMEMBER": lambda: len(set(client.must("SRANDMEMBER", "set", 1000)) & set(texts)) == 1000,
+        "LRANGE": lambda: client.must("LRANGE", "list", 0, -1) == texts[::-1],
+        "ZRANGE": lambda: client.must("ZRANGE", "zset", 5000, 25000) == texts[5000:25001],
+        "XRANGE": lambda: [fields[1] for _, fields in client.must("XRANGE", "stream", "-", "+")] == texts,
+        "MGET": lambda: client.must("MGET", *range(0, KEYS, 11)) == texts[::11],
+        "SCAN": lambda: scan() == KEYS + 5,
+        "KEYS": lambda: len(client.must("KEYS", "*")) == KEYS + 5,
+        "INFO and DBSIZE": count_after_overwrites,
+    }
+    for kind, read in reads.items():
+        check_off_the_loop(leader, kind, read)
+    due = int(time.time()) + 20
+    client.must_all([("PEXPIREAT", i, due * 1000 + i % 97) for i in range(KEYS)])
+    check_off_the_loop(leader, "expiry", lambda: eventually(lambda: client.must("DBSIZE") == 5))
+
+
+def check_off_the_loop(node: Node, kind: str, read: Callable[[], bool]) -> None:
+    check(node.http("POST", "/admin/compact")[0] < 300)
+    eventually(lambda: b'"compacting":false' in node.http("GET", "/status")[2].replace(b" ", b""))
+    page_out(node)
+    before = waits(node)
+    check(read(), kind, "has a wrong reply")
+    loop, reader = (now - then for now, then in zip(waits(node), before))
+    print(f"  {kind}: the loop has waited {loop} times, and the reader {reader} times")
+    check(reader > 4 * loop, kind)
+
+
+@labels("long")
+def test_long_reads_on_one_node() -> None:
+    with Node(args=("--memory", "16MiB", "--scrub", "no")) as node:
+        check_long_reads(node, node)
+
+
+@labels("long")
+def test_long_reads_through_another_node() -> None:
+    with Cluster(3, args=("--memory", "16MiB", "--scrub", "no", "--follow-clients", "no")) as cluster:
+        leader = cluster.leader_of("hash")
+        check_long_reads(next(node for node in cluster if node is not leader), leader)
+
+
+@labels("long")
+def test_random_picks_do_not_favour_what_is_in_memory() -> None:
+    members = [b"%08d" % i + b"x" * 90 for i in range(200000)]
+    with Node(args=ARGS) as node:
+        node.client().must_all([("SADD", "set", *members[first:first + 4000]) for first in range(0, len(members), 4000)])
+        node.term()
+        node.start()
+        client = node.client()
+        for command in ("SRANDMEMBER", "SPOP"):
+            page_out(node)
+            client.must_all([("SISMEMBER", "set", member) for member in members[:20000:5]])
+            hits = sum(client.must(command, "set") < members[20000] for _ in range(400))
+            check(10 <= hits <= 75, command, hits)  # 40 are expected, with a deviation of 6
 
 
 if __name__ == "__main__":

@@ -45,7 +45,7 @@ def format_of(folder):
 
 
 def is_raised(folder):
-    return format_of(folder) == "format 6"
+    return format_of(folder) == "format 7"
 
 
 def ask_twice(folder, questions):

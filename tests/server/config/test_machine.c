@@ -46,6 +46,8 @@ Test(machine, the_least_limit_of_all_groups_counts)
     cr_assert_eq(machine_memory(root), 50000000);
     write_file(root, "/sys/fs/cgroup/pods/one/memory.max", "40000000\n");
     cr_assert_eq(machine_memory(root), 40000000);
+    write_file(root, "/sys/fs/cgroup/pods/memory.high", "35000000\n");
+    cr_assert_eq(machine_memory(root), 35000000);
     cr_assert_eq(nftw(root, remove_one, 16, FTW_DEPTH | FTW_PHYS), 0);
 }
 
@@ -69,5 +71,12 @@ Test(machine, the_first_version_of_groups_has_limits_too)
     write_file(root, "/proc/self/cgroup", "4:memory:/docker/abc\n0::/\n");
     write_file(root, "/sys/fs/cgroup/memory/memory.limit_in_bytes", "30000000\n");
     cr_assert_eq(machine_memory(root), 30000000, "a container sees its group as the root");
+    uint32_t all = machine_cpus(root);
+    write_file(root, "/proc/self/cgroup", "3:cpuacct,cpu:/docker/abc\n");
+    write_file(root, "/sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
+    write_file(root, "/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
+    cr_assert_eq(machine_cpus(root), all);
+    write_file(root, "/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "50000\n");
+    cr_assert_eq(machine_cpus(root), 1);
     cr_assert_eq(nftw(root, remove_one, 16, FTW_DEPTH | FTW_PHYS), 0);
 }

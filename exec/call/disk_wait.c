@@ -1,0 +1,79 @@
+#include "exec/call/disk_wait.h"
+
+#include "cluster/node/prefetch.h"
+#include "exec/call/call.h"
+
+enum {
+    WATCH_EVERY = 16, /* pages between two checks whether the store has turned cold */
+    NEAR = 4, /* a page whose number is so close to the last one's continues a sequential read */
+    SEQUENTIAL_FROM = 4, /* pages that a command has read */
+    WHOLE_FROM = 16,
+    WHOLE_SHARE =
+        64, /* a command that has read this share of a collection will probably read most of it */
+};
+
+void call_allow_disk_waits(struct call *call)
+{
+    /* starting over would repeat the inner commands for MONITOR and the statistics */
+    call->may_start_over = call->client->disk_waits < DISK_WAITS_MAX &&
+        !command_has(call->command, COMMAND_SCRIPT | COMMAND_EXEC | COMMAND_WRAPS | COMMAND_BLOCKS);
+}
+
+/* Every wait costs a new run of the command, so the window grows with what the command has read. */
+static uint64_t read_parts_ahead(const struct part_store *parts, struct bytes key)
+{
+    uint64_t number = load_u64_be(key.at + VALUE_ID_SIZE), reads = parts->waiter->pages_read;
+    uint64_t first = 0, count = parts->highest_read;
+    if (reads < WHOLE_FROM || reads * WHOLE_SHARE < count) {
+        if (reads < SEQUENTIAL_FROM || number - parts->last_read + NEAR > NEAR + NEAR) return 0;
+        count = reads;
+        first = number > parts->last_read ? number : number > count ? number - count : 0;
+    }
+    struct node *node = parts->host->node;
+    uint16_t bucket = (uint16_t)(NODE_PART_BUCKETS + parts->bucket);
+    struct node_position position = node_position_behind(node_range_of(node, bucket, key), key);
+    store_u64_be(position.key + VALUE_ID_SIZE, first);
+    return node_prefetch_walk(node, bucket, &position, count);
+}
+
+bool part_must_wait(struct part_store *parts, struct bytes key)
+{
+    struct call *call = parts->waiter;
+    if (call == NULL) return false;
+    if (++call->pages_read % WATCH_EVERY == 0) node_watch_faults(call->node);
+    if (!node_is_cold(call->node) || (!call->may_start_over && call->pages_read < SEQUENTIAL_FROM))
+        return false;
+    node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key);
+    uint64_t read = node_prefetch(call->node), ahead = 0;
+    /* a command that goes on would ask for the same window with each page */
+    if (read != 0 && (call->may_start_over || call->pages_read >= parts->next_ahead)) {
+        parts->next_ahead = call->pages_read + call->pages_read / 8;
+        ahead = read_parts_ahead(parts, key);
+    }
+    if (read == 0 || !call->may_start_over) return false;
+    call->client->disk_read = ahead > read ? ahead : read;
+    return true;
+}
+
+bool call_defers_walk(struct call *call, const struct node_position *position, uint64_t count)
+{
+    if (!call->may_start_over) return false;
+    call->client->disk_read = node_prefetch_walk(call->node, call->bucket, position, count);
+    if (call->client->disk_read != 0) call->retry = RETRY_DISK;
+    return call->client->disk_read != 0;
+}
+
+uint64_t call_random(struct call *call, uint64_t most)
+{
+    struct op_client *client = call->client;
+    /* the later commands of a series or batch come again without their seed */
+    if (call->in_series || call->is_later_in_batch) call->may_start_over = false;
+    if (!call->may_start_over || most == 0) return op_random(call->host, most);
+    if (client->random_seed == 0 && call->execution != NULL) {
+        uint64_t name[] = {call->execution->id, call->execution->origin};
+        client->random_seed = hash64(op_hash_seed(call->host), bytes_of(name, sizeof name));
+    }
+    if (client->random_seed == 0) client->random_seed = op_random(call->host, UINT64_MAX);
+    call->draws++;
+    return hash64(client->random_seed, bytes_of(&call->draws, sizeof call->draws)) % most;
+}

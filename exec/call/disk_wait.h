@@ -1,0 +1,22 @@
+#ifndef EXEC_CALL_DISK_WAIT_H
+#define EXEC_CALL_DISK_WAIT_H
+
+#include "exec/call/part_store.h"
+
+/* A running command that needs data from the disk ends with RETRY_DISK, and starts over when the read is done. One that
+ * cannot start over, such as a script, still has its next pages read ahead. */
+
+/* Then the loop reads what is missing: one page of a command may be evicted while it waits for another. */
+enum { DISK_WAITS_MAX = 1024 };
+
+/* Sets call->may_start_over for a command that is about to run, unless another command runs it. */
+void call_allow_disk_waits(struct call *call);
+/* Call before each read of a collection's page. True: the command must wait for client->disk_read. */
+bool part_must_wait(struct part_store *parts, struct bytes key);
+/* Call before a walk over `count` keys of the call's bucket. True: call->retry is set, and the command must end. */
+bool call_defers_walk(struct call *call, const struct node_position *position, uint64_t count);
+/* Returns a number below `most`. A command that starts over gets the same numbers again: with new ones it would
+ * favour the elements that are in memory. */
+uint64_t call_random(struct call *call, uint64_t most);
+
+#endif

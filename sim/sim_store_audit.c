@@ -1,0 +1,80 @@
+#include "sim/sim_store_audit.h"
+
+#include "base/codec.h"
+#include "sim/sim_kv.h"
+#include "storage/kv_check.h"
+
+static uint64_t digest_of(struct bytes key, const struct value *value)
+{
+    return hash64(hash64(value->version, key) + (uint64_t)value->expires_ms, value->bytes);
+}
+
+static bool expect_entry(void *ctx, struct bytes key, const struct value *value)
+{
+    codec_put_u64(ctx, digest_of(key, value));
+    return true;
+}
+
+void slow_backup_end(struct slow_backup *backup)
+{
+    if (backup->cursor.image != NULL) image_cursor_close(&backup->cursor);
+    if (backup->image != NULL) image_close(backup->image);
+    buffer_deinit(&backup->expected);
+    *backup = (struct slow_backup){0};
+}
+
+static enum err fix_image(struct slow_backup *backup, struct engine *engine, uint16_t range)
+{
+    TRY(image_state(backup->image));
+    image_fix(backup->image);
+    enum err err =
+        engine_scan(engine, range, bytes_of(NULL, 0), false, expect_entry, &backup->expected);
+    engine_read_done(engine);
+    return err != OK ? err
+                     : image_cursor_open(backup->image, range, bytes_of(NULL, 0), &backup->cursor);
+}
+
+static enum err compare_next(struct slow_backup *backup, struct sim_client *client)
+{
+    struct bytes key, left = buffer_view(&backup->expected);
+    struct value value;
+    enum err err = image_cursor_next(&backup->cursor, &key, &value);
+    undo_log_pause(image_undo_log(backup->image));
+    if (err == OK && left.size > 0 && load_u64(left.at) == digest_of(key, &value)) {
+        buffer_consume(&backup->expected, sizeof(uint64_t));
+    } else if (err == ERR_CORRUPT ? !client->damage_expected
+                                  : err != ERR_NOT_FOUND || left.size > 0) {
+        sim_violation(client,
+            "a slow backup differs from range %u as it was: %s, %zu entries before its end",
+            backup->cursor.range, err_name(err), left.size / sizeof(uint64_t));
+    }
+    return err;
+}
+
+void slow_backup_step(
+    struct slow_backup *backup, struct sim_client *client, struct engine *engine, uint16_t range)
+{
+    enum err err = backup->image == NULL ? image_open(engine, &backup->image)
+        : backup->cursor.image == NULL   ? fix_image(backup, engine, range)
+                                         : compare_next(backup, client);
+    if (err != OK && err != ERR_AGAIN) slow_backup_end(backup);
+}
+
+static void on_finding(void *ctx, bool missing, const char *sentence)
+{
+    (void)missing;
+    sim_violation(ctx, "the store is inconsistent: %s", sentence);
+}
+
+void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t ranges)
+{
+    struct kv_check check = {.ops = &sim_kv,
+        .kv = engine_kv(engine),
+        .ranges = ranges,
+        .expiry = true,
+        .ctx = client,
+        .found = on_finding};
+    if (client->damage_expected || sim_kv.read_begin(check.kv, &check.read) != OK) return;
+    (void)!kv_check(&check);
+    sim_kv.read_end(check.read);
+}

@@ -1,0 +1,350 @@
+#include "storage/compression.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <zdict.h>
+
+#include "base/array.h"
+#include "base/check.h"
+#include "base/crc32c.h"
+
+/* A compressed value:
+ *   u8 id of the dictionary | u16 its tag | u16 plain size - 1 | a zstd frame without its magic number
+ *
+ * The writer samples the values that it stores, and trains a dictionary whenever it has enough samples. The dictionary
+ * is kept only if it beats the current one on samples that were held out. A dictionary is never changed or removed. */
+
+enum {
+    TAG_AT = 1,
+    SIZE_AT = 3,
+    HEADER = 5,
+    MAGIC_SIZE = 4,
+    LEVEL = 1,
+    PLAIN_MIN = 48,
+    PLAIN_MAX = 64 << 10, /* the event loop decompresses a whole value for any read of it */
+    DICTIONARIES_MAX = 256,
+    COPIES = 2,
+    NAME_SIZE = 32,
+    SAMPLE_MAX = 2048, /* bytes of one value */
+    SAMPLES_PER_DICTIONARY = 32, /* times its size */
+    TRAINING_MIN = 64 << 10, /* fewer bytes of samples serve as a dictionary themselves */
+    HELD_OUT_EVERY = 8,
+    ROUNDS_MAX = 5, /* each round samples four times as many bytes: from 1 MiB up to 1 GiB */
+    MISSES_MAX =
+        32, /* after so many incompressible values in a row, only one in so many is tried */
+};
+
+struct dictionary {
+    ZSTD_DDict *digested;
+    uint16_t tag; /* of its checksum: zstd may not notice that it decodes with another dictionary */
+    struct buffer unsaved; /* its bytes, until both copies are committed */
+};
+
+struct samples {
+    struct buffer bytes;
+    ARRAY(size_t) sizes;
+};
+
+struct compression {
+    const struct kv_ops *ops;
+    size_t dictionary_size;
+    uint32_t damaged;
+    atomic_bool is_enabled;
+    _Atomic(struct dictionary *) dictionaries[DICTIONARIES_MAX];
+    _Atomic uint32_t count; /* ids that are taken */
+    uint32_t saving; /* the write transaction's: the ids that it covers */
+
+    pthread_mutex_t lock; /* for the rest */
+    ZSTD_CDict *current; /* of the last id; NULL: values are stored plain */
+    ZSTD_CCtx *context;
+    struct buffer packed;
+    uint32_t misses;
+    uint32_t round;
+    int64_t until_sample; /* bytes of values */
+    struct samples training, held_out;
+};
+
+/* ---- dictionaries ---- */
+
+static const char *name_of(uint32_t id, int copy, char name[NAME_SIZE])
+{
+    snprintf(name, NAME_SIZE, "dictionary/%d/%03u", copy, id);
+    return name;
+}
+
+static void dictionary_free(struct dictionary *dictionary)
+{
+    if (dictionary == NULL) return;
+    ZSTD_freeDDict(dictionary->digested);
+    buffer_deinit(&dictionary->unsaved);
+    free(dictionary);
+}
+
+static void set_current(struct compression *self, uint32_t id, ZSTD_CDict *current)
+{
+    ASSERT(id >= self->count && id < DICTIONARIES_MAX);
+    ZSTD_freeCDict(self->current);
+    self->current = current;
+    self->count = id + 1;
+}
+
+static enum err add(struct compression *self, uint32_t id, struct bytes bytes, bool is_saved)
+{
+    struct dictionary *added = calloc(1, sizeof *added);
+    if (added == NULL) return ERR_NOMEM;
+    added->digested = ZSTD_createDDict(bytes.at, bytes.size);
+    added->tag = (uint16_t)crc32c(0, bytes.at, bytes.size);
+    if (added->digested == NULL ||
+        (!is_saved && buffer_append(&added->unsaved, bytes.at, bytes.size) != OK)) {
+        dictionary_free(added);
+        return ERR_NOMEM;
+    }
+    self->dictionaries[id] = added;
+    set_current(self, id, ZSTD_createCDict(bytes.at, bytes.size, LEVEL));
+    return OK;
+}
+
+/* ERR_NOT_FOUND: the id is free. */
+static enum err load_dictionary(struct compression *self, struct kv_read *read, uint32_t id)
+{
+    struct bytes bytes = {0};
+    int sound = 0, absent = 0;
+    for (int copy = 0; copy < COPIES; copy++) {
+        char name[NAME_SIZE];
+        enum err err = self->ops->meta_get(read, name_of(id, copy, name), &bytes);
+        sound += err == OK;
+        absent += err == ERR_NOT_FOUND;
+    }
+    if (absent == COPIES) return ERR_NOT_FOUND;
+    self->damaged += sound < COPIES;
+    if (sound > 0) return add(self, id, bytes, sound == COPIES);
+    set_current(self, id, NULL);
+    return OK;
+}
+
+enum err compression_open(const struct kv_ops *ops, struct kv *kv, size_t dictionary_size,
+    struct compression **compression_out)
+{
+    struct kv_read *read;
+    TRY(ops->read_begin(kv, &read));
+    struct compression *self = malloc(sizeof *self);
+    enum err err = self == NULL ? ERR_NOMEM : OK;
+    if (err == OK) {
+        *self = (struct compression){
+            .ops = ops, .dictionary_size = dictionary_size, .lock = PTHREAD_MUTEX_INITIALIZER};
+    }
+    for (uint32_t id = 0; id < DICTIONARIES_MAX && err != ERR_NOMEM; id++)
+        err = load_dictionary(self, read, id);
+    ops->read_end(read);
+    if (err == ERR_NOMEM) {
+        compression_close(self);
+        return err;
+    }
+    self->round = self->current == NULL ? 0 : self->count;
+    *compression_out = self;
+    return OK;
+}
+
+static void samples_clear(struct samples *samples)
+{
+    buffer_deinit(&samples->bytes);
+    free(samples->sizes.at);
+    *samples = (struct samples){0};
+}
+
+void compression_close(struct compression *compression)
+{
+    if (compression == NULL) return;
+    for (uint32_t id = 0; id < compression->count; id++)
+        dictionary_free(compression->dictionaries[id]);
+    ZSTD_freeCCtx(compression->context);
+    ZSTD_freeCDict(compression->current);
+    buffer_deinit(&compression->packed);
+    samples_clear(&compression->training);
+    samples_clear(&compression->held_out);
+    free(compression);
+}
+
+void compression_enable(struct compression *compression)
+{
+    compression->is_enabled = true;
+}
+
+uint32_t compression_damage(const struct compression *compression)
+{
+    return compression->damaged;
+}
+
+/* A dictionary that is trained during a commit has no values in that transaction, and waits for the next one. */
+enum err compression_save(struct compression *compression, struct kv_write *write)
+{
+    compression->saving = compression->count;
+    for (uint32_t id = 0; id < compression->saving; id++) {
+        const struct dictionary *dictionary = compression->dictionaries[id];
+        if (dictionary == NULL || dictionary->unsaved.size == 0) continue;
+        for (int copy = 0; copy < COPIES; copy++) {
+            char name[NAME_SIZE];
+            TRY(compression->ops->meta_put(
+                write, name_of(id, copy, name), buffer_view(&dictionary->unsaved)));
+        }
+    }
+    return OK;
+}
+
+void compression_committed(struct compression *compression)
+{
+    for (uint32_t id = 0; id < compression->saving; id++) {
+        struct dictionary *dictionary = compression->dictionaries[id];
+        if (dictionary != NULL) buffer_deinit(&dictionary->unsaved);
+    }
+}
+
+/* ---- writing ---- */
+
+/* Leaves the frame in self->packed, behind room for the header, and returns the size of both. Returns plain.size if
+ * that saves less than an eighth. */
+static size_t compress_with(
+    struct compression *self, const ZSTD_CDict *dictionary, struct bytes plain)
+{
+    if (dictionary == NULL) return plain.size;
+    if (self->context == NULL) self->context = ZSTD_createCCtx();
+    size_t bound = ZSTD_compressBound(plain.size);
+    uint8_t *at = buffer_reserve(&self->packed, HEADER + bound);
+    if (at == NULL || self->context == NULL) return plain.size;
+    ZSTD_CCtx_reset(self->context, ZSTD_reset_session_only);
+    ZSTD_CCtx_setParameter(self->context, ZSTD_c_dictIDFlag, 0);
+    size_t size = ZSTD_CCtx_refCDict(self->context, dictionary);
+    if (!ZSTD_isError(size))
+        size = ZSTD_compress2(self->context, at + HEADER - MAGIC_SIZE, bound, plain.at, plain.size);
+    if (ZSTD_isError(size)) return plain.size;
+    size += HEADER - MAGIC_SIZE;
+    return size <= plain.size - plain.size / 8 ? size : plain.size;
+}
+
+static size_t held_out_size(struct compression *self, const ZSTD_CDict *dictionary)
+{
+    const struct samples *samples = &self->held_out;
+    size_t total = 0;
+    for (size_t i = 0, at = 0; i < samples->sizes.count; at += samples->sizes.at[i++]) {
+        total +=
+            compress_with(self, dictionary, bytes_of(samples->bytes.at + at, samples->sizes.at[i]));
+    }
+    return total;
+}
+
+/* After any failure the current dictionary stays. */
+static void train(struct compression *self)
+{
+    const struct samples *samples = &self->training;
+    struct bytes bytes = bytes_of(samples->bytes.at, self->dictionary_size);
+    uint8_t *trained = samples->bytes.size < TRAINING_MIN ? NULL : malloc(bytes.size);
+    if (trained != NULL) {
+        size_t size = ZDICT_trainFromBuffer(trained, bytes.size, samples->bytes.at,
+            samples->sizes.at, (unsigned)samples->sizes.count);
+        if (!ZDICT_isError(size)) bytes = bytes_of(trained, size);
+    }
+    ZSTD_CDict *candidate = ZSTD_createCDict(bytes.at, bytes.size, LEVEL);
+    if (held_out_size(self, candidate) < held_out_size(self, self->current) / 16 * 15)
+        (void)!add(self, self->count, bytes, false);
+    ZSTD_freeCDict(candidate);
+    free(trained);
+}
+
+static void take_sample(struct compression *self, struct bytes plain)
+{
+    self->until_sample -= (int64_t)plain.size;
+    if (self->until_sample > 0 || self->count == DICTIONARIES_MAX) return;
+    size_t size = plain.size < SAMPLE_MAX ? plain.size : SAMPLE_MAX;
+    uint32_t round = self->round < ROUNDS_MAX ? self->round : ROUNDS_MAX;
+    self->until_sample = (int64_t)size << (1 + 2 * round);
+    bool holds_out = self->held_out.sizes.count * HELD_OUT_EVERY < self->training.sizes.count;
+    struct samples *samples = holds_out ? &self->held_out : &self->training;
+    if (!ARRAY_ROOM(&samples->sizes, 1) || buffer_append(&samples->bytes, plain.at, size) != OK)
+        return;
+    samples->sizes.at[samples->sizes.count++] = size;
+    if (self->training.bytes.size < SAMPLES_PER_DICTIONARY * self->dictionary_size) return;
+    train(self);
+    self->round++;
+    samples_clear(&self->training);
+    samples_clear(&self->held_out);
+}
+
+/* False: the value stays plain. */
+static bool append_packed(struct compression *self, struct bytes plain, struct buffer *out)
+{
+    take_sample(self, plain);
+    if (++self->misses > MISSES_MAX && self->misses % MISSES_MAX != 0) return false;
+    size_t size = compress_with(self, self->current, plain);
+    if (size == plain.size) return false;
+    self->misses = 0;
+    uint8_t *at = self->packed.at;
+    at[0] = (uint8_t)(self->count - 1);
+    const struct dictionary *dictionary = self->dictionaries[at[0]];
+    store_u16(at + TAG_AT, dictionary->tag);
+    store_u16(at + SIZE_AT, (uint16_t)(plain.size - 1));
+    return buffer_append(out, at, size) == OK;
+}
+
+struct value compression_pack(
+    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out)
+{
+    struct value stored = *value;
+    size_t size = value->bytes.size, before = buffer_view(out).size;
+    stored.is_compressed = false;
+    /* a node cannot start without range 0, so that range depends on no dictionary */
+    if (!compression->is_enabled || range == 0 || size < PLAIN_MIN || size > PLAIN_MAX)
+        return stored;
+    pthread_mutex_lock(&compression->lock);
+    stored.is_compressed = append_packed(compression, value->bytes, out);
+    pthread_mutex_unlock(&compression->lock);
+    if (stored.is_compressed) stored.bytes = bytes_skip(buffer_view(out), before);
+    return stored;
+}
+
+static size_t plain_size(struct bytes packed)
+{
+    return (size_t)load_u16(packed.at + SIZE_AT) + 1;
+}
+
+int64_t compression_saving(const struct value *stored)
+{
+    if (!stored->is_compressed || stored->bytes.size <= HEADER) return 0;
+    return (int64_t)plain_size(stored->bytes) - (int64_t)stored->bytes.size;
+}
+
+/* ---- reading ---- */
+
+void decompressor_deinit(struct decompressor *decompressor)
+{
+    ZSTD_freeDCtx(decompressor->context);
+    buffer_deinit(&decompressor->frame);
+    value_arena_deinit(&decompressor->values);
+}
+
+enum err compression_unpack(const struct compression *compression,
+    struct decompressor *decompressor, struct buffer *scratch, struct value *value)
+{
+    ASSERT(value->is_compressed);
+    struct bytes packed = value->bytes;
+    value->bytes = bytes_of(NULL, 0);
+    value->is_compressed = false;
+    if (packed.size <= HEADER) return ERR_CORRUPT;
+    const struct dictionary *dictionary = compression->dictionaries[packed.at[0]];
+    if (dictionary == NULL || dictionary->tag != load_u16(packed.at + TAG_AT)) return ERR_CORRUPT;
+    if (decompressor->is_off) return OK;
+    if (decompressor->context == NULL) decompressor->context = ZSTD_createDCtx();
+    size_t size = plain_size(packed), frame_size = MAGIC_SIZE + packed.size - HEADER;
+    uint8_t *frame = buffer_reserve(&decompressor->frame, frame_size);
+    uint8_t *plain = scratch != NULL ? buffer_reserve(scratch, size)
+                                     : value_arena_take(&decompressor->values, size);
+    if (decompressor->context == NULL || frame == NULL || plain == NULL) return ERR_NOMEM;
+    store_u32(frame, ZSTD_MAGICNUMBER);
+    memcpy(frame + MAGIC_SIZE, packed.at + HEADER, packed.size - HEADER);
+    if (ZSTD_decompress_usingDDict(
+            decompressor->context, plain, size, frame, frame_size, dictionary->digested) != size)
+        return ERR_CORRUPT;
+    value->bytes = bytes_of(plain, size);
+    return OK;
+}

@@ -1,0 +1,53 @@
+#ifndef STORAGE_COMPRESSION_H
+#define STORAGE_COMPRESSION_H
+
+#include <zstd.h>
+
+#include "base/buffer.h"
+#include "storage/kv.h"
+#include "storage/value_arena.h"
+
+/* Compresses each value of a store by itself, with zstd and a dictionary that is trained on earlier values
+ * (docs/decisions/0088-data-larger-than-memory.md). Both implementations of kv_ops use it, and their callers see only
+ * plain values. */
+
+enum { COMPRESSION_DICTIONARY_SIZE = 16 << 10 };
+
+/* Loads the store's dictionaries; new ones get up to `dictionary_size` bytes. Compression is off at first. A damaged
+ * dictionary is no error here: the next commit repairs it from its second copy, or else its values are ERR_CORRUPT. */
+enum err compression_open(const struct kv_ops *ops, struct kv *kv, size_t dictionary_size,
+    struct compression **compression_out) MUST_CHECK;
+void compression_close(struct compression *compression);
+/* Any thread may call this. Programs before 0.9.0 take a compressed value for damage. */
+void compression_enable(struct compression *compression);
+/* Returns the number of dictionaries of which compression_open() found a copy damaged. */
+uint32_t compression_damage(const struct compression *compression);
+
+/* ---- for writers, on any thread ---- */
+
+/* Returns the value to store. If it is compressed, its bytes were appended to `out`. */
+struct value compression_pack(
+    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
+/* Adds new and repaired dictionaries to the transaction. Every commit needs this call, and the next if it succeeds. */
+enum err compression_save(struct compression *compression, struct kv_write *write) MUST_CHECK;
+void compression_committed(struct compression *compression);
+/* Returns by how many bytes a sound stored value is smaller than the plain one. */
+int64_t compression_saving(const struct value *stored);
+
+/* ---- for readers ---- */
+
+/* Belongs to one kv_read, and is zeroed at first. */
+struct decompressor {
+    bool is_off; /* kv_ops.omit_compressed() */
+    ZSTD_DCtx *context;
+    struct buffer frame;
+    struct value_arena values;
+};
+
+void decompressor_deinit(struct decompressor *decompressor);
+/* Replaces the bytes of a compressed value, which has passed its checksum, with the plain ones. They go to `scratch`,
+ * or to decompressor->values if that is NULL. ERR_CORRUPT: its dictionary is lost. ERR_NOMEM. */
+enum err compression_unpack(const struct compression *compression,
+    struct decompressor *decompressor, struct buffer *scratch, struct value *value) MUST_CHECK;
+
+#endif

@@ -1,0 +1,56 @@
+#define _GNU_SOURCE
+#include "storage/value_arena.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/file.h"
+
+enum { CHUNK = 4 << 20, ANONYMOUS_CHUNKS = 4 };
+
+/* A full disk must not fail reads, so the chunk is then anonymous memory, too. */
+static uint8_t *map_chunk(const struct value_arena *arena)
+{
+    bool spills = arena->folder != NULL && arena->chunks.count >= ANONYMOUS_CHUNKS;
+    int file = spills ? file_open_temporary(arena->folder) : -1;
+    void *chunk = file >= 0 && fallocate(file, 0, 0, CHUNK) == 0
+        ? mmap(NULL, CHUNK, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0)
+        : mmap(NULL, CHUNK, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (file >= 0) close(file);
+    return chunk == MAP_FAILED ? NULL : chunk;
+}
+
+uint8_t *value_arena_take(struct value_arena *arena, size_t size)
+{
+    ASSERT(size <= CHUNK);
+    if (arena->chunks.count == 0 || size > CHUNK - arena->used) {
+        uint8_t *chunk = ARRAY_ROOM(&arena->chunks, 1) ? map_chunk(arena) : NULL;
+        if (chunk == NULL) return NULL;
+        arena->chunks.at[arena->chunks.count++] = chunk;
+        arena->used = 0;
+    }
+    arena->used += size;
+    return arena->chunks.at[arena->chunks.count - 1] + arena->used - size;
+}
+
+static void keep_chunks(struct value_arena *arena, size_t count)
+{
+    while (arena->chunks.count > count)
+        munmap(arena->chunks.at[--arena->chunks.count], CHUNK);
+    arena->used = 0;
+}
+
+void value_arena_reset(struct value_arena *arena)
+{
+    keep_chunks(arena, 1);
+}
+
+void value_arena_deinit(struct value_arena *arena)
+{
+    keep_chunks(arena, 0);
+    free(arena->chunks.at);
+    *arena = (struct value_arena){0};
+}
