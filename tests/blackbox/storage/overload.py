@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""Clients that send more than a node can take are slowed. They get no errors, and the node keeps to its memory."""
+
+import concurrent.futures
+import os
+import random
+import re
+import sys
+import time
+from collections.abc import Callable
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import Cluster  # noqa: E402
+from lib import Client, Node, check, labels, main, run, skip  # noqa: E402
+
+TEST_LABELS = ["long"]
+
+
+def peak_mib(node: Node, clients: int, work: Callable[[int, Client], object]) -> int:
+    """The most anonymous memory of the node while the clients work."""
+    peak = 0
+    with concurrent.futures.ThreadPoolExecutor(clients) as pool:
+        started = [pool.submit(work, number, node.client()) for number in range(clients)]
+        while concurrent.futures.wait(started, 0.02).not_done:
+            with open(f"/proc/{node.pid}/status", encoding="ascii") as file:
+                peak = max(peak, int(re.findall(r"RssAnon:\s+(\d+)", file.read())[0]) >> 10)
+    for one in started:
+        one.result()
+    return peak
+
+
+def container(mebibytes: int) -> tuple[str, ...]:
+    """Shows a node a memory limit that nothing enforces, so that its peak can be measured."""
+    script = f'mount -t tmpfs limit /sys/fs/cgroup && echo {mebibytes << 20} >/sys/fs/cgroup/memory.high && exec "$@"'
+    wrapper = ("unshare", "--map-root-user", "--mount", "sh", "-c", script, "-")
+    if run(*wrapper[1:], "grep", "^0::", "/proc/self/cgroup", program=wrapper[0]).code != 0:
+        skip("needs mount namespaces and cgroup v2")
+    return wrapper
+
+
+@labels("io")
+def test_default_settings_fit_a_small_container() -> None:
+    value = os.urandom(1000000)
+    small = [("SET", i, value[:1000]) for i in range(3000)]
+    loads: dict[str, Callable[[int, Client], object]] = {
+        "large values": lambda number, client: [client.must("SET", f"{number}:{i}", value) for i in range(5)],
+        "deep pipelines": lambda _, client: client.must_all(small),
+        "deep pipelines of large values": lambda number, client: client.must_all([("SET", number, value[:200000])] * 20),
+    }
+    with Node(wrapper=container(256)) as node:
+        for name, load in loads.items():
+            peak = peak_mib(node, 100, load)
+            check(peak < 256, name, f"{peak} MiB")
+
+
+@labels("disk")
+def test_a_slow_checkpoint_slows_writers_and_says_so() -> None:
+    with Cluster(3, args=("--memory", "16MiB")) as cluster:
+        seen: set[str] = set()
+        until = time.monotonic() + 120
+
+        def write(client: Client) -> None:
+            while len(seen) < 3 and time.monotonic() < until:
+                client.must("MSET", *[random.randbytes(size) for _ in range(500) for size in (16, 900)])
+
+        with concurrent.futures.ThreadPoolExecutor(6) as pool:
+            writers = [pool.submit(write, cluster.client(i % 3)) for i in range(6)]
+            while concurrent.futures.wait(writers, 0.3).not_done:
+                node = random.choice(cluster.nodes)
+                shown = {"metric": b'duramen_writes_slowed{reason="checkpoint"} 1' in node.http("GET", "/metrics")[2],
+                         "status": "writes are being slowed" in node.run("status").out,
+                         "log": "writes are slowed because checkpoints" in node.stderr()}
+                seen.update(place for place, is_shown in shown.items() if is_shown)
+        for writer in writers:
+            writer.result()
+        check(len(seen) == 3, seen)
+
+
+if __name__ == "__main__":
+    main()
