@@ -458,6 +458,7 @@ uint32_t engine_pace_ms(struct engine *engine)
     if (wait_ms > PACE_WAIT_MS_MAX) wait_ms = PACE_WAIT_MS_MAX;
     engine->paced_until_ns = now_ns + (uint64_t)(int64_t)(wait_ms * 1e6);
     engine->has_paced |= wait_ms > 0;
+    engine->throttled += wait_ms > 0 && bytes > before;
     return wait_ms > 0 ? (uint32_t)wait_ms : 0;
 }
 

@@ -124,7 +124,8 @@ struct outcome outcome_of_reply(struct request *request, struct bytes text)
     struct bytes message;
     enum answer_error error = answer_error_of(text, &message);
     enum answer_error cause = answer_discard_cause(text);
-    /* a full WAL and a missing permission keep their status, also if they have aborted a transaction */
-    if (cause == ANSWER_NO_ROOM || cause == ANSWER_FORBIDDEN) error = cause;
+    /* a full WAL, overload and a missing permission keep their status, also if they have aborted a transaction */
+    if (cause == ANSWER_NO_ROOM || cause == ANSWER_AGAIN || cause == ANSWER_FORBIDDEN)
+        error = cause;
     return outcome_of_answer(request, error, message);
 }

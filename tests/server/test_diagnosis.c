@@ -336,7 +336,7 @@ Test(diagnosis, everything_at_once_fits)
             .disk_total = 100 * GIB};
     }
     becomes(VERDICT_NO_WRITES, 3000);
-    /* layout_advice.c adds five, verdict.c two, and ignored.c thirteen */
-    cr_assert_eq(verdict.note_count + 5 + 2 + 13, VERDICT_NOTES_MAX);
+    /* layout_advice.c adds five, verdict.c three, and ignored.c thirteen */
+    cr_assert_eq(verdict.note_count + 5 + 3 + 13, VERDICT_NOTES_MAX);
     SAYS(verdict.why, "and 5 more are dead");
 }

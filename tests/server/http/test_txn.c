@@ -332,7 +332,9 @@ Test(http_txn, no_room_is_waited_for_and_a_full_log_is_507)
         node->admits = ERR_AGAIN;
         int fd = post(bodies[i]);
         cr_assert_str_eq(heard(fd), "");
-        fixture->now_ns += 2100000000;
+        fixture->now_ns += 29000000000;
+        cr_assert_str_eq(heard(fd), "");
+        fixture->now_ns += 1100000000;
         expect(fd, "503 {\"error\":{\"code\":\"overloaded\"");
         cr_assert_eq(node->writes, i);
         fd = post(bodies[i]);
