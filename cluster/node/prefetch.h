@@ -7,6 +7,8 @@
 
 /* Notes a key that a command is about to read. Nothing happens unless this node leads its range. */
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key);
+/* The same for a key that is about to be replaced. That reads it only if the bucket has large collections. */
+void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key);
 /* Fetches the keys that were noted. Returns 0, or the number of a disk read that one of them waits for. */
 uint64_t node_prefetch(struct node *node);
 /* The same for the next `count` keys of a node_walk() within one range. */

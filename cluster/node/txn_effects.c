@@ -1,4 +1,5 @@
 #include "cluster/node/chore.h"
+#include "cluster/node/prefetch.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
 
@@ -47,14 +48,27 @@ static bool remove_field_expiry(
         txn_add_effect(node, &effect, 0) != NULL;
 }
 
+static bool reads_old_value(struct node *node, uint16_t range, uint16_t bucket)
+{
+    return has_hidden(node, range, bucket, NODE_PART_BUCKETS) ||
+        has_hidden(node, range, bucket, NODE_CHORE_BUCKETS);
+}
+
+void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key)
+{
+    if (!node_is_cold(node)) return;
+    uint16_t range = node_range_of(node, bucket, key);
+    if (node_serves(node, range) && reads_old_value(node, range, bucket))
+        node_prefetch_add(node, bucket, key);
+}
+
 /* Adds an effect on a key, and a chore for the large value that the key loses by it, expired or not. The parts of one
  * that is damaged stay until the bucket is cleared. The caller sets the field expiry of a new hash. */
 static uint8_t *replace(struct node *node, struct effect *effect, struct bytes bytes)
 {
     struct value old;
     uint16_t range = effect->range, bucket = effect->bucket;
-    bool found = (has_hidden(node, range, bucket, NODE_PART_BUCKETS) ||
-                     has_hidden(node, range, bucket, NODE_CHORE_BUCKETS)) &&
+    bool found = reads_old_value(node, range, bucket) &&
         read_with_expired(node, NODE_PENDING, range, bucket, effect->key, &old) == OK;
     bool lost = found && (old.flags & VALUE_LARGE) != 0 && old.bytes.size >= VALUE_ID_SIZE;
     if (lost && (effect->flags & VALUE_LARGE) != 0)

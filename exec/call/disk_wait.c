@@ -8,6 +8,7 @@ enum {
     NEAR = 4, /* a page whose number is so close to the last one's continues a sequential read */
     SEQUENTIAL_FROM = 4, /* pages that a command has read */
     WHOLE_FROM = 16,
+    PAGES_PER_WAIT = 1024, /* reading so many again counts as one more of DISK_WAITS_MAX */
     WHOLE_SHARE =
         64, /* a command that has read this share of a collection will probably read most of it */
 };
@@ -28,6 +29,8 @@ static uint64_t read_parts_ahead(const struct part_store *parts, struct bytes ke
         if (reads < SEQUENTIAL_FROM || number - parts->last_read + NEAR > NEAR + NEAR) return 0;
         count = reads;
         first = number > parts->last_read ? number : number > count ? number - count : 0;
+    } else {
+        count += reads; /* the collection may go on behind the highest page so far */
     }
     struct node *node = parts->host->node;
     uint16_t bucket = (uint16_t)(NODE_PART_BUCKETS + parts->bucket);
@@ -36,11 +39,20 @@ static uint64_t read_parts_ahead(const struct part_store *parts, struct bytes ke
     return node_prefetch_walk(node, bucket, &position, count);
 }
 
+/* An RPC does not count its waits, and must leave most of its time for a last run that does not start over. */
+static bool is_old_rpc(const struct call *call)
+{
+    const struct op_host *host = call->host;
+    return call->execution != NULL &&
+        host->turn_ns(host->ctx) > call->execution->came_ns + host->deadline_ns / 4;
+}
+
 bool part_must_wait(struct part_store *parts, struct bytes key)
 {
     struct call *call = parts->waiter;
     if (call == NULL) return false;
     if (++call->pages_read % WATCH_EVERY == 0) node_watch_faults(call->node);
+    if (call->pages_read == WHOLE_FROM && is_old_rpc(call)) call->may_start_over = false;
     if (!node_is_cold(call->node) || (!call->may_start_over && call->pages_read < SEQUENTIAL_FROM))
         return false;
     node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key);
@@ -51,6 +63,7 @@ bool part_must_wait(struct part_store *parts, struct bytes key)
         ahead = read_parts_ahead(parts, key);
     }
     if (read == 0 || !call->may_start_over) return false;
+    call->client->disk_waits += call->pages_read / PAGES_PER_WAIT;
     call->client->disk_read = ahead > read ? ahead : read;
     return true;
 }

@@ -24,15 +24,15 @@ void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t b
         struct bytes key = argv[command->only_key];
         uint32_t member_at = command->member_at == MEMBER_LAST ? argc - 1 : command->member_at;
         if (member_at != 0 && leaf_hints_add(host, leaves, bucket, key, argv[member_at])) return;
-        if (reads) node_prefetch_add(node, bucket, key);
+        (reads ? node_prefetch_add : node_prefetch_overwrite)(node, bucket, key);
         return;
     }
     struct key_list keys;
     if (!command_keys(command, argc, argv, &keys)) return;
     uint32_t most = argc > MANY_ARGUMENTS ? MANY_ARGUMENTS : KEYS_MAX;
     for (uint32_t i = 0; i < keys.count && (i < most || node_is_cold(node)); i++) {
-        if (key_list_access(&keys, i) != ACCESS_OVERWRITE)
-            node_prefetch_add(node, bucket, key_list_at(&keys, i));
+        bool reads = key_list_access(&keys, i) != ACCESS_OVERWRITE;
+        (reads ? node_prefetch_add : node_prefetch_overwrite)(node, bucket, key_list_at(&keys, i));
     }
 }
 

@@ -123,6 +123,11 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
     (void)node, (void)bucket, (void)key;
 }
 
+void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key)
+{
+    node_prefetch_add(node, bucket, key);
+}
+
 uint64_t node_prefetch(struct node *node)
 {
     return node->thrashes ? ++node->disk_reads : 0;

@@ -118,7 +118,7 @@ def check_long_reads(entry: Node, leader: Node) -> None:
         some = texts[first:first + 1000]
         pairs = [word for i, text in enumerate(some, first) for word in (i, text)]
         client.must_all([("HSET", "hash", *pairs), ("SADD", "set", *some), ("LPUSH", "list", *some), ("ZADD", "zset", *pairs),
-                         ("MSET", *pairs), *(("XADD", "stream", "*", "f", text) for text in some)])
+                         ("HSET", "other", *pairs), ("MSET", *pairs), *(("XADD", "stream", "*", "f", text) for text in some)])
 
     def scan() -> int:
         cursor, keys = client.must("SCAN", 0, "COUNT", 500)
@@ -129,26 +129,26 @@ def check_long_reads(entry: Node, leader: Node) -> None:
 
     def count_after_overwrites() -> bool:
         client.must_all([("SET", i, texts[i]) for i in range(0, KEYS, 7)])
-        return b"db0:keys=" in client.must("INFO") and client.must("DBSIZE") == KEYS + 5
+        return b"db0:keys=" in client.must("INFO") and client.must("DBSIZE") == KEYS + 6
 
     reads: dict[str, Callable[[], bool]] = {
         "HGETALL": lambda: sorted(client.must("HGETALL", "hash")[1::2]) == sorted(texts),
-        "HMGET": lambda: client.must("HMGET", "hash", *range(0, KEYS, 19)) == texts[::19],
+        "HMGET": lambda: client.must("HMGET", "other", *range(0, KEYS, 19)) == texts[::19],
         "SMEMBERS": lambda: sorted(client.must("SMEMBERS", "set")) == sorted(texts),
         "SRANDMEMBER": lambda: len(set(client.must("SRANDMEMBER", "set", 1000)) & set(texts)) == 1000,
         "LRANGE": lambda: client.must("LRANGE", "list", 0, -1) == texts[::-1],
         "ZRANGE": lambda: client.must("ZRANGE", "zset", 5000, 25000) == texts[5000:25001],
         "XRANGE": lambda: [fields[1] for _, fields in client.must("XRANGE", "stream", "-", "+")] == texts,
         "MGET": lambda: client.must("MGET", *range(0, KEYS, 11)) == texts[::11],
-        "SCAN": lambda: scan() == KEYS + 5,
-        "KEYS": lambda: len(client.must("KEYS", "*")) == KEYS + 5,
+        "SCAN": lambda: scan() == KEYS + 6,
+        "KEYS": lambda: len(client.must("KEYS", "*")) == KEYS + 6,
         "INFO and DBSIZE": count_after_overwrites,
     }
     for kind, read in reads.items():
         check_off_the_loop(leader, kind, read)
     due = int(time.time()) + 20
     client.must_all([("PEXPIREAT", i, due * 1000 + i % 97) for i in range(KEYS)])
-    check_off_the_loop(leader, "expiry", lambda: eventually(lambda: client.must("DBSIZE") == 5))
+    check_off_the_loop(leader, "expiry", lambda: eventually(lambda: client.must("DBSIZE") == 6))
 
 
 def check_off_the_loop(node: Node, kind: str, read: Callable[[], bool]) -> None:
