@@ -85,7 +85,8 @@ def test_one_new_member() -> None:
 
 
 def test_one_old_member() -> None:
-    check_mixed([DURAMEN, released(PREVIOUS), DURAMEN])
+    """The old one is the founder, because a new founder would at once use a protocol that the old one lacks."""
+    check_mixed([released(PREVIOUS), DURAMEN, DURAMEN])
 
 
 def test_its_commands_operate_a_new_cluster() -> None:
