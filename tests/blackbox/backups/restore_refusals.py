@@ -44,7 +44,6 @@ def test_clusters_and_times() -> None:
             check(wiped.client().must("GET", "k") == value)
 
 
-@labels("long")
 def test_a_new_quorum_bucket_and_a_lost_full_backup() -> None:
     place = temp_folder()
     with Node(args=TINY) as node, Background(node, "backup", "--continuous", "--dir", place) as backup:

@@ -37,7 +37,6 @@ def test_retain_keeps_its_span_and_no_more() -> None:
     must("verify", place)
 
 
-@labels("long")
 def test_unplanned_backups_do_not_count() -> None:
     place, path = temp_folder(), temp_folder() + "/file"
     with Node(args=TINY) as node:

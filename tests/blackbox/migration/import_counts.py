@@ -60,7 +60,6 @@ def test_quotas_and_expiry_are_counted() -> None:
         duramen(node, "import", "-", stdin=read(peer.save()), code=1, says="has reached its quota")
 
 
-@labels("long")
 def test_the_count_does_not_wait_for_expired_keys_to_be_removed() -> None:
     """A node comes back to the keys of a locked bucket only after a while."""
     old = [("SET", "old", 1, "PXAT", 5), ("HSET", "hash", "f", 1), ("HPEXPIREAT", "hash", 5, "FIELDS", 1, "f")]
