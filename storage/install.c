@@ -252,7 +252,8 @@ static enum err leave_room(const struct streams_config *config, const struct loa
         atomic_load_explicit(config->promised, memory_order_relaxed);
     /* a smaller request would shrink the reserve that admission relies on */
     uint64_t kept = atomic_load(config->reserved);
-    return config->ops->reserve(config->kv, wanted > kept ? wanted : kept) < wanted ? ERR_FULL : OK;
+    if (kept > wanted && config->ops->reserve(config->kv, kept) >= wanted) return OK;
+    return config->ops->reserve(config->kv, wanted) < wanted ? ERR_FULL : OK;
 }
 
 /* lock held, let go of meanwhile: one transaction for all that are ready */
