@@ -60,6 +60,7 @@ struct partial {
     /* An object in S3 appears whole under its real name. So it needs only partial_fill(), with `fd` -1. That writes
      * the digits of the cluster's id to this place in `path`. */
     char *cluster_at;
+    bool is_scheduled; /* as in struct s3_upload */
 };
 /* Takes over what a killed process has left under that name. */
 bool partial_open(struct partial *partial, const char *path);

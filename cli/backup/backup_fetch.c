@@ -164,7 +164,7 @@ static enum fetched fetch_file(const struct partial *partial, struct operator_in
     const struct encryption_key *key, struct backup_info *info_out, bool *given_up_out)
 {
     int fd = partial->fd;
-    struct s3_upload upload = {.url = partial->path};
+    struct s3_upload upload = {.url = partial->path, .is_scheduled = partial->is_scheduled};
     struct download download = {
         .sink = {.fd = fd, .upload = fd < 0 ? &upload : NULL, .name = partial->path, .key = key},
         .cluster_at = partial->cluster_at};

@@ -180,12 +180,12 @@ bool backup_folder_is_extra(const struct backup_folder *folder, const struct bac
         NULL;
 }
 
-int64_t backup_folder_planned_ms(const struct backup_folder *folder, const char *cluster_id)
+struct backup_name backup_folder_planned(const struct backup_folder *folder, const char *cluster_id)
 {
     for (size_t i = 0; i < folder->names.count; i++) {
         const struct backup_name *name = &folder->names.at[i];
         if (backup_name_is_of(name, cluster_id) && !backup_folder_is_extra(folder, name))
-            return name->time_ms;
+            return *name;
     }
-    return 0;
+    return (struct backup_name){0};
 }

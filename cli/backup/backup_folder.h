@@ -62,7 +62,8 @@ struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id);
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id);
 bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name);
-/* Returns the time of the cluster's newest full backup that was planned; 0: there is none. */
-int64_t backup_folder_planned_ms(const struct backup_folder *folder, const char *cluster_id);
+/* Returns the cluster's newest full backup that was planned; its time is 0 if there is none. */
+struct backup_name backup_folder_planned(
+    const struct backup_folder *folder, const char *cluster_id);
 
 #endif

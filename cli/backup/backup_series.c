@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -22,6 +23,7 @@
  * backup, old ones are removed all the same, because they may be what fills it. */
 
 #define PARTIAL_NAME "duramen-next.partial"
+#define SCHEDULED_ATTRIBUTE "user.duramen.scheduled"
 
 enum { LOCK_WAIT_S = 600, LOCK_STEP_MS = 50, RETRY_MS = 60000, STATUS_MS = 5000 };
 
@@ -111,31 +113,47 @@ static bool list_older(struct round *round)
         cli_complain("%s cannot be read: %s", round->dir, place_reason(round->dir));
 }
 
-/* A running --every has a read lock on its folder until it ends. That is independent of the flock() of a round. */
+/* A running --every has a read lock on its folder until it ends, since not every file system has extended
+ * attributes. That is independent of the flock() of a round. */
 static void show_schedule(const char *dir)
 {
     int fd = s3_is_url(dir) ? -1 : file_open_folder(AT_FDCWD, dir);
     if (fd >= 0) (void)fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
 }
 
+static bool is_scheduled(const struct backup_input *input)
+{
+    return input->every_ms > 0 || input->keep > 0 || input->retain_ms > 0;
+}
+
+/* A schedule labels its backups in their metadata. A marker would disturb scripts that count the files. */
+static bool follows_scheduled(const struct round *round)
+{
+    struct backup_name last = backup_folder_planned(&round->older, round->info.cluster_id);
+    if (last.time_ms == 0) return false;
+    struct backup_path path = backup_path(round->dir, &last);
+    return s3_is_url(path.text) ? s3_is_scheduled(path.text)
+                                : getxattr(path.text, SCHEDULED_ATTRIBUTE, NULL, 0) >= 0;
+}
+
 /* A single backup without retention, beside a schedule or the log of a continuous backup. */
 static bool is_manual(const struct round *round)
 {
-    const struct backup_input *input = round->input;
-    if (input->every_ms > 0 || input->keep > 0 || input->retain_ms > 0) return false;
+    if (is_scheduled(round->input)) return false;
     struct flock lock = {.l_type = F_WRLCK};
     if (round->fd >= 0 && fcntl(round->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK)
         return true;
     for (size_t i = 0; i < round->older.pieces.count; i++) {
         if (backup_name_is_of(&round->older.pieces.at[i], round->info.cluster_id)) return true;
     }
-    return false;
+    return follows_scheduled(round);
 }
 
 static bool is_extra(const struct round *round, int64_t began_ms)
 {
     enum { EARLY_MS = 1000 };
-    int64_t age_ms = began_ms - backup_folder_planned_ms(&round->older, round->info.cluster_id);
+    int64_t age_ms =
+        began_ms - backup_folder_planned(&round->older, round->info.cluster_id).time_ms;
     return round->series->is_extra || is_manual(round) ||
         (round->series->has_restarted && age_ms + EARLY_MS < (int64_t)round->input->every_ms);
 }
@@ -158,6 +176,8 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
     }
     round->path = path;
     round->name = name;
+    if (partial->fd >= 0 && is_scheduled(round->input))
+        (void)fsetxattr(partial->fd, SCHEDULED_ATTRIBUTE, "yes", 3, 0);
     if (is_extra(round, began_ms)) mark_extra(round);
     const struct backup_name *last = round->older.names.at;
     if (name.time_ms - began_ms > NOTED_MS) {
@@ -191,8 +211,10 @@ static bool upload_backup(struct round *round)
     int64_t began_ms = cli_wall_ms();
     char *path = path_in(round->dir, backup_folder_next(&round->older, began_ms, unknown).text);
     if (path == NULL) return false;
-    struct partial object = {
-        .path = path, .fd = -1, .cluster_at = path + strlen(path) - strlen(unknown)};
+    struct partial object = {.path = path,
+        .fd = -1,
+        .cluster_at = path + strlen(path) - strlen(unknown),
+        .is_scheduled = is_scheduled(round->input)};
     bool made = fill(round, &object) && give_name(round, &object, began_ms);
     if (round->fetched == FETCH_UNVERIFIED && backup_name_parse(basename(path), &round->name))
         mark_extra(round);

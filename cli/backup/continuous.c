@@ -193,7 +193,7 @@ static bool resume(struct shipper *self, const char *cluster_id)
     self->full_due_s = 0;
     if (chain->own.pieces.count == 0) return begin_anew(self);
     self->child_counts = false;
-    int64_t age_ms = cli_wall_ms() - backup_folder_planned_ms(&chain->own, cluster_id);
+    int64_t age_ms = cli_wall_ms() - backup_folder_planned(&chain->own, cluster_id).time_ms;
     self->full_due_s = cli_now_s() +
         ((double)self->series->input->every_ms - (age_ms > 0 ? (double)age_ms : 0)) / 1000;
     self->has_base = find_base(self);

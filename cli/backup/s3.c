@@ -29,6 +29,8 @@ enum {
     TEXT_SIZE = 2048,
 };
 
+#define SCHEDULED_FIELD "x-amz-meta-scheduled:"
+
 struct s3_request {
     const char *method, *url, *query; /* a request to STS has no URL */
     /* "name:value"; the name is in lower case, and sorts between host and x-amz- */
@@ -36,6 +38,7 @@ struct s3_request {
     bool of_bucket; /* the key of `url` is left out */
     const char *tag; /* of XML, which a good answer has; may be NULL */
     bool creates; /* an object, which gets the configured encryption and storage class */
+    bool is_scheduled; /* the object is to get SCHEDULED_FIELD, or the answer has it */
     struct bytes body;
     char hash[S3_HASH_SIZE], md5[S3_MD5_SIZE]; /* of the body */
     /* The result: */
@@ -125,6 +128,7 @@ static size_t on_field(char *at, size_t one, size_t size, void *ctx)
         text_copy(request->etag, sizeof request->etag, text_trim(line));
     if (text_take_prefix(&line, "content-range:"))
         text_copy(request->range, sizeof request->range, text_trim(line));
+    if (text_take_prefix(&line, SCHEDULED_FIELD)) request->is_scheduled = true;
     return size;
 }
 
@@ -201,6 +205,8 @@ static bool add_signed_fields(struct curl_slist **fields, const struct s3_reques
         add_field(fields, "", request->field) &&
         add_field(fields, "x-amz-content-sha256:", request->hash) &&
         add_field(fields, "x-amz-date:", date) &&
+        add_field(
+            fields, SCHEDULED_FIELD, request->creates && request->is_scheduled ? "yes" : NULL) &&
         add_field(
             fields, "x-amz-security-token:", account->token[0] != '\0' ? account->token : NULL) &&
         (!request->creates || add_object_fields(fields));
@@ -542,6 +548,14 @@ enum err s3_abort_uploads(
 
 /* ---- reading ---- */
 
+bool s3_is_scheduled(const char *url)
+{
+    struct s3_request request = {.method = "GET", .url = url, .field = "range:bytes=0-0"};
+    enum err err = send_request(&request);
+    buffer_deinit(&request.answer);
+    return err == OK && request.is_scheduled;
+}
+
 enum err s3_read_part(struct s3_download *download)
 {
     char field[80];
@@ -607,7 +621,8 @@ static enum err begin_parts(struct s3_upload *upload)
         .url = upload->url,
         .query = "uploads=",
         .tag = "</UploadId>",
-        .creates = true};
+        .creates = true,
+        .is_scheduled = upload->is_scheduled};
     enum err err = send_request(&request);
     add_parameter(
         query, "uploadId", xml_text(buffer_view(&request.answer), "UploadId", text, sizeof text));
@@ -665,6 +680,7 @@ enum err s3_finish(struct s3_upload *upload)
         .query = upload->id,
         .field = "if-none-match:*",
         .creates = upload->id == NULL,
+        .is_scheduled = upload->is_scheduled,
         .body = buffer_view(&upload->part)};
     if (upload->id != NULL) {
         TRY(send_part(upload));

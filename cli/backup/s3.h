@@ -26,6 +26,8 @@ enum err s3_abort_uploads(const char *url, const char *prefix,
     bool (*is_stale)(void *ctx, const char *name), void *ctx) MUST_CHECK;
 /* Fails if the service refuses to list the folder, but not if it is down. */
 enum err s3_check(const char *url) MUST_CHECK;
+/* Whether the object was uploaded with `is_scheduled`. False also after an error. */
+bool s3_is_scheduled(const char *url);
 enum err s3_remove(const char *url) MUST_CHECK;
 enum { S3_BATCH_MAX = 1000 };
 /* Removes objects of the folder `url` with one request, which not every service has. An error may leave some. */
@@ -52,6 +54,7 @@ struct s3_upload {
     uint64_t size;
     uint64_t expected; /* the owner may keep an estimate of the final size here */
     size_t part_size;
+    bool is_scheduled; /* the owner may set this; it goes into the object's metadata */
     bool must_restart; /* s3_finish() has met a conflict, which a new upload may avoid */
     struct buffer part, listed;
 };

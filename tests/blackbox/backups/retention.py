@@ -168,6 +168,26 @@ def test_manual_backups_beside_a_schedule_do_not_count() -> None:
         check(read(backup.log).count(b"checked") >= 3, read(backup.log))
 
 
+def test_manual_backups_beside_cron_do_not_count() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        for place in (folder := temp_folder(), PLACE):
+            cron = ["--keep", "2"]
+            runs = [duramen(node, "backup", "--dir", place, *flags).out for flags in (cron, [], [], cron, cron)]
+            check([out.count("removed") for out in runs] == [0, 0, 0, 0, 3], runs)
+        check(len(os.listdir(folder)) == len(s3.objects) == 2, os.listdir(folder), list(s3.objects))
+
+
+@labels("long")
+def test_manual_backups_beside_a_schedule_in_s3_do_not_count() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        node.client().must_all([("SET", i, os.urandom(1 << 20)) for i in range(20)])  # several parts
+        with Background(node, "backup", "--every", "1h", "--keep", 2, "--dir", PLACE) as backup:
+            backup.until(lambda: b"checked" in read(backup.log), "the first backup")
+            duramen(node, "backup", "--dir", PLACE)
+        duramen(node, "backup", "--dir", PLACE, "--keep", 2)
+        check(len(full_backups(s3)) == 3, list(s3.objects))
+
+
 @labels("long")
 def test_a_span_in_the_environment_is_only_for_schedules() -> None:
     with Node(args=TINY) as node:

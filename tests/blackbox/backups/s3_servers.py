@@ -49,6 +49,7 @@ class Mock(http.server.ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects: dict[str, bytes] = {}
+        self.metadata: dict[str, dict[str, str]] = {}
         self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
         self.fault: Callable[[str, str], Any] = lambda method, target: None
         self.lock = threading.Lock()
@@ -91,6 +92,8 @@ class Mock(http.server.ThreadingHTTPServer):
             for each in re.findall("<Key>(.*?)</Key>", body.decode()):
                 self.objects.pop(each, None)
             return 200, b"<DeleteResult/>", {}
+        if key not in self.objects and method[0] == "P" and "uploadId" not in query:
+            self.metadata[key] = {name: value for name, value in fields.items() if name.startswith("x-amz-meta-")}
         if query:
             return self.multipart(method, key, query, body) if key else self.listing(query)
         if method == "PUT" and key in self.objects and fields["If-None-Match"] == "*":
@@ -103,7 +106,7 @@ class Mock(http.server.ThreadingHTTPServer):
             return error(404, "NoSuchKey") if method == "GET" else (200, b"", {})
         first, last = map(int, re.findall(r"\d+", fields["Range"]))
         part = self.objects[key][first:last + 1]
-        return 206, part, {"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(self.objects[key])}"}
+        return 206, part, {"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(self.objects[key])}", **self.metadata.get(key, {})}
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
