@@ -56,6 +56,7 @@ struct follower {
     double polled_s, shown_s;
     /* During the switch: */
     struct key_set paused; /* addresses, with PAUSED_BY_SWITCH or PAUSED_BEFORE */
+    bool lengthens_pauses; /* nodes that were paused before may be paused for a day */
     int64_t clock_ahead_ms; /* of the source */
     uint64_t expiries; /* among the writes of the streams */
     bool

@@ -133,6 +133,7 @@ enum err pause_node(struct follower *self, struct client_resp *node, bool for_a_
     struct bytes name = bytes_of_text(node->node);
     bool was_paused = key_set_find(&self->paused, PAUSED_BY_SWITCH, name) == NULL &&
         (key_set_find(&self->paused, PAUSED_BEFORE, name) != NULL || is_paused(self, node->node));
+    if (was_paused && !self->lengthens_pauses) for_a_day = false;
     enum client_outcome outcome =
         source_ask(node, for_a_day ? "CLIENT PAUSE 86400000 WRITE" : "CLIENT PAUSE 30000 WRITE");
     if (outcome != CLIENT_REFUSED &&

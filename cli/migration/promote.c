@@ -406,6 +406,23 @@ static enum err pause_masters(struct follower *follower, bool for_a_day)
     return OK;
 }
 
+static enum err pause_all(struct promotion *self)
+{
+    TRY(pause_masters(self->follower, true));
+    TRY(pause_replicas(self->follower, false));
+    return reach_barrier(self);
+}
+
+/* Redis cannot shorten a pause. So those that the switch has found are lengthened only after every step has worked. */
+static enum err pause_for_a_day(struct promotion *self)
+{
+    TRY(pause_all(self));
+    LIST_EACH (&self->follower->paused.all, struct key_entry, link, node) {
+        if (node->number == PAUSED_BEFORE) self->follower->lengthens_pauses = true;
+    }
+    return self->follower->lengthens_pauses ? pause_all(self) : OK;
+}
+
 static enum err stop_writes(struct promotion *self, double began_s)
 {
     if (self->pauses) {
@@ -449,11 +466,7 @@ static enum err promote(struct promotion *self)
         "promoted: both sides have the same %s keys, and the buckets are open for writes",
         figure_of(keys).text);
     TRY(compare_libraries(self));
-    if (self->pauses) {
-        TRY(pause_masters(follower, true));
-        TRY(pause_replicas(follower, false));
-    }
-    TRY(reach_barrier(self));
+    TRY(self->pauses ? pause_for_a_day(self) : reach_barrier(self));
     if (self->barrier.evictions > evictions) {
         buffer_printf(&follower->answer,
             "\nthe source is at its maxmemory, and has evicted %s keys meanwhile",
@@ -478,19 +491,21 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
         .suspects = calloc(lists, sizeof(struct buffer))};
     if (promotion.suspects == NULL) return ERR_NOMEM;
     self->target.state.answer.size = self->answer.size = 0;
-    self->has_spared_source = false;
+    self->has_spared_source = self->lengthens_pauses = false;
     enum err err = promote(&promotion);
     ASSERT_IF(err == OK, self->target.units.count == 0 && (self->paused.table.count > 0) == pauses);
     self->target.inspect = NULL;
     if (err != OK) pause_undo(self);
     size_t pauses_at = self->answer.size;
     LIST_EACH (&self->paused.all, struct key_entry, link, node) {
-        buffer_printf(&self->answer,
-            "\nwrites at %.*s %s paused for a day, or until CLIENT UNPAUSE", (int)node->name.size,
-            node->name.at,
+        buffer_printf(&self->answer, "\nwrites at %.*s %s paused for %s, or until CLIENT UNPAUSE",
+            (int)node->name.size, node->name.at,
             err == OK                           ? "stay"
                 : node->number == PAUSED_BEFORE ? "were paused before the switch, and may stay"
-                                                : "may stay");
+                                                : "may stay",
+            node->number == PAUSED_BEFORE && !self->lengthens_pauses
+                ? "the rest of that pause, at least 30 s"
+                : "a day");
     }
     key_set_clear(&self->paused);
     for (size_t i = 0; i < lists; i++) {

@@ -161,6 +161,23 @@ def test_a_failed_switch_ends_only_its_own_pause() -> None:
 
 
 @labels("long")
+def test_only_a_successful_switch_lengthens_a_pause_to_a_day() -> None:
+    def longest_pause_ms() -> int:
+        return max(int(entry[3][2]) for entry in master.client.must("SLOWLOG", "GET", -1) if entry[3][:2] == [b"CLIENT", b"PAUSE"])
+
+    with Peer("--slowlog-log-slower-than", 0, "--slowlog-max-len", 100000) as master, replica_of(master) as replica:
+        with Node(args=SMALL) as node, Background(node, "follow", master.url) as follower:
+            arrives(follower, master, node)
+            master.client.must("CLIENT", "PAUSE", 600000, "WRITE")
+            replica.client.must("ACL", "SETUSER", "default", "-client|pause")
+            said = duramen(node, "follow", "--promote", "--pause", code=1, says="cannot be paused").err
+            check(longest_pause_ms() == 600000 and "a day" not in said, longest_pause_ms(), said)
+            replica.client.must("ACL", "SETUSER", "default", "+client|pause")
+            duramen(node, "follow", "--promote", "--pause", says=f":{master.port} stay paused for a day")
+            check(longest_pause_ms() == 86400000)
+
+
+@labels("long")
 def test_a_rare_write_refuses_the_switch_and_expiry_does_not() -> None:
     for program in PEERS:
         with Peer(program=program) as master, replica_of(master, program) as replica, Node(args=SMALL) as node:
