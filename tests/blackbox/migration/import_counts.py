@@ -105,6 +105,18 @@ def test_a_merge_needs_quota_only_for_what_it_adds() -> None:
 
 
 @labels("long")
+def test_a_merge_that_may_evict_old_keys_says_so() -> None:
+    with Peer() as peer, Node(args=SMALL) as node:
+        client = node.client()
+        client.must("BUCKET", "SET", 0, "MAXKEYS", 1000, "EVICTION", "allkeys-lru")
+        for first in (0, 400, 800):
+            peer.client.must_all([("FLUSHALL",), *(("SET", first + i, 1) for i in range(400))])
+            said = duramen(node, "import", peer.save(), "--merge", "--allow-eviction").err
+            check(("bucket 0 may have evicted old and new keys" in said) == (first == 800), first, said)
+        check(client.must("DBSIZE") <= 1000)
+
+
+@labels("long")
 def test_a_nearly_full_cache_fails_only_if_it_evicts() -> None:
     """Only the first keys of a pipe are looked up, so the others seem to be new."""
     private()
