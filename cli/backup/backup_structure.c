@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/stored.h"
 #include "base/text.h"
 #include "cli/common/cli.h"
 #include "modules/restore/fill.h"
@@ -51,18 +52,41 @@ static struct range_check *check_of(struct backup_structure *structure, uint16_t
     return &range->check;
 }
 
+static void note_generation(struct backup_structure *self, const struct backup_entry *entry)
+{
+    struct stored_meta meta = stored_decode_meta(entry->key);
+    uint64_t id;
+    if (meta.kind == IS_META_BUCKET_PREFIX && entry->value.bytes.size == sizeof(uint32_t) &&
+        bytes_decimal(meta.name, NODE_BUCKETS_MAX - 1, &id))
+        self->generations[id].bucket = load_u32(entry->value.bytes.at);
+}
+
+static void note_lock(struct backup_structure *self, const struct backup_entry *entry)
+{
+    uint16_t scope;
+    uint32_t generation;
+    if (!fill_entry_locks(
+            entry->key, &entry->value, self->point.header.cluster_id, &scope, &generation))
+        return;
+    if (scope == NODE_ALL_BUCKETS) {
+        self->is_partial = true;
+    } else if (generation >= self->generations[scope].lock) {
+        bucket_set_add(&self->locked, scope);
+        self->generations[scope].lock = generation;
+    }
+}
+
 enum err backup_structure_add(void *structure, struct bytes entries)
 {
     struct backup_structure *self = structure;
     struct backup_entry entry;
     enum err err;
     while ((err = backup_entry_next(&entries, UINT16_MAX, &entry)) == OK) {
-        if (entry.range == 0) continue;
-        uint16_t scope;
-        if (fill_entry_locks(entry.key, &entry.value, self->point.header.cluster_id, &scope)) {
-            if (scope != NODE_ALL_BUCKETS) bucket_set_add(&self->locked, scope);
-            self->is_partial |= scope == NODE_ALL_BUCKETS;
+        if (entry.range == META_RANGE) {
+            note_generation(self, &entry);
+            continue;
         }
+        note_lock(self, &entry);
         struct range_check *check = check_of(structure, entry.range);
         if (check == NULL) return ERR_NOMEM;
         structure_checker.add(check, entry.key, &entry.value);
@@ -77,6 +101,7 @@ enum err backup_structure_accept(void *structure, char *detail, size_t detail_si
     for (uint16_t id = 0; self->buckets != NULL && id < NODE_BUCKETS_MAX; id++) {
         const char *name = self->buckets[id].name;
         if (bucket_set_has(&self->locked, id) && name[0] != '\0' &&
+            self->generations[id].lock >= self->generations[id].bucket &&
             (self->only == NULL || strcmp(name, self->only) == 0))
             text_append(what, sizeof what, "%s bucket %s", what[0] != '\0' ? "," : " of", name);
     }

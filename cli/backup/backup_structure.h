@@ -17,6 +17,9 @@ struct backup_structure {
     uint64_t orphans; /* pages */
     struct backup_point point; /* the caller gives this to the observer, if it needs: */
     struct bucket_set locked; /* buckets that were themselves being restored */
+    struct {
+        uint32_t bucket, lock;
+    } generations[NODE_BUCKETS_MAX]; /* an older lock is that of a dropped bucket */
     bool is_partial; /* the cluster was itself being restored */
     /* The caller may set these: */
     bool refuses_partial;

@@ -160,9 +160,12 @@ static bool is_being_copied(const struct rdb_export *self, struct bytes record)
 static bool is_being_restored(const struct rdb_export *self, const struct backup_entry *entry)
 {
     uint16_t scope;
-    if (!fill_entry_locks(entry->key, &entry->value, self->spool.check.header.cluster_id, &scope))
+    uint32_t generation;
+    if (!fill_entry_locks(
+            entry->key, &entry->value, self->spool.check.header.cluster_id, &scope, &generation))
         return false;
     if (scope == NODE_ALL_BUCKETS) return true;
+    if (generation < self->spool.source.buckets[scope].generation) return false;
     const char *name = self->spool.source.buckets[scope].name, *only = self->config.bucket;
     return only != NULL ? strcmp(name, only) == 0 : name[0] != '\0';
 }

@@ -106,9 +106,9 @@ bool fill_is_locked(struct op_host *host, uint16_t range, uint16_t bucket);
  * parts whose headers are still to come. */
 bool fill_is_unfinished(struct bytes key, struct bytes record);
 /* Of a backup's entry, with its stored key. True: it locks *scope_out, a bucket or NODE_ALL_BUCKETS. The lock of one
- * bucket counts only in the cluster with that id. */
+ * bucket counts only in the cluster with that id, and not for a bucket that got its number after *generation_out. */
 bool fill_entry_locks(struct bytes key, const struct value *record, const uint8_t cluster_id[16],
-    uint16_t *scope_out);
+    uint16_t *scope_out, uint32_t *generation_out);
 extern struct module restore_module;
 
 #endif

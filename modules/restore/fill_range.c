@@ -148,8 +148,8 @@ bool fill_is_unfinished(struct bytes key, struct bytes record)
 
 /* ---- the lock ---- */
 
-bool fill_entry_locks(
-    struct bytes key, const struct value *record, const uint8_t cluster_id[16], uint16_t *scope_out)
+bool fill_entry_locks(struct bytes key, const struct value *record, const uint8_t cluster_id[16],
+    uint16_t *scope_out, uint32_t *generation_out)
 {
     char own[33];
     struct bytes name = bytes_skip(key, sizeof(uint16_t)), front;
@@ -157,6 +157,7 @@ bool fill_entry_locks(
         !fill_is_unfinished(name, record->bytes))
         return false;
     *scope_out = fill_scope(bytes_skip(record->bytes, RECORD_HEAD));
+    *generation_out = load_u32(record->bytes.at + record->bytes.size - sizeof(uint32_t));
     bytes_hex(bytes_of(cluster_id, 16), own);
     return *scope_out == ALL_BUCKETS ||
         (text_cut(&name, '}', &front) && text_cut(&name, '/', &front) &&

@@ -308,4 +308,20 @@ def test_a_state_from_within_the_restore_of_one_bucket() -> None:
         must("restore", "--in", file, "--dry-run")
 
 
+@labels("long")
+def test_the_lock_of_a_dropped_bucket_spares_the_next_with_its_id() -> None:
+    file, rdb = (temp_folder() + "/it" for _ in range(2))
+    with Node(args=TINY) as node:
+        client = node.client()
+        client.must_all([("BUCKET", "CREATE", f"b{number}", "MODE", "leader") for number in range(16, 1024)])
+        check(node.http("POST", "/restore/bucket-16-aa?step=begin&lock=yes")[0] == 200)
+        client.must("BUCKET", "DROP", "b16")
+        client.must_all([("BUCKET", "CREATE", "next", "MODE", "leader"), ("SELECT", "next"), ("GET", "k")])
+        for code in (0, 1):
+            duramen(node, "backup", "--out", file)
+            must("restore", "--in", file, "--dry-run", code=code, says="bucket next" * code)
+            duramen(node, "export", "--out", rdb, "--bucket", "next", code=code, says="half restored" * code)
+            check(node.http("POST", "/restore/bucket-16-bb?step=begin&lock=yes")[0] == 200)
+
+
 main()
