@@ -96,6 +96,7 @@ enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
     KEY(META_USERS_KEY, users, META, COPY, SKIP, 6) /* the version of the set of users */ \
     KEY(META_CLOSINGS_KEY, closings, META, COPY, SKIP, 2) /* the layout clock: counts changes of layouts */ \
     KEY(META_SWITCHED_KEY, switched, META, SKIP, SKIP, 2) /* the time of the last switch of a regrouping */ \
+    KEY(META_VERSIONS_KEY, versions, META, COPY, SKIP, 2) /* after a restore: the version base of new buckets */ \
     KEY(META_MARKED_KEY, marked, META, COPY, COPY, 2) /* the buckets to gather before a second node joins */ \
     PREFIX(META_NODE_PREFIX, node, MEMBER, SKIP, SKIP, 2) /* a member, by number */ \
     PREFIX(META_PROGRAM_PREFIX, program, MEMBER, SKIP, SKIP, 2) /* a member's version, by number */ \

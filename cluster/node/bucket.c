@@ -323,6 +323,8 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     name = bucket_shown_name(name);
     if (database_of_name(name, &database))
         record.settings = (struct bucket_settings){.together = node->config.begins_gathered};
+    if (record.settings.mode == BUCKET_LEADER && node_level(node) >= LEVEL_REGROUP)
+        TRY(bucket_version_floor(node, &record.settings.layout.version_base));
     TRY(put_name(node, name, &record));
     struct quota_wish wish = {settings->quota, QUOTA_GIVES_ALL};
     if (quota_is_set(&wish.quota))

@@ -446,6 +446,8 @@ bool txn_put_u32(
 void bucket_load(struct node *node, struct bytes key, struct bytes value);
 /* The bucket's record in the pending view of range 0; ERR_NOT_FOUND: it is dropped there. */
 enum err bucket_read(struct node *node, uint16_t id, struct bucket_record *record_out) MUST_CHECK;
+/* The version base of a new bucket: 0 until the first restore, then the highest that any bucket has got. */
+enum err bucket_version_floor(struct node *node, uint64_t *floor_out) MUST_CHECK;
 /* In the open transaction: writes one that was read. */
 enum err bucket_write(struct node *node, const struct bucket_record *record) MUST_CHECK;
 /* Within a txn: drops the bucket `from`, and gives its name to that of the record. */

@@ -143,6 +143,26 @@ enum err node_regroup_spread_initial(struct node *node, uint16_t bucket)
     return bucket_write(node, &record);
 }
 
+enum err bucket_version_floor(struct node *node, uint64_t *floor_out)
+{
+    struct value value;
+    enum err err = node_get_in(
+        node, NODE_PENDING, META_RANGE, META_BUCKET, bytes_of_text(META_VERSIONS_KEY), &value);
+    *floor_out = err == OK && value.bytes.size == sizeof(uint64_t) ? load_u64(value.bytes.at) : 0;
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static enum err raise_floor(struct node *node, uint64_t base, bool is_restore)
+{
+    uint64_t floor;
+    TRY(bucket_version_floor(node, &floor));
+    if (base <= floor || (floor == 0 && !is_restore)) return OK;
+    uint8_t *at = node_put_in(
+        node, META_RANGE, META_BUCKET, bytes_of_text(META_VERSIONS_KEY), sizeof base, 0);
+    if (at != NULL) store_u64(at, base);
+    return at != NULL ? OK : ERR_FULL;
+}
+
 enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t floor)
 {
     struct bucket_record record;
@@ -150,6 +170,7 @@ enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t
     struct bucket_layout *layout = &record.settings.layout;
     if (layout->version_base >= floor) return OK;
     layout->version_base = floor;
+    TRY(raise_floor(node, floor, true));
     /* a running attempt starts over, because its movers compare versions */
     TRY(layout->attempt != 0
             ? begin_attempt(node, &record, layout->to_slot, layout->bytes, layout->limit)
@@ -210,6 +231,7 @@ static enum err switch_layout(struct node *node, struct bucket_record *record, u
     settings->slot = settings->together ? layout->to_slot : 0;
     layout->flipped = !layout->flipped;
     layout->version_base += last_index;
+    TRY(raise_floor(node, layout->version_base, false));
     TRY(together_advance_clock(node, &layout->switched));
     /* a target's leader may have only a copy of range 0, which lacks the times of its entries */
     uint8_t now[sizeof(uint64_t)];

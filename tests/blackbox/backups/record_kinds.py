@@ -39,7 +39,7 @@ KINDS = {
     "NODE_HOME_BUCKETS": "offline",
     "NODE_SIZE_BUCKETS": "offline recounted flushed",
 }
-META_RESTORED = {"bucket", "dropped", "quota", "user", "users", "closings", "marked", "level", "moves"}
+META_RESTORED = {"bucket", "dropped", "quota", "user", "users", "closings", "marked", "versions", "level", "moves"}
 META_LEFT = {"switched", "node", "program", "cluster", "placement", "backup", "restorable", "commanded"}
 STAGED, RANGES = 16384, 2
 
@@ -143,6 +143,7 @@ def write_samples(node: Node) -> None:
     set_layout(client, "TOGETHER", 1)
     succeed("move", "limit", "1GiB", "--node", node.http_address)
     succeed("member", "replicas", 3, "--node", node.http_address)
+    check(node.http("POST", "/restore/aa?step=versions&bucket=2&floor=1000")[0] == 200)
     for query in ("", "?log_age_ms=0"):
         check(node.http("POST", "/backup/verified" + query)[0] == 200)
 

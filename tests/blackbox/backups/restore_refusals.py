@@ -139,6 +139,35 @@ def test_no_etag_is_given_twice() -> None:
             write(new)
 
 
+@labels("long")
+def test_no_etag_is_given_twice_in_a_bucket_that_is_created_again() -> None:
+    def write(node: Node) -> None:
+        client = node.client()
+        client.must("SELECT", "late")
+        for _ in range(200):
+            client.must("INCR", "k")
+            tags.append({name.lower(): value for name, value in node.http("GET", "/buckets/late/kv/k")[1].items()}["etag"])
+        check(len(set(tags)) == len(tags), tags)
+
+    path = temp_folder() + "/file"
+    tags: list[str] = []
+    with Node(args=TINY) as old:
+        old.client().must("SET", "k", 1)
+        duramen(old, "backup", "--out", path)
+        write(old)
+    with Cluster(3, args=SMALL, ranges=2) as cluster:
+        duramen(cluster[0], "restore", "--in", path)
+        write(cluster[2])
+    with Node(args=TINY) as new:
+        duramen(new, "restore", "--in", path, "--bucket", 0, "--replace")
+        write(new.restart())
+        duramen(new, "backup", "--out", path)
+        duramen(new, "restore", "--in", path, "--bucket", "late", "--replace")
+        write(new)
+        new.client().must("BUCKET", "DROP", "late")
+        write(new)
+
+
 def check_workers(nodes: list[Node]) -> None:
     path, client = temp_folder() + "/file", nodes[0].client()
     client.must_all([("RPUSH", "queue", "a", "b"), ("XADD", "stream", "1-1", "f", "v")])
