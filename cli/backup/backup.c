@@ -172,6 +172,16 @@ static int make_key(const struct command_line *line)
     return CLI_DONE;
 }
 
+static int retire(const struct command_line *line)
+{
+    struct backup_input *input = line->values;
+    if (input->operator.out != NULL || input->dir != NULL || input->make_key != NULL) {
+        subcommand_refuse(
+            line, "--retire touches no files; give it without --out, --dir and --make-key");
+    }
+    return operator_change(&input->operator, "/backup/verified?log_age_ms=retired");
+}
+
 static void check_flags(const struct command_line *line)
 {
     const struct backup_input *input = line->values;
@@ -209,6 +219,7 @@ static int run_backup(const struct command_line *line)
 {
     struct backup_input *input = line->values;
     struct encryption_key key;
+    if (input->retire) return retire(line);
     if (input->make_key != NULL) return make_key(line);
     check_flags(line);
     bool folder = input->dir != NULL;
@@ -236,6 +247,8 @@ static const struct option_spec backup_options[] = {NODE_OPTIONS,
         "instead of --out: a new file in this folder or s3://BUCKET/PREFIX, named by the time"},
     {"continuous", NULL, OPTION_SWITCH, BACKUP(continuous), "",
         "until stopped, also store the log in --dir every second; --every is then 6h by default"},
+    {"retire", NULL, OPTION_SWITCH, BACKUP(retire), "",
+        "tell the cluster that its continuous backup was stopped for good, and make no backup"},
     {"keep", "N", OPTION_NUMBER, BACKUP(keep), "",
         "keep all from the newest N good, planned backups of this cluster in --dir on, and the "
         "last one from before a sharp drop in size; remove older ones",

@@ -19,7 +19,7 @@ struct backup_input {
     uint64_t every_ms, after_ms;
     uint32_t keep; /* 0: not given */
     uint64_t retain_ms; /* likewise */
-    bool continuous;
+    bool continuous, retire;
     const struct encryption_key *key; /* NULL: no encryption */
 };
 

@@ -53,7 +53,7 @@ void node_backup_close(struct node_backup *backup);
 
 /* When the cluster was last told that a backup of it is verified (NODE_BACKUP_VERIFIED), ms since 1970; 0: never. */
 int64_t node_last_backup_ms(const struct node *node);
-/* The age of the newest moment that a continuous backup has stored; -1: none has ever run. */
+/* The age of the newest moment that a continuous backup has stored; -1: none has run, or it was retired. */
 int64_t node_restorable_age_ms(struct node *node);
 
 #endif

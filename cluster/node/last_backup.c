@@ -46,7 +46,8 @@ void last_backup_apply(struct node *node, struct bytes key, const struct bytes *
 ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *reply)
 {
     uint64_t age_ms = 0;
-    bool is_of_log = bytes_decimal(bytes_of_text(age), UINT32_MAX, &age_ms);
+    bool retires = strcmp(age, BACKUP_RETIRED) == 0;
+    bool is_of_log = retires || bytes_decimal(bytes_of_text(age), UINT32_MAX, &age_ms);
     ticket_t ticket = 0;
     enum err err = node_admit(node, sizeof(uint64_t));
     if (err == OK) {
@@ -54,11 +55,13 @@ ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *
         struct bytes key = bytes_of_text(is_of_log ? META_RESTORABLE_KEY : META_BACKUP_KEY);
         uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, sizeof(uint64_t), 0);
         if (at == NULL) err = ERR_NOMEM;
-        if (at != NULL) store_u64(at, (uint64_t)wall_ms(node) - age_ms);
+        if (at != NULL) store_u64(at, retires ? 0 : (uint64_t)wall_ms(node) - age_ms);
         ticket = node_txn_end(node, err == OK);
     }
     if (err == OK) {
-        (void)buffer_printf(reply, "+the backup is recorded");
+        (void)buffer_printf(reply,
+            retires ? "+the continuous backup is retired, until one runs again"
+                    : "+the backup is recorded");
     } else {
         (void)buffer_printf(reply, "-the cluster takes no writes: %s", err_text(err));
     }

@@ -40,6 +40,7 @@ enum {
     LEVEL_PATCHES = 6, /* log entries have patches of pages */
     LEVEL_STREAM_CLAIMS = 6, /* streams have released entries, claim queues and idempotent ids */
     LEVEL_RESTORE_LOCK = 7, /* a restore locks its buckets, and raises their versions */
+    LEVEL_BACKUP_RETIRED = 7, /* a continuous backup can be retired */
     LEVEL_COMPRESSION = 7, /* a store may have compressed values, and an expiry journal */
 };
 

@@ -192,9 +192,10 @@ enum node_admin {
     NODE_MEMBER_REPLACE,
     NODE_LEADER_TRANSFER,
     NODE_MOVES_CHANGE,
-    NODE_BACKUP_VERIFIED, /* name: empty, or the age in ms of a continuous backup's newest moment */
+    NODE_BACKUP_VERIFIED, /* name: empty, BACKUP_RETIRED, or the age in ms of a continuous backup */
     NODE_MEMBER_REPLICAS, /* name: the number */
 };
+#define BACKUP_RETIRED "retired" /* the continuous backup was stopped for good */
 /* The final replies to NODE_LEADER_TRANSFER, as all releases begin them. After others, ask the range again. */
 #define TRANSFER_DONE "it leads already"
 #define TRANSFER_NO_REPLICA "that member has no complete copy of the range"

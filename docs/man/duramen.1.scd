@@ -130,6 +130,9 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *backup* --continuous --dir _PLACE_ [--keep _N_] [--retain _TIME_] [--every _TIME_]
 	Also stores the log every second. PLACE is a folder, or s3://BUCKET/PREFIX with the usual AWS variables.
 
+*backup* --retire
+	Tells the cluster that its continuous backup was stopped for good, so that *status* no longer warns of it.
+
 *backup* --make-key _FILE_
 	Writes a new key for \--key-file.
 

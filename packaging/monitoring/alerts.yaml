@@ -68,7 +68,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The newest restorable point of cluster {{ $labels.job }} is over a minute old.
-          description: Read the log of `duramen backup --continuous`. If you have ended that for good, remove this rule.
+          description: Read the log of `duramen backup --continuous`. If you have ended that for good, run `duramen backup --retire`.
       - alert: DuramenBackupNever
         expr: max by (job) (duramen_backup_last_success_timestamp_seconds) == 0
         for: 26h

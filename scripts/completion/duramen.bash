@@ -24,7 +24,7 @@ _duramen()
         bucket) words='create list info drop set --node --password-file --user --tls --ca --cert --key --mode --protocol --policy --tree --replicas --layout --together --max-keys --max-bytes --eviction --json --help' ;;
         own) words=' --node --password-file --user --tls --ca --cert --key --bucket --ttl --wait --json --help' ;;
         directory) words=' --node --password-file --user --tls --ca --cert --key --bucket --json --help' ;;
-        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --continuous --keep --retain --every --after --after-timeout --key-file --make-key --local --salvage --json --help' ;;
+        backup) words=' --node --password-file --user --tls --ca --cert --key --out --dir --continuous --retire --keep --retain --every --after --after-timeout --key-file --make-key --local --salvage --json --help' ;;
         compact) words=' --node --password-file --user --tls --ca --cert --key --json --help' ;;
         restore) words=' --in --list --at --before --cluster --data --node --bucket --as --replace --allow-lost-ranges --allow-older --allow-empty --allow-partial --allow-eviction --key-file --password-file --user --tls --ca --cert --key --dry-run --json --help' ;;
         verify) words=' --in --key-file --json --help' ;;

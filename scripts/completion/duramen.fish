@@ -300,6 +300,7 @@ complete -c duramen -n '__fish_seen_subcommand_from backup' -l key -d 'the key o
 complete -c duramen -n '__fish_seen_subcommand_from backup' -l out -d 'where the backup goes; - is standard output'
 complete -c duramen -n '__fish_seen_subcommand_from backup' -l dir -d 'instead of --out: a new file in this folder or s3://BUCKET/PREFIX, named by the time'
 complete -c duramen -n '__fish_seen_subcommand_from backup' -l continuous -d 'until stopped, also store the log in --dir every second; --every is then 6h by default'
+complete -c duramen -n '__fish_seen_subcommand_from backup' -l retire -d 'tell the cluster that its continuous backup was stopped for good, and make no backup'
 complete -c duramen -n '__fish_seen_subcommand_from backup' -l keep -d 'keep all from the newest N good, planned backups of this cluster in --dir on, and the last one from before a sharp drop in size; remove older ones'
 complete -c duramen -n '__fish_seen_subcommand_from backup' -l retain -d 'keep all that a restore into this span needs, such as 7d; without this and --keep, all stay; also DURAMEN_BACKUP_RETAIN'
 complete -c duramen -n '__fish_seen_subcommand_from backup' -l every -d 'back up now, and then so often until stopped: 15m, 1h, 1d'

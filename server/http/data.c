@@ -378,15 +378,19 @@ void request_record_backup(struct request *request)
 {
     struct parameter parameters[] = {{.name = "cluster"}, {.name = "log_age_ms"}};
     uint64_t age_ms = 0;
-    bool valid = request_query(request, parameters, 2) == OK &&
-        parameter_number(&parameters[1], 0, UINT32_MAX, &age_ms);
+    bool valid = request_query(request, parameters, 2) == OK;
+    bool retires = valid && parameter_is(&parameters[1], BACKUP_RETIRED);
+    valid = valid && (retires || parameter_number(&parameters[1], 0, UINT32_MAX, &age_ms));
     if (parameters[1].found) snprintf(request->code, sizeof request->code, "%u", (unsigned)age_ms);
+    if (retires) snprintf(request->code, sizeof request->code, BACKUP_RETIRED);
     if (!valid)
         request_fail(
             request, 400, "bad_query", "this takes ?cluster=ID and log_age_ms=N, and nothing else");
     else if (parameters[0].found &&
         !parameter_is(&parameters[0], node_cluster_id(request->http->server->node)))
         request_fail(request, 409, "refused", "the backup is of another cluster");
+    else if (retires && node_level(request->http->server->node) < LEVEL_BACKUP_RETIRED)
+        request_fail(request, 409, "refused", "some nodes run an older version; upgrade them first");
     else
         ask_admin(request);
 }

@@ -319,7 +319,7 @@ static void note_stalled_backup(struct server *server, struct verdict *verdict)
     if (age_s < STALLED_S) return;
     NOTE(verdict,
         "warning: the continuous backup has stopped advancing, and lacks the last %lld s; check "
-        "`duramen backup --continuous` and its messages",
+        "`duramen backup --continuous`, or end this warning with `duramen backup --retire`",
         age_s);
 }
 

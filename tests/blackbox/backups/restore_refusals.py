@@ -96,6 +96,17 @@ def test_idle_time_can_be_restored_and_downtime_cannot() -> None:
     must("verify", place)
 
 
+def test_a_retired_backup_is_not_stalled() -> None:
+    with Node(args=TINY) as node:
+        for _ in range(2):
+            check(node.http("POST", "/backup/verified?log_age_ms=60000")[0] == 200)
+            duramen(node, "backup", "--retire", "--dir", temp_folder(), code=2)
+            duramen(node, "status", says="stopped advancing")
+            duramen(node, "backup", "--retire", says="retired")
+            check("continuous" not in duramen(node, "status").out and b"restorable" not in node.http("GET", "/metrics")[2])
+        check(b"duramen_backup_last_success_timestamp_seconds 0\n" in node.http("GET", "/metrics")[2])
+
+
 def test_quota_and_layout_come_back() -> None:
     def settings() -> dict[bytes, Any]:
         info = client.must("BUCKET", "INFO", "cache")

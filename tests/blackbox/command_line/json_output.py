@@ -70,6 +70,7 @@ CASES = [
     ("route k", '"leader":"n1"'),
     ("backup --out b", '"keys":1'),
     ("backup --dir series --keep 1", '"removed":[]'),
+    ("backup --retire", '"done"'),
     ("backup --make-key key", '"key_file"'),
     ("verify b", '"keys":1'),
     ("verify series", '"backups":1'),
