@@ -206,65 +206,35 @@ static void run_scan(struct call *call)
     buffer_deinit(&head);
 }
 
-struct random_walk {
-    struct call *call;
-    uint64_t skip;
-    bool found;
-};
-
-static bool random_visit(void *ctx, struct bytes key, const struct value *value)
-{
-    struct random_walk *walk = ctx;
-    (void)value;
-    if (walk->skip-- > 0) return true;
-    answer_bytes(&walk->call->answer, key);
-    walk->found = true;
-    return false;
-}
-
 static void run_randomkey(struct call *call)
 {
     if (call->scatters) {
         keyspace_random(call);
         return;
     }
-    uint64_t count = node_count(call->node, call->view, only_range(call), call->bucket);
-    uint16_t gathered = node_bucket_range(call->node, call->bucket);
-    uint32_t ranges = gathered != 0 || only_range(call) != 0 ? 1 : node_ranges(call->node);
-    if (count > 0) {
-        /* few keys: any of all; many: any of the first of a random range, from the start if it is empty */
-        for (int attempt = 0; attempt < 3; attempt++) {
-            bool few = count <= RANDOM_STEPS_MAX || attempt == 1;
-            uint64_t most = few ? count : count / ranges + 1;
-            if (attempt == 2) most = 1; /* some are expired: whichever comes first */
-            if (most > RANDOM_STEPS_MAX) most = RANDOM_STEPS_MAX;
-            struct random_walk walk = {.call = call, .skip = call_random(call, most)};
-            struct node_position position = {.only_range = only_range(call)};
-            bool done = false;
-            if (!few && attempt == 0 && gathered != 0)
-                position = keyspace_random_start(call->host, call->bucket, gathered);
-            if (!few && attempt == 0 && ranges > 1)
-                position.range = (uint16_t)(1 + call_random(call, ranges));
-            if (call_defers_walk(call, &position, walk.skip + 1)) return;
-            while (!done && !walk.found) {
-                enum err err = node_walk(call->node, call->view, call->bucket, &position,
-                    walk.skip + 1, &done, random_visit, &walk);
-                if (err != OK) {
-                    reply_walk_error(call, err);
-                    return;
-                }
-                /* nearly all have expired: they are being removed */
-                if (!walk.found && !done && !call->in_exec && !op_in_time(call->host)) {
-                    call->retry = RETRY_TIME;
-                    return;
-                }
+    struct random_walk walk = {.host = call->host,
+        .bucket = call->bucket,
+        .only_range = only_range(call),
+        .count = node_count(call->node, call->view, only_range(call), call->bucket),
+        .random = call_random(call, UINT32_MAX)};
+    while (random_walk_next(&walk)) {
+        if (call_defers_walk(call, &walk.position, walk.skip + 1)) return;
+        for (bool done = false; !done && !walk.found;) {
+            enum err err = node_walk(call->node, call->view, call->bucket, &walk.position,
+                walk.skip + 1, &done, random_walk_visit, &walk);
+            if (err != OK) {
+                reply_walk_error(call, err);
+                return;
             }
-            if (walk.found && count > RANDOM_STEPS_MAX)
-                *keyspace_last_random(call->host, call->bucket) = position;
-            if (walk.found) return;
+            /* nearly all have expired: they are being removed */
+            if (!walk.found && !done && !call->in_exec && !op_in_time(call->host)) {
+                call->retry = RETRY_TIME;
+                return;
+            }
         }
     }
-    answer_null(&call->answer);
+    if (walk.found) answer_bytes(&call->answer, bytes_of(walk.key, walk.key_size));
+    if (!walk.found) answer_null(&call->answer);
 }
 
 static void run_dbsize(struct call *call)

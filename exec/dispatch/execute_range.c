@@ -98,51 +98,59 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_read
     return err == OK ? true : fail_with(execution, err);
 }
 
-struct random {
-    uint64_t skip;
-    struct buffer *reply;
-    bool found;
-};
-
-static bool visit_random(void *ctx, struct bytes key, const struct value *value)
+bool random_walk_visit(void *ctx, struct bytes key, const struct value *value)
 {
-    struct random *random = ctx;
+    struct random_walk *walk = ctx;
     (void)value;
-    ASSERT(!random->found);
-    if (random->skip-- > 0) return true;
-    codec_put_u8(random->reply, 1);
-    codec_put_text(random->reply, key);
-    random->found = true;
+    ASSERT(!walk->found && key.size <= sizeof walk->key);
+    if (walk->skip-- > 0) return true;
+    if (key.size > 0) memcpy(walk->key, key.at, key.size);
+    walk->key_size = key.size;
+    walk->found = true;
     return false;
 }
 
-/* The walk wraps around at the last key. If too many keys have expired meanwhile, the reply is the first key. */
+/* Among many keys, the first attempt starts in a random range, or in a gathered bucket after the last result, so as to
+ * reach every key. The second wraps around. If too many keys have expired meanwhile, the third takes the first key. */
+bool random_walk_next(struct random_walk *walk)
+{
+    struct node *node = walk->host->node;
+    struct node_position *last = &walk->host->last_random[walk->bucket % NODE_BUCKETS_NUMBERED];
+    bool many = walk->count > RANDOM_STEPS_MAX;
+    bool resumes = many && node_bucket_range(node, walk->bucket) != 0;
+    if (walk->found && resumes) *last = walk->position;
+    if (walk->found || walk->count == 0 || walk->attempts++ == 3) return false;
+    walk->position = (struct node_position){.only_range = walk->only_range};
+    if (walk->attempts == 3) walk->skip = 0;
+    if (walk->attempts > 1) return true;
+    uint32_t ranges = many && walk->only_range == 0 ? node_ranges(node) : 1;
+    uint64_t most = many ? walk->count / ranges + 1 : walk->count;
+    walk->skip = walk->random / ranges % (most < RANDOM_STEPS_MAX ? most : RANDOM_STEPS_MAX);
+    if (ranges > 1) walk->position.range = (uint16_t)(1 + walk->random % ranges);
+    if (resumes)
+        walk->position = node_position_behind(walk->only_range, bytes_of(last->key, last->key_size));
+    return true;
+}
+
 static bool answer_random(struct op_host *host, uint16_t bucket, struct node_execution *execution)
 {
-    struct buffer *reply = execution->reply;
     const struct mode_store *store = mode_of(host->node, bucket)->store;
-    uint64_t count = mode_count_keys(host, execution->range, bucket);
-    bool resumes = count > RANDOM_STEPS_MAX && node_bucket_range(host->node, bucket) != 0;
-    if (count > RANDOM_STEPS_MAX) count = RANDOM_STEPS_MAX;
-    codec_put_u8(reply, FORWARD_DONE);
-    struct random random = {.reply = reply, .skip = op_random(host, count)};
-    for (int attempt = resumes ? 0 : 1; attempt < 3 && !random.found && count > 0; attempt++) {
-        struct node_position position = {.only_range = execution->range};
-        if (attempt == 0) position = keyspace_random_start(host, bucket, execution->range);
-        if (defers_walk(host, execution, bucket, &position, count)) return false;
-        bool done = false;
-        while (!done && !random.found) {
+    struct random_walk walk = {.host = host,
+        .bucket = bucket,
+        .only_range = execution->range,
+        .count = mode_count_keys(host, execution->range, bucket),
+        .random = op_random(host, UINT32_MAX)};
+    while (random_walk_next(&walk)) {
+        if (defers_walk(host, execution, bucket, &walk.position, RANDOM_STEPS_MAX)) return false;
+        for (bool done = false; !done && !walk.found;) {
             enum err err = store->walk(
-                host, bucket, &position, RANDOM_STEPS_MAX, &done, visit_random, &random);
+                host, bucket, &walk.position, RANDOM_STEPS_MAX, &done, random_walk_visit, &walk);
             if (err != OK) return fail_with(execution, err);
         }
-        if (resumes) *keyspace_last_random(host, bucket) = position;
-        if (attempt == 1) random.skip = 0;
     }
-    if (!random.found) {
-        codec_put_u8(reply, 0);
-        codec_put_text(reply, bytes_of("", 0));
-    }
+    codec_put_u8(execution->reply, FORWARD_DONE);
+    codec_put_u8(execution->reply, walk.found);
+    codec_put_text(execution->reply, bytes_of(walk.key, walk.key_size));
     return true;
 }
 

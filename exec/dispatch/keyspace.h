@@ -27,22 +27,27 @@ void keyspace_count(struct call *call);
 void keyspace_keys(struct call *call, struct bytes pattern);
 void keyspace_scan(struct call *call, const struct scan_arguments *scan);
 void keyspace_random(struct call *call);
-/* RANDOMKEY takes a random number of steps into a range, at most so many. */
-enum { RANDOM_STEPS_MAX = 256 };
-/* In a gathered bucket with more keys, RANDOMKEY starts after its last result, and so can reach every key. */
-static inline struct node_position *keyspace_last_random(struct op_host *host, uint16_t bucket)
-{
-    return &host->last_random[bucket % NODE_BUCKETS_NUMBERED];
-}
-
-static inline struct node_position keyspace_random_start(
-    struct op_host *host, uint16_t bucket, uint16_t range)
-{
-    const struct node_position *last = keyspace_last_random(host, bucket);
-    return node_position_behind(range, bytes_of(last->key, last->key_size));
-}
 void keyspace_clear(struct call *call);
 /* Answers the keys in the call's bucket that are wanted: of `range`, or of all if they are together. */
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter);
+
+/* RANDOMKEY takes a random number of steps into this node's keys, at most so many. */
+enum { RANDOM_STEPS_MAX = 256 };
+/* The caller fills in the first part. Then it walks from `position` with random_walk_visit(), to a key or to the end,
+ * as long as random_walk_next() returns true. */
+struct random_walk {
+    struct op_host *host;
+    uint16_t bucket, only_range;
+    uint64_t count, random; /* of keys; any number */
+    /* its own */
+    int attempts;
+    uint64_t skip;
+    struct node_position position;
+    bool found;
+    size_t key_size;
+    uint8_t key[EFFECT_KEY_MAX];
+};
+bool random_walk_next(struct random_walk *walk);
+bool random_walk_visit(void *ctx, struct bytes key, const struct value *value);
 
 #endif
