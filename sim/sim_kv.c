@@ -246,8 +246,9 @@ static void sim_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
 }
 
 static void sim_read_ahead(
-    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count)
+    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count, bool waits)
 {
+    (void)waits;
     ASSERT(read->active && (tree < read->kv->ranges || tree == KV_EXPIRY_INDEX));
     for (size_t i = 1; i < count; i++)
         ASSERT(bytes_compare(keys[i - 1].key, keys[i].key) < 0);

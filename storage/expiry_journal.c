@@ -166,7 +166,7 @@ static void read_index_ahead(const struct expiry_journal *journal, struct kv_rea
         size_t count = 0;
         for (struct change change; count < KV_AHEAD_MAX && next_change(&rest, &change);)
             batch[count++] = (struct kv_ahead){.key = change.entry, .removes = !change.adds};
-        journal->ops->read_ahead(read, KV_EXPIRY_INDEX, batch, count);
+        journal->ops->read_ahead(read, KV_EXPIRY_INDEX, batch, count, false);
     }
 }
 

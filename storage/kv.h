@@ -143,9 +143,9 @@ struct kv_ops {
     /* Starts to read the extent into the page cache; with `waits`, waits for that read. Any thread may call it. */
     void (*fetch)(const struct kv *kv, struct kv_extent extent, bool waits);
     /* Starts the disk reads that writes of up to KV_AHEAD_MAX sorted keys will need, and may wait for some of them.
-     * `tree` is a range, or KV_EXPIRY_INDEX. */
+     * A second call with `waits` waits for their leaves, and maps them. `tree` is a range, or KV_EXPIRY_INDEX. */
     void (*read_ahead)(
-        struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count);
+        struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count, bool waits);
     /* The store's file, opened with O_DIRECT; -1: the file system cannot do that. */
     int (*direct_file)(const struct kv *kv);
     /* Whether the calling thread has waited for the disk since the last call. */

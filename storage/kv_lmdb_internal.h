@@ -202,7 +202,7 @@ void lmdb_walk_on(
 void lmdb_get_batch(
     struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
 void lmdb_read_ahead(
-    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count);
+    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count, bool waits);
 void lmdb_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
     const struct kv_gate *gate);
 int lmdb_direct_file(const struct kv *kv);

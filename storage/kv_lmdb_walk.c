@@ -107,7 +107,8 @@ void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits)
         lmdb_fetch_extent(kv->file, extent);
 }
 
-void lmdb_read_ahead(struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count)
+void lmdb_read_ahead(
+    struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count, bool waits)
 {
     ASSERT(read->active);
     struct lmdb_pages pages;
@@ -115,7 +116,7 @@ void lmdb_read_ahead(struct kv_read *read, uint32_t tree, const struct kv_ahead 
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return; /* the write will meet the damage, and report it */
     if (tree_of(read->txn, read->kv, tree, &pages, &found) == MDB_SUCCESS)
-        lmdb_tree_fetch(&pages, &found, keys, count);
+        lmdb_tree_fetch(&pages, &found, keys, count, waits);
     fault_guard_end(&guard);
 }
 

@@ -163,6 +163,7 @@ static const uint8_t *check_page(const struct lmdb_pages *pages, const struct sp
     if (load_u16(page + PAGE_KIND) != (spot->leaf ? KIND_LEAF : KIND_BRANCH)) return NULL;
     unsigned lower = load_u16(page + PAGE_LOWER), upper = load_u16(page + PAGE_UPPER);
     if (lower <= PAGE_FRONT || lower % 2 != 0 || lower > upper || upper > PAGE) return NULL;
+    prefetch_bytes(page + upper, PAGE - upper);
     unsigned count = node_count(page);
     struct bytes before = {0};
     for (unsigned i = 0; i < count; i++) {
@@ -328,14 +329,14 @@ static size_t descend(const struct lmdb_pages *pages, const struct kv_ahead *key
 }
 
 void lmdb_tree_fetch(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
-    const struct kv_ahead *keys, size_t count)
+    const struct kv_ahead *keys, size_t count, bool waits)
 {
     uint64_t places[KV_AHEAD_MAX], wanted[KV_AHEAD_MAX * WANTED_PER_KEY];
     ASSERT(count <= KV_AHEAD_MAX);
     for (size_t i = 0; i < count; i++)
         places[i] = tree->root;
-    for (int level = 1; level < tree->depth + tree->has_overflow && level < LMDB_DEPTH_MAX;
-        level++) {
+    for (int level = 1;
+        level < tree->depth + (tree->has_overflow || waits) && level < LMDB_DEPTH_MAX; level++) {
         size_t size = 0;
         for (size_t i = 0; i < count; i++) {
             size_t added = descend(pages, &keys[i], &places[i], wanted + size);
@@ -343,7 +344,7 @@ void lmdb_tree_fetch(const struct lmdb_pages *pages, const struct lmdb_tree *tre
                 memcmp(wanted + size - added, wanted + size, added * sizeof *wanted) == 0;
             if (!repeats) size += added;
         }
-        (void)lmdb_pages_fetch(pages, wanted, size);
+        if (!waits) (void)lmdb_pages_fetch(pages, wanted, size);
     }
 }
 

@@ -58,7 +58,7 @@ void lmdb_fetch_extent(int file, struct kv_extent extent);
 bool lmdb_pages_fetch(const struct lmdb_pages *pages, uint64_t *numbers, size_t count);
 /* kv_ops.read_ahead(), one level of the tree after the other. Pages are not checked. */
 void lmdb_tree_fetch(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
-    const struct kv_ahead *keys, size_t count);
+    const struct kv_ahead *keys, size_t count, bool waits);
 
 /* For a write transaction that has just begun; `txn`: id of the transaction whose state it starts from. ERR_UNREADABLE:
  * the head of the file or its list of free pages is damaged. `inside` points into a leaf in LMDB's map. */

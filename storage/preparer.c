@@ -38,9 +38,8 @@ void preparer_deinit(struct preparer *preparer)
 }
 
 /* Moves the cursor past ranges that have no more entries. */
-static bool has_entries(struct preparer *self)
+static bool has_entries(const struct preparer *self, struct memtable_cursor *cursor)
 {
-    struct memtable_cursor *cursor = &self->cursor;
     for (struct memtable_entry entry; !memtable_cursor_get(cursor, &entry);) {
         if (cursor->range + 1U == self->ranges) return false;
         memtable_seek(cursor->memtable, cursor->range + 1, bytes_of(NULL, 0), cursor);
@@ -48,42 +47,52 @@ static bool has_entries(struct preparer *self)
     return true;
 }
 
-/* Adds entries of one range to the next batch, and returns their weight. The disk reads while they are compressed. */
-static uint64_t prepare_some(struct preparer *self, struct kv_read *read, uint64_t most)
+/* Starts the disk reads for entries of this weight. With `waits` it waits for them, and saves what they replace. */
+static void read_pages(const struct preparer *self, struct kv_read *read,
+    struct memtable_cursor cursor, uint64_t weight, bool waits)
 {
-    struct kv_ahead keys[KV_AHEAD_MAX];
-    struct value values[KV_AHEAD_MAX];
+    for (uint64_t done = 0; done < weight && has_entries(self, &cursor);) {
+        struct kv_ahead keys[KV_AHEAD_MAX];
+        struct memtable_entry entry;
+        size_t count = 0;
+        while (count < KV_AHEAD_MAX && done < weight && memtable_cursor_get(&cursor, &entry)) {
+            keys[count++] = (struct kv_ahead){.key = entry.key, .removes = entry.tombstone};
+            done += entry_weight(&entry);
+            memtable_cursor_next(&cursor);
+        }
+        self->ops->read_ahead(read, cursor.range, keys, count, waits);
+        if (waits && self->undo != NULL) undo_log_save(self->undo, read, cursor.range, keys, count);
+    }
+}
+
+/* Fills the next batch, and returns its weight. */
+static uint64_t compress_values(struct preparer *self, uint64_t most)
+{
+    struct prepared_batch *batch = &self->next;
     struct memtable_entry entry;
-    uint16_t range = self->cursor.range;
     uint64_t weight = 0;
-    size_t count = 0;
-    for (; count < KV_AHEAD_MAX && weight < most && memtable_cursor_get(&self->cursor, &entry);
-        count++) {
-        keys[count] = (struct kv_ahead){.key = entry.key, .removes = entry.tombstone};
-        values[count] = entry.value;
+    while (weight < most && batch->packed.size < BATCH_BYTES && has_entries(self, &self->cursor) &&
+        memtable_cursor_get(&self->cursor, &entry)) {
+        (void)compression_pack(
+            self->ops->compression(self->kv), entry.range, &entry.value, &batch->packed);
+        batch->ends.at[batch->ends.count++] = (uint32_t)batch->packed.size;
         weight += entry_weight(&entry);
         memtable_cursor_next(&self->cursor);
     }
-    self->ops->read_ahead(read, range, keys, count);
-    struct prepared_batch *batch = &self->next;
-    for (size_t i = 0; i < count; i++) {
-        (void)compression_pack(self->ops->compression(self->kv), range, &values[i], &batch->packed);
-        batch->ends.at[batch->ends.count++] = (uint32_t)batch->packed.size;
-    }
-    if (self->undo != NULL) undo_log_save(self->undo, read, range, keys, count);
     return weight;
 }
 
-/* After an error the next batch is still empty. */
+/* The disk reads first, while the writer computes; compression then overlaps with the writer's fsync. After an error
+ * the next batch is still empty. */
 static enum err prepare_next(struct preparer *self, uint64_t weight)
 {
     struct kv_read *read;
+    struct memtable_cursor first = self->cursor;
     ASSERT(self->next.ends.count == 0);
     if (!ARRAY_ROOM(&self->next.ends, weight)) return ERR_NOMEM;
     TRY(self->ops->read_begin(self->kv, &read));
-    for (uint64_t done = 0;
-        done < weight && self->next.packed.size < BATCH_BYTES && has_entries(self);)
-        done += prepare_some(self, read, weight - done);
+    read_pages(self, read, first, weight, false);
+    read_pages(self, read, first, compress_values(self, weight), true);
     self->ops->read_end(read);
     return OK;
 }
@@ -125,7 +134,8 @@ enum err preparer_advance(struct preparer *preparer, uint64_t number, uint64_t w
     preparer->current = preparer->next;
     preparer->current.first = number;
     preparer->next = (struct prepared_batch){0};
-    if (preparer->background && has_entries(preparer)) order_next(preparer, weight);
+    if (preparer->background && has_entries(preparer, &preparer->cursor))
+        order_next(preparer, weight);
     return OK;
 }
 
