@@ -28,6 +28,10 @@ uint32_t compression_damage(const struct compression *compression);
 /* Returns the value to store. If it is compressed, its bytes were appended to `out`. */
 struct value compression_pack(
     struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
+/* The same for the event loop. It trains no dictionary, and leaves a value plain if that is large or another thread is
+ * compressing. */
+struct value compression_try_pack(
+    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
 /* Adds new and repaired dictionaries to the transaction. Every commit needs this call, and the next if it succeeds. */
 enum err compression_save(struct compression *compression, struct kv_write *write) MUST_CHECK;
 void compression_committed(struct compression *compression);
@@ -36,7 +40,7 @@ int64_t compression_saving(const struct value *stored);
 
 /* ---- for readers ---- */
 
-/* Belongs to one kv_read, and is zeroed at first. */
+/* Belongs to one reader, and is zeroed at first. */
 struct decompressor {
     bool is_off; /* kv_ops.omit_compressed() */
     ZSTD_DCtx *context;

@@ -1,7 +1,6 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/prefetch.h"
-#include "storage/compression.h"
 #include "storage/engine_internal.h"
 
 /* Two layers in memory over the bottom store. `active` takes what is applied; when it is big enough it
@@ -110,6 +109,15 @@ static void want_metas(struct engine *engine)
     }
 }
 
+/* A checkpoint into a large store rewrites most leaves however many keys it has. So while checkpoints slow the writers,
+ * the loop spends the time that it would wait on fitting more keys into the memtable. */
+static bool should_compress(struct engine *engine)
+{
+    struct kv_stats stats = {0};
+    if (engine->has_paced) engine->config.kv->stats(engine->kv, &stats);
+    return stats.file_bytes > engine->config.memory;
+}
+
 enum err engine_seal(struct engine *engine)
 {
     ASSERT(engine->sealed.memtable == NULL);
@@ -117,6 +125,7 @@ enum err engine_seal(struct engine *engine)
     TRY(layer_open(engine, &fresh));
     engine->sealed = engine->active;
     engine->active = fresh;
+    engine->compresses = should_compress(engine);
     engine->seal_wanted = engine->has_paced = false;
     engine->seals++;
     /* Data comes in although the oldest record that is not applied has not moved. While the log is replayed it
@@ -577,8 +586,8 @@ bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until
     return err == OK && !expires;
 }
 
-enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
-    const struct effect *effect, uint64_t version)
+enum err layer_apply(
+    struct memtable *memtable, struct engine *owner, const struct effect *effect, uint64_t version)
 {
     if (effect->kind == EFFECT_CLEAR_BUCKET)
         return memtable_clear_bucket(memtable, effect->range, effect->bucket);
@@ -594,9 +603,14 @@ enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
         .version = version,
         .flags = effect->flags,
     };
+    if (owner != NULL && owner->compresses) {
+        owner->packed.size = 0;
+        value = compression_try_pack(
+            owner->config.kv->compression(owner->kv), effect->range, &value, &owner->packed);
+    }
     TRY(memtable_put(memtable, effect->range, key, &value));
-    if (expiry == NULL || effect->expires_ms == 0) return OK;
-    return expiry_heap_add(expiry, effect->expires_ms, effect->range, key);
+    if (owner == NULL || effect->expires_ms == 0) return OK;
+    return expiry_heap_add(&owner->active.expiry, effect->expires_ms, effect->range, key);
 }
 
 /* The bottom store will change by this effect. */
@@ -623,7 +637,7 @@ static enum err apply(struct engine *engine, const struct effect *effect, uint64
             return OK;
         }
     }
-    return layer_apply(engine->active.memtable, &engine->active.expiry, effect, version);
+    return layer_apply(engine->active.memtable, engine, effect, version);
 }
 
 static enum err apply_effect(struct engine *engine, const struct effect *effect, uint64_t index)

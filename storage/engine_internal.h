@@ -2,6 +2,7 @@
 #define STORAGE_ENGINE_INTERNAL_H
 
 #include "storage/checkpoint.h"
+#include "storage/compression.h"
 #include "storage/disk_reader.h"
 #include "storage/engine.h"
 #include "storage/expiry_heap.h"
@@ -90,6 +91,9 @@ struct engine {
     size_t paced_bytes; /* of the active memtable, at the last engine_pace_ms() */
     uint64_t paced_until_ns; /* when that much may have been written */
     bool has_paced; /* writers, during this checkpoint */
+    bool compresses; /* values as they enter the active memtable */
+    struct buffer packed; /* the last of them */
+    struct decompressor decompressor; /* its values last as long as those of `read` */
     struct checkpoint checkpoint;
     struct expiry_journal journal;
     struct scrub scrub;
@@ -140,9 +144,9 @@ enum err layer_open(struct engine *engine, struct layer *layer) MUST_CHECK;
 void layer_close(struct layer *layer);
 /* Memory of the layer; 0 if there is none. */
 size_t layer_bytes(const struct layer *layer);
-/* Applies an effect of the entry `version` to the memtable; with `expiry`, notes there when a new value expires. */
-enum err layer_apply(struct memtable *memtable, struct expiry_heap *expiry,
-    const struct effect *effect, uint64_t version) MUST_CHECK;
+/* Applies an effect of the entry `version` to the memtable. `owner` is NULL, or the engine whose active one it is. */
+enum err layer_apply(struct memtable *memtable, struct engine *owner, const struct effect *effect,
+    uint64_t version) MUST_CHECK;
 /* Monotonic time. */
 uint64_t engine_now_ns(const struct engine *engine);
 /* The store can take no more checkpoints, whatever thread has found that out. */

@@ -340,6 +340,8 @@ static void engine_free(struct engine *engine)
     layer_close(&engine->sealed);
     if (engine->spare != NULL) memtable_free(engine->spare);
     row_cache_clear(&engine->cache);
+    buffer_deinit(&engine->packed);
+    decompressor_deinit(&engine->decompressor);
     if (engine->read != NULL) engine->config.kv->read_end(engine->read);
     if (engine->kv != NULL) engine->config.kv->close(engine->kv);
     damage_free(engine->damage);
@@ -446,6 +448,7 @@ enum err engine_open(
     if (engine == NULL) return ERR_NOMEM;
     engine->config = *config;
     engine->seal_bytes = seal_bytes_of(config->memory);
+    engine->decompressor.values.folder = config->background ? config->kv_folder : NULL;
     row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
     if (err != OK && engine->kv != NULL && engine_is_condemned(engine)) err = ERR_UNREADABLE;

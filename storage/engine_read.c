@@ -30,6 +30,7 @@ void engine_read_done(struct engine *engine)
     if (!engine->reading) return;
     disk_reader_submit(&engine->disk_reader, 1);
     engine->config.kv->read_reset(engine->read);
+    value_arena_reset(&engine->decompressor.values);
     engine->reading = false;
 }
 
@@ -75,11 +76,20 @@ static enum memtable_found find_in_memory(
     return found;
 }
 
+/* Makes a memtable's value one that a read may return. `scratch` as in compression_unpack(). */
+static enum err make_plain(struct engine *engine, struct buffer *scratch, struct value *value)
+{
+    if (!value->is_compressed) return value->flags == VALUE_LOST ? ERR_CORRUPT : OK;
+    TRY(engine_reading(engine));
+    return compression_unpack(
+        engine->config.kv->compression(engine->kv), &engine->decompressor, scratch, value);
+}
+
 enum err engine_look_up(
     struct engine *engine, uint16_t range, struct bytes key, bool caches, struct value *value_out)
 {
     enum memtable_found found = find_in_memory(engine, range, key, value_out);
-    if (found == MEMTABLE_VALUE) return value_out->flags == VALUE_LOST ? ERR_CORRUPT : OK;
+    if (found == MEMTABLE_VALUE) return make_plain(engine, NULL, value_out);
     if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
     uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
     if (row_cache_get(&engine->cache, hash, range, key, value_out)) return OK;
@@ -126,6 +136,7 @@ struct engine_cursor {
     bool have[LAYERS];
     bool advance[LAYERS];
     struct memtable_entry entry[LAYERS];
+    struct buffer plain;
     uint16_t range;
     bool cleared; /* some layer in memory has cleared a bucket of the range */
     enum err store_error; /* OK, or ERR_CORRUPT for the store's current key */
@@ -276,13 +287,14 @@ enum err engine_cursor_next(
             return cursor->store_error;
         }
         *value_out = entry->value;
-        return entry->value.flags == VALUE_LOST ? ERR_CORRUPT : OK;
+        return make_plain(cursor->engine, &cursor->plain, value_out);
     }
 }
 
 void engine_cursor_close(struct engine_cursor *cursor)
 {
     cursor->engine->config.kv->cursor_close(cursor->store);
+    buffer_deinit(&cursor->plain);
     free(cursor);
 }
 

@@ -48,7 +48,7 @@ enum {
 
 typedef uint32_t record_ref; /* 0: none */
 
-enum record_state { RECORD_TOMBSTONE = 1, RECORD_BIG = 2, RECORD_DEAD = 4 };
+enum record_state { RECORD_TOMBSTONE = 1, RECORD_BIG = 2, RECORD_DEAD = 4, RECORD_COMPRESSED = 8 };
 
 /* key[] is followed by `capacity` bytes for the value or, if BIG, by a pointer to its mapping */
 struct record {
@@ -579,7 +579,8 @@ static void record_fill(struct record *record, const struct value *value, bool t
     record->flags = value->flags;
     record->value_size = (uint32_t)value->bytes.size;
     if (value->bytes.size > 0) memmove(record_value(record), value->bytes.at, value->bytes.size);
-    record->state = (uint8_t)((record->state & RECORD_BIG) | (tombstone ? RECORD_TOMBSTONE : 0));
+    record->state = (uint8_t)((record->state & RECORD_BIG) | (tombstone ? RECORD_TOMBSTONE : 0) |
+        (value->is_compressed ? RECORD_COMPRESSED : 0));
 }
 
 /* In place if it fits; but a large place is not kept for something small. */
@@ -809,6 +810,7 @@ static inline struct value record_as_value(const struct record *record)
         .expires_ms = record->expires_ms,
         .version = record->version,
         .flags = record->flags,
+        .is_compressed = (record->state & RECORD_COMPRESSED) != 0,
     };
 }
 

@@ -23,7 +23,8 @@ struct value {
     int64_t expires_ms; /* 0: never */
     uint64_t version; /* of the record that wrote it: index within the range, or LSN (embedded) */
     uint8_t flags; /* data type */
-    bool is_compressed; /* only inside an implementation of kv_ops: storage/compression.h */
+    bool
+        is_compressed; /* never in the result of a read of the engine or the store: storage/compression.h */
 };
 
 struct memtable_entry {

@@ -68,13 +68,14 @@ static void read_pages(const struct preparer *self, struct kv_read *read,
 /* Fills the next batch, and returns its weight. */
 static uint64_t compress_values(struct preparer *self, uint64_t most)
 {
+    struct compression *compression = self->ops->compression(self->kv);
     struct prepared_batch *batch = &self->next;
     struct memtable_entry entry;
     uint64_t weight = 0;
     while (weight < most && batch->packed.size < BATCH_BYTES && has_entries(self, &self->cursor) &&
         memtable_cursor_get(&self->cursor, &entry)) {
-        (void)compression_pack(
-            self->ops->compression(self->kv), entry.range, &entry.value, &batch->packed);
+        if (!entry.value.is_compressed)
+            (void)compression_pack(compression, entry.range, &entry.value, &batch->packed);
         batch->ends.at[batch->ends.count++] = (uint32_t)batch->packed.size;
         weight += entry_weight(&entry);
         memtable_cursor_next(&self->cursor);
@@ -145,8 +146,8 @@ bool preparer_take(const struct preparer *preparer, uint64_t number, struct valu
     ASSERT(number >= batch->first);
     if (number >= end_of(batch)) return false;
     size_t index = number - batch->first, begin = index == 0 ? 0 : batch->ends.at[index - 1];
-    value->is_compressed = batch->ends.at[index] > begin;
-    if (value->is_compressed)
-        value->bytes = bytes_of(batch->packed.at + begin, batch->ends.at[index] - begin);
+    if (batch->ends.at[index] == begin) return true;
+    value->is_compressed = true;
+    value->bytes = bytes_of(batch->packed.at + begin, batch->ends.at[index] - begin);
     return true;
 }

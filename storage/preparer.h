@@ -14,7 +14,7 @@
 
 struct prepared_batch {
     uint64_t first; /* its first entry */
-    ARRAY(uint32_t) ends; /* of each entry's bytes in `packed`; it has none if it stays plain */
+    ARRAY(uint32_t) ends; /* of each entry's bytes in `packed`; it has none if it stays as it is */
     struct buffer packed;
 };
 
