@@ -125,6 +125,23 @@ uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct by
     return probe_store(engine, range, key, 1, KV_PAGE_SIZE);
 }
 
+void engine_prefetch_patches(struct engine *engine, struct bytes effects)
+{
+    struct effect effect;
+    while (engine_is_cold(engine) && effect_next(&effects, &effect) == OK) {
+        struct patch patch;
+        if (effect.kind != EFFECT_PATCH || effect.range > engine->config.ranges) continue;
+        for (struct bytes rest = effect.value; patch_next(&rest, &patch) == OK;) {
+            uint8_t name[EFFECT_KEY_MAX], at[KEY_SIZE_MAX_STORED];
+            struct value value;
+            struct bytes key =
+                effect_stored_key(at, effect.bucket, patch_key(&effect, &patch, name));
+            if (memtable_get(engine->active.memtable, effect.range, key, &value) == MEMTABLE_MISS)
+                (void)engine_prefetch_walk(engine, effect.range, key, 1);
+        }
+    }
+}
+
 /* Copies the values of keys that only the bottom store can have into the row cache. */
 static void load_rows(struct engine *engine, const struct prefetch_key *const *keys, size_t count)
 {

@@ -671,6 +671,8 @@ static void log_accepted(struct group *group, const struct raft_accept *accept, 
             return;
         }
         if (!group_log(group, entry)) return;
+        if (run->kinds[i] == ENTRY_EFFECTS && run->data[i].size > 8)
+            engine_prefetch_patches(group->host->engine, bytes_skip(run->data[i], 8));
     }
 }
 
