@@ -507,6 +507,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         .origin = item->origin,
         .id = item->id,
         .again = item->again,
+        .progress = item->progress,
         .copy = item->copy,
         .came_ns = item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000,
         .late = node->host.now_ns >= late_ns(node, item),
@@ -529,6 +530,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         *awaits_out = execution.awaits;
     ASSERT_IF(execution.stays, done);
     item->stay = execution.stay;
+    item->progress = execution.progress;
     if (!done) return EVALUATION_LATER;
     return execution.stays ? EVALUATION_STAYS : EVALUATION_DONE;
 }

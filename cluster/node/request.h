@@ -26,6 +26,7 @@ struct node_execution {
     uint16_t origin; /* where it started; 0: here */
     uint64_t id; /* among the requests of its origin; all attempts have the same */
     bool again; /* it has awaited something */
+    uint32_t progress; /* an evaluation may leave this for the next one; 0 at first */
     bool copy; /* this node need not lead the range: node_request has it */
     uint64_t came_ns; /* by the monotonic clock */
     bool late; /* its time is nearly over: it is to be answered now */

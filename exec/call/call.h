@@ -32,6 +32,7 @@ struct call {
     uint16_t range; /* of all its keys; 0: of several, or not looked up */
     uint16_t first_range; /* of argument 1, once it was hashed */
     uint8_t mode; /* enum bucket_mode in which it runs: call_mode() */
+    bool is_counted; /* an earlier run of its EXEC has put it into the statistics */
     bool may_start_over, is_later_in_batch; /* exec/call/disk_wait.h, like the next two */
     uint32_t pages_read, draws;
     uint16_t place; /* in a directory bucket: the range that has the keys and their right; else 0 */

@@ -1,5 +1,6 @@
 #include "exec/call/disk_wait.h"
 
+#include "base/check.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/call.h"
 
@@ -9,15 +10,53 @@ enum {
     SEQUENTIAL_FROM = 4, /* pages that a command has read */
     WHOLE_FROM = 16,
     PAGES_PER_WAIT = 1024, /* reading so many again counts as one more of DISK_WAITS_MAX */
+    COMMANDS_PER_WAIT = 64, /* likewise, of an EXEC */
     WHOLE_SHARE =
         64, /* a command that has read this share of a collection will probably read most of it */
 };
 
+/* An RPC does not count its waits, and must leave most of its time for a last run that does not start over. */
+static bool is_old_rpc(const struct call *call)
+{
+    const struct op_host *host = call->host;
+    return call->execution != NULL &&
+        host->turn_ns(host->ctx) > call->execution->came_ns + host->deadline_ns / 4;
+}
+
+static bool can_start_over(const struct command *command)
+{
+    return !command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_BLOCKS);
+}
+
 void call_allow_disk_waits(struct call *call)
 {
-    /* starting over would repeat the inner commands for MONITOR and the statistics */
-    call->may_start_over = call->client->disk_waits < DISK_WAITS_MAX &&
-        !command_has(call->command, COMMAND_SCRIPT | COMMAND_EXEC | COMMAND_WRAPS | COMMAND_BLOCKS);
+    call->may_start_over =
+        call->client->disk_waits < DISK_WAITS_MAX && can_start_over(call->command);
+    if (command_has(call->command, COMMAND_EXEC) && is_old_rpc(call)) call->may_start_over = false;
+}
+
+static uint32_t *counted_of(const struct call *exec)
+{
+    return exec->execution != NULL ? &exec->execution->progress : &exec->client->exec_counted;
+}
+
+void call_begin_in_exec(struct call *call, struct call *exec, uint32_t index)
+{
+    /* a rollback takes back only what a command does to keys */
+    if (!command_is_of_keys(call->command) || !can_start_over(call->command))
+        exec->may_start_over = false;
+    call->may_start_over = exec->may_start_over;
+    call->is_counted = index < *counted_of(exec);
+    call->draws = exec->draws;
+}
+
+void call_end_in_exec(const struct call *call, struct call *exec, uint32_t index)
+{
+    exec->draws = call->draws;
+    if (call->retry != RETRY_DISK) return;
+    ASSERT(exec->may_start_over);
+    if (index > *counted_of(exec)) *counted_of(exec) = index;
+    exec->client->disk_waits += index / COMMANDS_PER_WAIT;
 }
 
 /* Every wait costs a new run of the command, so the window grows with what the command has read. */
@@ -37,14 +76,6 @@ static uint64_t read_parts_ahead(const struct part_store *parts, struct bytes ke
     struct node_position position = node_position_behind(node_range_of(node, bucket, key), key);
     store_u64_be(position.key + VALUE_ID_SIZE, first);
     return node_prefetch_walk(node, bucket, &position, count);
-}
-
-/* An RPC does not count its waits, and must leave most of its time for a last run that does not start over. */
-static bool is_old_rpc(const struct call *call)
-{
-    const struct op_host *host = call->host;
-    return call->execution != NULL &&
-        host->turn_ns(host->ctx) > call->execution->came_ns + host->deadline_ns / 4;
 }
 
 bool part_must_wait(struct part_store *parts, struct bytes key)

@@ -11,6 +11,9 @@ enum { DISK_WAITS_MAX = 1024 };
 
 /* Sets call->may_start_over for a command that is about to run, unless another command runs it. */
 void call_allow_disk_waits(struct call *call);
+/* Call before and after each command of an EXEC, which starts over as a whole. */
+void call_begin_in_exec(struct call *call, struct call *exec, uint32_t index);
+void call_end_in_exec(const struct call *call, struct call *exec, uint32_t index);
 /* Call before each read of a collection's page. True: the command must wait for client->disk_read. */
 bool part_must_wait(struct part_store *parts, struct bytes key);
 /* Call before a walk over `count` keys of the call's bucket. True: call->retry is set, and the command must end. */

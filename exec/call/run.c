@@ -218,7 +218,7 @@ void call_run(struct call *call)
     bool answered = call->retry == RETRY_NONE && !call_waits(call);
     if (answered) {
         call->client->ran_ns += spent_ns;
-        call_count(call, before, spent_ns);
+        if (!call->is_counted) call_count(call, before, spent_ns);
     }
     if (host->denials.size > 0 && host->depth == 0) send_denials(call, before, answered);
     if (signs && host->depth == 0) tell_reads(call, before, answered);

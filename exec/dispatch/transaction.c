@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/slices.h"
@@ -302,7 +303,8 @@ uint16_t transaction_probe(struct op_client *client)
 static struct plan check_goes_on(const struct call *call, size_t mark)
 {
     const char *text = NULL;
-    if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD) return plan_wait(call->retry);
+    if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK)
+        return plan_wait(call->retry);
     if (call->abort && call->retry != RETRY_NONE) {
         return plan_refuse(
             ANSWER_AGAIN, "the store is catching up with writes; the transaction was discarded");
@@ -334,6 +336,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
 {
     bool forwarded = exec->execution != NULL;
     uint64_t steps = 0, scripts_ns = 0;
+    uint32_t done = 0;
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         /* SELECT and HELLO may be among the commands, but they are not forwarded */
         struct call one = queued_call(exec->client, queued, &scripts_ns);
@@ -344,6 +347,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         one.mode = exec->mode;
         one.place = exec->place;
         one.steps = steps;
+        call_begin_in_exec(&one, exec, done);
         size_t frame = forwarded ? forward_begin_frame(one.answer.out) : 0;
         if (one.command == &refused_command) {
             answer_again(&one.answer, one.argv[0]);
@@ -353,6 +357,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         if (forwarded) forward_end_frame(one.answer.out, frame);
         ASSERT(!exec->client->blocked);
         steps = one.steps;
+        call_end_in_exec(&one, exec, done++);
         if (one.read_pending) exec->read_pending = true;
         PLAN_TRY(check_goes_on(&one, mark));
     }
