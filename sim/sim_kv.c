@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/prng.h"
 #include "sim/sim_map.h"
 #include "storage/compression.h"
 #include "storage/expiry_journal.h"
@@ -232,6 +233,15 @@ static void sim_probe(struct kv_read *read, uint32_t tree, struct bytes from, ui
     (void)gate->admit(gate->ctx,
         &(struct kv_page){
             .kind = KV_FOR_GET, .extent = {place * KV_PAGE_SIZE, KV_PAGE_SIZE}, .at = from.at});
+}
+
+static struct bytes sim_random_key(struct kv_read *read, uint16_t range, struct bytes low,
+    struct bytes high, struct prng *prng, const struct kv_gate *gate)
+{
+    (void)low, (void)high, (void)gate;
+    const struct map_node *node =
+        sim_map_at(read->root, prng_below(prng, sim_map_count(read->root)));
+    return space_of(node) == range ? user_key(node) : bytes_of(NULL, 0);
 }
 
 static bool sim_is_in_memory(const void *at)
@@ -838,6 +848,7 @@ const struct kv_ops sim_kv = {
     .get = sim_get,
     .get_batch = sim_get_batch,
     .probe = sim_probe,
+    .random_key = sim_random_key,
     .is_in_memory = sim_is_in_memory,
     .fetch = sim_fetch,
     .read_ahead = sim_read_ahead,

@@ -163,6 +163,10 @@ uint64_t engine_prefetch(struct engine *engine);
 /* The same for about `count` stored keys from `from` on, which a cursor will read. `tree` as in kv_ops.probe(). */
 uint64_t engine_prefetch_walk(
     struct engine *engine, uint32_t tree, struct bytes from, uint64_t count);
+/* Returns a user's key of the bucket at random, as a place to start a walk: it need not exist. If a page on the way is
+ * not in memory, that walk waits for it, and the same random numbers then lead further. It borrows like a value. */
+struct bytes engine_random_key(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct prng *prng);
 /* Reads have lately needed the disk. So engine_prefetch() looks for pages that are not in memory, and has them read
  * in the background. */
 bool engine_is_cold(const struct engine *engine);

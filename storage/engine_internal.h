@@ -181,6 +181,10 @@ enum err engine_patched(struct engine *engine, const struct patch *patch, uint64
 /* Returns 0, or a disk read that kv_ops.has() would have to wait for. */
 uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct bytes key);
 
+/* kv_ops.random_key(), which does not wait for the disk. */
+struct bytes engine_random_stored_key(
+    struct engine *engine, uint16_t range, struct bytes low, struct bytes high, struct prng *prng);
+
 /* ---- engine_read.c ---- */
 
 /* Makes engine->read usable: a snapshot that lasts until engine_read_done(). */

@@ -125,6 +125,15 @@ uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct by
     return probe_store(engine, range, key, 1, KV_PAGE_SIZE);
 }
 
+struct bytes engine_random_stored_key(
+    struct engine *engine, uint16_t range, struct bytes low, struct bytes high, struct prng *prng)
+{
+    if (engine_reading(engine) != OK) return low;
+    engine->prefetch.now_ns = engine_now_ns(engine);
+    return engine->config.kv->random_key(engine->read, range, low, high, prng,
+        engine_is_cold(engine) ? &(struct kv_gate){admit, engine} : NULL);
+}
+
 void engine_prefetch_patches(struct engine *engine, struct bytes effects)
 {
     struct effect effect;

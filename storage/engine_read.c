@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/prng.h"
 #include "storage/engine_internal.h"
 
 /* Reading the layers as one: lookups, walks, numbers of keys, and which keys have expired. The newest layer that knows
@@ -432,6 +433,25 @@ uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_
     ASSERT(range <= engine->config.ranges);
     int64_t keys = count_range(engine, range, bucket);
     return keys < 0 ? 0 : (uint64_t)keys;
+}
+
+struct bytes engine_random_key(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct prng *prng)
+{
+    uint8_t end[16];
+    memset(end, UINT8_MAX, sizeof end);
+    store_u16_be(end, bucket);
+    struct bytes low = bytes_of(end, 2), high = bytes_of(end, sizeof end), key = {0};
+    /* each layer gets the share of the keys that it adds */
+    int64_t rank = (int64_t)(prng_double(prng) * (double)count_range(engine, range, bucket));
+    const struct memtable *layers[] = {engine->active.memtable, engine->sealed.memtable};
+    for (int i = 0; i < STORE && layers[i] != NULL && rank >= 0; i++) {
+        rank -= tally_get(memtable_keys(layers[i]), range, bucket);
+        if (rank < 0) key = memtable_random_key(layers[i], range, low, high, prng);
+    }
+    if (key.size == 0 && tally_get(&engine->stored, range, bucket) > 0)
+        key = engine_random_stored_key(engine, range, low, high, prng);
+    return key.size > 2 && bytes_have_prefix(key, low) ? bytes_skip(key, 2) : bytes_of(NULL, 0);
 }
 
 /* ---- expiry ---- */

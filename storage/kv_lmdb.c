@@ -1014,6 +1014,7 @@ const struct kv_ops kv_lmdb = {
     .get = lmdb_get,
     .get_batch = lmdb_get_batch,
     .probe = lmdb_probe,
+    .random_key = lmdb_random_key,
     .is_in_memory = lmdb_is_in_memory,
     .fetch = lmdb_fetch,
     .read_ahead = lmdb_read_ahead,

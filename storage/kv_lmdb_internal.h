@@ -205,6 +205,8 @@ void lmdb_read_ahead(
     struct kv_read *read, uint32_t tree, const struct kv_ahead *keys, size_t count, bool waits);
 void lmdb_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
     const struct kv_gate *gate);
+struct bytes lmdb_random_key(struct kv_read *read, uint16_t range, struct bytes low,
+    struct bytes high, struct prng *prng, const struct kv_gate *gate);
 int lmdb_direct_file(const struct kv *kv);
 void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits);
 bool lmdb_has_waited(struct kv_read *read);

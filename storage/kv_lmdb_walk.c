@@ -134,6 +134,21 @@ void lmdb_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t
     fault_guard_end(&guard);
 }
 
+struct bytes lmdb_random_key(struct kv_read *read, uint16_t range, struct bytes low,
+    struct bytes high, struct prng *prng, const struct kv_gate *gate)
+{
+    ASSERT(read->active);
+    struct lmdb_pages pages;
+    struct lmdb_tree tree;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return bytes_of(NULL, 0);
+    struct bytes key = tree_of(read->txn, read->kv, range, &pages, &tree) == MDB_SUCCESS
+        ? lmdb_tree_random_key(&pages, &tree, low, high, prng, gate)
+        : bytes_of(NULL, 0);
+    fault_guard_end(&guard);
+    return key;
+}
+
 int lmdb_direct_file(const struct kv *kv)
 {
     return kv->direct_file;

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/prefetch.h"
 #include "storage/fault.h"
+#include "storage/random_descent.h"
 
 /* page: u64 number | u16 | u16 kind | u16 end of the offsets | u16 start of the nodes | u16 offsets...
  * node: u16 u16 size of the data (leaf) | u16 flags | u16 size of the key | key | data, or the page that has it
@@ -502,6 +503,27 @@ void lmdb_tree_probe(const struct lmdb_pages *pages, const struct lmdb_tree *tre
 {
     struct probe probe = {pages, gate, from, (int64_t)count, .leaf_entries = 16};
     if (tree->depth <= LMDB_DEPTH_MAX) probe_below(&probe, tree->root, tree->depth);
+}
+
+struct bytes lmdb_tree_random_key(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
+    struct bytes low, struct bytes high, struct prng *prng, const struct kv_gate *gate)
+{
+    enum { SLOTS = 160 }; /* few pages have more nodes */
+    for (struct random_descent way = {.prng = prng, .slots = SLOTS}; random_descent_begin(&way);) {
+        struct spot spot = root_of(tree);
+        for (unsigned level = 1, index; level < LMDB_DEPTH_MAX; level++) {
+            const uint8_t *page =
+                admit(pages, gate, spot.leaf ? KV_FOR_GET : KV_BRANCH, spot.page, 1);
+            if (page == NULL) return spot.low;
+            if (!random_descent_pick(
+                    &way, child_for(page, low), child_for(page, high) + 1, &index) ||
+                !node_fits(&spot, page, index))
+                break;
+            if (spot.leaf) return node_key(node_at(page, index));
+            spot = child_of(&spot, page, index, level + 1 == tree->depth);
+        }
+    }
+    return bytes_of(NULL, 0);
 }
 
 /* The search has come to this node of a leaf. */

@@ -100,6 +100,9 @@ void lmdb_search_all(const struct lmdb_pages *pages, struct lmdb_search *searche
 /* The same reader: kv_ops.probe(). */
 void lmdb_tree_probe(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
     struct bytes from, uint64_t count, const struct kv_gate *gate);
+/* The same reader: kv_ops.random_key(). */
+struct bytes lmdb_tree_random_key(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
+    struct bytes low, struct bytes high, struct prng *prng, const struct kv_gate *gate);
 /* Checks every page that LMDB reads to free the whole tree. */
 enum err lmdb_tree_whole(const struct lmdb_pages *pages, const struct lmdb_tree *tree) MUST_CHECK;
 

@@ -9,6 +9,7 @@
 #include "base/prefetch.h"
 #include "storage/huge_pages.h"
 #include "storage/key_index.h"
+#include "storage/random_descent.h"
 
 /* Three parts share one arena:
  *
@@ -954,6 +955,25 @@ void memtable_cursor_next(struct memtable_cursor *cursor)
                 prefetch_line(leaf->next->refs + i);
         }
     }
+}
+
+struct bytes memtable_random_key(const struct memtable *memtable, uint16_t range, struct bytes low,
+    struct bytes high, struct prng *prng)
+{
+    for (struct random_descent way = {.prng = prng, .slots = FANOUT}; random_descent_begin(&way);) {
+        unsigned index;
+        for (struct node *node = memtable->trees[range].root; node != NULL &&
+            random_descent_pick(&way, node_search(memtable, node, low, !node->leaf),
+                node_search(memtable, node, high, false) + !node->leaf, &index);
+            node = children_of(node)[index]) {
+            if (!node->leaf) continue;
+            const struct record *record = record_at(memtable, node->refs[index]);
+            bool is_new = __atomic_load_n(&record->below, __ATOMIC_SEQ_CST) != BELOW_YES;
+            if (is_new && (record->state & RECORD_TOMBSTONE) == 0) return record_key(record);
+            break;
+        }
+    }
+    return bytes_of(NULL, 0);
 }
 
 /* ---- counting */

@@ -16,6 +16,7 @@
  * may be read by any thread. */
 
 struct memtable;
+struct prng;
 
 /* A value as the engine has it; `bytes` borrows from where it was found. */
 struct value {
@@ -106,6 +107,10 @@ void memtable_seek(const struct memtable *memtable, uint16_t range, struct bytes
     struct memtable_cursor *cursor);
 bool memtable_cursor_get(const struct memtable_cursor *cursor, struct memtable_entry *entry_out);
 void memtable_cursor_next(struct memtable_cursor *cursor);
+
+/* Returns a random key from `low` to before `high`, of those that count as added here; no bytes: none was found. */
+struct bytes memtable_random_key(const struct memtable *memtable, uint16_t range, struct bytes low,
+    struct bytes high, struct prng *prng);
 
 /* Counting keys. A value adds one key unless older layers have the key already; a deletion takes one away if they
  * do. Whether they do takes a search, so it is found out later ("settled"): by the owner when somebody asks for

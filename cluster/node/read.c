@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/prng.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
@@ -76,6 +77,25 @@ uint64_t node_prefetch_walk(
     key = effect_stored_key(at, node_stored_bucket(node, range, bucket), key);
     /* a walk also reads the entries before and after those that it visits */
     return engine_prefetch_walk(node->host.engine, range, key, count + 2);
+}
+
+struct node_position node_random_position(
+    struct node *node, uint16_t only_range, uint16_t bucket, uint64_t seed)
+{
+    struct engine *engine = node->host.engine;
+    struct prng prng;
+    prng_init(&prng, seed);
+    uint16_t range = only_range != 0 ? only_range : 1;
+    uint64_t seen = 0;
+    for (uint16_t other = 1; only_range == 0 && other <= node->config.ranges; other++) {
+        uint64_t keys = engine_count_range(engine, other, node_stored_bucket(node, other, bucket));
+        seen += keys;
+        if (prng_double(&prng) * (double)seen < (double)keys) range = other;
+    }
+    struct node_position position = node_position_behind(
+        range, engine_random_key(engine, range, node_stored_bucket(node, range, bucket), &prng));
+    position.only_range = only_range;
+    return position;
 }
 
 void node_watch_faults(struct node *node)

@@ -41,6 +41,9 @@ static inline struct node_position node_position_behind(uint16_t range, struct b
     if (key.size > 0) memcpy(position.key, key.at, key.size);
     return position;
 }
+/* Behind a random key of the range, or with 0 of any range; as engine_random_key(). */
+struct node_position node_random_position(
+    struct node *node, uint16_t only_range, uint16_t bucket, uint64_t seed);
 /* Visits up to `limit` entries from *position, which is advanced; *done_out at the end. each() may return
  * false to stop after this entry. With NODE_PENDING, keys that are only pending come with the last page. */
 enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,

@@ -107,16 +107,19 @@ bool call_defers_walk(struct call *call, const struct node_position *position, u
     return call->client->disk_read != 0;
 }
 
+uint64_t execution_seed(struct op_host *host, const struct node_execution *execution)
+{
+    uint64_t name[] = {execution->id, execution->origin};
+    return hash64(op_hash_seed(host), bytes_of(name, sizeof name));
+}
+
 uint64_t call_random(struct call *call, uint64_t most)
 {
     struct op_client *client = call->client;
     /* the later commands of a series or batch come again without their seed */
     if (call->in_series || call->is_later_in_batch) call->may_start_over = false;
     if (!call->may_start_over || most == 0) return op_random(call->host, most);
-    if (client->random_seed == 0 && call->execution != NULL) {
-        uint64_t name[] = {call->execution->id, call->execution->origin};
-        client->random_seed = hash64(op_hash_seed(call->host), bytes_of(name, sizeof name));
-    }
+    if (call->execution != NULL) client->random_seed = execution_seed(call->host, call->execution);
     if (client->random_seed == 0) client->random_seed = op_random(call->host, UINT64_MAX);
     call->draws++;
     return hash64(client->random_seed, bytes_of(&call->draws, sizeof call->draws)) % most;

@@ -21,5 +21,7 @@ bool call_defers_walk(struct call *call, const struct node_position *position, u
 /* Returns a number below `most`. A command that starts over gets the same numbers again: with new ones it would
  * favour the elements that are in memory. */
 uint64_t call_random(struct call *call, uint64_t most);
+/* Returns a random number that is the same each time this RPC runs. */
+uint64_t execution_seed(struct op_host *host, const struct node_execution *execution);
 
 #endif

@@ -111,7 +111,6 @@ struct op_host {
     char quota_refusal[200]; /* the text of the last ANSWER_OVER_QUOTA, which EXEC repeats */
     uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
     struct range_counts *key_counts; /* by range; exec/dispatch/key_counts.c's */
-    struct node_position last_random[NODE_BUCKETS_NUMBERED]; /* exec/dispatch/keyspace.h */
     struct crossings {
         uint64_t of[CROSSINGS];
         uint64_t split_writes; /* that this node has sent to several ranges, in any layout */

@@ -5,6 +5,7 @@
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/users.h"
+#include "exec/call/disk_wait.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/bucket_request.h"
@@ -110,25 +111,20 @@ bool random_walk_visit(void *ctx, struct bytes key, const struct value *value)
     return false;
 }
 
-/* Among many keys, the first attempt starts in a random range, or in a gathered bucket after the last result, so as to
- * reach every key. The second wraps around. If too many keys have expired meanwhile, the third takes the first key. */
+/* Among many keys, the first attempt starts at a random one. The second wraps around. If too many keys have expired
+ * meanwhile, the third takes the first key. */
 bool random_walk_next(struct random_walk *walk)
 {
-    struct node *node = walk->host->node;
-    struct node_position *last = &walk->host->last_random[walk->bucket % NODE_BUCKETS_NUMBERED];
-    bool many = walk->count > RANDOM_STEPS_MAX;
-    bool resumes = many && node_bucket_range(node, walk->bucket) != 0;
-    if (walk->found && resumes) *last = walk->position;
     if (walk->found || walk->count == 0 || walk->attempts++ == 3) return false;
     walk->position = (struct node_position){.only_range = walk->only_range};
     if (walk->attempts == 3) walk->skip = 0;
     if (walk->attempts > 1) return true;
-    uint32_t ranges = many && walk->only_range == 0 ? node_ranges(node) : 1;
-    uint64_t most = many ? walk->count / ranges + 1 : walk->count;
-    walk->skip = walk->random / ranges % (most < RANDOM_STEPS_MAX ? most : RANDOM_STEPS_MAX);
-    if (ranges > 1) walk->position.range = (uint16_t)(1 + walk->random % ranges);
-    if (resumes)
-        walk->position = node_position_behind(walk->only_range, bytes_of(last->key, last->key_size));
+    bool many = walk->count > RANDOM_STEPS_MAX;
+    walk->skip = walk->random % (many ? RANDOM_STEPS_MAX : walk->count);
+    if (many) {
+        walk->position =
+            node_random_position(walk->host->node, walk->only_range, walk->bucket, walk->random);
+    }
     return true;
 }
 
@@ -139,7 +135,7 @@ static bool answer_random(struct op_host *host, uint16_t bucket, struct node_exe
         .bucket = bucket,
         .only_range = execution->range,
         .count = mode_count_keys(host, execution->range, bucket),
-        .random = op_random(host, UINT32_MAX)};
+        .random = execution_seed(host, execution)};
     while (random_walk_next(&walk)) {
         if (defers_walk(host, execution, bucket, &walk.position, RANDOM_STEPS_MAX)) return false;
         for (bool done = false; !done && !walk.found;) {

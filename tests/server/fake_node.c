@@ -167,6 +167,13 @@ uint32_t node_pacing(const struct node *node)
     return 0;
 }
 
+struct node_position node_random_position(
+    struct node *node, uint16_t only_range, uint16_t bucket, uint64_t seed)
+{
+    (void)node, (void)bucket, (void)seed;
+    return (struct node_position){.only_range = only_range};
+}
+
 bool node_is_cold(const struct node *node)
 {
     return node->cold || node->thrashes;
