@@ -57,7 +57,7 @@ struct compaction {
     uint64_t looked_ns;
 };
 
-/* Keys that wait for engine_prefetch(). A longer one is not prefetched. */
+/* Keys that wait for engine_prefetch(). A longer one is only read from the disk. */
 enum { PREFETCH_KEY_MAX = 160 };
 struct prefetch {
     uint64_t disk_read; /* the result of the next engine_prefetch(), so far */

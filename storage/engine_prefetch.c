@@ -42,11 +42,26 @@ int engine_read_event(const struct engine *engine)
     return engine->disk_reader.direct.event;
 }
 
+/* Reads a key's pages into the page cache, and ends the batch like engine_prefetch(). */
+static uint64_t probe_key(struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    uint8_t at[KEY_SIZE_MAX_STORED];
+    struct value value;
+    struct bytes stored = effect_stored_key(at, bucket, key);
+    return memtable_get(engine->active.memtable, range, stored, &value) == MEMTABLE_MISS
+        ? engine_prefetch_walk(engine, range, stored, 1)
+        : engine_prefetch(engine);
+}
+
 void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads)
 {
     struct prefetch *batch = &engine->prefetch;
-    if (key.size + 2 > PREFETCH_KEY_MAX) return;
+    if (key.size + 2 > PREFETCH_KEY_MAX) {
+        if (reads && engine_is_cold(engine) && key.size <= EFFECT_KEY_MAX)
+            batch->disk_read = probe_key(engine, range, bucket, key);
+        return;
+    }
     if (batch->count == KV_BATCH_MAX) fetch_batch(engine);
     struct prefetch_key *added = &batch->keys[batch->count++];
     added->key = effect_stored_key(added->stored, bucket, key);
@@ -141,12 +156,8 @@ void engine_prefetch_patches(struct engine *engine, struct bytes effects)
         struct patch patch;
         if (effect.kind != EFFECT_PATCH || effect.range > engine->config.ranges) continue;
         for (struct bytes rest = effect.value; patch_next(&rest, &patch) == OK;) {
-            uint8_t name[EFFECT_KEY_MAX], at[KEY_SIZE_MAX_STORED];
-            struct value value;
-            struct bytes key =
-                effect_stored_key(at, effect.bucket, patch_key(&effect, &patch, name));
-            if (memtable_get(engine->active.memtable, effect.range, key, &value) == MEMTABLE_MISS)
-                (void)engine_prefetch_walk(engine, effect.range, key, 1);
+            uint8_t key[EFFECT_KEY_MAX];
+            (void)probe_key(engine, effect.range, effect.bucket, patch_key(&effect, &patch, key));
         }
     }
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Commands whose pages are not in memory give the same replies, and another thread than the loop waits for the disk."""
 
+import collections
 import ctypes
 import itertools
 import os
@@ -27,6 +28,7 @@ def value(i: int) -> bytes:
 
 
 def fill(client: Client) -> None:
+    client.must_all([("SET", "%0200d" % i, value(i)) for i in range(10 * ROUND)])
     for first in range(0, KEYS, 1000):
         some = range(first, first + 1000)
         client.must_all([("SET", f"k{i}", value(i)) for i in some])
@@ -78,6 +80,9 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
         "EXEC": each(lambda i: client.pipeline([("MULTI",), ("GETDEL", f"k{i}"), ("EXEC",)])[-1] == [value(i)]),
         "a script": each(lambda i: client.must("EVAL", "return redis.call('get', KEYS[1])", 1, f"k{i}") == value(i)),
         "HGET": each(lambda i: client.must("HGET", "hash", i) == value(i + 1)[:200]),
+        "HGET in EXEC": each(lambda i: client.pipeline([("MULTI",), ("INCR", f"n{i}"), ("HGET", "hash", i), ("EXEC",)])[-1] ==
+                             [1, value(i + 1)[:200]]),
+        "a long key": lambda: all(client.must("GET", "%0200d" % i) == value(i) for i in range(1, 10 * ROUND, 10)),
         "HDEL": each(lambda i: client.must("HDEL", "hash", i) == 1),
         "a series of HSET": series,
     }
@@ -94,6 +99,7 @@ def check_reads(entry: Node, leader: Node) -> None:
         loop, reader = (now - then for now, then in zip(waits(leader), before))
         check(reader > 2 * loop, kind, f"the loop has waited {loop} times, and the reader {reader} times")
     check(client.must("HLEN", "hash") == KEYS - ROUND)
+    check(b"cmdstat_incr:calls=%d," % ROUND in client.must("INFO", "commandstats"), "an EXEC that starts over counts once")
 
 
 @labels("races")
@@ -135,6 +141,8 @@ def check_long_reads(entry: Node, leader: Node) -> None:
         "HGETALL": lambda: sorted(client.must("HGETALL", "hash")[1::2]) == sorted(texts),
         "HMGET": lambda: client.must("HMGET", "other", *range(0, KEYS, 19)) == texts[::19],
         "SMEMBERS": lambda: sorted(client.must("SMEMBERS", "set")) == sorted(texts),
+        "SMEMBERS in EXEC": lambda: len(client.pipeline([("MULTI",), ("SMEMBERS", "set"), ("EXEC",)])[-1][0]) == KEYS,
+        "RANDOMKEY": lambda: len({client.must("RANDOMKEY") for _ in range(100)}) > 90,
         "SRANDMEMBER": lambda: len(set(client.must("SRANDMEMBER", "set", 1000)) & set(texts)) == 1000,
         "LRANGE": lambda: client.must("LRANGE", "list", 0, -1) == texts[::-1],
         "ZRANGE": lambda: client.must("ZRANGE", "zset", 5000, 25000) == texts[5000:25001],
@@ -173,6 +181,30 @@ def test_long_reads_through_another_node() -> None:
     with Cluster(3, args=("--memory", "16MiB", "--scrub", "no", "--follow-clients", "no")) as cluster:
         leader = cluster.leader_of("hash")
         check_long_reads(next(node for node in cluster if node is not leader), leader)
+
+
+@labels("long")
+def test_a_follower_reads_ahead_of_patches() -> None:
+    with Cluster(3, args=(*ARGS, "--follow-clients", "no")) as cluster:
+        leader = cluster.leader_of("hash")
+        client = leader.client()
+        fill(client)
+        check_off_the_loop(next(node for node in cluster if node is not leader), "patches", lambda: all(
+            client.must("HSET", "hash", i, b"!" + value(i + 1)[1:200]) == 0 for i in range(0, KEYS, 41)))
+
+
+def test_randomkey_is_uniform() -> None:
+    """A third of the keys fills most of the store's pages, a third is small, and a third is in the memtable."""
+    with Node(args=("--compression", "no")) as node:
+        node.client().must_all([("SET", f"{name}{i}", b"x" * size) for name, size in (("a", 600), ("b", 1)) for i in range(6000)])
+        node.term()
+        node.start()
+        client = node.client()
+        client.must_all([("SET", f"{name}{i}", 1) for name in "bc" for i in range(6000)])
+        client.must("DBSIZE")
+        names = [key[0] for key in client.must_all([("RANDOMKEY",)] * 1801)]
+        pairs = collections.Counter(zip(names, names[1:]))
+        check(len(pairs) == 9 and all(120 < count < 290 for count in pairs.values()), pairs)  # 200, with a deviation of up to 16
 
 
 @labels("long")
