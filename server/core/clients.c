@@ -48,6 +48,14 @@ bool clients_over_budget(const struct server *server)
     return server->config.client_memory != 0 && server->client_bytes > server->config.client_memory;
 }
 
+uint32_t clients_allowance(const struct server *server)
+{
+    enum { TOTAL_MIN = 16 << 20, EACH_MIN = 8 << 10 };
+    uint64_t total = server->config.client_memory / 2;
+    uint64_t each = (total > TOTAL_MIN ? total : TOTAL_MIN) / (server->sessions.count + 1);
+    return each > CLIENT_LITTLE ? CLIENT_LITTLE : each > EACH_MIN ? (uint32_t)each : EACH_MIN;
+}
+
 uint64_t clients_room(const struct server *server)
 {
     uint64_t most = server->config.client_memory / 4 * 3;

@@ -339,6 +339,8 @@ void server_run_waiters(struct server *server);
 
 /* What each client may hold even if all together use more than --client-memory. */
 enum { CLIENT_LITTLE = 64 << 10 };
+/* CLIENT_LITTLE, or less if thousands of clients with that much would exceed the budget. */
+uint32_t clients_allowance(const struct server *server);
 /* How long a reply may be now: three quarters of --client-memory are for those that nobody has read yet, so that there
  * is always room for commands; but at least a little. */
 uint64_t clients_room(const struct server *server);
@@ -347,7 +349,7 @@ bool clients_over_budget(const struct server *server);
 /* The op_door.greedy() of both front ends: clients are over their budget, and this one holds more than a little. */
 static inline bool client_over_budget(const struct op_client *client, uint64_t held)
 {
-    return held > CLIENT_LITTLE && clients_over_budget(client->host->ctx);
+    return clients_over_budget(client->host->ctx) && held > clients_allowance(client->host->ctx);
 }
 /* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
 bool clients_have_plenty(const struct server *server);

@@ -97,7 +97,8 @@ static bool epoll_send(struct loop_stream *stream)
 static bool receive(struct loop_stream *stream)
 {
     struct loop_epoll *self = epoll_of(stream->loop);
-    ssize_t size = recv(stream->fd, self->received, RECEIVE_SIZE, MSG_DONTWAIT);
+    uint32_t most = stream->ops->is_peer ? 0 : self->loop.paced_size;
+    ssize_t size = recv(stream->fd, self->received, most > 0 ? most : RECEIVE_SIZE, MSG_DONTWAIT);
     if (size > 0) {
         loop_deliver(stream, bytes_of(self->received, (size_t)size));
     } else if (size == 0) {

@@ -62,7 +62,7 @@ struct loop {
     int wake_fd; /* an eventfd that is never read: both back ends report each write to it once */
     atomic_bool wake_pending;
     atomic_bool sleeping; /* or about to: a waker must write to wake_fd */
-    atomic_bool paces; /* loop_set_paced() */
+    _Atomic uint32_t paced_size; /* loop_set_paced() */
     bool stopping;
     bool tick_due;
     bool sweep; /* some source may be freed */
@@ -105,7 +105,7 @@ bool io_threads_adopt(struct loop *loop, struct loop_stream *stream,
 void io_threads_deliver(struct loop *loop);
 /* Gives the threads what the owners have asked for in this turn. */
 void io_threads_flush(struct loop *loop);
-void io_threads_set_paced(struct loop *loop, bool paces);
+void io_threads_set_paced(struct loop *loop, uint32_t size);
 void io_threads_stop(struct loop *loop);
 
 #endif

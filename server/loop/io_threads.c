@@ -431,10 +431,10 @@ enum err io_threads_start(struct loop *loop, uint32_t count)
     return OK;
 }
 
-void io_threads_set_paced(struct loop *loop, bool paces)
+void io_threads_set_paced(struct loop *loop, uint32_t size)
 {
     for (uint32_t i = 0; i < loop->io_thread_count; i++)
-        loop->io_threads[i].loop->paces = paces;
+        loop->io_threads[i].loop->paced_size = size;
 }
 
 void io_threads_stop(struct loop *loop)

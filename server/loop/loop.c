@@ -254,10 +254,10 @@ void loop_resume(struct loop_stream *stream)
     stream->carrier->resume(stream);
 }
 
-void loop_set_paced(struct loop *loop, bool paces)
+void loop_set_paced(struct loop *loop, uint32_t size)
 {
-    loop->paces = paces;
-    io_threads_set_paced(loop, paces);
+    loop->paced_size = size;
+    io_threads_set_paced(loop, size);
 }
 
 bool loop_send(struct loop_stream *stream, const void *at, size_t size)

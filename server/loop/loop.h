@@ -100,8 +100,9 @@ void loop_start_stream(
  * owner keeps it. */
 void loop_pause(struct loop_stream *stream);
 void loop_resume(struct loop_stream *stream);
-/* Gives every client one receive at a time, from its next loop_resume() on, so that little comes after a pause. */
-void loop_set_paced(struct loop *loop, bool paces);
+/* Gives every client one receive of up to `size` bytes at a time, from its next loop_resume() on, so that little comes
+ * after a pause. `size` is at most 16 KiB; 0 ends this. */
+void loop_set_paced(struct loop *loop, uint32_t size);
 /* One send at a time. True: all bytes are out already and on_sent will not come. False: they must
  * stay where they are until on_sent or on_closed. */
 bool loop_send(struct loop_stream *stream, const void *at, size_t size);

@@ -89,8 +89,9 @@ static void arm_receive(struct loop_uring *self, struct loop_stream *stream, uin
 {
     ASSERT((stream->flags & LOOP_RECEIVING) == 0);
     struct io_uring_sqe *entry = new_entry(self);
-    if (stream->ops->paced || (self->loop.paces && !stream->ops->is_peer)) {
-        io_uring_prep_recv(entry, stream->fd, NULL, BUFFER_SIZE, 0);
+    uint32_t most = stream->ops->is_peer ? 0 : self->loop.paced_size;
+    if (stream->ops->paced || most > 0) {
+        io_uring_prep_recv(entry, stream->fd, NULL, most > 0 ? most : BUFFER_SIZE, 0);
         entry->ioprio |= (uint16_t)poll_first;
     } else {
         /* If it polled first, it would deliver waiting data and miss a reset behind that. */
@@ -171,7 +172,7 @@ static void on_receive(
         stream->next = self->starved;
         self->starved = stream;
     } else {
-        /* a piece that did not fill its buffer has emptied the socket */
+        /* a piece that did not fill its buffer has usually emptied the socket */
         arm_receive(
             self, stream, result > 0 && result < BUFFER_SIZE ? IORING_RECVSEND_POLL_FIRST : 0);
     }

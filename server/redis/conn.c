@@ -4,8 +4,6 @@
 #include "base/list.h"
 #include "server/observe/probe.h"
 
-enum { THROTTLED_INPUT_MAX = 64 << 10 };
-
 static struct conn *conn_of(struct loop_stream *stream)
 {
     return CONTAINER_OF(stream, struct conn, stream);
@@ -80,9 +78,9 @@ bool conn_send(struct conn *conn, struct buffer *replies, size_t size)
     return true;
 }
 
-void conn_throttle(struct conn *conn, bool waits)
+void conn_throttle(struct conn *conn, bool waits, size_t most)
 {
-    if (waits && !conn->throttled && conn->queue.input.size > THROTTLED_INPUT_MAX) {
+    if (waits && !conn->throttled && conn->queue.input.size > most) {
         conn->throttled = true;
         loop_pause(&conn->stream);
     } else if (!waits && conn->throttled) {

@@ -10,7 +10,7 @@
  * not taken a byte for STALLED_MAX_S.
  * From a third of the budget on, clients take turns to send large commands.
  * Over the budget for all clients, commands that are half here and big are refused (their bytes are
- * skipped as they come), and sessions with more than CLIENT_LITTLE of output wait until it is taken.
+ * skipped as they come), and sessions with more than their allowance of output wait until it is taken.
  *
  * Strangers. Who has not given the password has a small budget of its own (stranger_bytes), so that nobody else is
  * refused anything because of them. A command that comes whole, as a login does, needs nothing of it. When
@@ -77,9 +77,10 @@ void sessions_pace_input(struct server *server)
 {
     uint64_t threshold = server->config.client_memory / (server->input.is_paced ? 4 : 3);
     bool paces = threshold != 0 && server->client_bytes > threshold;
+    if (paces || server->input.is_paced)
+        loop_set_paced(server->loop, paces ? clients_allowance(server) / 4 : 0);
     if (paces == server->input.is_paced) return;
     server->input.is_paced = paces;
-    loop_set_paced(server->loop, paces);
     if (!paces) return;
     LIST_EACH (&server->sessions, struct session, link, session) {
         if (session->conn.throttled) continue;
@@ -94,7 +95,7 @@ bool session_may_receive(struct session *session)
     enum { TURN_NS = 50000000 };
     struct server *server = session->server;
     bool has_turn = server->input.receiver == session->client.id;
-    if (session->conn.queue.input.size <= CLIENT_LITTLE) {
+    if (session->conn.queue.input.size <= clients_allowance(server)) {
         if (has_turn) server->input.until_ns = 0;
         return true;
     }
@@ -116,8 +117,8 @@ bool session_output_crowded(const struct session *session)
 {
     uint64_t bytes = session_output_bytes(session);
     if (!session->client.known) return bytes > OUT_UNAUTHENTICATED;
-    if (bytes <= CLIENT_LITTLE) return false;
-    return bytes > session->server->config.output_limit / 2 || clients_over_budget(session->server);
+    return (bytes > CLIENT_LITTLE && bytes > session->server->config.output_limit / 2) ||
+        client_over_budget(&session->client, bytes);
 }
 
 void session_drop_slow_reader(struct session *session)

@@ -4,11 +4,13 @@
 Judged by counts, processor time and memory of the node, not by waiting times: the machine may be busy."""
 
 import os
+import resource
+import signal
 import sys
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import Client, Node, RespError, check, encode, eventually, main  # noqa: E402
+from lib import Client, Node, RespError, check, encode, eventually, labels, main  # noqa: E402
 
 TEST_LABELS = ["quick", "io", "epoll", "threads"]
 
@@ -117,6 +119,26 @@ def test_answers_that_nobody_reads_are_of_the_clients_memory():
         for reader in readers + resp:
             reader.close()
         eventually(lambda: node.http("GET", "/kv/big")[0] == 200, what="memory comes free")
+
+
+@labels("long")
+def test_thousands_of_clients_stay_near_the_budget():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    writes = encode(["SET", "key", "x" * 1000]) * 100
+    for data in (writes, encode(["MULTI"]) + writes):
+        with Node(args=["--client-memory", "48MiB", "--memory", "32MiB"]) as node:
+            clients = [node.client() for _ in range(4000)]
+            node.signal(signal.SIGSTOP)
+            for client in clients:
+                client.send_raw(data)
+            node.signal(signal.SIGCONT)
+            replies = {str(client.read()).split()[0] for client in clients for _ in range(100)}
+            check(replies == ({"OK"} if data == writes else {"OK", "QUEUED", "OOM"}), replies)
+            with open("/proc/%d/status" % node.pid) as status:
+                peak = int(status.read().split("VmHWM:")[1].split()[0]) >> 10
+            check(peak < 192, "MiB", peak)
+            for client in clients:
+                client.close()
 
 
 def test_strangers_share_a_small_budget():
