@@ -7,7 +7,7 @@ import os
 import shutil
 import statistics
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from one_core import output_of
@@ -50,18 +50,18 @@ def write_to(path: str, number: int) -> None:
 
 
 @contextlib.contextmanager
-def confined_node(lab: Any, *settings: str) -> Iterator[str]:
-    """Starts a node in a new cgroup below our own, and gives its address. OSError: that is not allowed."""
+def confined(lab: Any, memory: int, start: Callable[[], Any]) -> Iterator[str]:
+    """Starts a server in a new cgroup below our own, and gives its address. OSError: that is not allowed."""
     with open("/proc/self/cgroup", encoding="ascii") as file:
         groups = dict(line.strip().split(":", 2)[1:] for line in file)
     parent, limit = ("/memory" + groups["memory"], "limit_in_bytes") if "memory" in groups else (groups[""], "max")
     group = f"/sys/fs/cgroup{parent}/bench-peers.{os.getpid()}"
     os.mkdir(group)
     try:
-        write_to(f"{group}/memory.{limit}", MEMORY)
+        write_to(f"{group}/memory.{limit}", memory)
         write_to(f"{group}/cgroup.procs", os.getpid())
         try:
-            process, address, *_ = lab.start_duramen(*settings)
+            process, address, *_ = start()
         finally:
             write_to(f"{group}/../cgroup.procs", os.getpid())
         try:
@@ -110,10 +110,10 @@ def cold_reads(lab: Any) -> dict[str, float]:
     reads hot keys, alone and beside the others. Medians of the rounds."""
     keys, store = 4 * MEMORY // VALUE, lab.path("cold/db/data.mdb")
     process, address, *_ = lab.start_duramen("cold")
-    lab.at_node(address, "--load-only", "--keys", keys, "--value-size", VALUE)
+    lab.at_node(address, "--load-only", "--keys", keys, "--value-size", VALUE, "--random-values")
     lab.stop(process)
     drop_from_page_cache(store)
-    with confined_node(lab, "cold", "--memory", str(MEMORY // 4), "--scrub", "no") as address:
+    with confined(lab, MEMORY, lambda: lab.start_duramen("cold", "--memory", str(MEMORY // 4), "--scrub", "no")) as address:
         rounds = [{**cold_round(lab, address, keys, seed), "device": device_rate(lab, store, keys * VALUE)}
                   for seed in range(lab.rounds + 1)]  # the first fills the memory
     shutil.rmtree(lab.path("cold"))
