@@ -681,8 +681,8 @@ static void sim_stats(struct kv *kv, struct kv_stats *stats_out)
         stats_out->used_bytes += node->key_size + node->value_size;
         if (space_of(node) < SPACE_META) stats_out->entries++;
     }
-    stats_out->file_bytes = stats_out->used_bytes;
-    stats_out->map_bytes = stats_out->used_bytes;
+    /* with its free pages, the file is larger than a simulated node's memory */
+    stats_out->file_bytes = stats_out->map_bytes = stats_out->used_bytes + (256 << 10);
     stats_out->depth = 1;
 }
 
