@@ -507,7 +507,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         .origin = item->origin,
         .id = item->id,
         .again = item->again,
-        .progress = item->progress,
+        .reruns = item->reruns,
         .copy = item->copy,
         .came_ns = item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000,
         .late = node->host.now_ns >= late_ns(node, item),
@@ -530,7 +530,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         *awaits_out = execution.awaits;
     ASSERT_IF(execution.stays, done);
     item->stay = execution.stay;
-    item->progress = execution.progress;
+    item->reruns = execution.reruns;
     if (!done) return EVALUATION_LATER;
     return execution.stays ? EVALUATION_STAYS : EVALUATION_DONE;
 }
@@ -552,6 +552,7 @@ static void extend_deadline(struct node *node, struct execution_item *item)
 static bool run_execution(struct node *node, struct execution_item *item)
 {
     uint64_t awaits;
+    uint32_t disk_waits = item->reruns.disk_waits;
     enum evaluation evaluation = item_evaluate(node, item, &awaits);
     if (evaluation == EVALUATION_LATER) {
         buffer_reset(&item->reply, 0);
@@ -559,7 +560,8 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
-        if (awaits != 0 && awaits == node_awaits_read(node_counting_read(node)))
+        if (item->reruns.disk_waits > disk_waits ||
+            (awaits != 0 && awaits == node_awaits_read(node_counting_read(node))))
             extend_deadline(node, item);
         return awaits != 0 && await(node, item, awaits);
     }

@@ -20,13 +20,19 @@ struct node_receipt {
     uint16_t number; /* 0: it is not one of those */
 };
 
+/* What a command remembers while it starts over after disk reads. */
+struct node_reruns {
+    uint32_t disk_waits;
+    uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
+};
+
 /* A request that is evaluated here for some node (perhaps this one). */
 struct node_execution {
     uint16_t range;
     uint16_t origin; /* where it started; 0: here */
     uint64_t id; /* among the requests of its origin; all attempts have the same */
     bool again; /* it has awaited something */
-    uint32_t progress; /* an evaluation may leave this for the next one; 0 at first */
+    struct node_reruns reruns; /* as the last evaluation left it; a new wait extends the deadline */
     bool copy; /* this node need not lead the range: node_request has it */
     uint64_t came_ns; /* by the monotonic clock */
     bool late; /* its time is nearly over: it is to be answered now */

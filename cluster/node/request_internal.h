@@ -32,7 +32,7 @@ struct execution_item {
     struct stay *stay; /* NULL: it does not stay */
     bool findable; /* by_id is in stays.by_id */
     bool awaits, awaits_layout, awaits_build, again;
-    uint32_t progress;
+    struct node_reruns reruns;
     bool copy; /* this node need not lead the range */
     uint64_t id;
     uint16_t origin; /* 0: here */

@@ -2,6 +2,7 @@
 #define EXEC_CALL_CLIENT_H
 
 #include "base/list.h"
+#include "cluster/node/request.h"
 #include "exec/call/command.h"
 #include "exec/call/retry.h"
 
@@ -111,8 +112,7 @@ struct op_client {
     bool migrates; /* it is `duramen import` or `duramen follow` */
     bool takes_stale; /* it reads what this node happens to have */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
-    uint32_t disk_waits; /* how often the client's next command has waited for the disk */
-    uint32_t exec_counted; /* if that is EXEC: its commands that ran before such a wait */
+    struct node_reruns reruns; /* of the client's next command */
     uint64_t disk_read; /* it waits for this disk read now; 0: for none */
     uint64_t random_seed; /* of that command: call_random(); 0: it has none yet */
     uint64_t paced_ns; /* when that command first got RETRY_SPACE; 0: it has not */

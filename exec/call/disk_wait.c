@@ -15,14 +15,6 @@ enum {
         64, /* a command that has read this share of a collection will probably read most of it */
 };
 
-/* An RPC does not count its waits, and must leave most of its time for a last run that does not start over. */
-static bool is_old_rpc(const struct call *call)
-{
-    const struct op_host *host = call->host;
-    return call->execution != NULL &&
-        host->turn_ns(host->ctx) > call->execution->came_ns + host->deadline_ns / 4;
-}
-
 static bool can_start_over(const struct command *command)
 {
     return !command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_BLOCKS);
@@ -31,13 +23,7 @@ static bool can_start_over(const struct command *command)
 void call_allow_disk_waits(struct call *call)
 {
     call->may_start_over =
-        call->client->disk_waits < DISK_WAITS_MAX && can_start_over(call->command);
-    if (command_has(call->command, COMMAND_EXEC) && is_old_rpc(call)) call->may_start_over = false;
-}
-
-static uint32_t *counted_of(const struct call *exec)
-{
-    return exec->execution != NULL ? &exec->execution->progress : &exec->client->exec_counted;
+        call->client->reruns.disk_waits < DISK_WAITS_MAX && can_start_over(call->command);
 }
 
 void call_begin_in_exec(struct call *call, struct call *exec, uint32_t index)
@@ -46,7 +32,7 @@ void call_begin_in_exec(struct call *call, struct call *exec, uint32_t index)
     if (!command_is_of_keys(call->command) || !can_start_over(call->command))
         exec->may_start_over = false;
     call->may_start_over = exec->may_start_over;
-    call->is_counted = index < *counted_of(exec);
+    call->is_counted = index < exec->client->reruns.counted;
     call->draws = exec->draws;
 }
 
@@ -55,8 +41,8 @@ void call_end_in_exec(const struct call *call, struct call *exec, uint32_t index
     exec->draws = call->draws;
     if (call->retry != RETRY_DISK) return;
     ASSERT(exec->may_start_over);
-    if (index > *counted_of(exec)) *counted_of(exec) = index;
-    exec->client->disk_waits += index / COMMANDS_PER_WAIT;
+    if (index > exec->client->reruns.counted) exec->client->reruns.counted = index;
+    exec->client->reruns.disk_waits += index / COMMANDS_PER_WAIT;
 }
 
 /* Every wait costs a new run of the command, so the window grows with what the command has read. */
@@ -83,7 +69,6 @@ bool part_must_wait(struct part_store *parts, struct bytes key)
     struct call *call = parts->waiter;
     if (call == NULL) return false;
     if (++call->pages_read % WATCH_EVERY == 0) node_watch_faults(call->node);
-    if (call->pages_read == WHOLE_FROM && is_old_rpc(call)) call->may_start_over = false;
     if (!node_is_cold(call->node) || (!call->may_start_over && call->pages_read < SEQUENTIAL_FROM))
         return false;
     node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key);
@@ -94,7 +79,7 @@ bool part_must_wait(struct part_store *parts, struct bytes key)
         ahead = read_parts_ahead(parts, key);
     }
     if (read == 0 || !call->may_start_over) return false;
-    call->client->disk_waits += call->pages_read / PAGES_PER_WAIT;
+    call->client->reruns.disk_waits += call->pages_read / PAGES_PER_WAIT;
     call->client->disk_read = ahead > read ? ahead : read;
     return true;
 }

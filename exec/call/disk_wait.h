@@ -8,6 +8,8 @@
 
 /* Then the loop reads what is missing: one page of a command may be evicted while it waits for another. */
 enum { DISK_WAITS_MAX = 1024 };
+/* The same for the reads before a command runs, each of which fetches many keys. */
+enum { KEY_WAITS_MAX = 64 };
 
 /* Sets call->may_start_over for a command that is about to run, unless another command runs it. */
 void call_allow_disk_waits(struct call *call);

@@ -231,7 +231,7 @@ void client_end_waiters(struct op_client *client)
 
 void client_end_command(struct op_client *client)
 {
-    client->disk_waits = client->exec_counted = 0;
+    client->reruns = (struct node_reruns){0};
     client->random_seed = client->paced_ns = 0;
     client->is_counted = false;
     LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {

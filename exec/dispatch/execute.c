@@ -479,7 +479,8 @@ static bool execute_batch(struct context *context)
         reply, USUAL_REPLY * (batch.count < USUAL_COUNT ? batch.count : USUAL_COUNT));
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u32(reply, 0);
-    if (may_wait_for_disk(context) && node_is_cold(node)) {
+    if (may_wait_for_disk(context) && node_is_cold(node) &&
+        execution->reruns.disk_waits < KEY_WAITS_MAX) {
         context->client.disk_read = prefetch_batch(context, batch.count);
         if (context->client.disk_read != 0) return false;
     } else if (batch.count > 1) {
@@ -541,7 +542,10 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     struct context context = {.host = host,
         .execution = execution,
         .reader = {.rest = execution->body},
-        .client = {.host = host, .address = "another node", .name = ""},
+        .client = {.host = host,
+            .address = "another node",
+            .name = "",
+            .reruns = execution->reruns},
         .origin = {.kind = FROM_PEER, .bytes = execution->body.size}};
     execution->ticket = 0;
     enum forward_kind kind = forward_get_head(&context.reader);
@@ -558,8 +562,11 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         kind = forward_get_head(&context.reader);
     }
     bool done = execute_kind(&context, kind);
-    if (!done && context.client.disk_read != 0)
+    if (!done && context.client.disk_read != 0) {
         execution->awaits = node_awaits_read(context.client.disk_read);
+        execution->reruns = context.client.reruns;
+        execution->reruns.disk_waits++;
+    }
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
     host_end_transaction(host);

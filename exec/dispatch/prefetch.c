@@ -7,7 +7,6 @@
 
 enum {
     KEYS_MAX = 32, /* of one command; more would not stay in the CPU's cache */
-    KEY_WAITS_MAX = 64, /* as DISK_WAITS_MAX; each of these waits reads many keys */
     MANY_ARGUMENTS = 256, /* such a command finds out by itself whether the store is cold */
 };
 
@@ -40,7 +39,7 @@ bool prefetch_must_wait(struct call *call)
 {
     call_allow_disk_waits(call);
     if (!node_is_cold(call->node) && call->argc <= MANY_ARGUMENTS) return false;
-    if (call->client->disk_waits >= KEY_WAITS_MAX) return false;
+    if (call->client->reruns.disk_waits >= KEY_WAITS_MAX) return false;
     struct leaf_batch leaves;
     leaves.count = 0;
     op_prefetch_add(call->host, &leaves, call->bucket, call->argc, call->argv);

@@ -267,7 +267,7 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     if (client->disk_read != 0) {
         if (!node_has_read(call.node, client->disk_read)) return 0;
         client->disk_read = 0;
-        client->disk_waits++;
+        client->reruns.disk_waits++;
     }
     if (call.host->blocks.used) node_serve_stays(call.node);
     if (call.host->given != NULL && client->retry == RETRY_NONE)
