@@ -12,8 +12,8 @@
  *
  * Neighbours are alike: all of "session:" may be hot. So the hand goes further while the pool has nothing that is half
  * as cold as what is usually evicted, and gets used to warmer keys only when several long searches have found no
- * others. In a gathered bucket a run of hot keys can be far longer than a search. So the hand leaves markers at equal
- * distances, and they take samples too. Until it has left them all, every search is a long one.
+ * others. In a gathered bucket a run of hot keys can be far longer than a search. So markers take samples too, which
+ * jump to a random key now and then. They walk in between, so that their pages can be read ahead.
  *
  * A node that begins to lead a range has not seen its uses. So its keys are as if just used, and those that are hot are
  * used again before their turn comes. Frequencies take longer to grow, so the other replicas are told when one does. */
@@ -22,6 +22,8 @@ enum {
     POOL = 16,
     SAMPLES = 5,
     MARKERS = 16,
+    JUMP_EVERY = 3 * MARKERS + 1, /* samples, so that the markers jump in turn */
+    WALKS_MAX = 64, /* for one sample: a walk over expired keys sees none */
     SEARCH_MAX = 256, /* keys that one search looks at */
     SEARCHES_IN_VAIN = 8,
     FRUITLESS_MAX = 1 << 16, /* keys without an expiry, one after the other: then none has one */
@@ -48,7 +50,7 @@ struct evictor {
     uint32_t in_vain;
     uint64_t seen, fruitless; /* keys: in this search; since one could be evicted */
     struct node_position hand, markers[MARKERS];
-    uint64_t markers_placed, marker_turns, since_marker; /* the last: keys that the hand has seen */
+    uint64_t marker_turns;
 };
 
 struct evictor *evictor_new(
@@ -180,21 +182,20 @@ static bool visit(void *ctx, struct bytes key, const struct value *value)
     struct evictor *evictor = ctx;
     evictor->seen++;
     evictor->fruitless++;
-    evictor->since_marker++;
     return visit_at_marker(evictor, key, value);
 }
 
 enum { SAMPLES_AHEAD = 256 }; /* keys whose disk reads start early: a write cannot wait for them */
 
-/* False: it has gone round without seeing a key. */
+/* False: it has seen no key. */
 static bool sample(struct evictor *evictor)
 {
     const struct ledger *ledger = evictor->ledger;
     struct node *node = evictor->host->node;
     struct node_position *hand = &evictor->hand;
     uint64_t before = evictor->seen;
-    for (int ranges = ledger->last - ledger->first + 2;
-        ranges > 0 && evictor->seen < before + SAMPLES;) {
+    for (int ranges = ledger->last - ledger->first + 2, walks = 0;
+        ranges > 0 && walks < WALKS_MAX && evictor->seen < before + SAMPLES;) {
         struct quota_amount use = {0};
         bool done = true;
         if (node_serves(node, hand->only_range))
@@ -205,6 +206,7 @@ static bool sample(struct evictor *evictor)
                 node, NODE_PENDING, evictor->bucket, hand, SAMPLES, &done, visit, evictor);
             done = done || (err != OK && err != ERR_CORRUPT);
         }
+        walks += !done;
         if (!done) continue;
         ranges--;
         hand->only_range = hand->only_range == ledger->last ? ledger->first : hand->only_range + 1;
@@ -213,22 +215,21 @@ static bool sample(struct evictor *evictor)
     return evictor->seen > before;
 }
 
-/* For a bucket with one range. False: the hand has not gone round yet. */
-static bool sample_at_marker(struct evictor *evictor, uint64_t keys)
+/* For a bucket with one range. */
+static void sample_at_marker(struct evictor *evictor)
 {
-    if (evictor->since_marker >= keys / MARKERS) {
-        evictor->markers[evictor->markers_placed++ % MARKERS] = evictor->hand;
-        evictor->since_marker = 0;
+    uint16_t range = evictor->hand.only_range;
+    struct node_position *marker = &evictor->markers[++evictor->marker_turns % MARKERS];
+    if (marker->only_range != range || evictor->marker_turns % JUMP_EVERY == 0) {
+        *marker = node_random_position(
+            evictor->host->node, range, evictor->bucket, op_random(evictor->host, UINT64_MAX));
     }
-    struct node_position *marker = &evictor->markers[evictor->marker_turns++ % MARKERS];
-    if (marker->only_range != evictor->hand.only_range) return false;
     bool done;
     (void)node_prefetch_walk(evictor->host->node, evictor->bucket, marker, SAMPLES_AHEAD);
     if (node_walk(evictor->host->node, NODE_PENDING, evictor->bucket, marker, SAMPLES, &done,
             visit_at_marker, evictor) != OK ||
         done)
         marker->range = 0;
-    return evictor->markers_placed >= MARKERS;
 }
 
 static bool is_usual(const struct evictor *evictor, const struct candidate *candidate)
@@ -255,10 +256,9 @@ uint64_t evictor_search(struct evictor *evictor)
     }
     for (bool goes_on = true; goes_on;) {
         goes_on = sample(evictor) && evictor->seen < most;
-        bool is_fair = evictor->ledger->first != evictor->ledger->last || !goes_on ||
-            sample_at_marker(evictor, keys);
+        if (goes_on && evictor->ledger->first == evictor->ledger->last) sample_at_marker(evictor);
         evictor->chosen = coldest(evictor);
-        goes_on = goes_on && !(is_fair && is_usual(evictor, evictor->chosen));
+        goes_on = goes_on && !is_usual(evictor, evictor->chosen);
     }
     if (evictor->chosen == NULL) return barren || evictor->fruitless >= keys ? 0 : 1;
     /* chance favours no node but that which has more than its share */
