@@ -90,9 +90,9 @@ bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
 void count_lookup(struct call *call, struct bytes key, enum err found)
 {
     if (found == OK) {
-        call->host->keys_found++;
+        call->host->keys_found += !call->is_counted;
     } else {
-        call->host->keys_missed++;
+        call->host->keys_missed += !call->is_counted;
         call_notify(call, NOTIFY_MISS, "keymiss", key);
     }
 }
@@ -173,7 +173,8 @@ uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct val
 {
     ASSERT(call->view == NODE_PENDING);
     if (call->host->notifies != 0) exec_hooks.notify_put(call, key, value->flags);
-    watch_touch(call->host, call->bucket, key);
+    /* a rollback would leave other clients' watches marked */
+    if (watch_touch(call->host, call->bucket, key)) call->may_start_over = false;
     uint8_t *at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
     if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
     return at;

@@ -39,8 +39,9 @@ void call_begin_in_exec(struct call *call, struct call *exec, uint32_t index)
 void call_end_in_exec(const struct call *call, struct call *exec, uint32_t index)
 {
     exec->draws = call->draws;
+    ASSERT_IF(call->retry == RETRY_DISK, exec->may_start_over);
+    exec->may_start_over = call->may_start_over;
     if (call->retry != RETRY_DISK) return;
-    ASSERT(exec->may_start_over);
     if (index > exec->client->reruns.counted) exec->client->reruns.counted = index;
     exec->client->reruns.disk_waits += index / COMMANDS_PER_WAIT;
 }

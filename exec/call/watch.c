@@ -124,14 +124,16 @@ static void watch_leave(struct watches *watches, struct watch *watch)
     watch->entered = false;
 }
 
-void watch_touch(struct op_host *host, uint16_t bucket, struct bytes key)
+bool watch_touch(struct op_host *host, uint16_t bucket, struct bytes key)
 {
-    if (host->watches == NULL || host->watches->absent.count == 0) return;
+    if (host->watches == NULL || host->watches->absent.count == 0) return false;
     uint64_t hash = watch_hash(host, bucket, key);
+    bool is_watched = false;
     TABLE_EACH (&host->watches->absent, hash, struct watch, absent, watch) {
         ASSERT(watch->entered);
-        if (watch_is(watch, bucket, key)) watch->touched = true;
+        if (watch_is(watch, bucket, key)) is_watched = watch->touched = true;
     }
+    return is_watched;
 }
 
 /* ---- for this node's clients ---- */

@@ -287,6 +287,7 @@ static struct plan run_transaction(struct context *context)
     }
     if (plan.action != PLAN_RUN && exec_hooks.quota_is_awaited(execution))
         return plan_wait(RETRY_QUOTA);
+    if (plan.action == PLAN_WAIT) return plan;
     if (execution->ticket == 0) execution->ticket = call_read_ticket(&exec, NODE_PENDING);
     release_lease(context);
     return plan;
