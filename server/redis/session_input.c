@@ -192,8 +192,10 @@ void session_settle(struct session *session)
     bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
     /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
     if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
-    bool is_short = session->server->input.is_paced && !block_waits(&session->client);
-    conn_throttle(&session->conn, waits, is_short ? 0 : CLIENT_LITTLE);
+    size_t most = CLIENT_LITTLE;
+    if (session->server->input.is_paced)
+        most = session->client.blocked ? clients_allowance(session->server) : 0;
+    conn_throttle(&session->conn, waits, most);
     if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) session_mark_dirty(session);
     session_account(session);
     if (!session->client.known) session_limit_strangers(session);

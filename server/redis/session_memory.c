@@ -103,7 +103,8 @@ bool session_may_receive(struct session *session)
         clients_over_budget(server))
         return true;
     if (server->now_ns < server->input.until_ns) return has_turn;
-    if (has_turn || node_holds_writes(server->node, 0)) {
+    if (has_turn ||
+        (session->conn.queue.input.size > CLIENT_LITTLE && node_holds_writes(server->node, 0))) {
         server->input.receiver = 0;
         return false;
     }
