@@ -42,15 +42,25 @@ int engine_read_event(const struct engine *engine)
     return engine->disk_reader.direct.event;
 }
 
+/* False only if the layer certainly does not know the key. */
+static bool prefetch_layer(const struct layer *layer, const struct prefetch_key *key)
+{
+    return layer->memtable != NULL &&
+        (memtable_prefetch(layer->memtable, key->hash) ||
+            memtable_cleared(layer->memtable, key->range, load_u16_be(key->key.at)));
+}
+
 /* Reads a key's pages into the page cache, and ends the batch like engine_prefetch(). */
 static uint64_t probe_key(struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key)
 {
     uint8_t at[KEY_SIZE_MAX_STORED];
-    struct value value;
     struct bytes stored = effect_stored_key(at, bucket, key);
-    return memtable_get(engine->active.memtable, range, stored, &value) == MEMTABLE_MISS
-        ? engine_prefetch_walk(engine, range, stored, 1)
-        : engine_prefetch(engine);
+    struct prefetch_key sought = {.key = stored,
+        .range = range,
+        .hash = key_index_hash(engine->config.io->seed, range, stored)};
+    bool is_known = prefetch_layer(&engine->active, &sought) ||
+        prefetch_layer(&engine->sealed, &sought) || row_cache_prefetch(&engine->cache, sought.hash);
+    return is_known ? engine_prefetch(engine) : engine_prefetch_walk(engine, range, stored, 1);
 }
 
 void engine_prefetch_add(
@@ -76,14 +86,6 @@ void engine_prefetch_effects(struct engine *engine, struct bytes effects)
         if (effect.range <= engine->config.ranges)
             engine_prefetch_add(engine, effect.range, effect.bucket, effect.key, false);
     }
-}
-
-/* False only if the layer certainly does not know the key. */
-static bool prefetch_layer(const struct layer *layer, const struct prefetch_key *key)
-{
-    return layer->memtable != NULL &&
-        (memtable_prefetch(layer->memtable, key->hash) ||
-            memtable_cleared(layer->memtable, key->range, load_u16_be(key->stored)));
 }
 
 static const uint8_t *admit(void *ctx, const struct kv_page *page)
