@@ -21,6 +21,7 @@ LABELS = {
     "quick": "also in the quick run",
     "long": "only in the long run",
     "serial": "runs alone",
+    "early": "takes a minute or more, so it starts before the other tests of clusters",
     "disk": "in the long run its files are on a disk, not in memory",
     "io": "tests sockets, WAL, memory or failover: the long run repeats it without io_uring, and with I/O threads",
     "epoll": "every run but the quick one repeats it without io_uring",

@@ -152,7 +152,7 @@ def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> 
                 clusters.append(job)
             else:
                 started.append((waiting if "blackbox" in job.first.labels else computing).submit(start, job))
-        started += [waiting.submit(start, job) for job in clusters]
+        started += [waiting.submit(start, job) for job in sorted(clusters, key=lambda job: "early" not in job.first.labels)]
     slow = [test for future in started for test in future.result()] + [test for job in serial for test in start(job)]
     for job in jobs_of(slow):
         job.run()

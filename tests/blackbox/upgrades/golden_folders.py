@@ -18,6 +18,8 @@ from cluster import Cluster  # noqa: E402
 from lib import Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from questions import ask_all  # noqa: E402
 
+TEST_LABELS = ["early"]
+
 GOLDEN = os.path.join(lib.SOURCE, "tests", "golden", "folder")
 
 
