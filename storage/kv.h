@@ -138,7 +138,7 @@ struct kv_ops {
      * a range, or KV_EXPIRY_INDEX. */
     void (*probe)(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
         const struct kv_gate *gate);
-    /* Returns a random key between `low` and `high`, or the lower bound of the page that the gate has refused. It is only
+    /* Returns a random key between `low` and `high`, or the lower bound of the page that the gate refuses. It is only
      * a place to start a walk: it may be cut short, outside of these bounds or empty. `gate` may be NULL. */
     struct bytes (*random_key)(struct kv_read *read, uint16_t range, struct bytes low,
         struct bytes high, struct prng *prng, const struct kv_gate *gate);

@@ -44,7 +44,7 @@ static inline bool watch_has_moved(const struct node *node, const struct watched
 {
     return key->point.switched < node_bucket_switched(node, key->bucket);
 }
-/* Marks the watches of an absent key; false: it has none. Needed where a key is written other than through call_put(). */
+/* Marks the watches of an absent key; false: it has none. Needed for writes that bypass call_put(). */
 bool watch_touch(struct op_host *host, uint16_t bucket, struct bytes key);
 extern struct module watch_module;
 
