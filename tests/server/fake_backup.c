@@ -1,0 +1,59 @@
+#include "cluster/node/backup.h"
+#include "cluster/node/regroup.h"
+#include "tests/server/fake_node.h"
+
+/* The fake node makes no backups, and restores none. */
+
+enum err node_backup_open(
+    struct node *node, enum backup_scope scope, struct node_backup **backup_out)
+{
+    (void)node, (void)scope, (void)backup_out;
+    return ERR_BUSY;
+}
+
+enum err node_backup_state(const struct node_backup *backup)
+{
+    (void)backup;
+    return ERR_BUSY;
+}
+
+const char *node_backup_reason(const struct node_backup *backup)
+{
+    (void)backup;
+    return "";
+}
+
+enum err node_backup_read(struct node_backup *backup, void *at, size_t capacity, size_t *size_out)
+{
+    (void)backup, (void)at, (void)capacity, (void)size_out;
+    return ERR_CLOSED;
+}
+
+int64_t node_restorable_age_ms(struct node *node)
+{
+    (void)node;
+    return -1;
+}
+
+enum err node_bucket_replace(struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes)
+{
+    (void)node, (void)bucket, (void)source, (void)bytes;
+    return ERR_UNSUPPORTED;
+}
+
+int64_t node_last_backup_ms(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
+bool node_backup_has_news(const struct node_backup *backup)
+{
+    (void)backup;
+    return false;
+}
+
+void node_backup_close(struct node_backup *backup)
+{
+    (void)backup;
+}
