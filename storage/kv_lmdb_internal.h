@@ -61,6 +61,15 @@ struct count_change {
     int64_t by;
 };
 
+/* The last entries of a leaf, which a write transaction has taken out while it inserts many keys before them. */
+struct lifted {
+    const uint8_t *leaf; /* of the last inserts, as the transaction found it */
+    uint32_t inserts;
+    uint16_t range;
+    size_t next, end;
+    uint8_t entries[KV_PAGE_SIZE]; /* u16 size of the name | u16 of the value | name | value */
+};
+
 /* A thread's, kept for its next transaction. */
 struct kv_write {
     struct kv *kv;
@@ -71,6 +80,7 @@ struct kv_write {
     MDB_cursor *expiry;
     MDB_cursor *pieces;
     struct buffer *deferred; /* kv_ops.defer_expiry(); NULL: the index is changed at once */
+    struct lifted lifted;
     bool replaced; /* by the last put or del */
     struct lmdb_tree others[OTHERS]; /* as range_write.tree */
     struct range_write **ranges; /* by id; allocated at first use, kept */

@@ -30,6 +30,8 @@ static void write_forget(struct kv_write *write)
     write->changes.count = 0;
     write->expiry = write->pieces = NULL;
     write->deferred = NULL;
+    write->lifted.leaf = NULL;
+    write->lifted.next = write->lifted.end = 0;
     write->txn = NULL;
 }
 
@@ -418,13 +420,77 @@ static int expiry_move(struct kv_write *write, uint16_t range, struct bytes key,
     return expiry_change(write, (struct kv_expiry){new_ms, range, key}, rest, true);
 }
 
+/* ---- full leaves ----
+ *
+ * LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would leave their leaves
+ * half empty whenever some other key follows them, such as one of another bucket. */
+
+enum { LIFT_AFTER = 8, LIFTED_FRONT = 4 };
+
+/* Puts back the lifted entries up to `name`, or with NULL all. No other change may see the range without them. */
+static int put_back(struct kv_write *write, const struct bytes *name)
+{
+    struct lifted *lifted = &write->lifted;
+    int code = MDB_SUCCESS;
+    while (code == MDB_SUCCESS && lifted->next < lifted->end) {
+        uint8_t *at = lifted->entries + lifted->next;
+        MDB_val key = {load_u16(at), at + LIFTED_FRONT};
+        MDB_val stored = {load_u16(at + 2), at + LIFTED_FRONT + key.mv_size};
+        if (name != NULL && bytes_compare(bytes_of_val(key), *name) > 0) break;
+        lifted->next += LIFTED_FRONT + key.mv_size + stored.mv_size;
+        code = mdb_cursor_put(write->ranges[lifted->range]->cursor, &key, &stored, MDB_NOOVERWRITE);
+    }
+    return code;
+}
+
+/* Call after an insert, with the range's cursor on it. */
+static int lift_rest_of_leaf(struct kv_write *write, uint16_t range)
+{
+    struct range_write *state = write->ranges[range];
+    struct lifted *lifted = &write->lifted;
+    lifted->inserts = lifted->leaf == state->tree.leaf ? lifted->inserts + 1 : 1;
+    lifted->leaf = state->tree.leaf;
+    if (lifted->inserts != LIFT_AFTER || lifted->next < lifted->end) return MDB_SUCCESS;
+    lifted->range = range;
+    lifted->next = lifted->end = 0;
+    struct bytes high = state->tree.high;
+    MDB_val key, stored;
+    int code;
+    while ((code = cursor_next(state->cursor, &key, &stored)) == MDB_SUCCESS &&
+        (high.size == 0 || bytes_compare(bytes_of_val(key), high) < 0) &&
+        lifted->end + LIFTED_FRONT + key.mv_size + stored.mv_size <= sizeof lifted->entries) {
+        code = look_before(write, range, &state->tree, bytes_of_val(key), true);
+        if (code != MDB_SUCCESS) return code;
+        uint8_t *at = lifted->entries + lifted->end;
+        store_u16(at, (uint16_t)key.mv_size);
+        store_u16(at + 2, (uint16_t)stored.mv_size);
+        memcpy(
+            mempcpy(at + LIFTED_FRONT, key.mv_data, key.mv_size), stored.mv_data, stored.mv_size);
+        lifted->end += LIFTED_FRONT + key.mv_size + stored.mv_size;
+        code = mdb_cursor_del(state->cursor, 0);
+        if (code != MDB_SUCCESS) return code;
+    }
+    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
+}
+
+/* write_range(), with no entry lifted. */
+static enum err write_whole_range(struct kv_write *write, uint16_t range, struct range_write **out)
+{
+    TRY(write_range(write, range, out));
+    int code = put_back(write, NULL);
+    return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
+}
+
+/* ---- changes of keys ---- */
+
 /* `key` is a name; `rest` as in expiry_change(). */
 static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes key,
     struct bytes rest, const struct value *value)
 {
     struct range_write *state;
     TRY(write_range(write, range, &state));
-    int code = look_before(write, range, &state->tree, key, false);
+    int code = put_back(write, range == write->lifted.range ? &key : NULL);
+    if (code == MDB_SUCCESS) code = look_before(write, range, &state->tree, key, false);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     if (value->bytes.size > INLINE_MAX) state->tree.has_overflow = true;
     MDB_val name = val_of(key);
@@ -458,6 +524,7 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
         memcpy(state->last, key.at, key.size);
     }
     code = expiry_move(write, range, key, rest, old_ms, value->expires_ms);
+    if (code == MDB_SUCCESS && !beyond && !write->replaced) code = lift_rest_of_leaf(write, range);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
@@ -557,7 +624,7 @@ static int remove_first(struct kv_write *write, uint16_t range, MDB_val *name, M
 static enum err del_entry(struct kv_write *write, uint16_t range, struct bytes key)
 {
     struct range_write *state;
-    TRY(write_range(write, range, &state));
+    TRY(write_whole_range(write, range, &state));
     int code = lmdb_is_long(key) ? remove_long(write, range, key) : remove_named(write, range, key);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
@@ -630,7 +697,7 @@ static enum err clear_bucket(
     struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out)
 {
     struct range_write *state;
-    TRY(write_range(write, range, &state));
+    TRY(write_whole_range(write, range, &state));
     uint8_t prefix[2];
     store_u16_be(prefix, bucket);
     struct bytes front = bytes_of(prefix, sizeof prefix);
@@ -695,7 +762,7 @@ static int counts_drop(struct kv_write *write, uint16_t range)
 static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out)
 {
     struct range_write *state;
-    TRY(write_range(write, range, &state));
+    TRY(write_whole_range(write, range, &state));
     MDB_val name = {0}, stored;
     int code = look_before(write, range, &state->tree, bytes_of_val(name), true);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_FIRST);
@@ -793,7 +860,8 @@ enum err lmdb_commit(struct kv_write *write)
     TRY(compression_save(write->kv->compression, write));
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
-    int code = counts_write(write);
+    int code = put_back(write, NULL);
+    if (code == MDB_SUCCESS) code = counts_write(write);
     if (code == MDB_SUCCESS) code = sums_write(write);
     bool committing = code == MDB_SUCCESS;
     if (committing) code = mdb_txn_commit(write->txn);

@@ -88,6 +88,34 @@ static uint64_t findings(void)
     return check.findings;
 }
 
+Test(large_store, keys_in_order_fill_their_leaves_before_other_keys)
+{
+    enum { KEYS = 6000, SIZE = 100, STORED = SIZE + 30, OLD_EVERY = 150 };
+    harness_open(&store, folder);
+    harness_put(&store, 1, "other", text_of(0, SIZE), 0);
+    for (unsigned i = 0; i < KEYS; i += OLD_EVERY)
+        harness_put(&store, 0, key_of(i), text_of(i, SIZE), 0);
+    harness_checkpoint(&store);
+    uint64_t before = stats().used_bytes;
+    for (unsigned i = 0; i < KEYS;
+        i++) { /* every second old key is replaced, and the last deleted */
+        if (i % (2 * OLD_EVERY) != 0) harness_put(&store, 0, key_of(i), text_of(i, SIZE), 0);
+    }
+    harness_delete(&store, 0, key_of(KEYS - OLD_EVERY));
+    harness_checkpoint(&store);
+    cr_assert_lt(stats().used_bytes - before, KEYS * STORED / 4 * 5);
+    cr_assert(findings() == 0 && engine_count(store.engine, 0) == KEYS - 1);
+    for (unsigned i = 0; i < KEYS; i++) {
+        struct value value;
+        bool is_there = get(i, &value) == OK && bytes_equal(value.bytes, text_of(i, SIZE));
+        cr_assert_eq(is_there, i != KEYS - OLD_EVERY, "%u", i);
+    }
+    for (unsigned i = KEYS; i < KEYS + OLD_EVERY; i++)
+        harness_put(&store, 0, key_of(i), text_of(i, SIZE), 0);
+    harness_checkpoint(&store);
+    cr_assert_eq(findings(), 0);
+}
+
 /* ---- compression ---- */
 
 enum { TEXTS = 1500, TEXT_SIZE = 1900 };
