@@ -10,6 +10,16 @@ enum {
     MANY_ARGUMENTS = 256, /* such a command finds out by itself whether the store is cold */
 };
 
+/* A command such as SET reads its key only for options. EX, PX, EXAT and PXAT alone need no read. */
+static bool reads_its_key(const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    if (command->find_keys == NULL) return command->specs[0].access != ACCESS_OVERWRITE;
+    uint32_t first = (uint32_t)abs(command->arity);
+    bool only_expires =
+        argc == first + 2 && argv[first].size > 0 && strchr("EePp", argv[first].at[0]) != NULL;
+    return argc > first && !only_expires;
+}
+
 void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
     uint32_t argc, const struct bytes *argv)
 {
@@ -17,9 +27,7 @@ void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t b
     const struct command *command = command_find(argv[0]);
     if (command == NULL || argc < (uint32_t)abs(command->arity)) return;
     if (command->only_key != 0) {
-        /* a command such as SET reads its key only if it has options */
-        bool reads = command->find_keys != NULL ? argc > (uint32_t)abs(command->arity)
-                                                : command->specs[0].access != ACCESS_OVERWRITE;
+        bool reads = reads_its_key(command, argc, argv);
         struct bytes key = argv[command->only_key];
         uint32_t member_at = command->member_at == MEMBER_LAST ? argc - 1 : command->member_at;
         if (member_at != 0 && leaf_hints_add(host, leaves, bucket, key, argv[member_at])) return;

@@ -193,6 +193,18 @@ def test_a_follower_reads_ahead_of_patches() -> None:
             client.must("HSET", "hash", i, b"!" + value(i + 1)[1:200]) == 0 for i in range(0, KEYS, 41)))
 
 
+@labels("long")
+def test_set_with_an_expiry_reads_nothing() -> None:
+    with Node(args=ARGS) as node:
+        node.client().must_all([("SET", i, value(i)) for i in range(KEYS)])
+        node.term()
+        node.start()
+        page_out(node)
+        before = sum(waits(node))
+        node.client().must_all([("SET", i, 1, "EX", 1000) for i in range(0, KEYS, 20)])
+        check(sum(waits(node)) - before < 400, before, waits(node))  # /metrics looks up some of the new keys
+
+
 def test_randomkey_is_uniform() -> None:
     """A third of the keys fills most of the store's pages, a third is small, and a third is in the memtable."""
     with Node(args=("--compression", "no")) as node:
