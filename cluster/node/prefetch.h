@@ -23,10 +23,11 @@ bool node_is_cold(const struct node *node);
 /* The disk read has ended, as in engine_has_read(). */
 bool node_has_read(const struct node *node, uint64_t number);
 
-/* For node_execution.awaits. */
+/* For node_execution.awaits: the next turn of the loop, and a disk read. */
+#define NODE_AWAITS_TURN (UINT64_C(1) << 62)
 static inline uint64_t node_awaits_read(uint64_t number)
 {
-    return number == 0 ? 0 : UINT64_C(1) << 62 | number;
+    return number == 0 ? 0 : NODE_AWAITS_TURN | number;
 }
 
 #endif

@@ -536,12 +536,12 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
 }
 
 /* The deadline bounds the wait for a majority, not that for this node's own disk. */
-static void extend_deadline(struct node *node, struct execution_item *item)
+static void extend_deadline(struct node *node, struct execution_item *item, uint64_t most_ms)
 {
     uint64_t renewed_ns = request_deadline_ns(node);
     if (renewed_ns < item->deadline_ns + (uint64_t)node->config.deadline_ms * 1000000 / 4 ||
-        node->host.now_ns >= item->deadline_ns ||
-        item->extended_ns >= (uint64_t)NODE_PACED_MS_MAX * 1000000 || node_level(node) < LEVEL_BULK)
+        node->host.now_ns >= item->deadline_ns || item->extended_ns >= most_ms * 1000000 ||
+        node_level(node) < LEVEL_BULK)
         return;
     item->extended_ns += renewed_ns - item->deadline_ns;
     item->deadline_ns = renewed_ns;
@@ -551,6 +551,7 @@ static void extend_deadline(struct node *node, struct execution_item *item)
 /* False: there is no room for it now. */
 static bool run_execution(struct node *node, struct execution_item *item)
 {
+    enum { READING_MS_MAX = 600000 }; /* DBSIZE may read a page for each key of both memtables */
     uint64_t awaits;
     uint32_t disk_waits = item->reruns.disk_waits;
     enum evaluation evaluation = item_evaluate(node, item, &awaits);
@@ -560,9 +561,7 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
-        if (item->reruns.disk_waits > disk_waits ||
-            (awaits != 0 && awaits == node_awaits_read(node_counting_read(node))))
-            extend_deadline(node, item);
+        if (item->reruns.disk_waits > disk_waits) extend_deadline(node, item, READING_MS_MAX);
         return awaits != 0 && await(node, item, awaits);
     }
     node->host.stats.executed++;
@@ -601,7 +600,7 @@ static void run_executions(struct node *node)
     }
     if (origin_count == 0 || !engine_awaits_checkpoint(node->host.engine)) return;
     LIST_EACH (queue, struct execution_item, link, item)
-        extend_deadline(node, item);
+        extend_deadline(node, item, NODE_PACED_MS_MAX);
 }
 
 static void send_replies(struct node *node)
@@ -620,6 +619,7 @@ static void send_replies(struct node *node)
 void requests_turn(struct node *node)
 {
     enum { ROUNDS = 8 }; /* those that are woken by others are evaluated in the same turn */
+    node_wake(node, NODE_AWAITS_TURN);
     while (node_has_read(node, node->requests.reads_ended + 1))
         node_wake(node, node_awaits_read(++node->requests.reads_ended));
     node_serve_stays(node);

@@ -205,6 +205,23 @@ def test_set_with_an_expiry_reads_nothing() -> None:
         check(sum(waits(node)) - before < 400, before, waits(node))  # /metrics looks up some of the new keys
 
 
+@labels("long", "serial")
+def test_a_count_may_take_longer_than_the_deadline() -> None:
+    with Cluster(2, args=("--follow-clients", "no")) as cluster:
+        load = [("MSET", *(word for i in range(first, first + 1000) for word in (i * 7919 % 10**6, 1))) for first in range(0, 10**6, 1000)]
+        cluster.client().must_all(load)
+        for node in cluster:
+            node.term()
+        for node in cluster:
+            node.args += ["--deadline-ms", "400"]
+            node.start()
+        cluster.settle()
+        client = cluster.client()
+        for command in load:
+            client.must(*command)
+        check(client.must("DBSIZE") == 10**6)
+
+
 def test_randomkey_is_uniform() -> None:
     """A third of the keys fills most of the store's pages, a third is small, and a third is in the memtable."""
     with Node(args=("--compression", "no")) as node:
