@@ -422,7 +422,7 @@ static int expiry_move(struct kv_write *write, uint16_t range, struct bytes key,
 
 /* ---- full leaves ----
  *
- * LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would leave their leaves
+ * LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would leave leaves
  * half empty whenever some other key follows them, such as one of another bucket. */
 
 enum { LIFT_AFTER = 8, LIFTED_FRONT = 4 };

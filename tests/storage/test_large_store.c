@@ -103,7 +103,7 @@ Test(large_store, keys_in_order_fill_their_leaves_before_other_keys)
     }
     harness_delete(&store, 0, key_of(KEYS - OLD_EVERY));
     harness_checkpoint(&store);
-    cr_assert_lt(stats().used_bytes - before, KEYS * STORED / 4 * 5);
+    cr_assert_lt(stats().used_bytes - before, (uint64_t)KEYS * STORED / 4 * 5);
     cr_assert(findings() == 0 && engine_count(store.engine, 0) == KEYS - 1);
     for (unsigned i = 0; i < KEYS; i++) {
         struct value value;
