@@ -566,7 +566,10 @@ bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
     expired_in_memory(&walk, &engine->sealed.expiry);
     if (walk.limit == 0 || walk.visits == 0) return true;
     if (engine_reading(engine) != OK) return false;
-    if (engine->expiry_restart_ns != 0 && engine_now_ns(engine) >= engine->expiry_restart_ns)
+    /* a walk that started over midway would spend its time on the keys that it has just removed */
+    bool has_ended = engine->expiry.key.size == 0;
+    if (has_ended && engine->expiry_restart_ns != 0 &&
+        engine_now_ns(engine) >= engine->expiry_restart_ns)
         engine_expiry_restart(engine);
     struct kv_expiry from = engine->expiry;
     if (!engine_has_read(engine, engine->expiry_read)) return true;

@@ -70,6 +70,21 @@ Test(background, every_expired_key_is_handed_out_until_it_is_gone)
     replica_destroy(&replica);
 }
 
+Test(background, a_slow_walk_of_expired_keys_starts_over_only_at_its_end)
+{
+    struct replica replica = {0};
+    struct seen seen = {0};
+    replica_create(&replica);
+    for (unsigned i = 0; i < KEYS; i++)
+        put_numbered(&replica, i, 500);
+    replica_checkpoint(&replica);
+    while (engine_expired(replica.engine, 1000, PER_CALL, see, &seen) && seen.calls <= KEYS)
+        sim_clock_advance(&replica.clock, UINT64_C(6000000000));
+    cr_assert_eq(seen.calls, KEYS);
+    cr_assert_eq(expired(&replica, 1000), KEYS, "nobody removed them");
+    replica_destroy(&replica);
+}
+
 Test(background, what_an_unreadable_value_left_in_the_index_removes_nothing)
 {
     struct replica replica = {0};
