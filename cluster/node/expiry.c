@@ -87,7 +87,7 @@ static void remove_noted(struct expiring *expiring)
     }
 }
 
-void txn_remove_expired(struct node *node)
+static void remove_some(struct node *node, uint64_t started_ns)
 {
     static _Thread_local struct expiring expiring;
     node->expiry.urgent = false;
@@ -95,7 +95,6 @@ void txn_remove_expired(struct node *node)
     size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;
     if (most > EXPIRED_PER_RECORD) most = EXPIRED_PER_RECORD;
     if (most == 0 || (node->host.now_ns < node->expiry.held_until_ns && node_alone(node))) return;
-    uint64_t started_ns = host_clock_ns(&node->host);
     node->expiry.more = true;
     for (uint32_t round = 0; round < EXPIRED_ROUNDS && node->expiry.more; round++) {
         if (node_admit_removal(node, most * each + KEY_SIZE_MAX) != OK) return;
@@ -106,4 +105,16 @@ void txn_remove_expired(struct node *node)
         remove_noted(&expiring);
         if (node->host.failed || host_clock_ns(&node->host) - started_ns > EXPIRED_NS) return;
     }
+}
+
+/* Ticks alone would remove keys more slowly than clients write them. So a mass expiry gets half of the loop's time. */
+void txn_remove_expired(struct node *node)
+{
+    enum { CREDIT_NS = 20000000 };
+    uint64_t started_ns = host_clock_ns(&node->host), removed = node->expiry.removed;
+    uint64_t from_ns = node->expiry.resume_ns;
+    remove_some(node, started_ns);
+    bool goes_on = node->expiry.more && (from_ns != 0 || node->expiry.removed > removed);
+    if (from_ns + CREDIT_NS < started_ns) from_ns = started_ns - CREDIT_NS;
+    node->expiry.resume_ns = goes_on ? from_ns + 2 * (host_clock_ns(&node->host) - started_ns) : 0;
 }

@@ -274,7 +274,8 @@ static void flush(struct node *node, bool alone)
 static void end_turn(struct node *node, bool flushes, bool alone)
 {
     ASSERT(!node->host.drafting);
-    if (!node->host.failed && node->expiry.urgent) txn_remove_expired(node);
+    bool resumes = node->expiry.resume_ns != 0 && node->expiry.resume_ns <= node->host.now_ns;
+    if (!node->host.failed && (node->expiry.urgent || resumes)) txn_remove_expired(node);
     if (!node->host.failed && node->config.ending != NULL) node->config.ending(node->config.ctx);
     if (!node->host.failed) {
         if (node->buckets.has_news) regroup_announce(node);

@@ -184,6 +184,7 @@ struct node_expiry {
     uint64_t held_until_ns; /* node_hold_expiry() */
     uint64_t
         chores_until_ns; /* a chore was due lately: until then each tick looks for its next slice */
+    uint64_t resume_ns; /* a mass expiry goes on in any turn from then on; 0: there is none */
     bool more; /* more of them wait than the last tick had time for */
     bool untold; /* perhaps the told.gone_ms of some group is not in an applied entry yet */
 };
