@@ -299,6 +299,15 @@ static void show(struct node *node, uint16_t id, struct bytes name,
     node->buckets.generation = generation;
 }
 
+enum err bucket_version_floor(struct node *node, uint64_t *floor_out)
+{
+    struct value value;
+    enum err err = node_get_in(
+        node, NODE_PENDING, META_RANGE, META_BUCKET, bytes_of_text(META_VERSIONS_KEY), &value);
+    *floor_out = err == OK && value.bytes.size == sizeof(uint64_t) ? load_u64(value.bytes.at) : 0;
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
 enum err node_bucket_create(struct node *node, struct bytes name,
     const struct bucket_settings *settings, uint16_t *bucket_out)
 {

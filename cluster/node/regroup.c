@@ -143,15 +143,6 @@ enum err node_regroup_spread_initial(struct node *node, uint16_t bucket)
     return bucket_write(node, &record);
 }
 
-enum err bucket_version_floor(struct node *node, uint64_t *floor_out)
-{
-    struct value value;
-    enum err err = node_get_in(
-        node, NODE_PENDING, META_RANGE, META_BUCKET, bytes_of_text(META_VERSIONS_KEY), &value);
-    *floor_out = err == OK && value.bytes.size == sizeof(uint64_t) ? load_u64(value.bytes.at) : 0;
-    return err == ERR_NOT_FOUND ? OK : err;
-}
-
 static enum err raise_floor(struct node *node, uint64_t base, bool is_restore)
 {
     uint64_t floor;
