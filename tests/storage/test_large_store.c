@@ -90,25 +90,24 @@ static uint64_t findings(void)
 
 Test(large_store, keys_in_order_fill_their_leaves_before_other_keys)
 {
-    enum { KEYS = 6000, SIZE = 100, STORED = SIZE + 30, OLD_EVERY = 150 };
+    enum { KEYS = 6000, SIZE = 100, STORED = SIZE + 30, OLD_EVERY = 150, GONE_EVERY = 750 };
     harness_open(&store, folder);
     harness_put(&store, 1, "other", text_of(0, SIZE), 0);
     for (unsigned i = 0; i < KEYS; i += OLD_EVERY)
         harness_put(&store, 0, key_of(i), text_of(i, SIZE), 0);
     harness_checkpoint(&store);
     uint64_t before = stats().used_bytes;
-    for (unsigned i = 0; i < KEYS;
-        i++) { /* every second old key is replaced, and the last deleted */
+    for (unsigned i = 0; i < KEYS; i++) { /* old keys stay, are replaced or are deleted */
         if (i % (2 * OLD_EVERY) != 0) harness_put(&store, 0, key_of(i), text_of(i, SIZE), 0);
+        if (i % GONE_EVERY == 0) harness_delete(&store, 0, key_of(i));
     }
-    harness_delete(&store, 0, key_of(KEYS - OLD_EVERY));
     harness_checkpoint(&store);
     cr_assert_lt(stats().used_bytes - before, (uint64_t)KEYS * STORED / 4 * 5);
-    cr_assert(findings() == 0 && engine_count(store.engine, 0) == KEYS - 1);
+    cr_assert(findings() == 0 && engine_count(store.engine, 0) == KEYS - KEYS / GONE_EVERY);
     for (unsigned i = 0; i < KEYS; i++) {
         struct value value;
         bool is_there = get(i, &value) == OK && bytes_equal(value.bytes, text_of(i, SIZE));
-        cr_assert_eq(is_there, i != KEYS - OLD_EVERY, "%u", i);
+        cr_assert_eq(is_there, i % GONE_EVERY != 0, "%u", i);
     }
     for (unsigned i = KEYS; i < KEYS + OLD_EVERY; i++)
         harness_put(&store, 0, key_of(i), text_of(i, SIZE), 0);
@@ -167,10 +166,11 @@ Test(large_store, the_memtable_is_compressed_after_a_checkpoint_that_slowed_writ
     start();
     put_texts(TEXTS, TEXT_SIZE);
     struct engine_stats now = {0};
-    for (unsigned i = 0; now.memtable_entries < store.memory / TEXT_SIZE; i++) {
+    for (unsigned i = 0; now.memtable_entries * TEXT_SIZE <= 2 * now.memtable_bytes; i++) {
         cr_assert_lt(i, TEXTS);
         harness_put(&store, 0, key_of(i), text_of(i, TEXT_SIZE), 0);
-        (void)engine_pace_ms(store.engine);
+        if (engine_pace_ms(store.engine) > 0) engine_checkpoint_step(store.engine);
+        cr_assert_eq(engine_poll(store.engine), OK);
         engine_stats(store.engine, &now);
     }
     unsigned scanned = 0;
