@@ -508,15 +508,15 @@ void lmdb_tree_probe(const struct lmdb_pages *pages, const struct lmdb_tree *tre
 struct bytes lmdb_tree_random_key(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
     struct bytes low, struct bytes high, struct prng *prng, const struct kv_gate *gate)
 {
-    enum { SLOTS = 160 }; /* few pages have more nodes */
-    for (struct random_descent way = {.prng = prng, .slots = SLOTS}; random_descent_begin(&way);) {
+    enum { LEAF_SLOTS = 160, BRANCH_SLOTS = 300 }; /* with the shortest keys and values */
+    for (struct random_descent way = {.prng = prng}; random_descent_begin(&way);) {
         struct spot spot = root_of(tree);
         for (unsigned level = 1, index; level < LMDB_DEPTH_MAX; level++) {
             const uint8_t *page =
                 admit(pages, gate, spot.leaf ? KV_FOR_GET : KV_BRANCH, spot.page, 1);
             if (page == NULL) return spot.low;
-            if (!random_descent_pick(
-                    &way, child_for(page, low), child_for(page, high) + 1, &index) ||
+            if (!random_descent_pick(&way, spot.leaf ? LEAF_SLOTS : BRANCH_SLOTS,
+                    child_for(page, low), child_for(page, high) + 1, &index) ||
                 !node_fits(&spot, page, index))
                 break;
             if (spot.leaf) return node_key(node_at(page, index));

@@ -960,10 +960,10 @@ void memtable_cursor_next(struct memtable_cursor *cursor)
 struct bytes memtable_random_key(const struct memtable *memtable, uint16_t range, struct bytes low,
     struct bytes high, struct prng *prng)
 {
-    for (struct random_descent way = {.prng = prng, .slots = FANOUT}; random_descent_begin(&way);) {
+    for (struct random_descent way = {.prng = prng}; random_descent_begin(&way);) {
         unsigned index;
         for (struct node *node = memtable->trees[range].root; node != NULL &&
-            random_descent_pick(&way, node_search(memtable, node, low, !node->leaf),
+            random_descent_pick(&way, FANOUT + 1, node_search(memtable, node, low, !node->leaf),
                 node_search(memtable, node, high, false) + !node->leaf, &index);
             node = children_of(node)[index]) {
             if (!node->leaf) continue;
