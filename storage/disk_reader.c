@@ -152,6 +152,12 @@ static const uint8_t *result_of(
     return NULL;
 }
 
+static void note_ended(struct disk_reader *reader)
+{
+    while (disk_reader_has_ended(reader, reader->ended + 1))
+        reader->ended++;
+}
+
 const uint8_t *disk_reader_need(
     struct disk_reader *reader, const struct kv_page *page, uint64_t now_ns, uint64_t *number_out)
 {
@@ -170,6 +176,8 @@ const uint8_t *disk_reader_need(
         now_ns - recent->seen_ns < (is_branch ? BRANCH_RECENT_NS : RECENT_NS)) {
         return page->at;
     }
+    /* reads also end between two polls, and nobody would wake a command that waits for such a one */
+    if (reader->added - reader->ended == DISK_READS_MAX) note_ended(reader);
     if (reader->added - reader->ended == DISK_READS_MAX) {
         *number_out = reader->added;
         return reader->config.ops->is_in_memory(page->at) ? page->at : NULL;
@@ -196,8 +204,7 @@ void disk_reader_poll(struct disk_reader *reader)
     if (reader->ended == reader->submitted) return;
     cached_reads_poll(&reader->cached);
     direct_reads_poll(&reader->direct);
-    while (disk_reader_has_ended(reader, reader->ended + 1))
-        reader->ended++;
+    note_ended(reader);
     ASSERT(reader->ended <= reader->submitted && reader->submitted <= reader->added);
 }
 

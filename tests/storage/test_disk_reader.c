@@ -101,3 +101,12 @@ Test(disk_reader, makes_the_caller_wait_while_its_queue_is_full)
     for (uint32_t page = 0; page < DISK_READS_MAX; page++)
         cr_assert(in_memory[page]);
 }
+
+Test(disk_reader, a_full_queue_has_room_when_its_reads_end_between_two_polls)
+{
+    for (uint32_t page = 0; page < DISK_READS_MAX; page++)
+        need(page, SECOND);
+    disk_reader_submit(&reader, 1);
+    cached_reads_poll(&reader.cached);
+    cr_assert_eq(need(DISK_READS_MAX, SECOND), DISK_READS_MAX + 1);
+}
