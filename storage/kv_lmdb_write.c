@@ -453,14 +453,17 @@ static int lift_rest_of_leaf(struct kv_write *write, uint16_t range)
     if (lifted->inserts != LIFT_AFTER || lifted->next < lifted->end) return MDB_SUCCESS;
     lifted->range = range;
     lifted->next = lifted->end = 0;
-    struct bytes high = state->tree.high;
+    struct lmdb_tree tree = state->tree;
+    struct bytes high = tree.high;
+    /* the cursor ends on the next leaf; damage there or nearby only leaves the entries in place */
+    if (high.size > 0 && look_before(write, range, &tree, high, false) != MDB_SUCCESS)
+        return MDB_SUCCESS;
     MDB_val key, stored;
     int code;
     while ((code = cursor_next(state->cursor, &key, &stored)) == MDB_SUCCESS &&
         (high.size == 0 || bytes_compare(bytes_of_val(key), high) < 0) &&
         lifted->end + LIFTED_FRONT + key.mv_size + stored.mv_size <= sizeof lifted->entries) {
-        code = look_before(write, range, &state->tree, bytes_of_val(key), true);
-        if (code != MDB_SUCCESS) return code;
+        if (look_before(write, range, &tree, bytes_of_val(key), true) != MDB_SUCCESS) break;
         uint8_t *at = lifted->entries + lifted->end;
         store_u16(at, (uint16_t)key.mv_size);
         store_u16(at + 2, (uint16_t)stored.mv_size);
