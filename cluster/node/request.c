@@ -561,7 +561,9 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
-        if (item->reruns.disk_waits > disk_waits) extend_deadline(node, item, READING_MS_MAX);
+        if (item->reruns.disk_waits > disk_waits ||
+            (awaits != 0 && awaits == node_awaits_read(node_counting_read(node))))
+            extend_deadline(node, item, READING_MS_MAX);
         return awaits != 0 && await(node, item, awaits);
     }
     node->host.stats.executed++;
