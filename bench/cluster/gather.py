@@ -159,7 +159,7 @@ def large_rows(lab: Any) -> Iterator[Any]:
         return Row("gather-large", f"{keys / 1e6:g} GB in one range: {what}", seconds(took), "", took, target, least=False, unit="s")
 
     try:
-        lab.at_node(cluster.leader().resp, "--load-only", "--keys", keys, "--value-size", 1000)
+        lab.at_node(cluster.leader().resp, "--load-only", "--keys", keys, "--value-size", 1000, "--random-values")
         kills = [fail_under_load(cluster, signal.SIGKILL) for _ in range(lab.options.failovers)]
         yield row("kill -9, median", statistics.median(kills), 0.4)
         yield row("kill -9, worst", max(kills), 1.2)
