@@ -414,6 +414,12 @@ void node_wake(struct node *node, uint64_t awaits)
     free(found.at);
 }
 
+uint64_t node_awaits_count(struct node *node)
+{
+    uint64_t read = node_counting_read(node);
+    return read != 0 ? node_awaits_read(read) : NODE_AWAITS_TURN;
+}
+
 bool node_awaited(const struct node *node, uint64_t awaits)
 {
     return table_find(&node->requests.by_awaits, awaits) != NULL;
@@ -561,8 +567,7 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
-        if (item->reruns.disk_waits > disk_waits ||
-            (awaits != 0 && awaits == node_awaits_read(node_counting_read(node))))
+        if (item->reruns.disk_waits > disk_waits || awaits == node_awaits_count(node))
             extend_deadline(node, item, READING_MS_MAX);
         return awaits != 0 && await(node, item, awaits);
     }

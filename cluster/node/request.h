@@ -117,6 +117,8 @@ void node_request_cancel(struct node *node, struct node_request *request);
 void node_remember(struct node *node, struct node_execution *execution);
 /* Executions that await this are tried again, in the order they came. */
 void node_wake(struct node *node, uint64_t awaits);
+/* What an execution awaits while node_counted() is false. Its deadline is extended meanwhile. */
+uint64_t node_awaits_count(struct node *node);
 /* There are such, woken or not. */
 bool node_awaited(const struct node *node, uint64_t awaits);
 /* A request was of a kind that only newer programs know. */

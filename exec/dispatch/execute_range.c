@@ -388,9 +388,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
         if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
     }
     if (!has_counts(node, kind, bucket)) {
-        uint64_t read = node_counting_read(node);
-        execution->awaits = read != 0 ? node_awaits_read(read) : NODE_AWAITS_TURN;
-        execution->reruns.disk_waits++;
+        execution->awaits = node_awaits_count(node);
         return false;
     }
     if (kind == FORWARD_CLEAR) return clear_range(host, bucket, reader, execution);
