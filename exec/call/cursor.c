@@ -15,7 +15,9 @@
  *   u8 CURSOR_WORD | u8 CURSOR_ASK   | u64 cursor
  *   u8 CURSOR_WORD | u8 CURSOR_PLACE | u64 cursor | the place, or nothing if the cursor is unknown */
 
-enum { CURSORS_MAX = 16384, PLACE_HEAD = 8 };
+/* A cursor that was used is needed only for a retry. Such cursors make room for each other, and so a fast scan does not
+ * push out the cursor of a slow one. */
+enum { USED_MAX = 16384, OPEN_BYTES_MAX = 16 << 20, PLACE_HEAD = 8 };
 enum { CURSOR_ASK, CURSOR_PLACE, MESSAGE_HEAD = 10 };
 enum { ASK_AGAIN_NS = 50000000, ASK_FOR_NS = 1000000000 };
 
@@ -27,38 +29,62 @@ struct cursor {
     struct table_link by_id;
     struct list_link by_use;
     uint64_t ask_ns, ask_until_ns; /* while the place is asked for: when again, and for how long */
+    bool is_shared; /* several scans have got it, so one use does not end it */
     size_t size; /* 0: the place is not known */
     uint8_t place[]; /* u16 bucket, u16 range, u32 node_bucket_switched(), key */
 };
 
+static bool is_open(const struct op_host *host, const struct cursor *cursor)
+{
+    return cursor->by_use.list == &host->cursors.open;
+}
+
+static void unlist(struct op_host *host, struct cursor *cursor)
+{
+    if (is_open(host, cursor)) host->cursors.open_bytes -= sizeof *cursor + cursor->size;
+    list_remove(&cursor->by_use);
+}
+
 static void cursor_free(struct op_host *host, struct cursor *cursor)
 {
-    table_remove(&host->cursors, &cursor->by_id);
-    list_remove(&cursor->by_use);
+    table_remove(&host->cursors.by_id, &cursor->by_id);
+    unlist(host, cursor);
     free(cursor);
-    ASSERT(host->cursors.count == host->cursors_by_use.count);
+    ASSERT(host->cursors.by_id.count == host->cursors.open.count + host->cursors.used.count);
+}
+
+/* Makes the cursor the newest of its list, and frees the oldest ones that this leaves no room for. */
+static void enlist(struct op_host *host, struct cursor *cursor, struct list *list)
+{
+    unlist(host, cursor);
+    list_append(list, &cursor->by_use);
+    if (is_open(host, cursor)) host->cursors.open_bytes += sizeof *cursor + cursor->size;
+    while (host->cursors.used.count > USED_MAX || host->cursors.open_bytes > OPEN_BYTES_MAX)
+        cursor_free(host, LIST_HEAD_OF(list, struct cursor, by_use));
+}
+
+static struct cursor *cursor_of(struct op_host *host, uint64_t id)
+{
+    return CONTAINER_OR_NULL(table_find(&host->cursors.by_id, id), struct cursor, by_id);
 }
 
 /* Finds a cursor and makes it the newest; NULL: there is none. */
 static struct cursor *cursor_use(struct op_host *host, uint64_t id)
 {
-    struct cursor *cursor = CONTAINER_OR_NULL(table_find(&host->cursors, id), struct cursor, by_id);
+    struct cursor *cursor = cursor_of(host, id);
     if (cursor == NULL) return NULL;
-    list_move_last(&host->cursors_by_use, &cursor->by_use);
+    enlist(host, cursor, cursor->is_shared ? &host->cursors.open : &host->cursors.used);
     return cursor;
 }
 
 /* Takes a cursor that is not in the table yet. False: no memory, and it is freed. */
 static bool cursor_add(struct op_host *host, struct cursor *cursor, uint64_t id)
 {
-    if (cursor == NULL || !table_insert(&host->cursors, &cursor->by_id, id)) {
+    if (cursor == NULL || !table_insert(&host->cursors.by_id, &cursor->by_id, id)) {
         free(cursor);
         return false;
     }
-    list_append(&host->cursors_by_use, &cursor->by_use);
-    if (host->cursors.count > CURSORS_MAX) {
-        cursor_free(host, LIST_HEAD_OF(&host->cursors_by_use, struct cursor, by_use));
-    }
+    enlist(host, cursor, &host->cursors.open);
     return true;
 }
 
@@ -75,14 +101,16 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
     memcpy(cursor->place + PLACE_HEAD, position->key, position->key_size);
     uint64_t hash = hash64(op_hash_seed(host), bytes_of(cursor->place, size)), id;
     uint64_t first = node_number(host->node) % NODE_MEMBERS_MAX * CURSORS_PER_NODE + 1;
-    const struct cursor *other;
+    struct cursor *other;
     do { /* the number of another place is passed over */
         id = first + hash++ % CURSORS_PER_NODE;
-        other = cursor_use(host, id);
+        other = cursor_of(host, id);
     } while (
         other != NULL && (other->size != size || memcmp(other->place, cursor->place, size) != 0));
     if (other == NULL) return cursor_add(host, cursor, id) ? id : 0;
     free(cursor);
+    other->is_shared = is_open(host, other);
+    enlist(host, other, &host->cursors.open);
     return id;
 }
 
@@ -172,10 +200,11 @@ static void cursor_told(struct op_host *host, uint16_t from, struct bytes messag
 
 static void cursors_close(struct op_host *host)
 {
-    LIST_EACH (&host->cursors_by_use, struct cursor, by_use, cursor) {
+    LIST_EACH (&host->cursors.open, struct cursor, by_use, cursor)
         cursor_free(host, cursor);
-    }
-    table_deinit(&host->cursors);
+    LIST_EACH (&host->cursors.used, struct cursor, by_use, cursor)
+        cursor_free(host, cursor);
+    table_deinit(&host->cursors.by_id);
 }
 
 struct module cursor_module = {.close = cursors_close,

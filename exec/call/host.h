@@ -89,8 +89,11 @@ struct op_host {
     struct list waiters; /* exec/call/waiter.h */
     uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */
     struct prng random; /* op_random()'s */
-    struct table cursors; /* of SCAN, by their ids, */
-    struct list cursors_by_use; /* and the one that was used longest ago first */
+    struct {
+        struct table by_id;
+        struct list open, used; /* the oldest first */
+        size_t open_bytes;
+    } cursors; /* of SCAN */
     struct encoding_limits encodings; /* for OBJECT ENCODING */
     void *spare_work; /* memory for the next work on collections */
     struct {
