@@ -4,11 +4,28 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/progress.h"
 
 void buffer_deinit(struct buffer *buffer)
 {
     free(buffer->at);
     *buffer = (struct buffer){0};
+}
+
+enum { LARGE = 16 << 20 };
+
+/* realloc() moves a block of this size without a copy, so small steps cost little and waste no budget. */
+static void *grow_large(struct buffer *buffer, size_t more)
+{
+    size_t capacity = buffer->size + (more > buffer->size / 8 ? more : buffer->size / 8);
+    uint8_t *at = realloc(buffer->at, capacity);
+    if (at == NULL) {
+        buffer->failed = true;
+        return NULL;
+    }
+    buffer->at = at;
+    buffer->capacity = capacity;
+    return at + buffer->size;
 }
 
 void *buffer_reserve(struct buffer *buffer, size_t more)
@@ -24,6 +41,8 @@ void *buffer_reserve(struct buffer *buffer, size_t more)
     /* slide before growing, if at least half of the memory is consumed already */
     if (buffer->head >= buffer->capacity / 2 && buffer->capacity - live >= more) {
         memmove(buffer->at, buffer->at + buffer->head, live);
+    } else if (live >= LARGE) {
+        return grow_large(buffer, more);
     } else {
         size_t capacity = buffer->capacity < 64 ? 64 : buffer->capacity * 2;
         if (capacity < live + more) capacity = live + more;
@@ -46,7 +65,7 @@ enum err buffer_append(struct buffer *buffer, const void *at, size_t size)
 {
     void *target = buffer_reserve(buffer, size);
     if (target == NULL && size > 0) return ERR_NOMEM;
-    if (size > 0) memcpy(target, at, size);
+    progress_copy(target, at, size);
     buffer->size += size;
     return OK;
 }

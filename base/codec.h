@@ -3,6 +3,7 @@
 
 #include "base/buffer.h"
 #include "base/check.h"
+#include "base/progress.h"
 
 /* Encodes and decodes the fields of records on disk and of messages between nodes. Numbers are little-endian and
  * unaligned. A text is a u32 size followed by the bytes. A string is a u8 size followed by a C string without
@@ -18,7 +19,7 @@ static inline void codec_put_bytes(struct buffer *out, struct bytes bytes)
 {
     if (bytes.size == 0) return;
     if (bytes.size <= out->capacity - out->size) { /* a number becomes a single store */
-        memcpy(out->at + out->size, bytes.at, bytes.size);
+        progress_copy(out->at + out->size, bytes.at, bytes.size);
         out->size += bytes.size;
     } else if (buffer_append(out, bytes.at, bytes.size) != OK) {
         out->failed = true;

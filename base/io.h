@@ -153,6 +153,9 @@ struct net {
      * who says that it did nothing with a request speaks for all of them. ERR_AGAIN: the lane's queue is full (nothing
      * was queued); ERR_NOT_FOUND: no such peer; ERR_TOO_LARGE. */
     enum err (*send)(void *ctx, uint16_t node, enum net_lane lane, struct bytes frame);
+    /* A message of so many bytes follows: a connected lane may queue it beside what it has, and its usual limit holds
+     * again once it is empty. May be NULL. */
+    void (*expect)(void *ctx, uint16_t node, enum net_lane lane, size_t size);
     /* Bytes queued and not yet taken by the transport. */
     size_t (*queued)(void *ctx, uint16_t node, enum net_lane lane);
     /* Reconnects now: somebody said that the peer is back. */

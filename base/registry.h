@@ -151,7 +151,9 @@ REGISTRY_META_KEYS(REGISTRY_KEY, REGISTRY_PREFIX)
     ONE(WIRE_HOLD, 33) /* throttles client writes, so that a replica can catch up */ \
     ONE(WIRE_PACKED, 34) /* several small messages: cluster/net/packing.h */ \
     ONE(WIRE_MOVED, 35) /* a member at a new address asks whether its data directory is current */ \
-    ONE(WIRE_MOVED_REPLY, 36)
+    ONE(WIRE_MOVED_REPLY, 36) \
+    ONE(WIRE_WORKING, 37) /* the sender is at a long command or transfer: cluster/node/keepalive.c */ \
+    ONE(WIRE_KILL, 38) /* SCRIPT KILL */
 
 enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
 

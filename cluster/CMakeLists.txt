@@ -8,11 +8,11 @@ layer(cluster_ring SOURCES ring/chord.c ring/upkeep.c ring/wire.c USES base)
 layer(cluster_raft SOURCES raft/raft.c raft/raft_log.c raft/raft_config.c raft/raft_progress.c raft/raft_read.c USES base)
 layer(cluster_replica
   SOURCES replica/host.c replica/recovery.c replica/group.c replica/group_check.c replica/health.c replica/cache.c replica/carry.c replica/entries.c replica/records.c
-    replica/pending.c replica/log.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c replica/past.c
+    replica/partial.c replica/pending.c replica/log.c replica/ticket.c replica/wire.c replica/copies.c replica/catchup.c replica/feed.c replica/past.c
     replica/outgoing.c replica/pace.c replica/moves.c replica/throttle.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
-  SOURCES node/node.c node/clock.c node/stall.c node/affinity.c
+  SOURCES node/node.c node/clock.c node/stall.c node/keepalive.c node/affinity.c
     node/node_check.c node/peer.c node/view.c node/serves.c node/expiry.c node/read_ticket.c
     node/txn.c node/txn_admit.c node/txn_commit.c node/txn_effects.c node/txn_patch.c node/txn_usage.c
     node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/regroup.c node/staging.c node/tuning.c node/use_record.c node/use_check.c node/usage.c node/request.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c

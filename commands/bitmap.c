@@ -2,11 +2,12 @@
 #include "commands/families.h"
 #include "exec/call/collections.h"
 #include "exec/call/refuse.h"
+#include "exec/call/strings.h"
 
-/* Strings as rows of bits. Bit 0 is the highest of the first byte, and behind its end a string has zeros. A change
- * stores the whole string anew, as in string.c; a command that changes no bit and no size stores nothing. */
+/* Strings as rows of bits. Bit 0 is the highest of the first byte, and behind its end a string has zeros. A command
+ * that changes no bit and no size stores nothing. */
 
-/* Offsets are those that Redis takes. Writing behind the longest string that there is here is an error of its own. */
+/* Offsets are those that Redis takes. */
 #define OFFSET_MAX INT64_C(0xffffffff)
 
 enum { BYTES_PER_STEP = 64 };
@@ -37,29 +38,38 @@ static void put_bit(uint8_t *at, uint64_t offset, bool bit)
     at[offset / 8] = (uint8_t)(bit ? at[offset / 8] | mask : at[offset / 8] & ~mask);
 }
 
+static uint8_t byte_at(const struct string *string, uint64_t index)
+{
+    uint8_t room;
+    struct bytes byte = string_read(string, index, 1, &room);
+    return byte.size > 0 ? byte.at[0] : 0;
+}
+
 static void run_getbit(struct call *call)
 {
-    struct value value;
+    struct string string;
     uint64_t offset;
     if (!offset_argument(call, call->argv[2], 0, &offset)) return;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
-    answer_integer(&call->answer, bit_at(value.bytes, offset));
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    uint8_t byte = byte_at(&string, offset / 8);
+    answer_integer(&call->answer, bit_at(bytes_of(&byte, 1), offset % 8));
 }
 
 static void run_setbit(struct call *call)
 {
-    struct value old;
+    struct string string;
     uint64_t offset;
     int64_t bit;
     if (!offset_argument(call, call->argv[2], 0, &offset)) return;
     if (!bounded_argument(call, call->argv[3], 0, 1, "bit is not an integer or out of range", &bit))
         return;
-    if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
-    bool was = bit_at(old.bytes, offset);
-    if (was != (bit == 1) || offset / 8 >= old.bytes.size) {
-        uint8_t *at = call_put_extended(call, "setbit", call->argv[1], &old, offset / 8 + 1);
-        if (at == NULL) return;
-        put_bit(at, offset, bit == 1);
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    uint8_t byte = byte_at(&string, offset / 8);
+    bool was = bit_at(bytes_of(&byte, 1), offset % 8);
+    if (was != (bit == 1) || offset / 8 >= string.size) {
+        if (!string_edit(&string, "setbit", offset / 8 + 1)) return;
+        put_bit(&byte, offset % 8, bit == 1);
+        string_write(&string, offset / 8, bytes_of(&byte, 1));
     }
     answer_integer(&call->answer, was);
 }
@@ -105,23 +115,61 @@ static bool word_begins(uint64_t offset, uint64_t end)
     return offset % 8 == 0 && end - offset >= 64;
 }
 
+/* Some of the bits of a span; `first` and `end` count from the beginning of `bytes`. */
+struct window {
+    struct bytes bytes;
+    uint64_t first, end;
+    uint8_t room[16 << 10];
+};
+
+/* Reads the bits from `offset` on. Returns how many it has. */
+static uint64_t read_window(
+    const struct string *string, uint64_t offset, uint64_t end, struct window *window)
+{
+    uint64_t left = end - offset / 8 * 8;
+    window->first = offset % 8;
+    window->end = left < 8 * sizeof window->room ? left : 8 * sizeof window->room;
+    window->bytes = string_read(string, offset / 8, (window->end + 7) / 8, window->room);
+    return window->end - window->first;
+}
+
+/* Returns the first bit from `offset` on that may be set, or `end`. */
+static uint64_t skip_hole(const struct string *string, uint64_t offset, uint64_t end)
+{
+    uint64_t next = 8 * string_skip_hole(string, offset / 8);
+    return next <= offset ? offset : next < end ? next : end;
+}
+
+static int64_t count_bits(struct bytes bitmap, uint64_t offset, uint64_t end)
+{
+    int64_t count = 0;
+    while (offset < end) {
+        if (word_begins(offset, end)) {
+            uint64_t word = load_u64(bitmap.at + offset / 8);
+            if (word != 0) count += __builtin_popcountll(word);
+            offset += 64;
+        } else {
+            count += bit_at(bitmap, offset++);
+        }
+    }
+    return count;
+}
+
 static void run_bitcount(struct call *call)
 {
     struct span span;
-    struct value value;
+    struct string string;
+    struct window window;
     uint64_t offset = 0, end = 0;
     int64_t count = 0;
     if (!parse_span(call, 2, &span)) return;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
     bool backwards = span.start < 0 && span.start > span.end;
-    if (!backwards) (void)span_bits(&span, value.bytes.size, &offset, &end);
-    while (offset < end) {
-        if (word_begins(offset, end)) {
-            count += __builtin_popcountll(load_u64(value.bytes.at + offset / 8));
-            offset += 64;
-        } else {
-            count += bit_at(value.bytes, offset++);
-        }
+    if (!backwards) (void)span_bits(&span, string.size, &offset, &end);
+    while (offset < end && !call_has_failed(call)) {
+        offset += read_window(&string, offset, end, &window);
+        count += count_bits(window.bytes, window.first, window.end);
+        offset = skip_hole(&string, offset, end);
     }
     answer_integer(&call->answer, count);
 }
@@ -138,21 +186,34 @@ static uint64_t find_bit(struct bytes bitmap, bool bit, uint64_t offset, uint64_
     return offset;
 }
 
+static uint64_t find_in_string(const struct string *string, bool bit, uint64_t offset, uint64_t end)
+{
+    struct window window;
+    for (bool found = false; offset < end && !found && !call_has_failed(string->call);) {
+        (void)read_window(string, offset, end, &window);
+        uint64_t at = find_bit(window.bytes, bit, window.first, window.end);
+        offset += at - window.first;
+        found = at < window.end;
+        if (bit && !found) offset = skip_hole(string, offset, end);
+    }
+    return offset;
+}
+
 static void run_bitpos(struct call *call)
 {
     struct span span;
-    struct value value;
+    struct string string;
     uint64_t first, end;
     int64_t bit, position = -1;
     if (!integer_argument(call, call->argv[2], &bit)) return;
     if (!bounded_argument(call, call->argv[2], 0, 1, "The bit argument must be 1 or 0.", &bit))
         return;
     if (!parse_span(call, 3, &span)) return;
-    enum err found = call_get_or_empty(call, call->argv[1], &value);
+    enum err found = string_open(call, call->argv[1], &string);
     if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND && bit == 0) position = 0;
-    if (span_bits(&span, value.bytes.size, &first, &end)) {
-        uint64_t offset = find_bit(value.bytes, bit == 1, first, end);
+    if (span_bits(&span, string.size, &first, &end)) {
+        uint64_t offset = find_in_string(&string, bit == 1, first, end);
         /* if no end is given, the zeros behind the string count */
         if (offset < end || (bit == 0 && !span.has_end)) position = (int64_t)offset;
     }
@@ -221,44 +282,51 @@ static void note_repeated(uint8_t *repeated, const uint8_t *seen, struct bytes s
 }
 
 struct sources {
-    struct bytes *at;
+    struct string *at;
     uint32_t count;
-    size_t shortest, longest;
-    uint8_t *repeated; /* for ONE: room like the result's */
+    uint64_t shortest, longest;
+    size_t slice; /* bytes that are computed at a time, and that each of these has: */
+    uint8_t *result, *read, *repeated;
 };
 
-/* No source costs more than its own size, however long the others are. */
-static void compute(enum bitop bitop, const struct sources *sources, uint8_t *result)
+/* Computes `size` bytes of the result. No source costs more than its own size, however long the others are. */
+static void compute(struct work *work, enum bitop bitop, const struct sources *sources,
+    uint64_t offset, size_t size)
 {
-    size_t size = sources->longest;
-    size_t used = bitop == BIT_AND                ? sources->shortest
+    uint8_t *result = sources->result;
+    uint64_t end = bitop == BIT_AND               ? sources->shortest
         : bitop == BIT_DIFF || bitop == BIT_ANDOR ? sources->at[0].size
-                                                  : size;
+                                                  : sources->longest;
+    size_t used = end > offset ? end - offset : 0;
     memset(result, bitop == BIT_AND ? 0xff : 0, size);
     if (bitop == BIT_ONE) memset(sources->repeated, 0, size);
     for (uint32_t i = sources->count; i-- > 0;) {
-        if (bitop == BIT_ONE) note_repeated(sources->repeated, result, sources->at[i]);
-        combine(i == 0 || bitop <= BIT_NOT ? bitop : BIT_OR, result, sources->at[i]);
+        struct bytes source = string_read(&sources->at[i], offset, size, sources->read);
+        if (!work_spend(work, 1 + source.size / BYTES_PER_STEP)) return;
+        if (bitop == BIT_ONE) note_repeated(sources->repeated, result, source);
+        combine(i == 0 || bitop <= BIT_NOT ? bitop : BIT_OR, result, source);
     }
     if (bitop == BIT_ONE) combine(BIT_DIFF1, result, bytes_of(sources->repeated, size));
-    memset(result + used, 0, size - used);
+    if (used < size) memset(result + used, 0, size - used);
 }
 
-static bool get_sources(struct call *call, enum bitop bitop, struct sources *sources)
+static bool get_sources(struct call *call, struct sources *sources)
 {
+    enum { SLICE_MAX = 1 << 20 };
     struct work *work = call_work(call);
-    *sources = (struct sources){.count = call->argc - 3, .shortest = SIZE_MAX};
+    *sources = (struct sources){.count = call->argc - 3, .shortest = UINT64_MAX};
     sources->at = work == NULL ? NULL : work_take(work, sources->count * sizeof *sources->at);
     if (sources->at == NULL) return false;
     for (uint32_t i = 0; i < sources->count; i++) {
-        struct value value;
-        if (call_get_or_empty(call, call->argv[3 + i], &value) == ERR_REPLIED) return false;
-        if (!work_spend(work, value.bytes.size / BYTES_PER_STEP)) return false;
-        sources->at[i] = value.bytes;
-        if (value.bytes.size < sources->shortest) sources->shortest = value.bytes.size;
-        if (value.bytes.size > sources->longest) sources->longest = value.bytes.size;
+        struct string *source = &sources->at[i];
+        if (string_open(call, call->argv[3 + i], source) == ERR_REPLIED) return false;
+        if (source->size < sources->shortest) sources->shortest = source->size;
+        if (source->size > sources->longest) sources->longest = source->size;
     }
-    if (bitop == BIT_ONE) sources->repeated = work_take(work, sources->longest);
+    sources->slice = sources->longest < SLICE_MAX ? sources->longest : SLICE_MAX;
+    sources->result = work_take(work, sources->slice);
+    sources->read = work_take(work, sources->slice);
+    sources->repeated = work_take(work, sources->slice);
     return work_error(work) == OK;
 }
 
@@ -267,18 +335,21 @@ static void run_bitop(struct call *call)
     enum bitop bitop;
     struct sources sources;
     struct value old;
-    struct bytes key = call->argv[2];
-    if (!parse_bitop(call, &bitop) || !get_sources(call, bitop, &sources)) return;
+    struct string target = string_new(call, call->argv[2]);
+    if (!parse_bitop(call, &bitop) || !get_sources(call, &sources)) return;
     if (sources.longest > 0) {
-        uint8_t *result = call_put_begin(call, key, sources.longest, 0);
-        if (result == NULL) return;
-        compute(bitop, &sources, result);
-        call_notify(call, NOTIFY_STRING, "set", key);
-    } else if (call_look(call, key, &old) != ERR_NOT_FOUND) {
-        if (!call_delete(call, key)) return;
-        call_notify(call, NOTIFY_GENERIC, "del", key);
+        if (!string_edit(&target, "set", sources.longest)) return;
+    } else if (call_look(call, target.key, &old) != ERR_NOT_FOUND) {
+        if (!call_delete(call, target.key)) return;
+        call_notify(call, NOTIFY_GENERIC, "del", target.key);
     }
-    answer_integer(&call->answer, (int64_t)sources.longest);
+    for (uint64_t offset = 0; offset < target.size && !call_has_failed(call);
+        offset += sources.slice) {
+        size_t size = target.size - offset < sources.slice ? target.size - offset : sources.slice;
+        compute(call_work(call), bitop, &sources, offset, size);
+        string_write(&target, offset, bytes_of(sources.result, size));
+    }
+    answer_integer(&call->answer, (int64_t)target.size);
 }
 
 /* ---- BITFIELD ---- */
@@ -370,18 +441,32 @@ static int64_t wrapped(const struct field *field, uint64_t bits)
     return (int64_t)(negative ? bits | ~all : bits & all);
 }
 
-static int64_t field_get(const struct field *field, struct bytes bitmap)
+enum { FIELD_BYTES_MAX = 9 };
+
+static struct bytes field_bytes(
+    const struct field *field, const struct string *string, uint8_t room[FIELD_BYTES_MAX])
 {
+    return string_read(string, field->offset / 8, (field->offset % 8 + field->width + 7) / 8, room);
+}
+
+static int64_t field_get(const struct field *field, const struct string *string)
+{
+    uint8_t room[FIELD_BYTES_MAX];
+    struct bytes bytes = field_bytes(field, string, room);
     uint64_t bits = 0;
     for (uint32_t i = 0; i < field->width; i++)
-        bits = bits << 1 | bit_at(bitmap, field->offset + i);
+        bits = bits << 1 | bit_at(bytes, field->offset % 8 + i);
     return wrapped(field, bits);
 }
 
-static void field_put(const struct field *field, uint8_t *at, int64_t number)
+static void field_put(const struct field *field, const struct string *string, int64_t number)
 {
+    uint8_t room[FIELD_BYTES_MAX];
+    struct bytes bytes = field_bytes(field, string, room);
+    memmove(room, bytes.at, bytes.size);
     for (uint32_t i = 0; i < field->width; i++)
-        put_bit(at, field->offset + i, ((uint64_t)number >> (field->width - 1 - i) & 1) != 0);
+        put_bit(room, field->offset % 8 + i, ((uint64_t)number >> (field->width - 1 - i) & 1) != 0);
+    string_write(string, field->offset / 8, bytes_of(room, bytes.size));
 }
 
 /* What becomes of a field that has `old`. False: it stays, because that does not fit. */
@@ -404,12 +489,12 @@ static bool field_next(const struct field *field, int64_t old, int64_t *next_out
 }
 
 /* Up to the first change all fields see the old string, so that can be found without making it. */
-static bool fields_change(const struct fields *fields, struct bytes bitmap)
+static bool fields_change(const struct fields *fields, const struct string *string)
 {
-    bool change = fields->written_size > bitmap.size;
+    bool change = fields->written_size > string->size;
     for (uint32_t i = 0; i < fields->count && !change; i++) {
         if (fields->at[i].verb == FIELD_GET) continue;
-        int64_t old = field_get(&fields->at[i], bitmap), next;
+        int64_t old = field_get(&fields->at[i], string), next;
         change = field_next(&fields->at[i], old, &next) && next != old;
     }
     return change;
@@ -418,26 +503,20 @@ static bool fields_change(const struct fields *fields, struct bytes bitmap)
 static void run_bitfield(struct call *call)
 {
     struct fields fields;
-    struct value value;
-    uint8_t *copy = NULL;
+    struct string string;
     if (!parse_fields(call, &fields)) return;
     if (fields.written_size > 0 && !command_has(call->command, COMMAND_WRITE)) {
         reply_error(call, "BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
-    struct bytes bitmap = value.bytes;
-    if (fields_change(&fields, bitmap)) {
-        copy = call_put_extended(call, "setbit", call->argv[1], &value, fields.written_size);
-        if (copy == NULL) return;
-        bitmap.at = copy;
-        if (fields.written_size > bitmap.size) bitmap.size = fields.written_size;
-    }
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    bool changes = fields_change(&fields, &string);
+    if (changes && !string_edit(&string, "setbit", fields.written_size)) return;
     answer_array(&call->answer, fields.count);
     for (const struct field *field = fields.at; field < fields.at + fields.count; field++) {
-        int64_t old = field_get(field, bitmap), next;
+        int64_t old = field_get(field, &string), next;
         if (field_next(field, old, &next)) {
-            if (copy != NULL && next != old) field_put(field, copy, next);
+            if (changes && next != old) field_put(field, &string, next);
             answer_integer(&call->answer, field->verb == FIELD_INCRBY ? next : old);
         } else {
             answer_null(&call->answer);
@@ -461,7 +540,7 @@ const struct command commands_bitmap[] = {
     {"bitfield", -2, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(READ_WRITE), run_bitfield,
         "key [GET type offset|SET type offset value|INCRBY type offset amount|OVERFLOW "
         "(WRAP|SAT|FAIL)]...",
-        "3.2.0", "O(size of the new value)",
+        "3.2.0", "O(log N) for each integer",
         "Get, set and increment integers among the bits of a string",
         .find_keys = find_bitfield_key},
     {"bitfield_ro", -2, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_bitfield,
@@ -475,6 +554,6 @@ const struct command commands_bitmap[] = {
     {"getbit", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_getbit, "key offset", "2.2.0",
         "O(1)", "Get one bit of a string"},
     {"setbit", 4, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_setbit, "key offset bit", "2.2.0",
-        "O(size of the new value)", "Set or clear one bit of a string"},
+        "O(log N)", "Set or clear one bit of a string", .kind = KIND_EDIT},
     {.name = NULL},
 };

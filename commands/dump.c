@@ -5,8 +5,9 @@
 
 /* Keys on their way to and from a Redis, in its format (types/rdb/rdb.h). */
 
-static void answer_dump(struct call *call, const struct value *value, struct buffer *payload)
+static void answer_dump(struct call *call, struct value *value, struct buffer *payload)
 {
+    if (!call_read_whole(call, call->argv[1], value)) return;
     if (value->flags == TYPE_STRING) {
         rdb_write_string(payload, value->bytes);
     } else {
@@ -98,7 +99,7 @@ static bool was_read(struct call *call, enum err err)
             "Bad data format: only strings, lists, sets, hashes, sorted sets and streams can be "
             "restored");
     } else if (err == ERR_TOO_LARGE) {
-        (void)value_fits(call, VALUE_SIZE_MAX + 1);
+        (void)value_fits(call, STRING_SIZE_MAX + 1);
     } else if (err != OK) {
         reply_error(call, "Bad data format");
     }

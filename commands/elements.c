@@ -1,3 +1,4 @@
+#define _GNU_SOURCE
 #include "commands/elements.h"
 
 #include <math.h>
@@ -5,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/progress.h"
 #include "commands/increment.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/refuse.h"
@@ -16,7 +18,7 @@
 bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most)
 {
     struct work *work = call_work(call);
-    if (most > WORK_STEPS_MAX) most = WORK_STEPS_MAX;
+    if (most > UINT32_MAX) most = UINT32_MAX; /* which is too many steps already */
     if (work == NULL || !work_spend(work, most * STEPS_TO_FIND)) return false;
     size_t slots = 2;
     while (slots < 2 * most)
@@ -202,6 +204,18 @@ void run_remove_members(struct call *call)
 
 /* ---- sorting ---- */
 
+struct sorting {
+    int (*compare)(const void *, const void *);
+    size_t comparisons;
+};
+
+static int compare_with_progress(const void *one, const void *other, void *ctx)
+{
+    struct sorting *sorting = ctx;
+    progress_count(sorting->comparisons++);
+    return sorting->compare(one, other);
+}
+
 bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
     int (*compare)(const void *, const void *))
 {
@@ -210,7 +224,7 @@ bool sort_within(struct work *work, void *items, size_t count, size_t size, size
     uint64_t rounds = (uint64_t)(64 - __builtin_clzll(count));
     if (!work_spend(work, rounds * (count / COMPARISONS_PER_STEP + bytes / BYTES_PER_STEP)))
         return false;
-    qsort(items, count, size, compare);
+    qsort_r(items, count, size, compare_with_progress, &(struct sorting){compare, 0});
     return true;
 }
 

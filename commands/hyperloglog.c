@@ -2,6 +2,7 @@
 
 #include "commands/families.h"
 #include "exec/call/collections.h"
+#include "exec/call/strings.h"
 #include "types/hll.h"
 
 /* HyperLogLogs, which are strings (types/hll.h).
@@ -48,7 +49,24 @@ static bool put_hll(
     return call_put(call, key, hll_encode(hll, old->bytes, room), old->expires_ms);
 }
 
-static void run_pfadd(struct call *call)
+static void add_in_place(struct call *call, struct string *string, uint8_t header[HLL_HEADER])
+{
+    bool changed = false;
+    for (uint32_t i = 2; i < call->argc; i++) {
+        struct hll_place place = hll_place_of(call->argv[i]);
+        uint8_t bytes[2] = {0};
+        memmove(bytes, string_read(string, place.offset, place.size, bytes).at, place.size);
+        if (!hll_raise(place, bytes)) continue;
+        if (!changed && !string_edit(string, "pfadd", 0)) return;
+        string_write(string, place.offset, bytes_of(bytes, place.size));
+        changed = true;
+    }
+    hll_outdate_count(header);
+    if (changed) string_write(string, 0, bytes_of(header, HLL_HEADER));
+    answer_integer(&call->answer, changed);
+}
+
+static void add_to_whole(struct call *call)
 {
     struct hll hll = {0};
     struct value old;
@@ -60,6 +78,22 @@ static void run_pfadd(struct call *call)
     if (changed && !put_hll(call, call->argv[1], &hll, &old)) return;
     if (changed) call_notify(call, NOTIFY_STRING, "pfadd", call->argv[1]);
     answer_integer(&call->answer, changed);
+}
+
+static void run_pfadd(struct call *call)
+{
+    enum { IN_PLACE_MAX = 64 }; /* more elements touch every page several times */
+    struct string string;
+    uint8_t header[HLL_HEADER] = {0};
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    if (string.size == HLL_DENSE_SIZE && call->argc <= IN_PLACE_MAX)
+        memmove(header, string_read(&string, 0, HLL_HEADER, header).at, HLL_HEADER);
+    struct bytes start = bytes_of(header, string.size); /* these two read only the header */
+    if (hll_is_one(start) && hll_is_dense(start)) {
+        add_in_place(call, &string, header);
+    } else {
+        add_to_whole(call);
+    }
 }
 
 static void run_pfcount(struct call *call)

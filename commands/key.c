@@ -123,7 +123,9 @@ static void show_encoding(struct call *call, const struct value *value)
 {
     enum { EMBEDDED_MAX = 44 };
     int64_t number;
-    if (value->flags != TYPE_STRING && !call_has(call, MODE_COLLECTIONS)) {
+    if (value->flags == PAGED_STRING) {
+        answer_text(&call->answer, "raw");
+    } else if (value->flags != TYPE_STRING && !call_has(call, MODE_COLLECTIONS)) {
         answer_text(&call->answer, "hashtable"); /* a set of a gossip bucket */
     } else if (value->flags != TYPE_STRING) {
         struct collection *collection = call_open_value(call, call->argv[2], value);

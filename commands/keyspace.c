@@ -1,5 +1,6 @@
 #include "exec/dispatch/keyspace.h"
 #include "commands/families.h"
+#include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
@@ -71,6 +72,7 @@ static enum err walk_in_time(
         TRY(node_walk(
             call->node, call->view, call->bucket, position, count, done_out, keys_visit, walk));
         limit -= count;
+        if (call->in_exec) (void)call_goes_on(call); /* a killed script ends behind this command */
         if (!call->in_exec && !op_in_time(call->host)) break;
     }
     return OK;

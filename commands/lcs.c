@@ -52,6 +52,7 @@ static bool get_string(struct call *call, struct bytes key, struct bytes *string
 {
     struct value value;
     enum err found = call_get_any(call, key, &value);
+    if (found == OK && !call_read_whole(call, key, &value)) return false;
     if (found == OK && value.flags != TYPE_STRING) {
         return refuse(call, "The specified keys must contain string values");
     }
@@ -87,7 +88,7 @@ static bool compute(struct call *call, struct work *work, struct lcs *lcs)
     if (lcs->first.size == 0 || lcs->second.size == 0) return true;
     lcs->words = (lcs->second.size + 63) / 64;
     uint64_t size = ((uint64_t)lcs->first.size + BYTE_VALUES) * lcs->words * sizeof *lcs->rows;
-    if (size > VALUE_SIZE_MAX) {
+    if (size > VALUE_SIZE_MAX && size > call->host->work_memory / 3) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
         return false;

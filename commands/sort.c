@@ -92,6 +92,7 @@ static bool look_up(const struct sort *sort, const struct pattern *pattern, stru
     if (value_type(value.flags) != (pattern->kind == PATTERN_FIELD ? TYPE_HASH : TYPE_STRING))
         return false;
     if (pattern->kind == PATTERN_STRING) {
+        if (!call_read_whole(sort->call, key, &value)) return false;
         *value_out = value.bytes;
         return true;
     }

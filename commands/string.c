@@ -3,10 +3,11 @@
 #include "commands/families.h"
 #include "commands/increment.h"
 #include "exec/call/refuse.h"
+#include "exec/call/strings.h"
 #include "modules/leaderless/commands.h"
 
-/* Strings. Every command that changes a value looks it up in the pending view, computes the whole new
- * value and stores that: what is logged is the result, never the operation. Values found by call_get()
+/* Strings. Every command that changes a value looks it up in the pending view, computes the new
+ * value or pages and stores that: what is logged is the result, never the operation. Values found by call_get()
  * stay where they are until the turn ends, so an old value may be copied into a new one. */
 
 static void reply_value(struct call *call, enum err found, const struct value *value)
@@ -187,6 +188,7 @@ static void run_delex(struct call *call)
         return;
     }
     int index = argument_index(call->argv[2], conditions);
+    if (!call_read_whole(call, call->argv[1], &old)) return;
     if (old.flags != TYPE_STRING) {
         (void)refuse(call, "Key should be of string type if conditions are specified");
     } else if (index < 0) {
@@ -218,7 +220,10 @@ static void run_getex(struct call *call)
     if (expires && expires_ms <= call_expiry_ms(call)) {
         if (!expire_now(call)) return;
     } else if (expires || ((request.options & SET_PERSIST) != 0 && value.expires_ms != 0)) {
-        if (!call_put(call, call->argv[1], value.bytes, expires_ms)) return;
+        struct value stored;
+        if (call_get_any(call, call->argv[1], &stored) != OK) return;
+        stored.expires_ms = expires_ms;
+        if (!call_put_value(call, call->argv[1], &stored)) return;
         call_notify(call, NOTIFY_GENERIC, expires ? "expire" : "persist", call->argv[1]);
     }
     reply_value(call, OK, &value);
@@ -236,6 +241,10 @@ static void run_mget(struct call *call)
             answer_back(&call->answer, mark);
             answer_error(
                 &call->answer, ANSWER_DAMAGED, "a stored value is damaged: it fails its checksum");
+            return;
+        }
+        if (found == OK && !call_read_whole(call, call->argv[i], &value)) {
+            call_refuse_long(call, mark); /* unless the work has an error for that place */
             return;
         }
         reply_value(
@@ -304,33 +313,35 @@ static void run_msetex(struct call *call)
     if (put_pairs(call, 2, end, request.options, expires_ms)) answer_integer(&call->answer, 1);
 }
 
+static void write_at(struct string *string, const char *event, uint64_t offset, struct bytes bytes)
+{
+    if (!string_edit(string, event, offset + bytes.size)) return;
+    string_write(string, offset, bytes);
+    answer_integer(&string->call->answer, (int64_t)string->size);
+}
+
 static void run_append(struct call *call)
 {
-    struct value old;
-    struct bytes more = call->argv[2];
-    if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
-    uint64_t size = (uint64_t)old.bytes.size + more.size;
-    uint8_t *at = call_put_extended(call, "append", call->argv[1], &old, size);
-    if (at == NULL) return;
-    if (more.size > 0) memcpy(at + old.bytes.size, more.at, more.size);
-    answer_integer(&call->answer, (int64_t)size);
+    struct string string;
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    write_at(&string, "append", string.size, call->argv[2]);
 }
 
 static void run_strlen(struct call *call)
 {
-    struct value value;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
-    answer_integer(&call->answer, (int64_t)value.bytes.size);
+    struct string string;
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    answer_integer(&call->answer, (int64_t)string.size);
 }
 
 static void run_getrange(struct call *call)
 {
-    struct value value;
+    struct string string;
     int64_t start, end;
     if (!integer_argument(call, call->argv[2], &start)) return;
     if (!integer_argument(call, call->argv[3], &end)) return;
-    if (call_get_or_empty(call, call->argv[1], &value) == ERR_REPLIED) return;
-    int64_t size = (int64_t)value.bytes.size;
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
+    int64_t size = (int64_t)string.size;
     bool none = start < 0 && end < 0 && start > end;
     if (start < 0) start = start < -size ? 0 : start + size;
     if (end < 0) end = end < -size ? 0 : end + size;
@@ -338,13 +349,14 @@ static void run_getrange(struct call *call)
     if (none || size == 0 || start > end) {
         answer_bytes(&call->answer, bytes_of("", 0));
     } else {
-        answer_bytes(&call->answer, bytes_of(value.bytes.at + start, (size_t)(end - start + 1)));
+        struct bytes range = string_read(&string, (uint64_t)start, (size_t)(end - start + 1), NULL);
+        if (range.size > 0) answer_bytes(&call->answer, range);
     }
 }
 
 static void run_setrange(struct call *call)
 {
-    struct value old;
+    struct string string;
     struct bytes patch = call->argv[3];
     int64_t offset;
     if (!integer_argument(call, call->argv[2], &offset)) return;
@@ -352,16 +364,12 @@ static void run_setrange(struct call *call)
         reply_error(call, "offset is out of range");
         return;
     }
-    if (call_get_or_empty(call, call->argv[1], &old) == ERR_REPLIED) return;
+    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
     if (patch.size == 0) {
-        answer_integer(&call->answer, (int64_t)old.bytes.size);
-        return;
+        answer_integer(&call->answer, (int64_t)string.size);
+    } else {
+        write_at(&string, "setrange", (uint64_t)offset, patch);
     }
-    uint64_t end = (uint64_t)offset + patch.size;
-    uint8_t *at = call_put_extended(call, "setrange", call->argv[1], &old, end);
-    if (at == NULL) return;
-    memcpy(at + offset, patch.at, patch.size);
-    answer_integer(&call->answer, (int64_t)(end > old.bytes.size ? end : old.bytes.size));
 }
 
 static void add_integer(struct call *call, int64_t amount)

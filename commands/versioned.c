@@ -123,7 +123,8 @@ static void run_get(struct call *call)
     struct value value = {0};
     if (!request_of(call, &request)) return;
     enum err found = call_get_any(call, request.key, &value);
-    if (found == ERR_REPLIED) return;
+    if (found == ERR_REPLIED || (found == OK && !call_read_whole(call, request.key, &value)))
+        return;
     struct collection *collection = NULL;
     if (value.flags != TYPE_STRING && call_has(call, MODE_COLLECTIONS)) {
         collection = call_open_value(call, request.key, &value);

@@ -136,7 +136,7 @@ static double aggregated(enum aggregate aggregate, double so_far, double score)
 /* Makes room for a result of up to `most` members. No more can be walked over than there are steps. */
 static bool make_room(struct combination *all, uint64_t most)
 {
-    if (most > WORK_STEPS_MAX) most = WORK_STEPS_MAX;
+    if (most > CALL_STEPS_MAX) most = CALL_STEPS_MAX;
     all->members = work_take(all->work, most * sizeof *all->members);
     return all->members != NULL;
 }

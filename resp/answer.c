@@ -48,6 +48,7 @@ static const struct {
     [ANSWER_OVER_RATE] = {.word = "QUOTA"},
     [ANSWER_READ_ONLY] = {.word = "READONLY"},
     [ANSWER_LOADING] = {.word = "LOADING"},
+    [ANSWER_BUSY] = {.word = "BUSY"},
     [ANSWER_TOO_LARGE] = {.word = "ERR", .own = "TOOLARGE"},
     [ANSWER_TOO_MANY_KEYS] = {.word = "OOM", .own = "TOOMANYKEYS"},
     [ANSWER_TOO_MANY_BUCKETS] = {.word = "ERR", .own = "TOOMANYBUCKETS"},

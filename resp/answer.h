@@ -41,6 +41,7 @@ enum answer_error {
     ANSWER_OVER_RATE, /* its user has asked too often, or has too many connections; not run */
     ANSWER_READ_ONLY, /* the bucket follows a Redis; nothing was changed */
     ANSWER_LOADING, /* the bucket is being copied from a Redis; not run */
+    ANSWER_BUSY, /* the node runs a long command; not run */
     /* Finer kinds of ANSWER_WRONG and ANSWER_NO_ROOM, which only answer_own_word() tells apart. */
     ANSWER_TOO_LARGE,
     ANSWER_TOO_MANY_KEYS, /* with one hash tag, in a directory bucket */
@@ -64,6 +65,9 @@ enum answer_error answer_error_of(struct bytes text, struct bytes *rest_out);
 #define DISCARDED_BECAUSE "Transaction discarded because of: "
 /* Returns that inner error of a whole "WORD text"; ANSWER_SOUND: there is none. */
 enum answer_error answer_discard_cause(struct bytes text);
+
+/* The lower of the two settings limits a reply. */
+#define RAISE_REPLY_LIMIT "raise client-memory and output-limit"
 
 /* An error to be answered later. */
 struct answer_failure {

@@ -6,6 +6,7 @@
 
 #include "base/codec.h"
 #include "base/decimal.h"
+#include "base/progress.h"
 
 /* The parser.
  *
@@ -256,8 +257,9 @@ static void add_to_name(struct resp_name *name, struct bytes part, bool is_last)
 static void refuse_size(struct resp_parser *parser, const char *what, uint64_t limit)
 {
     if (parser->refusal != NULL) return;
-    snprintf(parser->error, sizeof parser->error, "ERR %s is larger than the limit of %llu bytes",
-        what, (unsigned long long)limit);
+    snprintf(parser->error, sizeof parser->error,
+        "ERR %s is larger than the limit of %llu bytes; raise client-memory", what,
+        (unsigned long long)limit);
     begin_refusal(parser, parser->error);
 }
 
@@ -563,7 +565,7 @@ void resp_bulk(struct buffer *out, struct bytes value)
 {
     uint8_t *at = header(out, '$', false, value.size, value.size + 2);
     if (at == NULL) return;
-    if (value.size > 0) memcpy(at, value.at, value.size);
+    progress_copy(at, value.at, value.size);
     memcpy(at + value.size, "\r\n", 2);
     buffer_wrote(out, value.size + 2);
 }

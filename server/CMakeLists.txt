@@ -7,7 +7,7 @@ layer(server_security SOURCES security/audit.c security/audit_commands.c securit
   security/login.c security/secret.c security/secret_file.c
   USES cluster_net modules_acl server_core)
 layer(server_observe SOURCES observe/activity.c observe/activity_report.c observe/buckets.c observe/diagnosis.c
-  observe/hitters.c observe/info.c observe/metrics.c observe/report.c
+  observe/hitters.c observe/info.c observe/limit_hits.c observe/metrics.c observe/report.c
   observe/report_timeline.c observe/settings.c observe/slowlog.c observe/status.c observe/timeline.c observe/verdict.c
   observe/ignored.c observe/layout_advice.c
   USES modules_buckets modules_jobs modules_leaderless modules_lua modules_migration server_security)
@@ -26,4 +26,4 @@ file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)
 set_property(SOURCE ../web/assets.c PROPERTY OBJECT_DEPENDS "${web_files}")
 set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${PROJECT_SOURCE_DIR}/web")
-layer(server_lib SOURCES server.c turn.c shutdown.c address.c tls_ports.c reload.c peer.c peer_streams.c seeds.c rejoin.c wal_ends.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)
+layer(server_lib SOURCES server.c turn.c busy.c shutdown.c address.c tls_ports.c reload.c peer.c peer_streams.c seeds.c rejoin.c wal_ends.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "cluster/net/nng.h"
+#include "cluster/node/keepalive.h"
 
 struct peer_stream {
     struct loop_stream stream;
@@ -22,8 +23,21 @@ static void on_data(struct loop_stream *stream, struct bytes bytes)
     struct server *server = peer_stream_of(stream)->server;
     server->peer_streams.has_news = true;
     net_nng_received(peer_stream_of(stream)->link, bytes);
-    while (net_nng_is_full(&server->io.net))
-        server->peer_streams.poll(server);
+    server->op.busy.polls++;
+    while (net_nng_is_full(&server->io.net)) {
+        if (server->op.busy.is_serving) {
+            node_poll_while_busy(server->node);
+        } else {
+            server->peer_streams.poll(server);
+        }
+    }
+    server->op.busy.polls--;
+}
+
+static bool may_nest(struct loop_stream *stream)
+{
+    (void)stream;
+    return true;
 }
 
 static void on_closed(struct loop_stream *stream)
@@ -38,8 +52,11 @@ static void on_closed(struct loop_stream *stream)
 /* The stream gets a descriptor of its own, because NNG may close its one while the kernel still has a receive. */
 static void *start(void *ctx, struct link *link, int socket)
 {
-    static const struct loop_stream_ops ops = {
-        .on_data = on_data, .on_end = loop_close_stream, .on_closed = on_closed, .is_peer = true};
+    static const struct loop_stream_ops ops = {.on_data = on_data,
+        .on_end = loop_close_stream,
+        .on_closed = on_closed,
+        .is_peer = true,
+        .may_nest = may_nest};
     struct server *server = ctx;
     struct peer_stream *self = malloc(sizeof *self);
     int fd = self == NULL ? -1 : fcntl(socket, F_DUPFD_CLOEXEC, 0);

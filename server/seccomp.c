@@ -32,7 +32,8 @@ static const char allowed[] =
     "io_uring_enter io_uring_register io_uring_setup nanosleep pipe2 poll ppoll restart_syscall "
     "timerfd_create timerfd_settime wait4 waitid "
     /* threads and signals */
-    "exit exit_group prctl rseq rt_sigaction rt_sigprocmask rt_sigreturn sched_getaffinity "
+    "exit exit_group prctl rseq rt_sigaction rt_sigpending rt_sigprocmask rt_sigreturn "
+    "sched_getaffinity "
     "sched_setaffinity sched_setscheduler sched_yield set_robust_list setpriority sigaltstack "
     "signalfd4 tgkill "
     "getpriority sched_setattr "

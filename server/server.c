@@ -29,6 +29,7 @@
 #include "modules/pubsub/messages.h"
 #include "modules/restore/structure.h"
 #include "server/address.h"
+#include "server/busy.h"
 #include "server/http/http.h"
 #include "server/observe/activity.h"
 #include "server/observe/settings.h"
@@ -55,7 +56,6 @@ enum {
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
     LEAD_WITHIN_MS = 5000, /* a node alone elects itself */
     LISTEN_BACKLOG = 4096,
-    COMMAND_BYTES_MAX = 64 << 20,
 };
 
 /* ---- addresses ---- */
@@ -390,9 +390,7 @@ static void set_limits(struct server *server)
 {
     server->limits[1] = (struct resp_limits){
         .arguments_max = RESP_ARGUMENTS_MAX,
-        .bulk_max = VALUE_SIZE_MAX,
         .inline_max = RESP_INLINE_MAX,
-        .command_max = COMMAND_BYTES_MAX,
     };
     server->limits[0] = (struct resp_limits){.arguments_max = 10,
         .bulk_max = 16 << 10,
@@ -437,6 +435,7 @@ static int serve(struct server *server)
     bool has_users = node_knows_level(server->node) && server->op.users->whole;
     if (server->exposed != NULL && has_users && login_is_open(server))
         return address_refuse_exposed(server, server->exposed, server->exposed_address);
+    settings_limit_sizes(server);
     login_tick(server);
     if (audit_open(server) != OK)
         return SERVER_FAIL(EXIT_USAGE,
@@ -452,7 +451,7 @@ static int serve(struct server *server)
     server->now_ns = server->started_ns;
     print_ready(server);
     notify("READY=1\n");
-    loop_run(server->loop);
+    busy_run_loop(server);
     notify("STOPPING=1\n");
     if (!server->shutdown.leaving) return 0;
     return SERVER_FAIL(EXIT_USAGE,

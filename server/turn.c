@@ -88,11 +88,14 @@ _Noreturn static void stop_damaged(struct server *server)
 static void poll_node(struct server *server)
 {
     server->peer_streams.has_news = false;
+    server->op.busy.polls++;
     enum err err = node_poll(server->node);
     if (err == ERR_PERMISSION) stop_refused(server);
     if (err == ERR_UNREADABLE) stop_damaged(server);
     if (err != OK) stop_poisoned();
     op_turn(&server->op);
+    auth_poll(server);
+    server->op.busy.polls--;
 }
 
 static void on_wake(void *ctx)
@@ -100,7 +103,6 @@ static void on_wake(void *ctx)
     struct server *server = ctx;
     server->busy_ns = server->now_ns;
     poll_node(server);
-    auth_poll(server);
     tls_ports_poll(server);
     sessions_retry(server);
     shutdown_hand_over(server);
@@ -173,12 +175,12 @@ static void on_tick(void *ctx)
 {
     struct server *server = ctx;
     /* After a stall in this turn, timeouts wait for the next tick: the peers' replies are still in the sockets. */
-    server->tick_skipped =
-        !server->tick_skipped && server_clock_ns(server) - server->now_ns > STALL_MS * 1000000ull;
+    server->tick_skipped = !server->tick_skipped &&
+        (server->long_command.turn == server->op.turn ||
+            server_clock_ns(server) - server->now_ns > STALL_MS * 1000000ull);
     if (server->tick_skipped) return;
     if (server->io.net.ctx != NULL) net_nng_note_ready(&server->io.net);
     poll_node(server);
-    auth_poll(server);
     node_tick(server->node);
     node_idle(server->node);
     sessions_retry(server);

@@ -472,6 +472,55 @@ static void draw_move(const struct draw *draw)
     clear(key);
 }
 
+/* ---- parts of strings ---- */
+
+enum { PLACES = 1500, PLACE_BYTES = 37, STRING_MAX = PLACES * PLACE_BYTES + TEXT_MAX };
+
+/* The value MEMBERS stands for zeros. */
+static struct bytes patch_of(struct shelf_element element, char at[TEXT_MAX])
+{
+    return element.value < MEMBERS ? text_of(element.value, at)
+                                   : bytes_of(memset(at, 0, TEXT_MAX), TEXT_MAX);
+}
+
+static struct bytes string_of(const struct shelf_key *key, char at[STRING_MAX])
+{
+    size_t size = 0;
+    memset(at, 0, STRING_MAX);
+    for (size_t i = 0; i < key->elements.count; i++) {
+        size_t offset = (size_t)key->elements.at[i].member * PLACE_BYTES;
+        size_t end = offset + patch_of(key->elements.at[i], at + offset).size;
+        if (end > size) size = end;
+    }
+    return bytes_of(at, size);
+}
+
+static void draw_set_range(const struct draw *draw)
+{
+    char at[STRING_MAX];
+    struct shelf_element element = {
+        .member = (uint16_t)below(draw, below(draw, 2) == 0 ? PLACES : 60)};
+    element.value = (uint16_t)(below(draw, 4) == 0 ? MEMBERS : below(draw, MEMBERS));
+    begin(draw->command, "SETRANGE", draw->key, true);
+    say_number(draw->command, (int64_t)element.member * PLACE_BYTES);
+    resp_bulk(&draw->command->words, patch_of(element, at));
+    draw->command->word_count++;
+    draw->key->type = TYPE_STRING;
+    insert(draw->key, draw->key->elements.count, element);
+    resp_integer(&draw->command->answer, (int64_t)string_of(draw->key, at).size);
+}
+
+static void draw_get_range(const struct draw *draw)
+{
+    char at[STRING_MAX];
+    struct bytes string = string_of(draw->key, at);
+    uint32_t first = below(draw, string.size), size = 1 + below(draw, string.size - first);
+    begin(draw->command, "GETRANGE", draw->key, false);
+    say_number(draw->command, first);
+    say_number(draw->command, first + size - 1);
+    resp_bulk(&draw->command->answer, bytes_of(at + first, size));
+}
+
 /* ---- commands that a build may run ---- */
 
 static void draw_list_remove(const struct draw *draw)
@@ -591,11 +640,16 @@ static draw_fn *choose(const struct draw *draw)
     };
     struct shelf_key *key = draw->key;
     if (key->elements.count == 0) {
+        if (draw->shelf->edits_strings && below(draw, 3) == 0) return draw_set_range;
         key->type = types[below(draw, sizeof types)];
         return draw_add;
     }
     if (key->doomed) return below(draw, 2) == 0 ? draw_delete : draw_overwrite;
-    if (key->type == TYPE_STRING) return draw_delete;
+    if (key->type == TYPE_STRING) {
+        if (!draw->shelf->edits_strings || below(draw, (size_t)2 * WHOLE) == 0) return draw_delete;
+        if (below(draw, WHOLE) == 0) return below(draw, 4) == 0 ? draw_overwrite : draw_move;
+        return below(draw, 4) == 0 ? draw_get_range : draw_set_range;
+    }
     if (below(draw, WHOLE) == 0) return whole[below(draw, sizeof whole / sizeof *whole)];
     if (draw->shelf->is_bulky && key->type != TYPE_HASH && below(draw, WHOLE) == 0) {
         if (key->type == TYPE_LIST) return below(draw, 2) == 0 ? draw_list_remove : draw_sort_store;
@@ -627,7 +681,8 @@ void shelf_read(const struct shelf_key *key, struct shelf_command *command_out)
         if (key->elements.count == 0) {
             resp_null(&command_out->answer, 2);
         } else {
-            put_text(&command_out->answer, key->elements.at[0].value);
+            char at[STRING_MAX];
+            resp_bulk(&command_out->answer, string_of(key, at));
         }
     } else if (key->type == TYPE_HASH && key->doomed) {
         begin(command_out, "EXISTS", key, false);

@@ -22,7 +22,8 @@ struct shelf_element {
 
 struct shelf_key {
     char name[SHELF_KEY_BYTES];
-    uint8_t type; /* a string has one element, and an absent key none */
+    uint8_t
+        type; /* a string has an element for each write, with `member` as its place; an absent key none */
     bool doomed;
     uint8_t id
         [VALUE_ID_SIZE]; /* the client's to set; it moves with the collection, and is zeroed at its end */
@@ -33,6 +34,7 @@ struct shelf {
     uint32_t batch_max; /* elements that a command adds */
     bool
         is_bulky; /* the nodes are at LEVEL_BULK, so commands may remove or copy any number of elements */
+    bool edits_strings;
     struct shelf_key keys[SHELF_KEYS]; /* the client names them, in one range */
 };
 

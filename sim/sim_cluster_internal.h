@@ -98,6 +98,9 @@ struct machine {
     uint32_t freeze_in;
     bool freeze_evaluated;
     uint64_t freeze_ns; /* for how long */
+    /* A command has run, and its transaction is still open: the place for faults within one. */
+    void (*ran)(struct machine *machine, const struct call *call);
+    bool dies; /* at the end of this turn, having sent part of a transaction */
     bool frozen; /* within a turn: its stack is below the one that goes on */
     bool excused; /* an error may come from what was injected */
     bool tainted; /* its data is damaged or lost: until the cluster is whole again */
@@ -144,6 +147,8 @@ struct scenario {
         spans; /* transactions use keys of any ranges, so their bucket gathers itself in every run */
     bool gathered; /* the databases begin gathered in every run */
     bool grows; /* the first machine serves alone for a while, and no operator regroups */
+    bool long_commands; /* some writes keep their machine busy for seconds */
+    bool large; /* transactions take many entries, and collectors edit strings in pages */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 

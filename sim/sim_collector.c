@@ -101,6 +101,7 @@ struct collectors *collectors_new(struct sim_cluster *cluster)
             .which = i,
             .machine = i % cluster->member_count,
             .range = (uint16_t)(1 + prng_below(&all->prng, cluster->ranges)),
+            .shelf.edits_strings = cluster->nemesis.scenario.large,
             .shelf.batch_max = batches[i]};
         unsigned tag = find_tag(cluster, collector->range, 0);
         snprintf(collector->guard, SHELF_KEY_BYTES, "guard{%u}", tag);

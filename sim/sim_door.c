@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/node/keepalive.h"
 #include "commands/families.h"
 #include "sim/sim_cluster_internal.h"
 
@@ -68,6 +69,12 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
         command_keys(call->command, call->argc, call->argv, &keys))
         expiry_evaluated(machine->cluster->expiry, machine, key_list_at(&keys, 0),
             (call->command->flags & COMMAND_WRITE) != 0);
+    machine->ran(machine, call);
+}
+
+static void on_busy(void *ctx)
+{
+    node_poll_while_busy(((struct machine *)ctx)->node);
 }
 
 static void on_refused(void *ctx, const struct op_client *client, const struct command *command,
@@ -108,8 +115,10 @@ void door_open(struct machine *machine)
         .clock = jobs ? &machine->work : &machine->io.clock,
         .processor_ns = on_processor,
         .turn_ns = on_turn,
-        .script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS,
+        .script_timeout_ms = 400,
         .script_memory = 1 << 20,
+        .plain_string_max = machine->cluster->nemesis.scenario.large ? 100 : 0,
+        .busy.serve = on_busy,
         .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
         .regroup_slice = regroup_slice(machine),
         .slice_steps = 64u << machine->io.seed / 12 % 6,

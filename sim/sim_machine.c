@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/thread.h"
 #include "cluster/node/level.h"
+#include "exec/call/busy.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/users.h"
 #include "sim/sim_cluster_internal.h"
@@ -196,6 +197,16 @@ static size_t memory_of(const struct sim_cluster *cluster)
     return MEMORY + (has_both ? STAGED_TALLY : 0);
 }
 
+static void on_ran(struct machine *machine, const struct call *call);
+
+/* In a quarter of all runs, nearly every transaction with several effects takes several entries. */
+static size_t entry_bytes_of(const struct machine *machine)
+{
+    const struct sim_cluster *cluster = machine->cluster;
+    bool splits = cluster->nemesis.scenario.large || cluster->options->seed % 4 == 3;
+    return splits ? 64u << machine->io.seed % 5 : 0;
+}
+
 /* A reply that causes several requests multiplies until the queues are full. */
 static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
@@ -237,6 +248,8 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .slot_size = cluster->collectors != NULL || cluster->watchers != NULL ? COLLECTING_SLOT_SIZE
                                                                               : SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
+        .entry_bytes = entry_bytes_of(machine),
+        .txn_bytes_max = cluster->nemesis.scenario.large ? LOG_BYTES : 0,
         .compression = true,
         .create = !machine->made,
         .joined = !machine->founder,
@@ -251,6 +264,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
     };
     op_configure_node(&machine->op, &config);
     machine->told = config.told;
+    machine->ran = on_ran;
     config.told = on_told;
     memcpy(config.cluster_id, machine->cluster_id, sizeof config.cluster_id);
     memcpy(config.store_id, machine->store_id, sizeof config.store_id);
@@ -585,17 +599,10 @@ static void pass(void *ctx)
 
 /* The world goes on within this call, so whoever freezes last wakes first. It does so in another thread, while this one
  * waits: what the frozen process keeps in variables of its thread must not be another's. */
-void machine_may_freeze(struct machine *machine, bool evaluated)
+static void stand_still(struct machine *machine, uint64_t wake_ns)
 {
     struct sim_cluster *cluster = machine->cluster;
-    if (!machine->in_turn || machine->freeze_in == 0 || !cluster->chaos) return;
-    if (machine->freeze_evaluated != evaluated || --machine->freeze_in > 0) return;
-    uint64_t outer_ns = cluster->wake_ns, wake_ns = cluster->now_ns + machine->freeze_ns;
-    if (outer_ns != 0 && wake_ns > outer_ns) wake_ns = outer_ns;
-    if (wake_ns <= cluster->now_ns) return;
-    cluster->result->faults[SIM_FAULT_FREEZE_INSIDE]++;
-    sim_cluster_note(cluster, "m%u freezes for %.1f s within a turn", machine->index,
-        (double)(wake_ns - cluster->now_ns) / 1e9);
+    uint64_t outer_ns = cluster->wake_ns;
     machine->frozen = true;
     machine_pause(machine, wake_ns - cluster->now_ns);
     cluster->wake_ns = wake_ns;
@@ -610,7 +617,67 @@ void machine_may_freeze(struct machine *machine, bool evaluated)
     machine->paused_until_ns = 0;
     machine->woke_ns = cluster->now_ns;
     catch_up_with_time(machine);
+}
+
+void machine_may_freeze(struct machine *machine, bool evaluated)
+{
+    struct sim_cluster *cluster = machine->cluster;
+    if (!machine->in_turn || machine->freeze_in == 0 || !cluster->chaos) return;
+    if (machine->freeze_evaluated != evaluated || --machine->freeze_in > 0) return;
+    uint64_t outer_ns = cluster->wake_ns, wake_ns = cluster->now_ns + machine->freeze_ns;
+    if (outer_ns != 0 && wake_ns > outer_ns) wake_ns = outer_ns;
+    if (wake_ns <= cluster->now_ns) return;
+    cluster->result->faults[SIM_FAULT_FREEZE_INSIDE]++;
+    sim_cluster_note(cluster, "m%u freezes for %.1f s within a turn", machine->index,
+        (double)(wake_ns - cluster->now_ns) / 1e9);
+    stand_still(machine, wake_ns);
     sim_cluster_note(cluster, "m%u wakes", machine->index);
+}
+
+/* Without other faults, nobody may have stood for election in a range that the busy machine leads. */
+static void check_still_leads(const struct machine *machine, uint16_t range)
+{
+    struct sim_cluster *cluster = machine->cluster;
+    for (unsigned i = 0; i < cluster->machine_count; i++) {
+        struct node *other = cluster->machines[i].node;
+        if (other == NULL || other == machine->node || !node_serves(other, range)) continue;
+        sim_cluster_violation(
+            cluster, "m%u has lost range %u while it was busy", machine->index, range);
+    }
+}
+
+static void may_stay_busy(struct machine *machine, const struct call *call)
+{
+    enum { ONE_IN = 400, STEP_MS = 30, STEPS_MAX = 150 };
+    struct sim_cluster *cluster = machine->cluster;
+    if (!cluster->nemesis.scenario.long_commands || !machine->in_turn || cluster->wake_ns != 0 ||
+        !command_has(call->command, COMMAND_WRITE) || node_level(machine->node) < LEVEL_LARGE ||
+        !prng_chance(&cluster->prng, 1, ONE_IN))
+        return;
+    sim_cluster_note(cluster, "m%u is busy with %s", machine->index, call->command->name);
+    for (uint64_t left = prng_below(&cluster->prng, STEPS_MAX); left > 0 && cluster->chaos;
+        left--) {
+        stand_still(machine, cluster->now_ns + STEP_MS * MILLISECOND);
+        (void)call_goes_on(call); /* nobody kills it */
+    }
+    if (cluster->nemesis.scenario.planned && call->range != 0)
+        check_still_leads(machine, call->range);
+    sim_cluster_note(cluster, "m%u is no longer busy", machine->index);
+}
+
+static void on_ran(struct machine *machine, const struct call *call)
+{
+    enum { EFFECTS_LEAST = 3, ONE_IN = 80 };
+    struct sim_cluster *cluster = machine->cluster;
+    const struct scenario *scenario = &cluster->nemesis.scenario;
+    size_t effects = node_txn_effects(call->node);
+    may_stay_busy(machine, call);
+    if (effects < EFFECTS_LEAST || entry_bytes_of(machine) == 0 || scenario->planned ||
+        scenario->rates[SIM_FAULT_POWER] == 0 || !cluster->chaos || !machine->in_turn ||
+        machine->state != MACHINE_RUNNING || !prng_chance(&cluster->prng, 1, ONE_IN))
+        return;
+    machine->dies = true;
+    sim_net_mute_after(cluster->net, machine->index, 1 + prng_below(&cluster->prng, effects / 2));
 }
 
 /* ---- turns ---- */
@@ -662,10 +729,13 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     struct node *node = machine->node;
     machine->op.turn++;
     machine->told_in_turn = 0;
+    machine->dies = false;
     door_sweep(machine);
     node_turn_begin(node);
     workload_arrive(machine);
+    machine->op.busy.polls++;
     enum err err = node_poll(node);
+    machine->op.busy.polls--;
     if (err == ERR_PERMISSION && machine->removal_asked) {
         sim_cluster_note(machine->cluster, "m%u was removed and is told so", machine->index);
         machine->removing = machine->removed = machine->removal_asked = false;
@@ -702,6 +772,8 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     if (tick && prng_chance(prng, 1, 8)) node_idle(node);
     if (sim_disk_is_cut(machine->disk)) {
         node_failed(machine);
+    } else if (machine->dies) {
+        machine_crash(machine, prng_chance(prng, 1, 2), prng_below(prng, 2000 * MILLISECOND));
     } else {
         workload_turn_end(machine);
         backups_turn_end(machine);

@@ -116,7 +116,7 @@ static const struct option_spec flags[] = {
         "slow, expiry, ranges, keyspace, backup, continuous, restore, own, jobs, scripts, quorum, "
         "voters, "
         "doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, collections, "
-        "transactions, regroup, order, growth, replicas, quorum-replicas, "
+        "transactions, regroup, order, growth, replicas, quorum-replicas, large, busy, "
         "streams, pubsub, eviction, users or mending; "
         "with one node "
         "calm, crash, cache, torn, eio, full, "

@@ -541,7 +541,9 @@ static bool has_block(const struct machine *machine, uint16_t group, uint16_t fi
 {
     uint8_t from[2];
     struct engine *engine = node_engine(machine->node);
-    store_u16_be(from, first);
+    /* the common clients keep their strings, which may be in pages */
+    bool is_parts = first == NODE_PART_BUCKETS || first == stored_flip(NODE_PART_BUCKETS);
+    store_u16_be(from, (uint16_t)(first + (is_parts ? 2 : 0)));
     *out = 0;
     /* damage is monitor_compare()'s to judge */
     (void)!engine_scan(engine, group, bytes_of(from, sizeof from), false, note_bucket, out);

@@ -82,6 +82,7 @@ struct machine {
     bool running, listening;
     uint64_t boot;
     uint64_t sequence; /* of the last frame sent */
+    uint64_t last_sequence; /* that leaves this process */
     struct net_identity self;
     void *receiver;
     void (*on_frame)(
@@ -408,7 +409,7 @@ static enum err table_send(void *ctx, uint16_t node, enum net_lane which, struct
 {
     struct machine *machine = ctx;
     struct sim_net *net = machine->net;
-    if (!machine->running) return OK;
+    if (!machine->running || machine->sequence >= machine->last_sequence) return OK;
     if (bytes.size > NET_FRAME_MAX) return ERR_TOO_LARGE;
     struct peer *peer = find_peer(machine, node);
     if (peer == NULL) return ERR_NOT_FOUND;
@@ -635,9 +636,15 @@ void sim_net_up(struct sim_net *net, unsigned machine, uint64_t boot)
     starting->running = true;
     starting->listening = false;
     starting->boot = boot;
+    starting->last_sequence = UINT64_MAX;
     starting->event_count = 0;
     starting->sender_count = 0;
     memset(starting->incarnations, 0, sizeof starting->incarnations);
+}
+
+void sim_net_mute_after(struct sim_net *net, unsigned machine, uint64_t frames)
+{
+    net->machines[machine].last_sequence = net->machines[machine].sequence + frames;
 }
 
 void sim_net_down(struct sim_net *net, unsigned machine, bool silent)

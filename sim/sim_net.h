@@ -52,6 +52,8 @@ void sim_net_address(unsigned machine, char *at);
 void sim_net_up(struct sim_net *net, unsigned machine, uint64_t boot);
 /* ... and ends; silent: without a word to its peers (power cut). */
 void sim_net_down(struct sim_net *net, unsigned machine, bool silent);
+/* The process will die in this turn: only so many more frames leave it. */
+void sim_net_mute_after(struct sim_net *net, unsigned machine, uint64_t frames);
 /* Sets the time: frames that are due by then have arrived. */
 void sim_net_run_until(struct sim_net *net, uint64_t now_ns);
 /* When a poll() of the machine has something to do; UINT64_MAX: nothing in sight. */

@@ -473,6 +473,13 @@ static const struct scenario scenarios[] = {
         .expiry = true,
         .quorum = true,
         .rates = {MIXED_RATES, [SIM_FAULT_REPLICAS] = 4000}},
+    {.name = "large",
+        .regrouped = COLLECTORS,
+        .collectors = true,
+        .large = true,
+        .long_commands = true,
+        .rates = {MIXED_RATES}},
+    {.name = "busy", .planned = true, .long_commands = true},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };

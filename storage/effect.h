@@ -60,7 +60,9 @@ enum {
     TYPE_STREAM,
     TYPE_COUNT
 };
-enum { VALUE_LARGE = 0x80, VALUE_ID_SIZE = 18 };
+enum { VALUE_LARGE = 0x80, VALUE_ID_SIZE = 18, PAGED_STRING = TYPE_STRING | VALUE_LARGE };
+/* Of a string or element as clients see it. One of more than VALUE_SIZE_MAX bytes is stored under several keys. */
+enum { STRING_SIZE_MAX = 512 << 20 };
 /* The flags of a value that a patch could not produce on this node. Readers get ERR_CORRUPT instead. */
 enum { VALUE_LOST = 0x7f };
 
@@ -72,6 +74,18 @@ static inline uint8_t value_type(uint8_t flags)
 static inline bool type_is_collection(uint8_t type)
 {
     return type == TYPE_SET || (type >= TYPE_HASH && type <= TYPE_STREAM);
+}
+
+/* collection_open() takes a value with these flags: that of a collection, or of a string in pages. */
+static inline bool value_is_collection(uint8_t flags)
+{
+    return flags == PAGED_STRING || type_is_collection(value_type(flags));
+}
+
+/* The type in a listing or a change, which has a value only for TYPE_STRING. */
+static inline uint8_t value_shown_type(uint8_t flags)
+{
+    return flags == PAGED_STRING ? flags : value_type(flags);
 }
 
 /* The word for the type of a value with these flags, as Redis has it. */

@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/prefetch.h"
+#include "base/progress.h"
 #include "storage/engine_internal.h"
 
 /* Two layers in memory over the bottom store. `active` takes what is applied; when it is big enough it
@@ -440,6 +441,15 @@ enum err engine_admit(struct engine *engine, size_t size)
     return admit(engine, size, false);
 }
 
+bool engine_reserve_large(struct engine *engine, size_t size)
+{
+    const struct kv_ops *ops = engine->config.kv;
+    uint64_t of_log = size + 4 * (uint64_t)wal_record_size_max(engine->wal);
+    if (ops->available != NULL && ops->available(engine->kv) < growth_with(engine, size) + of_log)
+        return false;
+    return admit_growth(engine, size) != ERR_FULL;
+}
+
 enum err engine_admit_removal(struct engine *engine, size_t size)
 {
     return admit(engine, size, true);
@@ -656,7 +666,8 @@ static enum err apply_patches(struct engine *engine, const struct effect *effect
     struct bytes rest = effect->value;
     struct patch patch;
     enum err err;
-    while ((err = patch_next(&rest, &patch)) == OK) {
+    for (size_t count = 0; (err = patch_next(&rest, &patch)) == OK; count++) {
+        progress_count(count);
         struct effect put = {.kind = EFFECT_PUT,
             .range = effect->range,
             .bucket = effect->bucket,
@@ -705,6 +716,7 @@ enum err engine_apply_entry(
             engine_prefetch_effects(engine, effects);
             engine_prefetch(engine);
         }
+        progress_count(count);
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
         err = (effect.kind == EFFECT_PATCH ? apply_patches : apply_effect)(engine, &effect, index);
         if (err != OK) break;

@@ -110,6 +110,9 @@ lsn_t engine_checkpointed(const struct engine *engine);
 enum err engine_admit(struct engine *engine, size_t size) MUST_CHECK;
 /* The same for a write that only removes keys: it is allowed on a full disk, so that room can be made there. */
 enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
+/* For a transaction of several WAL records: begins to reserve its space in the store, and does not wait for that.
+ * False: the disk cannot hold it in both the store and the WAL. */
+bool engine_reserve_large(struct engine *engine, size_t size);
 /* Writes get ERR_AGAIN until the running checkpoint ends. */
 bool engine_awaits_checkpoint(const struct engine *engine);
 /* Writes have got ERR_AGAIN for ten seconds without a break. */

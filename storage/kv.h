@@ -230,6 +230,8 @@ struct kv_ops {
      * growth(): the bytes to reserve for `entries` entries of `bytes` bytes in all. That is the worst case, unless the
      * disk has far more free space than that. Any thread, cheap. */
     uint64_t (*growth)(const struct kv *kv, uint64_t entries, uint64_t bytes);
+    /* Free and reserved bytes of the disk. May be NULL. */
+    uint64_t (*available)(const struct kv *kv);
     /* Reserves disk space until the store can grow by `wanted` bytes. Returns the bytes by which it certainly can:
      * fewer if the disk has no more. Any thread. Both are NULL if space does not matter. */
     uint64_t (*reserve)(struct kv *kv, uint64_t wanted);

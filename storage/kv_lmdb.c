@@ -1048,6 +1048,7 @@ const struct kv_ops kv_lmdb = {
     .abort = lmdb_abort,
     .stats = lmdb_stats,
     .growth = lmdb_growth,
+    .available = lmdb_available,
     .reserve = lmdb_reserve,
     .give_back = lmdb_give_back,
     .is_condemned = lmdb_is_condemned,

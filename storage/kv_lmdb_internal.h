@@ -305,6 +305,7 @@ uint64_t lmdb_disk_free(const struct kv *kv);
  * only error is ERR_FULL: LMDB reports all others itself. */
 enum err lmdb_allocate_lock_file(const struct kv *kv) MUST_CHECK;
 /* kv_ops of the same names, in kv_lmdb_space.c */
+uint64_t lmdb_available(const struct kv *kv);
 uint64_t lmdb_growth(const struct kv *kv, uint64_t entries, uint64_t bytes);
 uint64_t lmdb_reserve(struct kv *kv, uint64_t wanted);
 enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t *given_out);

@@ -311,6 +311,11 @@ uint64_t lmdb_growth(const struct kv *kv, uint64_t entries, uint64_t bytes)
     return 2 * bytes + splits + size / LISTED + COPIES;
 }
 
+uint64_t lmdb_available(const struct kv *kv)
+{
+    return lmdb_disk_free(kv) + atomic_load_explicit(&kv->ahead, memory_order_relaxed);
+}
+
 /* Free pages that can lose their blocks: found when they are first needed, and gone through from the last one on, since
  * LMDB takes those in front. */
 struct spare {

@@ -106,14 +106,38 @@ static uint64_t murmur(struct bytes bytes)
     return hash ^ hash >> 47;
 }
 
+static uint8_t rank_of(uint64_t hash)
+{
+    return (uint8_t)(__builtin_ctzll(hash >> INDEX_BITS | UINT64_C(1) << (RANK_MAX - 1)) + 1);
+}
+
 bool hll_add(struct hll *hll, struct bytes element)
 {
     uint64_t hash = murmur(element);
     uint8_t *place = &hll->registers[hash % HLL_REGISTERS];
-    int rank = __builtin_ctzll(hash >> INDEX_BITS | UINT64_C(1) << (RANK_MAX - 1)) + 1;
-    if (rank <= *place) return false;
-    *place = (uint8_t)rank;
+    if (rank_of(hash) <= *place) return false;
+    *place = rank_of(hash);
     return true;
+}
+
+struct hll_place hll_place_of(struct bytes element)
+{
+    uint64_t hash = murmur(element);
+    uint32_t bit = (uint32_t)(hash % HLL_REGISTERS) * 6;
+    return (struct hll_place){HLL_HEADER + bit / 8, bit % 8 > 2 ? 2 : 1, bit % 8, rank_of(hash)};
+}
+
+bool hll_raise(struct hll_place place, uint8_t at[2])
+{
+    int bits = load_u16(at), old = bits >> place.shift & 63;
+    if (place.rank <= old) return false;
+    store_u16(at, (uint16_t)(bits + ((place.rank - old) << place.shift)));
+    return true;
+}
+
+void hll_outdate_count(uint8_t *string)
+{
+    store_u64(string + CACHE_AT, load_u64(string + CACHE_AT) | STALE);
 }
 
 /* ---- counting: algorithm 6 of Ertl's paper, whose order of operations decides how the result is rounded ---- */
@@ -214,6 +238,6 @@ struct bytes hll_encode(const struct hll *hll, struct bytes old, uint8_t room[HL
     if (size == 0) encode_dense(hll, room + HLL_HEADER);
     memcpy(room, old.size > 0 ? old.at : fresh, HLL_HEADER);
     room[ENCODING_AT] = size == 0 ? DENSE : SPARSE;
-    store_u64(room + CACHE_AT, load_u64(room + CACHE_AT) | STALE);
+    hll_outdate_count(room);
     return bytes_of(room, size == 0 ? HLL_DENSE_SIZE : size);
 }

@@ -38,6 +38,15 @@ void hll_cache_count(uint8_t *string, int64_t count);
 enum err hll_merge(struct hll *hll, struct bytes string) MUST_CHECK;
 /* True: a register has changed. */
 bool hll_add(struct hll *hll, struct bytes element);
+/* For adding to a dense string in place: the bytes that have the element's register, and its value. */
+struct hll_place {
+    uint32_t offset, size; /* one or two bytes */
+    uint8_t shift, rank;
+};
+struct hll_place hll_place_of(struct bytes element);
+/* Changes these bytes. True: the register was lower, and the header needs hll_outdate_count(). */
+bool hll_raise(struct hll_place place, uint8_t at[2]);
+void hll_outdate_count(uint8_t *string);
 int64_t hll_count(const struct hll *hll);
 /* Writes its string, whose cached count is stale. `old` is the one that it replaces, or has no bytes. */
 struct bytes hll_encode(const struct hll *hll, struct bytes old, uint8_t room[HLL_DENSE_SIZE]);

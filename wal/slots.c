@@ -257,10 +257,16 @@ void slot_made(struct wal *wal, struct slot *slot, enum err err)
     wal->retry_ns = wal_now_ns(wal) + RETRY_NS;
 }
 
+void wal_allow_overdraft(struct wal *wal, bool allowed)
+{
+    wal->may_overdraw = allowed;
+    wal->has_overdrawn |= allowed;
+}
+
 static bool slot_wanted(const struct wal *wal)
 {
     uint64_t bytes = counter_get(&wal->bytes) + wal->config.slot_size;
-    if (wal->small || bytes > wal->config.bytes_max) return false;
+    if (wal->small || (bytes > wal->config.bytes_max && !wal->may_overdraw)) return false;
     return slots_full_size(wal, &wal->spare) < wal->config.spare_slots;
 }
 
@@ -288,12 +294,14 @@ static void recycle(struct wal *wal)
         if (slot->next->base > counter_get(&wal->durable)) break;
         (void)slot_list_pop(&wal->used);
         any = true;
-        if (slot_size_is_made(&wal->config, slot->size)) {
+        bool is_excess = wal->has_overdrawn && counter_get(&wal->bytes) > wal->config.bytes_max;
+        if (slot_size_is_made(&wal->config, slot->size) && !is_excess) {
             memset(slot->marks, 0, sizeof slot->marks);
             slot_list_push(&wal->spare, slot);
             continue;
         }
-        slot_remove(wal, slot); /* the size was changed by configuration */
+        slot_remove(wal, slot); /* or the size was changed by configuration */
+        slots_changed(wal);
     }
     if (any) {
         slots_changed(wal);

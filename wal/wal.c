@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "base/hash.h"
 #include "base/logger.h"
+#include "base/progress.h"
 #include "wal/wal_internal.h"
 
 /* The log as its owner sees it: append, flush, durable, trim.
@@ -320,6 +321,7 @@ static void mark_flushed(struct wal *wal)
 {
     wal->flushed = wal->next - 1;
     for (struct chunk *chunk = wal->unsent; chunk != NULL; chunk = chunk->next) {
+        if (chunk->next != NULL) progress_report();
         chunk_sum(chunk);
     }
 }

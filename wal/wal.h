@@ -124,6 +124,8 @@ enum err wal_admit_now(struct wal *wal, size_t size) MUST_CHECK;
 bool wal_needs_full_slot(const struct wal *wal, size_t size);
 /* There is no spare slot, and the disk has no room for another: a write must wait until a slot becomes free. */
 bool wal_is_starved(const struct wal *wal);
+/* While it is allowed, the WAL may grow beyond bytes_max. It shrinks again as it is trimmed. */
+void wal_allow_overdraft(struct wal *wal, bool allowed);
 /* Largest payload of one record: about half a slot. */
 size_t wal_record_size_max(const struct wal *wal);
 /* Up to this size, small records may be logged as one: it fits any slot, and wastes little at a slot's end. */

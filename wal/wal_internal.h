@@ -176,6 +176,8 @@ struct wal {
     uint64_t sequence; /* newest ever seen */
     uint32_t previous_crc; /* of the last batch placed in the current segment */
     struct wal_plan plan;
+    bool may_overdraw; /* wal_allow_overdraft() */
+    bool has_overdrawn;
     bool small; /* all slots are small ones, and no full-size slot is wanted yet */
     struct recovered recovered; /* what the first segment of this run records of the one before */
     bool starting; /* that segment is not there yet */

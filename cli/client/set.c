@@ -88,7 +88,7 @@ static void take_value(const struct command_line *line, struct buffer *value)
     const struct keys_input *input = line->values;
     const char *word = line->words[1];
     struct buffer text = {0};
-    size_t most = (size_t)(input->hex ? 4 : 1) * VALUE_SIZE_MAX; /* digits, and blanks between */
+    size_t most = (size_t)(input->hex ? 4 : 1) * STRING_SIZE_MAX; /* digits, and blanks between */
     if (word != NULL && input->file != NULL)
         subcommand_refuse(line, "give either VALUE or --file, not both");
     const char *file = input->file;
@@ -109,9 +109,9 @@ static void take_value(const struct command_line *line, struct buffer *value)
     } else {
         subcommand_refuse(line, "the value is not hex; with --hex write two digits a byte");
     }
-    if (large || value->size > VALUE_SIZE_MAX) {
+    if (large || value->size > STRING_SIZE_MAX) {
         subcommand_refuse(line, "the value is over the limit of %d MiB; store it in pieces",
-            VALUE_SIZE_MAX >> 20);
+            STRING_SIZE_MAX >> 20);
     }
     /* an empty one has an address, too */
     if (value->failed || buffer_reserve(value, 1) == NULL)

@@ -18,7 +18,7 @@
  * answer, a second connection (tls/remote.h) finds out whether TLS is the reason. It only finds the words: what is
  * trusted is decided in the transfer itself. */
 
-enum { ANSWER_MAX = 64 << 20 };
+enum { ANSWER_MAX = 1 << 30 };
 
 struct transfer {
     struct client_request *request;

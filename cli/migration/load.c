@@ -181,6 +181,7 @@ enum err load_rdb(struct loader *loader, struct rdb_input *input)
     loader->began_ms = cli_wall_ms();
     loader->stream_database = 0;
     if ((loader->bins = calloc(1, sizeof *loader->bins)) == NULL) return ERR_NOMEM;
+    input->value_max = load_value_max(loader);
     enum err err = rdb_read_file(input, take_item, loader, detail);
     if (err == OK && !send_bins(loader, 0)) err = ERR_CLOSED;
     for (size_t i = 0; i < MAP_SLOTS && loader->bins->memory > 0; i++)

@@ -94,8 +94,19 @@ bool count_result(struct loader *loader);
 
 /* ---- skip.c ---- */
 
-enum { REPLAYED_MAX = 32 << 20 };
-#define TOO_LARGE_TEXT "has an argument of over 16 MiB, or 32 MiB in all"
+#define TOO_LARGE_TEXT "is larger than the cluster's client-memory allows"
+
+/* Bytes of one value; without a cluster, the most that any takes. */
+static inline uint32_t load_value_max(const struct loader *loader)
+{
+    return loader->target != NULL ? (uint32_t)loader->target->value_max : STRING_SIZE_MAX;
+}
+
+/* Bytes of all arguments of one command. */
+static inline uint64_t load_command_max(const struct loader *loader)
+{
+    return (uint64_t)load_value_max(loader) + VALUE_SIZE_MAX;
+}
 
 /* A command of the source. */
 struct write {

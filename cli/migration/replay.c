@@ -5,7 +5,7 @@
  * A transaction that may be too large for the cluster becomes several units. Each still runs exactly once: a replay
  * that resumes between them takes the rest as single commands. */
 
-enum { SKIPPED_MAX = 1 << 30, UNIT_BYTES = 4 << 20, UNIT_WORDS = 40000, REMARK_MAX = 1024 };
+enum { SKIPPED_MAX = 1 << 30, REMARK_MAX = 1024 };
 
 void replay_begin(struct replay *replay, struct stream_mark mark)
 {
@@ -131,9 +131,9 @@ static enum err parse(
     /* to skip the keys of a large command, all of it must be read */
     bool reads_all = replay->loader->skips || replay->loader->lists;
     const struct resp_limits limits = {.arguments_max = RESP_ARGUMENTS_MAX,
-        .bulk_max = reads_all ? RESP_ANNOUNCED_MAX : VALUE_SIZE_MAX,
+        .bulk_max = reads_all ? RESP_ANNOUNCED_MAX : load_value_max(replay->loader),
         .inline_max = RESP_INLINE_MAX,
-        .command_max = reads_all ? SKIPPED_MAX : REPLAYED_MAX};
+        .command_max = reads_all ? SKIPPED_MAX : load_command_max(replay->loader)};
     struct bytes bytes = buffer_view(&replay->input.buffer), rest = bytes, line;
     const char *error;
     if (replay->parser.arguments_left < 0 && bytes.at[0] != '*') {
@@ -161,6 +161,15 @@ static enum err parse(
     }
 }
 
+/* Pages and the next command need room beside the arguments. A cluster with little memory takes one WAL record. */
+static bool is_unit_full(const struct replay *replay)
+{
+    enum { SPARE_BYTES = 8 << 20, BYTES_PER_WORD = 128, WORDS_MAX = RESP_ARGUMENTS_MAX / 16 * 15 };
+    uint64_t most = (uint64_t)load_value_max(replay->loader) / 4 * 3 - SPARE_BYTES;
+    return replay->unit.bytes.size >= most || replay->unit.words >= most / BYTES_PER_WORD ||
+        replay->unit.words >= WORDS_MAX;
+}
+
 enum err replay_next(struct replay *replay)
 {
     struct rdb_input *input = &replay->input;
@@ -176,8 +185,7 @@ enum err replay_next(struct replay *replay)
         rdb_input_consume(input, size);
         if (err == OK) break;
     }
-    if (replay->in_multi && replay->unit.bytes.size < UNIT_BYTES && replay->unit.words < UNIT_WORDS)
-        return OK;
+    if (replay->in_multi && !is_unit_full(replay)) return OK;
     replay->is_split = replay->in_multi;
     replay->complete = input->offset;
     struct stream_mark mark = {input->offset, replay->database};

@@ -123,7 +123,7 @@ static bool set_key(
         i += text_take_prefix(&option, "if");
     }
     bool lacks_expiry = count == 4 && is_missing(self, use);
-    if (misfit(self, use) != NULL || set[2].size > VALUE_SIZE_MAX || lacks_expiry)
+    if (misfit(self, use) != NULL || set[2].size > load_value_max(self->loader) || lacks_expiry)
         return skip_key(self, write, use, TOO_LARGE_TEXT);
     stop_skipping(self, key_set_find(self->skipped, use.database, use.key));
     commands_add(self->out, use.database, count, set);
@@ -229,9 +229,9 @@ static bool filter(struct filter *self, const struct write *write, const char *w
 bool skip_filter(struct loader *loader, const struct write *write, struct commands *out)
 {
     const char *why =
-        arguments_size(write->argc, write->argv) > REPLAYED_MAX ? TOO_LARGE_TEXT : NULL;
+        arguments_size(write->argc, write->argv) > load_command_max(loader) ? TOO_LARGE_TEXT : NULL;
     for (uint32_t i = 0; i < write->argc; i++) {
-        if (write->argv[i].size > VALUE_SIZE_MAX) why = TOO_LARGE_TEXT;
+        if (write->argv[i].size > load_value_max(loader)) why = TOO_LARGE_TEXT;
     }
     if (write->command == NULL) why = "is unknown to Duramen, or cannot be replayed";
     return filter(&(struct filter){loader, &loader->skipped, out}, write, why);

@@ -257,6 +257,13 @@ static bool end_unit(struct target *target, struct stream_mark mark)
     return true;
 }
 
+/* Returns the error if the command itself is at fault. A full disk or quota is no reason to skip a key. */
+static const char *command_error(const struct target *target)
+{
+    bool is_too_large = strstr(target->resp.detail, "the write is larger than") != NULL;
+    return strstr(target->resp.detail, is_too_large ? "OOM in " : "ERR in ");
+}
+
 bool target_try(struct target *target, const char **error_out)
 {
     ASSERT(target->units.count == 0 && target->mark == NULL);
@@ -264,8 +271,7 @@ bool target_try(struct target *target, const char **error_out)
     if (!end_unit(target, (struct stream_mark){0})) return false;
     enum client_outcome outcome = apply(target, 0, 1);
     drop_batch(target);
-    if (outcome == CLIENT_REFUSED && error_out != NULL)
-        *error_out = strstr(target->resp.detail, "ERR in ");
+    if (outcome == CLIENT_REFUSED && error_out != NULL) *error_out = command_error(target);
     return (error_out != NULL && *error_out != NULL) || judge(target, outcome);
 }
 
@@ -570,6 +576,9 @@ bool target_open(struct target *target, struct operator_input *input)
     if (!target_read(target, true)) return false;
     if (!bytes_decimal(setting_of(target, "databases"), DATABASES_MAX, &target->databases))
         target->databases = DATABASES_MAX; /* SELECT will say */
+    if (!bytes_decimal(
+            setting_of(target, "proto-max-bulk-len"), STRING_SIZE_MAX, &target->value_max))
+        target->value_max = STRING_SIZE_MAX; /* the write will say */
     return true;
 }
 

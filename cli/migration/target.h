@@ -50,6 +50,7 @@ struct target {
     struct buffer stored; /* the record as it was read */
     char request[64]; /* of MIGRATION REQUEST */
     uint64_t databases; /* that the cluster has */
+    uint64_t value_max; /* bytes of one argument that it takes */
     uint64_t next_stamp;
     double stored_s; /* when the record was last written */
     bool is_lost; /* the cluster has not answered in time */

@@ -178,7 +178,9 @@ static bool send_queued(struct lane *lane)
     ASSERT(count > 0);
     if (!send_frames(lane, count, bytes_of(NULL, 0), taken)) return false;
     buffer_consume(&lane->queue, taken.size);
-    if (lane->queue.size == 0) buffer_reset(&lane->queue, QUEUE_KEEP);
+    if (lane->queue.size > 0) return true;
+    buffer_reset(&lane->queue, QUEUE_KEEP);
+    lane->excess = 0;
     return true;
 }
 

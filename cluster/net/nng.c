@@ -277,7 +277,8 @@ static enum err transport_send(void *ctx, uint16_t node, enum net_lane kind, str
     size_t span = envelope_frame_span(frame.size);
     size_t live = buffer_view(&lane->queue).size;
     uint8_t *at = NULL;
-    if (live == 0 || live + span <= queue_max[kind]) at = buffer_reserve(&lane->queue, span);
+    if (live == 0 || live + span <= queue_max[kind] + lane->excess)
+        at = buffer_reserve(&lane->queue, span);
     if (at == NULL) {
         COUNT(transport, full, 1);
         return ERR_AGAIN;
@@ -286,6 +287,13 @@ static enum err transport_send(void *ctx, uint16_t node, enum net_lane kind, str
     buffer_wrote(&lane->queue, span);
     lane_open(lane);
     return OK;
+}
+
+static void transport_expect(void *ctx, uint16_t node, enum net_lane kind, size_t size)
+{
+    const struct peer *peer = ((struct transport *)ctx)->peers[node];
+    struct lane *lane = peer == NULL ? NULL : peer->lanes[kind];
+    if (lane != NULL && lane->welcomed) lane->excess = buffer_view(&lane->queue).size + size;
 }
 
 static size_t transport_queued(void *ctx, uint16_t node, enum net_lane kind)
@@ -797,6 +805,7 @@ enum err net_nng_open(
         .set_identity = transport_set_identity,
         .set_peer = transport_set_peer,
         .send = transport_send,
+        .expect = transport_expect,
         .queued = transport_queued,
         .kick = transport_kick,
         .poll = transport_poll_frames,

@@ -118,6 +118,7 @@ struct lane {
     bool broken; /* the link cannot be written to, and will end */
     struct link *link; /* NULL: not connected */
     struct buffer queue; /* frames as envelope_put_frame() writes them */
+    size_t excess; /* bytes that the queue may have beyond its limit */
     struct buffer rest; /* of a packet that the system did not take as a whole */
     struct envelope stamp; /* of the next packet */
     uint64_t changed_ms; /* when the link came or went, or was last tried anew */

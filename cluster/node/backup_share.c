@@ -246,13 +246,14 @@ static uint32_t format_of(struct node *node, uint16_t range)
 {
     bool quotas = false;
     uint32_t level = level_used(node, range);
+    if (level >= LEVEL_LARGE) return BACKUP_FORMAT;
     if (level >= LEVEL_STREAM_CLAIMS ||
         engine_count_range(node->host.engine, range, REGROUP_BUCKET) > 0)
-        return BACKUP_FORMAT;
+        return BACKUP_FORMAT_LAYOUTS;
     for (uint16_t id = 0; range == META_RANGE && id < node_bucket_count(node); id++) {
         uint8_t at[BUCKET_RECORD_MAX];
         struct bucket_record record = {.settings = bucket_known(node, id)->settings};
-        if (bucket_record_encode(&record, at) >= BUCKET_RECORD_LAYOUT) return BACKUP_FORMAT;
+        if (bucket_record_encode(&record, at) >= BUCKET_RECORD_LAYOUT) return BACKUP_FORMAT_LAYOUTS;
         quotas = quotas || record.settings.quota.serial != 0;
     }
     if (quotas || (range == META_RANGE && users_exist(node))) return BACKUP_FORMAT_USERS;
@@ -409,7 +410,7 @@ static enum err open_part(struct node *node, struct backup_share *share)
         .wake = node->config.wake,
     };
     /* a program that reads the file's format is to start on what it has restored */
-    uint16_t level = users ? backup_format_level(BACKUP_FORMAT) : LEVEL_COLLECTIONS;
+    uint16_t level = users ? backup_format_level(BACKUP_FORMAT_LAYOUTS) : LEVEL_COLLECTIONS;
     if (node_level(node) > level)
         config.level_size = members_level_encode(level, level, release_with(level), config.level);
     enum err err = backup_part_open(&config, &share->part);

@@ -42,6 +42,15 @@ enum {
     LEVEL_RESTORE_LOCK = 7, /* a restore locks its buckets, and raises their versions */
     LEVEL_BACKUP_RETIRED = 7, /* a continuous backup can be retired */
     LEVEL_COMPRESSION = 7, /* a store may have compressed values, and an expiry journal */
+    /* transactions over several entries, strings in pages, long elements, large RPCs, keepalives */
+    LEVEL_LARGE = 7,
 };
+
+/* The record needs LEVEL_LARGE: it is a string in pages, or the first part of an element that has several. */
+static inline bool node_needs_large(uint16_t bucket, const struct value *value)
+{
+    return value->flags == PAGED_STRING ||
+        (value->bytes.size == VALUE_SIZE_MAX && stored_decode(bucket).kind == NODE_PART_BUCKETS);
+}
 
 #endif

@@ -6,11 +6,12 @@
 /* How each member is doing, as it tells the others once a second: whoever places data or shows the cluster looks at
  * it. Hints: nothing that must be right depends on them. */
 
-enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (2 * NODE_BUSY_MAX + 4) * ENTRY_SIZE };
+enum { ENTRY_SIZE = 16, LOAD_MAX = 48 + (2 * NODE_BUSY_MAX + 5) * ENTRY_SIZE };
 enum { LOAD_FRESH_MS = 5000 };
 /* The list of buckets has no length, so what is newer has the form of one more bucket, with an id that none has. Older
  * members pass it on. */
 enum {
+    MACHINE_ENTRY = 0xfffa,
     SETTINGS_ENTRY = 0xfffb,
     CROSSINGS_ENTRY = 0xfffc, /* of the bucket before it */
     GATHERED_ENTRY = 0xfffd,
@@ -21,6 +22,13 @@ enum {
 void node_set_load(struct node *node, const struct node_load *load)
 {
     node->load = *load;
+    node->load.machine_memory = node->config.machine_memory;
+    node->least_memory = 0;
+    PEER_EACH (node, peer) {
+        uint64_t memory = load_of(node, peer->number).machine_memory;
+        if (memory != 0 && (node->least_memory == 0 || memory < node->least_memory))
+            node->least_memory = memory;
+    }
 }
 
 void node_set_busy(struct node *node, const struct node_busy *buckets, uint32_t count)
@@ -76,6 +84,11 @@ static struct bytes encode(const struct node_load *load, const struct node_busy 
         codec_put_u32(&out, load->settings.replace_after_s);
         codec_put_u32(&out, load->settings.forget_after_s);
     }
+    if (load->machine_memory != 0) {
+        codec_put_u32(&out, MACHINE_ENTRY);
+        codec_put_u64(&out, load->machine_memory);
+        codec_put_u32(&out, 0);
+    }
     codec_put_u32(&out, PROCESS_ENTRY);
     codec_put_u32(&out, load->troubles);
     codec_put_u64(&out, load->memory_bytes);
@@ -118,6 +131,7 @@ static void take_entry(struct peer *peer, struct bytes entry)
         peer->load.troubles = codec_get_u32(&in);
         peer->load.memory_bytes = codec_get_u64(&in);
     }
+    if (bucket == MACHINE_ENTRY) peer->load.machine_memory = codec_get_u64(&in);
     if (bucket == SETTINGS_ENTRY) {
         struct node_settings *settings = &peer->load.settings;
         uint16_t word = codec_get_u16(&in);

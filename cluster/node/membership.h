@@ -21,6 +21,7 @@ enum {
     NODE_BEHIND = 256, /* engine_is_behind() */
     NODE_PACES_FOR_CHECKPOINT = 512, /* it has slowed writers within the last seconds */
     NODE_PACES_FOR_REPLICA = 1024,
+    NODE_LIMIT_HIT = 1 << 11, /* times 1 to 7: the limit that its clients keep hitting */
     NODE_FOLLOWER_STOPPED = 1 << 14, /* buckets follow a Redis, but `duramen follow` does not run */
     NODE_FOLLOWER_STALLED = 1 << 15, /* it runs, but does not keep up */
     NODE_CROSSSLOT = 1 << 16, /* times a bucket's id plus 1: it refuses commands of that bucket */
@@ -34,6 +35,7 @@ struct node_load {
     uint64_t disk_free, disk_total; /* bytes, of the file system that has its data */
     uint64_t store_bytes; /* of the bottom store, in use */
     uint64_t memory_bytes; /* resident, without the page cache; 0: its version does not say */
+    uint64_t machine_memory; /* of its machine or container; 0: likewise */
     uint32_t troubles; /* NODE_DAMAGED, ... */
     uint32_t commands_per_second; /* of its own clients, wherever they run */
     /* From a command's arrival to its last byte's departure, in microseconds; the commands of one delivery are one. */

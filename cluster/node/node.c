@@ -10,7 +10,6 @@
 
 /* Life of a node: opening, turns, closing. */
 
-enum { FRAMES_PER_POLL = 256 };
 #define REPAIR_NS UINT64_C(500000000)
 
 static void tell_tickets(struct node *node)
@@ -62,6 +61,7 @@ static bool may_pack(struct replica_host *host)
 static const struct replica_hooks hooks = {.created = on_created,
     .elected = on_elected,
     .awaited = past_on_awaited,
+    .advanced = keepalive_note_transfer,
     .logged = starts_logged,
     .applied = membership_applied,
     .installed = membership_installed,
@@ -182,6 +182,7 @@ static void node_free(struct node *node)
     free(node->membership.placement);
     buffer_deinit(&node->membership.copy);
     buffer_deinit(&node->users.changes);
+    buffer_deinit(&node->keepalive.postponed);
     free(node);
 }
 
@@ -227,6 +228,8 @@ enum err node_open(
     wal_stats(engine_wal(node->host.engine), &stats);
     node->host.log.durable = stats.durable;
     node->host.opening = false;
+    if (config->entry_bytes == 0)
+        node->config.entry_bytes = wal_record_size_max(engine_wal(node->host.engine)) / 8;
     node_turn_begin(node);
     err = recovery_start(&node->host, !config->joined && config->number == 1, config->create);
     if (err == OK) err = engine_shorten_log(node->host.engine);
@@ -260,6 +263,7 @@ void node_turn_begin(struct node *node)
     hybrid_clock_advance(&node->host.clock, &node->config.io->clock);
     node->now_ms = hybrid_clock_ms(&node->host.clock);
     stalls_read_clock(node);
+    node->keepalive.turn_ns = node->host.now_ns;
     node->stays.tries = 0;
 }
 
@@ -267,7 +271,8 @@ static void flush(struct node *node, bool alone)
 {
     peers_flush(node, false);
     lsn_t durable = node->host.log.durable;
-    if (wal_waiting(engine_wal(node->host.engine))) engine_flush(node->host.engine, alone);
+    if (wal_waiting(engine_wal(node->host.engine)))
+        engine_flush(node->host.engine, alone && durable >= node->host.log.partial_lsn);
     if (node->host.log.durable != durable) requests_flushed(node);
 }
 
@@ -305,11 +310,10 @@ void node_turn_end_buffered(struct node *node)
 enum err node_poll(struct node *node)
 {
     if (node->host.failed) return ERR_POISONED;
-    const struct net *net = &node->config.io->net;
     stalls_read_clock(node);
     enum err err = engine_poll(node->host.engine);
     if (err != OK) node->host.failed = true;
-    if (!node->host.failed && net->ctx != NULL) (void)net->poll(net->ctx, FRAMES_PER_POLL);
+    if (!node->host.failed) receive_poll(node);
     if (!node->host.failed) tell_tickets(node);
     if (node->membership.refused) return ERR_PERMISSION;
     if (err == ERR_UNREADABLE) return err;

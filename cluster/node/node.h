@@ -71,6 +71,8 @@ struct node_config {
     uint64_t slot_size;
     uint64_t map_size;
     uint32_t chunk_puts;
+    size_t txn_bytes_max; /* of a command's transaction; one WAL record is always allowed */
+    size_t entry_bytes; /* a transaction goes on in another entry beyond this; 0: the default */
     lsn_t accept_loss;
     bool create; /* a new folder: nothing was ever served from it */
     bool joined; /* with create: member of a cluster that exists (join.h), not its founder */

@@ -4,6 +4,7 @@
 #include "cluster/map/members.h"
 #include "cluster/map/place.h"
 #include "cluster/node/bucket.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/moved.h"
@@ -50,6 +51,9 @@ struct peer {
     uint64_t heard_ns; /* when a frame last came from it */
     struct wal_end wal_end;
     bool accepts_move; /* moved.c: of this node */
+    /* keepalive.c */
+    struct long_command command;
+    uint64_t working_ns; /* when it told of that */
     /* starts.c */
     bool confirms; /* it knows nothing against this start of our folder */
     uint64_t started, started_boot; /* its newest start that is in the log or was taken here */
@@ -137,7 +141,13 @@ struct txn_effect {
     /* what the key had before the transaction, if the put may be logged as a patch */
     struct bytes base;
     uint64_t base_age; /* as in struct patch; 0: it may not */
+    uint32_t number; /* of its entry within the transaction, from 0 */
     uint16_t range;
+};
+
+/* The effects that go into one entry of each range. */
+struct txn_span {
+    struct txn_effect *first, *end;
 };
 
 enum { TXN_PART_HEAD = 64 }; /* bytes that a record of the log may need for each range */
@@ -149,6 +159,10 @@ struct node_txn {
     struct scratch *scratch; /* of the others; the chunk in use is first */
     ARRAY(struct txn_effect) effects;
     size_t bytes, superseded_bytes;
+    uint32_t number; /* of the entry that takes the next effect, */
+    size_t entry_bytes; /* and its share of `bytes` */
+    bool may_split, keeps_last; /* node_txn_allow_large(), node_txn_keep_last() */
+    bool lacks_disk; /* an effect was refused for that */
     bool has_bases; /* some effect may have one */
     bool shares; /* node_txn_share() was called, and nothing has spoken against it since */
     size_t spare; /* bytes that admissions and transactions leave for a receipt */
@@ -225,6 +239,7 @@ struct node_requests {
     struct receipt_numbers *receipts; /* receipt.c; by range; NULL: none was taken yet */
     struct list executions; /* to be evaluated, in order of arrival */
     struct list replies; /* evaluated, wait for their tickets */
+    size_t reply_bytes; /* of those, as of this turn */
     struct list awaiting; /* something else than room */
     struct table by_awaits; /* these, and those that were woken since */
     bool woken; /* some were, in this turn */
@@ -239,6 +254,18 @@ struct node_stalls {
     /* when the node last ran without waiting for its disk, or a WAL write ended */
     uint64_t progress_ns;
     lsn_t durable; /* at that time */
+};
+
+/* keepalive.c */
+struct node_keepalive {
+    struct long_command command;
+    uint64_t turn_ns; /* of node_turn_begin() */
+    uint64_t transfer_ns; /* of the last keepalive_note_transfer() */
+    uint16_t victim; /* the member that was last asked to kill a script, */
+    uint64_t victim_command; /* and which one */
+    /* receive.c */
+    bool postpones; /* node_poll_while_busy() runs */
+    struct buffer postponed; /* messages and events, for the next node_poll() */
 };
 
 /* stay.c, stay_origin.c */
@@ -348,8 +375,10 @@ struct node {
     struct node_busy busy[NODE_BUSY_MAX];
     uint32_t busy_count;
 
+    uint64_t least_memory; /* of the other members' machines; 0: not known */
     struct node_txn txn;
     struct node_stalls stalls;
+    struct node_keepalive keepalive;
     struct node_expiry expiry;
     struct node_buckets buckets;
     struct node_users users;
@@ -416,6 +445,12 @@ void node_check(const struct node *node);
 
 /* receive.c: what other nodes send */
 void receive_start(struct node *node);
+void receive_poll(struct node *node);
+
+/* keepalive.c */
+/* A large transaction or message has advanced, so those who wait behind it get more time. */
+void keepalive_note_transfer(struct replica_host *host);
+bool keepalive_on_message(struct node *node, struct peer *peer, const struct message *message);
 
 /* txn.c, txn_admit.c, txn_effects.c, txn_commit.c, expiry.c, read.c, bucket.c */
 /* The open transaction, which was admitted, may take `size` more bytes. It is committed either way, so unlike
@@ -426,9 +461,9 @@ void txn_deinit(struct node *node);
 /* After a restart an entry is known to be committed by a later one: puts one behind the last change of the range, which
  * this node leads, if there is none. */
 void txn_seal(struct node *node, uint16_t range);
-/* txn_patch.c: writes the transaction's effects on a range, with patches in the place of puts that have a base. Returns
+/* txn_patch.c: writes the span's effects on a range, with patches in the place of puts that have a base. Returns
  * their size, which is at most that without patches. */
-size_t txn_encode_patched(const struct node_txn *txn, uint16_t range, uint8_t *at);
+size_t txn_encode_patched(struct txn_span span, uint16_t range, uint8_t *at);
 /* Something about the key is proposed and not yet applied. */
 bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
 /* Reads the key even if it has expired. Unlike read_with_expired(), it does not report a read error to the replica. */
@@ -576,6 +611,11 @@ void requests_flushed(struct node *node);
 void requests_tick(struct node *node);
 /* stall.c: sets host.now_ns. If the node has stalled, extends the deadlines that involve no other node. */
 void stalls_read_clock(struct node *node);
+/* This time was work, and no wait for a majority: for tickets, for RPCs here, and for those sent to `leader`. */
+enum { ANY_LEADER = 0 };
+void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader);
+/* The WIRE_REQUEST only has to be queued, and touches no other RPC. */
+bool request_is_plain(const struct message *message);
 void requests_peer_down(struct node *node, uint16_t number);
 void requests_free(struct node *node);
 /* Somebody is known now who may lead the range: those that wait for that go there, in the order they came. */

@@ -6,8 +6,43 @@
 
 /* Frames of other nodes: who may say what, and who takes it. */
 
+enum {
+    FRAMES_PER_POLL = 256,
+    POSTPONED_MAX = 32 << 20, /* bytes; further messages are dropped, as by a full queue */
+    TRANSFER_MIN = 8 << 20, /* bytes of a message that may take longer than a deadline */
+};
+
 static void dispatch(
     struct node *node, struct peer *peer, enum net_lane lane, const struct message *message);
+
+/* An event or a message that has come during a long command; the body follows. */
+struct postponed {
+    uint64_t boot; /* of the sender */
+    uint16_t from;
+    enum net_event event; /* if the message has type 0 */
+    enum net_lane lane;
+    struct message message;
+};
+
+static void postpone(struct node *node, struct postponed item)
+{
+    struct buffer *all = &node->keepalive.postponed;
+    if ((all->size > POSTPONED_MAX && item.message.type != 0) ||
+        buffer_reserve(all, sizeof item + item.message.body.size) == NULL) {
+        wire_dropped(&node->host, NODE_DROP_QUEUE_FULL);
+        return;
+    }
+    codec_put_bytes(all, bytes_of(&item, sizeof item));
+    codec_put_bytes(all, item.message.body);
+}
+
+/* Its handler touches nothing that an open transaction, or the code around it, relies on. */
+static bool is_harmless(const struct message *message)
+{
+    uint16_t type = message->type;
+    return type == WIRE_WORKING || type == WIRE_KILL || type == WIRE_SWIM || type == WIRE_LOAD ||
+        type == WIRE_PART || (type == WIRE_REQUEST && request_is_plain(message));
+}
 
 /* Of a message in parts, all that still comes is of no use, and it counts once. */
 static void drop_parts(
@@ -44,6 +79,7 @@ static bool take_part(
         return true;
     }
     ASSERT(assembly->body.size <= total);
+    if (total >= TRANSFER_MIN) keepalive_note_transfer(&node->host);
     if (assembly->body.size < total) return true;
     struct message whole = {
         .type = (uint16_t)type, .group = message->group, .body = buffer_view(&assembly->body)};
@@ -82,6 +118,9 @@ static bool handle(
     case WIRE_REQUEST:
     case WIRE_REPLY:
         return requests_on_message(node, from, message);
+    case WIRE_WORKING:
+    case WIRE_KILL:
+        return keepalive_on_message(node, peer, message);
     case WIRE_STAY:
         return stays_on_message(node, from, message);
     case WIRE_SWIM:
@@ -144,7 +183,10 @@ static void dispatch(
 {
     ASSERT(peer->number != node->config.number); /* on_frame() took care of strangers */
     bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND;
-    if (raft && !peer->confirms)
+    if (node->keepalive.postpones && !is_harmless(message))
+        postpone(
+            node, (struct postponed){peer->boot, peer->number, .lane = lane, .message = *message});
+    else if (raft && !peer->confirms)
         wire_dropped(&node->host, NODE_DROP_UNCONFIRMED);
     else if (message->type >= WIRE_TYPES)
         wire_unknown(&node->host, peer->number, "message", message->type);
@@ -189,7 +231,7 @@ static void on_frame(
     node->host.stats.frames_received++;
     struct message message;
     if (from->node == 0 || node->moved.checking) {
-        on_stranger(node, frame);
+        if (!node->keepalive.postpones) on_stranger(node, frame); /* else it asks again */
         return;
     }
     struct peer *peer = peer_of(node, from->node);
@@ -212,17 +254,52 @@ static void on_frame(
     while ((err = message_next(&frame, &message)) == OK)
         dispatch(node, peer, lane, &message);
     if (err != ERR_NOT_FOUND) wire_dropped(&node->host, NODE_DROP_MALFORMED);
-    detector_after_frame(node, peer);
+    if (!node->keepalive.postpones) detector_after_frame(node, peer);
 }
 
 static void on_event(void *receiver, uint16_t number, enum net_event event)
 {
     struct node *node = receiver;
     if (node->host.failed || node->host.opening) return;
-    if (!node->moved.checking)
+    if (node->keepalive.postpones)
+        postpone(node, (struct postponed){.from = number, .event = event});
+    else if (!node->moved.checking)
         membership_event(node, number, event);
     else if (event == NET_PEER_UP && node->moved.connected_ns == 0)
         node->moved.connected_ns = node->host.now_ns;
+}
+
+static void take_postponed(struct node *node)
+{
+    struct bytes rest = buffer_view(&node->keepalive.postponed);
+    for (size_t count = 0; rest.size > 0 && !node->host.failed; count++) {
+        struct postponed item;
+        memcpy(&item, bytes_take(&rest, sizeof item).at, sizeof item);
+        item.message.body = bytes_take(&rest, item.message.body.size);
+        struct peer *peer = peer_of(node, item.from);
+        if (item.message.type == 0) {
+            on_event(node, item.from, item.event);
+        } else if (peer != NULL && peer->boot == item.boot) {
+            dispatch(node, peer, item.lane, &item.message);
+        }
+        progress_count(count);
+    }
+    buffer_deinit(&node->keepalive.postponed);
+}
+
+void receive_poll(struct node *node)
+{
+    const struct net *net = &node->config.io->net;
+    if (node->keepalive.postponed.size > 0 && !node->keepalive.postpones) take_postponed(node);
+    if (net->ctx != NULL) (void)net->poll(net->ctx, FRAMES_PER_POLL);
+}
+
+void node_poll_while_busy(struct node *node)
+{
+    node->keepalive.postpones = true;
+    receive_poll(node);
+    node->keepalive.postpones = false;
+    peers_flush(node, false);
 }
 
 void receive_start(struct node *node)

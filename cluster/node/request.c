@@ -75,7 +75,7 @@ static struct execution_item *execution_new(struct node *node, uint16_t origin, 
     *item = (struct execution_item){
         .id = id, .origin = origin, .range = range, .flags = flags, .size = body.size};
     item->deadline_ns = request_deadline_ns(node);
-    if (body.size > 0) memcpy(item->body, body.at, body.size);
+    progress_copy(item->body, body.at, body.size);
     return item;
 }
 
@@ -174,11 +174,16 @@ static void route(struct node *node, struct node_request *request)
     node->host.stats.forwarded++;
 }
 
+size_t node_request_max(const struct node *node)
+{
+    return node_level(node) >= LEVEL_LARGE ? NODE_REQUEST_MAX : NODE_REQUEST_SHORT;
+}
+
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body)
 {
     struct buffer copy = {0};
-    if (body.size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
+    if (body.size > node_request_max(node)) return ERR_TOO_LARGE;
     TRY(buffer_append(&copy, body.at, body.size));
     enum err err = node_request_adopt(node, request, range, &copy);
     buffer_deinit(&copy);
@@ -189,8 +194,9 @@ enum err node_request_adopt(
     struct node *node, struct node_request *request, uint16_t range, struct buffer *body)
 {
     ASSERT(range < node->host.group_slots && request->done != NULL);
-    if (buffer_view(body).size > NODE_REQUEST_MAX) return ERR_TOO_LARGE;
+    if (buffer_view(body).size > node_request_max(node)) return ERR_TOO_LARGE;
     request->id = node->requests.next_id++;
+    request->excused_ns = 0;
     request->receipt = request->once ? receipt_take(node, range, true) : 0;
     if (request->stays != NULL && request->once && request->receipt == 0) return ERR_FULL;
     if (!table_insert(&node->requests.by_id, &request->by_id, request->id)) {
@@ -576,8 +582,19 @@ static bool run_execution(struct node *node, struct execution_item *item)
         stay_begin(node, item);
     } else {
         list_prepend(&node->requests.replies, &item->link);
+        node->requests.reply_bytes += item->reply.size;
     }
     node_serve_stays(node);
+    return true;
+}
+
+/* Replies count for no client's memory here, so long ones must leave before further ones are made. */
+static bool awaits_replies(struct node *node, struct execution_item *item)
+{
+    enum { REPLY_BYTES_MAX = 32 << 20 };
+    size_t queued = item->origin == 0 ? 0 : wire_queued(&node->host, item->origin, NET_DATA);
+    if (queued <= REPLY_BYTES_MAX && node->requests.reply_bytes <= REPLY_BYTES_MAX) return false;
+    extend_deadline(node, item, NODE_PACED_MS_MAX);
     return true;
 }
 
@@ -586,7 +603,7 @@ static void run_executions(struct node *node)
     struct list *queue = &node->requests.executions;
     uint16_t origins[NODE_MEMBERS_MAX]; /* whose earlier request found no room */
     uint32_t origin_count = 0;
-    for (size_t left = queue->count; left > 0; left--) {
+    for (size_t left = queue->count; left > 0 && queue->count > 0; left--) {
         struct execution_item *item = LIST_HEAD_OF(queue, struct execution_item, link);
         list_remove(&item->link);
         stop_awaiting(node, item);
@@ -598,7 +615,7 @@ static void run_executions(struct node *node)
         } else if (!item->copy && !node_serves(node, item->range)) {
             if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_NOT_LEADER);
             item_answer(node, item, REPLY_NOT_LEADER);
-        } else if (!run_execution(node, item)) {
+        } else if (awaits_replies(node, item) || !run_execution(node, item)) {
             /* an operator's change keeps no data waiting */
             if ((item->flags & REQUEST_ADMIN) == 0 && origin_count < NODE_MEMBERS_MAX)
                 origins[origin_count++] = item->origin;
@@ -610,11 +627,26 @@ static void run_executions(struct node *node)
         extend_deadline(node, item, NODE_PACED_MS_MAX);
 }
 
+void node_refuse_queued(struct node *node, bool (*refuse)(struct bytes body, struct buffer *reply))
+{
+    LIST_EACH (&node->requests.executions, struct execution_item, link, item) {
+        if (item->origin != 0 && item->attempt == 0 && !item->again && !item->findable &&
+            (item->flags & REQUEST_ADMIN) == 0 &&
+            refuse(bytes_of(item->body, item->size), &item->reply))
+            item_answer(node, item, REPLY_DONE);
+    }
+    peers_flush(node, false);
+}
+
 static void send_replies(struct node *node)
 {
+    node->requests.reply_bytes = 0;
     LIST_EACH (&node->requests.replies, struct execution_item, link, item) {
         enum ticket_state state = item->ticket == 0 ? TICKET_DONE : node_ticket(node, item->ticket);
-        if (state == TICKET_WAITING) continue;
+        if (state == TICKET_WAITING) {
+            node->requests.reply_bytes += item->reply.size;
+            continue;
+        }
         item_answer(node, item,
             item->forgotten               ? REPLY_FORGOTTEN
                 : state == TICKET_DONE    ? REPLY_DONE
@@ -746,6 +778,11 @@ void requests_tick(struct node *node)
     }
     route_all(node, &astray);
     settle_lost(node, &lost);
+}
+
+bool request_is_plain(const struct message *message)
+{
+    return message->body.size >= HEAD && (load_u32(message->body.at + 8) & REQUEST_MAY_STAY) == 0;
 }
 
 bool requests_on_message(struct node *node, uint16_t from, const struct message *message)

@@ -9,8 +9,9 @@
 
 struct stay; /* cluster/node/request_internal.h */
 
-/* Bytes of a request to another node. */
-enum { NODE_REQUEST_MAX = 40 << 20 };
+/* Bytes of a request to another node, or of its reply; the second before LEVEL_LARGE. */
+enum { NODE_REQUEST_MAX = 1 << 30, NODE_REQUEST_SHORT = 40 << 20 };
+size_t node_request_max(const struct node *node);
 
 /* Which request it is, of those that run once however often they are sent: cluster/node/receipt.c. */
 struct node_receipt {
@@ -90,6 +91,7 @@ struct node_request {
     struct table_link by_id;
     uint64_t id;
     uint64_t deadline_ns;
+    uint64_t excused_ns; /* for which large transfers have postponed it */
     uint64_t passed_ns; /* another leader than the one asked is known, since */
     uint32_t generation; /* of the numbers in the body */
     uint32_t layouts; /* node_layout_clock() when the range was chosen */
@@ -103,7 +105,7 @@ struct node_request {
     uint64_t sent_ns;
     struct buffer body;
 };
-/* Copies `body` (at most NODE_REQUEST_MAX bytes). done() comes later, never from within, in order for requests of the
+/* Copies `body` (up to node_request_max()). done() comes later, never from within, in order for requests of the
  * same range that were started in order and wait for no election or member table. ERR_TOO_LARGE, ERR_NOMEM. */
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body) MUST_CHECK;

@@ -6,15 +6,14 @@
  * writes. The others among them have an unknown outcome, which allows them too. */
 static enum err add_log(const struct group *group, struct image *image, struct backup_range *offer)
 {
-    enum { TIME_SIZE = 8 };
     const struct entry *entry;
     while ((entry = entries_get(&group->entries, offer->index + 1)) != NULL) {
         ASSERT(entry->term >= offer->term);
         offer->index = entry->index;
         offer->term = entry->term;
-        if (entry->kind != ENTRY_EFFECTS) continue;
-        if (entry->size < TIME_SIZE) return ERR_CORRUPT;
-        struct bytes effects = bytes_skip(bytes_of(entry->data, entry->size), TIME_SIZE);
+        struct bytes data = bytes_of(entry->data, entry->size);
+        if (!group_takes_effect(group, entry->term, entry->kind, data, group->raft.last)) continue;
+        struct bytes effects = entry_effects(entry->kind, data);
         TRY(image_add_entry(image, entry->index, effects, entry->index <= group->whole_from));
         offer->hash = effects_hash(offer->hash, entry->index, effects);
     }

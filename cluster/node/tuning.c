@@ -16,3 +16,8 @@ void node_set_follows_clients(struct node *node, bool follows)
 {
     node->config.follows_clients = follows;
 }
+
+void node_set_txn_limit(struct node *node, size_t bytes)
+{
+    node->config.txn_bytes_max = bytes;
+}

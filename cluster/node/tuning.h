@@ -10,5 +10,6 @@ void node_set_deadline(struct node *node, uint32_t deadline_ms);
 /* Counts for members that are dead already, too. */
 void node_set_replace_after(struct node *node, uint32_t seconds);
 void node_set_follows_clients(struct node *node, bool follows);
+void node_set_txn_limit(struct node *node, size_t bytes);
 
 #endif

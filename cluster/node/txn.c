@@ -1,16 +1,19 @@
 #include <stdlib.h>
 
+#include "base/progress.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
 
 /* Transactions: effects collect side by side and become one entry of their range at commit. While this node is alone
- * they may touch several ranges: then the entries share one log record, which is there as a whole or not at all. */
+ * they may touch several ranges: then the entries share one log record, which is there as a whole or not at all.
+ *
+ * A large transaction becomes several entries in each of its ranges (cluster/replica/partial.c). A key's version is the
+ * index of its entry, so each effect gets its entry when it is added. */
 
 enum {
     SCRATCH_BYTES = 256 * 1024,
     USUAL_RECEIPT = 64, /* bytes of its effect */
-    /* Only the last write of a collection or page counts towards a transaction's size, until this much is saved. */
-    SUPERSEDED_BYTES_MAX = 128 << 20,
+    EFFECTS_KEPT = 1 << 16, /* places in the array, for the next transaction */
 };
 
 void node_txn_begin(struct node *node)
@@ -20,7 +23,9 @@ void node_txn_begin(struct node *node)
     node->txn.effects.count = 0;
     node->txn.touched_count = 0;
     node->use.notes.count = 0;
-    node->txn.bytes = TIME_BYTES;
+    node->txn.bytes = node->txn.entry_bytes = TIME_BYTES;
+    node->txn.number = 0;
+    node->txn.may_split = node->txn.keeps_last = false;
     node->txn.superseded_bytes = 0;
     node->txn.has_bases = false;
     node->txn.shares = false;
@@ -35,6 +40,17 @@ void node_txn_share(struct node *node)
 {
     ASSERT(node->host.drafting && node->txn.effects.count == 0);
     node->txn.shares = true;
+}
+
+void node_txn_allow_large(struct node *node)
+{
+    ASSERT(node->host.drafting);
+    node->txn.may_split = node_level(node) >= LEVEL_LARGE;
+}
+
+void node_txn_keep_last(struct node *node)
+{
+    node->txn.keeps_last = true;
 }
 
 /* Memory for one encoded effect, or NULL. The first one lies in what becomes the entry if no more than a receipt
@@ -75,6 +91,10 @@ void txn_scratch_reset(struct node *node)
         node->txn.scratch = next;
     }
     if (node->txn.scratch != NULL) node->txn.scratch->used = 0;
+    node->txn.lacks_disk = false;
+    if (node->txn.effects.capacity <= EFFECTS_KEPT) return;
+    free(node->txn.effects.at);
+    memset(&node->txn.effects, 0, sizeof node->txn.effects);
 }
 
 void txn_deinit(struct node *node)
@@ -84,16 +104,6 @@ void txn_deinit(struct node *node)
     free(node->txn.touched);
     free(node->txn.effects.at);
     free(node->use.notes.at);
-}
-
-/* room for one more effect of the transaction in every table; false: refuse it */
-static bool reserve_effect(struct node *node, struct group *group, size_t size)
-{
-    size_t heads = (node->txn.touched_count + 1) * (size_t)TXN_PART_HEAD;
-    size_t most = wal_record_size_max(engine_wal(node->host.engine));
-    if (node->txn.bytes + node->txn.spare + size + heads > most) return false;
-    if (!txn_fits_log(node, size)) return false;
-    return ARRAY_ROOM(&node->txn.effects, 1) && pending_reserve(&group->pending) == OK;
 }
 
 static void touch(struct node *node, uint16_t range)
@@ -106,15 +116,15 @@ static void touch(struct node *node, uint16_t range)
 }
 
 /* Commands on one collection write the same pages again and again, and only the last effect on a key need be logged.
- * The memory of the one before may still be borrowed. It stays until the transaction ends, so there is a limit. */
+ * The memory of the one before may still be borrowed. It stays until the transaction ends or is compacted. */
 static void supersede(struct node *node, struct txn_effect *newest)
 {
     struct node_txn *txn = &node->txn;
     size_t place = (size_t)(newest - txn->effects.at), before = newest->entry->txn_place;
     newest->entry->txn_place = place;
-    if (before >= place || txn->effects.at[before].entry != newest->entry ||
-        txn->superseded_bytes > SUPERSEDED_BYTES_MAX)
-        return;
+    if (before >= place || txn->effects.at[before].entry != newest->entry) return;
+    if (txn->effects.at[before].number == txn->number)
+        txn->entry_bytes -= txn->effects.at[before].size;
     newest->superseded = before;
     newest->superseded_size = txn->effects.at[before].size;
     txn->bytes -= txn->effects.at[before].size;
@@ -134,7 +144,11 @@ uint8_t *txn_append(
 {
     uint16_t bucket = effect->bucket;
     size_t size = effect_size(effect->key.size, value_size);
-    if (!reserve_effect(node, group, size)) return NULL;
+    bool is_receipt = bucket == RECEIPT_BUCKET && size <= RECEIPT_ROOM;
+    if (!txn_make_room(node, size, is_receipt) || !ARRAY_ROOM(&node->txn.effects, 1) ||
+        pending_reserve(&group->pending) != OK)
+        return NULL;
+    progress_count(node->txn.effects.count);
     uint8_t *at = txn_effect_take(node, size);
     if (at == NULL) return NULL;
     effect->bucket = stored_in(layout_of(node, effect->range, bucket), bucket);
@@ -142,22 +156,24 @@ uint8_t *txn_append(
     effect->key = bytes_of(at + EFFECT_HEADER, effect->key.size);
     effect->value = bytes_of(value, value_size);
     touch(node, effect->range);
-    uint64_t index = group->raft.last + 1;
+    uint64_t index = group->raft.last + 1 + node->txn.number;
     bool is_hidden = bucket >= NODE_BUCKETS_MAX; /* most effects need no decoding */
     if (is_hidden && node_is_of_collections(bucket)) lead_of(group)->parts_index = index;
     struct txn_effect *entry = &node->txn.effects.at[node->txn.effects.count++];
-    *entry = (struct txn_effect){.at = at, .size = size, .range = effect->range};
+    *entry = (struct txn_effect){
+        .at = at, .size = size, .number = node->txn.number, .range = effect->range};
     if (effect->kind == EFFECT_CLEAR_BUCKET) {
         pending_clear(&group->pending, effect->bucket, index);
         node->txn.shares = false;
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
-        if ((is_hidden && is_often_rewritten(bucket)) ||
-            type_is_collection(value_type(effect->flags)))
+        if (node->txn.keeps_last || (is_hidden && is_often_rewritten(bucket)) ||
+            value_is_collection(effect->flags))
             supersede(node, entry);
     }
     effect->bucket = bucket;
     node->txn.bytes += size;
+    node->txn.entry_bytes += size;
     return value;
 }
 
@@ -170,27 +186,27 @@ struct node_savepoint node_txn_savepoint(const struct node *node)
     return (struct node_savepoint){.effects = txn->effects.count,
         .bytes = txn->bytes,
         .superseded_bytes = txn->superseded_bytes,
+        .compacted = txn->superseded_bytes,
+        .entry_bytes = txn->entry_bytes,
+        .number = txn->number,
         .scratch = txn->scratch,
         .scratch_used = txn->scratch == NULL ? 0 : txn->scratch->used,
         .touched = txn->touched_count,
         .buckets = node->buckets.count};
 }
 
-void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint)
+static void drop_effects(struct node *node, const struct node_savepoint *savepoint)
 {
     struct node_txn *txn = &node->txn;
     ASSERT(node->host.drafting && savepoint->effects <= txn->effects.count);
-    ASSERT(savepoint->buckets == node->buckets.count);
     while (txn->effects.count > savepoint->effects) {
         const struct txn_effect *last = &txn->effects.at[--txn->effects.count];
         pending_undo_last(&group_of(&node->host, last->range)->pending);
         if (last->superseded_size != 0)
             txn->effects.at[last->superseded].size = last->superseded_size;
     }
-    use_undo(node, savepoint->effects);
     txn->bytes = savepoint->bytes;
     txn->superseded_bytes = savepoint->superseded_bytes;
-    txn->touched_count = savepoint->touched;
     while (txn->scratch != savepoint->scratch) {
         struct scratch *next = txn->scratch->next;
         free(txn->scratch);
@@ -200,4 +216,79 @@ void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint
     if (txn->effects.count > 0) return;
     free(txn->only);
     txn->only = NULL;
+}
+
+void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint)
+{
+    ASSERT(savepoint->buckets == node->buckets.count);
+    drop_effects(node, savepoint);
+    use_undo(node, savepoint->effects);
+    node->txn.touched_count = savepoint->touched;
+    node->txn.number = savepoint->number;
+    node->txn.entry_bytes = savepoint->entry_bytes;
+}
+
+/* Copies the effects from `first` on into a new chunk. Superseded ones lose their memory. NULL: no memory. */
+static struct scratch *copy_live(struct node_txn *txn, size_t first)
+{
+    struct txn_effect *end = txn->effects.at + txn->effects.count;
+    size_t size = 0;
+    for (const struct txn_effect *effect = txn->effects.at + first; effect < end; effect++)
+        size += effect->size;
+    struct scratch *chunk = malloc(sizeof *chunk + size);
+    if (chunk == NULL) return NULL;
+    *chunk = (struct scratch){.capacity = size};
+    for (struct txn_effect *effect = txn->effects.at + first; effect < end; effect++) {
+        uint8_t *at = chunk->at + chunk->used;
+        progress_count((size_t)(end - effect));
+        progress_copy(at, effect->at, effect->size);
+        effect->at = effect->size > 0 ? at : NULL;
+        chunk->used += effect->size;
+    }
+    return chunk;
+}
+
+/* Adds an effect that drop_effects() has taken out, so every table has room for it. */
+static void add_again(struct node *node, struct txn_effect dropped)
+{
+    struct group *group = group_of(&node->host, dropped.range);
+    uint64_t index = group->raft.last + 1 + dropped.number;
+    struct txn_effect *added = &node->txn.effects.at[node->txn.effects.count++];
+    struct effect effect;
+    enum err err = effect_next(&(struct bytes){dropped.at, dropped.size}, &effect);
+    ASSERT(err == OK);
+    *added = dropped;
+    added->superseded_size = 0;
+    node->txn.bytes += dropped.size;
+    if (effect.kind == EFFECT_CLEAR_BUCKET) {
+        pending_clear(&group->pending, effect.bucket, index);
+    } else {
+        added->entry = pending_add(&group->pending, &effect, index);
+        supersede(node, added);
+    }
+}
+
+void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
+{
+    struct node_txn *txn = &node->txn;
+    ASSERT(txn->keeps_last && txn->superseded_bytes >= savepoint->compacted);
+    size_t count = txn->effects.count, bytes = txn->bytes, entry_bytes = txn->entry_bytes;
+    size_t garbage = txn->superseded_bytes - savepoint->compacted;
+    if (garbage <= bytes || garbage < node->config.entry_bytes) return;
+    struct scratch *live = copy_live(txn, savepoint->effects);
+    if (live == NULL) return;
+    drop_effects(node, savepoint);
+    live->next = txn->scratch;
+    txn->scratch = live;
+    for (size_t i = savepoint->effects; i < count; i++) {
+        if (txn->effects.at[i].at != NULL) add_again(node, txn->effects.at[i]);
+        progress_count(i);
+    }
+    ASSERT(txn->bytes == bytes);
+    txn->entry_bytes = entry_bytes;
+    savepoint->compacted = txn->superseded_bytes;
+    /* no rollback ends between the savepoint and here any more */
+    for (size_t i = node->use.notes.count;
+        i > 0 && node->use.notes.at[i - 1].effects > savepoint->effects; i--)
+        node->use.notes.at[i - 1].effects = savepoint->effects;
 }

@@ -3,8 +3,8 @@
 
 #include "cluster/node/node.h"
 
-/* One transaction at a time; its effects are visible to NODE_PENDING reads at once and become one log
- * record at commit. Callers ask node_admit() first, so that nothing here can fail half way. */
+/* One transaction at a time; its effects are visible to NODE_PENDING reads at once and are proposed
+ * together at commit. Callers ask node_admit() first, so that nothing here can fail half way. */
 
 /* OK, ERR_FULL, ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN: keep the command and try again after the
  * next wake or tick. `size`: about what keys and values of the command add up to. */
@@ -20,6 +20,13 @@ bool node_holds_writes(const struct node *node, uint16_t range);
 void node_txn_begin(struct node *node);
 /* The open transaction may share its entry, and so its version and its ticket, with others that write other keys. */
 void node_txn_share(struct node *node);
+/* The open transaction may take several entries and WAL records, up to node_txn_limit(). */
+void node_txn_allow_large(struct node *node);
+size_t node_txn_limit(const struct node *node);
+/* Says which limit a transaction was too large for, and what lifts it. */
+const char *node_txn_refusal(const struct node *node);
+/* From now on, the open transaction logs only its last write of each key. */
+void node_txn_keep_last(struct node *node);
 /* Returns where to write value_size bytes before anything else is called; NULL: this transaction
  * would become too large or there is no memory, and is to be aborted. A large value (VALUE_LARGE) that is replaced or
  * deleted becomes a chore of its bucket, under its id and 8 zeros, which is due at once. */
@@ -60,15 +67,19 @@ size_t node_txn_effects(const struct node *node);
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range);
 /* How far the open transaction has come; its fields are the node's. Savepoints nest, and need not be given back. */
 struct node_savepoint {
-    size_t effects, bytes, superseded_bytes;
+    size_t effects, bytes, superseded_bytes, entry_bytes;
+    size_t compacted; /* superseded_bytes after its last node_txn_compact() */
     const void *scratch;
     size_t scratch_used;
-    uint32_t touched, buckets;
+    uint32_t touched, buckets, number;
 };
 struct node_savepoint node_txn_savepoint(const struct node *node);
 /* Drops the effects since then, which have made no bucket; the transaction goes on. Values that were read from them,
  * and later savepoints, are no longer valid. */
 void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint);
+/* Frees the effects since the savepoint that later ones have superseded, if they are many. As after a rollback, values
+ * that were read and later savepoints are no longer valid. */
+void node_txn_compact(struct node *node, struct node_savepoint *savepoint);
 /* Has on_end() called once, when the open transaction has been committed, with its ticket, or aborted. One may follow
  * it. False: none is open. */
 bool node_txn_follow(

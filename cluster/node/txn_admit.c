@@ -1,3 +1,4 @@
+#include "base/progress.h"
 #include "cluster/node/request_internal.h"
 #include "cluster/node/txn_internal.h"
 
@@ -5,14 +6,56 @@
 
 enum {
     REFUSED_AGAIN_MS = 1000, /* refusals further apart are not of one shortage */
+    LOG_SHARE =
+        4, /* no checkpoint frees the WAL files of a transaction before its last entry is logged */
+    /* Its memory includes superseded effects and the tables that find and undo each effect. */
+    MEMORY_FACTOR = 4,
+    MEMORY_LEAST = 512 << 20,
+    EFFECT_MEMORY = 320,
 };
+
+static size_t record_max(const struct node *node)
+{
+    return wal_record_size_max(engine_wal(node->host.engine));
+}
+
+static size_t own_limit(const struct node *node)
+{
+    size_t of_log = node->config.log_bytes_max / LOG_SHARE;
+    return node->config.txn_bytes_max < of_log ? node->config.txn_bytes_max : of_log;
+}
+
+/* A replica has a whole transaction in memory, whatever its settings are: in entries, and then in its memtable. */
+static size_t replica_limit(const struct node *node)
+{
+    return node->least_memory != 0 ? node->least_memory / 5 * 2 : SIZE_MAX;
+}
+
+size_t node_txn_limit(const struct node *node)
+{
+    size_t most = own_limit(node) < replica_limit(node) ? own_limit(node) : replica_limit(node);
+    return most > record_max(node) && node_level(node) >= LEVEL_LARGE ? most : record_max(node);
+}
+
+const char *node_txn_refusal(const struct node *node)
+{
+    if (node->txn.lacks_disk) return "the disk has no room for a write of this size";
+    if (node_level(node) < LEVEL_LARGE)
+        return "the write is larger than one log record may be, until all members are upgraded";
+    if (replica_limit(node) < own_limit(node))
+        return "the write is larger than two fifths of another member's memory: give its machine "
+               "or container more";
+    return node->config.txn_bytes_max > node->config.log_bytes_max / LOG_SHARE
+        ? "the write is larger than a quarter of the WAL: raise log-bytes"
+        : "the write is larger than three quarters of the clients' memory: raise client-memory";
+}
 
 static size_t logged_size(const struct node *node, size_t size)
 {
     size_t own = size + node->txn.spare + EFFECT_HEADER + ENTRY_RECORD_HEADER + 16;
     size_t all = own + node->host.proposals.bytes; /* those need room, too */
-    size_t most = wal_record_size_max(engine_wal(node->host.engine));
-    return own > most ? own : all < most ? all : most;
+    size_t most = record_max(node);
+    return own > most && own > node_txn_limit(node) ? own : all < most ? all : most;
 }
 
 /* A backup looks for a moment at which nothing is written: soon writes are taken again. And blocked clients that
@@ -25,12 +68,50 @@ static bool is_held(const struct node *node)
 
 /* A transaction is not admitted as a whole: what outgrows the WAL's free room waits there for a checkpoint. But no
  * checkpoint makes room for a record that is larger than the small slots of a new WAL. */
-bool txn_fits_log(struct node *node, size_t size)
+static bool fits_log(struct node *node, size_t size)
 {
     struct wal *wal = engine_wal(node->host.engine);
     size_t heads = node->host.group_slots * (size_t)TXN_PART_HEAD;
     size_t total = logged_size(node, node->txn.bytes + size) + heads;
+    if (total > record_max(node)) total = record_max(node);
     return !wal_needs_full_slot(wal, total) || wal_admit_now(wal, total) != ERR_FULL;
+}
+
+static bool begin_entry(struct node *node, size_t size)
+{
+    struct node_txn *txn = &node->txn;
+    /* a range that the transaction touches later adds an empty entry to this WAL record */
+    if (txn->entry_bytes + node->host.group_slots * (size_t)TXN_PART_HEAD > record_max(node))
+        return false;
+    txn->lacks_disk = txn->bytes + size > record_max(node) &&
+        !engine_reserve_large(node->host.engine, txn->bytes + size);
+    if (txn->lacks_disk) return false;
+    txn->number++;
+    txn->entry_bytes = TIME_BYTES;
+    progress_report();
+    return true;
+}
+
+static bool is_within_limits(const struct node *node, size_t size)
+{
+    const struct node_txn *txn = &node->txn;
+    size_t memory = txn->bytes + txn->superseded_bytes + txn->effects.count * EFFECT_MEMORY;
+    if (memory > MEMORY_LEAST && memory > MEMORY_FACTOR * node_txn_limit(node)) return false;
+    return txn->bytes + size <= node_txn_limit(node);
+}
+
+bool txn_make_room(struct node *node, size_t size, bool is_receipt)
+{
+    const struct node_txn *txn = &node->txn;
+    size_t beside = txn->spare + (txn->touched_count + 1) * (size_t)TXN_PART_HEAD;
+    if (!is_receipt && txn->bytes + txn->superseded_bytes + size > node->config.entry_bytes) {
+        bool is_full =
+            txn->entry_bytes > TIME_BYTES && txn->entry_bytes + size > node->config.entry_bytes;
+        if (!is_within_limits(node, size) ||
+            (is_full && txn->may_split && !begin_entry(node, size)))
+            return false;
+    }
+    return txn->entry_bytes + size + beside <= record_max(node) && fits_log(node, size);
 }
 
 enum err node_admit(struct node *node, size_t size)
@@ -38,7 +119,9 @@ enum err node_admit(struct node *node, size_t size)
     if (node->host.failed) return ERR_POISONED;
     if (is_held(node)) return ERR_AGAIN;
     if (node->host.drafting) {
-        if (!txn_fits_log(node, size)) return ERR_FULL;
+        if (!fits_log(node, size)) return ERR_FULL;
+        /* too much work would be lost by a wait; begin_entry() checks the disk */
+        if (node->txn.bytes > record_max(node)) return OK;
         /* EXEC cannot be retried once it runs; the result comes again below */
         (void)!wal_admit_now(engine_wal(node->host.engine), logged_size(node, size));
     }

@@ -1,7 +1,10 @@
+#include "base/progress.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
 
 /* The end of a transaction: a commit proposes its effects as Raft entries, and an abort drops them. */
+
+enum { INDEX_BYTES = 8 }; /* at the end of an ENTRY_PARTIAL */
 
 /* pending entries point into the entry's memory from now on */
 static void repoint(struct txn_effect *effect, uint8_t *at)
@@ -23,16 +26,22 @@ static void put_time(struct group *group, struct entry *entry)
 
 /* Returns the entry that is logged for `whole`, and owns it. That is `whole` itself if patches save nothing, or
  * without memory for them. */
-static struct entry *with_patches(struct node *node, uint16_t range, struct entry *whole)
+static struct entry *with_patches(
+    struct node *node, struct txn_span span, uint16_t range, struct entry *whole)
 {
     uint8_t *at = txn_effect_take(node, whole->size);
     struct entry *entry = NULL;
     if (at != NULL) {
         memcpy(at, whole->data, TIME_BYTES);
-        size_t size = TIME_BYTES + txn_encode_patched(&node->txn, range, at + TIME_BYTES);
+        size_t size = TIME_BYTES + txn_encode_patched(span, range, at + TIME_BYTES);
+        if (whole->kind == ENTRY_PARTIAL) {
+            memcpy(at + size, whole->data + whole->size - INDEX_BYTES, INDEX_BYTES);
+            size += INDEX_BYTES;
+        }
+        node->txn.scratch->used -= whole->size; /* the next entry uses the memory again */
         ASSERT(size <= whole->size);
         if (size == whole->size) return whole;
-        entry = entry_copy(0, whole->term, ENTRY_EFFECTS, bytes_of(at, size));
+        entry = entry_copy(0, whole->term, whole->kind, bytes_of(at, size));
     }
     if (entry == NULL) return whole;
     entry->author = whole->author;
@@ -40,11 +49,10 @@ static struct entry *with_patches(struct node *node, uint16_t range, struct entr
     return entry;
 }
 
-/* Copies the range's effects to `at`, from the one with the number `first` on. Returns their end. */
-static uint8_t *copy_effects(struct node_txn *txn, uint16_t range, size_t first, uint8_t *at)
+/* Copies the range's effects to `at`. Returns their end. */
+static uint8_t *copy_effects(struct txn_span span, uint16_t range, uint8_t *at)
 {
-    for (size_t i = first; i < txn->effects.count; i++) {
-        struct txn_effect *effect = &txn->effects.at[i];
+    for (struct txn_effect *effect = span.first; effect < span.end; effect++) {
         if (effect->range != range) continue;
         memcpy(at, effect->at, effect->size);
         repoint(effect, at);
@@ -65,17 +73,19 @@ static size_t shared_room(const struct group *group, size_t size)
     return room < ROOM_MAX ? room : ROOM_MAX;
 }
 
-/* the range's effects, in order, as its next entry; NULL: no memory */
-static struct entry *gather(struct node *node, struct group *group)
+/* the range's effects, in order, as its next entry, which `following` more entries will follow; NULL: no memory */
+static struct entry *gather(
+    struct node *node, struct group *group, struct txn_span span, uint32_t following)
 {
     struct node_txn *txn = &node->txn;
-    size_t size = TIME_BYTES, first = txn->effects.at[0].size;
-    for (size_t i = 0; i < txn->effects.count; i++) {
-        if (txn->effects.at[i].range == group->id) size += txn->effects.at[i].size;
+    size_t size = TIME_BYTES + (following > 0 ? INDEX_BYTES : 0), first = txn->effects.at[0].size;
+    for (const struct txn_effect *effect = span.first; effect < span.end; effect++) {
+        if (effect->range == group->id) size += effect->size;
     }
     size_t room = txn->shares ? shared_room(group, size) : size;
     bool in_block = txn->has_bases || room > size;
-    bool in_place = txn->touched_count == 1 && first > 0 && size <= txn->only->size && !in_block;
+    bool in_place = txn->touched_count == 1 && txn->number == 0 && txn->only != NULL && first > 0 &&
+        size <= txn->only->size && !in_block;
     struct entry *entry = in_place ? txn->only
         : in_block                 ? cache_new_entry(&node->host.cache, size, room)
                                    : entry_new(0, 0, ENTRY_EFFECTS, size);
@@ -86,11 +96,15 @@ static struct entry *gather(struct node *node, struct group *group)
     entry->shared = txn->shares;
     entry->size = (uint32_t)size;
     put_time(group, entry);
-    const uint8_t *end = in_place
-        ? copy_effects(txn, group->id, 1, entry->data + TIME_BYTES + first)
-        : copy_effects(txn, group->id, 0, entry->data + TIME_BYTES);
+    span.first += in_place;
+    uint8_t *end = copy_effects(span, group->id, entry->data + TIME_BYTES + (in_place ? first : 0));
+    if (following > 0) {
+        entry->kind = ENTRY_PARTIAL;
+        store_u64(end, group->raft.last + 1 + following);
+        end += INDEX_BYTES;
+    }
     ASSERT(end == entry->data + entry->size);
-    return txn->has_bases ? with_patches(node, group->id, entry) : entry;
+    return txn->has_bases ? with_patches(node, span, group->id, entry) : entry;
 }
 
 /* The ticket waits for the range's next entry, which is proposed at once. False: no memory. */
@@ -108,7 +122,7 @@ static bool await_next(struct group *group, ticket_t ticket)
 
 /* Adds the transaction to the newest entry of its range, if that is not logged yet, has room,
  * and has none of its keys: a key's version is the index of its entry, and must grow with each write. */
-static bool join_proposed(struct node *node, struct group *group)
+static bool join_proposed(struct node *node, struct group *group, struct txn_span all)
 {
     struct entry *entry = group->proposed;
     size_t size = node->txn.bytes - TIME_BYTES;
@@ -120,10 +134,31 @@ static bool join_proposed(struct node *node, struct group *group)
     if (!may_join || size > entry->spare) return false;
     pending_join(&group->pending, entry->index);
     put_time(group, entry);
-    const uint8_t *end = copy_effects(&node->txn, group->id, 0, proposals_extend(group, size));
+    const uint8_t *end = copy_effects(all, group->id, proposals_extend(group, size));
     ASSERT(end == entry->data + entry->size);
     pending_keep(&group->pending);
     return true;
+}
+
+/* Logs all entries but the last of each range, and takes their effects off *rest. False: no memory. */
+static bool propose_partial(struct node *node, struct txn_span *rest)
+{
+    struct node_txn *txn = &node->txn;
+    proposals_log(&node->host);
+    for (uint32_t number = 0; number < txn->number && !node->host.failed; number++) {
+        struct txn_span span = {rest->first, rest->first};
+        while (span.end < rest->end && span.end->number == number)
+            span.end++;
+        rest->first = span.end;
+        for (uint32_t i = 0; i < txn->touched_count; i++) {
+            struct group *group = group_of(&node->host, txn->touched[i]);
+            struct entry *entry = gather(node, group, span, txn->number - number);
+            if (entry == NULL || !group_propose(group, entry)) return false;
+        }
+        proposals_log(&node->host);
+        progress_report();
+    }
+    return !node->host.failed;
 }
 
 /* Returns the transaction's ticket; 0: no memory. */
@@ -132,12 +167,15 @@ static ticket_t propose(struct node *node)
     struct node_txn *txn = &node->txn;
     struct group *group = group_of(&node->host, txn->touched[0]);
     proposals_make_room(&node->host, txn->bytes + txn->touched_count * (size_t)TXN_PART_HEAD);
-    txn->shares = txn->shares && txn->touched_count == 1 && txn->author == 0 && !txn->has_bases;
-    if (txn->shares && join_proposed(node, group)) return group->last_write;
+    txn->shares = txn->shares && txn->touched_count == 1 && txn->author == 0 && !txn->has_bases &&
+        txn->number == 0;
+    struct txn_span span = {txn->effects.at, txn->effects.at + txn->effects.count};
+    if (txn->shares && join_proposed(node, group, span)) return group->last_write;
+    if (txn->number > 0 && !propose_partial(node, &span)) return 0;
     ticket_t ticket = ticket_new(group, (uint16_t)txn->touched_count);
     for (uint32_t i = 0; i < txn->touched_count; i++) {
         group = group_of(&node->host, txn->touched[i]);
-        struct entry *entry = gather(node, group);
+        struct entry *entry = gather(node, group, span, 0);
         if (entry == NULL || !await_next(group, ticket) || !group_propose(group, entry)) return 0;
     }
     proposals_make_room(&node->host, 0);

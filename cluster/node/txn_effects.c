@@ -108,7 +108,8 @@ void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_ou
 uint8_t *node_put_as(
     struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
 {
-    ASSERT(key.size <= EFFECT_KEY_MAX && value->bytes.size <= VALUE_SIZE_MAX);
+    ASSERT(key.size <= EFFECT_KEY_MAX);
+    if (value->bytes.size > VALUE_SIZE_MAX) return NULL;
     struct effect effect = {
         .kind = EFFECT_PUT,
         .flags = value->flags,
@@ -124,6 +125,10 @@ uint8_t *node_put_as(
         value_type(value->flags) == TYPE_STREAM && node_level(node) >= LEVEL_STREAM_CLAIMS;
     bool purges = value->flags == CHORE_PURGES && node_is_of_collections(bucket);
     uint16_t level = may_claim ? LEVEL_STREAM_CLAIMS : LEVEL_COLLECTIONS;
+    if (node_level(node) >= LEVEL_LARGE && node_needs_large(bucket, value)) {
+        is_new = true;
+        level = LEVEL_LARGE;
+    }
     if (is_new && !level_note_use(node, range, purges ? LEVEL_BULK : level)) return NULL;
     return replace(node, &effect, value->bytes);
 }

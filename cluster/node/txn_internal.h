@@ -8,7 +8,8 @@
 enum { TIME_BYTES = 8 };
 
 /* txn_admit.c */
-bool txn_fits_log(struct node *node, size_t size);
+/* Checks the limits for one more effect, and begins another entry if it needs one. A receipt has its room reserved. */
+bool txn_make_room(struct node *node, size_t size, bool is_receipt);
 
 /* txn.c */
 uint8_t *txn_effect_take(struct node *node, size_t size);

@@ -34,12 +34,13 @@ uint8_t *node_rewrite_in(
     uint8_t *value = node_put_in(node, range, bucket, key, value_size, 0);
     if (value == NULL || !patches) return value;
     struct txn_effect *put = put_with(node, value);
-    if (base.version < put->entry->lsn) {
+    if (base.version < put->entry->lsn - put->number) {
         put->base = base.bytes;
         put->base_age = put->entry->lsn - base.version;
-    } else if (put->superseded_size != 0) {
-        put->base = node->txn.effects.at[put->superseded].base;
-        put->base_age = node->txn.effects.at[put->superseded].base_age;
+    } else if (put->superseded_size != 0 && node->txn.effects.at[put->superseded].base_age != 0) {
+        const struct txn_effect *before = &node->txn.effects.at[put->superseded];
+        put->base = before->base;
+        put->base_age = before->base_age + put->number - before->number;
     }
     node->txn.has_bases = true;
     return value;
@@ -81,11 +82,10 @@ static bool add_patch(struct encoder *encoder, const struct txn_effect *effect)
     return size > 0;
 }
 
-size_t txn_encode_patched(const struct node_txn *txn, uint16_t range, uint8_t *at)
+size_t txn_encode_patched(struct txn_span span, uint16_t range, uint8_t *at)
 {
     struct encoder encoder = {.at = at};
-    for (size_t i = 0; i < txn->effects.count; i++) {
-        const struct txn_effect *effect = &txn->effects.at[i];
+    for (const struct txn_effect *effect = span.first; effect < span.end; effect++) {
         if (effect->range != range || effect->size == 0) continue;
         if (effect->base_age != 0 && add_patch(&encoder, effect)) continue;
         close_patches(&encoder);

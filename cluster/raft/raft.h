@@ -323,6 +323,11 @@ uint64_t raft_term_at(const struct raft *raft, uint64_t index);
 struct raft_progress *raft_progress_of(struct raft *raft, raft_node node);
 /* Leader with a committed entry of its own term. */
 bool raft_serving(const struct raft *raft);
+/* The next tick will include so much time in which the host has read no message. Leases still count it. */
+void raft_postpone_quorum_check(struct raft *raft, uint64_t ms);
+/* For a host that cannot step the core for a while: the heartbeats, or the reply to one, that prevent an election.
+ * `number` counts from 0; false: there are no more. They are of round 0, so they confirm no read and renew no lease. */
+bool raft_keepalive(const struct raft *raft, uint32_t number, struct raft_message *message_out);
 /* The driver has done what messages and flags asked for: they are empty again. */
 void raft_ready_clear(struct raft *raft);
 

@@ -55,10 +55,30 @@ void raft_round_start(struct raft *raft, bool lazy)
     (void)confirm(raft); /* a group of one needs nobody */
 }
 
+void raft_postpone_quorum_check(struct raft *raft, uint64_t ms)
+{
+    raft->quorum_at_ms += ms;
+}
+
+bool raft_keepalive(const struct raft *raft, uint32_t number, struct raft_message *message_out)
+{
+    *message_out = (struct raft_message){.from = raft->self, .term = raft->term, .lazy = true};
+    if (raft->role == RAFT_LEADER && number < raft->progress_count) {
+        message_out->type = RAFT_HEARTBEAT;
+        message_out->to = raft->progress[number].node;
+    } else if (raft->role == RAFT_FOLLOWER && number == 0) {
+        message_out->type = RAFT_HEARTBEAT_REPLY;
+        message_out->to = raft->leader;
+        message_out->whole = !raft->faulty && !raft->passive;
+    }
+    return message_out->to != 0;
+}
+
 void raft_on_heartbeat_reply(struct raft *raft, const struct raft_message *message)
 {
     struct raft_progress *peer = raft_progress_of(raft, message->from);
     if (raft->role != RAFT_LEADER || peer == NULL || message->round > raft->round) return;
+    if (message->round == 0) return; /* one side is busy, and no entry was lost for that */
     if (message->round > peer->round) peer->round = message->round;
     raft_progress_revive(raft, peer, message);
     if (confirm(raft) && raft->round_wanted && raft->round_confirmed >= raft->round_eager) {

@@ -4,7 +4,10 @@
  * majority would fill the log that all ranges share, and then this node could not even log the vote that would end
  * this. So when room becomes scarce, such entries are carried forward: they are logged once more, all of a range in one
  * record, because a restart takes the first of them as the end of what stood there before. From when that is durable,
- * the old records are not needed. */
+ * the old records are not needed.
+ *
+ * A large transaction does not fit one record, and only further entries can complete it. So while one holds the log up,
+ * the log may outgrow its budget. */
 
 enum { SPARE_LEAST = 4 }; /* slots: with fewer it is time */
 
@@ -12,6 +15,15 @@ static bool holds_up(const struct group *group, lsn_t checkpointed)
 {
     const struct entry *first = entries_get(&group->entries, group->applied + 1);
     return first != NULL && first->index <= group->raft.last && first->lsn <= checkpointed + 1;
+}
+
+static bool has_partial(const struct group *group)
+{
+    for (uint64_t index = group->applied + 1; index <= group->raft.last; index++) {
+        const struct entry *entry = entries_get(&group->entries, index);
+        if (entry != NULL && entry->kind == ENTRY_PARTIAL) return true;
+    }
+    return false;
 }
 
 static size_t size_of(const struct group *group)
@@ -59,11 +71,15 @@ void carry_tick(struct replica_host *host)
     struct wal_stats stats;
     wal_stats(engine_wal(host->engine), &stats);
     bool scarce = stats.bytes > host->config.log_bytes_max / 2 && stats.slots_spare < SPARE_LEAST;
+    bool overdraws = false;
     lsn_t checkpointed = engine_checkpointed(host->engine);
     for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
         struct group *group = host->groups[i];
         if (group == NULL) continue;
         if (group->carried_lsn != 0 && group->carried_lsn <= host->log.durable) settle(group);
-        if (scarce && group->carried_lsn == 0 && holds_up(group, checkpointed)) log_again(group);
+        if (!scarce || group->carried_lsn != 0 || !holds_up(group, checkpointed)) continue;
+        log_again(group);
+        overdraws = overdraws || (group->carried_lsn == 0 && has_partial(group));
     }
+    wal_allow_overdraft(engine_wal(host->engine), overdraws);
 }

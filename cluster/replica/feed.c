@@ -302,7 +302,7 @@ static enum err apply_record(struct group *group, struct wal_record record)
     enum err err;
     while ((err = entry_record_next(&record, &id, &entry)) == OK) {
         bool next = id == group->id && entry.index == group->applied + 1 &&
-            entry.index <= group->raft.commit &&
+            entry.index <= group_boundary(group, group->raft.commit) &&
             entry.term == raft_term_at(&group->raft, entry.index);
         if (next) TRY(group_apply_one(group, entry.index, entry.term, entry.kind, entry.data));
     }

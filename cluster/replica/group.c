@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/prefetch.h"
+#include "base/progress.h"
 #include "cluster/replica/replica.h"
 
 /* One range's Raft group on this node: the core decides, this file does: log, then send, then apply. The order is
@@ -80,8 +81,8 @@ bool group_serves(const struct group *group)
 {
     const struct raft *raft = &group->raft;
     /* applied == commit only makes sure: apply() stops before it nowhere but in a replica that is not readable */
-    return raft_serving(raft) && group->applied == raft->commit && group_readable(group) &&
-        raft->transfer_to == 0;
+    return raft_serving(raft) && group->applied == group_boundary(group, raft->commit) &&
+        group_readable(group) && raft->transfer_to == 0;
 }
 
 void group_mark_dirty(struct group *group)
@@ -113,6 +114,7 @@ static void log_hard(struct group *group)
 void groups_on_durable(struct replica_host *host, lsn_t lsn)
 {
     ASSERT(lsn >= host->log.durable);
+    if (host->log.durable < host->log.partial_lsn) host->log.partial_ms = host->now_mono_ms;
     host->log.durable = lsn;
     for (size_t i = 0; i < host->log.marks.count; i++) {
         const struct durable_mark *mark = RING_AT(&host->log.marks, i);
@@ -149,17 +151,17 @@ static void group_note_hash(struct group *group)
     group->hashes[group->hash_at] = (struct index_hash){group->applied, group->hash};
 }
 
-static enum err apply_effects(struct group *group, uint64_t index, struct bytes data)
+static enum err apply_effects(struct group *group, uint64_t index, uint8_t kind, struct bytes data)
 {
     ASSERT(group->incoming == NULL); /* the store is being filled */
-    struct bytes effects = bytes_of(data.at + 8, data.size - 8);
+    struct bytes effects = entry_effects(kind, data);
     int64_t time_ms = (int64_t)load_u64(data.at);
     hybrid_clock_heard(&group->host->clock, time_ms);
     if (time_ms > group->told.applied_ms) group->told.applied_ms = time_ms;
     struct entry *entry = entries_get(&group->entries, index);
     const struct entry *whole = entry != NULL ? entry->whole : NULL;
     TRY(engine_apply_entry(group->host->engine, group->id, index,
-        whole != NULL ? bytes_of(whole->data + 8, whole->size - 8) : effects));
+        whole != NULL ? entry_effects(kind, bytes_of(whole->data, whole->size)) : effects));
     if (whole != NULL) group_drop_whole(group, entry);
     group->hash = effects_hash(group->hash, index, effects);
     if (group->id == META_RANGE) group->host->config.hooks->applied(group->host, effects);
@@ -171,9 +173,9 @@ enum err group_apply_one(
 {
     ASSERT(index == group->applied + 1);
     ASSERT(term >= group->applied_term);
-    if (kind == ENTRY_EFFECTS) {
+    if (group_takes_effect(group, term, kind, data, group->raft.commit)) {
         if (data.size < 8) return ERR_CORRUPT;
-        TRY(apply_effects(group, index, data));
+        TRY(apply_effects(group, index, kind, data));
     } else if (kind == ENTRY_CONFIG) {
         TRY(raft_config_decode(data, &group->applied_config));
         group->applied_config_index = index;
@@ -181,6 +183,9 @@ enum err group_apply_one(
     group->applied = index;
     group->applied_term = term;
     group_note_hash(group);
+    if (kind != ENTRY_PARTIAL) return OK;
+    cache_evict(group->host); /* else the transaction would be in memory twice */
+    progress_report();
     return OK;
 }
 
@@ -227,8 +232,12 @@ static void apply(struct group *group)
 {
     struct replica_host *host = group->host;
     if (group->apply_paused || !health_trusts_data(group->health)) return;
-    uint64_t before = group->applied;
-    while (group->applied < group->raft.commit) {
+    uint64_t before = group->applied, end = group_boundary(group, group->raft.commit);
+    if (group->leading && end < group->raft.commit && group->partial_commit < group->raft.commit) {
+        group->partial_commit = group->raft.commit;
+        host->config.hooks->advanced(host);
+    }
+    while (group->applied < end) {
         if ((group->applied - before) % KV_BATCH_MAX == 0) prefetch_committed(group);
         const struct entry *entry = entries_get(&group->entries, group->applied + 1);
         enum err err;
@@ -420,7 +429,8 @@ bool group_tick(struct group *group)
 /* The core wants only to send the new entry, which host_send_dirty() does for all of this turn. */
 bool group_propose(struct group *group, struct entry *entry)
 {
-    ASSERT(entry->term == group->raft.term && entry->kind == ENTRY_EFFECTS);
+    ASSERT(entry->term == group->raft.term &&
+        (entry->kind == ENTRY_EFFECTS || entry->kind == ENTRY_PARTIAL));
     entry->index = raft_propose(&group->raft);
     /* callers looked whether this node serves the range, and nothing happened since */
     ASSERT(entry->index != 0);
@@ -555,6 +565,15 @@ void group_send_heartbeats(struct group *group)
     group_ready(group);
 }
 
+void group_send_keepalives(struct group *group)
+{
+    struct raft_message message;
+    for (uint32_t i = 0; raft_keepalive(&group->raft, i, &message); i++) {
+        message.whole = message.whole && copy_is_whole(group);
+        wire_send_raft(group->host, group->id, &message);
+    }
+}
+
 static bool transfer(struct group *group, uint16_t to, bool rebalances)
 {
     group_start_read(group);
@@ -671,8 +690,7 @@ static void log_accepted(struct group *group, const struct raft_accept *accept, 
             return;
         }
         if (!group_log(group, entry)) return;
-        if (run->kinds[i] == ENTRY_EFFECTS && run->data[i].size > 8)
-            engine_prefetch_patches(group->host->engine, bytes_skip(run->data[i], 8));
+        engine_prefetch_patches(group->host->engine, entry_effects(run->kinds[i], run->data[i]));
     }
 }
 
@@ -752,7 +770,8 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     uint32_t count = 0;
     for (; count < most; count++) {
         size_t span = entry_wire_size(entries[count]->size);
-        if (count > 0 && size + span > limit) break;
+        /* a partial entry fills a frame, so the small ones of the simulator travel alone too */
+        if (count > 0 && (size + span > limit || entries[count - 1]->kind == ENTRY_PARTIAL)) break;
         size += span;
     }
     uint64_t last = append->first + count - 1;
@@ -782,6 +801,7 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
             host, append->to, NET_DATA, WIRE_APPEND, group->id, bytes_of(body, sizeof head + size));
         free(body);
     }
+    if (count > 0 && entries[count - 1]->kind == ENTRY_PARTIAL) wire_flush(host, append->to, false);
     /* what was not sent for lack of memory is as lost as anything else */
     raft_append_sent(&group->raft, append->to, last, size);
     moves_sent_entries(group, append, count, size);

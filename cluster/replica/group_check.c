@@ -54,7 +54,7 @@ static void check_waiting(struct group *group)
         ASSERT_IF(!group->host->drafting, group->pending.count == 0);
         return;
     }
-    ASSERT(group->applied == raft->commit);
+    ASSERT(group->applied == group_boundary(group, raft->commit));
     const struct waiting *write = RING_FIRST(&group->writes), *read = RING_FIRST(&group->reads);
     ASSERT_IF(write != NULL, write->index > group->applied && write->index <= raft->last);
     ASSERT_IF(read != NULL, read->round > raft->round_confirmed || read->index > group->applied);

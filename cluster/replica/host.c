@@ -119,7 +119,10 @@ void host_send_dirty(struct replica_host *host)
 uint64_t host_log_stalled_ms(const struct replica_host *host)
 {
     const struct durable_mark *oldest = RING_FIRST(&host->log.marks);
-    return oldest == NULL ? 0 : host->now_mono_ms - oldest->logged_ms;
+    if (oldest == NULL) return 0;
+    /* a large transaction takes many writes, so there only the current one counts */
+    return host->now_mono_ms -
+        (oldest->logged_ms > host->log.partial_ms ? oldest->logged_ms : host->log.partial_ms);
 }
 
 /* Another's disk may have the room that this one lacks: its followers would take what this leader refuses. */
@@ -156,6 +159,19 @@ static bool tick_group(struct replica_host *host, uint32_t id)
     return !host->failed;
 }
 
+/* With leases the replicas' time includes a long command, for which neither the disk nor a follower is to blame. */
+static void excuse_busy_time(struct replica_host *host, uint64_t passed_ms)
+{
+    uint64_t ms = host->busy_ns / 1000000 < passed_ms ? host->busy_ns / 1000000 : passed_ms;
+    host->busy_ns = 0;
+    if (ms == 0 || !host->config.leases) return;
+    for (size_t i = 0; i < host->log.marks.count; i++)
+        RING_AT(&host->log.marks, i)->logged_ms += ms;
+    for (uint32_t i = 0; i < host->group_slots; i++) {
+        if (host->groups[i] != NULL) raft_postpone_quorum_check(&host->groups[i]->raft, ms);
+    }
+}
+
 void host_tick(struct replica_host *host)
 {
     proposals_log(host);
@@ -166,6 +182,7 @@ void host_tick(struct replica_host *host)
     host->ticked_ns += passed_ms * 1000000;
     if (passed_ms > TICK_LIMIT_MS && !host->config.leases) passed_ms = TICK_LIMIT_MS;
     host->now_mono_ms += passed_ms;
+    excuse_busy_time(host, passed_ms);
     for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {
         if (!tick_group(host, i)) return;
     }

@@ -10,6 +10,7 @@ static void keep_logged(struct group *group, struct entry *entry)
     ASSERT(entry->lsn >= group->log_lsn);
     ASSERT(entry->lsn > 0 && entry->index <= group->raft.last);
     group->log_lsn = entry->lsn;
+    if (entry->kind == ENTRY_PARTIAL) group->host->log.partial_lsn = entry->lsn;
     group->logged_bytes += entry->size;
     group->logged_ns = group->host->now_ns;
     entries_logged(&group->entries, entry->index, entry->lsn);

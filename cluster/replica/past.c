@@ -89,8 +89,7 @@ static enum err trail_add(struct trail *trail, const struct entry_record *entry,
 static void trail_confirm(struct trail *trail, const struct group *group)
 {
     uint64_t index = trail->last < group->applied ? trail->last : group->applied;
-    const struct entry *entry = entries_get(&group->entries, index);
-    uint64_t term = entry != NULL ? entry->term : raft_term_at(&group->raft, index);
+    uint64_t term = group_term_at(group, index);
     if (index > trail->committed && trail_has(trail, index, term)) trail->committed = index;
 }
 
@@ -185,9 +184,9 @@ static bool show(uint64_t index, uint8_t kind, struct bytes data, uint64_t autho
     past_entry_fn *each, void *ctx)
 {
     struct past_entry entry = {.index = index, .author = author};
-    if (kind == ENTRY_EFFECTS) {
+    if (kind == ENTRY_EFFECTS || kind == ENTRY_PARTIAL) {
         entry.time_ms = (int64_t)load_u64(data.at);
-        entry.effects = bytes_skip(data, sizeof entry.time_ms);
+        entry.effects = entry_effects(kind, data);
     }
     return each(ctx, &entry);
 }
@@ -204,6 +203,20 @@ static struct past *past_of(struct replica_host *host)
     return host->past;
 }
 
+/* Reads on in the log, to confirm the trail up to `index`. Never OK. */
+static enum err extend_trail(struct group *group, uint64_t index, bool reads_log)
+{
+    struct past *past = group->host->past;
+    struct trail *trail = &past->trails[group->id];
+    enum err err = reads_log ? go_on(past, engine_wal(group->host->engine)) : ERR_AGAIN;
+    if (err == ERR_NOMEM) past_free(group->host); /* a page is noted in part */
+    if (err != ERR_AGAIN) return err;
+    /* other ranges may keep the log growing, but what has left memory was durable before */
+    trail_confirm(trail, group);
+    bool all_seen = past->next.lsn > group->host->log.durable;
+    return all_seen && index > trail->committed ? ERR_GAP : ERR_AGAIN;
+}
+
 static enum err read_log(
     struct group *group, uint64_t first, bool reads_log, past_entry_fn *each, void *ctx)
 {
@@ -212,15 +225,7 @@ static enum err read_log(
     if (past == NULL) return ERR_NOMEM;
     struct trail *trail = &past->trails[group->id];
     trail_confirm(trail, group);
-    if (first > trail->committed) {
-        enum err err = reads_log ? go_on(past, wal) : ERR_AGAIN;
-        if (err == ERR_NOMEM) past_free(group->host); /* a page is noted in part */
-        if (err != ERR_AGAIN) return err;
-        /* other ranges may keep the log growing, but what has left memory was durable before */
-        trail_confirm(trail, group);
-        bool all_seen = past->next.lsn > group->host->log.durable;
-        return all_seen && first > trail->committed ? ERR_GAP : ERR_AGAIN;
-    }
+    if (first > trail->committed) return extend_trail(group, first, reads_log);
     const struct step *step = step_of(trail, first);
     struct bytes parts;
     if (step == NULL) return ERR_GAP;
@@ -231,7 +236,13 @@ static enum err read_log(
     while (index <= trail->committed && entry_part_next(&parts, &id, &entry) == OK) {
         if (id != group->id || entry.index != index || !trail_has(trail, index, entry.term))
             continue;
-        if (!show(index++, entry.kind, entry.data, 0, each, ctx)) break;
+        uint64_t last = entry.kind == ENTRY_PARTIAL ? partial_last_index(entry.data) : index;
+        if (last > trail->committed && last <= group->applied && group_term_at(group, last) == 0)
+            return index > first ? OK : extend_trail(group, last, reads_log);
+        bool counts = last <= trail->committed
+            ? trail_has(trail, last, entry.term)
+            : group_takes_effect(group, entry.term, entry.kind, entry.data, group->applied);
+        if (!show(index++, counts ? entry.kind : ENTRY_NOOP, entry.data, 0, each, ctx)) break;
     }
     return index > first ? OK : ERR_GAP;
 }
@@ -244,9 +255,10 @@ enum err past_read(
         return read_log(group, index, reads_log, each, ctx);
     for (; index <= group->applied; index++) {
         const struct entry *entry = entries_get(&group->entries, index);
-        if (entry == NULL ||
-            !show(index, entry->kind, bytes_of(entry->data, entry->size), entry->author, each, ctx))
-            break;
+        if (entry == NULL) break;
+        struct bytes data = bytes_of(entry->data, entry->size);
+        bool counts = group_takes_effect(group, entry->term, entry->kind, data, group->applied);
+        if (!show(index, counts ? entry->kind : ENTRY_NOOP, data, entry->author, each, ctx)) break;
     }
     return OK;
 }

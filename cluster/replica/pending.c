@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/prefetch.h"
+#include "base/progress.h"
 
 /* Most searches find nothing, and an entry in their slot would cost a cache miss. */
 enum { FIRST_SLOTS = 64, SLOTS_PER_ENTRY = 4 };
@@ -18,8 +19,9 @@ enum err pending_init(struct pending *pending, uint64_t hash_seed)
 
 static void free_chain(struct pending_entry *entry)
 {
-    while (entry != NULL) {
+    for (size_t count = 0; entry != NULL; count++) {
         struct pending_entry *next = entry->chain;
+        progress_count(count);
         free(entry);
         entry = next;
     }
@@ -96,6 +98,7 @@ static enum err grow_slots(struct pending *pending)
     if (slots == NULL) return ERR_NOMEM;
     for (size_t i = 0; i < pending->slot_count; i++) {
         struct pending_entry *entry = pending->slots[i];
+        progress_count(i);
         while (entry != NULL) {
             struct pending_entry *next = entry->chain;
             entry->chain = slots[entry->hash & (slot_count - 1)];
@@ -221,6 +224,7 @@ static void remove_clear(struct pending *pending, size_t i)
 void pending_undo_last(struct pending *pending)
 {
     ASSERT(pending->undo.count > 0);
+    progress_count(pending->undo.count);
     struct pending_undo *undo = &pending->undo.at[--pending->undo.count];
     if (undo->entry != NULL && undo->existed) {
         /* the chain may have changed since: it stays */
@@ -236,10 +240,23 @@ void pending_undo_last(struct pending *pending)
     }
 }
 
+/* Gives back the memory of a large transaction once nothing is pending. */
+static void shrink(struct pending *pending)
+{
+    enum { KEPT_MAX = 1 << 16 };
+    struct pending empty;
+    if (pending->undo.capacity <= KEPT_MAX || pending->count + pending->clears.count > 0 ||
+        pending_init(&empty, pending->hash_seed) != OK)
+        return;
+    pending_deinit(pending);
+    *pending = empty;
+}
+
 void pending_undo_all(struct pending *pending)
 {
     while (pending->undo.count > 0)
         pending_undo_last(pending);
+    shrink(pending);
 }
 
 void pending_applied(struct pending *pending, lsn_t lsn)
@@ -249,11 +266,13 @@ void pending_applied(struct pending *pending, lsn_t lsn)
         /* a newer effect on the key keeps the entry, and has its own place in the queue */
         if (first->entry->lsn == first->lsn) unlink_entry(pending, first->entry);
         RING_DROP(&pending->queue);
+        progress_count(pending->queue.count);
     }
     for (size_t i = pending->clears.count; i-- > 0;) {
         if (pending->clears.at[i].lsn <= lsn) remove_clear(pending, i);
     }
     ASSERT_IF(pending->queue.count == 0 && pending->undo.count == 0, pending->count == 0);
+    shrink(pending);
 }
 
 void pending_each(const struct pending *pending, uint16_t bucket,
@@ -262,6 +281,7 @@ void pending_each(const struct pending *pending, uint16_t bucket,
     if (pending->count == 0) return;
     uint64_t cleared = clear_order(pending, bucket);
     for (size_t i = 0; i < pending->slot_count; i++) {
+        progress_count(i);
         for (const struct pending_entry *entry = pending->slots[i]; entry != NULL;
              entry = entry->chain) {
             if (entry->effect.bucket == bucket && entry->effect.range != 0 &&

@@ -5,14 +5,14 @@
 /* Of the log and of peers alike: what is taken from a peer must be readable in the log at the next start. */
 static bool is_sound(uint64_t term, uint8_t kind, size_t data)
 {
-    bool known = kind >= ENTRY_NOOP && kind <= ENTRY_CONFIG;
-    bool time = kind != ENTRY_EFFECTS || data >= 8;
+    bool known = kind >= ENTRY_NOOP && kind <= ENTRY_PARTIAL;
+    bool time = data >= (kind == ENTRY_PARTIAL ? 16 : kind == ENTRY_EFFECTS ? 8 : 0);
     return known && time && term > 0;
 }
 
 void entry_record_encode(uint8_t *at, const struct entry_record *entry)
 {
-    ASSERT(entry->index > 0 && is_sound(entry->term, entry->kind, 8)); /* else no start reads it */
+    ASSERT(entry->index > 0 && is_sound(entry->term, entry->kind, 16)); /* else no start reads it */
     store_u64(at, entry->index);
     store_u64(at + 8, entry->term);
     store_u64(at + 16, entry->commit);

@@ -21,7 +21,22 @@ enum entry_kind {
     ENTRY_NOOP = 1, /* a leader's first */
     ENTRY_EFFECTS = 2, /* i64 time of the proposer, then effects (storage/effect.h) */
     ENTRY_CONFIG = 3, /* cluster/raft/raft.h's configuration */
+    /* Effects of a transaction that goes on in the next entry: as ENTRY_EFFECTS, and then the u64 index of the
+     * transaction's last entry, which is an ENTRY_EFFECTS. They count only if that entry has the same term. */
+    ENTRY_PARTIAL = 4,
 };
+
+/* Returns the effects in an entry's data; none for other kinds. */
+static inline struct bytes entry_effects(uint8_t kind, struct bytes data)
+{
+    if (kind != ENTRY_EFFECTS && kind != ENTRY_PARTIAL) return bytes_of("", 0);
+    return bytes_of(data.at + 8, data.size - (kind == ENTRY_PARTIAL ? 16 : 8));
+}
+
+static inline uint64_t partial_last_index(struct bytes data)
+{
+    return load_u64(data.at + data.size - 8);
+}
 
 enum { ENTRY_RECORD_HEADER = 32 };
 

@@ -58,7 +58,8 @@ static enum err replay_entry(
     if (entry == NULL) return ERR_NOMEM;
     entry->lsn = lsn;
     group_keep(group, entry);
-    raft_restore_commit(raft, record->commit < raft->last ? record->commit : raft->last);
+    raft_restore_commit(
+        raft, group_boundary(group, record->commit < raft->last ? record->commit : raft->last));
     return OK;
 }
 
@@ -201,7 +202,7 @@ enum err recovery_commit_alone(struct replica_host *host)
     for (uint32_t i = 0; i <= host->group_slots; i++) {
         struct group *group = host->groups[i];
         if (group == NULL || !raft_is_sole_voter(&group->raft)) continue;
-        raft_restore_commit(&group->raft, group->raft.last);
+        raft_restore_commit(&group->raft, group_boundary(group, group->raft.last));
         TRY(replay_commits(group));
     }
     return OK;

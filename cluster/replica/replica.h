@@ -102,6 +102,7 @@ struct group {
     uint32_t writes_now, writes_before;
     struct pending pending;
     uint64_t applied, applied_term;
+    uint64_t partial_commit; /* leader: the last commit index that was inside a transaction */
     uint64_t hash;
     uint64_t whole_from; /* the data is whole once this is applied */
     lsn_t log_lsn; /* of the newest record of this group */
@@ -167,6 +168,7 @@ struct replica_hooks {
     void (*created)(struct group *group); /* also in the place of one whose data was given up */
     void (*elected)(struct group *group); /* it has begun to lead */
     void (*awaited)(struct group *group); /* it has applied more, and was `awaited` */
+    void (*advanced)(struct replica_host *host); /* more of a large transaction is committed */
     /* Of META_RANGE: the data of an entry, committed or not; effects; and that all its data is new. */
     void (*logged)(struct replica_host *host, struct bytes data);
     void (*applied)(struct replica_host *host, struct bytes effects);
@@ -212,6 +214,8 @@ struct host_log {
     RING(struct awaiting_log) awaiting; /* as they came: one may wait longer than it has to */
     /* Writes were refused for want of room, the last then and others since then; by now_mono_ms; 0: none. */
     uint64_t refused_ms, refusing_since_ms;
+    lsn_t partial_lsn; /* of the newest ENTRY_PARTIAL */
+    uint64_t partial_ms; /* when a write last ended on the way there, by now_mono_ms */
 };
 
 /* log.c: entries that are not in the WAL yet */
@@ -269,6 +273,7 @@ struct replica_host {
     struct hybrid_clock clock; /* what expiry counts on */
     uint64_t now_ns, now_mono_ms; /* monotonic, of this turn */
     uint64_t ticked_ns;
+    uint64_t busy_ns; /* of long commands since then */
     bool failed;
     bool opening; /* the log is replayed: no core is stepped yet */
     bool drafting; /* the owner is putting effects into pending views that no entry has yet */
@@ -387,6 +392,8 @@ bool group_transfer(struct group *group, uint16_t to);
 bool group_rebalance(struct group *group, uint16_t to);
 /* Tells the followers of a leader now what is committed. */
 void group_send_heartbeats(struct group *group);
+/* Tells its peers that this replica lives, and changes nothing. Allowed at any time, also within a transaction. */
+void group_send_keepalives(struct group *group);
 void groups_on_durable(struct replica_host *host, lsn_t lsn);
 void groups_trimmed(struct replica_host *host);
 bool group_serves(const struct group *group);
@@ -395,6 +402,15 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     struct entry *const *entries, uint32_t most);
 /* The next entries for a peer; all are in memory. */
 void group_send_entries(struct group *group, const struct raft_append *append);
+
+/* partial.c: transactions over several entries */
+/* Returns the last index up to `index` that is not inside a transaction. */
+uint64_t group_boundary(const struct group *group, uint64_t index);
+/* 0: the entry is too old for this replica to know. */
+uint64_t group_term_at(const struct group *group, uint64_t index);
+/* The entry has effects, and its transaction is complete in the log up to index `upto`. */
+bool group_takes_effect(
+    const struct group *group, uint64_t term, uint8_t kind, struct bytes data, uint64_t upto);
 
 /* recovery.c: groups from store and log, and what a checkpoint keeps of them */
 /* Callbacks of struct engine_config; ctx is the host. */

@@ -182,7 +182,11 @@ static bool send_parts(struct replica_host *host, uint16_t to, enum net_lane lan
     ASSERT(head.size <= PART_BYTES);
     uint64_t id = ++outbox->part_id;
     size_t total = head.size + body.size;
+    const struct net *net = &host->config.io->net;
+    if (net->expect != NULL && (type == WIRE_REQUEST || type == WIRE_REPLY))
+        net->expect(net->ctx, to, lane, total);
     for (size_t offset = 0; offset < total;) {
+        progress_report();
         size_t size = total - offset < PART_BYTES ? total - offset : PART_BYTES;
         uint8_t *at = wire_add(host, to, lane, WIRE_PART, group, WIRE_PART_HEADER + size);
         if (at == NULL) return false;

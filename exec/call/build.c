@@ -15,7 +15,7 @@
  *
  * Holding writes back only ensures progress. Expiry, eviction and FLUSHDB can still change a source; the versions of
  * the sources show that, and the command begins another build. A transaction that has written a source itself would
- * do so again, so its build fails, and the command runs within the limits of one transaction.
+ * do so again, so its build fails. After any failure the command runs in one piece, as a long command (busy.h).
  *
  * Only one client or RPC has builds at a time. That bounds their memory, and no two wait for each other. */
 
@@ -27,9 +27,6 @@ enum {
     KEEP_MS = 15000, /* for which a slice postpones the chore */
     REST_TURNS = 3, /* in which the writes that have waited run */
 };
-
-#define OVER_LIMIT                                                                                 \
-    "the command is over the limit of steps of work, and cannot run in the background: "
 
 enum stage { STAGE_NEW, STAGE_RUNNING, STAGE_READY, STAGE_OUTDATED, STAGE_FAILED, STAGE_QUEUED };
 
@@ -46,7 +43,6 @@ struct build {
     uint16_t origin; /* and id, of the RPC; unless the waiter has a client */
     uint64_t id;
     enum stage stage;
-    struct answer_failure failure;
     struct build_request request;
     uint16_t bucket;
     bool in_script, replays; /* as in its call */
@@ -216,11 +212,7 @@ void *build_allocate(struct call *call, size_t size)
     if (build->memory == NULL) build->memory = work_begin(0, &(void *){NULL});
     bool fits = build->memory != NULL && size < build->memory_max - builds->memory;
     void *at = fits ? work_take(build->memory, size) : NULL;
-    if (at == NULL && call->answer.error == ANSWER_SOUND) {
-        answer_error(&call->answer, ANSWER_TOO_LARGE,
-            OVER_LIMIT "it needs more than %u MiB of memory; nothing was changed",
-            build->memory_max >> 20);
-    }
+    if (at == NULL && call->answer.error == ANSWER_SOUND) reply_no_memory(call);
     if (at == NULL) return NULL;
     build->memory_size += (uint32_t)size;
     builds->memory += (uint32_t)size;
@@ -344,14 +336,6 @@ static void run_command(struct call *call)
     host->keys_missed = missed;
 }
 
-static void fail(struct build *build, enum answer_error error, struct bytes text)
-{
-    build->stage = STAGE_FAILED;
-    build->failure = (struct answer_failure){.error = error};
-    memcpy(build->failure.text, text.at,
-        text.size < sizeof build->failure.text ? text.size : sizeof build->failure.text - 1);
-}
-
 static void run_slice(struct build *build)
 {
     struct op_host *host = build->waiter.host;
@@ -377,15 +361,10 @@ static void run_slice(struct build *build)
         call.answer.error == ANSWER_SOUND && work_error(work) == OK ? save_result(&slice) : OK;
     call_close_collections(&call, 0);
     ticket_t ticket = node_txn_end(host->node, err == OK && call.answer.error == ANSWER_SOUND);
-    struct bytes text = bytes_of_text(
-        OVER_LIMIT "there is no room for a second copy; free disk space or raise the quota");
-    if (call.answer.error != ANSWER_SOUND) {
-        (void)answer_error_in(buffer_view(&reply), &text);
-        fail(build, call.answer.error, text);
+    if (call.answer.error != ANSWER_SOUND || (err != OK && err != ERR_AGAIN)) {
+        build->stage = STAGE_FAILED;
     } else if (err == ERR_AGAIN) {
         build->position = before;
-    } else if (err != OK) {
-        fail(build, ANSWER_NO_ROOM, text);
     } else {
         build->ticket = ticket;
         build->stage = build->position.finished ? STAGE_READY : STAGE_RUNNING;
@@ -417,9 +396,7 @@ static void on_turn(struct op_host *host)
         if (is_current(build, NODE_PENDING)) {
             if (has_room(build)) run_slice(build);
         } else if (before == STAGE_NEW && build->follows_writes) {
-            fail(build, ANSWER_TOO_LARGE,
-                bytes_of_text(OVER_LIMIT
-                    "its transaction has written a key that it reads; send it by itself"));
+            build->stage = STAGE_FAILED;
         } else {
             build->stage = STAGE_OUTDATED;
         }
@@ -563,15 +540,28 @@ bool build_take(const struct build *build, struct value *value_out)
             build_chore_key(build->value.at, key));
 }
 
-bool build_begin(const struct call *call, struct build_request request,
-    const struct buffer *sources, const struct answer_failure **failure_out)
+bool build_may_begin(const struct call *call, struct build_request request)
 {
-    static const struct answer_failure unstable = {ANSWER_TOO_LARGE,
-        OVER_LIMIT "its script gives it other arguments on each run; pass them to the script"};
-    struct builds *builds = builds_of(call->host);
-    if (sources->failed || node_level(call->node) < LEVEL_BULK ||
+    const struct builds *builds = builds_of(call->host);
+    if (node_level(call->node) < LEVEL_BULK ||
         (call->execution == NULL && call->client->door == NULL))
         return false;
+    if (is_out_of_turn(call)) return true;
+    LIST_EACH (&builds->all, struct build, link, build) {
+        bool same = is_for(build, call, request);
+        /* a script that gives other arguments on each run would never take its result */
+        bool passed_over = !same && build->stage == STAGE_READY && !build->found &&
+            build->in_script && call->in_script && build->request.command == request.command;
+        if (passed_over || (same && build->stage == STAGE_FAILED)) return false;
+    }
+    return builds->count < BUILDS_MAX;
+}
+
+bool build_begin(
+    const struct call *call, struct build_request request, const struct buffer *sources)
+{
+    struct builds *builds = builds_of(call->host);
+    if (sources->failed || !build_may_begin(call, request)) return false;
     uint64_t stamp = stamp_of(call->node, NODE_PENDING, sources);
     if (stamp == 0) return false;
     if (is_out_of_turn(call))
@@ -579,19 +569,13 @@ bool build_begin(const struct call *call, struct build_request request,
     LIST_EACH (&builds->all, struct build, link, build) {
         if (build->stage < STAGE_READY) return has_to_wait(call);
         bool same = is_for(build, call, request);
-        bool passed_over = !same && build->stage == STAGE_READY && !build->found &&
-            build->in_script && call->in_script && build->request.command == request.command;
-        if (passed_over || (same && build->stage == STAGE_FAILED)) {
-            *failure_out = same ? &build->failure : &unstable;
-            return false;
-        }
         /* a read of committed state waits until that is what the build has read */
         if (same && build->stage == STAGE_READY && is_current(build, NODE_PENDING))
             return has_to_wait(call);
     }
     size_t size = sizeof(struct build) + request.argc * sizeof(struct bytes) +
         arguments_size(request.argc, request.argv);
-    struct build *build = builds->count == BUILDS_MAX ? NULL : append(call, STAGE_NEW, size);
+    struct build *build = append(call, STAGE_NEW, size);
     if (build == NULL) return false;
     if (!assign(&build->sources, buffer_view(sources))) {
         waiter_end(&build->waiter);

@@ -56,10 +56,11 @@ void *build_state(struct build *build);
 bool build_take(const struct build *build, struct value *value_out);
 /* Appends a key to the sources of build_begin(). */
 void build_add_source(struct buffer *sources, uint16_t bucket, struct bytes key);
-/* Begins a build, or has the call wait for its turn. True: the caller aborts the call, and it is run again. False: the
- * call cannot have one; *failure_out is set if its build has failed. */
-bool build_begin(const struct call *call, struct build_request request,
-    const struct buffer *sources, const struct answer_failure **failure_out);
+/* False: the command has to run in one piece, for example because its build has failed. */
+bool build_may_begin(const struct call *call, struct build_request request);
+/* True: a build has begun, or has to be waited for, and the command is to run again. */
+bool build_begin(
+    const struct call *call, struct build_request request, const struct buffer *sources);
 
 /* ---- for the dispatcher and the chores ---- */
 

@@ -123,21 +123,6 @@ enum err call_get_any(struct call *call, struct bytes key, struct value *value_o
     return hash_has_expired(&parts, value_out) ? ERR_NOT_FOUND : OK;
 }
 
-enum err call_get(struct call *call, struct bytes key, struct value *value_out)
-{
-    enum err err = call_get_any(call, key, value_out);
-    if (err != OK || value_out->flags == TYPE_STRING) return err;
-    reply_wrong_type(call);
-    return ERR_REPLIED;
-}
-
-enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out)
-{
-    enum err found = call_get(call, key, value_out);
-    if (found == ERR_NOT_FOUND) *value_out = (struct value){.bytes = bytes_of("", 0)};
-    return found;
-}
-
 void call_retry(struct call *call, enum retry_reason reason)
 {
     ASSERT(reason != RETRY_NONE);
@@ -158,8 +143,7 @@ void call_refuse_no_room(struct call *call, enum err err)
             "disk full: writes are refused until there is space again");
     } else {
         answer_error(&call->answer, ANSWER_NO_ROOM,
-            "no room for this write: it is larger than one log record may be, or memory is "
-            "used up; nothing was changed");
+            "no room for this write: %s; nothing was changed", node_txn_refusal(call->node));
     }
 }
 
@@ -201,19 +185,6 @@ uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_
     return put_begin(call, key, &(struct value){.bytes.size = size, .expires_ms = expires_ms});
 }
 
-uint8_t *call_put_extended(
-    struct call *call, const char *event, struct bytes key, const struct value *old, uint64_t least)
-{
-    if (!value_fits(call, least)) return NULL;
-    size_t size = least > old->bytes.size ? least : old->bytes.size;
-    uint8_t *at = call_put_begin(call, key, size, old->expires_ms);
-    if (at == NULL) return NULL;
-    if (old->bytes.size > 0) memcpy(at, old->bytes.at, old->bytes.size);
-    memset(at + old->bytes.size, 0, size - old->bytes.size);
-    call_notify(call, NOTIFY_STRING, event, key);
-    return at;
-}
-
 bool call_allows_collections(struct call *call)
 {
     if (!call_has(call, MODE_COLLECTIONS)) {
@@ -242,11 +213,6 @@ bool call_put_value(struct call *call, struct bytes key, const struct value *val
     if (at == NULL) return false;
     if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
     return true;
-}
-
-bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
-{
-    return call_put_value(call, key, &(struct value){.bytes = value, .expires_ms = expires_ms});
 }
 
 bool call_delete_in_range(struct call *call, struct bytes key)
@@ -280,11 +246,4 @@ bool call_delete_hidden(struct call *call, uint16_t bucket, struct bytes key)
     if (node_delete(call->node, bucket, key)) return true;
     call_refuse_no_room(call, ERR_TOO_LARGE);
     return false;
-}
-
-bool value_fits(struct call *call, uint64_t size)
-{
-    if (size <= VALUE_SIZE_MAX) return true;
-    return answer_error(&call->answer, ANSWER_TOO_LARGE,
-        "string exceeds maximum allowed size (%d bytes)", (int)VALUE_SIZE_MAX);
 }

@@ -42,7 +42,7 @@ struct call {
     struct call_wait *wait; /* NULL: it cannot wait for keys */
     size_t effects_before; /* that its transaction had when it began to run */
     size_t outbox_before; /* likewise, bytes of op_host.outbox */
-    uint64_t steps; /* of work on collections, with that of the commands before it in EXEC */
+    uint64_t steps; /* of its work on collections */
     uint64_t *scripts_ns; /* inside EXEC: the time that its scripts have used; else NULL */
     uint64_t epoch; /* that the client has for its keys, and has not said itself; 0: none */
     uint64_t lease_hash; /* the lease that has this epoch; two leases may have the same one */
@@ -58,7 +58,7 @@ struct call {
     enum retry_reason retry; /* a command that may write sets it with call_retry() */
 };
 
-/* ---- keys (exec/call/call.c) ---- */
+/* ---- keys (exec/call/call.c, strings.c) ---- */
 
 /* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_REPLIED if the value cannot be read. Keys over
  * KEY_SIZE_MAX were refused already. */
@@ -67,6 +67,8 @@ enum err call_get_any(struct call *call, struct bytes key, struct value *value_o
 enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out);
 /* As call_get_any(), for a string. Another type gives ERR_REPLIED, after a WRONGTYPE error. */
 enum err call_get(struct call *call, struct bytes key, struct value *value_out);
+/* If call_get_any() has found a string in pages, reads it into the value, which is then a plain one. */
+bool call_read_whole(struct call *call, struct bytes key, struct value *value);
 /* As call_get(); with ERR_NOT_FOUND the value is an empty string without expiry. */
 enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out);
 /* As call_get_stored(), but neither counts nor answers, and returns any error as it is. */
@@ -95,10 +97,6 @@ bool call_allows_collections(struct call *call);
 bool call_put_value(struct call *call, struct bytes key, const struct value *value);
 /* Returns room for a value of `size` bytes, which the caller fills at once; NULL: an error is answered. */
 uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
-/* Stores a copy of the string `old`, padded with zeros to at least `least` bytes, and reports the keyspace event. The
- * caller changes the copy at once. NULL: the command has replied with an error. */
-uint8_t *call_put_extended(struct call *call, const char *event, struct bytes key,
-    const struct value *old, uint64_t least);
 bool call_delete(struct call *call, struct bytes key);
 /* The same for a record of this program's own in a hidden bucket. */
 bool call_put_hidden(

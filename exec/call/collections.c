@@ -2,12 +2,13 @@
 
 #include "base/check.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/level.h"
 #include "exec/call/build.h"
+#include "exec/call/busy.h"
 #include "exec/call/hooks.h"
 #include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"
-#include "types/collection/stream.h"
 
 /* What a call has opened lives in the memory of its work, and ends with it. */
 
@@ -25,8 +26,29 @@ struct call_collections {
     struct work *work;
     struct opened *first, **end;
     bool may_build; /* the command can run in slices */
-    const struct answer_failure *failure; /* of its build */
 };
+
+static bool on_work(void *call)
+{
+    return call_goes_on(call);
+}
+
+static struct work_limits limits_of(struct call *call, bool may_build)
+{
+    size_t memory = call->host->work_memory;
+    return (struct work_limits){.steps = may_build ? WORK_STEPS_MAX : CALL_STEPS_MAX,
+        .bytes = may_build || memory < WORK_BYTES_MAX ? WORK_BYTES_MAX : memory,
+        .string_size =
+            node_level(call->node) >= LEVEL_LARGE ? STRING_SIZE_MAX : COLLECTION_STRING_SHORT,
+        .goes_on = on_work,
+        .ctx = call};
+}
+
+static void set_limits(struct call *call)
+{
+    struct work_limits limits = limits_of(call, call->collections->may_build);
+    work_set_limits(call->collections->work, &limits);
+}
 
 struct work *call_work(struct call *call)
 {
@@ -40,6 +62,7 @@ struct work *call_work(struct call *call)
     ASSERT(all != NULL); /* it is the first */
     *all = (struct call_collections){.work = work, .end = &all->first};
     call->collections = all;
+    set_limits(call);
     return work;
 }
 
@@ -92,11 +115,16 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
     return opened->collection;
 }
 
+struct collection *call_still_open(const struct call *call)
+{
+    bool is_open = call->in_series && call->collections != NULL && call->collections->first != NULL;
+    return is_open ? call->collections->first->collection : NULL;
+}
+
 struct collection *call_open_among(struct call *call, struct bytes key, uint32_t types)
 {
     struct value value;
-    if (call->in_series && call->collections != NULL && call->collections->first != NULL)
-        return call->collections->first->collection;
+    if (call_still_open(call) != NULL) return call_still_open(call);
     if (!has_collections(call)) return NULL;
     enum err found = (types == 1u << TYPE_HASH ? call_get_stored : call_get_any)(call, key, &value);
     if (found == ERR_REPLIED) return NULL;
@@ -199,8 +227,7 @@ static bool is_long_copy(
 /* Frees the sources. True: the call is aborted, and will run again. */
 static bool begin_build(struct call *call, struct build_request request, struct buffer *sources)
 {
-    bool begun = call_has(call, MODE_PAGES) &&
-        build_begin(call, request, sources, &call->collections->failure);
+    bool begun = call_has(call, MODE_PAGES) && build_begin(call, request, sources);
     buffer_deinit(sources);
     if (begun) call_retry(call, RETRY_BUILD);
     return begun;
@@ -210,7 +237,7 @@ bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to)
 {
     uint8_t type = value_type(value->flags);
-    if (!call_has(call, MODE_COLLECTIONS) || type == TYPE_STRING)
+    if (!call_has(call, MODE_COLLECTIONS) || value->flags == TYPE_STRING)
         return call_put_value(call, to, value);
     const struct bytes names[] = {to, from, bytes_of(&from_bucket, sizeof from_bucket)};
     const struct build_request request = {.argc = 3, .argv = names};
@@ -256,7 +283,10 @@ void *call_build(struct call *call)
 {
     if (work_error(call->collections->work) != OK) return NULL;
     struct build *build = build_find(call, request_of(call));
-    call->collections->may_build = build == NULL;
+    const struct opened *source = call->collections->first;
+    call->collections->may_build = build == NULL && source != NULL && call_has(call, MODE_PAGES) &&
+        node_serves(call->node, source->parts.range) && build_may_begin(call, request_of(call));
+    set_limits(call);
     return build == NULL ? NULL : build_state(build);
 }
 
@@ -265,6 +295,7 @@ static bool begin_own_build(struct call *call)
 {
     struct buffer sources = {0};
     call->collections->may_build = false;
+    set_limits(call);
     for (const struct opened *opened = call->collections->first; opened != NULL;
         opened = opened->next) {
         if (!opened->replaces) build_add_source(&sources, opened->parts.bucket, opened->parts.key);
@@ -304,14 +335,13 @@ static void refuse(struct call *call, enum err err)
 {
     if (err == ERR_FULL) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "the command is over the limit of %d steps of work: give it fewer elements at a time; "
-            "nothing was changed",
-            (int)WORK_STEPS_MAX);
+            "the command is over the limit of %zu bytes of memory, or would take minutes: raise "
+            "client-memory, or give it fewer elements at a time; nothing was changed",
+            limits_of(call, false).bytes);
     } else if (err == ERR_TOO_LARGE) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "a member, field or element exceeds maximum allowed size (%d bytes), or an entry of a "
-            "stream (%d bytes)",
-            (int)COLLECTION_STRING_MAX, (int)STREAM_ENTRY_MAX);
+            "a member, field, element or entry exceeds maximum allowed size (%zu bytes)",
+            limits_of(call, false).string_size);
     } else if (err == ERR_UNSUPPORTED) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "a collection in a directory bucket can have up to %d elements and %d bytes",
@@ -377,6 +407,13 @@ static bool store(struct call *call, struct opened *opened)
     return false;
 }
 
+bool call_store(struct call *call, const struct collection *collection)
+{
+    bool stored = store(call, *link_to(call, collection));
+    call_discard(call, collection);
+    return stored;
+}
+
 /* The command has answered already. Errors are written aside, and then in the place of that. */
 static void store_all(struct call *call, size_t before)
 {
@@ -418,11 +455,7 @@ void call_close_collections(struct call *call, size_t before)
         answer_back(&call->answer, before);
         bool builds =
             (err == ERR_FULL || err == ERR_AGAIN) && all->may_build && begin_own_build(call);
-        if (err == ERR_FULL && all->failure != NULL) {
-            answer_error(&call->answer, all->failure->error, "%s", all->failure->text);
-        } else if (!builds) {
-            refuse(call, err);
-        }
+        if (!builds) refuse(call, err);
     }
     /* half a command must not stay in a transaction that goes on */
     if (call->answer.error != ANSWER_SOUND && command_has(call->command, COMMAND_WRITE) &&

@@ -13,6 +13,9 @@
  *
  * NULL, false: an error is answered, or will be; the command returns. */
 
+/* Of one command: some minutes. Only a script can be killed, so other work must end by itself. */
+#define CALL_STEPS_MAX (UINT64_C(1) << 32)
+
 /* Opens the key, which has this type; if it is absent, an empty collection. */
 struct collection *call_open(struct call *call, struct bytes key, uint8_t type);
 /* The same for any of the `types`, a bit for each; an absent key is of the last of them. */
@@ -22,6 +25,10 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
 /* Opens an empty collection that takes the place of whatever the key has. */
 struct collection *call_create(
     struct call *call, struct bytes key, uint8_t type, int64_t expires_ms);
+/* Returns what the previous command of a series has left open, or NULL. */
+struct collection *call_still_open(const struct call *call);
+/* Stores an open collection now, and closes it. */
+bool call_store(struct call *call, const struct collection *collection);
 /* What was done with an open collection is not to be stored. */
 void call_discard(struct call *call, const struct collection *collection);
 /* An open collection is to be stored, with this expiry of its key. */

@@ -53,7 +53,7 @@ enum command_flags {
 /* Properties that only a few commands have, and that exclude each other. */
 enum command_kind {
     KIND_PLAIN,
-    KIND_EDIT, /* uses its only key through call_open() alone, and may run in a series */
+    KIND_EDIT, /* uses its only key through call_open() or string_open() alone, and may run in a series */
     KIND_SCAN, /* takes a cursor: after its key, if it has one */
     KIND_SORT, /* may read keys that it derives from patterns */
     KIND_STREAM_READ, /* reads streams, and at most notes which entries are pending */
@@ -63,6 +63,7 @@ enum command_kind {
     KIND_FUNCTION_CALL, /* its script is a function of a library */
     KIND_SCRIPT_FLUSH, /* drops all scripts */
     KIND_FUNCTION_FLUSH, /* drops all functions */
+    KIND_SCRIPT_KILL, /* ends the running script */
     KIND_CLIENT, /* manages connections, and leaves a preceding CLIENT CACHING in force */
     KIND_CLIENT_CACHING, /* the same, and decides whether the next command is tracked */
 };

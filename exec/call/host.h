@@ -20,10 +20,6 @@ struct refusal; /* modules/acl/rights.h */
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.0.15"
 
-/* The most that script_timeout_ms may be, and that all scripts of one EXEC may take. */
-enum { SCRIPT_TIMEOUT_MAX_MS = 400 };
-#define SCRIPTS_NS_MAX (SCRIPT_TIMEOUT_MAX_MS * UINT64_C(1000000))
-
 enum { MODULES_MAX = 32, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
 
 /* The waiters that sleep: exec/call/waiter.c. */
@@ -32,6 +28,16 @@ struct timers {
     uint64_t table_seen; /* node_table_version() at the last pass */
     uint64_t slot; /* of the last pass, not yet modulo TIMER_SLOTS */
     struct list wheel[TIMER_SLOTS];
+};
+
+/* A long command: exec/call/busy.h. */
+struct busy {
+    /* Called from within the command, to answer what needs no data; and after it. Both may be NULL. */
+    void (*serve)(void *ctx);
+    void (*ended)(void *ctx);
+    const struct command *script; /* that is running; NULL: none */
+    uint32_t polls; /* on the stack; serve() would enter them again, so no script begins */
+    bool has_begun, is_serving;
 };
 
 struct op_host {
@@ -43,6 +49,10 @@ struct op_host {
     uint64_t (*processor_ns)(void); /* that its thread has used; NULL: as much as has passed */
     int64_t script_timeout_ms; /* limits of one script */
     size_t script_memory;
+    size_t work_memory; /* of one command on collections, if that is above WORK_BYTES_MAX */
+    uint32_t
+        plain_string_max; /* bytes above which an edit puts a string in pages; 0: the default */
+    struct busy busy;
     uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
     uint32_t slice_steps; /* of background work on a collection in one turn; 0: the default */

@@ -9,6 +9,7 @@
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
+#include "types/collection/paged_string.h"
 
 /* Parts, and the two kinds of chores, which the leader of their range does when they are due, each time in a
  * transaction of its own. So every replica loses the same parts at the same place of the log.
@@ -128,6 +129,26 @@ struct part_store part_store_of(
         .bucket = bucket,
         .key = key,
     };
+}
+
+enum err paged_string_show(struct op_host *host, uint16_t bucket, struct bytes key,
+    struct value *value, struct buffer *room)
+{
+    if (value->flags != PAGED_STRING) return OK;
+    struct part_store parts =
+        part_store_of(host, NODE_COMMITTED, node_range_of(host->node, bucket, key), bucket, key);
+    struct work *work = work_begin(0, &host->spare_work);
+    if (work == NULL) return ERR_NOMEM;
+    struct collection *string = collection_open(work, &parts.store, value);
+    size_t size = string != NULL ? paged_string_size(string) : SIZE_MAX;
+    uint8_t *at = size <= VALUE_SIZE_MAX ? buffer_reserve(room, size) : NULL;
+    if (at != NULL) paged_string_read(string, 0, size, at);
+    enum err err = room->failed ? ERR_NOMEM : work_error(work);
+    work_end(work, &host->spare_work);
+    if (err != OK || at == NULL) return err;
+    value->bytes = bytes_of(at, size);
+    value->flags = TYPE_STRING;
+    return OK;
 }
 
 bool hash_has_expired(struct part_store *parts, const struct value *value)

@@ -35,6 +35,10 @@ static inline uint64_t direct_steps(const struct op_host *host)
 }
 /* All fields of the hash have expired, so its key counts as absent. False also if they cannot be read. */
 bool hash_has_expired(struct part_store *parts, const struct value *value);
+/* For listings and changefeeds. Makes a committed string in pages a plain one, with its bytes in `room`, unless it is
+ * longer than VALUE_SIZE_MAX. Leaves other values as they are. */
+enum err paged_string_show(struct op_host *host, uint16_t bucket, struct bytes key,
+    struct value *value, struct buffer *room) MUST_CHECK;
 /* Sees to it that the key's fields are looked at no later than `due_ms`; 0: never. `flags`: CHORE_PURGES or
  * 0. False: no room. */
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms, uint8_t flags);

@@ -156,10 +156,9 @@ bool call_too_long(const struct call *call, size_t mark)
 
 void call_refuse_long(struct call *call, size_t mark)
 {
-    ASSERT(!client_is_versioned(call->client));
     answer_back(&call->answer, mark);
-    reply_error(call,
-        "the reply is longer than the limit of %llu bytes (see output-limit, client-memory): "
-        "ask for less at a time; nothing was changed",
+    answer_error(&call->answer, ANSWER_TOO_LARGE,
+        "the reply is longer than the limit of %llu bytes: " RAISE_REPLY_LIMIT
+        ", or ask for less at a time; nothing was changed",
         (unsigned long long)call->host->answer_max(call->host->ctx));
 }

@@ -246,7 +246,6 @@ void call_run_inner(struct call *call, const struct command *inner)
     call_run(&one);
     call->abort = one.abort;
     call->retry = one.retry;
-    call->steps = one.steps;
     call->answer.script_error = one.answer.script_error;
     /* the transaction is dropped, as of any command that failed */
     call->answer.error = one.answer.error;
@@ -277,6 +276,7 @@ bool call_transact(struct call *call, ticket_t *ticket_out)
     call->view = NODE_PENDING;
     node_txn_begin(node);
     node_txn_share(node);
+    if (call->place == 0) node_txn_allow_large(node);
     call_run_limited(call);
     ASSERT_IF(call->retry != RETRY_NONE, call->abort);
     if (call->retry != RETRY_NONE) {

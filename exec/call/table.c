@@ -1,3 +1,4 @@
+#include "base/progress.h"
 #include "cluster/node/bucket.h"
 #include "cluster/node/level.h"
 #include "cluster/node/txn.h"
@@ -254,7 +255,7 @@ void arguments_copy(struct bytes *copy, uint32_t argc, const struct bytes *argv)
     uint8_t *at = (uint8_t *)&copy[argc];
     for (uint32_t i = 0; i < argc; i++) {
         copy[i] = bytes_of(at, argv[i].size);
-        if (argv[i].size > 0) memcpy(at, argv[i].at, argv[i].size);
+        progress_copy(at, argv[i].at, argv[i].size);
         at += argv[i].size;
     }
 }

@@ -130,18 +130,12 @@ static struct plan check_subscriber(const struct call *call)
 
 static struct plan check_script(const struct call *call, const struct origin *origin)
 {
-    /* a script may pass one string thousands of times, and a command is not interrupted */
-    enum { ARGUMENT_BYTES_MAX = 32 << 20 };
     bool writes = command_has(call->command, COMMAND_WRITE | COMMAND_PUBLISHES);
     int64_t number;
     uint16_t bucket;
     if (writes && origin->read_only)
         return plan_refuse(ANSWER_WRONG, "Write commands are not allowed from read-only scripts.");
     if (writes && origin->on_replica) return plan_wait(RETRY_RELOCATE);
-    if (call->size > ARGUMENT_BYTES_MAX) {
-        return plan_refusef(call, ANSWER_TOO_LARGE,
-            "the command is larger than the limit of %d bytes", (int)ARGUMENT_BYTES_MAX);
-    }
     /* a script creates no bucket */
     if (command_has(call->command, COMMAND_SELECTS) && !bytes_integer(call->argv[1], &number) &&
         node_bucket_find(call->node, call->argv[1], &bucket) != OK)
@@ -155,8 +149,37 @@ static struct plan check_key_size(const struct call *call, const struct origin *
     size_t most = origin->kind == FROM_PEER ? KEY_SIZE_MAX : node_key_max(call->node);
     if (command_keys_fit(call->command, call->argc, call->argv, most)) return plan_of(PLAN_PASS);
     if (of_client && !node_knows_level(call->node)) return plan_await_level(call);
-    return plan_refuse(
-        ANSWER_WRONG, of_client && most < KEY_SIZE_MAX ? KEY_NOT_SHORT_TEXT : KEY_TOO_LONG_TEXT);
+    return plan_refuse(origin->kind == FROM_SCRIPT ? ANSWER_BAD_KEY : ANSWER_WRONG,
+        of_client && most < KEY_SIZE_MAX ? KEY_NOT_SHORT_TEXT : KEY_TOO_LONG_TEXT);
+}
+
+/* Jobs, the catalog and the modes without pages store an argument as one value. */
+static bool takes_large_arguments(const struct call *call)
+{
+    uint32_t skipped;
+    const struct command *inner = command_inner(call->command, call->argc, call->argv, &skipped);
+    if (inner == NULL || node_level(call->node) < LEVEL_LARGE) return false;
+    if (command_has(inner, COMMAND_PUBLISHES | COMMAND_IN_SCRIPT)) return true;
+    if (command_has(inner, COMMAND_JOB | COMMAND_NAMES | COMMAND_CATALOG)) return false;
+    return command_has(inner, COMMAND_KEYS | COMMAND_SCRIPT) &&
+        mode_has(mode_of(call->node, call->bucket), MODE_PAGES);
+}
+
+/* For a command of more than VALUE_SIZE_MAX bytes. */
+static struct plan check_size(const struct call *call, const struct origin *origin)
+{
+    if (origin_is_client(origin) && !node_knows_level(call->node)) return plan_await_level(call);
+    bool is_large = takes_large_arguments(call);
+    size_t most = is_large ? transaction_bytes_max(call->node) : COMMAND_BYTES_SHORT;
+    for (uint32_t i = 0; i < call->argc && !is_large; i++) {
+        if (call->argv[i].size <= VALUE_SIZE_MAX) continue;
+        return plan_refusef(call, ANSWER_TOO_LARGE, "value is larger than the limit of %d bytes",
+            (int)VALUE_SIZE_MAX);
+    }
+    if (call->size <= most) return plan_of(PLAN_PASS);
+    return plan_refusef(call, ANSWER_TOO_LARGE,
+        "the command is larger than the limit of %zu bytes: %s", most,
+        is_large ? node_txn_refusal(call->node) : "send less at a time");
 }
 
 /* ---- a client's command ---- */
@@ -324,6 +347,7 @@ static struct plan check_room(
         return plan_wait(RETRY_SPACE);
     }
     enum answer_error error = command_refusal(err, &text);
+    if (err == ERR_TOO_LARGE) text = node_txn_refusal(call->node);
     return of_queue ? plan_abort_exec(call, plan_refuse(error, text)) : plan_refuse(error, text);
 }
 
@@ -389,6 +413,7 @@ struct plan dispatch(struct call *call, struct origin *origin)
     if (of_client) PLAN_TRY(check_subscriber(call));
     if (origin->kind == FROM_SCRIPT) PLAN_TRY(check_script(call, origin));
     PLAN_TRY(check_key_size(call, origin));
+    if (call->size > VALUE_SIZE_MAX) PLAN_TRY(check_size(call, origin));
     if (of_client) PLAN_TRY(receive(call, origin));
 
     struct needs needs = needs_of(call, origin);

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/build.h"
+#include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
@@ -276,6 +277,7 @@ static struct plan run_transaction(struct context *context)
     bool writes = transaction_has(&context->client, COMMAND_WRITE);
     struct queued_command *queue = transaction_take_queue(&context->client);
     node_txn_begin(exec.node);
+    if (exec.place == 0) node_txn_allow_large(exec.node);
     codec_put_u8(execution->reply, FORWARD_DONE);
     plan = transaction_run(&exec, queue, 0);
     transaction_free_queue(queue);
@@ -408,6 +410,7 @@ static void write_batch(struct context *context, struct batch *batch)
     while (batch->answered < batch->count) {
         enum batched last;
         node_txn_begin(node);
+        node_txn_allow_large(node);
         uint32_t answered = run_some(context, batch, &last);
         /* without a reply the sender cannot see what was run, and would send it again */
         if (execution->reply->failed || context->reader.failed) answered = batch->answered;
@@ -571,7 +574,41 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
     host_end_transaction(host);
+    host_end_busy(host);
     if (done && builds_of(host)->all.count > 0) builds_end(host, execution);
     if (!done) execution->reply->size = execution->reply->head;
     return done;
+}
+
+bool op_refuse_as_busy(struct bytes body, struct buffer *reply)
+{
+    enum { USER_TEXTS = 3 };
+    struct codec_reader reader = {.rest = body};
+    enum forward_kind kind = forward_get_head(&reader);
+    if (kind == FORWARD_AS_USER) {
+        for (int i = 0; i < USER_TEXTS; i++)
+            (void)codec_get_text(&reader);
+        kind = forward_get_head(&reader);
+    }
+    if (kind == FORWARD_SIGNED) {
+        (void)codec_get_u64(&reader);
+        kind = forward_get_head(&reader);
+    }
+    switch (kind) {
+    case FORWARD_COMMAND:
+        answer_error(&(struct answer){.format = resp_format(codec_get_u8(&reader)), .out = reply},
+            ANSWER_BUSY, BUSY_TEXT);
+        return true;
+    case FORWARD_BATCH:
+    case FORWARD_EXEC:
+    case FORWARD_WATCH:
+    case FORWARD_COUNT:
+    case FORWARD_KEYS:
+    case FORWARD_RANDOM:
+    case FORWARD_PAGE:
+        forward_put_failure(reply, ANSWER_BUSY, BUSY_TEXT);
+        return true;
+    default:
+        return false; /* no client has sent it, or other ranges do their parts of it */
+    }
 }

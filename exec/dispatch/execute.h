@@ -7,6 +7,8 @@
 /* Evaluates what another node (or this one) asks of a range that this node leads: exec/wire/wire.h has the forms.
  * As node_config.execute. */
 bool op_execute(struct op_host *host, struct node_execution *execution);
+/* For node_refuse_queued(): replies -BUSY to the command of another node's client. */
+bool op_refuse_as_busy(struct bytes body, struct buffer *reply);
 /* The kinds that are about a whole range, or about buckets. */
 bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec_reader *reader,
     struct node_execution *execution);

@@ -8,6 +8,7 @@
 #include "exec/call/disk_wait.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
+#include "exec/call/part_store.h"
 #include "exec/dispatch/bucket_request.h"
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/execute.h"
@@ -179,16 +180,22 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
 }
 
 struct page {
-    struct buffer entries, types;
+    struct op_host *host;
+    uint16_t bucket;
+    enum err err;
+    struct buffer entries, types, string;
     uint32_t count, bytes;
     bool cut;
     bool typed; /* not all are strings */
 };
 
-static bool visit_entry(void *ctx, struct bytes key, const struct value *value)
+static bool visit_entry(void *ctx, struct bytes key, const struct value *stored)
 {
     struct page *page = ctx;
+    struct value copy = *stored, *value = &copy;
     ASSERT(!page->cut);
+    page->err = paged_string_show(page->host, page->bucket, key, value, &page->string);
+    if (page->err != OK) return false;
     struct bytes shown = value->flags == TYPE_STRING ? value->bytes : bytes_of("", 0);
     if (page->count > 0 && page->entries.size + shown.size > page->bytes) {
         page->cut = true;
@@ -197,7 +204,7 @@ static bool visit_entry(void *ctx, struct bytes key, const struct value *value)
     struct forward_entry entry = {
         .key = key, .value = shown, .version = value->version, .expires_ms = value->expires_ms};
     forward_put_entry(&page->entries, &entry);
-    codec_put_u8(&page->types, value_type(value->flags));
+    codec_put_u8(&page->types, value_shown_type(value->flags));
     page->typed = page->typed || value->flags != TYPE_STRING;
     page->count++;
     return true;
@@ -207,7 +214,7 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     struct node_execution *execution)
 {
     uint32_t limit = codec_get_u32(reader);
-    struct page page = {.bytes = codec_get_u32(reader)};
+    struct page page = {.host = host, .bucket = bucket, .bytes = codec_get_u32(reader)};
     struct bytes prefix = codec_get_text(reader);
     struct bytes after = codec_get_text(reader);
     /* an empty one is the start, unless it is said that the empty key was shown */
@@ -227,6 +234,7 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     }
     enum err err = mode->store->page(
         host, execution->range, stored, prefix, after, limit, &more, visit_entry, &page);
+    if (err == OK) err = page.err;
     if (err == OK && page.typed) err = buffer_append(&page.entries, page.types.at, page.types.size);
     if (err == OK && (page.entries.failed || page.types.failed)) err = ERR_NOMEM;
     ASSERT(page.count <= limit);
@@ -238,6 +246,7 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     }
     buffer_deinit(&page.entries);
     buffer_deinit(&page.types);
+    buffer_deinit(&page.string);
     return err == OK ? true : fail_with(execution, err);
 }
 

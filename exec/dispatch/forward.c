@@ -1,6 +1,7 @@
 #include "exec/dispatch/forward.h"
 
 #include "base/check.h"
+#include "base/progress.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/slices.h"
@@ -524,6 +525,7 @@ static void forward_exec(struct call *call)
     codec_put_u32(body, count);
     QUEUE_EACH (client, queued) {
         if (!has_keys(queued)) continue;
+        progress_count(count--);
         codec_put_u16(body, queued->bucket | forward_flags(call));
         put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
     }

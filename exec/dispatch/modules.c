@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "exec/call/busy.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/op.h"
@@ -84,6 +85,7 @@ static void call_all(module_event *const *callbacks, struct op_host *host)
 void op_turn(struct op_host *host)
 {
     call_all(table.turn, host);
+    host_end_busy(host);
 }
 
 /* Quotas, regroupings and the modes other than the leader's have periodic work without a waiter. A waiter that may have

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "exec/call/hooks.h"
+#include "exec/call/part_store.h"
 #include "exec/call/waiter.h"
 
 /* A node alone walks over its keys. In a cluster each range gives its next entries in order, and they are merged.
@@ -294,13 +295,24 @@ struct reading {
     bool (*visit)(void *ctx, struct bytes key, const struct value *value);
     void *ctx;
     bool cut;
+    const struct page_request *request;
+    struct buffer string;
+    size_t paged_bytes;
+    enum err err;
 };
 
 static bool visit_here(void *ctx, struct bytes key, const struct value *value)
 {
     struct reading *reading = ctx;
     struct value shown = *value;
-    shown.flags = value_type(value->flags);
+    /* the visitor counts only what it shows */
+    reading->cut = reading->paged_bytes > reading->request->bytes;
+    if (reading->cut) return false;
+    reading->err = paged_string_show(
+        reading->request->host, reading->request->bucket, key, &shown, &reading->string);
+    if (reading->err != OK) return false;
+    if (value->flags == PAGED_STRING) reading->paged_bytes += shown.bytes.size;
+    shown.flags = value_shown_type(shown.flags);
     if (shown.flags != TYPE_STRING) shown.bytes.size = 0;
     reading->cut = !reading->visit(reading->ctx, key, &shown);
     return !reading->cut;
@@ -348,12 +360,13 @@ enum err page_read(struct page *page,
     bool *more_out)
 {
     const struct page_request *request = &page->request;
-    struct reading reading = {.visit = visit, .ctx = ctx};
+    struct reading reading = {.visit = visit, .ctx = ctx, .request = request};
     ASSERT(page->scatter.running == 0);
     if (page->source_count > 0) return merge(page, &reading, more_out);
     uint16_t stored = (uint16_t)(request->bucket + (request->objects ? NODE_HOME_BUCKETS : 0));
     enum err err = node_page(request->host->node, 0, stored, request->prefix, request->after,
         request->limit, more_out, visit_here, &reading);
     *more_out = *more_out || reading.cut;
-    return err;
+    buffer_deinit(&reading.string);
+    return err != OK ? err : reading.err;
 }

@@ -302,7 +302,7 @@ static struct answers *answers_new(struct pipeline *pipeline, struct bytes reply
     struct answers *answers = malloc(sizeof *answers + reply.size);
     if (answers == NULL) return NULL;
     *answers = (struct answers){.users = 1, .size = reply.size};
-    if (reply.size > 0) memcpy(answers->at, reply.at, reply.size);
+    progress_copy(answers->at, reply.at, reply.size);
     pipeline->reply_bytes += reply.size;
     return answers;
 }

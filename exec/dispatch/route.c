@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
+#include "exec/call/busy.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
@@ -235,7 +236,6 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
         /* a script has found its range, or has tried to write on a replica: it starts again at once */
         call->retry = RETRY_NONE;
         call->abort = false;
-        call->steps = 0;
         plan = dispatch_restart(call, !stale);
     }
 }
@@ -285,6 +285,7 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     client->retry = call.retry;
     if (taken > 0) client->bucket_checked = false;
     if (taken > 0) client_end_command(client);
+    host_end_busy(call.host);
     return taken;
 }
 
@@ -297,6 +298,32 @@ uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *que
 {
     const struct resp_command *first = &queue->commands[queue->next];
     return take(client, first->argc, resp_queue_argv(queue, first), first->size, queue);
+}
+
+static bool runs_while_busy(const struct command *command)
+{
+    static const char *const names[] = {
+        "auth", "hello", "quit", "multi", "discard", "unwatch", NULL};
+    return command->kind == KIND_SCRIPT_KILL ||
+        argument_index(bytes_of_text(command->name), names) >= 0;
+}
+
+/* call_run() would take the command for a part of the long one. */
+bool op_submit_while_busy(struct op_client *client, uint32_t argc, const struct bytes *argv)
+{
+    struct call call = client_call(client, NULL, argc, argv);
+    size_t before = answer_size(&call.answer);
+    ASSERT(call.host->busy.is_serving && !client->in_flight && !client->blocked);
+    if (!resolve(&call, NULL) || !runs_while_busy(call.command)) return false;
+    struct plan plan = dispatch(&call, &(struct origin){.kind = FROM_CLIENT});
+    if (plan.action == PLAN_REFUSE) refuse(&call, plan);
+    if (plan.action != PLAN_RUN) return plan.action == PLAN_REFUSE;
+    call.command->run(&call);
+    client->retry = call.retry;
+    if (call.retry != RETRY_NONE) return false;
+    call_count(&call, before, 0);
+    if (!client->blocked) client->door->answered(client, before, 0);
+    return true;
 }
 
 void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error)

@@ -4,6 +4,8 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/progress.h"
+#include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
@@ -15,13 +17,8 @@
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH.
  *
  * Between MULTI and EXEC a client queues copies of its commands. transaction_run() runs them one after the other in one
- * node transaction, so they become one WAL record: all or nothing, also over a power cut. If another node leads the
+ * node transaction, which is all or nothing, also over a power cut. If another node leads the
  * keys, that node queues the commands again for a stand-in client, and calls the same function. */
-
-enum {
-    QUEUE_BYTES_MAX = 64 << 20,
-    QUEUE_COUNT_MAX = 1 << 20,
-};
 
 /* Stands for a command that the leader has refused; its one argument is the error reply. */
 static const struct command refused_command = {.name = ""};
@@ -43,6 +40,12 @@ static struct plan refuse_in_multi(const struct call *call)
     return plan_refusef(call, ANSWER_WRONG, NOT_IN_MULTI("%s") " (ERR %s)", name, text);
 }
 
+size_t transaction_bytes_max(const struct node *node)
+{
+    size_t most = node_txn_limit(node);
+    return most > COMMAND_BYTES_SHORT ? most : COMMAND_BYTES_SHORT;
+}
+
 static struct plan plan_queue(struct call *call)
 {
     const struct op_client *client = call->client;
@@ -56,10 +59,10 @@ static struct plan plan_queue(struct call *call)
             "WATCH");
     }
     PLAN_TRY(redirect_transaction(call));
-    if (client->multi.count >= QUEUE_COUNT_MAX ||
-        client->multi.bytes + call->size > QUEUE_BYTES_MAX) {
-        return plan_refuse(ANSWER_WRONG,
-            "the transaction is larger than the limit of 67108864 bytes or 1048576 commands");
+    if (client->multi.bytes + call->size > transaction_bytes_max(call->node)) {
+        return plan_refusef(call, ANSWER_WRONG,
+            "the transaction is larger than the limit of %zu bytes: %s",
+            transaction_bytes_max(call->node), node_txn_refusal(call->node));
     }
     if (client_is_greedy(client, client->multi.memory))
         return plan_refuse(ANSWER_NO_ROOM, OVER_BUDGET);
@@ -96,7 +99,7 @@ bool transaction_queue(const struct call *call)
     }
     client->multi.last = queued;
     if (command_has(call->command, COMMAND_SELECTS)) client->multi.select = queued;
-    client->multi.count++;
+    progress_count(client->multi.count++);
     client->multi.bytes += size;
     client->multi.memory += memory;
     return true;
@@ -110,7 +113,8 @@ bool transaction_queue_refusal(struct op_client *client, struct bytes reply)
 
 void transaction_free_queue(struct queued_command *queued)
 {
-    while (queued != NULL) {
+    for (size_t count = 0; queued != NULL; count++) {
+        progress_count(count);
         struct queued_command *next = queued->next;
         free(queued);
         queued = next;
@@ -146,7 +150,8 @@ void transaction_note_watch(struct op_client *client, uint32_t argc, const struc
 static bool is_temporary(enum answer_error error)
 {
     return error == ANSWER_AGAIN || error == ANSWER_UNAVAILABLE || error == ANSWER_UNKNOWN ||
-        error == ANSWER_NO_ROOM || error == ANSWER_FAILED || error == ANSWER_OVER_RATE;
+        error == ANSWER_NO_ROOM || error == ANSWER_FAILED || error == ANSWER_OVER_RATE ||
+        error == ANSWER_BUSY;
 }
 
 /* Redis or Redis Cluster refuses a WATCH for this reason too, and then runs the next EXEC. */
@@ -299,10 +304,9 @@ uint16_t transaction_probe(struct op_client *client)
     return range;
 }
 
-/* Checks whether the transaction can go on after a command. Its replies begin at `mark`. */
-static struct plan check_goes_on(const struct call *call, size_t mark)
+/* Checks whether the transaction can go on after a command, whose reply is at `before`. The first is at `mark`. */
+static struct plan check_goes_on(const struct call *call, size_t mark, size_t before)
 {
-    const char *text = NULL;
     if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK)
         return plan_wait(call->retry);
     if (call->abort && call->retry != RETRY_NONE) {
@@ -317,26 +321,26 @@ static struct plan check_goes_on(const struct call *call, size_t mark)
         return plan_refuse(ANSWER_OVER_QUOTA, call->host->quota_refusal);
     if (call->abort && call->answer.error == ANSWER_FENCED)
         return plan_refuse(ANSWER_FENCED, FENCED_TEXT);
-    if (call->abort) {
-        text = "Transaction discarded: there is no room for it, or it is larger than one log "
-               "record may be.";
-    } else if (call->steps > TRANSACTION_STEPS_MAX) {
-        text = "Transaction discarded: its commands are over the limit of steps of work; give it "
-               "fewer at a time.";
-    } else if (*call->scripts_ns >= SCRIPTS_NS_MAX) {
-        text = "Transaction discarded: its scripts are over the limit of time; give it fewer at a "
-               "time.";
-    } else if (call_too_long(call, mark)) {
-        text = "Transaction discarded: its replies are longer than output-limit allows.";
+    if (call->abort || (error_is_own_limit(call->answer.error) && !call->answer.script_error)) {
+        struct bytes why =
+            bytes_of_text("there is no room for it, or one of its commands is over a limit.");
+        (void)answer_error_in(bytes_skip(buffer_view(call->answer.out), before), &why);
+        return plan_refusef(
+            call, ANSWER_DISCARDED, "Transaction discarded: %.*s", (int)why.size, why.at);
     }
-    return text == NULL ? plan_of(PLAN_PASS) : plan_refuse(ANSWER_DISCARDED, text);
+    if (!call_too_long(call, mark)) return plan_of(PLAN_PASS);
+    return plan_refuse(ANSWER_DISCARDED,
+        "Transaction discarded: its replies are longer than the limit; " RAISE_REPLY_LIMIT);
 }
 
 struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark)
 {
     bool forwarded = exec->execution != NULL;
-    uint64_t steps = 0, scripts_ns = 0;
+    enum { CHECK_NS = 1000000 };
+    uint64_t scripts_ns = 0, checked_ns = exec->client->ran_ns;
     uint32_t done = 0;
+    struct node_savepoint start = node_txn_savepoint(exec->node);
+    node_txn_keep_last(exec->node);
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
         /* SELECT and HELLO may be among the commands, but they are not forwarded */
         struct call one = queued_call(exec->client, queued, &scripts_ns);
@@ -346,9 +350,9 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         one.execution = exec->execution;
         one.mode = exec->mode;
         one.place = exec->place;
-        one.steps = steps;
         call_begin_in_exec(&one, exec, done);
         size_t frame = forwarded ? forward_begin_frame(one.answer.out) : 0;
+        size_t before = answer_size(&one.answer);
         if (one.command == &refused_command) {
             answer_again(&one.answer, one.argv[0]);
         } else {
@@ -356,10 +360,13 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         }
         if (forwarded) forward_end_frame(one.answer.out, frame);
         ASSERT(!exec->client->blocked);
-        steps = one.steps;
         call_end_in_exec(&one, exec, done++);
         if (one.read_pending) exec->read_pending = true;
-        PLAN_TRY(check_goes_on(&one, mark));
+        PLAN_TRY(check_goes_on(&one, mark, before));
+        node_txn_compact(exec->node, &start);
+        if (exec->client->ran_ns - checked_ns < CHECK_NS) continue;
+        checked_ns = exec->client->ran_ns;
+        (void)call_goes_on(exec); /* only a script can be killed */
     }
     return plan_of(PLAN_RUN);
 }

@@ -2,14 +2,14 @@
 #define EXEC_DISPATCH_TRANSACTION_H
 
 #include "exec/call/plan.h"
-#include "types/collection/collection.h"
-
-/* Of work on collections, in one EXEC or script. Nothing else runs meanwhile, not even heartbeats. */
-enum { TRANSACTION_STEPS_MAX = 4 * WORK_STEPS_MAX };
 
 /* MULTI, EXEC and WATCH. */
 
 extern const struct command commands_transaction[];
+
+/* Bytes of arguments that one command or transaction may have: with any settings, and with the node's. */
+enum { COMMAND_BYTES_SHORT = 64 << 20 };
+size_t transaction_bytes_max(const struct node *node);
 
 /* For dispatch(), while the client is in MULTI. PLAN_PASS: the command is not queued, and is routed as usual. */
 struct plan transaction_plan(struct call *call);

@@ -144,7 +144,8 @@ static void run_getuser(struct call *call)
     const struct acl_user *acl = user->acl;
     const struct acl_selector *selectors = acl->selectors.at;
     answer_map(&call->answer,
-        6u + selectors->buckets_named + (acl->rate_max != 0) + (acl->connections_max != 0));
+        6u + selectors->buckets_named + (acl->rate_max != 0) + (acl->connections_max != 0) +
+            (acl->script_ms_max != 0));
     reply_flags(call, user);
     reply_passwords(call, acl);
     reply_rights(call, selectors);
@@ -159,6 +160,7 @@ static void run_getuser(struct call *call)
     if (acl->rate_max != 0) reply_integer_field(call, "maxrate", acl->rate_max);
     if (acl->connections_max != 0)
         reply_integer_field(call, "maxconnections", acl->connections_max);
+    if (acl->script_ms_max != 0) reply_integer_field(call, "maxscripttime", acl->script_ms_max);
 }
 
 static void reply_category(struct call *call, struct bytes name)

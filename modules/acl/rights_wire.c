@@ -12,7 +12,9 @@ void rights_put_user(struct buffer *body, const struct op_client *client)
     if (client->user == NULL) return;
     /* an audit wants to know also of `default` what its scripts do */
     bool audited = client->host->admitted != NULL && node_level(client->host->node) >= LEVEL_USERS;
-    if (client_may_all(client) && rights_owner(client).size == 0 && !audited) return;
+    if (client_may_all(client) && rights_owner(client).size == 0 && !audited &&
+        client->user->acl->script_ms_max == 0)
+        return;
     forward_put_head(body, FORWARD_AS_USER);
     codec_put_text(body, bytes_of_text(client->user->owner));
     codec_put_text(body, client->user->acl->text);

@@ -68,6 +68,11 @@ static bool keeps_node_password(bool takes, const struct acl_change *change)
 /* Every member must be able to read a stored user. */
 static enum err check_level(struct work *work, const struct acl_user *user)
 {
+    if (user->script_ms_max != 0 && node_level(work->node) < LEVEL_LARGE) {
+        return err_explain(ERR_INVALID, work->error, sizeof work->error,
+            "maxscripttime cannot be used until all members run %s or newer; nothing was changed",
+            release_with(LEVEL_LARGE));
+    }
     if (!user->has_newer_rules || node_level(work->node) >= LEVEL_DATABASE_RULES) return OK;
     return err_explain(ERR_INVALID, work->error, sizeof work->error,
         "db=, resetdbs and categories that Duramen lacks cannot be used until all members run %s "

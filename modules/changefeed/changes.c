@@ -6,11 +6,15 @@
 #include "cluster/node/regroup.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
+#include "exec/call/part_store.h"
 #include "exec/dispatch/execute.h"
 
 enum { LOOKED_AT_MAX = 1 << 16 }; /* entries and effects for one reply */
 
 struct collecting {
+    struct op_host *host;
+    uint16_t range;
+    struct buffer string;
     const struct changes_request *request;
     struct changes_reply reply;
     struct buffer *out;
@@ -38,13 +42,34 @@ static bool change_of(
     change->kind = effect->kind == EFFECT_PUT ? CHANGE_PUT
         : effect->kind == EFFECT_DELETE       ? CHANGE_DELETE
                                               : CHANGE_CLEAR;
-    change->type = effect->kind == EFFECT_PUT ? value_type(effect->flags) : 0;
+    change->type = effect->kind == EFFECT_PUT ? value_shown_type(effect->flags) : 0;
     change->bucket = all ? CHANGE_ALL_BUCKETS : stored.owner;
     change->key = effect->key;
     change->value = bytes_of(
         effect->value.at, request->values && effect->flags == TYPE_STRING ? effect->value.size : 0);
     return request->bucket == CHANGE_ALL_BUCKETS ||
         change_concerns(change, request->bucket, request->prefix);
+}
+
+/* The log has only the pages that a write has touched. So a string in pages has a value while it is the current one. */
+static void put_change(struct collecting *collecting, struct change change)
+{
+    struct node *node = collecting->host->node;
+    struct value value;
+    if (change.type == PAGED_STRING && collecting->request->values &&
+        node_bucket_settings(node, change.bucket) != NULL &&
+        node_range_of(node, change.bucket, change.key) == collecting->range &&
+        node_get_in(node, NODE_COMMITTED, collecting->range, change.bucket, change.key, &value) ==
+            OK &&
+        value.version ==
+            node_bucket_settings(node, change.bucket)->layout.version_base + change.place.index &&
+        paged_string_show(
+            collecting->host, change.bucket, change.key, &value, &collecting->string) == OK &&
+        value.flags == TYPE_STRING) {
+        change.type = TYPE_STRING;
+        change.value = value.bytes;
+    }
+    change_put(collecting->out, &change);
 }
 
 /* A change is written when it is known whether it is the entry's last. */
@@ -63,13 +88,13 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
         flushes_all = effect.bucket == FLUSH_ALL_BUCKET; /* the rest is how that is done */
         if (change.place.effect < to->effect || !change_of(collecting->request, &effect, &change))
             continue;
-        if (before.kind != 0) change_put(collecting->out, &before);
+        if (before.kind != 0) put_change(collecting, before);
         *to = change.place;
         if (collecting->out->size >= CHANGES_REPLY_BYTES) return false;
         before = change;
     }
     before.ends_entry = true;
-    if (before.kind != 0) change_put(collecting->out, &before);
+    if (before.kind != 0) put_change(collecting, before);
     *to = (struct place){.index = entry->index + 1};
     collecting->looked_at += change.place.effect + 1;
     return entry->index < collecting->request->last &&
@@ -83,7 +108,9 @@ struct changes_reply changes_collect(
     uint64_t applied = node_applied(node, range);
     uint64_t last = request->last < applied ? request->last : applied;
     struct place from = request->from.index != 0 ? request->from : (struct place){applied + 1, 0};
-    struct collecting collecting = {.request = request,
+    struct collecting collecting = {.host = host,
+        .range = range,
+        .request = request,
         .reply = {.table = node_table_version(node), .from = from, .to = from},
         .out = out};
     static const uint8_t head[1 + CHANGES_REPLY_HEAD] = {FORWARD_DONE};
@@ -93,6 +120,7 @@ struct changes_reply changes_collect(
         err = node_past(node, range, from.index, false, take_entry, &collecting);
     if (err == ERR_AGAIN && op_in_time(host))
         err = node_past(node, range, from.index, true, take_entry, &collecting);
+    buffer_deinit(&collecting.string);
     if (err == ERR_NOMEM) out->failed = true;
     struct changes_reply *reply = &collecting.reply;
     reply->found = err == ERR_GAP ? CHANGES_GONE

@@ -106,6 +106,7 @@ static enum err look(struct run *run, uint32_t key, struct value *value_out)
     if (slot->state == SLOT_REMOVED) return ERR_NOT_FOUND;
     if (slot->state == SLOT_AS_IT_WAS) {
         TRY(call_get_any(run->call, run->input->keys[key], value_out));
+        if (!call_read_whole(run->call, run->input->keys[key], value_out)) return ERR_REPLIED;
         if (value_out->flags == TYPE_STRING) return OK;
         slot->collection = call_open_value(run->call, run->input->keys[key], value_out);
         if (slot->collection == NULL) return ERR_REPLIED;

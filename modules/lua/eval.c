@@ -1,22 +1,33 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/text.h"
+#include "base/units.h"
+#include "cluster/node/keepalive.h"
+#include "exec/call/busy.h"
 #include "exec/call/refuse.h"
 #include "exec/dispatch/dispatch.h"
-#include "exec/dispatch/transaction.h"
 #include "modules/acl/rights.h"
 #include "modules/lua/eval_internal.h"
 
 /* One run of a script, and the commands that it gives.
  *
  * A command that fails leaves nothing, and the script may catch its error. What would make the script something else
- * than a transaction ends it instead, whatever it catches: a key of another range, too much work. */
+ * than a transaction ends it instead, whatever it catches: a key of another range, a limit that Redis lacks. */
 
 /* Looking for the first key of a script in EXEC may take so long. */
 #define PROBE_NS UINT64_C(10000000)
 
 /* Compiling may take so long for each byte, beside a trial: some ten times of what it takes. */
 #define COMPILE_NS UINT64_C(256)
+
+/* For compiling a text and loading a library, as in Redis. The scripts of one EXEC get at least as much together. */
+#define LOAD_NS UINT64_C(500000000)
+
+#define KILLED_TEXT "Script killed by user with SCRIPT KILL, or by a shutdown; nothing was changed"
+
+/* A script that has written more does not start over for want of room: its commit waits instead. */
+enum { ADMITTED_MAX = 4 << 20 };
 
 struct run {
     struct call *call;
@@ -26,7 +37,7 @@ struct run {
         origin; /* of its commands; `bytes` counts the arguments of those that have written */
     const struct script_run *what;
     uint64_t command_errors; /* a bit for each enum answer_error that its commands have answered */
-    bool overflowed; /* it has asked for more than a transaction may have */
+    struct call_savepoint start; /* if it may write */
     /* why it was stopped: to be begun anew, or with an error */
     enum retry_reason retry;
     struct answer_failure failure;
@@ -36,6 +47,22 @@ static bool stop(struct run *run, enum answer_error error, const char *text)
 {
     run->failure = answer_failure_of(error, text);
     return false;
+}
+
+/* With the error that a command has answered. */
+static bool stop_at_limit(struct run *run, const struct answer *reply)
+{
+    struct bytes text = bytes_of_text("out of memory");
+    (void)answer_error_in(buffer_view(reply->out), &text);
+    run->failure.error = reply->error;
+    text_copy(run->failure.text, sizeof run->failure.text, text);
+    return false;
+}
+
+static bool on_progress(void *ctx)
+{
+    struct run *run = ctx;
+    return call_goes_on(run->call) || stop(run, ANSWER_WRONG, KILLED_TEXT);
 }
 
 static bool stop_for_now(struct run *run, enum retry_reason reason)
@@ -64,7 +91,10 @@ static const struct command *resolve(uint32_t argc, const struct bytes *argv, st
     const struct command *command = command_lookup(argc, argv, reply, &why);
     const char *text = "This Redis command is not allowed from script";
     if (command != NULL && is_for_scripts(command)) return command;
-    if (why == LOOKUP_TOO_MANY) return NULL;
+    if (why == LOOKUP_TOO_MANY) {
+        reply->error = ANSWER_TOO_LARGE;
+        return NULL;
+    }
     if (why == LOOKUP_ARITY) text = "Wrong number of args calling Redis command from script";
     answer_back(reply, 0);
     if (why == LOOKUP_UNKNOWN) {
@@ -149,13 +179,12 @@ static bool run_command(
         .bucket = run->bucket,
         .mode = call->mode,
         .place = call->place,
-        .steps = call->steps,
         .view = call->view,
         .in_exec = true,
         .in_script = true};
     if (one.command == NULL || !admit(run, &one)) {
         *reply = one.answer;
-        run->overflowed |= reply->error == ANSWER_TOO_LARGE;
+        if (error_is_own_limit(reply->error)) return stop_at_limit(run, reply);
         if (run->retry != RETRY_NONE || run->failure.error != ANSWER_SOUND) return false;
         host->refused(host->ctx, call->client, one.command, reply->out, 0);
         return true;
@@ -170,21 +199,18 @@ static bool run_command(
     if (call->client->derived != NULL) note_reads(run, &one);
     perform(run, &one);
     *reply = one.answer;
-    call->steps = one.steps;
     if (one.retry != RETRY_NONE) return stop_for_now(run, one.retry);
-    run->overflowed |=
-        one.abort || reply->error == ANSWER_TOO_LARGE || call->steps > TRANSACTION_STEPS_MAX;
+    if (error_is_own_limit(reply->error)) return on_progress(run) && stop_at_limit(run, reply);
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->origin.bytes += writes ? one.size : 0;
+    if (run->origin.bytes > ADMITTED_MAX) run->origin.bytes = ADMITTED_MAX;
     if (reply->out->failed) return stop(run, ANSWER_FAILED, "out of memory");
     if (reply->error == ANSWER_SEVERAL_RANGES)
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     if (reply->error == ANSWER_AGAIN || reply->error == ANSWER_UNAVAILABLE)
         return stop(run, reply->error, KEYS_UNREACHED_TEXT);
-    return call->steps <= TRANSACTION_STEPS_MAX ||
-        stop(run, ANSWER_TOO_LARGE,
-            "the script's commands are over the limit of steps of work: give it fewer elements at "
-            "a time; nothing was changed");
+    if (writes) node_txn_compact(call->node, &run->start.node);
+    return true;
 }
 
 /* The bit for the first word of the error that begins at `mark`. */
@@ -260,7 +286,8 @@ static const struct script *compile(
 
 static struct script_use use_of(const struct call *call, struct bytes called)
 {
-    return (struct script_use){.called = called, .argc = call->argc, .argv = call->argv};
+    return (struct script_use){
+        .called = called, .argc = call->argc, .argv = call->argv, .user = call->client->user};
 }
 
 /* It has run into a limit in a trial, and the command comes again. Not in EXEC, which has waited before it began. */
@@ -277,7 +304,7 @@ const struct script *eval_compile(
     struct stopwatch stopwatch;
     size_t mark = answer_size(&call->answer);
     stopwatch_begin(&stopwatch, call->host, time, use_of(call, text));
-    stopwatch_share(&stopwatch, SCRIPTS_NS_MAX, *spent_ns);
+    stopwatch_share(&stopwatch, LOAD_NS, *spent_ns);
     const struct script *script = compile(call, &stopwatch, kind, text);
     bool exceeded = script == NULL && stopwatch_read(&stopwatch) >= stopwatch.allowed_ns;
     *spent_ns += stopwatch_end(&stopwatch, time, exceeded ? STOPWATCH_EXCEEDED : STOPWATCH_OTHER);
@@ -400,13 +427,19 @@ static enum script_outcome attempt(struct run *run)
                                                                             : SCRIPT_FAILED;
     }
     bool writes = !run->origin.read_only && !run->origin.on_replica;
-    struct call_savepoint before = {0};
-    if (writes) before = call_savepoint(call);
+    if (writes) {
+        run->start = call_savepoint(call);
+        node_txn_keep_last(call->node);
+    }
     size_t mark = answer_size(&call->answer);
     what.limits = limits_of(&run->stopwatch);
+    what.limits.goes_on = run->origin.probes ? NULL : on_progress;
+    what.limits.ctx = run;
     run->what = &what;
+    call->host->busy.script = call->command;
     enum script_outcome outcome =
         script_run(scripts_of(call->host)->interpreter, &what, &call->answer);
+    call->host->busy.script = NULL;
     run->what = NULL;
     /* a command's error that the script has not caught means what it says: the script is rolled back */
     uint64_t trusted = run->command_errors | UINT64_C(1) << ANSWER_WRONG;
@@ -419,7 +452,7 @@ static enum script_outcome attempt(struct run *run)
         call_refuse_long(call, mark);
         outcome = SCRIPT_FAILED;
     }
-    if (writes) call_rollback(call, &before);
+    if (writes) call_rollback(call, &run->start);
     return outcome;
 }
 
@@ -433,10 +466,11 @@ static enum script_outcome run_timed(struct run *run)
     run->origin.on_replica =
         command_has(call->command, COMMAND_WRITE) && call->view == NODE_COMMITTED;
     stopwatch_begin(&run->stopwatch, call->host, &scripts->time, use_of(call, call->argv[1]));
-    uint64_t most_ns = run->origin.probes ? PROBE_NS : SCRIPTS_NS_MAX;
+    uint64_t most_ns = run->stopwatch.whole_ns > LOAD_NS ? run->stopwatch.whole_ns : LOAD_NS;
+    if (run->origin.probes) most_ns = PROBE_NS;
     if (call->scripts_ns != NULL) stopwatch_share(&run->stopwatch, most_ns, *call->scripts_ns);
     enum script_outcome outcome = attempt(run);
-    bool exceeded = outcome == SCRIPT_EXCEEDED || (run->overflowed && run->retry == RETRY_NONE);
+    bool exceeded = outcome == SCRIPT_EXCEEDED || error_is_own_limit(run->failure.error);
     enum stopwatch_end how = outcome == SCRIPT_RETURNED ? STOPWATCH_ENDED
         : exceeded                                      ? STOPWATCH_EXCEEDED
                                                         : STOPWATCH_OTHER;
@@ -474,8 +508,11 @@ void eval_run(struct call *call)
         run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
         answer_back(&call->answer, mark);
         reply_error(call,
-            "Script exceeded the limit of 1 ms of execution time, which holds for a while as it or "
-            "another one has run into a limit of time or memory; nothing was changed");
+            "Script exceeded the limit of %llu ms of execution time, which holds for a while as it "
+            "or "
+            "another one has run into a limit of time or memory; nothing was changed; raise "
+            "script-timeout to allow more",
+            (unsigned long long)(run.stopwatch.trial_ns / MILLISECOND));
     }
     if (run.retry != RETRY_NONE) {
         call_retry(call, run.retry);
@@ -483,6 +520,11 @@ void eval_run(struct call *call)
     }
     if (outcome == SCRIPT_STOPPED)
         answer_error(&call->answer, run.failure.error, "%s", run.failure.text);
+    /* Redis would have finished it, so the rest of its transaction must not stay either */
+    if (call->scripts_ns != NULL &&
+        (outcome == SCRIPT_EXCEEDED || run.failure.error == ANSWER_BAD_KEY ||
+            (outcome == SCRIPT_STOPPED && node_script_is_killed(call->node))))
+        call->abort = true;
     figures->kept += outcome == SCRIPT_RETURNED;
     figures->exceeded += outcome == SCRIPT_EXCEEDED;
     figures->failed += outcome == SCRIPT_FAILED || outcome == SCRIPT_STOPPED;

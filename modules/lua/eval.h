@@ -52,7 +52,7 @@ struct eval_figures {
 };
 struct eval_figures eval_figures(const struct op_host *host);
 
-/* SCRIPT KILL and FUNCTION KILL: no other command runs while a script does. */
-void reply_not_busy(struct call *call);
+/* SCRIPT KILL and FUNCTION KILL. Each ends a script or a function, on any member. */
+void script_run_kill(struct call *call);
 
 #endif

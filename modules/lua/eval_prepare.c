@@ -3,6 +3,7 @@
 #include "cluster/node/level.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
+#include "modules/acl/users.h"
 #include "modules/lua/eval_internal.h"
 
 /* All that a command about scripts may have to wait for: the copy of the catalog, the end of
@@ -316,8 +317,17 @@ static struct plan eval_prepare(
             command_has(command, COMMAND_WRITE) && call->range == CATALOG_RANGE;
         return exec && changes ? await_leases(call) : plan_of(PLAN_PASS);
     }
+    /* after a long script the node confirms its users first: else nobody could kill the next one */
+    if (users_state(call->host) == USERS_AWAITED && call->execution != NULL &&
+        !call->execution->late)
+        return plan_wait(RETRY_METADATA);
+    if (call->host->busy.polls > 0) {
+        call->host->wake(call->host->ctx);
+        return plan_wait(RETRY_TIME);
+    }
     /* in EXEC it cannot be tried first and rest then */
-    struct script_use use = {.called = argv[1], .argc = argc, .argv = argv};
+    struct script_use use = {
+        .called = argv[1], .argc = argc, .argv = argv, .user = call->client->user};
     if (exec && time_to_wait(call->host, &scripts->time, use) > 0 && eval_rest(call, use))
         return plan_wait(RETRY_TIME);
     if (command->kind == KIND_SCRIPT_TEXT || eval_reads_catalog(call)) return plan_of(PLAN_PASS);

@@ -1,16 +1,16 @@
 #include "modules/lua/eval_time.h"
 
 #include "base/hash.h"
+#include "modules/acl/users.h"
 
 /* Rests add up. A script that has returned here does not notice so many. */
 enum { RESTS_UNNOTICED = 2 };
+/* Times the run, and the trial as a part of the limit. */
+enum { REST_FACTOR = 2, BAR_FACTOR = 4, TRIAL_SHARE = 600 };
 
 /* Asking for processor time is a system call, which most scripts are spared, and others make only so often: in
  * between, time counts as it passes. */
 #define MOMENT_NS UINT64_C(250000)
-/* A leader that is silent for longer may be taken for dead, whoever had the processor: an election may begin 600 ms
- * after its last heartbeat, which may be 100 ms before the run. A single node has no elections. */
-#define SILENCE_NS UINT64_C(400000000)
 /* No script begins when those of its comers, or all, have had so much of a turn. */
 #define TURN_SHARE_NS UINT64_C(10000000)
 #define TURN_MAX_NS UINT64_C(100000000)
@@ -18,9 +18,35 @@ enum { RESTS_UNNOTICED = 2 };
 /* The lowest bits of a standing; the others are of the name. */
 enum standing { STANDING_NEW, STANDING_SOUND, STANDING_ENDED, STANDING_BITS };
 
-static uint64_t limit_ns(const struct op_host *host)
+static uint64_t larger(uint64_t one, uint64_t other)
 {
-    return (uint64_t)host->script_timeout_ms * 1000000;
+    return one > other ? one : other;
+}
+
+static uint64_t limit_ns(const struct op_host *host, struct script_use use)
+{
+    int64_t own_ms = use.user != NULL ? use.user->acl->script_ms_max : 0;
+    return (uint64_t)(own_ms != 0 && own_ms < host->script_timeout_ms ? own_ms
+                                                                      : host->script_timeout_ms) *
+        1000000;
+}
+
+/* Under another limit it is another user, and so are its commands. */
+static uint64_t user_of(struct op_host *host, struct script_use use)
+{
+    return hash64(op_hash_seed(host) + limit_ns(host, use),
+        bytes_of_text(use.user != NULL ? use.user->name : "default"));
+}
+
+/* Returns the user's rest, or else the one that is needed least. */
+static struct rest *rest_of(struct script_time *time, uint64_t user)
+{
+    struct rest *oldest = time->rests;
+    for (struct rest *rest = time->rests; rest < time->rests + RESTS; rest++) {
+        if (rest->user == user) return rest;
+        if (rest->end_ns < oldest->end_ns) oldest = rest;
+    }
+    return oldest;
 }
 
 static uint64_t *place_of(struct script_time *time, uint64_t name)
@@ -34,10 +60,9 @@ static enum standing standing_of(struct script_time *time, uint64_t name)
     return (noted ^ name) <= STANDING_BITS ? (enum standing)(noted & STANDING_BITS) : STANDING_NEW;
 }
 
-/* Under another limit it is another command. */
 static uint64_t command_of(struct op_host *host, struct script_use use)
 {
-    uint64_t hash = op_hash_seed(host) + limit_ns(host);
+    uint64_t hash = user_of(host, use);
     for (uint32_t i = 1; i < use.argc; i++)
         hash = hash64(hash, use.argv[i]);
     return hash;
@@ -46,14 +71,15 @@ static uint64_t command_of(struct op_host *host, struct script_use use)
 static uint64_t wait_of(struct op_host *host, struct script_time *time, struct script_use use,
     uint64_t name, uint64_t now_ns)
 {
-    uint64_t end_ns = time->rest_end_ns;
-    if (now_ns < end_ns && standing_of(time, name) == STANDING_SOUND)
-        end_ns = end_ns > RESTS_UNNOTICED * REST_NS ? end_ns - RESTS_UNNOTICED * REST_NS : 0;
-    if (now_ns < time->bars_end_ns) {
-        uint64_t command = command_of(host, use);
-        const struct bar *bar = &time->bars[command % BARS];
-        if (bar->command == command && bar->end_ns > end_ns) end_ns = bar->end_ns;
-    }
+    if (now_ns >= time->end_ns) return 0;
+    uint64_t user = user_of(host, use), command = command_of(host, use);
+    const struct rest *rest = rest_of(time, user);
+    const struct bar *bar = &time->bars[command % BARS];
+    uint64_t end_ns = rest->user == user ? rest->end_ns : 0,
+             unnoticed_ns = RESTS_UNNOTICED * rest->last_ns;
+    if (standing_of(time, name) == STANDING_SOUND)
+        end_ns = larger(end_ns, unnoticed_ns) - unnoticed_ns;
+    if (bar->command == command) end_ns = larger(end_ns, bar->end_ns);
     return end_ns > now_ns ? end_ns - now_ns : 0;
 }
 
@@ -75,10 +101,6 @@ uint64_t stopwatch_read(struct stopwatch *stopwatch)
     }
     uint64_t spent_ns = stopwatch->told_ns + passed_ns - stopwatch->asked_ns;
     if (spent_ns < stopwatch->spent_ns) spent_ns = stopwatch->spent_ns;
-    uint64_t over_ns = stopwatch->allowed_ns + TRIAL_NS;
-    if (passed_ns > SILENCE_NS && spent_ns > limit_ns(host) / 10 && spent_ns < over_ns &&
-        !node_alone(host->node))
-        spent_ns = over_ns;
     return stopwatch->spent_ns = spent_ns;
 }
 
@@ -91,12 +113,14 @@ void stopwatch_begin(struct stopwatch *stopwatch, struct op_host *host, struct s
     struct script_use use)
 {
     uint64_t now_ns = op_clock_ns(host), name = hash64(op_hash_seed(host), use.called);
+    uint64_t whole_ns = limit_ns(host, use), trial_ns = larger(TRIAL_NS, whole_ns / TRIAL_SHARE);
     *stopwatch = (struct stopwatch){.clock = {.ctx = stopwatch, .monotonic_ns = on_clock},
         .host = host,
         .use = use,
         .name = name,
-        .allowed_ns = wait_of(host, time, use, name, now_ns) > 0 ? TRIAL_NS : limit_ns(host),
-        .whole_ns = limit_ns(host),
+        .allowed_ns = wait_of(host, time, use, name, now_ns) > 0 ? trial_ns : whole_ns,
+        .whole_ns = whole_ns,
+        .trial_ns = trial_ns,
         .began_ns = now_ns};
 }
 
@@ -110,7 +134,7 @@ void stopwatch_share(struct stopwatch *stopwatch, uint64_t most_ns, uint64_t spe
 void stopwatch_extend(struct stopwatch *stopwatch, uint64_t more_ns)
 {
     if (stopwatch->allowed_ns == stopwatch->whole_ns) return;
-    uint64_t allowed_ns = TRIAL_NS + more_ns;
+    uint64_t allowed_ns = stopwatch->trial_ns + more_ns;
     stopwatch->allowed_ns = allowed_ns < stopwatch->whole_ns ? allowed_ns : stopwatch->whole_ns - 1;
 }
 
@@ -123,11 +147,17 @@ static void begin_rest(const struct stopwatch *stopwatch, struct script_time *ti
 {
     struct op_host *host = stopwatch->host;
     uint64_t now_ns = op_clock_ns(host);
-    time->rest_end_ns = (time->rest_end_ns > now_ns ? time->rest_end_ns : now_ns) + REST_NS;
-    if (stopwatch->spent_ns < limit_ns(host)) return;
-    uint64_t command = command_of(host, stopwatch->use);
-    time->bars_end_ns = now_ns + BARRED_NS;
-    time->bars[command % BARS] = (struct bar){.command = command, .end_ns = time->bars_end_ns};
+    uint64_t user = user_of(host, stopwatch->use), command = command_of(host, stopwatch->use);
+    struct rest *rest = rest_of(time, user);
+    if (rest->user != user) *rest = (struct rest){.user = user};
+    bool repeats = now_ns - stopwatch->spent_ns < rest->warned_until_ns;
+    rest->last_ns = larger(REST_NS, repeats ? REST_FACTOR * stopwatch->spent_ns : 0);
+    rest->end_ns = larger(rest->end_ns, now_ns) + rest->last_ns;
+    rest->warned_until_ns = now_ns + larger(BARRED_NS, BAR_FACTOR * stopwatch->spent_ns);
+    time->end_ns = larger(time->end_ns, rest->end_ns);
+    if (stopwatch->spent_ns < limit_ns(host, stopwatch->use)) return;
+    time->bars[command % BARS] = (struct bar){.command = command, .end_ns = rest->warned_until_ns};
+    time->end_ns = larger(time->end_ns, rest->warned_until_ns);
 }
 
 static void follow_turn(const struct op_host *host, struct script_time *time)
@@ -154,7 +184,8 @@ uint64_t stopwatch_end(
         begin_rest(stopwatch, time);
         *place_of(time, name) = name | STANDING_ENDED;
     } else if (how == STOPWATCH_ENDED &&
-        (stopwatch->began_ns >= time->rest_end_ns || standing_of(time, name) != STANDING_ENDED)) {
+        (stopwatch->allowed_ns == stopwatch->whole_ns ||
+            standing_of(time, name) != STANDING_ENDED)) {
         *place_of(time, name) = name | STANDING_SOUND;
     }
     return spent_ns;

@@ -1,3 +1,4 @@
+#include "cluster/node/keepalive.h"
 #include "modules/lua/eval.h"
 
 /* EVAL and its kin, which modules/lua/eval.h runs, and SCRIPT. */
@@ -70,9 +71,17 @@ static void run_flush(struct call *call)
     }
 }
 
-void reply_not_busy(struct call *call)
+void script_run_kill(struct call *call)
 {
-    answer_error(&call->answer, ANSWER_NOT_BUSY, "No scripts in execution right now.");
+    enum err err = call->in_exec ? ERR_NOT_FOUND
+                                 : node_kill_script(call->node, call->client->retry == RETRY_TIME);
+    if (err == OK) {
+        reply_ok(call);
+    } else if (err == ERR_AGAIN) {
+        call->retry = RETRY_TIME;
+    } else {
+        answer_error(&call->answer, ANSWER_NOT_BUSY, "No scripts in execution right now.");
+    }
 }
 
 #define DEPENDS "Depends on the script that is executed."
@@ -113,8 +122,9 @@ const struct command commands_script[] = {
         .categories = "@slow @scripting", .hooks = &eval_hooks},
     {"script|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
         "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
-    {"script|kill", 2, 0, NO_KEYS, reply_not_busy, "", "2.6.0", "O(1)",
-        "Never needed: a script that takes too long is ended", .categories = "@slow @scripting"},
+    {"script|kill", 2, 0, NO_KEYS, script_run_kill, "", "2.6.0", "O(1)",
+        "End the running script, and undo its writes", .kind = KIND_SCRIPT_KILL,
+        .categories = "@slow @scripting"},
     {"script|load", 3, 0, NO_KEYS, run_load, "script", "2.6.0",
         "O(N) with the length of the script", "Make a Lua script known to all nodes",
         .kind = KIND_SCRIPT_TEXT, .categories = "@slow @scripting", .hooks = &eval_hooks},

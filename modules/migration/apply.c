@@ -1,7 +1,7 @@
 #include "base/text.h"
+#include "exec/call/busy.h"
 #include "exec/call/collections.h"
 #include "exec/call/plan.h"
-#include "exec/dispatch/transaction.h"
 #include "modules/buckets/databases.h"
 #include "modules/migration/migration.h"
 #include "types/collection/stream.h"
@@ -112,13 +112,7 @@ static bool replay(
     one.effects_before = node_txn_effects(call->node);
     one.outbox_before = call->host->outbox.size;
     one.in_exec = one.replays = true;
-    if (call->steps <= TRANSACTION_STEPS_MAX) {
-        run_one(&one, bucket_set_has(locked, (uint16_t)database));
-    } else {
-        answer_error(
-            &one.answer, ANSWER_TOO_LARGE, "the transaction is over the limit of steps of work");
-    }
-    call->steps += one.steps;
+    run_one(&one, bucket_set_has(locked, (uint16_t)database));
     call->abort = one.abort;
     call->retry = one.retry;
     if (one.answer.error == ANSWER_SOUND || is_repeated_delete(&one)) return true;
@@ -163,8 +157,12 @@ static void apply(struct call *call, const struct migration *old, struct migrati
     }
     uint64_t ran_ns = call->client->ran_ns;
     bool sound = true;
-    for (uint32_t at = FIRST_COMMAND; at < call->argc && sound;)
-        sound = replay(call, &old->locked, &at, &reply);
+    struct node_savepoint start = node_txn_savepoint(call->node);
+    node_txn_keep_last(call->node);
+    for (uint32_t at = FIRST_COMMAND; at < call->argc && sound;) {
+        sound = replay(call, &old->locked, &at, &reply) && call_goes_on(call);
+        node_txn_compact(call->node, &start);
+    }
     call->client->ran_ns = ran_ns; /* the batch is counted as a whole */
     buffer_deinit(&reply);
     if (!sound) return;

@@ -22,7 +22,7 @@
  * A FLUSH record is a line for the log, with the client's address as its name. */
 
 enum { EVENT = TOPIC_KINDS, FLUSH };
-enum { STAGED_MAX = 32 << 20, OUTBOX_KEEP = 16 << 10 };
+enum { STAGED_LEAST = 32 << 20, OUTBOX_KEEP = 16 << 10 };
 
 struct record {
     uint8_t what;
@@ -188,14 +188,17 @@ void call_publish(
     struct op_host *host = call->host;
     struct messages *messages = call_messages(call);
     struct record record = {.what = (uint8_t)kind, .name = channel, .text = payload};
+    size_t most =
+        node_txn_limit(host->node) > STAGED_LEAST ? node_txn_limit(host->node) : STAGED_LEAST;
     if (messages == NULL) return;
     if (host->depth == 1 && call->client->door != NULL &&
         !is_waiting(messages, call->client->last_parcel)) {
         answer_integer(
             &call->answer, (int64_t)pubsub_publish(messages->pubsub, kind, channel, payload));
-    } else if (host->outbox.size + record_size(&record) > STAGED_MAX) {
+    } else if (host->outbox.size + record_size(&record) > most) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "a transaction or script can publish no more than %d bytes", (int)STAGED_MAX);
+            "a transaction or script can publish no more than %zu bytes: %s", most,
+            node_txn_refusal(host->node));
     } else if (!stage(host, host->outbox.size, &record)) {
         reply_no_memory(call);
     } else {

@@ -98,7 +98,7 @@ static bool waits_for_garbage(const struct book *book, struct quota_amount growt
         book->evictor != NULL)
         return false;
     int64_t used = ledger_total(&book->ledger).of[QUOTA_BYTES] - growth.of[QUOTA_BYTES];
-    return book->ledger.quota.most.of[QUOTA_BYTES] - used < NODE_REQUEST_MAX;
+    return book->ledger.quota.most.of[QUOTA_BYTES] - used < NODE_REQUEST_SHORT;
 }
 
 bool book_admits(const struct book *book, struct quota_amount growth)

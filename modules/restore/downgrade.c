@@ -11,6 +11,7 @@
 #include "modules/acl/users.h"
 #include "modules/lua/catalog.h"
 #include "modules/restore/spool.h"
+#include "types/collection/paged_string.h"
 #include "types/collection/stream.h"
 
 /* The first pass refuses data that the older release cannot hold, and collects the few records that change in a
@@ -72,9 +73,15 @@ static void keep_alive(struct downgrade *self)
     self->keepalive_at_ns = clock_now_ns() + self->config.keepalive_ms * MILLISECOND;
 }
 
+/* No result has the state of a regrouping, or other records of BACKUP_FORMAT_LAYOUTS. */
 static bool lacks(const struct downgrade *self, uint32_t format)
 {
-    return self->header.format < format;
+    return self->header.format < format || format >= BACKUP_FORMAT_LAYOUTS;
+}
+
+static bool is_for_0_8(const struct downgrade *self)
+{
+    return self->header.format == BACKUP_FORMAT_LAYOUTS;
 }
 
 /* Returns the range of a gathered bucket that the result must have spread, or 0. */
@@ -158,10 +165,11 @@ static void convert_user(
     expect_ok(self, err);
     if (err != OK) return;
     if (lacks(self, BACKUP_FORMAT_USERS)) refuse(self, STORED_NO_OWNER, "ACL users");
-    if (user->has_newer_rules)
+    if (user->script_ms_max != 0) refuse(self, STORED_NO_OWNER, "an ACL rule with maxscripttime");
+    if (user->has_newer_rules && !is_for_0_8(self))
         refuse(self, STORED_NO_OWNER, "an ACL rule with db=, resetdbs or a module's category");
     acl_user_release(user);
-    record.id = 0;
+    if (!is_for_0_8(self)) record.id = 0;
     user_record_encode(&record, &plain);
     expect_ok(self, plain.failed ? ERR_NOMEM : OK);
     rewrite(self, entry, buffer_view(&plain));
@@ -254,21 +262,42 @@ static bool has_claims(struct collection *stream)
     return stream_dedup_get(stream).number != 0;
 }
 
-static void convert_collection(struct downgrade *self, const struct backup_entry *entry)
+/* Leaves out the pages of a string. The second pass writes it as one value. */
+static void drop_pages(struct downgrade *self, struct work *work, const struct backup_entry *entry,
+    struct collection *string)
+{
+    struct purge purge = {.store = {.get = get_page, .remove = remove_page},
+        .self = self,
+        .work = work,
+        .entry = entry};
+    if (has_expired(self, entry)) {
+        leave_out(self, entry);
+    } else if (paged_string_size(string) > VALUE_SIZE_MAX) {
+        refuse(self, stored_decode_key(entry->key).owner, "a string of over 16 MiB");
+    }
+    (void)collection_sweep(work, &purge.store, entry->value.bytes, &entry->value, UINT32_MAX);
+}
+
+static void convert_collection(struct downgrade *self, struct work *work,
+    const struct backup_entry *entry, struct collection *collection)
+{
+    if (collection_type(collection) == TYPE_STREAM && !is_for_0_8(self) && has_claims(collection)) {
+        refuse(
+            self, stored_decode_key(entry->key).owner, "a stream that uses XNACK, CLAIM or IDMP");
+    }
+    if (collection_has_stale(collection)) purge_members(self, work, *entry);
+}
+
+static void with_collection(struct downgrade *self, const struct backup_entry *entry,
+    void (*use)(
+        struct downgrade *, struct work *, const struct backup_entry *, struct collection *))
 {
     struct work *work = work_begin(self->spool.source.time_ms, &self->spare_work);
     expect_ok(self, work == NULL ? ERR_NOMEM : OK);
     if (work == NULL) return;
     struct collection *collection = spool_open_collection(
         &self->spool, work, entry->range, load_u16_be(entry->key.at), &entry->value);
-    if (collection != NULL && collection_type(collection) == TYPE_STREAM) {
-        if (has_claims(collection)) {
-            refuse(self, stored_decode_key(entry->key).owner,
-                "a stream that uses XNACK, CLAIM or IDMP");
-        }
-    } else if (collection != NULL && collection_has_stale(collection)) {
-        purge_members(self, work, *entry);
-    }
+    if (collection != NULL) use(self, work, entry, collection);
     expect_ok(self, work_error(work));
     work_end(work, &self->spare_work);
 }
@@ -278,10 +307,11 @@ static void convert_collection(struct downgrade *self, const struct backup_entry
 static void convert_key(struct downgrade *self, const struct backup_entry *entry)
 {
     uint8_t type = value_type(entry->value.flags);
+    if (entry->value.flags == PAGED_STRING) with_collection(self, entry, drop_pages);
     if (has_expired(self, entry)) return;
     if (!lacks(self, BACKUP_FORMAT_COLLECTIONS)) {
         if (type == TYPE_STREAM || entry->value.flags == (TYPE_ZSET | VALUE_LARGE))
-            convert_collection(self, entry);
+            with_collection(self, entry, convert_collection);
     } else if (type_is_collection(type) || name_of(entry).size > KEY_SIZE_SHORT) {
         refuse(self, stored_decode_key(entry->key).owner,
             type_is_collection(type) ? "a hash, list, set, sorted set or stream"
@@ -310,7 +340,8 @@ static void share_reply(struct downgrade *self, const struct backup_entry *entry
 static void convert_number(struct downgrade *self, const struct backup_entry *entry)
 {
     uint8_t level[sizeof(uint32_t)];
-    store_u32(level, backup_format_level(BACKUP_FORMAT_COLLECTIONS));
+    store_u32(level,
+        backup_format_level(is_for_0_8(self) ? BACKUP_FORMAT_LAYOUTS : BACKUP_FORMAT_COLLECTIONS));
     if (bytes_is_word(name_of(entry), NUMBERS_LEVEL_KEY) &&
         !lacks(self, BACKUP_FORMAT_COLLECTIONS)) {
         rewrite(self, entry, bytes_of(level, sizeof level));
@@ -355,6 +386,11 @@ static void convert_entry(struct spool *spool, struct backup_entry entry)
         convert_number(self, &entry);
     } else if (stored.kind == ONCE_BUCKET && self->once_tags[entry.range] != 0) {
         share_reply(self, &entry);
+    } else if (stored.kind == NODE_PART_BUCKETS && entry.value.bytes.size == VALUE_SIZE_MAX) {
+        refuse(self, stored.owner, "an element of 16 MiB or more");
+    } else if (stored.kind == NODE_CHORE_BUCKETS && entry.value.flags == PAGED_STRING) {
+        entry.value.flags = TYPE_HASH | VALUE_LARGE; /* which is swept in the same way */
+        rewrite(self, &entry, entry.value.bytes);
     } else if (stored.kind == NODE_CHORE_BUCKETS && entry.value.flags == CHORE_PURGES) {
         entry.value.flags = 0; /* it finds no field to expire, and ends */
         rewrite(self, &entry, entry.value.bytes);
@@ -446,6 +482,18 @@ static bool belongs_here(const struct downgrade *self, const struct backup_entry
             map_range(name_of(entry), self->header.ranges) == self->range);
 }
 
+static void append_string(struct downgrade *self, struct work *work,
+    const struct backup_entry *entry, struct collection *string)
+{
+    uint8_t at[KEY_SIZE_MAX_STORED];
+    struct value value = entry->value;
+    value.bytes = paged_string_whole(string);
+    value.flags = TYPE_STRING;
+    if (work_error(work) != OK) return;
+    append(self, effect_stored_key(at, stored_plain(load_u16_be(entry->key.at)), name_of(entry)),
+        value);
+}
+
 static void write_entry(struct spool *spool, struct backup_entry entry)
 {
     struct downgrade *self = (struct downgrade *)spool;
@@ -453,7 +501,12 @@ static void write_entry(struct spool *spool, struct backup_entry entry)
     if (entry.range != META_RANGE && !belongs_here(self, &entry)) return;
     struct bytes key =
         effect_stored_key(at, stored_plain(load_u16_be(entry.key.at)), name_of(&entry));
-    if (!append_edits(self, &key)) append(self, key, entry.value);
+    if (append_edits(self, &key)) return;
+    if (entry.value.flags == PAGED_STRING) {
+        with_collection(self, &entry, append_string);
+    } else {
+        append(self, key, entry.value);
+    }
 }
 
 /* A bucket that is being spread is read once for each range, which keeps its keys in order without a sort. */
@@ -494,14 +547,14 @@ void downgrade_close(struct downgrade *self)
     free(self);
 }
 
-/* Nodes write BACKUP_FORMAT_USERS with their own level and records, so that one never passes through. */
+/* Nodes write BACKUP_FORMAT_USERS with their own level and records, which only 0.8.0 and later read. */
 static enum err take_header(struct downgrade *self, struct bytes backup)
 {
     uint32_t given, wanted = self->config.format;
     ASSERT(backup.size >= BACKUP_HEADER_SIZE);
     TRY(backup_header_decode(backup.at, &self->header, &given));
     if (!map_ranges_valid(self->header.ranges)) return ERR_CORRUPT;
-    self->passes_through = given <= wanted && given != BACKUP_FORMAT_USERS;
+    self->passes_through = given <= wanted && (given != BACKUP_FORMAT_USERS || wanted > given);
     self->header.format = wanted < BACKUP_FORMAT_STRINGS ? BACKUP_FORMAT_LEAST : wanted;
     self->edits = memtable_new(self->header.ranges + 1, (uintptr_t)self);
     return self->edits != NULL ? OK : ERR_NOMEM;

@@ -199,7 +199,7 @@ static enum err add_slotted(
 
 static bool is_type(uint16_t bucket, uint8_t flags)
 {
-    if (!type_is_collection(value_type(flags)))
+    if (!value_is_collection(flags))
         return flags == TYPE_STRING || (flags == TYPE_RECORD && bucket < NODE_BUCKETS_MAX);
     return bucket < NODE_BUCKETS_MAX || stored_decode(bucket).kind == NODE_CHORE_BUCKETS;
 }
@@ -226,6 +226,7 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     if (was_gathered && node_bucket_range(node, owner) == 0)
         return node_bucket_settings(node, owner)->layout.attempt != 0 ? ERR_BUSY : ERR_CLOSED;
     if (typed && node_level(node) < LEVEL_COLLECTIONS) return ERR_UNSUPPORTED;
+    if (node_needs_large(bucket, value) && node_level(node) < LEVEL_LARGE) return ERR_UNSUPPORTED;
     fill->found.keys += !slotted;
     if (slotted || (value->flags & VALUE_LARGE) != 0) return add_slotted(fill, bucket, key, value);
     if (typed)

@@ -42,7 +42,7 @@ static inline bool fill_takes(uint16_t bucket)
 /* The entry is a collection, or belongs to one. */
 static inline bool fill_is_of_collections(uint16_t bucket, uint8_t flags)
 {
-    return node_is_of_collections(bucket) || type_is_collection(value_type(flags));
+    return node_is_of_collections(bucket) || value_is_collection(flags);
 }
 
 /* Why none begins. */

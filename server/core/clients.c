@@ -64,6 +64,15 @@ uint64_t clients_room(const struct server *server)
                                                        : CLIENT_LITTLE;
 }
 
+uint32_t clients_value_max(const struct server *server)
+{
+    uint64_t most =
+        server->config.client_memory / 3 * 2; /* with its pages, it fits a transaction */
+    return most < VALUE_SIZE_MAX ? VALUE_SIZE_MAX
+        : most > STRING_SIZE_MAX ? STRING_SIZE_MAX
+                                 : (uint32_t)most;
+}
+
 uint64_t strangers_budget(const struct server *server)
 {
     enum { SHARE = 16, LEAST = 1 << 20 };

@@ -63,11 +63,12 @@ struct server_config {
     char *older_password_hash; /* of what 0.2 read in the same setting; NULL: the same */
     bool rescue; /* `default` is as on a new node, whatever is stored of it */
     uint32_t connections_max;
-    uint64_t output_limit; /* of one reply; half of it may wait for a slow reader */
+    uint64_t output_limit; /* of one reply */
     uint64_t client_memory; /* of all connections together */
     char *notify_events; /* letters of classes, until a client sets others; NULL: none */
     uint32_t idle_timeout_s; /* 0: none */
     uint32_t script_timeout_ms;
+    uint32_t busy_threshold_ms; /* 0: nobody gets -BUSY */
     uint32_t databases;
     bool begins_spread, follow_clients;
     uint64_t gather_limit;
@@ -235,6 +236,8 @@ struct shutdown {
     uint64_t exit_by_ns; /* by node_running_ns(): the process exits then, whatever is still open */
 };
 
+enum { LIMIT_SETTINGS = 5 };
+
 struct server {
     struct server_config config;
     struct io io;
@@ -319,6 +322,13 @@ struct server {
     struct huge_heap heap;
     /* when a client last sent something, a ticket was done, or the loop was woken */
     uint64_t busy_ns;
+    struct {
+        bool refuses; /* it runs, and has passed busy-reply-threshold */
+        uint32_t turn; /* in which the last one ended */
+    } long_command; /* server/busy.c */
+    struct limit_hits {
+        uint64_t count, last_ns;
+    } limit_hits[LIMIT_SETTINGS]; /* server/observe/limit_hits.h */
     struct shutdown shutdown;
     uint64_t peers_hash; /* of what the folder's file `peers` has */
     struct wal_ends *wal_ends;
@@ -344,6 +354,8 @@ uint32_t clients_allowance(const struct server *server);
 /* How long a reply may be now: three quarters of --client-memory are for those that nobody has read yet, so that there
  * is always room for commands; but at least a little. */
 uint64_t clients_room(const struct server *server);
+/* Bytes of one argument, or of an HTTP body. */
+uint32_t clients_value_max(const struct server *server);
 /* All clients together use more memory than --client-memory allows. */
 bool clients_over_budget(const struct server *server);
 /* The op_door.greedy() of both front ends: clients are over their budget, and this one holds more than a little. */

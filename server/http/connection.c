@@ -19,7 +19,9 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/units.h"
+#include "exec/call/busy.h"
 #include "server/http/internal.h"
+#include "server/observe/limit_hits.h"
 
 enum {
     INPUT_MAX = 32 << 10, /* more than the longest line */
@@ -55,6 +57,13 @@ static void send_bytes(struct connection *connection, struct bytes bytes)
 static void refuse(struct connection *connection, unsigned status, const char *reason)
 {
     ASSERT(connection->phase == PHASE_HEAD || connection->phase == PHASE_BODY);
+    char with_limit[160];
+    if (status == 413) {
+        snprintf(with_limit, sizeof with_limit, "%s of %llu bytes; raise client-memory", reason,
+            (unsigned long long)connection->parser.body_max);
+        reason = with_limit;
+        limit_hits_note_error(connection->http->server, bytes_of_text(reason));
+    }
     request_end(&connection->request);
     response_refusal(&connection->out, status, reason);
     connection->phase = PHASE_SEND;
@@ -141,7 +150,7 @@ static void end_response(struct connection *connection)
         histogram_record(&http->stats->latency_ns, spent_ns);
     }
     request_end(request);
-    http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
+    http_parser_reset(&connection->parser, clients_value_max(http->server));
     buffer_reset(&connection->out, BUFFER_KEEP);
     connection->streamed = false;
     connection->served = true;
@@ -226,6 +235,28 @@ static void run_in_turn(struct connection *connection)
     http->ran_ns += spent_ns;
 }
 
+static void run_while_busy(struct connection *connection)
+{
+    struct request *request = &connection->request;
+    if (request->outcome.status == 0 && (request->route->flags & ROUTE_WHILE_BUSY) == 0) {
+        if (!connection->http->server->long_command.refuses) {
+            connection_wake(connection);
+            return;
+        }
+        request->outcome = outcome_of_answer(request, ANSWER_BUSY, bytes_of_text(BUSY_TEXT));
+    }
+    request->runnable = false;
+    request_run(request);
+}
+
+bool connection_may_nest(struct loop_stream *stream)
+{
+    const struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
+    const struct request *request = &connection->request;
+    if (connection->phase == PHASE_RUN) return request->runnable && !request->judged;
+    return connection->phase != PHASE_SEND || request->read == NULL;
+}
+
 void connection_advance(struct connection *connection)
 {
     struct buffer *in = &connection->in;
@@ -235,7 +266,8 @@ void connection_advance(struct connection *connection)
         if (in->size == 0) buffer_reset(in, BUFFER_KEEP);
     }
     if (connection->ends_with_client && connection->ended) connection_close(connection);
-    if (connection->phase == PHASE_RUN && connection->request.runnable) run_in_turn(connection);
+    if (connection->phase == PHASE_RUN && connection->request.runnable)
+        (connection->http->server->op.busy.is_serving ? run_while_busy : run_in_turn)(connection);
     if (connection->phase == PHASE_SEND) {
         list_remove(&connection->ready);
         if (send_response(connection)) end_response(connection);
@@ -314,7 +346,8 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
         .on_end = on_end,
         .on_sent = on_sent,
         .on_closed = on_closed,
-        .paced = true};
+        .paced = true,
+        .may_nest = connection_may_nest};
     struct http *http = ((struct server *)ctx)->http;
     struct sockaddr_storage peer = {0};
     socklen_t size = sizeof peer;
@@ -341,7 +374,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     connection->spare = connection->last = place == HTTP_PLACE_SPARE;
     connection->auth.source = source;
     server_describe_address(&peer, connection->address, sizeof connection->address);
-    http_parser_reset(&connection->parser, VALUE_SIZE_MAX);
+    http_parser_reset(&connection->parser, clients_value_max(http->server));
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);
     http->stats->connections++;

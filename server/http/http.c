@@ -46,10 +46,23 @@ void http_turn(struct server *server)
         }
     }
     /* each once, in the order of their waking; the rest in the next turn, after other work of the loop */
-    for (size_t count = http->ready.count; count > 0 && http_has_time(http); count--) {
+    for (size_t count = http->ready.count;
+        count > 0 && http->ready.count > 0 && http_has_time(http); count--) {
         struct connection *connection = LIST_HEAD_OF(&http->ready, struct connection, ready);
         list_remove(&connection->ready);
         connection_advance(connection);
+    }
+}
+
+void http_serve_while_busy(struct server *server)
+{
+    struct http *http = server->http;
+    for (size_t count = http != NULL ? http->ready.count : 0; count > 0 && http->ready.count > 0;
+        count--) {
+        struct connection *connection = LIST_HEAD_OF(&http->ready, struct connection, ready);
+        list_remove(&connection->ready);
+        (connection_may_nest(&connection->stream) ? connection_advance : connection_wake)(
+            connection);
     }
 }
 

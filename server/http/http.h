@@ -22,6 +22,8 @@ bool http_disconnect(struct server *server);
 /* Moves on the requests whose wait is over; from on_turn_end, before node_turn_end(), so that what they propose leaves
  * with the turn's batch. Cheap when there is nothing to do. */
 void http_turn(struct server *server);
+/* In its place, from within a long command. */
+void http_serve_while_busy(struct server *server);
 /* The loop must not sleep before the next http_turn(). */
 bool http_has_work(const struct server *server);
 /* No request waits to be retried, and no client follows the status. */

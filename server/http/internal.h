@@ -36,6 +36,7 @@ enum route_flags {
     ROUTE_EVERYWHERE = 16, /* its rights are needed for all keys of all buckets */
     ROUTE_OBJECTS = 32, /* it lists what has an owner, in place of keys and values */
     ROUTE_STREAMS = 64, /* the response may last for hours: request_keep_checking() */
+    ROUTE_WHILE_BUSY = 128, /* it is served from within a long command */
 };
 
 /* For each kind of method, the commands whose rights it needs, as "bucket|drop BUCKET, get KEY": the capitals stand for
@@ -283,6 +284,8 @@ static inline bool request_is_older(const struct request *request, uint64_t age_
 
 /* Parses, runs and sends as far as it can; from the loop's own calls only. */
 void connection_advance(struct connection *connection);
+/* That may be done from within a long command: no handler is at work for the connection. */
+bool connection_may_nest(struct loop_stream *stream);
 void connection_on_verdict(struct connection *connection, enum auth_result result);
 void connection_check_time(struct connection *connection);
 

@@ -98,6 +98,7 @@ struct outcome outcome_of_answer(
         [ANSWER_OVER_RATE] = {429, "over_quota"},
         [ANSWER_READ_ONLY] = {409, "read_only"},
         [ANSWER_LOADING] = {503, "loading"},
+        [ANSWER_BUSY] = {503, "busy"},
         [ANSWER_TOO_LARGE] = {413, "too_large"},
         [ANSWER_TOO_MANY_KEYS] = {409, "too_many_keys"},
         [ANSWER_TOO_MANY_BUCKETS] = {507, "too_many_buckets"},
@@ -110,7 +111,7 @@ struct outcome outcome_of_answer(
     text_copy(request->message, sizeof request->message, message);
     struct outcome outcome =
         outcome_of(outcomes[error].status, outcomes[error].code, request->message);
-    outcome.retry_s = error == ANSWER_AGAIN || error == ANSWER_OVER_RATE;
+    outcome.retry_s = error == ANSWER_AGAIN || error == ANSWER_OVER_RATE || error == ANSWER_BUSY;
     return outcome;
 }
 

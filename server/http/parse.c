@@ -38,7 +38,7 @@ bool http_list_has(struct bytes list, struct bytes wanted)
 
 /* ---- requests ---- */
 
-static const char too_large[] = "the body is larger than the limit of 16777216 bytes";
+static const char too_large[] = "the body is larger than the limit";
 
 void http_parser_reset(struct http_parser *parser, uint64_t body_max)
 {

@@ -23,7 +23,8 @@ static void show_report(struct request *request, const char *type,
 {
     struct server *server = request->http->server;
     /* its numbers of keys are exact, or too high if that takes too long */
-    if (!node_counted_roughly(server->node) && !request_is_older(request, ADMISSION_MS)) {
+    if (!server->op.busy.is_serving && !node_counted_roughly(server->node) &&
+        !request_is_older(request, ADMISSION_MS)) {
         request_defer(request);
         return;
     }

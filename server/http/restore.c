@@ -394,7 +394,7 @@ static void start(struct request *request, enum fill_step step, const struct par
     else if (err == ERR_UNSUPPORTED)
         request_fail(request, 409, "refused",
             "a directory bucket takes no key of more than 400 bytes, and a cluster with nodes of "
-            "an older version takes neither such keys nor collections");
+            "an older version takes neither such keys nor collections, nor strings in pages");
     else if (err == ERR_AGAIN)
         request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");

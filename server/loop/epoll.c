@@ -20,18 +20,27 @@ enum { PEER_RECEIVES = 16 }; /* in a turn: a peer carries the traffic of many cl
 enum tag { TAG_STREAM, TAG_SOURCE, TAG_WAKE, TAG_TIMER };
 #define TAG_MASK ((uint64_t)3)
 
+struct epoll_pass {
+    int count;
+    struct epoll_event events[EVENTS];
+    uint8_t received[RECEIVE_SIZE];
+};
+
 struct loop_epoll {
     struct loop loop;
     int fd;
     int timer_fd;
-    int events_count;
-    struct epoll_event events[EVENTS];
-    uint8_t received[RECEIVE_SIZE];
+    struct epoll_pass passes[2]; /* by loop.is_nested */
 };
 
 static struct loop_epoll *epoll_of(struct loop *loop)
 {
     return (struct loop_epoll *)(void *)loop;
+}
+
+static struct epoll_pass *pass_of(struct loop *loop)
+{
+    return &epoll_of(loop)->passes[loop->is_nested];
 }
 
 static enum err control(
@@ -53,9 +62,9 @@ static void epoll_close(struct loop *loop)
 
 static void epoll_wait_turn(struct loop *loop, bool wait)
 {
-    struct loop_epoll *self = epoll_of(loop);
-    self->events_count = epoll_wait(self->fd, self->events, EVENTS, wait ? -1 : 0);
-    if (self->events_count < 0) self->events_count = 0; /* EINTR */
+    struct epoll_pass *pass = pass_of(loop);
+    pass->count = epoll_wait(epoll_of(loop)->fd, pass->events, EVENTS, wait ? -1 : 0);
+    if (pass->count < 0) pass->count = 0; /* EINTR */
 }
 
 static void watch_stream(struct loop_stream *stream)
@@ -96,11 +105,11 @@ static bool epoll_send(struct loop_stream *stream)
 /* True: more may be there. */
 static bool receive(struct loop_stream *stream)
 {
-    struct loop_epoll *self = epoll_of(stream->loop);
-    uint32_t most = stream->ops->is_peer ? 0 : self->loop.paced_size;
-    ssize_t size = recv(stream->fd, self->received, most > 0 ? most : RECEIVE_SIZE, MSG_DONTWAIT);
+    struct epoll_pass *pass = pass_of(stream->loop);
+    uint32_t most = stream->ops->is_peer ? 0 : stream->loop->paced_size;
+    ssize_t size = recv(stream->fd, pass->received, most > 0 ? most : RECEIVE_SIZE, MSG_DONTWAIT);
     if (size > 0) {
-        loop_deliver(stream, bytes_of(self->received, (size_t)size));
+        loop_deliver(stream, bytes_of(pass->received, (size_t)size));
     } else if (size == 0) {
         loop_deliver_end(stream);
         if ((stream->flags & LOOP_CLOSING) == 0) watch_stream(stream);
@@ -114,9 +123,9 @@ static void handle_stream(struct loop_stream *stream, uint32_t events)
 {
     if ((stream->flags & LOOP_CLOSING) != 0) return;
     if ((events & EPOLLOUT) != 0 && (stream->flags & LOOP_WANT_OUT) != 0 && send_some(stream)) {
-        stream->flags &= ~(uint32_t)(LOOP_SENDING | LOOP_WANT_OUT);
+        stream->flags &= ~(uint32_t)LOOP_WANT_OUT;
         watch_stream(stream);
-        if ((stream->flags & LOOP_CLOSING) == 0) stream->ops->on_sent(stream);
+        if ((stream->flags & LOOP_CLOSING) == 0) loop_deliver_sent(stream);
     }
     if ((stream->flags & LOOP_CLOSING) != 0) return;
     if ((events & EPOLLIN) != 0 && (stream->flags & (LOOP_PAUSED | LOOP_ENDED)) == 0) {
@@ -131,19 +140,20 @@ static void handle_stream(struct loop_stream *stream, uint32_t events)
 static void epoll_handle(struct loop *loop)
 {
     struct loop_epoll *self = epoll_of(loop);
-    for (int i = 0; i < self->events_count; i++) {
-        uint64_t data = self->events[i].data.u64;
+    const struct epoll_pass *pass = pass_of(loop);
+    for (int i = 0; i < pass->count; i++) {
+        uint64_t data = pass->events[i].data.u64;
         void *at = (void *)(uintptr_t)(data & ~TAG_MASK);
         struct loop_source *source = at;
         switch ((enum tag)(data & TAG_MASK)) {
         case TAG_STREAM:
-            handle_stream(at, self->events[i].events);
+            handle_stream(at, pass->events[i].events);
             break;
         case TAG_SOURCE:
             if (source->gone) break;
             if (source->listening) {
                 loop_accept(loop, source);
-            } else {
+            } else if (!loop->is_nested) {
                 source->on_ready(source->ctx);
             }
             break;

@@ -54,6 +54,8 @@ enum loop_stream_flags {
     LOOP_LISTED = 16, /* in loop.closed, or (uring) waiting for buffers */
     LOOP_WANT_OUT = 32, /* epoll: waits for room in the socket */
     LOOP_ENDED = 64, /* the peer has finished sending */
+    LOOP_DELIVERING = 128, /* a callback of the owner is on the stack */
+    LOOP_PAUSED_BY_LOOP = 256, /* until its held events are delivered */
 };
 
 struct loop {
@@ -64,6 +66,8 @@ struct loop {
     atomic_bool sleeping; /* or about to: a waker must write to wake_fd */
     _Atomic uint32_t paced_size; /* loop_set_paced() */
     bool stopping;
+    bool is_nested; /* loop_run_nested() runs */
+    struct list held; /* its events that had to wait */
     bool tick_due;
     bool sweep; /* some source may be freed */
     bool accept_failed; /* some listener is disarmed until the next tick */
@@ -85,14 +89,16 @@ enum err loop_init(
 void loop_deinit(struct loop *loop);
 void loop_deliver(struct loop_stream *stream, struct bytes bytes);
 void loop_deliver_end(struct loop_stream *stream);
+/* Clears LOOP_SENDING and calls on_sent. */
+void loop_deliver_sent(struct loop_stream *stream);
+/* An event of the stream need not be held. */
+bool loop_may_deliver(struct loop_stream *stream);
 /* The kernel holds nothing of this closing stream: its on_closed comes after the current batch of events. */
 void loop_queue_closed(struct loop_stream *stream);
 /* Takes who waits at a listener. For want of descriptors or memory it is disarmed until the next tick. */
 void loop_accept(struct loop *loop, struct loop_source *source);
 /* The back ends' end_sending. */
 void loop_shut_down(struct loop_stream *stream);
-/* Closes the socket and calls on_closed. */
-void loop_finish_stream(struct loop_stream *stream);
 
 /* server/loop/tls.c: frees the link too. */
 void loop_tls_free(struct loop_tls *tls);
@@ -103,6 +109,8 @@ bool io_threads_adopt(struct loop *loop, struct loop_stream *stream,
     const struct loop_stream_ops *ops, int fd, struct loop_tls *tls);
 /* Calls the owners for what the threads have received, sent and closed. */
 void io_threads_deliver(struct loop *loop);
+/* After the stream's on_closed. */
+void io_threads_forget(struct loop_remote *remote);
 /* Gives the threads what the owners have asked for in this turn. */
 void io_threads_flush(struct loop *loop);
 void io_threads_set_paced(struct loop *loop, uint32_t size);

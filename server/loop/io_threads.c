@@ -68,7 +68,7 @@ struct event {
 };
 
 struct inbox {
-    size_t size;
+    size_t size, delivered;
     _Alignas(struct event) uint8_t at[INBOX_SIZE];
 };
 
@@ -83,8 +83,8 @@ struct io_thread {
     struct inbox *filling;
     /* the main thread's */
     uint32_t streams;
-    struct inbox *emptying;
-    struct inbox inboxes[2];
+    struct inbox *emptying[2]; /* by loop.is_nested */
+    struct inbox inboxes[3];
     /* the I/O thread's */
     bool has_posted;
 };
@@ -307,7 +307,7 @@ bool io_threads_adopt(struct loop *loop, struct loop_stream *stream,
         .io = io,
         .fd = fd,
         .tls = tls,
-        .wire_ops = {on_data, on_end, on_sent, on_closed, ops->paced, ops->scan, false}};
+        .wire_ops = {on_data, on_end, on_sent, on_closed, ops->paced, ops->scan, false, NULL}};
     *stream = (struct loop_stream){.loop = loop,
         .ops = ops,
         .carrier = &carrier,
@@ -333,15 +333,12 @@ static void deliver_sent(struct loop_stream *stream, size_t size)
 {
     stream->send_at += size;
     stream->send_left -= size;
-    if (stream->send_left > 0) return;
-    stream->flags &= ~(uint32_t)LOOP_SENDING;
-    stream->ops->on_sent(stream);
+    if (stream->send_left == 0) loop_deliver_sent(stream);
 }
 
-static void deliver_closed(struct loop_remote *remote)
+void io_threads_forget(struct loop_remote *remote)
 {
     remote->io->streams--;
-    loop_finish_stream(remote->stream);
     if (remote->tls != NULL) loop_tls_free(remote->tls);
     free(remote);
 }
@@ -365,8 +362,17 @@ static void deliver(const struct event *event)
         loop_close_stream(stream);
         break;
     case EVENT_CLOSED:
-        deliver_closed(event->remote);
+        loop_queue_closed(stream);
         break;
+    }
+}
+
+static void deliver_rest(struct inbox *inbox)
+{
+    while (inbox->delivered < inbox->size) {
+        const struct event *event = (const void *)(inbox->at + inbox->delivered);
+        inbox->delivered += event_size(event);
+        deliver(event);
     }
 }
 
@@ -374,18 +380,15 @@ void io_threads_deliver(struct loop *loop)
 {
     for (uint32_t i = 0; i < loop->io_thread_count; i++) {
         struct io_thread *io = &loop->io_threads[i];
+        if (loop->is_nested) deliver_rest(io->emptying[0]);
         thread_lock(&io->thread);
         struct inbox *inbox = io->filling;
-        io->filling = io->emptying;
+        io->filling = io->emptying[loop->is_nested];
         thread_wake(&io->thread);
         thread_unlock(&io->thread);
-        io->emptying = inbox;
-        for (size_t offset = 0; offset < inbox->size;) {
-            const struct event *event = (const void *)(inbox->at + offset);
-            offset += event_size(event);
-            deliver(event);
-        }
-        inbox->size = 0;
+        io->emptying[loop->is_nested] = inbox;
+        deliver_rest(inbox);
+        inbox->size = inbox->delivered = 0;
     }
 }
 
@@ -405,7 +408,8 @@ static enum err start_thread(struct io_thread *io)
 {
     io->opened = ERR_AGAIN;
     io->filling = &io->inboxes[0];
-    io->emptying = &io->inboxes[1];
+    io->emptying[0] = &io->inboxes[1];
+    io->emptying[1] = &io->inboxes[2];
     TRY(thread_start(&io->thread,
         (struct thread_config){.name = io->name, .run = run, .ctx = io, .no_signals = true}));
     thread_lock(&io->thread);

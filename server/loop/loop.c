@@ -101,21 +101,106 @@ void loop_queue_closed(struct loop_stream *stream)
     stream->loop->closed = stream;
 }
 
-void loop_finish_stream(struct loop_stream *stream)
+static void finish_stream(struct loop_stream *stream)
 {
+    struct loop_remote *remote = stream->remote;
+    ASSERT(stream->held == 0);
     if (!stream->loop->borrows_sockets) close(stream->fd);
     stream->fd = -1;
     stream->flags &= ~(uint32_t)LOOP_SENDING;
     stream->ops->on_closed(stream);
+    if (remote != NULL) io_threads_forget(remote);
 }
 
-static void finish_closed(struct loop *loop)
+enum stream_event { STREAM_DATA, STREAM_END, STREAM_SENT };
+
+struct held_event {
+    struct list_link link;
+    struct loop_stream *stream;
+    enum stream_event event;
+    size_t size;
+    uint8_t data[];
+};
+
+static inline void call_owner(
+    struct loop_stream *stream, enum stream_event event, struct bytes data)
 {
-    while (loop->closed != NULL) {
+    stream->flags |= LOOP_DELIVERING;
+    if (event == STREAM_DATA) {
+        stream->ops->on_data(stream, data);
+    } else if (event == STREAM_END) {
+        stream->ops->on_end(stream);
+    } else {
+        stream->flags &= ~(uint32_t)LOOP_SENDING;
+        stream->ops->on_sent(stream);
+    }
+    stream->flags &= ~(uint32_t)LOOP_DELIVERING;
+}
+
+static void hold(struct loop_stream *stream, enum stream_event event, struct bytes data)
+{
+    struct held_event *held = malloc(sizeof *held + data.size);
+    if (held == NULL) {
+        loop_close_stream(stream);
+        return;
+    }
+    *held = (struct held_event){.stream = stream, .event = event, .size = data.size};
+    memcpy(held->data, data.at, data.size);
+    list_append(&stream->loop->held, &held->link);
+    stream->held++;
+    if ((stream->flags & LOOP_PAUSED) != 0) return;
+    loop_pause(stream);
+    stream->flags |= LOOP_PAUSED_BY_LOOP;
+}
+
+static void release(struct held_event *held)
+{
+    struct loop_stream *stream = held->stream;
+    list_remove(&held->link);
+    if (--stream->held == 0 && (stream->flags & LOOP_PAUSED_BY_LOOP) != 0) loop_resume(stream);
+    if ((stream->flags & LOOP_CLOSING) == 0)
+        call_owner(stream, held->event, bytes_of(held->data, held->size));
+    free(held);
+}
+
+bool loop_may_deliver(struct loop_stream *stream)
+{
+    return stream->held == 0 &&
+        (!stream->loop->is_nested ||
+            ((stream->flags & LOOP_DELIVERING) == 0 && stream->ops->may_nest != NULL &&
+                stream->ops->may_nest(stream)));
+}
+
+static inline void deliver(struct loop_stream *stream, enum stream_event event, struct bytes data)
+{
+    if (loop_may_deliver(stream)) {
+        call_owner(stream, event, data);
+    } else {
+        hold(stream, event, data);
+    }
+}
+
+/* Each of these callbacks may take long, and so leave further events. Those wait for the next turn. */
+static void finish_events(struct loop *loop)
+{
+    for (size_t left = loop->held.count; left > 0; left--)
+        release(LIST_HEAD_OF(&loop->held, struct held_event, link));
+    while (loop->closed != NULL && loop->held.count == 0) {
         struct loop_stream *stream = loop->closed;
         loop->closed = stream->next;
-        loop_finish_stream(stream);
+        finish_stream(stream);
     }
+}
+
+void loop_run_nested(struct loop *loop)
+{
+    ASSERT(!loop->is_nested);
+    loop->is_nested = true;
+    io_threads_flush(loop);
+    loop->ops->wait(loop, false);
+    loop->ops->handle(loop);
+    io_threads_deliver(loop);
+    loop->is_nested = false;
 }
 
 void loop_set_tick(struct loop *loop, uint32_t tick_ms)
@@ -133,7 +218,7 @@ void loop_run(struct loop *loop)
     loop->stopping = false;
     while (!loop->stopping) {
         io_threads_flush(loop);
-        if (again || loop->closed != NULL) {
+        if (again || loop->closed != NULL || loop->held.count > 0) {
             loop->ops->wait(loop, false);
         } else {
             atomic_store(&loop->sleeping, true);
@@ -149,7 +234,7 @@ void loop_run(struct loop *loop)
         }
         loop->ops->handle(loop);
         io_threads_deliver(loop);
-        finish_closed(loop);
+        finish_events(loop);
         if (loop->sweep) sweep(loop);
         if (loop->tick_due) {
             loop->tick_due = false;
@@ -220,14 +305,19 @@ void loop_deliver(struct loop_stream *stream, struct bytes bytes)
         stream->turn = loop->turn;
         loop->turn_streams++;
     }
-    stream->ops->on_data(stream, bytes);
+    deliver(stream, STREAM_DATA, bytes);
 }
 
 void loop_deliver_end(struct loop_stream *stream)
 {
     if ((stream->flags & (LOOP_ENDED | LOOP_CLOSING)) != 0) return;
     stream->flags |= LOOP_ENDED;
-    stream->ops->on_end(stream);
+    deliver(stream, STREAM_END, bytes_of("", 0));
+}
+
+void loop_deliver_sent(struct loop_stream *stream)
+{
+    deliver(stream, STREAM_SENT, bytes_of("", 0));
 }
 
 void loop_start_stream(
@@ -241,6 +331,7 @@ void loop_start_stream(
 
 void loop_pause(struct loop_stream *stream)
 {
+    stream->flags &= ~(uint32_t)LOOP_PAUSED_BY_LOOP;
     if ((stream->flags & (LOOP_PAUSED | LOOP_CLOSING)) != 0) return;
     stream->flags |= LOOP_PAUSED;
     stream->carrier->pause(stream);

@@ -38,6 +38,8 @@ struct loop_stream_ops {
     size_t (*scan)(struct bytes bytes, uint32_t *scan_out, size_t capacity);
     /* Not a client: no I/O thread serves the stream, and loop_turn_streams() does not count it. */
     bool is_peer;
+    /* Whether on_data, on_end and on_sent may come now from loop_run_nested(). NULL: never. */
+    bool (*may_nest)(struct loop_stream *stream);
 };
 
 struct loop_stream {
@@ -48,6 +50,7 @@ struct loop_stream {
     uint32_t flags; /* the loop's */
     uint32_t in_flight; /* operations the kernel still holds */
     uint32_t turn; /* the last in which data came */
+    uint32_t held; /* events that loop_run_nested() has left for later */
     const uint8_t *send_at;
     size_t send_left;
     struct loop_stream *next; /* the loop's */
@@ -77,6 +80,9 @@ enum err loop_open(const struct loop_config *config, struct loop **loop_out) MUS
 void loop_close(struct loop *loop);
 /* Runs until loop_stop(). */
 void loop_run(struct loop *loop);
+/* For a callback that takes long: submits sends, accepts connections and serves the streams that allow it, without
+ * waiting. All other events, and every on_closed, come in their order after that callback has returned. */
+void loop_run_nested(struct loop *loop);
 /* loop_run() returns after the turn. */
 void loop_stop(struct loop *loop);
 /* From any thread or a signal handler: on_wake runs soon. Coalesces. */

@@ -187,6 +187,11 @@ static void on_end(struct loop_stream *wire)
     loop_deliver_end(tls_of(wire)->stream);
 }
 
+static bool may_nest(struct loop_stream *wire)
+{
+    return loop_may_deliver(tls_of(wire)->stream);
+}
+
 /* ---- life ---- */
 
 static void on_closed(struct loop_stream *wire)
@@ -221,8 +226,8 @@ void loop_start_tls(struct loop *loop, struct loop_stream *stream,
     *stream =
         (struct loop_stream){.loop = loop, .ops = ops, .carrier = &carrier, .fd = fd, .tls = tls};
     tls->stream = stream;
-    tls->wire_ops =
-        (struct loop_stream_ops){on_data, on_end, on_sent, on_closed, ops->paced, NULL, false};
+    tls->wire_ops = (struct loop_stream_ops){
+        on_data, on_end, on_sent, on_closed, ops->paced, NULL, false, may_nest};
     loop_start_stream(loop, &tls->wire, &tls->wire_ops, fd);
 }
 

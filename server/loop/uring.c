@@ -222,8 +222,7 @@ static void on_send(struct loop_uring *self, struct loop_stream *stream, int res
     } else if (stream->send_left > 0) {
         submit_send(self, stream);
     } else {
-        stream->flags &= ~(uint32_t)LOOP_SENDING;
-        stream->ops->on_sent(stream);
+        loop_deliver_sent(stream);
     }
 }
 
@@ -283,7 +282,7 @@ static void on_source(struct loop *loop, struct loop_source *source, int result)
         loop->sweep = true;
         return;
     }
-    if (result != -ECANCELED) source->on_ready(source->ctx);
+    if (result != -ECANCELED && !loop->is_nested) source->on_ready(source->ctx);
     if (!source->gone) {
         enum err err = uring_arm(loop, source);
         ASSERT(err == OK);
@@ -333,13 +332,12 @@ static void uring_handle(struct loop *loop)
 {
     struct loop_uring *self = uring_of(loop);
     struct io_uring_cqe *completion;
-    unsigned head, count = 0;
-    io_uring_for_each_cqe(&self->ring, head, completion)
-    {
-        on_completion(self, completion->user_data, completion->res, completion->flags);
-        count++;
+    /* a callback may run the loop nested, which goes on behind this completion */
+    while (io_uring_cq_ready(&self->ring) > 0 && io_uring_peek_cqe(&self->ring, &completion) == 0) {
+        const struct io_uring_cqe taken = *completion;
+        io_uring_cqe_seen(&self->ring, completion);
+        on_completion(self, taken.user_data, taken.res, taken.flags);
     }
-    io_uring_cq_advance(&self->ring, count);
     feed_starved(self);
 }
 

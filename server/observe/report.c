@@ -21,6 +21,7 @@
 #include "server/core/tls.h"
 #include "server/observe/ignored.h"
 #include "server/observe/layout_advice.h"
+#include "server/observe/limit_hits.h"
 #include "server/observe/report_internal.h"
 
 /* Returns the sum of the first two numbers of a file in /proc; 0 on failure. */
@@ -97,7 +98,8 @@ static uint32_t troubles_of(struct server *server, const struct engine_stats *en
     uint64_t refused_ns = auto_gather_last_refusal(&server->op, &bucket);
     if (refused_ns != 0 && server->now_ns - refused_ns < 60 * SECOND)
         troubles |= NODE_CROSSSLOT * (bucket + 1u);
-    return troubles | node_pacing(server->node) | migration_troubles(server->node);
+    return troubles | limit_hits_troubles(server) | node_pacing(server->node) |
+        migration_troubles(server->node);
 }
 
 /* Tells the other members how this one is doing. */

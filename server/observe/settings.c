@@ -10,6 +10,7 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/tuning.h"
+#include "exec/dispatch/transaction.h"
 #include "modules/pubsub/messages.h"
 #include "server/core/tls.h"
 #include "server/observe/slowlog.h"
@@ -26,6 +27,7 @@ static void update_copies(struct server *server)
     server->op.gather_limit = config->gather_limit;
     server->op.script_timeout_ms = config->script_timeout_ms;
     server->op.script_memory = config->script_memory;
+    settings_limit_sizes(server);
     slowlog_trim(server, config->slowlog_max);
     settings_limit_connections(server, config->connections_max);
 }
@@ -46,11 +48,21 @@ static void update_scrub(struct server *server)
 static bool is_live(const struct setting *setting)
 {
     static const char names[] =
-        "allowed-hosts|client-memory|connections|deadline-ms|follow-clients|gather-limit|"
+        "allowed-hosts|busy-reply-threshold|client-memory|connections|deadline-ms|follow-clients|"
+        "gather-limit|"
         "idle-timeout|jobs-timeout|log-format|log-level|output-limit|redis-cluster|"
         "replace-after|script-memory|script-timeout|scrub|sentinel-names|"
         "slowlog-len|slowlog-us";
     return option_word(names, setting->spec->name) >= 0;
+}
+
+void settings_limit_sizes(struct server *server)
+{
+    uint64_t most = server->config.client_memory / 4 * 3;
+    server->limits[1].bulk_max = clients_value_max(server);
+    server->limits[1].command_max = most > COMMAND_BYTES_SHORT ? most : COMMAND_BYTES_SHORT;
+    server->op.work_memory = 2 * server->config.client_memory;
+    node_set_txn_limit(server->node, most);
 }
 
 struct setting *settings_find(const struct settings *settings, const char *name)

@@ -33,6 +33,8 @@ struct settings {
 struct setting *settings_find(const struct settings *settings, const char *name);
 /* Where the node serves for listen, http, peer, tls-listen or tls-http: "host:port" or "off". */
 const char *settings_served_at(const struct server *server, const char *name);
+/* Derives the limits of values, commands and transactions from client-memory. */
+void settings_limit_sizes(struct server *server);
 /* Sets the limit of connections, which is not above connections_most, and how many of the rest are spare. */
 void settings_limit_connections(struct server *server, uint32_t wanted);
 

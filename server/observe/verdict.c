@@ -7,11 +7,13 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/node/backup.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
 #include "server/core/tls.h"
 #include "server/observe/ignored.h"
 #include "server/observe/layout_advice.h"
+#include "server/observe/limit_hits.h"
 #include "server/observe/report_internal.h"
 
 enum {
@@ -337,6 +339,34 @@ static void note_pacing(const struct verdict_watch *watch, struct verdict *verdi
     }
 }
 
+static void note_long_command(
+    const struct server *server, const struct verdict_watch *watch, struct verdict *verdict)
+{
+    enum { NOTED_MS = 500 };
+    for (uint32_t i = 0; i < watch->count; i++) {
+        const struct long_command *command =
+            node_long_command(server->node, watch->surveyed[i].number);
+        if (command == NULL || command->ms < NOTED_MS) continue;
+        NOTE(verdict, "%s has been busy with the command %s for %.1f s, and other clients wait%s",
+            watch->surveyed[i].name, command->name, (double)command->ms / 1000,
+            command->is_script ? "; SCRIPT KILL ends the script and undoes its writes" : "");
+        return;
+    }
+}
+
+static void note_limit_hits(const struct verdict_watch *watch, struct verdict *verdict)
+{
+    for (uint32_t i = 0; i < watch->count; i++) {
+        const char *setting = limit_hits_setting(watch->surveyed[i].load.troubles);
+        if (setting == NULL) continue;
+        NOTE(verdict,
+            "clients keep hitting a limit at %s: if their commands are meant to run, raise %s on "
+            "all nodes",
+            watch->surveyed[i].name, setting);
+        return;
+    }
+}
+
 static void note_follower(const struct verdict_watch *watch, struct verdict *verdict)
 {
     uint32_t troubles = 0;
@@ -355,6 +385,8 @@ void verdict_take(struct server *server, struct verdict *verdict_out)
     const struct verdict_watch *watch = look(server);
     if (watch != NULL) {
         diagnosis_conclude(&watch->diagnosis, verdict_out);
+        note_long_command(server, watch, verdict_out);
+        note_limit_hits(watch, verdict_out);
         ignored_add_notes(server, watch->surveyed, watch->count, verdict_out);
         note_stalled_backup(server, verdict_out);
         note_follower(watch, verdict_out);

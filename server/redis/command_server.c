@@ -145,18 +145,23 @@ static struct parameter parameter_at(const char *name, int64_t *place, int64_t l
     return (struct parameter){name, .number = *place, .least = least, .most = most, .place = place};
 }
 
-/* Programs set Redis' 5 s, or 0 for no limit, as a matter of course: they get the most that is safe. */
-static void set_script_timeout(struct server *server, int64_t value)
+/* An import goes by this. Pages add about a ninth to a value. */
+static uint32_t storable_value_max(const struct server *server)
 {
-    bool safe = value > 0 && value < SCRIPT_TIMEOUT_MAX_MS;
-    server->config.script_timeout_ms = safe ? (uint32_t)value : SCRIPT_TIMEOUT_MAX_MS;
-    server->op.script_timeout_ms = server->config.script_timeout_ms;
+    size_t most = node_txn_limit(server->node) * 8 / 9;
+    if (node_level(server->node) < LEVEL_LARGE) return VALUE_SIZE_MAX;
+    return most < clients_value_max(server) ? (uint32_t)most : clients_value_max(server);
 }
 
-static struct parameter script_timeout(const struct server *server, const char *name)
+static void set_busy_threshold(struct server *server, int64_t value)
 {
-    return (struct parameter){
-        name, .number = server->op.script_timeout_ms, .set = set_script_timeout, .most = INT64_MAX};
+    server->config.busy_threshold_ms = value < UINT32_MAX ? (uint32_t)value : UINT32_MAX;
+}
+
+static struct parameter busy_threshold(const struct server *server, const char *name)
+{
+    return (struct parameter){name, .number = server->config.busy_threshold_ms,
+        .set = set_busy_threshold, .most = INT64_MAX};
 }
 
 /* Redis' name for a setting that takes the same values. */
@@ -258,7 +263,7 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
             .most = DENIALS_KEPT_MAX},
         {"appendfsync", .text = "always"},
         {"appendonly", .text = "yes"},
-        script_timeout(server, "busy-reply-threshold"),
+        busy_threshold(server, "busy-reply-threshold"),
         push_limits_parameter(&server->push_limits),
         {"cluster-enabled", .text = config->redis_cluster == REDIS_CLUSTER_YES ? "yes" : "no"},
         {"dir", .text = config->data == NULL ? "" : config->data, .flag = "--data DIR"},
@@ -273,14 +278,14 @@ static void redis_parameters_take(struct call *call, struct parameter out[REDIS_
         parameter_at("list-max-listpack-size", &limits->list_size, INT32_MIN, INT32_MAX),
         parameter_at("list-max-ziplist-size", &limits->list_size, INT32_MIN, INT32_MAX),
         log_level_parameter(config),
-        script_timeout(server, "lua-time-limit"),
+        busy_threshold(server, "lua-time-limit"),
         setting_parameter(server, "maxclients", "connections"),
         {"maxmemory", .number = (int64_t)quota.most.of[QUOTA_BYTES], .of_quota = true},
         setting_parameter(server, "maxmemory-clients", "client-memory"),
         {"maxmemory-policy", .text = quota_policy_name(quota.policy), .of_quota = true},
         classes_parameter(server),
         {"port", .text = colon == NULL ? "0" : colon + 1, .flag = "--listen HOST:PORT"},
-        {"proto-max-bulk-len", .number = VALUE_SIZE_MAX},
+        {"proto-max-bulk-len", .number = storable_value_max(server)},
         {"replica-read-only", .text = "yes"},
         {"save", .text = ""},
         parameter_at("set-max-intset-entries", &limits->set_integers, 0, INT64_MAX),
@@ -321,8 +326,8 @@ static size_t parameters_take(struct call *call, struct parameter out[PARAMETERS
     redis_parameters_take(call, out);
     for (uint32_t i = 0; settings != NULL && i < settings->count; i++) {
         struct setting *setting = &settings->rows[i];
-        /* that of the same name is for all nodes */
-        if (strcmp(setting->spec->name, "notify-keyspace-events") != 0)
+        /* Redis has parameters of these names */
+        if (option_word("notify-keyspace-events|busy-reply-threshold", setting->spec->name) < 0)
             out[count++] = (struct parameter){setting->spec->name, .setting = setting};
     }
     return count;

@@ -42,6 +42,11 @@ static void on_closed(struct loop_stream *stream)
     conn->ops->on_closed(conn);
 }
 
+static bool may_nest(struct loop_stream *stream)
+{
+    return conn_of(stream)->ops->may_nest(conn_of(stream));
+}
+
 void conn_deinit(struct conn *conn)
 {
     resp_queue_deinit(&conn->queue);
@@ -55,7 +60,8 @@ void conn_start(
         .on_end = on_end,
         .on_sent = on_sent,
         .on_closed = on_closed,
-        .scan = resp_scan};
+        .scan = resp_scan,
+        .may_nest = may_nest};
     conn->ops = ops;
     resp_queue_init(&conn->queue);
     loop_start_tls(loop, &conn->stream, &stream_ops, fd, tls);

@@ -11,7 +11,7 @@
 
 struct conn;
 
-/* Calls to the owner. The last three are those of struct loop_stream_ops. */
+/* Calls to the owner. The last four are those of struct loop_stream_ops. */
 struct conn_ops {
     /* `size` bytes were received and fed to the queue. The owner runs what it can, and then saves or drops the rest.
      * `probed`: they began with the probe (server/observe/probe.h), which is not queued and needs a reply. */
@@ -19,6 +19,7 @@ struct conn_ops {
     void (*on_end)(struct conn *conn);
     void (*on_sent)(struct conn *conn);
     void (*on_closed)(struct conn *conn);
+    bool (*may_nest)(struct conn *conn);
 };
 
 struct conn {

@@ -6,6 +6,7 @@
 #include "modules/acl/users_news.h"
 #include "modules/quota/quota.h"
 #include "server/observe/activity.h"
+#include "server/observe/limit_hits.h"
 #include "server/observe/slowlog.h"
 #include "server/redis/command.h"
 #include "server/redis/tracking.h"
@@ -48,6 +49,7 @@ static void count_error(struct server *server, const struct buffer *out, size_t 
     struct bytes reply = buffer_view(out);
     server->counters.errors++;
     if (reply.size <= before + 1) return; /* no memory for the error itself */
+    limit_hits_note_error(server, bytes_skip(reply, before));
     const char *word = (const char *)reply.at + before + 1;
     size_t size = 0;
     while (before + 1 + size < reply.size && word[size] > ' ')
@@ -81,7 +83,8 @@ static uint64_t reply_size_max(void *ctx)
     const struct server *server = ctx;
     uint64_t most = server->config.output_limit, room = clients_room(server);
     /* another node may have to hand it over */
-    if (!node_alone(server->node) && most > NODE_REQUEST_MAX) most = NODE_REQUEST_MAX;
+    if (!node_alone(server->node) && most > node_request_max(server->node))
+        most = node_request_max(server->node);
     return most < room ? most : room;
 }
 

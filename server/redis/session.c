@@ -41,6 +41,7 @@ static const struct conn_ops conn_ops = {
     .on_end = session_on_end,
     .on_sent = session_on_sent,
     .on_closed = on_closed,
+    .may_nest = session_may_nest,
 };
 
 /* ---- the door of operations ---- */

@@ -20,6 +20,7 @@ enum session_flags {
     SESSION_CLOSING = 512,
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
     SESSION_RUNNING = 4096, /* run_input() is on the stack */
+    SESSION_READS_AHEAD = 8192, /* the client reads no reply until it has sent its whole pipeline */
     SESSION_NO_EVICT = 1 << 17, /* these three are only shown by CLIENT LIST */
     SESSION_NO_TOUCH = 1 << 18,
     SESSION_TAKES_REDIRECT = 1 << 19,
@@ -109,6 +110,8 @@ void session_take_input(struct session *session);
 bool session_save_input(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick, for a millisecond. */
 void sessions_retry(struct server *server);
+/* From within a long command: refuses the commands that have waited too long, and sends replies. */
+void sessions_serve_while_busy(struct server *server);
 /* Some ticket is done, or came to nothing. */
 void sessions_on_tickets(struct server *server);
 /* Call in each turn. Turns the lines of MONITOR on while any node has a monitor (server/redis/command_monitor.c). */

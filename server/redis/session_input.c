@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "cluster/node/prefetch.h"
+#include "exec/call/busy.h"
 #include "exec/dispatch/block.h"
 #include "modules/acl/users_requests.h"
 #include "server/redis/batch.h"
@@ -50,6 +51,18 @@ static bool stopped(const struct session *session)
     return session->client.blocked || (session->flags & STOP) != 0;
 }
 
+static bool submit_while_busy(struct session *session, uint32_t argc, const struct bytes *argv)
+{
+    if (session->client.in_flight || session->client.awaits_own) return false;
+    if (session->tracker != NULL) session->tracker->taken++;
+    if (op_submit_while_busy(&session->client, argc, argv)) return true;
+    if (session->tracker != NULL) session->tracker->taken--;
+    if (!session->server->long_command.refuses || session->client.blocked) return false;
+    session_refuse(session, argc, argv,
+        session->client.known ? "BUSY " BUSY_TEXT : "NOAUTH Authentication required.");
+    return true;
+}
+
 /* Submits the first command of the queue. Returns how many commands were taken. */
 static uint32_t submit(struct session *session, const struct resp_command *command)
 {
@@ -59,6 +72,7 @@ static uint32_t submit(struct session *session, const struct resp_command *comma
         session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
         return 1;
     }
+    if (session->server->op.busy.is_serving) return submit_while_busy(session, argc, argv);
     const struct user *user = session->client.user;
     bool done, limited = user != NULL && (user != session->seat.user || user->acl->rate_max != 0);
     if (limited && session->client.retry == RETRY_NONE &&
@@ -95,7 +109,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
         const struct resp_command *command =
             resp_queue_first(queue, &server->limits[session->client.known]);
         if (command == NULL) return;
-        if (parses) batch_prefetch_own(session);
+        if (parses && !server->op.busy.is_serving) batch_prefetch_own(session);
         switch (command->result) {
         case RESP_COMMAND:
             *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
@@ -192,6 +206,8 @@ void session_settle(struct session *session)
     bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
     /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
     if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
+    if (waits && (session->flags & SESSION_READS_AHEAD) != 0)
+        waits = clients_room(session->server) <= CLIENT_LITTLE;
     size_t most = CLIENT_LITTLE;
     if (session->server->input.is_paced)
         most = session->client.blocked ? clients_allowance(session->server) : 0;
@@ -230,7 +246,7 @@ void session_on_input(struct conn *conn, size_t size, bool probed)
         conn->queue.parser.scanned + conn->queue.parser.total > SHORT_COMMAND_BYTES &&
         resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
         server->op.throttled++;
-    if (!stopped(session) && batch_join(session)) return;
+    if (!stopped(session) && !server->op.busy.is_serving && batch_join(session)) return;
     batch_run(server); /* those came first */
     session_take_input(session);
 }
@@ -284,5 +300,32 @@ void sessions_retry(struct server *server)
             loop_wake(server->loop);
             return;
         }
+    }
+}
+
+bool session_may_nest(struct conn *conn)
+{
+    const struct session *session = session_of(conn);
+    const struct op_client *client = &session->client;
+    bool borrows_input = conn->queue.input.size != buffer_view(&conn->queue.saved).size;
+    return (session->flags & SESSION_RUNNING) == 0 && !borrows_input && !client->blocked &&
+        !client->in_flight && !client->awaits_own && client->listens == 0;
+}
+
+void sessions_serve_while_busy(struct server *server)
+{
+    LIST_EACH (&server->batch, struct session, in_batch, session) {
+        list_remove(&session->in_batch);
+        session_wait_for_retry(session);
+    }
+    for (size_t left = server->paused.count; left > 0 && server->paused.count > 0; left--) {
+        struct session *session = LIST_HEAD_OF(&server->paused, struct session, in_paused);
+        list_move_last(&server->paused, &session->in_paused);
+        if (!session_may_nest(&session->conn)) continue;
+        session->turn_ns = 0; /* the turn does not end, so each pass is a new slice */
+        session_continue(session);
+    }
+    LIST_EACH (&server->dirty, struct session, in_dirty, session) {
+        if (session_may_nest(&session->conn)) session_flush(session, server->now_ns);
     }
 }

@@ -27,6 +27,8 @@ void session_mark_dirty(struct session *session);
 void session_replied(struct session *session, ticket_t ticket);
 void session_take_pushes(struct session *session);
 bool session_has_answered(const struct session *session);
+/* Gives a dirty session's output to its connection. */
+void session_flush(struct session *session, uint64_t now_ns);
 void session_on_sent(struct conn *conn);
 
 /* session_input.c */
@@ -36,5 +38,7 @@ void session_abandon_wait(struct session *session);
 void session_continue(struct session *session);
 void session_on_input(struct conn *conn, size_t size, bool probed);
 void session_on_end(struct conn *conn);
+/* The session can be served from within the long command of another client. */
+bool session_may_nest(struct conn *conn);
 
 #endif

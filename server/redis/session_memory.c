@@ -5,9 +5,9 @@
 #include "server/redis/session_internal.h"
 
 /* Memory. client_bytes adds up all buffers of all sessions. No reply is longer than the output limit (the dispatcher
- * makes it an error, before anything is changed), and no command is run while half of that is waiting: so there
+ * makes it an error, before anything is changed), and no command is run while waiting_max() bytes wait: so there
  * is a bound for a peer that does not read, and one that reads is never cut off. The former is dropped when it has
- * not taken a byte for STALLED_MAX_S.
+ * neither taken nor sent a byte for STALLED_MAX_S. Until then its input is kept, as far as the budget allows.
  * From a third of the budget on, clients take turns to send large commands.
  * Over the budget for all clients, commands that are half here and big are refused (their bytes are
  * skipped as they come), and sessions with more than their allowance of output wait until it is taken.
@@ -113,12 +113,19 @@ bool session_may_receive(struct session *session)
     return true;
 }
 
+static uint64_t waiting_max(const struct server_config *config)
+{
+    enum { LEAST = 32 << 20, SHARE = 8 };
+    uint64_t most = config->client_memory / SHARE > LEAST ? config->client_memory / SHARE : LEAST;
+    return most < config->output_limit / 2 ? most : config->output_limit / 2;
+}
+
 /* so much output waits for the peer that no further command is run for it */
 bool session_output_crowded(const struct session *session)
 {
     uint64_t bytes = session_output_bytes(session);
     if (!session->client.known) return bytes > OUT_UNAUTHENTICATED;
-    return (bytes > CLIENT_LITTLE && bytes > session->server->config.output_limit / 2) ||
+    return (bytes > CLIENT_LITTLE && bytes > waiting_max(&session->server->config)) ||
         client_over_budget(&session->client, bytes);
 }
 

@@ -242,6 +242,7 @@ static void give_output(struct session *session)
 void session_on_sent(struct conn *conn)
 {
     struct session *session = session_of(conn);
+    session->flags &= ~(uint32_t)SESSION_READS_AHEAD;
     session_account(session);
     if (session->client.listens > 0) changefeed_on_sent(&session->client);
     if (session->out_released > session->out_given ||
@@ -252,19 +253,23 @@ void session_on_sent(struct conn *conn)
         session_continue(session);
 }
 
+void session_flush(struct session *session, uint64_t now_ns)
+{
+    if (session->pushes.size > 0) session_take_pushes(session);
+    list_remove(&session->in_dirty);
+    if ((session->flags & SESSION_CLOSING) != 0) return;
+    give_output(session);
+    note_answered(session, now_ns);
+    if (finished(session)) session_close(session);
+    session_account(session);
+}
+
 void sessions_turn_end(struct server *server)
 {
     struct session *session;
     if (server->tracking != NULL) tracking_turn_end(server);
     if (server->dirty.count == 0) return;
     uint64_t now_ns = server->io.clock.monotonic_ns(server->io.clock.ctx);
-    while ((session = LIST_HEAD_OF(&server->dirty, struct session, in_dirty)) != NULL) {
-        if (session->pushes.size > 0) session_take_pushes(session);
-        list_remove(&session->in_dirty);
-        if ((session->flags & SESSION_CLOSING) != 0) continue;
-        give_output(session);
-        note_answered(session, now_ns);
-        if (finished(session)) session_close(session);
-        session_account(session);
-    }
+    while ((session = LIST_HEAD_OF(&server->dirty, struct session, in_dirty)) != NULL)
+        session_flush(session, now_ns);
 }

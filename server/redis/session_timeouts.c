@@ -30,7 +30,14 @@ static void visit(struct session *session)
     const uint64_t second = 1000000000;
     if ((session->flags & SESSION_CLOSING) != 0) return;
     uint64_t idle_ns = server->now_ns - session->last_ns;
-    if (conn_stalled_ns(&session->conn, server->now_ns) >= STALLED_MAX_S * second &&
+    uint64_t stalled_ns = conn_stalled_ns(&session->conn, server->now_ns);
+    if (stalled_ns > 0 && session->client.known && session->conn.throttled &&
+        session_output_crowded(session))
+        session->flags |= SESSION_READS_AHEAD;
+    bool still_writes =
+        (session->flags & (SESSION_READS_AHEAD | SESSION_CLOSE_AFTER)) == SESSION_READS_AHEAD &&
+        idle_ns < STALLED_MAX_S * second;
+    if (stalled_ns >= STALLED_MAX_S * second && !still_writes &&
         (session_output_crowded(session) || (session->flags & SESSION_CLOSE_AFTER) != 0)) {
         session_drop_slow_reader(session);
         return;

@@ -13,7 +13,9 @@
  * is allocated or read. */
 
 enum {
-    BACKUP_FORMAT = 7,
+    BACKUP_FORMAT = 8,
+    BACKUP_FORMAT_LAYOUTS =
+        7, /* is written of a cluster that has never had a string in several parts */
     BACKUP_FORMAT_USERS = 6, /* is written of a cluster without layouts */
     BACKUP_FORMAT_COLLECTIONS = 5, /* is written of a cluster without users */
     BACKUP_FORMAT_STRINGS = 4, /* is written of a cluster that has never had collections */

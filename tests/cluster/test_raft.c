@@ -875,6 +875,9 @@ Test(raft, a_peer_that_lost_what_it_had_is_not_asked_as_fast_as_it_answers)
     reply = (struct raft_message){.type = RAFT_HEARTBEAT_REPLY, .from = 2, .to = 1};
     reply.term = at(1)->term;
     raft_step(at(1), &reply, NULL, NULL, 0, &accept);
+    cr_assert_not(raft_append_next(at(1), 2, &append), "a busy peer reads no entries");
+    reply.round = at(1)->round;
+    raft_step(at(1), &reply, NULL, NULL, 0, &accept);
     cr_assert(raft_append_next(at(1), 2, &append));
 }
 

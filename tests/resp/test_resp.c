@@ -264,7 +264,8 @@ Test(resp_parse, a_value_over_the_limit_is_skipped_and_the_connection_lives)
     const char *tail = "\r\n$2\r\nNX\r\n*1\r\n$4\r\nPING\r\n";
     feed(&feeding, tail, strlen(tail));
     cr_assert_str_eq(report_text(&feeding),
-        "refused ERR value is larger than the limit of 100 bytes\ncommand [PING]\n");
+        "refused ERR value is larger than the limit of 100 bytes; raise client-memory\n"
+        "command [PING]\n");
     feeding_deinit(&feeding);
 }
 
@@ -276,7 +277,8 @@ Test(resp_parse, a_command_over_the_limit_is_skipped_too)
     const char *input = "*3\r\n$4\r\nMGET\r\n$4\r\nabcd\r\n$4\r\nefgh\r\nPING\r\n";
     feed(&feeding, input, strlen(input));
     cr_assert_str_eq(report_text(&feeding),
-        "refused ERR command is larger than the limit of 10 bytes\ncommand [PING]\n");
+        "refused ERR command is larger than the limit of 10 bytes; raise client-memory\n"
+        "command [PING]\n");
     feeding_deinit(&feeding);
 }
 

@@ -145,7 +145,7 @@ Test(channels, a_leader_leaves_a_script_s_messages_to_the_node_of_its_client)
     struct node *node = fixture->node;
     struct buffer reply = {0};
     fake_node_leads_nothing(node);
-    fixture->server.op.script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS;
+    fixture->server.op.script_timeout_ms = 400;
     fixture->server.op.script_memory = 1 << 20;
     say(fd, "EVAL \"return redis.call('PUBLISH', 'c', 1)\" 1 a\r\n");
     while (node->request_count > 0) {
@@ -170,7 +170,7 @@ Test(channels, what_a_script_publishes_elsewhere_comes_back_with_its_answer)
 {
     int fd = dial(), subscriber = dial_subscriber();
     fake_node_leads_nothing(fixture->node);
-    fixture->server.op.script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS;
+    fixture->server.op.script_timeout_ms = 400;
     fixture->server.op.script_memory = 1 << 20;
     say(fd,
         "EVAL \"return redis.call('PUBLISH', 'c', 1)\" 1 a\r\n"

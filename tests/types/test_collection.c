@@ -310,7 +310,7 @@ Test(collection, each_member_is_as_likely_as_another)
 Test(collection, work_that_is_too_much_changes_nothing)
 {
     struct shelf shelf;
-    struct bytes huge = bytes_of(calloc(1, COLLECTION_STRING_MAX + 1), COLLECTION_STRING_MAX + 1);
+    struct bytes huge = bytes_of(calloc(1, STRING_SIZE_MAX + 1), STRING_SIZE_MAX + 1);
     fill(&shelf, TYPE_LIST, 500, 0);
     collection_cut(shelf_open(&shelf), 0, 100);
     collection_insert(shelf.collection, 0, huge);

@@ -138,6 +138,14 @@ static const struct part *reach(struct walk *walk, uint64_t number)
     return part;
 }
 
+static void walk_string(struct walk *walk, const struct link *link)
+{
+    for (uint64_t i = 0; i < parts_of_string(link->amount); i++) {
+        const struct part *part = reach(walk, link->part + i);
+        expect(walk, part == NULL || part->size == parts_piece_size(link->amount, i), MALFORMED);
+    }
+}
+
 /* Returns the number of elements in the branch. `first` and `last`: the page is at that end of its tree. */
 /* NOLINTNEXTLINE(misc-no-recursion): the height falls with each call, and is below 256 */
 static uint64_t walk_page(struct walk *walk, const struct part *page, bool first, bool last)
@@ -148,12 +156,13 @@ static uint64_t walk_page(struct walk *walk, const struct part *page, bool first
     walk->numbered += page->height == 0 ? page->numbered : 0;
     for (uint32_t i = 0; i < page->links; i++) {
         const struct link *link = &walk->outline->links.at[page->first_link + i];
-        const struct part *part = reach(walk, link->part);
+        if (!link->is_child) walk_string(walk, link);
+        const struct part *part = link->is_child ? reach(walk, link->part) : NULL;
         index += link->is_child;
         if (part == NULL) continue;
-        bool fits = link->is_child ? part->height + 1 == page->height : part->size == link->amount;
+        bool fits = part->height + 1 == page->height;
         expect(walk, fits, MALFORMED);
-        if (!fits || !link->is_child) continue;
+        if (!fits) continue;
         bool is_first = first && index == 1, is_last = last && index == page->items;
         uint64_t count = walk_page(walk, part, is_first, is_last);
         uint64_t said = link->amount + (is_first ? (uint64_t)walk->tree->shifts[FRONT] : 0) +
@@ -282,7 +291,7 @@ static bool keep_header(
 void collection_check_key(
     struct collection_check *check, uint16_t bucket, struct bytes key, const struct value *value)
 {
-    if (!type_is_collection(value_type(value->flags))) return;
+    if (!value_is_collection(value->flags)) return;
     struct work *work = work_begin(0, &check->spare);
     enum err err = ERR_NOMEM;
     if (work != NULL) {

@@ -11,6 +11,7 @@
  *   sorted set  members and scores           the same, by score
  *   list                                     values, with no keys
  *   stream      groups (and ranked, too)     entries: stream_form.c
+ *   string      chunks: paged_string.c
  *
  * A small collection is a single leaf, of the tree that walks take: BY_RANK for lists and sorted sets, else BY_MEMBER,
  * and then it is not sorted. Members are searched from end to end there. It becomes large with the change that takes
@@ -131,6 +132,7 @@ static size_t header_encode(const struct collection *collection, uint8_t at[HEAD
         size += varint_put(at + size, zigzag(tree->shifts[BACK]));
     }
     if (collection->type == TYPE_STREAM) size += stream_encode_state(collection, at + size);
+    if (collection->type == TYPE_STRING) size += varint_put(at + size, collection->string.size);
     return size;
 }
 
@@ -144,6 +146,7 @@ static void make_empty(
     collection->trees[BY_RANK].wide = collection->type == TYPE_ZSET;
     if (collection->type == TYPE_ZSET) collection->trees[BY_MEMBER].leaf_bytes = MEMBER_LEAF_BYTES;
     collection->walked = NULL;
+    collection->string = (struct string_head){0};
     if (collection->type == TYPE_STREAM) stream_make_empty(collection);
 }
 
@@ -154,6 +157,10 @@ static bool decode(struct collection *collection, const struct value *value)
     if (!large && rest.size == 0) return true;
     if (large && !header_decode(&rest, &collection->parts, collection->trees)) return false;
     if (collection->type == TYPE_STREAM) return stream_decode(collection, rest);
+    if (collection->type == TYPE_STRING &&
+        !(large && varint_take(&rest, &collection->string.size) &&
+            collection->string.size <= STRING_SIZE_MAX))
+        return false;
     return large ? rest.size == 0 : tree_decode_small(main_tree(collection), rest);
 }
 
@@ -165,7 +172,8 @@ struct collection *collection_open(
     collection->type = value_type(value->flags);
     collection->changed = false;
     make_empty(collection, work, store);
-    if (type_is_collection(collection->type) && decode(collection, value)) return collection;
+    if (value_is_collection(value->flags | VALUE_LARGE) && decode(collection, value))
+        return collection;
     work_fail(work, ERR_CORRUPT);
     return NULL;
 }
@@ -184,6 +192,7 @@ static struct bytes write_large(struct collection *collection)
 {
     uint8_t *at = work_take(work_of(collection), HEADER_MAX);
     if (at == NULL) return bytes_of(NULL, 0);
+    paged_string_flush(collection);
     tree_write(&collection->trees[BY_MEMBER]);
     tree_write(&collection->trees[BY_RANK]);
     parts_write_changes(&collection->parts);
@@ -248,6 +257,8 @@ uint64_t collection_count(struct collection *collection)
 
 bool collection_exists(struct collection *collection)
 {
+    if (collection->type == TYPE_STRING)
+        return collection->parts.large && work_of(collection)->err == OK;
     if (collection->type != TYPE_STREAM) return collection_count(collection) > 0;
     return collection->stream.exists && work_of(collection)->err == OK;
 }
@@ -597,8 +608,8 @@ void collection_copy(struct collection *from, struct collection *to)
 {
     struct element element;
     ASSERT(from != to && from->type == to->type);
-    if (from->type == TYPE_STREAM) {
-        stream_copy(from, to);
+    if (from->type == TYPE_STREAM || from->type == TYPE_STRING) {
+        (from->type == TYPE_STREAM ? stream_copy : paged_string_copy)(from, to);
         return;
     }
     collection_walk(from, 0, 0);

@@ -18,14 +18,15 @@
  * The first error ends the work: from then on all calls do and find nothing. So callers write straight on, and ask
  * work_error() once at the end. */
 
-/* Bytes of a member, a field, its value, or an element of a list. */
-enum { COLLECTION_STRING_MAX = 8 << 20 };
+/* Bytes of a member, a field, its value or an element of a list that 0.8.0 can handle. */
+enum { COLLECTION_STRING_SHORT = 8 << 20 };
 /* Where there are no parts a collection is small or nothing, and these are its limits. */
 enum { COLLECTION_PLAIN_BYTES = 64 << 10, COLLECTION_PLAIN_COUNT = 1024 };
 
 /* Work is counted in steps of some 50 ns. Walking over an element is one, and this is what other things cost. */
 enum {
-    WORK_STEPS_MAX = 1 << 22,
+    WORK_STEPS_MAX = 1 << 22, /* by default; like the next one */
+    WORK_BYTES_MAX = 256 << 20,
     STEPS_TO_FIND = 6, /* or to put, or to sort, one element */
     STEPS_TO_READ = 12, /* a part */
     STEPS_TO_WRITE = 48,
@@ -74,6 +75,15 @@ enum err work_error(const struct work *work);
 uint64_t work_steps(const struct work *work);
 /* From now on the work judges expiry by this time. */
 void work_set_time(struct work *work, int64_t now_ms);
+struct work_limits {
+    uint64_t steps;
+    size_t bytes; /* of memory */
+    size_t string_size; /* of one member, value or element */
+    /* Is called after each few milliseconds of steps. False ends the work with ERR_FULL. May be NULL. */
+    bool (*goes_on)(void *ctx);
+    void *ctx;
+};
+void work_set_limits(struct work *work, const struct work_limits *limits);
 /* For work that runs outside of the event loop: it never ends with ERR_FULL. */
 void work_lift_limits(struct work *work);
 /* Some field was taken for expired. */
@@ -98,11 +108,11 @@ struct element {
 /* Opens a stored value, or with no bytes a new collection of the type in its flags. NULL: the work has ended. */
 struct collection *collection_open(
     struct work *work, struct collection_store *store, const struct value *value);
-/* TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET, or TYPE_STREAM: types/collection/stream.h. */
+/* TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET, TYPE_STREAM (stream.h), or TYPE_STRING (paged_string.h). */
 uint8_t collection_type(const struct collection *collection);
 /* Without expired fields. */
 uint64_t collection_count(struct collection *collection);
-/* It has elements, or is a stream that was made and not cleared. */
+/* It has elements, or is a string, or a stream that was made and not cleared. */
 bool collection_exists(struct collection *collection);
 /* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
  * megabytes. */

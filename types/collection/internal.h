@@ -77,8 +77,9 @@ struct work {
     enum err err;
     int64_t now_ms;
     bool saw_expired;
-    bool unlimited; /* work_lift_limits() */
+    struct work_limits limits;
     uint64_t steps;
+    uint64_t check_at; /* steps beyond which the limits are looked at again */
     size_t bytes; /* of all chunks */
     struct chunk *chunks; /* the newest first; the work itself is in the oldest */
     uint8_t *at; /* what is left of it */
@@ -164,12 +165,23 @@ struct page *parts_read_page(struct parts *parts, uint64_t part);
 struct page *parts_try_page(struct parts *parts, uint64_t part);
 bool parts_read_member(struct parts *parts, struct item *item);
 bool parts_read_value(struct parts *parts, struct item *item);
-/* Give a string that is too long for its page a part. */
+/* Give a string that is too long for its page a part. A value without bytes has one already. */
 void parts_place_member(struct parts *parts, struct item *item);
 void parts_place_value(struct parts *parts, struct item *item);
-/* Notes that a part is to be removed; nothing for 0. */
-void parts_drop(struct parts *parts, uint64_t part);
-/* The two that write to the store. */
+/* A string of this size has so many parts, with consecutive numbers. */
+static inline uint64_t parts_of_string(uint64_t size)
+{
+    return size <= VALUE_SIZE_MAX || size > STRING_SIZE_MAX ? 1 : (size - 1) / VALUE_SIZE_MAX + 1;
+}
+/* The size of one of them, counted from 0. */
+static inline size_t parts_piece_size(uint64_t size, uint64_t index)
+{
+    return index + 1 < parts_of_string(size) ? VALUE_SIZE_MAX : size - index * VALUE_SIZE_MAX;
+}
+/* Notes that a page (size 0) or a string is to be removed; nothing for part 0. */
+void parts_drop(struct parts *parts, uint64_t part, size_t size);
+/* The three that write to the store. */
+void parts_write(struct parts *parts, uint64_t part, struct bytes bytes);
 void parts_write_page(struct parts *parts, const struct page *page);
 void parts_write_changes(struct parts *parts);
 
@@ -266,6 +278,13 @@ struct stream_head {
     bool exists;
 };
 
+struct string_head {
+    uint64_t size;
+    uint8_t *chunk; /* a copy of the one that was used last; NULL: none */
+    uint64_t chunk_number;
+    bool is_dirty;
+};
+
 struct collection {
     uint8_t type;
     bool changed;
@@ -276,10 +295,17 @@ struct collection {
     bool walk_counts; /* it began at a position, so it knows: */
     uint64_t walk_passed; /* how many elements are behind it */
     struct stream_head stream; /* of TYPE_STREAM */
+    struct string_head string; /* of TYPE_STRING */
 };
 
 /* Takes what all large values begin with off the front. False: it is not there. */
 bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
+
+/* ---- paged_string.c ---- */
+
+/* Stores the current chunk, if it has changed. */
+void paged_string_flush(struct collection *string);
+void paged_string_copy(struct collection *from, struct collection *to);
 
 /* ---- stream_form.c: what collection.c does otherwise for a stream ---- */
 

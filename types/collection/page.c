@@ -204,9 +204,11 @@ static inline const uint8_t *skip_element(const uint8_t *at, const uint8_t *end)
     if (size == 0 || (head & FAR) != 0) return NULL;
     size += (head >> 2) + (head & NUMBERED) * (sizeof(double) / NUMBERED);
     size_t head_size = size + 2 > left ? 0 : short_varint(at + size, &head);
-    if (head_size == 0 || (head & FAR) != 0) return NULL;
-    size += head_size + (head >> 1);
-    return size > left ? NULL : at + size;
+    if (head_size == 0) return NULL;
+    size += head_size;
+    if ((head & FAR) == 0) return size + (head >> 1) > left ? NULL : at + size + (head >> 1);
+    uint32_t varint_ends = size + sizeof(uint32_t) > left ? 0 : ~load_u32(at + size) & 0x80808080;
+    return varint_ends == 0 ? NULL : at + size + (size_t)__builtin_ctz(varint_ends) / 8 + 1;
 }
 
 static inline const uint8_t *skip_child(const uint8_t *at, const uint8_t *end)

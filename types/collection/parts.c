@@ -1,6 +1,8 @@
+#include "base/progress.h"
 #include "types/collection/internal.h"
 
-/* The parts of a large collection: pages, and strings that are too long for them. A string's part never changes. */
+/* The parts of a large collection: pages, and strings that are too long for them. Only the chunks of
+ * paged_string.c are rewritten under their numbers. */
 
 enum { BYTES_PER_STEP = 256 };
 
@@ -58,9 +60,15 @@ struct page *parts_try_page(struct parts *parts, uint64_t part)
 static bool read_string(struct parts *parts, uint64_t part, struct bytes *string)
 {
     struct bytes bytes = {0};
-    if (!read_part(parts, part, &bytes)) return false;
-    if (bytes.size != string->size) return work_fail(parts->work, ERR_CORRUPT);
-    string->at = bytes.at;
+    uint64_t count = parts_of_string(string->size);
+    uint8_t *joined = count > 1 ? work_take(parts->work, string->size) : NULL;
+    for (uint64_t i = 0; i < count; i++) {
+        if (!read_part(parts, part + i, &bytes)) return false;
+        if (bytes.size != parts_piece_size(string->size, i))
+            return work_fail(parts->work, ERR_CORRUPT);
+        if (joined != NULL) progress_copy(joined + i * VALUE_SIZE_MAX, bytes.at, bytes.size);
+    }
+    string->at = joined != NULL ? joined : bytes.at;
     return true;
 }
 
@@ -90,8 +98,12 @@ static void note_change(struct parts *parts, uint64_t part, struct bytes string)
 static uint64_t place(struct parts *parts, struct bytes string)
 {
     if (!parts->large || string.size <= NEAR_MAX) return 0;
-    note_change(parts, ++parts->last, string);
-    return parts->last;
+    uint64_t first = parts->last + 1;
+    for (uint64_t i = 0; i < parts_of_string(string.size); i++) {
+        note_change(parts, ++parts->last,
+            bytes_of(string.at + i * VALUE_SIZE_MAX, parts_piece_size(string.size, i)));
+    }
+    return first;
 }
 
 void parts_place_member(struct parts *parts, struct item *item)
@@ -102,12 +114,14 @@ void parts_place_member(struct parts *parts, struct item *item)
 
 void parts_place_value(struct parts *parts, struct item *item)
 {
-    item->value_part = place(parts, item->value);
+    if (item->value.at != NULL || item->value.size == 0)
+        item->value_part = place(parts, item->value);
 }
 
-void parts_drop(struct parts *parts, uint64_t part)
+void parts_drop(struct parts *parts, uint64_t part, size_t size)
 {
-    if (part != 0) note_change(parts, part, bytes_of(NULL, 0));
+    for (uint64_t i = 0; part != 0 && i < parts_of_string(size); i++)
+        note_change(parts, part + i, bytes_of(NULL, 0));
 }
 
 static uint8_t *room_for(struct parts *parts, uint64_t part, size_t size)
@@ -117,6 +131,12 @@ static uint8_t *room_for(struct parts *parts, uint64_t part, size_t size)
     uint8_t *at = parts->store->put(parts->store, parts_key(parts, part, key), size);
     if (at == NULL) work_fail(parts->work, ERR_AGAIN);
     return at;
+}
+
+void parts_write(struct parts *parts, uint64_t part, struct bytes bytes)
+{
+    uint8_t *at = room_for(parts, part, bytes.size);
+    if (at != NULL) progress_copy(at, bytes.at, bytes.size);
 }
 
 void parts_write_page(struct parts *parts, const struct page *page)
@@ -131,8 +151,7 @@ void parts_write_changes(struct parts *parts)
     for (const struct part_change *change = parts->changes;
         change != NULL && parts->work->err == OK; change = change->next) {
         if (change->string.size > 0) {
-            uint8_t *at = room_for(parts, change->part, change->string.size);
-            if (at != NULL) memcpy(at, change->string.at, change->string.size);
+            parts_write(parts, change->part, change->string);
         } else if (!parts->store->remove(parts->store, parts_key(parts, change->part, key))) {
             work_fail(parts->work, ERR_AGAIN);
         }

@@ -90,7 +90,8 @@ static struct bytes pack(struct work *work, uint64_t count, const struct bytes *
     size_t size = 0;
     for (uint64_t i = 0; i < count && work->err == OK; i++) {
         size += varint_put(head, strings[i].size) + strings[i].size;
-        if (strings[i].size > COLLECTION_STRING_MAX || size > STREAM_ENTRY_MAX)
+        if (strings[i].size > work->limits.string_size ||
+            (size > work->limits.string_size && size > VALUE_SIZE_MAX))
             work_fail(work, ERR_TOO_LARGE);
     }
     uint8_t *packed =

@@ -11,9 +11,6 @@
  * type, but for walks; collection_count() is the number of entries. Each call here costs a logarithm unless it
  * says otherwise, and none disturbs another: there are no cursors. */
 
-/* Bytes of all fields and values of an entry, with up to four for the size of each. */
-enum { STREAM_ENTRY_MAX = VALUE_SIZE_MAX };
-
 struct stream_id {
     uint64_t ms, sequence;
 };

@@ -38,11 +38,11 @@ static uint32_t remove_page(struct parts *parts, struct stack *stack, uint64_t p
         const struct item *item = &page->items[i];
         uint64_t value_part = page->height == 0 ? item->value_part : 0;
         if (page->height > 0) push(work, stack, item->child_part);
-        parts_drop(parts, item->member_part);
-        parts_drop(parts, value_part);
+        parts_drop(parts, item->member_part, item->member.size);
+        parts_drop(parts, value_part, item->value.size);
         removed += (uint32_t)(item->member_part != 0) + (uint32_t)(value_part != 0);
     }
-    parts_drop(parts, part);
+    parts_drop(parts, part, 0);
     parts_write_changes(parts);
     if (page != NULL) page_recycle(work, page);
     return removed;
@@ -90,16 +90,22 @@ struct bytes collection_roots(struct work *work, const struct value *value)
     return bytes_of(stack.at, stack.size);
 }
 
+static void push_string(struct work *work, struct stack *stack, uint64_t part, size_t size)
+{
+    for (uint64_t i = 0; part != 0 && i < parts_of_string(size); i++)
+        push(work, stack, (part + i) | IS_STRING);
+}
+
 static void push_links(struct work *work, struct stack *stack, struct bytes bytes)
 {
     struct page *page = page_decode(work, bytes);
     if (page == NULL) return;
     for (const struct item *item = page->items; item < page->items + page->count; item++) {
-        if (item->member_part != 0) push(work, stack, item->member_part | IS_STRING);
+        push_string(work, stack, item->member_part, item->member.size);
         if (page->height > 0) {
             push(work, stack, item->child_part);
-        } else if (item->value_part != 0) {
-            push(work, stack, item->value_part | IS_STRING);
+        } else {
+            push_string(work, stack, item->value_part, item->value.size);
         }
     }
     page_recycle(work, page);

@@ -546,8 +546,9 @@ void tree_update(struct tree *tree, const struct item *item)
     old->number = item->number;
     old->numbered = item->numbered;
     if (old->value.at != item->value.at || old->value.size != item->value.size) {
-        parts_drop(tree->parts, old->value_part);
+        parts_drop(tree->parts, old->value_part, old->value.size);
         old->value = item->value;
+        old->value_part = item->value_part;
         parts_place_value(tree->parts, old);
     }
     tree->leaf->size = 0;
@@ -564,14 +565,14 @@ static bool is_sparse(const struct tree *tree, const struct page *page)
 
 static void drop_page(struct tree *tree, const struct page *page)
 {
-    if (page->stored) parts_drop(tree->parts, page->part);
+    if (page->stored) parts_drop(tree->parts, page->part, 0);
 }
 
 static void drop_key(struct tree *tree, struct item *item)
 {
     struct item key = {0};
     move_key(&key, item);
-    parts_drop(tree->parts, key.member_part);
+    parts_drop(tree->parts, key.member_part, key.member.size);
 }
 
 static void remove_child(struct tree *tree, struct page *page, uint32_t index)
@@ -623,8 +624,8 @@ static void remove_items(struct tree *tree, uint32_t count)
     tree->leaf = NULL;
     for (uint32_t i = leaf->index; i < leaf->index + count; i++) {
         const struct item *item = item_at(tree, leaf, i);
-        parts_drop(tree->parts, item->member_part);
-        parts_drop(tree->parts, item->value_part);
+        parts_drop(tree->parts, item->member_part, item->member.size);
+        parts_drop(tree->parts, item->value_part, item->value.size);
     }
     page_remove(work_of(tree), leaf, leaf->index, count);
     touch(tree, leaf);

@@ -1,12 +1,13 @@
 #include <stdalign.h>
 #include <stdlib.h>
 
+#include "base/progress.h"
 #include "types/collection/internal.h"
 
 /* The memory of a piece of work is taken from chunks and freed as a whole. The first chunk is enough for nearly every
  * command, and is kept for the next, so that those allocate nothing. */
 
-enum { CHUNK_BYTES = 512 << 10, WORK_BYTES_MAX = 256 << 20 };
+enum { CHUNK_BYTES = 512 << 10, CHECK_STEPS = 1 << 14 };
 
 struct chunk {
     struct chunk *older;
@@ -21,6 +22,10 @@ struct work *work_begin(int64_t now_ms, void **spare)
     chunk->older = NULL;
     struct work *work = (struct work *)(void *)chunk->at;
     *work = (struct work){.now_ms = now_ms,
+        .limits = {.steps = WORK_STEPS_MAX,
+            .bytes = WORK_BYTES_MAX,
+            .string_size = STRING_SIZE_MAX},
+        .check_at = CHECK_STEPS,
         .chunks = chunk,
         .at = chunk->at + sizeof *work,
         .left = CHUNK_BYTES - sizeof *work};
@@ -57,9 +62,15 @@ void work_set_time(struct work *work, int64_t now_ms)
     work->now_ms = now_ms;
 }
 
+void work_set_limits(struct work *work, const struct work_limits *limits)
+{
+    work->limits = *limits;
+}
+
 void work_lift_limits(struct work *work)
 {
-    work->unlimited = true;
+    work->limits.steps = INT64_MAX;
+    work->limits.bytes = SIZE_MAX / 2;
 }
 
 bool work_saw_expired(const struct work *work)
@@ -73,9 +84,20 @@ bool work_fail(struct work *work, enum err err)
     return false;
 }
 
+static bool may_spend(struct work *work, uint64_t steps)
+{
+    const struct work_limits *limits = &work->limits;
+    if (steps > limits->steps || work->steps + steps > limits->steps) return false;
+    work->check_at = work->steps + steps + CHECK_STEPS;
+    if (work->check_at > limits->steps) work->check_at = limits->steps;
+    if (limits->goes_on == NULL) progress_report();
+    return limits->goes_on == NULL || limits->goes_on(limits->ctx);
+}
+
 bool work_spend(struct work *work, uint64_t steps)
 {
-    if (steps > WORK_STEPS_MAX - work->steps && !work->unlimited) return work_fail(work, ERR_FULL);
+    if (steps > work->check_at - work->steps && !may_spend(work, steps))
+        return work_fail(work, ERR_FULL);
     work->steps += steps;
     return work->err == OK;
 }
@@ -83,7 +105,7 @@ bool work_spend(struct work *work, uint64_t steps)
 static bool grow(struct work *work, size_t size)
 {
     if (size < CHUNK_BYTES) size = CHUNK_BYTES;
-    if (size > WORK_BYTES_MAX - work->bytes && !work->unlimited) return work_fail(work, ERR_FULL);
+    if (work->bytes + size > work->limits.bytes) return work_fail(work, ERR_FULL);
     struct chunk *chunk = malloc(sizeof *chunk + size);
     if (chunk == NULL) return work_fail(work, ERR_NOMEM);
     chunk->older = work->chunks;
@@ -96,7 +118,7 @@ static bool grow(struct work *work, size_t size)
 
 void *work_take(struct work *work, size_t size)
 {
-    if (size > WORK_BYTES_MAX) work_fail(work, ERR_FULL);
+    if (size > work->limits.bytes) work_fail(work, ERR_FULL);
     if (work->err != OK) return NULL;
     size = round_up(size, 8);
     if (size > work->left && !grow(work, size)) return NULL;
@@ -108,11 +130,11 @@ void *work_take(struct work *work, size_t size)
 
 struct bytes work_copy(struct work *work, struct bytes string)
 {
-    if (string.size > COLLECTION_STRING_MAX) work_fail(work, ERR_TOO_LARGE);
+    if (string.size > work->limits.string_size) work_fail(work, ERR_TOO_LARGE);
     uint8_t *at = string.size > 0 && work_spend(work, string.size / BYTES_PER_COPY_STEP)
         ? work_take(work, string.size)
         : NULL;
     if (at == NULL) return bytes_of("", 0);
-    memcpy(at, string.at, string.size);
+    progress_copy(at, string.at, string.size);
     return bytes_of(at, string.size);
 }

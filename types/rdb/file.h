@@ -14,6 +14,7 @@ struct rdb_input {
     void *ctx;
     struct buffer buffer; /* read and not yet consumed; the owner frees it */
     uint64_t offset; /* bytes consumed */
+    uint64_t value_max; /* of a string or element, if that is above VALUE_SIZE_MAX */
 };
 
 /* Reads until the buffer has `size` bytes. ERR_TRUNCATED at the end, ERR_NOMEM, or the error of read(). */
@@ -45,7 +46,7 @@ struct rdb_item {
 enum { RDB_DETAIL_SIZE = 160 };
 
 /* Gives each item to visit(), and leaves the input behind the file. The checksum is verified last. Memory is bounded by
- * a few times VALUE_SIZE_MAX, whatever the file claims.
+ * a few times the limit of a value, whatever the file claims.
  *
  * ERR_CORRUPT, and ERR_UNSUPPORTED for a format that cannot even be skipped: `detail` says more. ERR_CLOSED: visit()
  * has returned false. Other errors are those of rdb_input_need(). */

@@ -8,9 +8,13 @@ enum {
     READ_SIZE = 256 << 10,
     PIECE_ITEMS = 2048,
     PIECE_BYTES = 128 << 10, /* uncompressed */
-    STRING_MAX = VALUE_SIZE_MAX,
     VERSION_CHECKSUM = 5,
 };
+
+static uint64_t value_max(const struct rdb_input *input)
+{
+    return input->value_max > VALUE_SIZE_MAX ? input->value_max : VALUE_SIZE_MAX;
+}
 
 enum err rdb_input_need(struct rdb_input *input, size_t size)
 {
@@ -98,8 +102,9 @@ static struct bytes take(struct file *file, size_t size)
     if (file->err != OK) return bytes_of("", 0);
     struct bytes bytes = bytes_of(buffer->at + buffer->head + file->taken, size);
     file->taken += size;
-    if (file->copies && file->value.size + size > STRING_MAX)
-        reject(file, "it has an element of about %d MiB or more", STRING_MAX >> 20);
+    if (file->copies && file->value.size + size > value_max(file->input))
+        reject(
+            file, "it has an element of about %d MiB or more", (int)(value_max(file->input) >> 20));
     if (file->copies) codec_put_bytes(&file->value, bytes);
     return bytes;
 }
@@ -169,7 +174,7 @@ static void string(struct file *file, uint64_t most, struct buffer *out)
 
 static void element(struct file *file)
 {
-    string(file, COLLECTION_STRING_MAX, NULL);
+    string(file, value_max(file->input), NULL);
 }
 
 /* ---- items and pieces ---- */
@@ -299,7 +304,7 @@ static void read_stream(struct file *file, uint8_t form)
     for (uint64_t left = count_of(file); left > 0 && file->err == OK; left--) {
         (void)next(file, PIECE_NODE);
         element(file);
-        string(file, STRING_MAX, NULL);
+        string(file, value_max(file->input), NULL);
     }
     (void)next(file, PIECE_STATE);
     skip_lengths(file, form >= FORM_STREAM_COUNTING ? 8 : 3);
@@ -364,7 +369,7 @@ static void read_key(struct file *file, uint8_t code)
             code == OPCODE_EARLY_LIBRARY ? "a release candidate" : "a module or a slot migration");
     }
     expect(file, form != NULL || code == FORM_MODULE || code == FORM_ARRAY);
-    string(file, STRING_MAX, &file->key);
+    string(file, VALUE_SIZE_MAX, &file->key);
     file->item.has_key = true;
     file->item.kind = RDB_STRING;
     if (file->key.size > KEY_SIZE_MAX) {
@@ -374,7 +379,7 @@ static void read_key(struct file *file, uint8_t code)
     if (form == NULL) {
         (code == FORM_MODULE ? skip_module : skip_array)(file);
     } else if (form->type == TYPE_STRING) {
-        string(file, STRING_MAX, &file->value);
+        string(file, value_max(file->input), &file->value);
     } else {
         read_collection(file, form);
     }
@@ -411,8 +416,8 @@ static void read_record(struct file *file, uint8_t code)
     case OPCODE_FIELD:
     case FORM_LIBRARY:
         item->kind = code == OPCODE_FIELD ? RDB_FIELD : RDB_LIBRARY;
-        if (code == OPCODE_FIELD) string(file, STRING_MAX, &file->key);
-        string(file, STRING_MAX, &file->value);
+        if (code == OPCODE_FIELD) string(file, VALUE_SIZE_MAX, &file->key);
+        string(file, value_max(file->input), &file->value);
         break;
     case OPCODE_MODULE:
         skip_module(file);

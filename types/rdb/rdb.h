@@ -29,7 +29,7 @@ enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out) MUST_CHEC
  * adds them to the collection that has the earlier pieces. ERR_CORRUPT. */
 enum err rdb_open_piece(struct bytes bytes, struct rdb_payload *payload_out) MUST_CHECK;
 /* Both: ERR_CORRUPT, also for a member that is there twice, a score that is no number and a collection without
- * elements that is no stream; ERR_TOO_LARGE: a compressed string has more than VALUE_SIZE_MAX bytes.
+ * elements that is no stream; ERR_TOO_LARGE: a compressed string has more than STRING_SIZE_MAX bytes.
  *
  * The string lasts as long as payload and work. The collection is an empty one of the payload's type. */
 enum err rdb_read_string(

@@ -92,7 +92,7 @@ static struct bytes read_compressed(struct reader *reader, struct work *work)
     uint64_t size = reader_length(reader);
     struct bytes compressed = reader_bytes(reader, compressed_size);
     reader_expect(reader, size > 0 && size <= (uint64_t)compressed.size * LZF_GAIN_MAX);
-    if (size > VALUE_SIZE_MAX) reader_fail(reader, ERR_TOO_LARGE);
+    if (size > STRING_SIZE_MAX) reader_fail(reader, ERR_TOO_LARGE);
     uint8_t *at =
         reader->err == OK && work_spend(work, size / BYTES_PER_STEP) ? work_take(work, size) : NULL;
     reader_expect(reader, at != NULL && lzf_expand(compressed, at, size));

@@ -77,7 +77,7 @@ static enum acl_flaw add_selector(
 static enum acl_flaw begin_anew(struct acl_user *user, const struct acl_reading *reading)
 {
     user->enabled = user->nopass = false;
-    user->rate_max = user->connections_max = 0;
+    user->rate_max = user->connections_max = user->script_ms_max = 0;
     user->passwords.count = 0;
     keep_selectors(user, 0);
     return add_selector(user, reading, bytes_of_text(""));
@@ -129,6 +129,7 @@ static enum acl_flaw apply(
         return add_selector(user, reading, bytes_of(rule.at + 1, rule.size - 2));
     if (text_take_prefix(&rule, "maxrate:")) return set_limit(rule, &user->rate_max);
     if (text_take_prefix(&rule, "maxconnections:")) return set_limit(rule, &user->connections_max);
+    if (text_take_prefix(&rule, "maxscripttime:")) return set_limit(rule, &user->script_ms_max);
     if (bytes_is_word(rule, "on") || bytes_is_word(rule, "off")) {
         user->enabled = bytes_is_word(rule, "on");
     } else if (bytes_is_word(rule, "nopass") || bytes_is_word(rule, "resetpass")) {

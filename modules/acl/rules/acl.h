@@ -84,6 +84,7 @@ struct acl_user {
     enum { ACL_SANITIZE_UNSAID, ACL_SANITIZE, ACL_SANITIZE_SKIP } sanitize; /* only shown */
     uint32_t rate_max; /* requests a second; 0: any */
     uint32_t connections_max; /* 0: any */
+    uint32_t script_ms_max; /* 0: only script-timeout limits its scripts */
     ARRAY(struct acl_selector) selectors; /* at least one */
     ARRAY(struct acl_digest) passwords;
     struct bytes name; /* a NUL follows it */

@@ -87,6 +87,7 @@ void acl_describe(const struct acl_user *user, struct buffer *out)
     }
     if (user->rate_max != 0) buffer_printf(out, "maxrate:%u ", user->rate_max);
     if (user->connections_max != 0) buffer_printf(out, "maxconnections:%u ", user->connections_max);
+    if (user->script_ms_max != 0) buffer_printf(out, "maxscripttime:%u ", user->script_ms_max);
     put_selector(out, &user->selectors.at[0]);
     for (size_t i = 1; i < user->selectors.count; i++) {
         buffer_puts(out, " (");

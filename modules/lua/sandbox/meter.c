@@ -12,6 +12,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/progress.h"
+#include "base/units.h"
 
 enum {
     INTERVAL_BYTES = 16 << 20
@@ -29,6 +31,20 @@ static void note_end(struct meter *meter, enum meter_end end)
     meter->look_at = -1;
 }
 
+static void check_time(struct meter *meter)
+{
+    const struct script_limits *limits = meter->limits;
+    uint64_t elapsed_ns = meter_elapsed_ns(meter);
+    if (elapsed_ns > limits->time_ns) note_end(meter, METER_TIME);
+    if (elapsed_ns - meter->reported_ns < MILLISECOND) return;
+    meter->reported_ns = elapsed_ns;
+    if (limits->goes_on == NULL) {
+        progress_report();
+    } else if (!limits->goes_on(limits->ctx)) {
+        note_end(meter, METER_STOPPED);
+    }
+}
+
 static bool may_go_on(struct meter *meter)
 {
     meter->look_at = meter->steps + METER_LOOK_STEPS;
@@ -36,8 +52,8 @@ static bool may_go_on(struct meter *meter)
         note_end(meter, meter->end);
     } else if ((uint64_t)meter->steps > meter->limits->steps) {
         note_end(meter, METER_STEPS);
-    } else if (meter_elapsed_ns(meter) > meter->limits->time_ns) {
-        note_end(meter, METER_TIME);
+    } else {
+        check_time(meter);
     }
     return meter->end == METER_RUNNING;
 }
@@ -59,7 +75,11 @@ static void on_hook(lua_State *lua, lua_Debug *debug);
 
 static void set_hook(struct meter *meter)
 {
-    int count = meter->used > meter->collect_at ? 1 : meter->interval;
+    /* a limit of seconds need not be kept to the millisecond; keepalives must still be in time */
+    enum { LAX_FACTOR = 8 };
+    int count = meter->interval * (meter->limits->time_ns > SECOND ? LAX_FACTOR : 1);
+    if (count > METER_LOOK_STEPS) count = METER_LOOK_STEPS;
+    if (meter->used > meter->collect_at) count = 1;
     /* setting it forgets the instructions since it last came, so the clock is looked at instead */
     if (lua_gethookcount(meter->thread) == count) return;
     (void)lua_sethook(meter->thread, on_hook, LUA_MASKCOUNT, count);
@@ -109,11 +129,22 @@ static bool may_grow(struct meter *meter, size_t more)
     return meter->steps <= meter->look_at || may_go_on(meter);
 }
 
+/* Lua fills a block without a pause, and page faults are most of that time. */
+static void fault_in(volatile uint8_t *block, size_t from, size_t size)
+{
+    enum { PAGE = 4096 };
+    for (size_t offset = from; offset < size; offset += PAGE) {
+        block[offset] = 0;
+        progress_count(offset / PAGE);
+    }
+}
+
 static void *allocate(void *ctx, void *block, size_t before, size_t size)
 {
     struct meter *meter = ctx;
     if (size == 0) {
         free(block);
+        progress_count(meter->freed++); /* a whole collection may take a second */
         meter->used -= before;
         if (is_large(before)) count_large(meter, before, 0);
         return NULL;
@@ -127,6 +158,7 @@ static void *allocate(void *ctx, void *block, size_t before, size_t size)
         meter->refused = true;
         return NULL;
     }
+    if (size > before + PROGRESS_BYTES) fault_in(moved, before, size);
     meter->used += size - before;
     if (is_large(before) || is_large(size)) count_large(meter, before, size);
     if (metered && meter->used > meter->collect_at) set_hook(meter);
@@ -159,6 +191,7 @@ void meter_begin(struct meter *meter, const struct script_limits *limits)
     meter->end = METER_RUNNING;
     meter->refused = false;
     meter->began_ns = limits->clock->monotonic_ns(limits->clock->ctx);
+    meter->reported_ns = 0;
     meter->steps = 0;
     meter->look_at = METER_LOOK_STEPS;
     meter->used_max = meter->used + limits->memory;

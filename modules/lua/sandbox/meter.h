@@ -29,6 +29,7 @@ struct meter {
     lua_State *thread; /* the one that runs */
     lua_State *resumer; /* the thread that is starting `thread`; NULL once a resume has returned */
     size_t used; /* bytes */
+    size_t freed; /* blocks */
     uint32_t large[64]; /* how many large blocks there are, by the highest bit of their size */
     int interval; /* instructions between two hooks */
 
@@ -36,6 +37,7 @@ struct meter {
     enum meter_end end;
     bool refused; /* an allocation of Lua has failed */
     uint64_t began_ns;
+    uint64_t reported_ns; /* the elapsed time at the last goes_on() */
     int64_t steps, look_at;
     size_t used_max, collect_at;
 };

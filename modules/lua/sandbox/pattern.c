@@ -6,6 +6,7 @@
 #define _GNU_SOURCE
 #include <ctype.h>
 
+#include "base/progress.h"
 #include "modules/lua/sandbox/script_internal.h"
 
 enum {
@@ -422,7 +423,7 @@ static int pattern_rep(lua_State *lua)
     uint8_t *at = scratch_extend(interpreter, size);
     if (size > 0) memcpy(at, text.at, text.size);
     for (size_t done = text.size; done < size; done *= 2)
-        memcpy(at + done, at, done < size - done ? done : size - done);
+        progress_copy(at + done, at, done < size - done ? done : size - done);
     scratch_push(interpreter, lua);
     return 1;
 }

@@ -117,7 +117,8 @@ size_t script_memory(const struct interpreter *interpreter)
 static void answer_end(
     struct answer *answer, const char *what, enum meter_end end, const struct script_limits *limits)
 {
-    const char *unit = "bytes of answer";
+    const char *unit = "bytes of answer",
+               *advice = end == METER_ANSWER ? RAISE_REPLY_LIMIT : "raise script-timeout";
     unsigned long long limit = limits->answer_size;
     if (end == METER_TIME) {
         unit = "ms of execution time";
@@ -128,9 +129,11 @@ static void answer_end(
     } else if (end == METER_MEMORY) {
         unit = "bytes of memory";
         limit = limits->memory;
+        advice = "raise script-memory";
     }
-    answer_error(answer, ANSWER_WRONG, "%s exceeded the limit of %llu %s; nothing was changed",
-        what, limit, unit);
+    answer_error(answer, ANSWER_WRONG,
+        "%s exceeded the limit of %llu %s; nothing was changed; %s to allow more", what, limit,
+        unit, advice);
 }
 
 /* ---- compiling ---- */

@@ -67,6 +67,9 @@ struct script_limits {
     uint64_t steps; /* an instruction of Lua, or as much other work: 5 to 10 ns */
     size_t memory; /* bytes more than before */
     size_t answer_size;
+    /* Is called about once a millisecond. False stops a run, as its host's command() can. May be NULL. */
+    bool (*goes_on)(void *ctx);
+    void *ctx;
 };
 
 /* `version` is what scripts read as that of Redis, as "7.0.15". NULL: no memory. */

@@ -5,6 +5,7 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/sha.h>
 
+#include "base/progress.h"
 #include "modules/lua/sandbox/script.h"
 
 void script_sha(struct bytes text, char sha_out[SCRIPT_SHA_SIZE + 1])
@@ -12,6 +13,10 @@ void script_sha(struct bytes text, char sha_out[SCRIPT_SHA_SIZE + 1])
     SHA_CTX state;
     uint8_t digest[SHA_DIGEST_LENGTH];
     SHA1_Init(&state);
+    while (text.size > PROGRESS_BYTES) {
+        SHA1_Update(&state, bytes_take(&text, PROGRESS_BYTES).at, PROGRESS_BYTES);
+        progress_report();
+    }
     SHA1_Update(&state, text.at, text.size);
     SHA1_Final(digest, &state);
     bytes_hex(bytes_of(digest, sizeof digest), sha_out);

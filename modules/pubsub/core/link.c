@@ -24,7 +24,7 @@ enum { HEAD = 42, PACKET_ASKS = 1, PACKET_GAP = 2 };
 enum {
     PIECE_MAX = 128 << 10,
     WINDOW = 1 << 20, /* sent and not yet taken */
-    RECORD_MAX = 64 << 20,
+    RECORD_MAX = 1 << 30,
     OUT_MAX = 128 << 20, /* beyond the interests with which a stream begins */
     BUFFER_KEEP = 64 << 10,
     TURN_WORK = 2 << 20, /* then subscribers are sent what they have, before more is taken */

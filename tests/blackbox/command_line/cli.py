@@ -217,7 +217,7 @@ def test_every_setting_has_flag_variable_and_key():
                "join-timeout": "5m", "cluster-secret-file": "/somewhere/secret", "deadline-ms": "500", "leases": "yes", "routing": "chord",
                "redis-cluster": "yes", "jobs-dir": "/somewhere", "jobs-timeout": "5m", "script-timeout": "50ms", "script-memory": "1GiB",
                "gather-limit": "1GiB", "io-threads": "3", "databases": "256", "initial-layout": "spread", "follow-clients": "no",
-               "audit-log": "syslog", "user": "nobody:nogroup", "seccomp": "no", "core-dumps": "yes",
+               "busy-reply-threshold": "70", "audit-log": "syslog", "user": "nobody:nogroup", "seccomp": "no", "core-dumps": "yes",
                "scrub": "no", "compression": "no", "accept-loss": "77", "accept-older-copy": "yes",
                "rescue": "yes", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",
                "tls-listen": "a:1", "tls-http": "a:2", "tls-cert": "/c", "tls-key": "/k", "tls-ca": "/a", "tls-clients": "required", "require-tls": "yes",

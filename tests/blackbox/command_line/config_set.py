@@ -15,7 +15,7 @@ from lib import SOURCE, Node, RespError, check, eventually, labels, main, run, t
 CHANGES = {
     "allowed-hosts": ("a.example, b.example", "a.example,b.example"), "client-memory": ("1GiB", "1073741824"),
     "connections": ("20", "20"), "deadline-ms": ("500", "500"), "idle-timeout": ("5min", "300"), "jobs-timeout": ("3s", "3"),
-    "gather-limit": ("1MiB", "1048576"), "follow-clients": ("off", "no"),
+    "gather-limit": ("1MiB", "1048576"), "follow-clients": ("off", "no"), "busy-reply-threshold": ("70", "70"),
     "log-format": ("json", "json"), "log-level": ("debug", "debug"), "notify-keyspace-events": ("g", "g"),
     "output-limit": ("64KiB", "65536"), "redis-cluster": ("no", "no"), "replace-after": ("off", "off"),
     "script-memory": ("1MiB", "1048576"), "script-timeout": ("100ms", "100ms"), "sentinel-names": ("ours", "ours"),
@@ -58,9 +58,9 @@ def test_each_setting_changes_or_names_its_flag():
         client.must("CONFIG", "SET", *[word for name, (typed, _) in CHANGES.items() for word in (name, typed)])
         check({name: get(client, name) for name in CHANGES} == {name: shown for name, (_, shown) in CHANGES.items()})
         redis = "maxclients maxmemory-clients timeout loglevel lua-time-limit slowlog-max-len slowlog-log-slower-than".split()
-        check([get(client, name) for name in redis] == ["20", "1073741824", "300", "debug", "100", "2", "0"])
+        check([get(client, name) for name in redis] == ["20", "1073741824", "300", "debug", "70", "2", "0"])
         client.must("CONFIG", "SET", "loglevel", "warning", "lua-time-limit", 50, "maxclients", 21)
-        check([get(client, name) for name in ("log-level", "script-timeout", "connections")] == ["warn", "50ms", "21"])
+        check([get(client, name) for name in ("log-level", "script-timeout", "connections")] == ["warn", "100ms", "21"])
         check("until the node stops" in str(client.cmd("CONFIG", "REWRITE")))
         check(get(node.restart().client(), "connections") != "21")
 

@@ -20,20 +20,20 @@ def refused(reply, words):
 def test_limits():
     with Node(args=["--http", "off"]) as node:
         client = node.client()
-        for command in (["SETBIT", "k", 8 * MOST, 1], ["BITFIELD", "k", "SET", "u8", 0, 1, "INCRBY", "u2", 8 * MOST - 1, 1]):
-            check(refused(client.cmd(*command), "(16777216 bytes)") and client.must("EXISTS", "k") == 0, command)
+        reply = client.cmd("BITFIELD", "k", "SET", "u8", 0, 1, "INCRBY", "u2", 2**32 - 1, 1)
+        check(refused(reply, "maximum allowed size") and client.must("EXISTS", "k") == 0, reply)
         client.must("SETBIT", "k", 8 * MOST - 1, 1)
         check(client.must("BITPOS", "k", 1) == 8 * MOST - 1 and client.must("BITCOUNT", "k") == 1)
         check(client.must("GETBIT", "k", 2**32 - 1) == 0 and client.must("BITFIELD_RO", "k", "GET", "u2", 8 * MOST - 1) == [2])
-        check(refused(client.cmd("BITOP", "OR", "to", *["k"] * 17), "limit of 4194304 steps") and client.must("EXISTS", "to") == 0)
+        check(client.must("BITOP", "OR", "to", *["k"] * 17) == MOST and client.must("BITCOUNT", "to") == 1)
         check(client.must("BITFIELD", "many", *["INCRBY", "u16", 0, 1] * 1000) == list(range(1, 1001)))
 
-        client.must("MSET", "a", "ab" * 5500, "b", "ba" * 5500, "c", "c" * 13000)
+        client.must("MSET", "a", "ab" * 5500, "b", "ba" * 5500, "c", "c" * 130000)
         check(client.must("LCS", "a", "b", "LEN") == 10999 and client.must("LCS", "k", "absent") == b"")
         check(refused(client.cmd("LCS", "a", "c"), "exceeds proto-max-bulk-len"))
 
         client.must("PFADD", "h", *range(3000))
-        check(refused(client.cmd("PFMERGE", "to", *["h"] * 6000), "limit of 4194304 steps") and client.must("EXISTS", "to") == 0)
+        check(client.must("PFMERGE", "all", *["h"] * 6000) and client.must("PFCOUNT", "all") == client.must("PFCOUNT", "h"))
         check(client.must("PFSELFTEST") == "OK")
 
 

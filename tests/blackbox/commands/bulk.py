@@ -160,7 +160,7 @@ def use_sets(client, beside):
     check(len(set(popped)) == HALF == client.must("SCARD", "{t}a") and client.must("TTL", "{t}a") > 0)
     check(not any(client.must("SMISMEMBER", "{t}a", *popped[::100])))
     replies = client.pipeline([("MULTI",), ("SADD", "{t}b", "new"), ("SUNIONSTORE", "{t}s", "{t}b"), ("EXEC",)])
-    check("has written a key that it reads" in str(replies[-1][1]) and client.must("SCARD", "{t}s") == HALF, replies)
+    check(replies[-1] == [1, COUNT + 1] and client.must("SCARD", "{t}s") == COUNT + 1, replies)
     replies = client.pipeline([("MULTI",), ("SUNIONSTORE", "{t}new", "{t}b"), ("RENAME", "{t}new", "{t}s"), ("EXEC",)])
     check(replies[-1] == [COUNT + 1, "OK"] and client.must("SCARD", "{t}s") == COUNT + 1, replies)
     client.must("DEL", "{t}b", "{t}s")
@@ -292,14 +292,14 @@ def test_many_inputs():
 
 
 @labels("long", "serial")
-def test_refusals_give_their_reason():
+def test_what_cannot_run_in_the_background_runs_in_one_piece():
     script = "local t = redis.call('time') return redis.call('zrangestore', 'o', 'z', '-inf', t[1] .. t[2], 'byscore')"
     with Node(args=("--memory", "64MiB")) as node, node.client(SECONDS) as client:
         fill(client, "zadd", "z", end=HALF)
         replies = client.pipeline([("MULTI",), ("ZUNIONSTORE", "new", 1, "z"), ("RENAME", "new", "live"), ("EXEC",)])[-1]
-        check(replies[0] == HALF and "has written a key that it reads" in str(replies[1]), replies)
-        check("other arguments on each run" in str(client.cmd("EVAL", script, 0)))
-        check("more than 32 MiB of memory" in str(client.cmd("ZUNIONSTORE", "o", 2, "z", "new")))
+        check(replies == [HALF, "OK"], replies)
+        check(client.must("EVAL", script, 0) == HALF)
+        check(client.must("ZUNIONSTORE", "o", 2, "z", "live") == HALF)
 
 
 if __name__ == "__main__":

@@ -177,13 +177,11 @@ def test_too_much_is_refused_and_changes_nothing():
         fill(client, [b"a", b"x" * (1 << 20)])
         client.must("RPUSH", "l", "a")
         for command in (("SRANDMEMBER", "s"), ("HRANDFIELD", "h")):
-            refused(client.cmd(*command, 1 - 2**63), "steps of work")
+            refused(client.cmd(*command, 1 - 2**63), "would take minutes")
             refused(client.cmd(*command, -100000), "the reply is longer than")
         refused(client.cmd("HRANDFIELD", "h", -2**62, "WITHVALUES"), "value is out of range")
         refused(client.cmd("LSET", "l", -2**63, "b"), "index out of range")
-        for command in (("SADD", "s", "b"), ("HSET", "h", "b"), ("RPUSH", "l", "b"), ("LSET", "l", 0)):
-            refused(client.cmd(*command, b"x" * (16 << 20)), "8388608 bytes")
-        refused(client.cmd("SADD", "s", *range(1000000)), "steps of work")
+        check(client.must("SADD", "many", *range(1000000)) == 1000000)
         check(client.pipeline([("SCARD", "s"), ("HLEN", "h"), ("LRANGE", "l", 0, -1)]) == [2, 2, [b"a"]])
 
 
@@ -208,12 +206,12 @@ def test_a_transaction_logs_each_page_once():
 
 @labels("long")
 def test_the_work_of_a_transaction_is_limited():
-    costly = ("SRANDMEMBER", "{s}", -4194000)  # pays nearly all steps beforehand, and so ends at once
+    costly = ("SRANDMEMBER", "{s}", -2**40)  # pays its steps beforehand, and so ends at once
     with Cluster(3, args=KEEP_LEADER) as cluster:
         cluster.client().must("SADD", "{s}", "x")
         for i in range(3):  # where the key is led, and forwarded
             client = cluster.client(i)
-            refused(transact(client, [("SET", "{s}t", 1)] + [costly] * 10), "Transaction discarded: its commands are over")
+            refused(transact(client, [("SET", "{s}t", 1)] + [costly]), "Transaction discarded: ")
             check(answered(client, "EXISTS", "{s}t") == 0)
 
 
@@ -234,12 +232,11 @@ def test_a_sweep_does_not_dawdle():
 
 
 @labels("long")
-def test_a_long_list_is_not_walked():
-    """A walk over it would be over the limit of steps."""
+def test_a_list_of_millions_is_searched_and_edited():
     with Node(args=PATIENT) as node, node.client() as client:
         for _ in range(45):
             client.must("RPUSH", "l", *["x"] * 99999, "y")
-        refused(client.cmd("LPOS", "l", "z"), "steps of work")
+        check(client.must("LPOS", "l", "z") is None)
         check(client.cmd("LINDEX", "l", 4399999) == b"y" and client.cmd("LRANGE", "l", -2, -1) == [b"x", b"y"])
         check(client.cmd("LREM", "l", -1, "y") == 1 and client.cmd("LSET", "l", -2, "z") == "OK" and client.cmd("LPOS", "l", "y") == 99999)
         check(client.cmd("LTRIM", "l", -3, -2) == "OK" and client.cmd("RPOP", "l", 5) == [b"z", b"x"])

@@ -182,7 +182,7 @@ def test_a_write_that_is_too_large_changes_nothing():
         client.must("SET", "big", big)
         client.must("MULTI")
         client.must("SET", "a", "new")
-        for number in range(8):
+        for number in range(17):
             client.must("COPY", "big", "copy%d" % number)
         reply = client.cmd("EXEC")
         check(isinstance(reply, RespError) and reply.word == "EXECABORT", "no EXECABORT", str(reply)[:200])
@@ -216,12 +216,14 @@ def test_values_up_to_the_limit_and_no_further():
         value = os.urandom(limit)
         client.must("SET", "k", value)
         check(client.cmd("GET", "k") == value)
-        for command in (("APPEND", "k", "x"), ("SETRANGE", "k", limit, "x")):
+        check(client.cmd("SETRANGE", "most", (512 << 20) - 1, "x") == 512 << 20)
+        for command in (("APPEND", "most", "x"), ("SETRANGE", "k", 512 << 20, "x")):
             reply = client.cmd(*command)
             check(isinstance(reply, RespError) and "maximum allowed size" in str(reply), command[0], str(reply)[:100])
         check(client.cmd("SETRANGE", "k", limit - 1, "x") == limit)
         check(client.cmd("SETRANGE", "new", limit - 1, "x") == limit)
         check(client.cmd("STRLEN", "k") == limit)
+        client.must("CONFIG", "SET", "client-memory", "24MiB")
         reply = client.cmd("SET", "k", value + b"x")
         check(isinstance(reply, RespError), "a value over the limit was taken")
 

@@ -116,7 +116,7 @@ def test_events_and_quotas() -> None:
 
 
 def test_limits() -> None:
-    with Node() as node:
+    with Node(args=["--client-memory", "40MiB"]) as node:
         client = node.client()
         client.must_all([("MSET", *[word for i in range(first, first + 1000) for word in (i, i)]) for first in range(0, KEYS_MAX, 1000)])
         client.must("SWAPDB", 0, 1)
@@ -124,7 +124,7 @@ def test_limits() -> None:
         refused(client.cmd("SWAPDB", 0, 1), "too large for SWAPDB")
         check(client.must("DBSIZE") == 1)
         client.must("FLUSHALL")
-        client.must_all([("SETRANGE", i, 1 << 20, "x") for i in range(16)])
+        client.must_all([("SET", i, "x" * ((1 << 20) + 1)) for i in range(16)])
         refused(client.cmd("SWAPDB", 0, 1), "too large for SWAPDB")
         client.must("FLUSHALL")
         client.must_all([("RPUSH", f"list {i % 40}", *["x" * 1000] * 900) for i in range(40)] * 2)

@@ -37,6 +37,10 @@ def library(result, name="lib"):
     return "#!lua name=%s\nredis.register_function('%s_f', function() return %s end)" % (name, name, result)
 
 
+def only_reply(replies):
+    return replies if isinstance(replies, RespError) else replies[0]
+
+
 def transaction(client, *commands):
     return client.pipeline([["MULTI"], *commands, ["EXEC"]])[-1]
 
@@ -137,8 +141,8 @@ def test_on_one_node():
                         "XREAD BLOCK 0 STREAMS empty $", "XREADGROUP GROUP g c BLOCK 0 STREAMS empty >"):
             check(client.must("EVAL", "return redis.call(unpack(ARGV)) == false", 0, *command.split()) == 1, command)
         client.must("DEL", "empty")
-        client.must("CONFIG", "SET", "lua-time-limit", 5000)
-        check(client.must("CONFIG", "GET", "busy-reply-threshold")[1] == b"400")
+        client.must("CONFIG", "SET", "lua-time-limit", 4000)
+        check(client.must("CONFIG", "GET", "busy-reply-threshold")[1] == b"4000")
         # a transaction sees its own functions, and takes them with it
         check(transaction(client, ["FUNCTION", "LOAD", library(1)], ["FCALL", "lib_f", 0]) == [b"lib", 1])
         replies = transaction(client, ["SCRIPT", "FLUSH"], ["EVALSHA", sha(INCR), 1, "n"], ["SCRIPT", "LOAD", UNDECLARED])
@@ -306,7 +310,7 @@ def test_endless_scripts_fail_no_slow_one_that_comes_after_them():
             client = node.client()
             for how, ask in (
                     ("alone", lambda text: client.cmd("EVAL", text, 1, "k")),
-                    ("transaction", lambda text: transaction(client, ["EVAL", text, 1, "k"])[0]),
+                    ("transaction", lambda text: only_reply(transaction(client, ["EVAL", text, 1, "k"]))),
                     ("pipeline", lambda text: client.pipeline([["GET", "k"], ["EVAL", text, 1, "k"]])[1])):
                 name = "%s %d" % (how, turn)
                 check(refused(ask(LOOP + " --" + name), "limit of 200 ms", "nothing was changed"), name)

@@ -116,14 +116,14 @@ def test_keys_through_three_nodes():
 
 
 @labels("long")
-def test_what_goes_through_too_many_members_is_refused():
+def test_commands_go_through_many_members():
     count = 600000
     with Node(args=["--http", "off"]) as node, node.client() as client:
         for first in range(0, count, 20000):
             client.must("ZADD", "z", *[word for number in range(first, first + 20000) for word in (number, "%07d" % number)])
         client.must("SET", "d", "kept")
-        for command in ("SORT z BY w:*", "GEORADIUS z -180 -85 99 km ASC STORE d", "ZRANDMEMBER z -9223372036854775807"):
-            refused(client.cmd(*words(command)), "the command is over the limit of 4194304 steps")
+        same(client.pipeline([words("SORT z BY w:* LIMIT 0 1"), words("GEORADIUS z -180 -85 99 km ASC STORE near")]), [[b"0000000"], count])
+        refused(client.cmd(*words("ZRANDMEMBER z -9223372036854775807")), "would take minutes")
         same(client.pipeline([words("GET d"), words("ZCOUNT z (0 inf"), words("ZRANGE z 7 inf BYSCORE LIMIT 500000 1"),
                               words("ZREVRANK z 0000009"), words("SORT z BY nosort DESC LIMIT 1 1")]),
              [b"kept", count - 1, [b"0500007"], count - 10, [b"0599998"]])

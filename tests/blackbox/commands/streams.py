@@ -205,8 +205,9 @@ def test_limits():
     with Node() as node, node.client() as client:
         most = b"x" * 2**23
         client.must("XADD", "s", 1, "f", most)
-        refused(client.cmd("XADD", "s", 2, "f", most + b"x"), "(8388608 bytes)")
-        refused(client.cmd("XADD", "s", 2, most, most), "(16777216 bytes)")
+        client.must("XADD", "larger", 1, most, most * 2)
+        same(client.must("XRANGE", "larger", "-", "+"), [[b"1-0", [most, most * 2]]])
+        client.must("DEL", "larger")
         same(client.must("XRANGE", "s", "-", "+"), [[b"1-0", [b"f", most]]])
         check(2**23 < client.must("MEMORY", "USAGE", "s") < 2**23 + 1000)
         for _ in range(30):

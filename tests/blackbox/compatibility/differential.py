@@ -8,7 +8,6 @@ printed; SEED=n repeats a run, COMMANDS=n sets its length.
 
 import os
 import random
-import re
 import shutil
 import socket
 import subprocess
@@ -38,7 +37,7 @@ class Redis:
             probe.bind(("127.0.0.1", 0))
             self.port = probe.getsockname()[1]
         self.process = subprocess.Popen(
-            ["redis-server", "--port", str(self.port), "--save", "", "--dir", self.folder, "--proto-max-bulk-len", "16777216"],
+            ["redis-server", "--port", str(self.port), "--save", "", "--dir", self.folder],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def answers(self):
@@ -188,7 +187,7 @@ def draw(rng):
         "APPEND": lambda: ["APPEND", key, word(rng)],
         "STRLEN": lambda: ["STRLEN", key],
         "GETRANGE": lambda: [rng.choice(["GETRANGE", "SUBSTR"]), key, small(rng), small(rng)],
-        "SETRANGE": lambda: ["SETRANGE", key, rng.choice([small(rng), "16777215", "16777216"]) if rng.random() < 0.1 else small(rng), rng.choice(["", "ab", "xyz"])],
+        "SETRANGE": lambda: ["SETRANGE", key, rng.choice([small(rng), "536870911", "536870912"]) if rng.random() < 0.1 else small(rng), rng.choice(["", "ab", "xyz"])],
         "INCR": lambda: [rng.choice(["INCR", "DECR"]), key],
         "INCRBY": lambda: [rng.choice(["INCRBY", "DECRBY"]), key, number(rng)],
         "INCRBYFLOAT": lambda: ["INCRBYFLOAT", key, rng.choice(["0.1", "-0.1", "1e2", "3", "1.23456789012345678", "-3.0", "1e-10", "nan", "inf", "-inf", "", "x", " 1", "1 ", "0x1p3", "1e400", "1e4000"])],
@@ -237,8 +236,6 @@ def draw(rng):
 
 
 TIMED = {"TTL": 1, "PTTL": 1000, "EXPIRETIME": 1, "PEXPIRETIME": 1000}
-# ours names the limit in bytes, Redis its setting
-LIMIT = (re.compile(r"\((16777216 bytes|proto-max-bulk-len)\)"), "")
 
 
 def same(command, ours, theirs):
@@ -248,7 +245,7 @@ def same(command, ours, theirs):
     if name == "GETEX" and "x" in command[3:] and (theirs is None or str(theirs).startswith("WRONGTYPE")):
         return str(ours) == "ERR value is not an integer or out of range"  # as Valkey, before it looks for the key
     if isinstance(ours, RespError) and isinstance(theirs, RespError):
-        return LIMIT[0].sub("", str(ours)) == LIMIT[0].sub("", str(theirs))
+        return str(ours) == str(theirs)
     if name in TIMED and isinstance(ours, int) and isinstance(theirs, int) and ours > 0:
         return abs(ours - theirs) <= TIMED[name]
     if name in ("KEYS", "SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "SRANDMEMBER") and isinstance(ours, list) and isinstance(theirs, list):

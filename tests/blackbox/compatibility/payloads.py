@@ -312,8 +312,8 @@ def test_what_is_no_payload_changes_nothing():
         client.must("RESTORE", "whole", 0, sealed(stream_of_redis_8()))
         check(client.must("XPENDING", "whole", "g") == [1, b"1-0", b"1-0", []] and client.must("DEL", "whole"))
         check(all(restore(sealed(stream_of_redis_8()[:-cut])) == BAD for cut in range(1, 40)), "the same of Redis 8")
-        check("(16777216 bytes)" in str(restore(sealed(b"\0" + repeated(2**24 + 1)))))
-        check("(8388608 bytes)" in str(restore(sealed(b"\1\2\1a" + repeated(2**23 + 1)))))
+        check("maximum allowed size" in str(restore(sealed(b"\0" + repeated(2**29 + 1)))))
+        check("maximum allowed size" in str(restore(sealed(b"\1\2\1a" + repeated(2**29 + 1)))))
         check(client.must("GET", "k") == b"before" and client.must("DBSIZE") == 1)
 
 

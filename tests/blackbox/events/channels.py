@@ -231,8 +231,9 @@ def test_a_fast_publisher_and_a_slow_subscriber():
         check(cluster[1].metric("duramen_slow_readers_total") == 1 and cluster[0].metric("duramen_messages_dropped_total") > 0)
         check(frozen.read()[2] == payload)
         slow.close()
-        replies = client.pipeline([("MULTI",)] + [("PUBLISH", "nobody", b"x" * (12 << 20))] * 3 + [("EXEC",)])[-1]
-        check(replies[:2] == [0, 0] and "no more than 33554432 bytes" in str(replies[2]), "a transaction's limit", replies)
+        script = "for i = 1, ARGV[2] do redis.pcall('PUBLISH', 'nobody', ARGV[1]) end"
+        replies = [client.cmd("EVAL", script, 0, b"x" * (12 << 20), count) for count in (3, 17)]
+        check(replies[0] is None and "can publish no more than" in str(replies[1]), "a transaction's limit", replies)
 
 
 if __name__ == "__main__":

@@ -101,7 +101,7 @@ def resuming_from_every_event(node, client):
     with Watch(node, "r") as watch:
         start = watch.position
         client.must("MSET", "r{1}a", 1, "r{1}b", 2, "r2", 3)
-        client.must_all([("MULTI",), ("SET", "r3", "cleared"), ("FLUSHDB",), ("SET", "r3", "kept"), ("SET", "r{1}a", 4), ("EXEC",)])
+        client.must_all([("MULTI",), ("SET", "r4", "cleared"), ("FLUSHDB",), ("SET", "r3", "kept"), ("SET", "r{1}a", 4), ("EXEC",)])
         events = watch.take(7)
     check([event["event"] for event in events] == ["put"] * 4 + ["clear"] + ["put"] * 2, events)
     check(max(len(event["id"]) for event in events) < 200)

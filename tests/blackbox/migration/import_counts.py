@@ -181,14 +181,14 @@ def test_only_the_named_keys_are_skipped() -> None:
 
 @labels("long")
 def test_keys_that_outgrow_a_limit_are_skipped() -> None:
-    big = bytes(9 << 20)
-    with Peer(*APPEND_ONLY) as peer, Node() as node, Background(node, "follow", peer.url, "--skip-unsupported") as follower:
+    big, node = bytes(9 << 20), Node(args=["--client-memory", "24MiB"])
+    with Peer(*APPEND_ONLY) as peer, node, Background(node, "follow", peer.url, "--skip-unsupported") as follower:
         client = node.client()
         follower.catch_up(peer)
         peer.client.must_all([("MSET", "value", 1, "back", 1), ("MSET", "value", big * 2, "back", big * 2, "fits", 1), ("SET", "back", 2),
-                              ("RPUSH", "list", 1), ("RPUSH", "list", big), ("APPEND", "grows", big), ("APPEND", "grows", big),
-                              ("MULTI",), ("INCR", "fits"), ("SETBIT", "bits", 1 << 28, 1), ("SETBIT", "bits", 1, 1), ("INCR", "fits"),
-                              ("EXEC",)])
+                              ("RPUSH", "list", 1), ("RPUSH", "list", big * 2), ("APPEND", "grows", big), ("APPEND", "grows", big * 2),
+                              ("MULTI",), ("INCR", "fits"), ("SETBIT", "bits", 1 << 29, 1), ("BITOP", "NOT", "bits", "bits"),
+                              ("INCR", "fits"), ("EXEC",)])
         for _ in range(2):
             peer.client.must_all([("APPEND", "grows", 1), ("RPUSH", "list", 2)])
             follower.catch_up(peer)

@@ -55,7 +55,7 @@ def test_a_bad_file_changes_nothing() -> None:
              (read(GOLDEN[0] + "/foreign.rdb"), 1, "--skip-unsupported"), (commands + b"junk\r\n" + commands, 3, "no valid command"),
              (commands + encode(["JSON.SET", "b", "$", 1]), 1, "JSON.SET"), (commands + encode(["INCR", "a"]), 1, "INCR a"),
              (commands + encode(["APPEND", "a", bytes(17 << 20)]), 1, "APPEND")]
-    with Node(args=SMALL) as node:
+    with Node(args=[*SMALL, "--client-memory", "24MiB"]) as node:
         client = node.client()
         for data, code, text in cases:
             check(duramen(node, "import", written(data), code=code, says=text).err.count("\n") == 1, "one sentence")

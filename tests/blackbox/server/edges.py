@@ -61,7 +61,7 @@ def test_scripts_and_functions():
 
 
 def test_scripts_of_one_transaction():
-    with Node() as node, node.client() as client:
+    with Node(args=["--script-timeout", "1s"]) as node, node.client() as client:
         short = ("EVAL", "for i = 1, 1000000 do end", 0)
         client.must(*short)
         refused(client.pipeline([("MULTI",), ("SET", "k", "v"), *[short] * 2000, ("EXEC",)])[-1], "EXECABORT")
@@ -69,7 +69,7 @@ def test_scripts_of_one_transaction():
 
 
 def test_large_collections():
-    with Node() as node, node.client() as client:
+    with Node(args=["--client-memory", "40MiB"]) as node, node.client() as client:
         all_taken(client, [("RPUSH", "{a}list", "x" * MIB)] * 40)
         refused(client.pipeline([("MULTI",), ("LPOP", "{a}list"), ("COPY", "{a}list", "{a}copy"), ("EXEC",)])[-1], "EXECABORT")
         check(client.must("EXISTS", "{a}copy") == 0)
@@ -161,7 +161,7 @@ def test_through_another_node():
         with elsewhere() as client:
             check(client.pipeline([("INCR", "{t}n")] * 5000) == list(range(1, 5001)), "more than are in flight at once")
             replies = client.pipeline([("MULTI",), *[("SET", "{t}large", "x" * 14 * MIB)] * 3, ("EXEC",)])
-            check(isinstance(replies[-1], RespError) and client.must("EXISTS", "{t}large") == 0, replies[-1])
+            check(replies[-1] == ["OK"] * 3 and client.must("STRLEN", "{t}large") == 14 * MIB, replies[-1])
 
 
 main()

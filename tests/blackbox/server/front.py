@@ -192,7 +192,7 @@ def test_a_killed_node_leaves_no_open_port():
 
 
 def test_a_value_over_the_limit_leaves_the_connection_open():
-    with Node() as node:
+    with Node(args=["--client-memory", "24MiB"]) as node:
         client = node.client()
         before = rss(node)
         reply = client.cmd("SET", "k", b"x" * (17 << 20))

@@ -142,7 +142,7 @@ TABLE = [
     ("empty length", put(b"Content-Length:\r\n", SMUGGLED), [400], CLOSED),
     ("length beyond 64 bits", put(b"Content-Length: 18446744073709551619\r\n", b"abc" + SMUGGLED), [400], CLOSED),
     ("length of 30 digits", put(b"Content-Length: " + b"9" * 30 + b"\r\n", b"abc" + SMUGGLED), [400], CLOSED),
-    ("length over the limit", put(b"Content-Length: 16777217\r\n", SMUGGLED), [413], CLOSED),
+    ("length over the limit", put(b"Content-Length: 178956971\r\n", SMUGGLED), [413], CLOSED),
     ("length far over the limit", put(b"Content-Length: 99999999999\r\n", SMUGGLED), [413], CLOSED),
     # encodings
     ("gzip, chunked", put(b"Transfer-Encoding: gzip, chunked\r\n", b"0\r\n\r\n" + SMUGGLED), [400], CLOSED),
@@ -158,7 +158,7 @@ TABLE = [
     ("negative chunk size", put(CHUNKED, b"-1\r\nabc\r\n0\r\n\r\n" + SMUGGLED), [400], CLOSED),
     ("empty chunk size", put(CHUNKED, b"\r\nabc\r\n0\r\n\r\n" + SMUGGLED), [400], CLOSED),
     ("chunk size beyond 64 bits", put(CHUNKED, b"10000000000000003\r\nabc\r\n0\r\n\r\n" + SMUGGLED), [400], CLOSED),
-    ("chunk size over the limit", put(CHUNKED, b"1000001\r\nabc" + SMUGGLED), [413], CLOSED),
+    ("chunk size over the limit", put(CHUNKED, b"AAAAAAB\r\nabc" + SMUGGLED), [413], CLOSED),
     ("space behind the chunk size", put(CHUNKED, b"3 \r\nabc\r\n0\r\n\r\n" + SMUGGLED), [400], CLOSED),
     ("bare LF behind the chunk size", put(CHUNKED, b"3\nabc\r\n0\r\n\r\n" + SMUGGLED), [400], CLOSED),
     ("chunk longer than its size", put(CHUNKED, b"3\r\nabcd\r\n0\r\n\r\n" + SMUGGLED), [400], CLOSED),
@@ -306,26 +306,26 @@ def test_half_closed_client_gets_its_answer():
 
 
 def test_body_over_the_limit_is_refused_while_it_arrives():
-    with Node() as node:
+    with Node(args=["--client-memory", "48MiB"]) as node:
         for chunk in (1 << 20, 100_000):
             reader = Reader(node.http_port)
             piece = b"%x\r\n" % chunk + b"x" * chunk + b"\r\n"
             try:
                 reader.socket.sendall(put(CHUNKED))
-                for _ in range((16 << 20) // chunk + 2):
+                for _ in range((32 << 20) // chunk + 2):
                     reader.socket.sendall(piece)
             except (BrokenPipeError, ConnectionResetError):
                 pass
             check(reader.answer() == 413)
-            check(b"16777216" in reader.body, reader.body)
+            check(b"33554432" in reader.body, reader.body)
             reader.socket.close()
         # and what is just at the limit is taken
-        status, _, _ = node.http("PUT", "/kv/limit", b"x" * (16 << 20))
+        status, _, _ = node.http("PUT", "/kv/limit", b"x" * (32 << 20))
         check(status == 201, status)
         status, _, body = node.http("GET", "/kv/limit")
-        check(status == 200 and body == b"x" * (16 << 20))
-        status, _, body = node.http("PUT", "/kv/limit", b"x" * ((16 << 20) + 1))
-        check(status == 413 and b"16777216" in body, status, body)
+        check(status == 200 and body == b"x" * (32 << 20))
+        status, _, body = node.http("PUT", "/kv/limit", b"x" * ((32 << 20) + 1))
+        check(status == 413 and b"33554432" in body, status, body)
 
 
 def test_one_byte_a_second_does_not_keep_a_connection():

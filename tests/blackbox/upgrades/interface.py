@@ -24,6 +24,10 @@ LISTS = os.path.join(SOURCE, "tests", "golden", "interface")
 
 # A fact that was a fault, and why it may go.
 CORRECTED: dict[str, str] = {
+    fact: "the limit was lifted"
+    for name, old in (("script-timeout", "300ms"), ("script-memory", "64MiB"), ("output-limit", "64MiB"))
+    for fact in (f"config: flag --{name} is {old} if not given", f"serve: flag --{name} is {old} if not given",
+                 f"setting {name}: {old} if not given")
 }
 
 # One of each kind of path. What stands in braces is any.

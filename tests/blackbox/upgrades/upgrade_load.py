@@ -115,6 +115,27 @@ class RespVisitor(Visitor):
         return str(reply) if isinstance(reply, RespError) else None if reply is None else int(reply)
 
 
+class BitmapVisitor(RespVisitor):
+    """Keeps its numbers far into bitmaps, which go into pages once the cluster version allows that."""
+
+    kind = "bits"
+    FIELD = ("u32", 50000)
+
+    def write(self, client, bucket, key, serial):
+        reply = self._ask(client, bucket, "BITFIELD", key, "SET", *self.FIELD, serial)
+        return str(reply) if isinstance(reply, RespError) else None
+
+    def read(self, client, bucket, key):
+        reply = self._ask(client, bucket, "BITFIELD_RO", key, "GET", *self.FIELD)
+        return str(reply) if isinstance(reply, RespError) else reply[0] or None
+
+
+def serial_of(value):
+    if value is None:
+        return None
+    return int.from_bytes(value, "big") if value.startswith(b"\0") else int(value)
+
+
 class HttpVisitor(Visitor):
     kind = "http"
 
@@ -145,6 +166,7 @@ class UpgradeLoad(Clients):
         self.buckets = ["0"]
         self.failures, self.told = Failures(), []
         self.visitors = [kind(self, i) for kind in (RespVisitor, HttpVisitor) for i in range(each * len(self.nodes))]
+        self.visitors += [BitmapVisitor(self, i) for i in range(len(self.nodes))]
         self.threads = [threading.Thread(target=visitor.run, daemon=True) for visitor in self.visitors]
 
     def leave(self, node):
@@ -174,7 +196,7 @@ class UpgradeLoad(Clients):
                       for (where, key), may in visitor.written.items() if where == bucket]
             replies = client.pipeline([("GET", key) for key, _ in wanted])
             lost += [(bucket, key, may, reply) for (key, may), reply in zip(wanted, replies)
-                     if (None if reply is None else int(reply)) not in may]
+                     if serial_of(reply) not in may]
             count += len(wanted)
         check(not lost, "%d writes are lost:" % len(lost), lost[:8])
         done = [visitor.done for visitor in self.visitors]

@@ -24,7 +24,7 @@ static uint64_t run(const char *script, const char *argument, uint64_t needs_ns)
 {
     struct bytes argv[] = {bytes_of_text("eval"), bytes_of_text(script), bytes_of_text(argument)};
     struct stopwatch stopwatch;
-    stopwatch_begin(&stopwatch, &host, &times, (struct script_use){argv[1], 3, argv});
+    stopwatch_begin(&stopwatch, &host, &times, (struct script_use){argv[1], 3, argv, NULL});
     bool fits = needs_ns <= stopwatch.allowed_ns;
     now_ns += fits ? needs_ns : stopwatch.allowed_ns;
     return stopwatch_end(&stopwatch, &times, fits ? STOPWATCH_ENDED : STOPWATCH_EXCEEDED);
@@ -86,34 +86,19 @@ Test(eval_time, processor_time_counts_and_is_seldom_asked_for)
     cr_assert(spent_ns >= 50 * MS && spent_ns < 51 * MS && questions <= 400);
 }
 
-static bool is_alone;
-
-bool __wrap_node_alone(const struct node *node);
-bool __wrap_node_alone(const struct node *node)
-{
-    (void)node;
-    return is_alone;
-}
-
 /* Returns the wall time after which an endless script with half a CPU is aborted. */
 static uint64_t run_on_busy_machine(void)
 {
     struct stopwatch stopwatch;
     host.processor_ns = on_processor;
-    host.script_timeout_ms = SCRIPT_TIMEOUT_MAX_MS;
+    host.script_timeout_ms = 400;
     stopwatch_begin(&stopwatch, &host, &times, (struct script_use){.called = bytes_of_text("a")});
     while (stopwatch_read(&stopwatch) <= stopwatch.allowed_ns)
         now_ns += MS;
     return now_ns - stopwatch.began_ns;
 }
 
-Test(eval_time, a_busy_machine_does_not_prolong_a_run_until_an_election)
+Test(eval_time, the_timeout_counts_only_cpu_time)
 {
-    cr_assert_eq(run_on_busy_machine(), 401 * MS);
-}
-
-Test(eval_time, a_single_node_counts_only_cpu_time)
-{
-    is_alone = true;
     cr_assert_eq(run_on_busy_machine(), 801 * MS);
 }

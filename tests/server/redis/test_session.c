@@ -681,7 +681,8 @@ Test(session, a_value_over_the_limit_costs_no_memory_and_not_the_connection)
         if (fixture->server.client_bytes > most) most = fixture->server.client_bytes;
     }
     say(fd, "\r\nGET k\r\n");
-    expect(fd, "-ERR value is larger than the limit of 16777216 bytes\r\n$-1\r\n");
+    expect(fd,
+        "-ERR value is larger than the limit of 16777216 bytes; raise client-memory\r\n$-1\r\n");
     cr_assert_lt(most, 256 << 10);
     free(block);
     close(fd);

@@ -1,0 +1,35 @@
+#ifndef BASE_PROGRESS_H
+#define BASE_PROGRESS_H
+
+#include <stddef.h>
+#include <string.h>
+
+/* Long loops report that they advance, so that the thread's owner can tell others that it does not hang.
+ *
+ * The listener may send messages to peers. So code that builds or sends a frame must not report in the middle of it. */
+
+enum { PROGRESS_BYTES = 4 << 20 }; /* that are copied between two reports */
+
+/* Sets the listener of the calling thread; NULL: none. */
+void progress_listen(void (*listener)(void *ctx), void *ctx);
+/* Costs about one read of the clock. */
+void progress_report(void);
+void progress_copy_large(void *to, const void *from, size_t size);
+
+/* As memcpy(), for a size that a client chooses. With size 0 the pointers may be NULL. */
+static inline void progress_copy(void *to, const void *from, size_t size)
+{
+    if (size > PROGRESS_BYTES) {
+        progress_copy_large(to, from, size);
+    } else if (size > 0) {
+        memcpy(to, from, size);
+    }
+}
+
+/* Reports for one in 1,024 values of a loop's counter. */
+static inline void progress_count(size_t counter)
+{
+    if (counter % 1024 == 1023) progress_report();
+}
+
+#endif

@@ -1,0 +1,30 @@
+#include "exec/call/busy.h"
+
+#include "base/check.h"
+#include "cluster/node/keepalive.h"
+
+bool call_goes_on(const struct call *call)
+{
+    struct op_host *host = call->host;
+    const struct command *script = host->busy.script;
+    const char *name = call->scripts_ns != NULL ? "exec" : call->command->name;
+    ASSERT(!host->busy.is_serving);
+    if (!node_command_goes_on(call->node, script != NULL ? script->name : name, script != NULL))
+        return true;
+    host->busy.has_begun = true;
+    if (host->busy.serve != NULL && host->busy.polls == 0) {
+        host->busy.is_serving = true;
+        host->busy.serve(host->ctx);
+        host->busy.is_serving = false;
+    }
+    return script == NULL || !node_script_is_killed(call->node);
+}
+
+void host_end_busy_now(struct op_host *host)
+{
+    ASSERT(!host->busy.is_serving);
+    host->busy.has_begun = false;
+    node_command_ended(host->node);
+    if (host->busy.ended != NULL) host->busy.ended(host->ctx);
+    host->wake(host->ctx);
+}

@@ -1,0 +1,165 @@
+#include "exec/call/strings.h"
+
+#include "base/check.h"
+#include "cluster/node/level.h"
+#include "exec/call/collections.h"
+#include "exec/call/mode.h"
+#include "types/collection/paged_string.h"
+
+enum { PLAIN_EDITED_MAX = 4096 };
+
+static bool may_use_pages(const struct call *call)
+{
+    return call_has(call, MODE_PAGES) && node_level(call->node) >= LEVEL_LARGE;
+}
+
+bool value_fits(struct call *call, uint64_t size)
+{
+    if (size <= VALUE_SIZE_MAX || (size <= STRING_SIZE_MAX && may_use_pages(call))) return true;
+    if (size > STRING_SIZE_MAX)
+        return reply_error(call, "string exceeds maximum allowed size (proto-max-bulk-len)");
+    if (call_has(call, MODE_PAGES) && !node_knows_level(call->node)) {
+        call_retry(call, RETRY_METADATA);
+        return false;
+    }
+    return answer_error(&call->answer, ANSWER_TOO_LARGE,
+        "string exceeds maximum allowed size (%d bytes)", (int)VALUE_SIZE_MAX);
+}
+
+/* ---- parts of a string ---- */
+
+struct string string_new(struct call *call, struct bytes key)
+{
+    return (struct string){.call = call, .key = key, .at = (const uint8_t *)""};
+}
+
+static bool take_value(struct string *string, const struct value *value)
+{
+    string->expires_ms = value->expires_ms;
+    if (value->flags == TYPE_STRING) {
+        string->at = value->bytes.at;
+        string->size = value->bytes.size;
+        return true;
+    }
+    if (value->flags != PAGED_STRING) {
+        reply_wrong_type(string->call);
+        return false;
+    }
+    string->pages = call_open_value(string->call, string->key, value);
+    if (string->pages != NULL) string->size = paged_string_size(string->pages);
+    return string->pages != NULL;
+}
+
+enum err string_open(struct call *call, struct bytes key, struct string *string_out)
+{
+    struct value value;
+    *string_out = string_new(call, key);
+    string_out->pages = call_still_open(call);
+    if (string_out->pages != NULL) {
+        string_out->size = paged_string_size(string_out->pages);
+        return OK;
+    }
+    TRY(call_get_any(call, key, &value));
+    return take_value(string_out, &value) ? OK : ERR_REPLIED;
+}
+
+struct bytes string_read(const struct string *string, uint64_t offset, size_t size, uint8_t *room)
+{
+    struct call *call = string->call;
+    if (offset >= string->size) return bytes_of("", 0);
+    if (size > string->size - offset) size = string->size - offset;
+    if (string->pages == NULL) return bytes_of(string->at + offset, size);
+    if (room == NULL && size > VALUE_SIZE_MAX && size > call->host->answer_max(call->host->ctx)) {
+        call_refuse_long(call, answer_size(&call->answer));
+    } else if (room == NULL) {
+        room = work_take(call_work(call), size);
+    }
+    if (room == NULL) return bytes_of("", 0);
+    paged_string_read(string->pages, offset, size, room);
+    return bytes_of(room, size);
+}
+
+uint64_t string_skip_hole(const struct string *string, uint64_t offset)
+{
+    return string->pages != NULL ? paged_string_skip_hole(string->pages, offset) : offset;
+}
+
+static bool move_to_pages(struct string *string)
+{
+    string->pages = call_create(string->call, string->key, TYPE_STRING, string->expires_ms);
+    if (string->pages == NULL) return false;
+    paged_string_extend(string->pages, string->size);
+    paged_string_write(string->pages, 0, bytes_of(string->at, string->size));
+    return !call_has_failed(string->call);
+}
+
+bool string_edit(struct string *string, const char *event, uint64_t least)
+{
+    struct call *call = string->call;
+    uint64_t size = least > string->size ? least : string->size;
+    uint32_t plain_max =
+        call->host->plain_string_max != 0 ? call->host->plain_string_max : PLAIN_EDITED_MAX;
+    ASSERT(string->copy == NULL);
+    if (call_has_failed(call) || (size > string->size && !value_fits(call, size))) return false;
+    if (string->pages == NULL && size > plain_max && may_use_pages(call) && !move_to_pages(string))
+        return false;
+    if (string->pages != NULL) {
+        paged_string_extend(string->pages, size);
+    } else {
+        string->copy = call_put_begin(call, string->key, size, string->expires_ms);
+        if (string->copy == NULL) return false;
+        if (string->size > 0) memcpy(string->copy, string->at, string->size);
+        memset(string->copy + string->size, 0, size - string->size);
+        string->at = string->copy;
+    }
+    string->size = size;
+    call_notify(call, NOTIFY_STRING, event, string->key);
+    return true;
+}
+
+void string_write(const struct string *string, uint64_t offset, struct bytes bytes)
+{
+    ASSERT(offset + bytes.size <= string->size);
+    if (string->pages != NULL) {
+        paged_string_write(string->pages, offset, bytes);
+    } else if (bytes.size > 0) {
+        memcpy(string->copy + offset, bytes.at, bytes.size);
+    }
+}
+
+/* ---- whole strings ---- */
+
+bool call_read_whole(struct call *call, struct bytes key, struct value *value)
+{
+    if (value->flags != PAGED_STRING) return true;
+    struct string string = string_new(call, key);
+    if (!take_value(&string, value)) return false;
+    value->bytes = string_read(&string, 0, string.size, NULL);
+    value->flags = TYPE_STRING;
+    return !call_has_failed(call);
+}
+
+enum err call_get(struct call *call, struct bytes key, struct value *value_out)
+{
+    TRY(call_get_any(call, key, value_out));
+    if (!call_read_whole(call, key, value_out)) return ERR_REPLIED;
+    if (value_out->flags == TYPE_STRING) return OK;
+    reply_wrong_type(call);
+    return ERR_REPLIED;
+}
+
+enum err call_get_or_empty(struct call *call, struct bytes key, struct value *value_out)
+{
+    enum err found = call_get(call, key, value_out);
+    if (found == ERR_NOT_FOUND) *value_out = (struct value){.bytes = bytes_of("", 0)};
+    return found;
+}
+
+bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t expires_ms)
+{
+    if (value.size <= VALUE_SIZE_MAX)
+        return call_put_value(call, key, &(struct value){.bytes = value, .expires_ms = expires_ms});
+    struct string string = {
+        .call = call, .key = key, .size = value.size, .expires_ms = expires_ms, .at = value.at};
+    return value_fits(call, value.size) && move_to_pages(&string) && call_store(call, string.pages);
+}

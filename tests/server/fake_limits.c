@@ -1,0 +1,78 @@
+#include "cluster/node/keepalive.h"
+#include "cluster/node/prefetch.h"
+#include "cluster/node/txn.h"
+
+/* The fake node has no large transactions and no long commands. */
+
+void node_txn_allow_large(struct node *node)
+{
+    (void)node;
+}
+
+void node_txn_keep_last(struct node *node)
+{
+    (void)node;
+}
+
+void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
+{
+    (void)node;
+    (void)savepoint;
+}
+
+size_t node_txn_limit(const struct node *node)
+{
+    (void)node;
+    return 32 << 20;
+}
+
+const char *node_txn_refusal(const struct node *node)
+{
+    (void)node;
+    return "the write is too large";
+}
+
+uint64_t node_awaits_count(struct node *node)
+{
+    (void)node;
+    return NODE_AWAITS_TURN;
+}
+
+size_t node_request_max(const struct node *node)
+{
+    (void)node;
+    return NODE_REQUEST_SHORT;
+}
+
+bool node_command_goes_on(struct node *node, const char *name, bool is_script)
+{
+    (void)node;
+    (void)name;
+    (void)is_script;
+    return false;
+}
+
+void node_command_ended(struct node *node)
+{
+    (void)node;
+}
+
+const struct long_command *node_long_command(const struct node *node, uint16_t number)
+{
+    (void)node;
+    (void)number;
+    return NULL;
+}
+
+enum err node_kill_script(struct node *node, bool again)
+{
+    (void)node;
+    (void)again;
+    return ERR_NOT_FOUND;
+}
+
+bool node_script_is_killed(const struct node *node)
+{
+    (void)node;
+    return false;
+}

@@ -1,0 +1,201 @@
+#include "types/collection/paged_string.h"
+
+#include "base/check.h"
+#include "types/collection/internal.h"
+
+/* The string is cut into chunks. BY_MEMBER has an item for each chunk that is not all zeros: the member is its number
+ * (3 bytes, big-endian), and the value is one of
+ *
+ *   dense    its CHUNK_SIZE bytes, in a part that is rewritten in place, so the WAL gets a patch
+ *   sparse   u16 offset and u8 value of each byte that is not zero, within the leaf
+ *
+ * The header ends with the string's size. Bytes behind that are zeros. */
+
+enum {
+    CHUNK_SIZE = 944, /* four fit a page of LMDB, with their keys */
+    NUMBER_SIZE = 3,
+    TRIPLE_SIZE = 3,
+    SPARSE_MAX = 7 * TRIPLE_SIZE,
+};
+
+uint64_t paged_string_size(const struct collection *string)
+{
+    ASSERT(string->type == TYPE_STRING);
+    return string->string.size;
+}
+
+void paged_string_extend(struct collection *string, uint64_t size)
+{
+    ASSERT(size <= STRING_SIZE_MAX);
+    if (size > paged_string_size(string)) string->string.size = size;
+    string->changed = true;
+    if (string->parts.large) return;
+    string->parts.large = true;
+    string->parts.store->new_id(string->parts.store, string->parts.id);
+}
+
+static struct bytes member_of(uint64_t number, uint8_t room[sizeof number])
+{
+    store_u64_be(room, number);
+    return bytes_of(room + sizeof number - NUMBER_SIZE, NUMBER_SIZE);
+}
+
+/* Sets the cursor to the chunk's item, or to its place. NULL: it has none. */
+static struct item *seek(struct collection *string, uint64_t number, bool is_near)
+{
+    struct tree *tree = &string->trees[BY_MEMBER];
+    uint8_t member[sizeof(uint64_t)];
+    bool found = work_spend(string->parts.work, STEPS_TO_FIND) &&
+        (is_near ? tree_seek_near : tree_find)(tree, member_of(number, member));
+    return found ? &tree->leaf->items[tree->leaf->index] : NULL;
+}
+
+/* Returns the bytes of a chunk, which may be in `room`. */
+static const uint8_t *load(struct collection *string, uint64_t number, uint8_t room[CHUNK_SIZE])
+{
+    const struct item *found = seek(string, number, number == string->string.chunk_number + 1);
+    /* a copy, because the leaf must not keep the bytes of a part that may be rewritten */
+    struct item item = found != NULL ? *found : (struct item){0};
+    struct bytes rest = parts_read_value(&string->parts, &item) ? item.value : bytes_of("", 0);
+    if (rest.size == CHUNK_SIZE) return rest.at;
+    memset(room, 0, CHUNK_SIZE);
+    for (; rest.size >= TRIPLE_SIZE && load_u16(rest.at) < CHUNK_SIZE;
+        rest = bytes_skip(rest, TRIPLE_SIZE))
+        room[load_u16(rest.at)] = rest.at[2];
+    if (rest.size > 0) work_fail(string->parts.work, ERR_CORRUPT);
+    return room;
+}
+
+/* Returns the value of the chunk's item; no bytes: it needs none. */
+static struct bytes encode(const uint8_t *chunk, uint8_t room[SPARSE_MAX])
+{
+    size_t size = 0;
+    for (size_t word = 0; word < CHUNK_SIZE; word += sizeof(uint64_t)) {
+        if (load_u64(chunk + word) == 0) continue;
+        for (size_t i = word; i < word + sizeof(uint64_t); i++) {
+            if (chunk[i] == 0) continue;
+            if (size == SPARSE_MAX) return bytes_of(chunk, CHUNK_SIZE);
+            store_u16(room + size, (uint16_t)i);
+            room[size + 2] = chunk[i];
+            size += TRIPLE_SIZE;
+        }
+    }
+    return bytes_of(room, size);
+}
+
+/* Writes a dense chunk to the part that it has, or to a new one. Returns the value of its item. */
+static struct item write_dense(struct parts *parts, const struct item *old, struct bytes chunk)
+{
+    uint64_t part = old != NULL && old->value_part != 0 ? old->value_part : ++parts->last;
+    if (work_spend(parts->work, STEPS_TO_WRITE)) parts_write(parts, part, chunk);
+    return (struct item){.value = bytes_of(NULL, chunk.size), .value_part = part};
+}
+
+void paged_string_flush(struct collection *string)
+{
+    struct string_head *head = &string->string;
+    struct tree *tree = &string->trees[BY_MEMBER];
+    struct work *work = string->parts.work;
+    uint8_t room[SPARSE_MAX], member[sizeof(uint64_t)];
+    if (!head->is_dirty) return;
+    head->is_dirty = false;
+    struct bytes value = encode(head->chunk, room);
+    const struct item *old = seek(string, head->chunk_number, true);
+    if (value.size == 0) {
+        if (old != NULL) tree_remove(tree);
+        return;
+    }
+    bool was_dense = old != NULL && old->value_part != 0;
+    struct item item = was_dense || value.size == CHUNK_SIZE
+        ? write_dense(&string->parts, old, bytes_of(head->chunk, CHUNK_SIZE))
+        : (struct item){.value = work_copy(work, value)};
+    if (old == NULL) {
+        item.member = work_copy(work, member_of(head->chunk_number, member));
+        tree_insert(tree, item);
+    } else if (!was_dense) {
+        tree_update(tree, &item);
+    }
+}
+
+/* How many of `size` bytes are in the chunk that has `offset`. */
+static size_t share_of(uint64_t offset, size_t size)
+{
+    size_t left = CHUNK_SIZE - offset % CHUNK_SIZE;
+    return size < left ? size : left;
+}
+
+/* Makes the chunk the current one. False: the work has ended. */
+static bool enter(struct collection *string, uint64_t number)
+{
+    struct string_head *head = &string->string;
+    if (head->chunk == NULL || head->chunk_number != number) {
+        paged_string_flush(string);
+        if (head->chunk == NULL) head->chunk = work_take(string->parts.work, CHUNK_SIZE);
+        if (head->chunk == NULL) return false;
+        memmove(head->chunk, load(string, number, head->chunk), CHUNK_SIZE);
+        head->chunk_number = number;
+    }
+    return string->parts.work->err == OK;
+}
+
+void paged_string_read(struct collection *string, uint64_t offset, size_t size, uint8_t *out)
+{
+    ASSERT(offset + size <= paged_string_size(string));
+    while (size > 0 && enter(string, offset / CHUNK_SIZE)) {
+        size_t share = share_of(offset, size);
+        memcpy(out, string->string.chunk + offset % CHUNK_SIZE, share);
+        out += share;
+        offset += share;
+        size -= share;
+    }
+    memset(out, 0, size);
+}
+
+void paged_string_write(struct collection *string, uint64_t offset, struct bytes bytes)
+{
+    ASSERT(string->changed && offset + bytes.size <= paged_string_size(string));
+    while (bytes.size > 0 && enter(string, offset / CHUNK_SIZE)) {
+        struct bytes share = bytes_take(&bytes, share_of(offset, bytes.size));
+        uint8_t *at = string->string.chunk + offset % CHUNK_SIZE;
+        string->string.is_dirty |= memcmp(at, share.at, share.size) != 0;
+        memcpy(at, share.at, share.size);
+        offset += share.size;
+    }
+}
+
+struct bytes paged_string_whole(struct collection *string)
+{
+    size_t size = paged_string_size(string);
+    uint8_t *at = work_take(string->parts.work, size);
+    if (at != NULL) paged_string_read(string, 0, size, at);
+    return string->parts.work->err == OK ? bytes_of(at, size) : bytes_of("", 0);
+}
+
+uint64_t paged_string_skip_hole(struct collection *string, uint64_t offset)
+{
+    uint8_t number[sizeof(uint64_t)];
+    uint64_t size = paged_string_size(string);
+    paged_string_flush(string);
+    if (offset >= size) return size;
+    if (tree_seek(&string->trees[BY_MEMBER], 0, member_of(offset / CHUNK_SIZE, number)))
+        return offset;
+    const struct item *next = tree_next(&string->trees[BY_MEMBER]);
+    if (next == NULL) return size;
+    if (next->member.size == NUMBER_SIZE)
+        memcpy(number + sizeof number - NUMBER_SIZE, next->member.at, NUMBER_SIZE);
+    uint64_t found = load_u64_be(number) * CHUNK_SIZE;
+    if (found > offset && found < size) return found;
+    work_fail(string->parts.work, ERR_CORRUPT);
+    return size;
+}
+
+void paged_string_copy(struct collection *from, struct collection *to)
+{
+    uint64_t size = paged_string_size(from), offset = paged_string_skip_hole(from, 0);
+    paged_string_extend(to, size);
+    while (offset < size && enter(from, offset / CHUNK_SIZE)) {
+        paged_string_write(
+            to, offset, bytes_of(from->string.chunk, share_of(offset, size - offset)));
+        offset = paged_string_skip_hole(from, offset + CHUNK_SIZE);
+    }
+}
