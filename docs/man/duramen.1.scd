@@ -329,11 +329,11 @@ value may stand in quotes.
 *--connections* N, DURAMEN_CONNECTIONS, default 10000
 	clients at once; more are refused with an error
 
-*--output-limit* SIZE, DURAMEN_OUTPUT_LIMIT, default 64MiB
+*--output-limit* SIZE, DURAMEN_OUTPUT_LIMIT, default 1GiB
 	longest reply; a longer one is replaced by an error
 
 *--client-memory* SIZE, DURAMEN_CLIENT_MEMORY, default 256MiB
-	memory of all connections together; beyond it reading pauses
+	memory of all connections together; it also limits one value, reply or transaction
 
 *--idle-timeout* TIME, DURAMEN_IDLE_TIMEOUT, default off
 	closes connections idle for longer, or off
@@ -341,10 +341,13 @@ value may stand in quotes.
 *--notify-keyspace-events* LETTERS, DURAMEN_NOTIFY_KEYSPACE_EVENTS
 	classes of keyspace events that are published, as in Redis, until CONFIG SET names others
 
-*--script-timeout* TIME, DURAMEN_SCRIPT_TIMEOUT, default 300ms
+*--script-timeout* TIME, DURAMEN_SCRIPT_TIMEOUT, default 60s
 	processor time after which a Lua script is ended, and changes nothing
 
-*--script-memory* SIZE, DURAMEN_SCRIPT_MEMORY, default 64MiB
+*--busy-reply-threshold* MILLISECONDS, DURAMEN_BUSY_REPLY_THRESHOLD, default 5000
+	other clients get -BUSY once a command has run for so long; 0 for never
+
+*--script-memory* SIZE, DURAMEN_SCRIPT_MEMORY, default 512MiB
 	memory that a Lua script may take
 
 *--databases* N, DURAMEN_DATABASES, default 16
