@@ -33,7 +33,7 @@ def fill(server: Server) -> None:
 
 def set_bits(server: Server) -> Run:
     commands = [encode(b"SETBIT", b"bitmap", b"%d" % random.randrange(8 * SIZE), b"1") for _ in range(REQUESTS)]
-    batches = [b"".join(commands[first : first + PIPELINE]) for first in range(0, REQUESTS, PIPELINE)]
+    batches = [b"".join(commands[first:first + PIPELINE]) for first in range(0, REQUESTS, PIPELINE)]
     selector, clients = selectors.DefaultSelector(), [connect(server) for _ in range(CLIENTS)]
     logged, cpu, began = logged_bytes(server), cpu_seconds(server), time.monotonic()
     for client in clients:

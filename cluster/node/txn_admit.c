@@ -42,9 +42,10 @@ const char *node_txn_refusal(const struct node *node)
     if (node->txn.lacks_disk) return "the disk has no room for a write of this size";
     if (node_level(node) < LEVEL_LARGE)
         return "the write is larger than one log record may be, until all members are upgraded";
-    if (replica_limit(node) < own_limit(node))
+    if (replica_limit(node) < own_limit(node)) {
         return "the write is larger than two fifths of another member's memory: give its machine "
                "or container more";
+    }
     return node->config.txn_bytes_max > node->config.log_bytes_max / LOG_SHARE
         ? "the write is larger than a quarter of the WAL: raise log-bytes"
         : "the write is larger than three quarters of the clients' memory: raise client-memory";

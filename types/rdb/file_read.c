@@ -102,9 +102,10 @@ static struct bytes take(struct file *file, size_t size)
     if (file->err != OK) return bytes_of("", 0);
     struct bytes bytes = bytes_of(buffer->at + buffer->head + file->taken, size);
     file->taken += size;
-    if (file->copies && file->value.size + size > value_max(file->input))
+    if (file->copies && file->value.size + size > value_max(file->input)) {
         reject(
             file, "it has an element of about %d MiB or more", (int)(value_max(file->input) >> 20));
+    }
     if (file->copies) codec_put_bytes(&file->value, bytes);
     return bytes;
 }
