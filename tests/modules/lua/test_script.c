@@ -526,6 +526,11 @@ Test(script_limits, long_strings_have_the_clock_looked_at_more_often)
     const char *text = "local a = ('x'):rep(2^21) for i = 1, 1000 do end";
     looks = 0;
     gives(text, "$-1");
+    cr_assert_geq(looks, 100 / 8, "a limit of many seconds is checked less often");
+    script_forget(interpreter, SCRIPT_PLAIN);
+    limits.time_ns = 1000000000;
+    looks = 0;
+    gives(text, "$-1");
     cr_assert_geq(looks, 100);
     script_forget(interpreter, SCRIPT_PLAIN);
     looks = 0;

@@ -705,7 +705,7 @@ Test(session, over_the_budget_of_all_clients_big_commands_are_refused)
         }
     }
     say(fd, "\r\nPING\r\n");
-    expect(fd, "-OOM command refused: connections use all the memory they may\r\n+PONG\r\n");
+    expect(fd, "-OOM " OVER_BUDGET "\r\n+PONG\r\n");
     cr_assert_lt(most, 3 << 20);
     free(block);
     close(fd);
@@ -720,7 +720,7 @@ Test(session, a_refusal_for_memory_keeps_the_input_behind_the_command)
     cr_assert_str_eq(seen_by(fd), "");
     fixture->server.config.client_memory = 1;
     say(fd, "\r\nECHO hal");
-    expect(fd, "-OOM command refused: connections use all the memory they may\r\n");
+    expect(fd, "-OOM " OVER_BUDGET "\r\n");
     say(fd, "ves\r\n");
     expect(fd, "$6\r\nhalves\r\n");
     close(fd);
@@ -739,8 +739,8 @@ static void store_value(int fd, size_t size)
 }
 
 #define TOO_LONG                                                                                   \
-    "-ERR the reply is longer than the limit of 262144 bytes (see output-limit, client-memory): "  \
-    "ask for less at "                                                                             \
+    "-ERR the reply is longer than the limit of 262144 bytes: " RAISE_REPLY_LIMIT                  \
+    ", or ask for less at "                                                                        \
     "a time; nothing was changed\r\n"
 
 Test(session, a_reply_over_the_output_limit_is_an_error_in_its_place)
@@ -763,7 +763,8 @@ Test(session, a_transaction_whose_replies_are_too_long_changes_nothing)
         "MULTI\r\nINCR n\r\nGET k\r\nGET k\r\nGET k\r\nSET k v\r\nEXEC\r\nGET n\r\nSTRLEN k\r\n");
     expect(fd,
         "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n"
-        "-EXECABORT Transaction discarded: its replies are longer than output-limit allows.\r\n"
+        "-EXECABORT Transaction discarded: its replies are longer than the "
+        "limit; " RAISE_REPLY_LIMIT "\r\n"
         "$-1\r\n:102400\r\n");
     close(fd);
 }
@@ -983,7 +984,7 @@ Test(session, watched_keys_count_against_the_memory_of_clients)
         LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client.watched_bytes, some);
     fixture->server.config.client_memory = fixture->server.client_bytes + (1 << 20);
     say_many(fd, "WATCH", "other", 20000, true);
-    expect(fd, "-OOM command refused: connections use all the memory they may\r\n");
+    expect(fd, "-OOM " OVER_BUDGET "\r\n");
     /* a failed WATCH watches nothing, so its transaction must not run */
     say(fd, "SET other00000001 v\r\nMULTI\r\nPING\r\nEXEC\r\n");
     expect(fd, "+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n");
