@@ -10,7 +10,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered  # noqa: E402
 from lib import Node, RespError, check, encode, eventually, expect_outage, labels, main, run, take_seed, temp_folder  # noqa: E402
-from released import released  # noqa: E402
+from released import V0_8, released  # noqa: E402
 
 MB = 1_000_000
 
@@ -218,8 +218,9 @@ def test_large_values_survive_backup_and_export():
             check(client.must_all(reads) == wanted, command)
 
 
+@labels("long")
 def test_the_last_release_backs_up_a_string_in_pages():
-    folder, older = temp_folder(), released("e0e6b223")
+    folder, older = temp_folder(), released(V0_8)
     with Node() as node, node.client() as client:
         client.must("SETRANGE", "k", 9000, "end")
         must_run("backup", "--out", f"{folder}/backup", "--node", node.http_address, program=older)
