@@ -74,7 +74,9 @@ bool request_has_room(struct request *request, size_t all, size_t more)
 void request_take_body(struct request *request, struct bytes data)
 {
     if (request->outcome.status != 0 || !request->uses_body) return;
-    if (request_has_room(request, request->body.size + data.size, data.size) &&
+    /* the buffer's whole capacity is counted already */
+    bool fits = data.size <= request->body.capacity - request->body.size;
+    if ((fits || request_has_room(request, request->body.size + data.size, data.size)) &&
         buffer_append(&request->body, data.at, data.size) != OK)
         request->outcome = outcome_err(ERR_NOMEM);
     if (request->outcome.status != 0) buffer_deinit(&request->body);

@@ -328,6 +328,15 @@ def test_body_over_the_limit_is_refused_while_it_arrives():
         check(status == 413 and b"33554432" in body, status, body)
 
 
+def test_a_body_at_the_limit_is_taken_in_any_pieces():
+    """The first chunk makes the node's buffer double to just below the body's size, so that its last growth is the largest."""
+    with Node(args=["--client-memory", "48MiB"]) as node:
+        reader = Reader(node.http_port)
+        sizes = [1023, *[64] * 2048]
+        reader.socket.sendall(put(CHUNKED) + b"".join(b"%x\r\n%s\r\n" % (size, bytes(size)) for size in (*sizes, (32 << 20) - sum(sizes), 0)))
+        check(reader.answer() == 201, reader.body)
+
+
 def test_one_byte_a_second_does_not_keep_a_connection():
     """A head has ten seconds, however steadily it trickles in; others are served meanwhile."""
     with Node() as node:
