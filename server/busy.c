@@ -50,8 +50,9 @@ static void serve(void *ctx)
     uint64_t now_ns = server_clock_ns(server);
     if (now_ns - server->now_ns < SERVE_MS * MILLISECOND) return;
     server->now_ns = now_ns;
-    /* malloc() would merge the millions of small blocks that a script frees in one pause */
-    (void)mallopt(M_MXFAST, 0);
+    /* with fast bins, malloc() would merge the millions of blocks that a script frees in one pause */
+    if (!server->long_command.is_served) (void)mallopt(M_MXFAST, 0);
+    server->long_command.is_served = true;
     watch_command(server);
     sessions_serve_while_busy(server);
     http_serve_while_busy(server);
@@ -67,8 +68,8 @@ static void on_ended(void *ctx)
 {
     struct server *server = ctx;
     server->now_ns = server_clock_ns(server);
-    (void)mallopt(M_MXFAST, FAST_BLOCK_MAX);
-    server->long_command.refuses = false;
+    if (server->long_command.is_served) (void)mallopt(M_MXFAST, FAST_BLOCK_MAX);
+    server->long_command.is_served = server->long_command.refuses = false;
     server->long_command.turn = server->op.turn;
     users_turn_begins(&server->op);
 }

@@ -27,7 +27,7 @@ static void add_stall(struct node *node, uint64_t stall_ns)
     extend_items(node, &node->requests.awaiting, stall_ns);
 }
 
-/* Several members may report the same time, so no result is later than `most_ns`. */
+/* Several members may report the same pause, so a deadline is never moved beyond `most_ns`. */
 static void postpone(uint64_t *time_ns, uint64_t by_ns, uint64_t most_ns)
 {
     if (*time_ns < most_ns) *time_ns += by_ns < most_ns - *time_ns ? by_ns : most_ns - *time_ns;

@@ -63,7 +63,6 @@ enum command_kind {
     KIND_FUNCTION_CALL, /* its script is a function of a library */
     KIND_SCRIPT_FLUSH, /* drops all scripts */
     KIND_FUNCTION_FLUSH, /* drops all functions */
-    KIND_SCRIPT_KILL, /* ends the running script */
     KIND_CLIENT, /* manages connections, and leaves a preceding CLIENT CACHING in force */
     KIND_CLIENT_CACHING, /* the same, and decides whether the next command is tracked */
 };
@@ -102,6 +101,7 @@ struct command {
     /* For prefetching: the argument that it searches in its only key, or MEMBER_LAST. */
     uint32_t member_at;
     uint32_t inner_at; /* see COMMAND_WRAPS */
+    bool allow_busy; /* needs no data, and may run within another client's long command (busy.h) */
     const char *group; /* for COMMAND DOCS, such as "generic"; NULL: that of its family */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
     const char *categories;

@@ -16,7 +16,7 @@ bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv
 /* As op_submit(), for the first command of a queue. Those behind it may run with it (exec/dispatch/series.h). Returns
  * how many commands were taken; the caller pops them. */
 uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *queue);
-/* As op_submit(), within another client's long command. It takes only AUTH, SCRIPT KILL and the like. */
+/* As op_submit(), within another client's long command. It takes only commands with `allow_busy`. */
 bool op_submit_while_busy(struct op_client *client, uint32_t argc, const struct bytes *argv);
 /* Answers with an error in the place of the client's next command. `argc` 0: the command could not be read. */
 void op_refuse(

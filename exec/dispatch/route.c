@@ -300,21 +300,13 @@ uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *que
     return take(client, first->argc, resp_queue_argv(queue, first), first->size, queue);
 }
 
-static bool runs_while_busy(const struct command *command)
-{
-    static const char *const names[] = {
-        "auth", "hello", "quit", "multi", "discard", "unwatch", NULL};
-    return command->kind == KIND_SCRIPT_KILL ||
-        argument_index(bytes_of_text(command->name), names) >= 0;
-}
-
 /* call_run() would take the command for a part of the long one. */
 bool op_submit_while_busy(struct op_client *client, uint32_t argc, const struct bytes *argv)
 {
     struct call call = client_call(client, NULL, argc, argv);
     size_t before = answer_size(&call.answer);
     ASSERT(call.host->busy.is_serving && !client->in_flight && !client->blocked);
-    if (!resolve(&call, NULL) || !runs_while_busy(call.command)) return false;
+    if (!resolve(&call, NULL) || !call.command->allow_busy) return false;
     struct plan plan = dispatch(&call, &(struct origin){.kind = FROM_CLIENT});
     if (plan.action == PLAN_REFUSE) refuse(&call, plan);
     if (plan.action != PLAN_RUN) return plan.action == PLAN_REFUSE;

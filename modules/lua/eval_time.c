@@ -3,9 +3,9 @@
 #include "base/hash.h"
 #include "modules/acl/users.h"
 
-/* Rests add up. A script that has returned here does not notice so many. */
+/* Throttling periods add up. A script that has completed on this node is exempt from so many of them. */
 enum { RESTS_UNNOTICED = 2 };
-/* Times the run, and the trial as a part of the limit. */
+/* A repeated throttling and a ban last these multiples of the aborted run. A trial is this fraction of the limit. */
 enum { REST_FACTOR = 2, BAR_FACTOR = 4, TRIAL_SHARE = 600 };
 
 /* Asking for processor time is a system call, which most scripts are spared, and others make only so often: in
@@ -31,14 +31,14 @@ static uint64_t limit_ns(const struct op_host *host, struct script_use use)
         1000000;
 }
 
-/* Under another limit it is another user, and so are its commands. */
+/* The hash includes the limit, so a change of the limit ends the user's throttling and bans. */
 static uint64_t user_of(struct op_host *host, struct script_use use)
 {
     return hash64(op_hash_seed(host) + limit_ns(host, use),
         bytes_of_text(use.user != NULL ? use.user->name : "default"));
 }
 
-/* Returns the user's rest, or else the one that is needed least. */
+/* Returns the user's throttling record, or else the record that ends first. */
 static struct rest *rest_of(struct script_time *time, uint64_t user)
 {
     struct rest *oldest = time->rests;

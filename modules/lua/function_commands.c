@@ -337,7 +337,7 @@ const struct command commands_function[] = {
     {"function|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "7.0.0", "O(1)",
         "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
     {"function|kill", 2, 0, NO_KEYS, script_run_kill, "", "7.0.0", "O(1)",
-        "End the running function, and undo its writes", .kind = KIND_SCRIPT_KILL,
+        "End the running function, and undo its writes", .allow_busy = true,
         .categories = "@slow @scripting"},
     {"function|list", -2, COMMAND_READ | COMMAND_NAMES | COMMAND_CATALOG, NO_KEYS, run_list,
         "[LIBRARYNAME pattern] [WITHCODE]", "7.0.0", ALL, "List the libraries and their functions",

@@ -123,7 +123,7 @@ const struct command commands_script[] = {
     {"script|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "5.0.0", "O(1)",
         "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
     {"script|kill", 2, 0, NO_KEYS, script_run_kill, "", "2.6.0", "O(1)",
-        "End the running script, and undo its writes", .kind = KIND_SCRIPT_KILL,
+        "End the running script, and undo its writes", .allow_busy = true,
         .categories = "@slow @scripting"},
     {"script|load", 3, 0, NO_KEYS, run_load, "script", "2.6.0",
         "O(N) with the length of the script", "Make a Lua script known to all nodes",

@@ -323,6 +323,7 @@ struct server {
     /* when a client last sent something, a ticket was done, or the loop was woken */
     uint64_t busy_ns;
     struct {
+        bool is_served; /* it runs, and has had a nested pass of the loop */
         bool refuses; /* it runs, and has passed busy-reply-threshold */
         uint32_t turn; /* in which the last one ended */
     } long_command; /* server/busy.c */

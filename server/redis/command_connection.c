@@ -432,7 +432,7 @@ static void run_client_capa(struct call *call)
 
 const struct command commands_connection[] = {
     {"auth", -2, COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS,
-        run_auth, "[user] password", "1.0.0", "O(1)", "Authenticate to the server"},
+        run_auth, "[user] password", "1.0.0", "O(1)", "Authenticate to the server", .allow_busy = true},
     {CONTAINER_ROW("client", "2.4.0", "A container for client connection commands"),
         .kind = KIND_CLIENT},
     {"client|capa", -3, COMMAND_LOADING, NO_KEYS, run_client_capa, "capability...", "8.0.0", "O(1)",
@@ -461,13 +461,13 @@ const struct command commands_connection[] = {
         "1.0.0", "O(1)", "Echo the given string"},
     {"hello", -1, COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING, NO_KEYS, run_hello,
         "[(2|3) [AUTH user password] [SETNAME name]]", "6.0.0", "O(1)",
-        "Handshake with the server"},
+        "Handshake with the server", .allow_busy = true},
     {"ping", -1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT | COMMAND_SUBSCRIBED, NO_KEYS,
         run_ping, "[text]", "1.0.0", "O(1)", "Ping the server"},
     {"quit", -1,
         COMMAND_FAST | COMMAND_NO_AUTH | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE |
             COMMAND_SUBSCRIBED,
-        NO_KEYS, run_quit, "", "1.0.0", "O(1)", "Close the connection"},
+        NO_KEYS, run_quit, "", "1.0.0", "O(1)", "Close the connection", .allow_busy = true},
     {"readonly", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_read_mode, "",
         "3.0.0", "O(1)", "Enables read queries for a connection to a replica",
         .categories = "@fast @connection", .group = "cluster", .variant = true},
