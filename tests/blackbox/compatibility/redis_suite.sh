@@ -110,6 +110,8 @@ sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/${suite}_suite_skips.txt" >"$logs/
 # These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
 [ "$nodes" -eq 1 ] ||
     printf '%s\n' "XADD with LIMIT consecutive calls" "XTRIM with LIMIT delete entries no more than limit" >>"$logs/skips"
+# These lower busy-reply-threshold on that node, and not on the one that runs the script.
+[ "$nodes" -eq 1 ] || printf '%s\n' "/^Timedout " "/ and script timeout$" >>"$logs/skips"
 # This one looks for the command in the statistics of that node, too.
 [ "$nodes" -eq 1 ] || echo "XGROUP DESTROY should unblock XREADGROUP with -NOGROUP" >>"$logs/skips"
 
