@@ -381,7 +381,7 @@ static int open_node(struct server *server, struct folder *folder)
         config->data, (unsigned long long)report.checkpointed,
         (unsigned long long)report.log.records, (unsigned long long)report.log.bytes,
         (unsigned long long)report.log.last, report.log.torn_tail,
-        (unsigned long long)(report.replay_ns / 1000000), server->io.disk.name,
+        (unsigned long long)(report.replay_ns / 1000000), log_io_name(server->wal_mode),
         loop_name(server->loop));
     return lead_alone(server);
 }
@@ -512,9 +512,8 @@ static int open_folder(struct server *server, struct folder *folder)
 static int open_disks(struct server *server, const struct folder *folder)
 {
     struct disk disk = {0};
-    enum log_io mode;
     enum err err = disk_folder_open(folder->path, &server->io.home);
-    if (err == OK) err = disk_open(folder->wal, server->config.log_io, &disk, &mode);
+    if (err == OK) err = disk_open(folder->wal, server->config.log_io, &disk, &server->wal_mode);
     if (err != OK)
         return SERVER_FAIL(EXIT_FAILED,
             "%s: the log's folder cannot be used with --log-io %s: %s; try --log-io posix",

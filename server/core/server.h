@@ -241,6 +241,7 @@ enum { LIMIT_SETTINGS = 5 };
 struct server {
     struct server_config config;
     struct io io;
+    enum log_io wal_mode; /* in use: what config.log_io has chosen */
     struct node *node;
     struct op_host op;
     struct loop *loop;

@@ -314,7 +314,7 @@ static void info_keyspace(struct buffer *out, struct server *server, const struc
 static void info_log(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct wal_stats *wal = &sample->engine.wal;
-    FIELD("log_io", "%s", server->io.disk.name);
+    FIELD("log_io", "%s", log_io_name(server->wal_mode));
     FIELD("log_last", "%llu", U(wal->last));
     FIELD("log_durable", "%llu", U(wal->durable));
     FIELD("log_checkpoint", "%llu", U(sample->engine.checkpointed));

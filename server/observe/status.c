@@ -381,7 +381,7 @@ void report_status_members(struct server *server, struct json_writer *json)
     json_end(json);
     range_of(json, "meta", server, 0);
     json_put_text(json, "io", loop_name(server->loop));
-    json_put_text(json, "log_io", server->io.disk.name);
+    json_put_text(json, "log_io", log_io_name(server->wal_mode));
     json_put_uint(json, "uptime_seconds", sample.uptime_s);
     json_begin_object(json, "connections");
     json_put_uint(json, "resp", server->sessions.count);
