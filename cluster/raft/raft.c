@@ -567,7 +567,7 @@ static void tick_leader(struct raft *raft)
     if (!check_quorum(raft)) return;
     if (raft->transfer_to != 0 && raft->now_ms >= raft->transfer_until_ms) raft->transfer_to = 0;
     raft_progress_tick(raft);
-    if (raft->now_ms < raft->heartbeat_at_ms) return;
+    if (raft->now_ms < raft->heartbeat_at_ms && !raft_round_is_late(raft)) return;
     raft->heartbeat_at_ms = raft->now_ms + raft->settings.heartbeat_ms;
     raft_round_start(raft, true);
     if (raft->config.old_count > 0 && raft->config_index <= raft->commit && raft_serving(raft)) {

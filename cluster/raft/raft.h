@@ -112,6 +112,7 @@ struct raft_progress {
     uint8_t state;
     bool active; /* heard from within the current check-quorum window */
     bool whole; /* as in its last answer to a heartbeat */
+    bool is_quick; /* it was of the majority that confirmed the last round for reads */
     bool probe_sent; /* PROBE: wait for the answer (or the next heartbeat reply) */
     uint64_t match, next;
     uint64_t snapshot; /* SNAPSHOT: index it will have */
@@ -181,6 +182,7 @@ struct raft {
     bool
         lease_void; /* TIMEOUT_NOW left in this term and may still arrive: no lease until the next */
     bool round_wanted;
+    bool round_is_narrow; /* the newest round went only to the quick voters */
 
     raft_node transfer_to; /* 0: none */
     uint64_t transfer_until_ms;
@@ -295,6 +297,8 @@ void raft_peer_restarted(struct raft *raft, raft_node node);
  * entry of the own term is committed yet). A sole voter confirms at once. A read that is still waiting when role or
  * term changes has failed, whatever round_confirmed becomes later. */
 uint64_t raft_read_round(struct raft *raft);
+/* Leader: sends all voters a heartbeat now, so that they learn the commit index. */
+void raft_announce_commit(struct raft *raft);
 /* Leader: a read that `from` has sent on needs no round. `term` (its lower half) was that of `from` when it sent it,
  * and the read had come by then; together with this node it is a majority: so nobody led in a later term before the
  * read came. Evaluated as for raft_read_round(). */

@@ -62,8 +62,10 @@ void raft_progress_revive(
 void raft_progress_tick(struct raft *raft);
 
 /* raft_read.c */
-/* Starts a round: heartbeats to all peers, or to voters only when reads wait for it. */
+/* Starts a round: heartbeats to all peers, or to enough voters when reads wait for it. */
 void raft_round_start(struct raft *raft, bool lazy);
+/* A round that went only to some voters is still not confirmed, so all must be asked. */
+bool raft_round_is_late(const struct raft *raft);
 /* An answer may confirm a round. */
 void raft_on_heartbeat_reply(struct raft *raft, const struct raft_message *message);
 /* The leader's role ended: no further round is wanted, and the lease is void. */

@@ -4,6 +4,9 @@
  * every voter with the round's number; when a majority has answered it, nobody else led when it was sent.
  * Reads that come while a round for reads is under way share the next one.
  *
+ * Until the next periodic heartbeat, further rounds for reads go only to the voters that were quickest to confirm one.
+ * With three voters that halves the messages. If these are silent, all are asked after a fifth of the heartbeat period.
+ *
  * The lease counts from the time at which a round was sent, not from its answers: a voter that answers refuses to vote
  * for election_ms after it received the heartbeat, which is later. The lease is a tenth shorter, for clocks that
  * do not run at the same rate. */
@@ -36,15 +39,37 @@ static bool confirm(struct raft *raft)
     return true;
 }
 
+static bool is_quick(void *ctx, raft_node node)
+{
+    const struct raft *raft = ctx;
+    return node == raft->self || raft_progress_find(raft, node)->is_quick;
+}
+
+static bool awaits_quick(const struct raft *raft)
+{
+    return raft->round_is_narrow && raft->round > raft->round_confirmed;
+}
+
+bool raft_round_is_late(const struct raft *raft)
+{
+    enum { PERIOD_SHARE = 5 };
+    uint64_t waited_ms = raft->now_ms - raft->round_sent_ms[raft->round % ROUNDS_REMEMBERED];
+    return awaits_quick(raft) && waited_ms >= raft->settings.heartbeat_ms / PERIOD_SHARE;
+}
+
 void raft_round_start(struct raft *raft, bool lazy)
 {
     ASSERT(raft->role == RAFT_LEADER);
+    if (awaits_quick(raft)) raft->round_wanted = true;
     raft->round++;
     raft->round_sent_ms[raft->round % ROUNDS_REMEMBERED] = raft->now_ms;
     if (!lazy || raft->round_wanted) raft->round_eager = raft->round;
+    raft->round_is_narrow = !lazy && raft_config_majority(&raft->config, is_quick, raft);
     for (uint32_t i = 0; i < raft->progress_count; i++) {
-        const struct raft_progress *peer = &raft->progress[i];
+        struct raft_progress *peer = &raft->progress[i];
+        if (lazy) peer->is_quick = false;
         if (!lazy && !raft_config_is_voter(&raft->config, peer->node)) continue;
+        if (raft->round_is_narrow && !peer->is_quick) continue;
         struct raft_message *beat = raft_emit(raft, RAFT_HEARTBEAT, peer->node);
         beat->round = raft->round;
         beat->lazy = lazy && !raft->round_wanted;
@@ -81,8 +106,10 @@ void raft_on_heartbeat_reply(struct raft *raft, const struct raft_message *messa
     if (message->round == 0) return; /* one side is busy, and no entry was lost for that */
     if (message->round > peer->round) peer->round = message->round;
     raft_progress_revive(raft, peer, message);
-    if (confirm(raft) && raft->round_wanted && raft->round_confirmed >= raft->round_eager) {
-        raft_round_start(raft, false);
+    if (confirm(raft) && raft->round_confirmed >= raft->round_eager) {
+        for (uint32_t i = 0; i < raft->progress_count && raft->round == raft->round_eager; i++)
+            raft->progress[i].is_quick = raft->progress[i].round == raft->round;
+        if (raft->round_wanted) raft_round_start(raft, false);
     }
     raft_transfer_check(raft);
 }
@@ -97,6 +124,15 @@ uint64_t raft_read_round(struct raft *raft)
     raft_round_start(raft, false);
     raft_check(raft);
     return raft->round;
+}
+
+void raft_announce_commit(struct raft *raft)
+{
+    if (!raft_serving(raft)) return;
+    for (uint32_t i = 0; i < raft->progress_count; i++)
+        raft->progress[i].is_quick = false;
+    raft_round_start(raft, false);
+    raft_check(raft);
 }
 
 static bool are_majority(const raft_node *voters, uint32_t count, raft_node one, raft_node other)
@@ -119,7 +155,7 @@ bool raft_read_vouched(const struct raft *raft, raft_node from, uint32_t term)
 
 void raft_read_stop(struct raft *raft)
 {
-    raft->round_wanted = false;
+    raft->round_wanted = raft->round_is_narrow = false;
     raft->round_eager = 0;
     raft_drop_lease(raft);
 }

@@ -561,7 +561,7 @@ void group_start_read(struct group *group)
 
 void group_send_heartbeats(struct group *group)
 {
-    (void)raft_read_round(&group->raft);
+    raft_announce_commit(&group->raft);
     group_ready(group);
 }
 

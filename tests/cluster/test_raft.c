@@ -1263,6 +1263,30 @@ Test(raft, a_read_waits_for_a_majority)
     golden("read_rounds");
 }
 
+Test(raft, steady_reads_ask_one_follower_until_it_is_silent)
+{
+    begin(3);
+    world_elect(&world, 1);
+    world_heartbeat(&world, 1);
+    world_settle(&world);
+    world_isolate(&world, 2, true);
+    uint64_t round = raft_read_round(at(1));
+    world_ready(&world, 1);
+    world_settle(&world);
+    cr_assert_eq(at(1)->round_confirmed, round);
+    world_isolate(&world, 2, false);
+    round = raft_read_round(at(1));
+    world_ready(&world, 1);
+    cr_assert_geq(world_find(&world, RAFT_HEARTBEAT, 1, 3), 0);
+    cr_assert_lt(world_find(&world, RAFT_HEARTBEAT, 1, 2), 0, "one follower is enough");
+    world_drop(&world, (uint32_t)world_find(&world, RAFT_HEARTBEAT, 1, 3));
+    world_isolate(&world, 3, true);
+    world_tick(&world, 1, at(1)->settings.heartbeat_ms / 5);
+    world_settle(&world);
+    cr_assert_geq(at(1)->round_confirmed, round, "the other is asked before the next heartbeat");
+    sound();
+}
+
 Test(raft, no_reads_before_an_own_entry_is_committed)
 {
     begin(3);
