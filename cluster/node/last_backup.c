@@ -1,3 +1,4 @@
+#include "base/text.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/membership_internal.h"
 
@@ -6,7 +7,7 @@
  *
  * The time is that of the leader's clock when it is told, and replaces whatever was there: no caller chooses it, and a
  * clock that was once ahead does not hide later failures. A second record has the newest moment of a continuous
- * backup, which reports its age. */
+ * backup, which reports its age. One more byte in that record says that the backup's command reads strings in pages. */
 
 static int64_t wall_ms(struct node *node)
 {
@@ -35,27 +36,38 @@ lsn_t backup_keep_after(struct node *node)
     return time_ms != 0 && time_ms > wall_ms(node) - ABSENT_MS ? node->backups.shipped : UINT64_MAX;
 }
 
+bool node_has_older_backup(const struct node *node)
+{
+    return node->membership.restorable_ms != 0 && !node->membership.backup_reads_pages;
+}
+
 void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value)
 {
     bool known = value != NULL && value->size >= sizeof(uint64_t);
     int64_t time_ms = known ? (int64_t)load_u64(value->at) : 0;
     if (bytes_equal(key, bytes_of_text(META_BACKUP_KEY))) node->membership.last_backup_ms = time_ms;
-    if (bytes_equal(key, bytes_of_text(META_RESTORABLE_KEY))) note_restorable(node, time_ms);
+    if (!bytes_equal(key, bytes_of_text(META_RESTORABLE_KEY))) return;
+    node->membership.backup_reads_pages = known && value->size > sizeof(uint64_t);
+    note_restorable(node, time_ms);
 }
 
 ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *reply)
 {
     uint64_t age_ms = 0;
     bool retires = strcmp(age, BACKUP_RETIRED) == 0;
-    bool is_of_log = retires || bytes_decimal(bytes_of_text(age), UINT32_MAX, &age_ms);
+    struct bytes number = bytes_of_text(age);
+    bool reads_pages = text_take_prefix(&number, BACKUP_READS_PAGES);
+    bool is_of_log = retires || bytes_decimal(number, UINT32_MAX, &age_ms);
+    size_t size = sizeof(uint64_t) + reads_pages;
     ticket_t ticket = 0;
-    enum err err = node_admit(node, sizeof(uint64_t));
+    enum err err = node_admit(node, size);
     if (err == OK) {
         node_txn_begin(node);
         struct bytes key = bytes_of_text(is_of_log ? META_RESTORABLE_KEY : META_BACKUP_KEY);
-        uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, sizeof(uint64_t), 0);
+        uint8_t *at = node_put_in(node, META_RANGE, MEMBER_BUCKET, key, size, 0);
         if (at == NULL) err = ERR_NOMEM;
         if (at != NULL) store_u64(at, retires ? 0 : (uint64_t)wall_ms(node) - age_ms);
+        if (at != NULL && reads_pages) at[sizeof(uint64_t)] = 1;
         ticket = node_txn_end(node, err == OK);
     }
     if (err == OK) {

@@ -46,6 +46,9 @@ enum {
     LEVEL_LARGE = 7,
 };
 
+/* The cluster's continuous backup runs the command of 0.8.0, which cannot read strings in pages. */
+bool node_has_older_backup(const struct node *node);
+
 /* The record needs LEVEL_LARGE: it is a string in pages, or the first part of an element that has several. */
 static inline bool node_needs_large(uint16_t bucket, const struct value *value)
 {

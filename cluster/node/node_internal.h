@@ -315,6 +315,7 @@ struct node_membership {
     bool alone;
     /* last_backup.c */
     int64_t last_backup_ms, restorable_ms;
+    bool backup_reads_pages;
     /* table_copy.c */
     uint16_t informed[INFORMED_MAX]; /* members that shall have a replica of range 0 */
     uint32_t informed_count; /* 0: not known yet */

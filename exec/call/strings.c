@@ -93,15 +93,20 @@ static bool move_to_pages(struct string *string)
     return !call_has_failed(string->call);
 }
 
+static uint32_t plain_edited_max(const struct call *call)
+{
+    if (node_has_older_backup(call->node)) return VALUE_SIZE_MAX;
+    return call->host->plain_string_max != 0 ? call->host->plain_string_max : PLAIN_EDITED_MAX;
+}
+
 bool string_edit(struct string *string, const char *event, uint64_t least)
 {
     struct call *call = string->call;
     uint64_t size = least > string->size ? least : string->size;
-    uint32_t plain_max =
-        call->host->plain_string_max != 0 ? call->host->plain_string_max : PLAIN_EDITED_MAX;
     ASSERT(string->copy == NULL);
     if (call_has_failed(call) || (size > string->size && !value_fits(call, size))) return false;
-    if (string->pages == NULL && size > plain_max && may_use_pages(call) && !move_to_pages(string))
+    if (string->pages == NULL && size > plain_edited_max(call) && may_use_pages(call) &&
+        !move_to_pages(string))
         return false;
     if (string->pages != NULL) {
         paged_string_extend(string->pages, size);
@@ -142,8 +147,9 @@ bool call_read_whole(struct call *call, struct bytes key, struct value *value)
 enum err call_get(struct call *call, struct bytes key, struct value *value_out)
 {
     TRY(call_get_any(call, key, value_out));
-    if (!call_read_whole(call, key, value_out)) return ERR_REPLIED;
     if (value_out->flags == TYPE_STRING) return OK;
+    if (value_out->flags == PAGED_STRING)
+        return call_read_whole(call, key, value_out) ? OK : ERR_REPLIED;
     reply_wrong_type(call);
     return ERR_REPLIED;
 }

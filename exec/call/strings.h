@@ -6,7 +6,9 @@
 /* Parts of a string, whether it is one value (*plain*) or in pages (types/collection/paged_string.h).
  *
  * A string that is written whole stays plain up to VALUE_SIZE_MAX. One that is edited goes into pages from a few KiB
- * on, if its bucket and the cluster version allow that. False and ERR_REPLIED: an error is answered, or will be. */
+ * on, if its bucket, the cluster version and the continuous backup allow that.
+ *
+ * False and ERR_REPLIED: an error is answered, or will be. */
 
 struct string {
     struct call *call;

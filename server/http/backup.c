@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "base/logger.h"
 #include "base/text.h"
 #include "modules/migration/record.h"
@@ -16,9 +17,10 @@ enum { BACKUP_TURN_MS = 10000, BUSY_RETRY_S = 30, FAILED_RETRY_S = 5 };
 
 /* ---- for the commands of older releases ---- */
 
-/* Returns the newest format that the client reads. Commands up to 0.8.0 state only their version. */
-static uint32_t format_of_client(struct bytes agent)
+/* Commands up to 0.8.0 state only their version. */
+uint32_t request_backup_format(const struct request *request)
 {
+    struct bytes agent = request->head->command;
     static const uint8_t by_minor[] = {2, 2, 4, 4, 4, 5, 6, 6, 7};
     struct bytes version, minor;
     uint64_t number;
@@ -114,7 +116,7 @@ static bool open_backup(struct request *request)
         http->backup = request;
         http->stats->backup_running = true;
         loop_wake(http->server->loop);
-        uint32_t format = format_of_client(request->head->command);
+        uint32_t format = request_backup_format(request);
         if (format < BACKUP_FORMAT) err = start_converter(request, format);
         if (err != OK) request->outcome = outcome_err(err);
     } else if (err != ERR_BUSY) {
@@ -159,6 +161,15 @@ static void answer_binary(struct request *request)
     request->outcome.type = "application/octet-stream";
 }
 
+static bool may_read_cut(const struct request *request)
+{
+    struct backup_header header;
+    uint32_t format;
+    ASSERT(request->value.size >= BACKUP_HEADER_SIZE);
+    return backup_header_decode(request->value.at, &header, &format) == OK &&
+        format <= request_backup_format(request);
+}
+
 void request_make_cut(struct request *request)
 {
     struct node_backup **cut = &request->operation.cut;
@@ -169,8 +180,13 @@ void request_make_cut(struct request *request)
         request_defer(request);
         return;
     }
-    if (err == OK) {
+    if (err == OK && may_read_cut(request)) {
         answer_binary(request);
+    } else if (err == OK) {
+        request->value.size = 0;
+        request_fail(request, 409, "refused",
+            "the cluster's log has strings in pages or elements of 16 MiB or more, which this "
+            "command cannot read; upgrade it");
     } else {
         snprintf(request->message, sizeof request->message, "%s",
             *cut != NULL                 ? node_backup_reason(*cut)

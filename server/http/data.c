@@ -9,6 +9,7 @@
 #include "server/http/internal.h"
 #include "server/http/json_answer.h"
 #include "server/observe/verdict.h"
+#include "storage/archive/backup_format.h"
 
 /* Requests to keys, pages of keys, and the operator's changes: what may concern other nodes. */
 
@@ -381,7 +382,12 @@ void request_record_backup(struct request *request)
     bool valid = request_query(request, parameters, 2) == OK;
     bool retires = valid && parameter_is(&parameters[1], BACKUP_RETIRED);
     valid = valid && (retires || parameter_number(&parameters[1], 0, UINT32_MAX, &age_ms));
-    if (parameters[1].found) snprintf(request->code, sizeof request->code, "%u", (unsigned)age_ms);
+    bool reads_pages = node_level(request->http->server->node) >= LEVEL_LARGE &&
+        request_backup_format(request) > BACKUP_FORMAT_LAYOUTS;
+    if (parameters[1].found) {
+        snprintf(request->code, sizeof request->code, "%s%u", reads_pages ? BACKUP_READS_PAGES : "",
+            (unsigned)age_ms);
+    }
     if (retires) snprintf(request->code, sizeof request->code, BACKUP_RETIRED);
     if (!valid)
         request_fail(

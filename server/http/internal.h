@@ -472,6 +472,8 @@ void request_show_metrics(struct request *request);
 void request_show_activity(struct request *request);
 void request_show_live(struct request *request);
 void request_show_ready(struct request *request);
+/* Returns the newest backup format that the client reads. */
+uint32_t request_backup_format(const struct request *request);
 void request_run_backup(struct request *request);
 void request_make_cut(struct request *request);
 void request_read_log(struct request *request);

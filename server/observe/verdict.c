@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/keepalive.h"
+#include "cluster/node/level.h"
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
 #include "server/core/tls.h"
@@ -314,10 +315,15 @@ static struct verdict_watch *look(struct server *server)
     return watch;
 }
 
-static void note_stalled_backup(struct server *server, struct verdict *verdict)
+static void note_backup(struct server *server, struct verdict *verdict)
 {
     enum { STALLED_S = 15 };
     long long age_s = node_restorable_age_ms(server->node) / 1000;
+    if (node_has_older_backup(server->node) && node_level(server->node) >= LEVEL_LARGE) {
+        NOTE(verdict,
+            "the continuous backup runs an older version, so edits of large strings rewrite them "
+            "whole; upgrade its command");
+    }
     if (age_s < STALLED_S) return;
     NOTE(verdict,
         "warning: the continuous backup has stopped advancing, and lacks the last %lld s; check "
@@ -388,7 +394,7 @@ void verdict_take(struct server *server, struct verdict *verdict_out)
         note_long_command(server, watch, verdict_out);
         note_limit_hits(watch, verdict_out);
         ignored_add_notes(server, watch->surveyed, watch->count, verdict_out);
-        note_stalled_backup(server, verdict_out);
+        note_backup(server, verdict_out);
         note_follower(watch, verdict_out);
         note_pacing(watch, verdict_out);
         layout_add_notes(server, watch->surveyed, watch->count, verdict_out);

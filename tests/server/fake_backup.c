@@ -1,4 +1,5 @@
 #include "cluster/node/backup.h"
+#include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "tests/server/fake_node.h"
 
@@ -27,6 +28,12 @@ enum err node_backup_read(struct node_backup *backup, void *at, size_t capacity,
 {
     (void)backup, (void)at, (void)capacity, (void)size_out;
     return ERR_CLOSED;
+}
+
+bool node_has_older_backup(const struct node *node)
+{
+    (void)node;
+    return false;
 }
 
 int64_t node_restorable_age_ms(struct node *node)

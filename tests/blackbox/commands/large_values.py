@@ -4,8 +4,10 @@
 import base64
 import os
 import random
+import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered  # noqa: E402
@@ -231,6 +233,35 @@ def test_the_last_release_backs_up_a_string_in_pages():
     must_run("verify", f"{folder}/data", program=older)
     with Node(data=f"{folder}/data") as node, node.client() as client:
         check(client.must("GET", "k") == bytes(9000) + b"end" and metric(node, "collection_parts") == 0)
+
+
+def test_strings_stay_plain_for_an_older_continuous_backup():
+    old, new = {"User-Agent": "duramen/0.8.0"}, {"User-Agent": "duramen/0.8.0 backup-format/8"}
+    with Node() as node, node.client() as client:
+        check(node.http("POST", "/backup/verified?log_age_ms=0", headers=old)[0] == 200)
+        client.must("SETRANGE", "k", 9000, "x" * 2000)
+        check(node.http("GET", "/backup/cut", headers=old)[0] == 200 and b"upgrade its command" in node.http("GET", "/status")[2])
+        check(node.http("POST", "/backup/verified?log_age_ms=0", headers=new)[0] == 200)
+        client.must("APPEND", "k", "x")
+        status, _, body = node.http("GET", "/backup/cut", headers=old)
+        check(status == 409 and b"strings in pages" in body, status, body)
+        check(node.http("GET", "/backup/cut", headers=new)[0] == 200 and b"upgrade its command" not in node.http("GET", "/status")[2])
+
+
+@labels("long")
+def test_the_continuous_backup_of_the_last_release_goes_on():
+    folder, older = temp_folder(), released(V0_8)
+    with Node() as node, node.client() as client:
+        with subprocess.Popen([older, "backup", "--continuous", "--dir", f"{folder}/log", "--node", node.http_address]) as shipper:
+            try:
+                eventually(lambda: b"upgrade its command" in node.http("GET", "/status")[2], what="the first restorable point")
+                client.must_all([("SETBIT", "bits", 8 * MB, 1), ("APPEND", "bits", "end")])
+                wanted = client.must("GET", "bits")
+            finally:
+                shipper.terminate()
+    must_run("restore", "--in", f"{folder}/log", "--data", f"{folder}/data", program=older)
+    with Node(data=f"{folder}/data") as node, node.client() as client:
+        check(client.must("GET", "bits") == wanted)
 
 
 if __name__ == "__main__":
