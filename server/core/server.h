@@ -262,6 +262,7 @@ struct server {
     struct {
         bool is_paced; /* sessions_pace_input() */
         uint64_t receiver, until_ns; /* the id of the client that may send a large command then */
+        uint64_t turn_bytes; /* its input when its turn began */
     } input;
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */

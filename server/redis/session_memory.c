@@ -89,25 +89,31 @@ void sessions_pace_input(struct server *server)
     }
 }
 
-/* Large commands that all arrive together would use up the budget before any of them is complete. */
+/* Large commands that all arrive together would use up the budget before any of them is complete. A client that sends
+ * fast keeps its turn until its command is complete. */
 bool session_may_receive(struct session *session)
 {
-    enum { TURN_NS = 50000000 };
+    enum { TURN_NS = 50000000, FAST_BYTES = 512 << 10 };
     struct server *server = session->server;
+    size_t size = session->conn.queue.input.size;
     bool has_turn = server->input.receiver == session->client.id;
-    if (session->conn.queue.input.size <= clients_allowance(server)) {
+    if (size <= clients_allowance(server)) {
         if (has_turn) server->input.until_ns = 0;
         return true;
     }
     if (!session->client.known || (session->flags & SESSION_ENDED) != 0 ||
         clients_over_budget(server))
         return true;
-    if (server->now_ns < server->input.until_ns) return has_turn;
-    if (has_turn ||
-        (session->conn.queue.input.size > CLIENT_LITTLE && node_holds_writes(server->node, 0))) {
-        server->input.receiver = 0;
-        return false;
+    if (!has_turn || size < server->input.turn_bytes + FAST_BYTES) {
+        if (server->now_ns < server->input.until_ns) return has_turn;
+        if (has_turn ||
+            (size > CLIENT_LITTLE &&
+                (node_holds_writes(server->node, 0) || node_is_congested(server->node, 0)))) {
+            server->input.receiver = 0;
+            return false;
+        }
     }
+    server->input.turn_bytes = size;
     server->input.receiver = session->client.id;
     server->input.until_ns = server->now_ns + TURN_NS;
     return true;
