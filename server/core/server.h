@@ -169,6 +169,7 @@ struct report_cache {
     uint32_t unseen_switch; /* regroupings from this layout clock on are new events; 0: none are */
     /* server/observe/layout_advice.c */
     uint16_t measured_bucket, largest_bucket;
+    uint64_t measure_at_ns; /* of the next one */
     uint64_t largest_bytes;
     uint32_t advised_members;
     uint32_t logged_settings; /* server/observe/ignored.c */

@@ -13,12 +13,11 @@ static const char *gathered_name(const struct node *node, uint16_t bucket)
 }
 
 /* Measuring reads records, so the buckets that have keys take turns. */
-void layout_measure(struct server *server, struct node_load *load)
+static void measure_next(struct server *server)
 {
     struct node *node = server->node;
     struct report_cache *cache = &server->report;
     uint64_t bytes = 0;
-    if (node_alone(node)) return;
     for (uint16_t left = node_bucket_count(node); left > 0 && bytes == 0; left--) {
         uint16_t id = (uint16_t)((cache->measured_bucket + 1) % node_bucket_count(node));
         uint16_t range = node_bucket_range(node, id);
@@ -27,6 +26,19 @@ void layout_measure(struct server *server, struct node_load *load)
         if (id != cache->largest_bucket && bytes <= cache->largest_bytes) continue;
         cache->largest_bucket = id;
         cache->largest_bytes = bytes;
+    }
+}
+
+/* A measurement that meets a cold disk or many deleted keys is slow, and is then repeated less often. */
+void layout_measure(struct server *server, struct node_load *load)
+{
+    enum { PAUSE_FACTOR = 200 };
+    struct report_cache *cache = &server->report;
+    if (node_alone(server->node)) return;
+    uint64_t began_ns = server_clock_ns(server);
+    if (began_ns >= cache->measure_at_ns) {
+        measure_next(server);
+        cache->measure_at_ns = began_ns + PAUSE_FACTOR * (server_clock_ns(server) - began_ns);
     }
     load->gathered_bucket = cache->largest_bucket;
     load->gathered_bytes = cache->largest_bytes;
