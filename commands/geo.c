@@ -2,6 +2,7 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "base/progress.h"
 #include "commands/families.h"
 #include "commands/increment.h"
 #include "commands/zset.h"
@@ -84,6 +85,7 @@ static void run_geoadd(struct call *call)
     struct scored *members = work == NULL ? NULL : work_take(work, count * sizeof *members);
     if (members == NULL) return;
     for (size_t i = 0; i < count; i++, next += 3) {
+        progress_count(i);
         struct place place;
         if (!place_arguments(call, &call->argv[next], &place)) return;
         members[i] = (struct scored){call->argv[next + 2], place_score(place)};

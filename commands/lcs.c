@@ -1,3 +1,4 @@
+#include "base/progress.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
 #include "exec/call/refuse.h"
@@ -69,6 +70,7 @@ static void fill_rows(struct lcs *lcs, uint64_t *places)
     for (size_t j = 0; j < lcs->second.size; j++)
         places[lcs->second.at[j] * words + j / 64] |= UINT64_C(1) << j % 64;
     for (size_t i = 0; i < lcs->first.size; i++) {
+        progress_count(i);
         const uint64_t *equal = places + lcs->first.at[i] * words;
         uint64_t *row = lcs->rows + i * words;
         bool carry = false;
@@ -90,7 +92,8 @@ static bool compute(struct call *call, struct work *work, struct lcs *lcs)
     uint64_t size = ((uint64_t)lcs->first.size + BYTE_VALUES) * lcs->words * sizeof *lcs->rows;
     if (size > VALUE_SIZE_MAX && size > call->host->work_memory / 3) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
-            "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
+            "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len; raise "
+            "client-memory");
         return false;
     }
     lcs->rows = work_take(work, size);

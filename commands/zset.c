@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "base/progress.h"
 #include "commands/families.h"
 
 /* Sorted sets, member by member. Ranges are in zset_range.c; unions, intersections and differences in zset_combine.c.
@@ -140,6 +141,7 @@ static void run_zadd(struct call *call)
     struct scored *members = work == NULL ? NULL : work_take(work, count * sizeof *members);
     if (members == NULL) return;
     for (size_t i = 0; i < count; i++, next += 2) {
+        progress_count(i);
         if (!score_argument(call, call->argv[next], &members[i].score)) return;
         members[i].member = call->argv[next + 1];
     }

@@ -305,9 +305,11 @@ static enum resp_result parse_multibulk_header(struct resp_parser *parser,
     if (line == LINE_MORE) return fail(error_out, "ERR Protocol error: too big mbulk count string");
     if (line == LINE_BAD_CRLF) return fail(error_out, BAD_CRLF);
     if (line == LINE_BAD) return fail(error_out, "ERR Protocol error: invalid multibulk length");
-    enum { SKIPPED_MAX = 16 * RESP_ARGUMENTS_MAX }; /* more is no command that somebody means */
-    if (count > RESP_ARGUMENTS_MAX && count <= SKIPPED_MAX && !limits->unauthenticated) {
-        begin_refusal(parser, "ERR command exceeds maximum allowed number of arguments (1048576)");
+    if (count > limits->arguments_max && count <= RESP_ARGUMENTS_MAX && !limits->unauthenticated) {
+        snprintf(parser->error, sizeof parser->error,
+            "ERR command exceeds maximum allowed number of arguments (%u); raise client-memory",
+            limits->arguments_max);
+        begin_refusal(parser, parser->error);
     } else if (count > limits->arguments_max) {
         *error_out = limits->unauthenticated && count <= RESP_ARGUMENTS_MAX
             ? "ERR Protocol error: unauthenticated multibulk length"

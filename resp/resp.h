@@ -10,11 +10,10 @@
 
 /* Above this an announced argument is a protocol error; between a connection's bulk_max and this the
  * command is refused, its bytes are skipped as they come, and the connection lives on. */
-enum { RESP_ANNOUNCED_MAX = 512 << 20, RESP_ARGUMENTS_MAX = 1 << 20, RESP_INLINE_MAX = 64 << 10 };
+enum { RESP_ANNOUNCED_MAX = 512 << 20, RESP_ARGUMENTS_MAX = 16 << 20, RESP_INLINE_MAX = 64 << 10 };
 
 struct resp_limits {
-    uint32_t
-        arguments_max; /* of one command, default RESP_ARGUMENTS_MAX; 10 before authentication */
+    uint32_t arguments_max; /* of one command, up to RESP_ARGUMENTS_MAX; 10 before authentication */
     uint32_t bulk_max; /* of one argument, default VALUE_SIZE_MAX; 16 KiB before authentication */
     uint32_t inline_max; /* RESP_INLINE_MAX */
     uint64_t command_max; /* all arguments together */

@@ -388,10 +388,7 @@ static int open_node(struct server *server, struct folder *folder)
 
 static void set_limits(struct server *server)
 {
-    server->limits[1] = (struct resp_limits){
-        .arguments_max = RESP_ARGUMENTS_MAX,
-        .inline_max = RESP_INLINE_MAX,
-    };
+    server->limits[1] = (struct resp_limits){.inline_max = RESP_INLINE_MAX};
     server->limits[0] = (struct resp_limits){.arguments_max = 10,
         .bulk_max = 16 << 10,
         .inline_max = 16 << 10,

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/prng.h"
+#include "base/progress.h"
 #include "storage/engine_internal.h"
 
 /* Reading the layers as one: lookups, walks, numbers of keys, and which keys have expired. The newest layer that knows
@@ -269,7 +270,7 @@ enum err engine_cursor_next(
 {
     if (!cursor->have[0] && !cursor->have[1] && !cursor->cleared && cursor->advance[STORE])
         return next_of_store(cursor, key_out, value_out);
-    for (;;) {
+    for (size_t skipped = 0;; progress_count(skipped++)) {
         enum err err = OK;
         for (int layer = 0; layer < LAYERS; layer++) {
             if (cursor->advance[layer]) advance_layer(cursor, layer, &err);
@@ -305,7 +306,7 @@ enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, b
     struct engine_cursor *cursor;
     TRY(engine_cursor_open(engine, range, from, after, &cursor));
     enum err damage = OK, err;
-    for (;;) {
+    for (size_t count = 0;; progress_count(count++)) {
         struct bytes key;
         struct value value;
         err = engine_cursor_next(cursor, &key, &value);

@@ -164,10 +164,9 @@ static enum err parse(
 /* Pages and the next command need room beside the arguments. A cluster with little memory takes one WAL record. */
 static bool is_unit_full(const struct replay *replay)
 {
-    enum { SPARE_BYTES = 8 << 20, BYTES_PER_WORD = 128, WORDS_MAX = RESP_ARGUMENTS_MAX / 16 * 15 };
+    enum { SPARE_BYTES = 8 << 20, BYTES_PER_WORD = 128 };
     uint64_t most = (uint64_t)load_value_max(replay->loader) / 4 * 3 - SPARE_BYTES;
-    return replay->unit.bytes.size >= most || replay->unit.words >= most / BYTES_PER_WORD ||
-        replay->unit.words >= WORDS_MAX;
+    return replay->unit.bytes.size >= most || replay->unit.words >= most / BYTES_PER_WORD;
 }
 
 enum err replay_next(struct replay *replay)

@@ -293,7 +293,10 @@ static void transport_expect(void *ctx, uint16_t node, enum net_lane kind, size_
 {
     const struct peer *peer = ((struct transport *)ctx)->peers[node];
     struct lane *lane = peer == NULL ? NULL : peer->lanes[kind];
-    if (lane != NULL && lane->welcomed) lane->excess = buffer_view(&lane->queue).size + size;
+    if (lane == NULL || !lane->welcomed) return;
+    lane->excess = buffer_view(&lane->queue).size + size;
+    /* with the heads of its frames; a queue that grows step by step may be copied in one long pause */
+    (void)buffer_reserve(&lane->queue, size + size / 64);
 }
 
 static size_t transport_queued(void *ctx, uint16_t node, enum net_lane kind)

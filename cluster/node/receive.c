@@ -73,6 +73,8 @@ static bool take_part(
         return true;
     }
     bool fits = in.rest.size <= total - offset;
+    /* a buffer that grows step by step may be copied in one long pause */
+    if (offset >= TRANSFER_MIN) (void)buffer_reserve(&assembly->body, total - offset);
     if (!fits || buffer_append(&assembly->body, in.rest.at, in.rest.size) != OK) {
         drop_parts(node, assembly, id, fits ? NODE_DROP_NO_MEMORY : NODE_DROP_MALFORMED);
         assembly->id = 0;

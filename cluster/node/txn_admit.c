@@ -93,12 +93,20 @@ static bool begin_entry(struct node *node, size_t size)
     return true;
 }
 
+/* In a small container the transaction gets a quarter of the memory, unless its limit in bytes needs more. */
+static size_t memory_limit(const struct node *node)
+{
+    size_t bytes = node_txn_limit(node), share = node->config.machine_memory / 4;
+    size_t most = MEMORY_FACTOR * bytes > MEMORY_LEAST ? MEMORY_FACTOR * bytes : MEMORY_LEAST;
+    if (share == 0 || share > most) return most;
+    return share > 2 * bytes ? share : 2 * bytes;
+}
+
 static bool is_within_limits(const struct node *node, size_t size)
 {
     const struct node_txn *txn = &node->txn;
     size_t memory = txn->bytes + txn->superseded_bytes + txn->effects.count * EFFECT_MEMORY;
-    if (memory > MEMORY_LEAST && memory > MEMORY_FACTOR * node_txn_limit(node)) return false;
-    return txn->bytes + size <= node_txn_limit(node);
+    return memory <= memory_limit(node) && txn->bytes + size <= node_txn_limit(node);
 }
 
 bool txn_make_room(struct node *node, size_t size, bool is_receipt)

@@ -1,6 +1,7 @@
 #include "exec/call/call.h"
 
 #include "base/check.h"
+#include "base/progress.h"
 #include "cluster/node/level.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
@@ -100,6 +101,7 @@ void count_lookup(struct call *call, struct bytes key, enum err found)
 enum err call_look(struct call *call, struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= KEY_SIZE_MAX);
+    progress_count(call->host->items++);
     if (call_mode(call)->get != NULL) return call_mode(call)->get(call, key, value_out);
     return node_get_in(
         call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);

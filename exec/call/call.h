@@ -189,6 +189,8 @@ static inline bool subcommand_has_at_most(struct call *call, uint32_t most)
 void reply_help(struct call *call);
 /* The answer since `mark` is too long. A command that may find much stops then. */
 bool call_too_long(const struct call *call, size_t mark);
+/* The same for a reply of this size that another node has made. */
+bool client_reply_is_too_long(const struct op_client *client, size_t size);
 /* Puts the error in the place of what was answered since `mark`. */
 void call_refuse_long(struct call *call, size_t mark);
 

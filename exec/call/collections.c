@@ -37,7 +37,7 @@ static struct work_limits limits_of(struct call *call, bool may_build)
 {
     size_t memory = call->host->work_memory;
     return (struct work_limits){.steps = may_build ? WORK_STEPS_MAX : CALL_STEPS_MAX,
-        .bytes = may_build || memory < WORK_BYTES_MAX ? WORK_BYTES_MAX : memory,
+        .bytes = memory == 0 || (may_build && memory > WORK_BYTES_MAX) ? WORK_BYTES_MAX : memory,
         .string_size =
             node_level(call->node) >= LEVEL_LARGE ? STRING_SIZE_MAX : COLLECTION_STRING_SHORT,
         .goes_on = on_work,

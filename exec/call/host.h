@@ -49,10 +49,11 @@ struct op_host {
     uint64_t (*processor_ns)(void); /* that its thread has used; NULL: as much as has passed */
     int64_t script_timeout_ms; /* limits of one script */
     size_t script_memory;
-    size_t work_memory; /* of one command on collections, if that is above WORK_BYTES_MAX */
+    size_t work_memory; /* of one command on collections; 0: WORK_BYTES_MAX */
     uint32_t
         plain_string_max; /* bytes above which an edit puts a string in pages; 0: the default */
     struct busy busy;
+    size_t items; /* for progress_count(): keys that were read, and elements of replies */
     uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
     uint32_t slice_steps; /* of background work on a collection in one turn; 0: the default */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/progress.h"
 #include "exec/call/refuse.h"
 
 /* The arguments and replies that families of commands share. */
@@ -147,11 +148,18 @@ void reply_help(struct call *call)
     }
 }
 
+bool client_reply_is_too_long(const struct op_client *client, size_t size)
+{
+    enum { ALWAYS_FITS = 1 << 10 };
+    /* a versioned answer has one value, and its door looks for room */
+    return size > ALWAYS_FITS && !client_is_versioned(client) &&
+        size > client->host->answer_max(client->host->ctx);
+}
+
 bool call_too_long(const struct call *call, size_t mark)
 {
-    /* a versioned answer has one value, and its door looks for room */
-    if (client_is_versioned(call->client)) return false;
-    return answer_size(&call->answer) - mark > call->host->answer_max(call->host->ctx);
+    progress_count(call->host->items++);
+    return client_reply_is_too_long(call->client, answer_size(&call->answer) - mark);
 }
 
 void call_refuse_long(struct call *call, size_t mark)

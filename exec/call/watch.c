@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/progress.h"
 #include "cluster/node/past.h"
 #include "exec/call/module.h"
 #include "exec/call/slices.h"
@@ -300,6 +301,7 @@ bool watched_changed(const struct op_client *client)
     struct node *node = client->host->node;
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
         const struct watch *watch = CONTAINER_OF(key, struct watch, base);
+        progress_count(client->host->items++);
         if (watch_version(node, key->bucket, buffer_view(&key->key)) != key->version ||
             watch->touched || is_unobserved(node, watch))
             return true;

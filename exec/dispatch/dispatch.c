@@ -165,10 +165,15 @@ static bool takes_large_arguments(const struct call *call)
         mode_has(mode_of(call->node, call->bucket), MODE_PAGES);
 }
 
-/* For a command of more than VALUE_SIZE_MAX bytes. */
+/* For a command of more than VALUE_SIZE_MAX bytes, or FORWARD_ARGUMENTS_SHORT arguments. */
 static struct plan check_size(const struct call *call, const struct origin *origin)
 {
     if (origin_is_client(origin) && !node_knows_level(call->node)) return plan_await_level(call);
+    if (call->argc > FORWARD_ARGUMENTS_SHORT && node_level(call->node) < LEVEL_LARGE) {
+        return plan_refusef(call, ANSWER_TOO_LARGE,
+            "a command can have %d arguments until all members are upgraded",
+            (int)FORWARD_ARGUMENTS_SHORT);
+    }
     bool is_large = takes_large_arguments(call);
     size_t most = is_large ? transaction_bytes_max(call->node) : COMMAND_BYTES_SHORT;
     for (uint32_t i = 0; i < call->argc && !is_large; i++) {
@@ -340,7 +345,9 @@ static struct plan check_room(
     bool of_queue = of_client && command_has(call->command, COMMAND_EXEC);
     size_t size = origin->bytes + (of_queue ? call->client->multi.bytes : call->size);
     enum err err = command_admit(call->node, writer, size);
-    if (err == OK && of_client && node_is_congested(call->node, call->range)) err = ERR_AGAIN;
+    if (err == OK && (of_client || origin->kind == FROM_PEER) &&
+        node_is_congested(call->node, call->range))
+        err = ERR_AGAIN;
     if (err == OK) return plan_of(PLAN_PASS);
     if (err == ERR_AGAIN) {
         call->host->throttled += of_client;
@@ -413,7 +420,8 @@ struct plan dispatch(struct call *call, struct origin *origin)
     if (of_client) PLAN_TRY(check_subscriber(call));
     if (origin->kind == FROM_SCRIPT) PLAN_TRY(check_script(call, origin));
     PLAN_TRY(check_key_size(call, origin));
-    if (call->size > VALUE_SIZE_MAX) PLAN_TRY(check_size(call, origin));
+    if (call->size > VALUE_SIZE_MAX || call->argc > FORWARD_ARGUMENTS_SHORT)
+        PLAN_TRY(check_size(call, origin));
     if (of_client) PLAN_TRY(receive(call, origin));
 
     struct needs needs = needs_of(call, origin);

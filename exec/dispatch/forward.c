@@ -360,8 +360,12 @@ static void on_done(void *ctx, struct rpc_reply *result)
     bool known = forwarded->kind == FORWARD_NEW_KEY && replied && reply.size == 0;
     if (known && send_to_vertex(forwarded)) return;
     if (forwarded->kind == FORWARD_WATCH && replied && watch_goes_on(forwarded, reply)) return;
-    struct answer answer = waiter_call(&forwarded->waiter).answer;
-    if (replied) {
+    struct call call = waiter_call(&forwarded->waiter);
+    struct answer answer = call.answer;
+    if (replied && !forwarded->writes && client_reply_is_too_long(call.client, reply.size)) {
+        forget(forwarded, ANSWER_TOO_LARGE);
+        call_refuse_long(&call, answer_size(&answer));
+    } else if (replied) {
         on_reply(forwarded, &answer, reply);
     } else {
         const struct answer_failure *failure = rpc_failure(result);

@@ -530,9 +530,24 @@ static void go_on(struct pipeline *pipeline)
     client_unblock(client);
 }
 
+static struct answers *too_long_answers(struct pipeline *pipeline)
+{
+    struct buffer error = {0};
+    struct call call = client_call(pipeline->waiter.client, NULL, 0, NULL);
+    call.answer.out = &error;
+    call_refuse_long(&call, 0);
+    struct answers *answers = answers_new(pipeline, buffer_view(&error));
+    buffer_deinit(&error);
+    return answers;
+}
+
+/* The leader does not know how much memory this node's clients have left. */
 static void take_reply(struct lane *lane, struct bytes reply)
 {
-    struct answers *answers = answers_new(lane->pipeline, reply);
+    bool is_too_long = !lane->batch && lane->rpc.request.read_only &&
+        client_reply_is_too_long(lane->pipeline->waiter.client, reply.size);
+    struct answers *answers =
+        is_too_long ? too_long_answers(lane->pipeline) : answers_new(lane->pipeline, reply);
     if (answers == NULL) {
         give_up(lane->pipeline->waiter.client);
     } else if (lane->batch) {
@@ -772,12 +787,7 @@ static void send_lane(struct lane *lane)
     if (answered > 0 && lane->alone && !writes &&
         pipeline->reply_bytes > host->answer_max(host->ctx)) {
         /* the other parts of the same command have brought too much already */
-        struct buffer error = {0};
-        struct call call = client_call(client, NULL, 0, NULL);
-        call.answer.out = &error;
-        call_refuse_long(&call, 0);
-        refuse(lane, answers_new(pipeline, buffer_view(&error)));
-        buffer_deinit(&error);
+        refuse(lane, too_long_answers(pipeline));
     } else {
         struct rpc_options options = {.range = lane->range,
             .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,

@@ -50,7 +50,8 @@
  *
  * A result that is not FORWARD_DONE is followed by a text, the error as RESP has it without the '-'. */
 
-enum { FORWARD_VERSION = 1, FORWARD_ARGUMENTS_MAX = 1 << 20 };
+enum { FORWARD_VERSION = 1, FORWARD_ARGUMENTS_MAX = 16 << 20 };
+enum { FORWARD_ARGUMENTS_SHORT = 1 << 20 }; /* that a node takes before LEVEL_LARGE */
 
 /* Keys without a leader are still to be deleted; BEGUN: by the node that says so, and by no other. */
 enum forward_clear { FORWARD_CLEAR_GOES_ON = 1, FORWARD_CLEAR_BEGUN };

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/progress.h"
 #include "exec/call/waiter.h"
 
 /* A selector must allow the command, its bucket, and each key or channel that the specs of its row select. */
@@ -69,6 +70,7 @@ static bool has_keys(const struct permission_check *check)
     if (!command_keys(attempt->command, attempt->argc, attempt->argv, &keys))
         return !attempt->everywhere || has_all_keys(check, keys.runs[0].access);
     for (uint32_t i = 0; i < keys.count; i++) {
+        progress_count(i);
         if (!has_key(check, key_list_position(&keys, i), key_list_access(&keys, i))) return false;
     }
     return true;

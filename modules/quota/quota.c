@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/progress.h"
 #include "cluster/node/level.h"
 #include "cluster/node/usage.h"
 #include "exec/call/mode.h"
@@ -50,6 +51,7 @@ static void touch_keys(struct call *call, struct evictor *evictor, const struct 
         !command_keys(command, call->argc, call->argv, &keys))
         return;
     for (uint32_t i = 0; i < keys.count; i++) {
+        progress_count(i);
         struct bytes key = key_list_at(&keys, i);
         if (key.size <= KEY_SIZE_MAX) evictor_touch(evictor, key, writes);
     }

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/progress.h"
 #include "exec/call/mode.h"
 #include "exec/dispatch/scatter.h"
 #include "modules/acl/sight.h"
@@ -503,6 +504,7 @@ static void track_keys(
         command_takes_names(command, argc, argv) || !command_keys(command, argc, argv, &keys))
         return;
     for (uint32_t i = 0; i < keys.count; i++) {
+        progress_count(i);
         struct bytes key = key_list_at(&keys, i);
         if (key.size > KEY_SIZE_MAX) continue;
         if (!client_may_know_key(client, NULL, key)) continue; /* it will be refused */

@@ -1,3 +1,4 @@
+#include "base/progress.h"
 #include "types/rdb/rdb.h"
 
 #define POLYNOMIAL UINT64_C(0x95ac9329ac4bc9b5)
@@ -21,6 +22,7 @@ __attribute__((constructor)) static void make_tables(void)
 uint64_t rdb_crc64_continue(uint64_t crc, struct bytes bytes)
 {
     for (; bytes.size >= SLICES; bytes = bytes_skip(bytes, SLICES)) {
+        if (bytes.size % PROGRESS_BYTES < SLICES) progress_report();
         uint64_t word = crc ^ load_u64(bytes.at);
         crc = 0;
 #pragma GCC unroll 8

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "base/progress.h"
 #include "types/rdb/rdb_internal.h"
 
 enum {
@@ -64,7 +65,7 @@ bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size)
 {
     struct reader reader = {.rest = compressed};
     size_t done = 0;
-    while (reader.rest.size > 0) {
+    for (size_t runs = 0; reader.rest.size > 0; progress_count(runs++)) {
         size_t first = reader_unsigned(&reader, 1);
         if (first < LZF_LITERALS) {
             struct bytes literals = reader_bytes(&reader, first + 1);

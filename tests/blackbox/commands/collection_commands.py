@@ -121,10 +121,12 @@ def test_a_hash_is_gone_with_its_last_field():
 
 @labels("quick")
 def test_too_many_fields_are_an_error_that_names_the_limit():
-    with Node() as node, node.client() as client:
+    with Node(args=["--client-memory", "64MiB"]) as node, node.client() as client:
         reply = client.cmd("HSET", "h", *[b"f"] * 2**20)
-        check(isinstance(reply, RespError) and "1048576" in str(reply), reply)
+        check(isinstance(reply, RespError) and "(1048576); raise client-memory" in str(reply), reply)
         check(client.cmd("EXISTS", "h") == 0, "the connection goes on")
+        client.must("CONFIG", "SET", "client-memory", "256MiB")
+        check(client.must("HSET", "h", *[b"f"] * 2**20) == 1)
 
 
 @labels("quick")

@@ -118,6 +118,24 @@ def test_values_of_100_mb_go_through_a_follower():
     large_values_through_a_follower(100 * MB)
 
 
+def test_reads_of_a_million_keys_cause_no_election():
+    keys = [b"%d" % random.getrandbits(40) for _ in range(100_000)]
+    with Cluster(args=["--follow-clients", "no"]) as cluster:
+        leader = cluster.leader_of("k")
+        with next(node for node in cluster if node is not leader).client(120) as client:
+            client.must("MSET", *(word for key in keys for word in (key, 1)))
+            term = leader.status()["ranges"][0]["term"]
+            check(client.must("EXISTS", *keys * 25) == 25 * len(keys))
+            check(leader.status()["ranges"][0]["term"] == term, "there was an election")
+
+
+@labels("long", "serial")
+def test_large_values_that_arrive_together_take_turns():
+    value = bytes(20 * MB)
+    with Node(args=["--client-memory", "96MiB"]) as node, ThreadPoolExecutor(8) as pool:
+        check(list(pool.map(lambda key: node.client(60).cmd("SET", key, value), range(8))) == ["OK"] * 8)
+
+
 def leader_dies_within(megabytes, shares):
     """Kills the leader when a follower has logged each of these shares of a transaction."""
     expect_outage()

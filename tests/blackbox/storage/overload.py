@@ -53,6 +53,36 @@ def test_default_settings_fit_a_small_container() -> None:
             check(peak < 256, name, f"{peak} MiB")
 
 
+def test_the_largest_commands_fit_a_small_container() -> None:
+    """Each may be refused, but none may take the node over its limit."""
+    commands = [("SET", "k", os.urandom(31 << 20)), ("EVAL", "for i = 1, 3000000 do redis.call('SET', i, '') end", 0),
+                ("SORT", "list", "BY", "nosort", "GET", "s*"), ("SADD", "set", *range(1000000))]
+    with Node(wrapper=container(256)) as node:
+        node.client().must_all([("SETRANGE", "small", 3999999, "x"), ("RPUSH", "list", *["mall"] * 100)])
+        for command in commands:
+            peak = peak_mib(node, 1, lambda _, client: client.cmd(*command))
+            check(peak < 256, command[0], f"{peak} MiB")
+
+
+def test_forwarded_commands_fit_small_containers() -> None:
+    def read_late(_: int, client: Client) -> None:
+        client.send("GET", "sparse")
+        time.sleep(4)
+        client.read()
+
+    with Cluster(0, args=["--follow-clients", "no"], settle=False) as cluster:
+        for _ in range(3):
+            cluster.add(wrapper=container(256))
+        cluster.settle()
+        leader = cluster.leader_of("sparse")
+        node = next(node for node in cluster if node is not leader)
+        node.client().must("SETRANGE", "sparse", 29999999, "x")
+        peak = peak_mib(node, 12, read_late)
+        check(peak < 256, "replies", f"{peak} MiB")
+        peak = peak_mib(leader, 8, lambda number, _: node.client(60).must("BITOP", "NOT", number, "sparse"))
+        check(peak < 256, "writes", f"{peak} MiB")
+
+
 @labels("disk")
 def test_a_slow_checkpoint_slows_writers_and_says_so() -> None:
     with Cluster(3, args=("--memory", "16MiB")) as cluster:
