@@ -19,7 +19,7 @@
  * tables, where they match nothing, for the client's next list has another number. Each new watch frees one of them
  * too, so they never take more memory than clients were allowed before. */
 
-enum { REMOTE_WATCHES = 4096 };
+enum { REMOTE_WATCHES = 32768, REMOTE_KEY_BYTES = 16 << 20 };
 
 struct watch {
     struct watched_key base; /* the client links these */
@@ -39,7 +39,9 @@ struct watches {
     struct watch *abandoned;
     /* For clients of other nodes, by token. The oldest make room for new ones, and are WATCH_LOST then. */
     struct watch *remote;
-    uint64_t remote_next;
+    uint64_t remote_next; /* the last token */
+    uint64_t remote_dropped; /* the last token that has made room */
+    size_t remote_bytes; /* of their keys */
 };
 
 static struct watches *watches_of(struct op_host *host)
@@ -317,6 +319,16 @@ void watched_restore(struct op_client *client)
 
 /* ---- for clients of other nodes ---- */
 
+static void drop_oldest_remote(struct watches *watches)
+{
+    struct watch *watch = &watches->remote[++watches->remote_dropped % REMOTE_WATCHES];
+    ASSERT(watches->remote_dropped < watches->remote_next);
+    watches->remote_bytes -= watch->base.key.size;
+    watch_leave(watches, watch);
+    buffer_deinit(&watch->base.key);
+    *watch = (struct watch){0};
+}
+
 uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key)
 {
     struct watches *watches = watches_of(host);
@@ -325,16 +337,17 @@ uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key)
         watches->remote = calloc(REMOTE_WATCHES, sizeof *watches->remote);
         if (watches->remote == NULL) return 0;
         /* tokens are of this life of the process only */
-        watches->remote_next = op_random(host, UINT64_MAX >> 1);
+        watches->remote_next = watches->remote_dropped = op_random(host, UINT64_MAX >> 1);
     }
     uint64_t token = ++watches->remote_next;
+    while (token - watches->remote_dropped > REMOTE_WATCHES ||
+        watches->remote_bytes + key.size > REMOTE_KEY_BYTES)
+        drop_oldest_remote(watches);
     struct watch *watch = &watches->remote[token % REMOTE_WATCHES];
-    watch_leave(watches, watch);
-    buffer_deinit(&watch->base.key);
-    *watch = (struct watch){.base.bucket = bucket};
-    if (buffer_append(&watch->base.key, key.at, key.size) != OK || !watch_enter(host, watch)) {
-        return 0;
-    }
+    watch->base.bucket = bucket;
+    if (buffer_append(&watch->base.key, key.at, key.size) != OK) return 0;
+    watches->remote_bytes += key.size;
+    if (!watch_enter(host, watch)) return 0;
     watch->base.token = token;
     return token;
 }

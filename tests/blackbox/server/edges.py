@@ -156,8 +156,8 @@ def test_through_another_node():
                 client.must("WATCH", *(f"{{t}}absent{i}" for i in range(absent)))
                 return client.pipeline([("MULTI",), ("SET", "{t}", "v"), ("EXEC",)])[-1]
 
-        eventually(lambda: transaction(4096) == ["OK"], what="as many absent keys as can be watched")
-        eventually(lambda: transaction(4097) is None, what="one more counts as a change")
+        eventually(lambda: transaction(32768) == ["OK"], what="as many absent keys as can be watched")
+        eventually(lambda: transaction(32769) is None, what="one more counts as a change")
         with elsewhere() as client:
             check(client.pipeline([("INCR", "{t}n")] * 5000) == list(range(1, 5001)), "more than are in flight at once")
             replies = client.pipeline([("MULTI",), *[("SET", "{t}large", "x" * 14 * MIB)] * 3, ("EXEC",)])
