@@ -359,5 +359,6 @@ enum err compression_unpack(const struct compression *compression,
             decompressor->context, plain, size, frame, frame_size, dictionary->digested) != size)
         return ERR_CORRUPT;
     value->bytes = bytes_of(plain, size);
+    value->was_compressed = true;
     return OK;
 }

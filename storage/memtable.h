@@ -26,6 +26,7 @@ struct value {
     uint8_t flags; /* data type */
     bool
         is_compressed; /* never in the result of a read of the engine or the store: storage/compression.h */
+    bool was_compressed; /* the read has decompressed it */
 };
 
 struct memtable_entry {

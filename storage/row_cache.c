@@ -147,7 +147,8 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
 {
     size_t size = round_up(offsetof(struct row, key) + key.size + value->bytes.size, UNIT);
     uint64_t end = chunks_end(cache);
-    if (size > ROW_CACHE_ROW_MAX || size > chunk_size(cache)) return;
+    size_t most = value->was_compressed ? UINT16_MAX : ROW_CACHE_ROW_MAX;
+    if (size > most || size > chunk_size(cache)) return;
     if (cache->head + size > end && !add_chunk(cache, end)) return;
     if (!key_index_reserve(&cache->index, hash, (uint32_t)(cache->tail / UNIT))) return;
     /* the row lies within the last chunk, and its position fits into a slot */

@@ -11,7 +11,8 @@
  * The owner keeps it from getting stale: it adds a row only if no memtable knows the key, and drops the row when it
  * applies an effect on the key. Every `hash` is key_index_hash() of range and key, with one seed. */
 
-/* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. */
+/* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. That does
+ * not hold for a compressed value, which is cached up to 64 KiB. */
 enum { ROW_CACHE_ROW_MAX = 8 << 10 };
 
 struct row_cache {

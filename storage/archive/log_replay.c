@@ -173,7 +173,10 @@ static enum err add_effect(struct log_replay *replay, const struct effect *effec
         text_take_prefix(&name, META_DROPPED_PREFIX) &&
         bytes_decimal(name, NODE_BUCKETS_MAX - 1, &id))
         replay->dropped[id] = true;
-    struct value value = {effect->value, effect->expires_ms, index, effect->flags, false};
+    struct value value = {.bytes = effect->value,
+        .expires_ms = effect->expires_ms,
+        .version = index,
+        .flags = effect->flags};
     if (effect->kind == EFFECT_DELETE) value.flags = FLAGS_DELETED;
     return memtable_put(replay->memtable, effect->range,
         effect_stored_key(at, effect->bucket, effect->key), &value);

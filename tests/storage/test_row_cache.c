@@ -144,6 +144,22 @@ Test(row_cache, reads_follow_writes_deletions_clears_and_checkpoints)
     harness_destroy(&store);
 }
 
+Test(row_cache, a_large_value_is_cached_only_if_that_saves_its_decompression)
+{
+    static const uint8_t large[2 * ROW_CACHE_ROW_MAX] = {4};
+    struct value value = {.bytes = bytes_of(large, sizeof large)}, found;
+    struct bytes key = bytes_of_text("key");
+    struct row_cache cache;
+    row_cache_init(&cache, 64 << 20);
+    row_cache_fit(&cache, 64 << 20);
+    row_cache_put(&cache, 1, 1, key, &value);
+    cr_expect_not(row_cache_get(&cache, 1, 1, key, &found));
+    value.was_compressed = true;
+    row_cache_put(&cache, 1, 1, key, &value);
+    cr_expect(row_cache_get(&cache, 1, 1, key, &found) && bytes_equal(found.bytes, value.bytes));
+    row_cache_clear(&cache);
+}
+
 Test(row_cache, a_start_fills_it_and_the_replay_drops_what_has_changed)
 {
     static const uint64_t large[ROW_CACHE_ROW_MAX] = {4};
