@@ -311,16 +311,36 @@ static void fetch_below(const struct lmdb_pages *pages, const uint8_t *page)
     (void)lmdb_pages_fetch(pages, numbers, count);
 }
 
+/* Where the previous key has left a branch. */
+struct branch_exit {
+    const uint8_t *page;
+    unsigned index;
+};
+
+/* As child_for(). Keys come in order, so most take the child of the previous key, or the next one. */
+static unsigned child_after(const uint8_t *page, struct bytes key, struct branch_exit *last)
+{
+    unsigned index = last->index, end = index + 2;
+    while (page == last->page && index < end && index + 1 < node_count(page) &&
+        bytes_compare(node_key(node_at(page, index + 1)), key) <= 0)
+        index++;
+    if (page != last->page || index == end) index = child_for(page, key);
+    *last = (struct branch_exit){page, index};
+    return index;
+}
+
 /* Moves a key from the page *place to the one below. Lists the pages that its write needs there; returns how many. */
 static size_t descend(const struct lmdb_pages *pages, const struct kv_ahead *key, uint64_t *place,
-    uint64_t numbers_out[WANTED_PER_KEY])
+    struct branch_exit *last, uint64_t numbers_out[WANTED_PER_KEY])
 {
     const uint8_t *page = page_at(pages, *place);
     if (page == NULL) return 0;
-    unsigned index = child_for(page, key->key);
-    const uint8_t *node = node_at(page, index);
-    if (load_u16(page + PAGE_KIND) != KIND_BRANCH)
+    if (load_u16(page + PAGE_KIND) != KIND_BRANCH) {
+        const uint8_t *node = node_at(page, child_for(page, key->key));
         return bytes_equal(node_key(node), key->key) ? list_value_pages(node, numbers_out) : 0;
+    }
+    unsigned index = child_after(page, key->key, last);
+    const uint8_t *node = node_at(page, index);
     size_t count = 0;
     if (key->removes && index > 0) numbers_out[count++] = node_child(node_at(page, index - 1));
     numbers_out[count++] = *place = node_child(node);
@@ -336,16 +356,21 @@ void lmdb_tree_fetch(const struct lmdb_pages *pages, const struct lmdb_tree *tre
     ASSERT(count <= KV_AHEAD_MAX);
     for (size_t i = 0; i < count; i++)
         places[i] = tree->root;
-    for (int level = 1;
-        level < tree->depth + (tree->has_overflow || waits) && level < LMDB_DEPTH_MAX; level++) {
+    int end = tree->depth + (tree->has_overflow && !waits);
+    for (int level = 1; level < end && level < LMDB_DEPTH_MAX; level++) {
+        struct branch_exit last = {0};
         size_t size = 0;
         for (size_t i = 0; i < count; i++) {
-            size_t added = descend(pages, &keys[i], &places[i], wanted + size);
+            size_t added = descend(pages, &keys[i], &places[i], &last, wanted + size);
             bool repeats = size >= added &&
                 memcmp(wanted + size - added, wanted + size, added * sizeof *wanted) == 0;
             if (!repeats) size += added;
         }
         if (!waits) (void)lmdb_pages_fetch(pages, wanted, size);
+    }
+    for (size_t i = 0; waits && i < count; i++) {
+        if (places[i] < pages->size / PAGE)
+            (void)*(const volatile uint8_t *)(pages->map + places[i] * PAGE);
     }
 }
 

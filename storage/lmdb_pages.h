@@ -56,7 +56,7 @@ bool lmdb_is_in_memory(const void *at);
 void lmdb_fetch_extent(int file, struct kv_extent extent);
 /* The same for pages, whose numbers it sorts. False: a sample of them is in memory, and nothing was done. */
 bool lmdb_pages_fetch(const struct lmdb_pages *pages, uint64_t *numbers, size_t count);
-/* kv_ops.read_ahead(), one level of the tree after the other. Pages are not checked. */
+/* kv_ops.read_ahead(), one level of the tree after the other, for keys in order. Pages are not checked. */
 void lmdb_tree_fetch(const struct lmdb_pages *pages, const struct lmdb_tree *tree,
     const struct kv_ahead *keys, size_t count, bool waits);
 
