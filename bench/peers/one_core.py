@@ -22,10 +22,11 @@ from typing import Any
 LIMITER = ("local used = tonumber(redis.call('GET', KEYS[1]) or 0) "
            "if used >= tonumber(ARGV[1]) then return 0 end "
            "redis.call('INCR', KEYS[1]) redis.call('PEXPIRE', KEYS[1], ARGV[2]) return 1")
-SET = "SET key:__rand_int__ __data__"
+VALUE = "__rand_int__" + "x" * 88  # a write of the value that is there already would cost less
+SET = f"SET key:__rand_int__ {VALUE}"
 GET = "GET key:__rand_int__"
 INCR = "INCR counter:__rand_int__"
-HSET = "HSET hash element:__rand_int__ __data__"
+HSET = f"HSET hash element:__rand_int__ {VALUE}"
 ZADD = "ZADD zset __rand_int__ element:__rand_1st__"
 LPUSH = "LPUSH list __data__"
 XADD = "XADD stream * field __data__"
@@ -42,6 +43,7 @@ class Work:
     cpu: bool = False  # compare requests for a second of the server's CPU time, not for a second
     restart: bool = False  # between the fill and the rounds
     refill: bool = False  # the command removes an element, so each run is preceded by as many fills
+    inserts: bool = False  # each run has new, empty servers, and as many requests as there are keys to draw from
     logged: bool = False  # report the bytes that a request adds to the WAL, too
 
 
@@ -49,13 +51,17 @@ WORKS = {
     "core-set-1": Work("SET, 1 client", 1.3, SET, SET, clients=1, pipeline=1),
     "core-set-50": Work("SET, 50 clients", 1.5, SET, SET, pipeline=1),
     "core-set": Work("SET, pipeline 16", 1.8, SET, SET),
+    "core-set-new": Work("SET from empty, pipeline 16", 1.4, SET, inserts=True),
     "core-incr": Work("INCR, pipeline 16", 1.3, INCR, INCR),
+    "core-incr-new": Work("INCR from empty, pipeline 16", 1.4, INCR, inserts=True),
     "core-get-50": Work("GET, 50 clients, CPU", 1.2, GET, SET, pipeline=1, cpu=True),
     "core-get": Work("GET, pipeline 16, CPU", 1.5, GET, SET, cpu=True),
     "core-restart": Work("GET after a restart, pipeline 16, CPU", 1.3, GET, SET, cpu=True, restart=True),
     "core-hset": Work("HSET on one hash, pipeline 16", 1.0, HSET, HSET, logged=True),
+    "core-hset-new": Work("HSET on one hash from empty, pipeline 16", 1.2, HSET, inserts=True, logged=True),
     "core-hget": Work("HGET on one hash, pipeline 16, CPU", 0.8, "HGET hash element:__rand_int__", HSET, cpu=True),
     "core-zadd": Work("ZADD on one sorted set, pipeline 16", 0.9, ZADD, ZADD, logged=True),
+    "core-zadd-new": Work("ZADD on one sorted set from empty, pipeline 16", 1.0, ZADD, inserts=True, logged=True),
     "core-lpush": Work("LPUSH on one list, pipeline 16", 1.1, LPUSH, LPUSH, logged=True),
     "core-rpop": Work("RPOP on one list, pipeline 16", 1.1, "RPOP list", LPUSH, refill=True, logged=True),
     "core-xadd": Work("XADD on one stream, pipeline 16", 1.1, XADD, XADD, logged=True),
@@ -172,6 +178,11 @@ def against_valkey(lab: Any, work: Work) -> tuple[list[Run], list[Run]]:
     """Duramen's runs and Valkey's. A short run that does not count tells how many requests fill `lab.seconds`."""
     runs: dict[str, list[Run]] = {"duramen": [], "valkey": []}
     requests = {}
+    if work.inserts:
+        for name in list(runs) * lab.rounds:
+            with new_servers(lab, name) as servers, running(servers[name]):
+                runs[name].append(measure(lab, servers[name], work, lab.options.keys))
+        return runs["duramen"], runs["valkey"]
     with new_servers(lab, *runs) as servers:
         for name in runs:
             with running(servers[name]):
