@@ -92,7 +92,9 @@ static struct buffer back_up(const struct model *model)
         uint8_t key[2 + KEY_SIZE] = {[1 + KEY_SIZE] = (uint8_t)number};
         store_u16_be(key, buckets[bucket]);
         struct backup_entry entry = {(uint16_t)range, bytes_of(key, sizeof key),
-            {bytes_of(cell->bytes, VALUE_SIZE), cell->expires_ms, cell->version, 0, false}};
+            {.bytes = bytes_of(cell->bytes, VALUE_SIZE),
+                .expires_ms = cell->expires_ms,
+                .version = cell->version}};
         if (cell->version != 0 && buckets[bucket] != RECEIPT_BUCKET)
             cr_assert_eq(backup_entry_append(&out, &entry), OK);
     }
