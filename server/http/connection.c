@@ -32,8 +32,10 @@ enum {
     STALL_SECONDS = 60, /* a client that takes no byte of its response */
     BODY_GRACE_SECONDS = 10,
     BODY_RATE = 1024, /* bytes a second, on average, after the grace */
-    LINGER_SECONDS = 2,
-    LINGER_BYTES = 64 << 20, /* a client whose body was refused should still get to read why */
+    /* Most clients send their whole body before they read why it was refused. */
+    LINGER_IDLE_SECONDS = 5,
+    LINGER_SECONDS = 30,
+    LINGER_BYTES = 2 * STRING_SIZE_MAX,
 };
 
 static void enter(struct connection *connection, enum phase phase)
@@ -286,6 +288,7 @@ static void on_data(struct loop_stream *stream, struct bytes bytes)
     struct server *server = connection->http->server;
     if (connection->phase == PHASE_LINGER) {
         connection->discarded += bytes.size;
+        place_note_bytes(connection, bytes.size);
         if (connection->discarded > LINGER_BYTES) connection_close(connection);
         return;
     }
@@ -425,7 +428,9 @@ void connection_check_time(struct connection *connection)
         connection->unsent = connection->stream.send_left;
         if (now_ns - connection->sent_ns > STALL_SECONDS * SECOND) time_out(connection, NULL);
     } else if (connection->phase == PHASE_LINGER) {
-        if (age_ns > LINGER_SECONDS * SECOND) connection_close(connection);
+        if (now_ns - connection->active_ns > LINGER_IDLE_SECONDS * SECOND ||
+            age_ns > LINGER_SECONDS * SECOND)
+            connection_close(connection);
     } else if (!takes_input(connection) || age_ns <= HEAD_SECONDS * SECOND) {
         return;
     } else if (connection->phase == PHASE_BODY && connection->request.outcome.status != 0 &&

@@ -328,6 +328,17 @@ def test_body_over_the_limit_is_refused_while_it_arrives():
         check(status == 413 and b"33554432" in body, status, body)
 
 
+def test_a_slow_upload_that_is_refused_still_reads_why():
+    """Most HTTP clients send the whole body before they read, and report a broken pipe if the node closes first."""
+    with Node(args=["--client-memory", "48MiB"]) as node:
+        reader, mebibytes = Reader(node.http_port), 100
+        reader.socket.sendall(put(b"Content-Length: %d\r\n" % (mebibytes << 20)))
+        for _ in range(mebibytes):
+            reader.socket.sendall(bytes(1 << 20))
+            time.sleep(0.06)
+        check(reader.answer() == 413)
+
+
 def test_a_body_at_the_limit_is_taken_in_any_pieces():
     """The first chunk makes the node's buffer double to just below the body's size, so that its last growth is the largest."""
     with Node(args=["--client-memory", "48MiB"]) as node:
