@@ -23,6 +23,8 @@ void node_txn_share(struct node *node);
 /* The open transaction may take several entries and WAL records, up to node_txn_limit(). */
 void node_txn_allow_large(struct node *node);
 size_t node_txn_limit(const struct node *node);
+/* Returns what one transaction or command may allocate: a quarter of the container's memory, within these bounds. */
+uint64_t node_memory_share(const struct node *node, uint64_t least, uint64_t most);
 /* Says which limit a transaction was too large for, and what lifts it. */
 const char *node_txn_refusal(const struct node *node);
 /* From now on, the open transaction logs only its last write of each key. */

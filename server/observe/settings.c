@@ -57,26 +57,18 @@ static bool is_live(const struct setting *setting)
     return option_word(names, setting->spec->name) >= 0;
 }
 
-/* In a small container a command gets a quarter of the memory, unless all clients may have more. */
-static uint64_t work_memory_of(const struct server_config *config)
-{
-    uint64_t clients = config->client_memory, share = config->machine_memory / 4;
-    uint64_t most = 2 * clients > WORK_BYTES_MAX ? 2 * clients : WORK_BYTES_MAX;
-    if (share == 0 || share > most) return most;
-    return share > clients ? share : clients;
-}
-
 void settings_limit_sizes(struct server *server)
 {
     enum { ARGUMENT_MEMORY = 64, ARGUMENTS_LEAST = 1 << 20 };
-    uint64_t most = server->config.client_memory / 4 * 3;
-    uint64_t arguments = server->config.client_memory / ARGUMENT_MEMORY;
+    uint64_t clients = server->config.client_memory, most = clients / 4 * 3;
+    uint64_t arguments = clients / ARGUMENT_MEMORY;
     if (arguments > RESP_ARGUMENTS_MAX) arguments = RESP_ARGUMENTS_MAX;
     server->limits[1].arguments_max =
         arguments > ARGUMENTS_LEAST ? (uint32_t)arguments : ARGUMENTS_LEAST;
     server->limits[1].bulk_max = clients_value_max(server);
     server->limits[1].command_max = most > COMMAND_BYTES_SHORT ? most : COMMAND_BYTES_SHORT;
-    server->op.work_memory = work_memory_of(&server->config);
+    server->op.work_memory = node_memory_share(
+        server->node, clients, 2 * clients > WORK_BYTES_MAX ? 2 * clients : WORK_BYTES_MAX);
     node_set_txn_limit(server->node, most);
 }
 
