@@ -198,8 +198,8 @@ enum node_admin {
     NODE_MEMBER_REPLICAS, /* name: the number */
 };
 #define BACKUP_RETIRED "retired" /* the continuous backup was stopped for good */
-#define BACKUP_READS_PAGES                                                                         \
-    "+" /* before the age, from LEVEL_LARGE on: its command is newer than 0.8.0 */
+/* From LEVEL_LARGE on, this prefix of the age says that the backup's command can read strings in pages. */
+#define BACKUP_READS_PAGES "+"
 /* The final replies to NODE_LEADER_TRANSFER, as all releases begin them. After others, ask the range again. */
 #define TRANSFER_DONE "it leads already"
 #define TRANSFER_NO_REPLICA "that member has no complete copy of the range"

@@ -169,7 +169,7 @@ struct report_cache {
     uint32_t unseen_switch; /* regroupings from this layout clock on are new events; 0: none are */
     /* server/observe/layout_advice.c */
     uint16_t measured_bucket, largest_bucket;
-    uint64_t measure_at_ns; /* of the next one */
+    uint64_t measure_at_ns; /* when the next bucket is measured */
     uint64_t largest_bytes;
     uint32_t advised_members;
     uint32_t logged_settings; /* server/observe/ignored.c */
@@ -263,7 +263,7 @@ struct server {
     struct {
         bool is_paced; /* sessions_pace_input() */
         uint64_t receiver, until_ns; /* the id of the client that may send a large command then */
-        uint64_t turn_bytes; /* its input when its turn began */
+        uint64_t turn_bytes; /* the receiver had so much input when its turn began */
     } input;
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
@@ -326,9 +326,9 @@ struct server {
     /* when a client last sent something, a ticket was done, or the loop was woken */
     uint64_t busy_ns;
     struct {
-        bool is_served; /* it runs, and has had a nested pass of the loop */
-        bool refuses; /* it runs, and has passed busy-reply-threshold */
-        uint32_t turn; /* in which the last one ended */
+        bool is_served; /* a command runs, and the loop has had a nested pass */
+        bool refuses; /* a command has run for longer than busy-reply-threshold */
+        uint32_t turn; /* the last long command ended in this turn */
     } long_command; /* server/busy.c */
     struct limit_hits {
         uint64_t count, last_ns;
