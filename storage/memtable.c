@@ -703,7 +703,7 @@ void memtable_forget(struct memtable *memtable, uint16_t range, struct bytes key
     ASSERT(index < leaf->count);
     struct record *record = record_at(memtable, leaf->refs[index]);
     ASSERT(bytes_equal(record_key(record), key) && (record->state & RECORD_TOMBSTONE) == 0);
-    if (record->below != BELOW_YES) tally_used(&memtable->keys, bucket_of(key))[range]--;
+    if (record->below != BELOW_YES) tally_find(&memtable->keys, bucket_of(key))[range]--;
     record_drop(memtable, record);
     node_cut(leaf, index, index + 1);
     tree->count--;
@@ -1016,6 +1016,6 @@ void memtable_settle(
     bool first = __atomic_compare_exchange_n(
         &record->below, &unknown, known, false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST);
     if (!first || !is_below) return;
-    int64_t *keys = &tally_used(&memtable->keys, bucket_of(entry->key))[entry->range];
+    int64_t *keys = &tally_find(&memtable->keys, bucket_of(entry->key))[entry->range];
     __atomic_fetch_sub(keys, 1, __ATOMIC_RELAXED);
 }

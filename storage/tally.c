@@ -9,17 +9,10 @@ void tally_init(struct tally *tally, uint32_t ranges)
     *tally = (struct tally){.ranges = ranges};
 }
 
-/* NULL: all are 0. */
-static int64_t *find(const struct tally *tally, uint32_t bucket)
-{
-    int64_t **block = tally->blocks[bucket / TALLY_BLOCK];
-    return block != NULL ? block[bucket % TALLY_BLOCK] : NULL;
-}
-
 /* Returns the first bucket from this one on that has numbers; above UINT16_MAX: there is none. */
 static uint32_t next_used(const struct tally *tally, uint32_t bucket)
 {
-    while (bucket <= UINT16_MAX && find(tally, bucket) == NULL)
+    while (bucket <= UINT16_MAX && tally_find(tally, bucket) == NULL)
         bucket += tally->blocks[bucket / TALLY_BLOCK] != NULL ? 1 : TALLY_BLOCK;
     return bucket;
 }
@@ -27,7 +20,7 @@ static uint32_t next_used(const struct tally *tally, uint32_t bucket)
 void tally_deinit(struct tally *tally)
 {
     for (uint32_t i = next_used(tally, 0); i <= UINT16_MAX; i = next_used(tally, i + 1))
-        free(find(tally, i));
+        free(tally_find(tally, i));
     for (size_t i = 0; i < sizeof tally->blocks / sizeof *tally->blocks; i++)
         free(tally->blocks[i]);
     tally_init(tally, tally->ranges);
@@ -50,15 +43,8 @@ __attribute__((noinline)) static int64_t *add_bucket(struct tally *tally, uint16
 
 int64_t *tally_bucket(struct tally *tally, uint16_t bucket)
 {
-    int64_t *keys = find(tally, bucket);
+    int64_t *keys = tally_find(tally, bucket);
     return keys != NULL ? keys : add_bucket(tally, bucket);
-}
-
-int64_t tally_get(const struct tally *tally, uint16_t range, uint16_t bucket)
-{
-    ASSERT(range < tally->ranges);
-    const int64_t *keys = find(tally, bucket);
-    return keys != NULL ? __atomic_load_n(&keys[range], __ATOMIC_RELAXED) : 0;
 }
 
 enum err tally_add(struct tally *tally, const struct tally *other)
@@ -68,7 +54,7 @@ enum err tally_add(struct tally *tally, const struct tally *other)
     for (uint32_t i = next_used(other, 0); i <= UINT16_MAX; i = next_used(other, i + 1)) {
         int64_t *keys = tally_bucket(tally, (uint16_t)i);
         for (uint32_t range = 0; range < tally->ranges && keys != NULL; range++)
-            keys[range] += find(other, i)[range];
+            keys[range] += tally_find(other, i)[range];
         if (keys == NULL) err = ERR_NOMEM;
     }
     return err;
@@ -77,5 +63,5 @@ enum err tally_add(struct tally *tally, const struct tally *other)
 void tally_drop(struct tally *tally, uint16_t range)
 {
     for (uint32_t i = next_used(tally, 0); i <= UINT16_MAX; i = next_used(tally, i + 1))
-        find(tally, i)[range] = 0;
+        tally_find(tally, i)[range] = 0;
 }

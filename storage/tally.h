@@ -4,6 +4,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/check.h"
 #include "base/err.h"
 
 /* A number of keys for every bucket of every range. Only buckets that were ever touched take memory. */
@@ -24,12 +25,20 @@ void tally_init(struct tally *tally, uint32_t ranges);
 void tally_deinit(struct tally *tally);
 /* The numbers of a bucket, by range, which the caller may change; they stay the tally's. NULL: no memory. */
 int64_t *tally_bucket(struct tally *tally, uint16_t bucket);
-/* The same, of a bucket that tally_bucket() has returned before. */
-static inline int64_t *tally_used(const struct tally *tally, uint16_t bucket)
+/* The same, or NULL if tally_bucket() has never returned them: then all are 0. */
+static inline int64_t *tally_find(const struct tally *tally, uint32_t bucket)
 {
-    return tally->blocks[bucket / TALLY_BLOCK][bucket % TALLY_BLOCK];
+    int64_t **block = tally->blocks[bucket / TALLY_BLOCK];
+    return block != NULL ? block[bucket % TALLY_BLOCK] : NULL;
 }
-int64_t tally_get(const struct tally *tally, uint16_t range, uint16_t bucket);
+/* Every command asks about some buckets that have never had a key. */
+static inline int64_t tally_get(const struct tally *tally, uint16_t range, uint16_t bucket)
+{
+    const int64_t *keys = tally_find(tally, bucket);
+    if (keys == NULL) return 0;
+    ASSERT(range < tally->ranges);
+    return __atomic_load_n(&keys[range], __ATOMIC_RELAXED);
+}
 /* Adds all numbers of `other`, which has as many ranges. ERR_NOMEM. */
 enum err tally_add(struct tally *tally, const struct tally *other) MUST_CHECK;
 /* Sets all numbers of a range to 0. */

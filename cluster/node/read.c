@@ -117,11 +117,11 @@ bool node_has_read(const struct node *node, uint64_t number)
 enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
 {
     bool all = bucket == NODE_ALL_BUCKETS;
-    if (!all &&
-        (node_bucket_range(node, bucket) != SHARED_RANGE || !node_is_database(node, bucket)))
-        return NODE_UNLOCKED;
     if (engine_count_range(node->host.engine, SHARED_RANGE, MIGRATION_BUCKET) == 0 ||
         (!node_has(node, SHARED_RANGE) && !node_serves(node, SHARED_RANGE)))
+        return NODE_UNLOCKED;
+    if (!all &&
+        (node_bucket_range(node, bucket) != SHARED_RANGE || !node_is_database(node, bucket)))
         return NODE_UNLOCKED;
     struct value record;
     enum err err = read_with_expired(
