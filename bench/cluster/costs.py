@@ -1,4 +1,4 @@
-"""The rows `calls` and `scale-out` of scripts/bench-cluster: what a put costs the nodes."""
+"""The rows `calls` and `scale-out` of scripts/benchmark cluster: what a put costs the nodes."""
 
 # The modules beside this one have no annotations.
 # mypy: allow-untyped-calls
@@ -10,8 +10,9 @@ import subprocess
 from collections.abc import Iterator
 from typing import Any
 
-import nodes
-import ring
+from bench.cluster import nodes, ring
+from bench.runner.lab import Failure, Skip
+from bench.runner.table import Row
 
 
 def put_flags(lab: Any, *more: object) -> list[str]:
@@ -26,17 +27,17 @@ def calls_for_a_put(lab: Any, cluster: Any, clients: int) -> float:
                           capture_output=True, text=True, check=False)
     calls = [line.split(",")[0] for line in done.stderr.splitlines() if ",raw_syscalls:" in line]
     if done.returncode != 0 or not calls or not calls[0].isdigit():
-        raise nodes.Skip(f"perf cannot count system calls: {done.stderr[-300:]}")
+        raise Skip(f"perf cannot count system calls: {done.stderr[-300:]}")
     return int(calls[0]) / int(json.JSONDecoder().raw_decode(done.stdout)[0]["results"][0]["operations"])
 
 
 def calls_rows(lab: Any) -> Iterator[Any]:
     if shutil.which("perf") is None:
-        raise nodes.Skip("perf is not installed")
+        raise Skip("perf is not installed")
     for clients, target in ((50, 2.0), (1, 30.0)):
         calls = statistics.median(calls_for_a_put(lab, lab.cluster(), clients) for _ in range(lab.rounds))
-        yield nodes.Row("calls", f"system calls for a put, clients: {clients}", f"{calls:.1f}", "", calls, target,
-                        least=False, unit="calls")
+        yield Row("calls", f"system calls for a put, clients: {clients}", f"{calls:.1f}", "", calls, target,
+                  least=False, unit="calls")
 
 
 def busiest_seconds(lab: Any, cluster: Any) -> float:
@@ -50,15 +51,15 @@ def scale_out_rows(lab: Any) -> Iterator[Any]:
     clusters = {size: nodes.Cluster(lab, f"of{size}-", size, copies=3, settings=nodes.SPREAD) for size in (3, 6, 9)}
     for cluster in clusters.values():
         if not ring.let_leads_spread(cluster):
-            raise nodes.Failure(f"the nodes lead {ring.leads_of(cluster)} ranges, and that stays so")
+            raise Failure(f"the nodes lead {ring.leads_of(cluster)} ranges, and that stays so")
         cluster.wait_whole(3)
         lab.at_node(cluster.resp(), "--load-only", "--keys", lab.options.keys)
     rounds = [{size: busiest_seconds(lab, cluster) for size, cluster in clusters.items()} for _ in range(lab.rounds)]
     lab.stop_shared()
     micros = {size: statistics.median(each[size] for each in rounds) * 1e6 for size in clusters}
     for size, target in ((6, 1.8), (9, 2.6)):
-        yield nodes.Row("scale-out", f"the busiest node's CPU time for a put, pipeline 16: three nodes against {size}",
-                        f"{micros[3]:.1f} µs", f"{micros[size]:.1f} µs", micros[3] / micros[size], target)
+        yield Row("scale-out", f"the busiest node's CPU time for a put, pipeline 16: three nodes against {size}",
+                  f"{micros[3]:.1f} µs", f"{micros[size]:.1f} µs", micros[3] / micros[size], target)
 
 
 ROWS = {"calls": calls_rows, "scale-out": scale_out_rows}

@@ -1,4 +1,4 @@
-"""The rows of scripts/bench-cluster about gathering a bucket into one range."""
+"""The rows of scripts/benchmark cluster about gathering a bucket into one range."""
 
 # The modules beside this one have no annotations.
 # mypy: allow-untyped-calls
@@ -12,8 +12,11 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from nodes import SPREAD, Cluster, Failure, Node, Row, count, load_of, median, peers, rate_row, rounds_of, seconds, wait_for
-from probe import Probe
+from bench.cluster.nodes import SPREAD, Cluster, Node, load_of, rate_row, rounds_of, seconds, wait_for
+from bench.cluster.probe import Probe
+from bench.runner.client import ask
+from bench.runner.lab import Failure, status_of, wait_until_calm
+from bench.runner.table import Row, count, median
 
 MANY_KEYS = 10_000_000
 LARGE_KEYS = 5_000_000  # with values of 1,000 bytes
@@ -47,8 +50,8 @@ def first_transaction_rows(lab: Any) -> Iterator[Any]:
 
 
 def set_layout(address: str, http: str, layout: str) -> None:
-    peers.ask(address, "BUCKET", "SET", "0", layout)
-    wait_for(lambda: not peers.status_of(http)["regroupings"], 1800, "the end of the regrouping", pause=0.5)
+    ask(address, "BUCKET", "SET", "0", layout)
+    wait_for(lambda: not status_of(http)["regroupings"], 1800, "the end of the regrouping", pause=0.5)
 
 
 def pause_rows(lab: Any) -> Iterator[Any]:
@@ -58,7 +61,7 @@ def pause_rows(lab: Any) -> Iterator[Any]:
         lab.at_node(cluster.resp(), "--load-only", "--keys", keys)
         for layout in ("TOGETHER", "SPREAD"):
             for node in cluster.nodes:
-                peers.wait_until_calm(node.http)
+                wait_until_calm(node.http)
             probe = Probe(cluster.nodes, 8)
             began = time.monotonic()
             set_layout(cluster.nodes[0].resp, cluster.nodes[0].http, layout)
@@ -146,7 +149,7 @@ def fail_under_load(cluster: Any, number: signal.Signals, replaces: bool = False
     returned = cluster.nodes[victim.index]
     subprocess.run([cluster.lab.program, "leader", "transfer", returned.name, "--node", returned.resp], check=True, capture_output=True)
     for part, key in probe.keys.items():
-        if int(peers.ask(returned.resp, "DECRBY", key, str(len(probe.requests[part])))[1:]) != 0:
+        if int(ask(returned.resp, "DECRBY", key, str(len(probe.requests[part])))) != 0:
             raise Failure(f"{number.name}: {key} does not count its acknowledged writes")
     return took
 
@@ -166,7 +169,7 @@ def large_rows(lab: Any) -> Iterator[Any]:
         yield row("SIGSTOP, worst", max(fail_under_load(cluster, signal.SIGSTOP) for _ in range(lab.rounds)), 2.0)
         yield row("SIGTERM, worst", max(fail_under_load(cluster, signal.SIGTERM) for _ in range(lab.rounds)), 0.4)
         yield row("a replaced node is complete", fail_under_load(cluster, signal.SIGKILL, replaces=True), 600)
-        if int(peers.ask(cluster.leader().resp, "DBSIZE")[1:]) != keys + 64:
+        if int(ask(cluster.leader().resp, "DBSIZE")) != keys + 64:
             raise Failure("the replaced node lacks keys")
     finally:
         cluster.stop()

@@ -1,7 +1,8 @@
-"""Rows of scripts/bench-cluster about jobs: a program that runs where its keys are, against a client's round trips."""
+"""Rows of scripts/benchmark cluster about jobs: a program that runs where its keys are, against a client's round trips."""
 
-from nodes import Row, count, load_of, rate_row, rounds_of
-from ring import let_leads_spread
+from bench.cluster.nodes import load_of, rate_row, rounds_of
+from bench.cluster.ring import let_leads_spread
+from bench.runner.table import Row, count
 
 PLACES = ("leader", "copy")
 

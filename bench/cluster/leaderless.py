@@ -1,4 +1,4 @@
-"""Rows of scripts/bench-cluster about buckets of mode quorum and gossip: what they cost beside one with leaders, and what
+"""Rows of scripts/benchmark cluster about buckets of mode quorum and gossip: what they cost beside one with leaders, and what
 clients notice of a node that is gone."""
 
 import signal
@@ -6,9 +6,11 @@ import socket
 import statistics
 import time
 
-from gap_plot import draw
-from nodes import Failure, Row, count, load_of, rate_row, rounds_of, seconds, wait_for
-from probe import Probe
+from bench.cluster.gap_plot import draw
+from bench.cluster.nodes import load_of, rate_row, rounds_of, seconds, wait_for
+from bench.cluster.probe import Probe
+from bench.runner.lab import Failure
+from bench.runner.table import Row, count
 
 MODES = ("leader", "quorum", "gossip")
 SLOW = 0.1  # seconds

@@ -1,8 +1,6 @@
-"""Duramen clusters for scripts/bench-cluster, and what all its rows need."""
+"""Duramen clusters for benchmarks, and what the rows about them need."""
 
 import contextlib
-import importlib.machinery
-import importlib.util
 import os
 import re
 import select
@@ -10,21 +8,12 @@ import shutil
 import signal
 import subprocess
 import time
+import urllib.request
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from bench.runner.client import ask
+from bench.runner.lab import Failure, free_port, processor_seconds, status_of
+from bench.runner.table import Row, count, median, milliseconds
 
-
-def load_bench_peers():
-    """Lab, Row and the table of the other script."""
-    loader = importlib.machinery.SourceFileLoader("bench_peers", os.path.join(ROOT, "scripts", "bench-peers"))
-    module = importlib.util.module_from_spec(importlib.util.spec_from_loader("bench_peers", loader))
-    loader.exec_module(module)
-    return module
-
-
-peers = load_bench_peers()
-Failure, Skip, Row = peers.Failure, peers.Skip, peers.Row
-count, median, milliseconds = peers.count, peers.median, peers.milliseconds
 SPREAD = ("--initial-layout", "spread")  # for rows about sharding
 os.environ.setdefault("DURAMEN_FOLLOW_CLIENTS", "no")  # rows choose their leader; older programs have no such flag
 
@@ -43,7 +32,7 @@ class Node:
     def __init__(self, lab, name, index, settings=()):
         self.lab, self.name, self.index, self.settings = lab, name, index, settings
         self.folder = lab.path(name)
-        self.resp, self.http, self.peer = (f"127.0.0.1:{peers.free_port()}" for _ in range(3))
+        self.resp, self.http, self.peer = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.process = None
 
     def start(self, join=None):
@@ -70,10 +59,10 @@ class Node:
         self.process.wait()
 
     def status(self):
-        return peers.status_of(self.http)
+        return status_of(self.http)
 
     def metric(self, name, labels="[^}]*"):
-        with peers.urllib.request.urlopen(f"http://{self.http}/metrics", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://{self.http}/metrics", timeout=10) as answer:
             text = answer.read().decode()
         return sum(float(value) for value in re.findall(rf"^{name}(?:{{{labels}}})? (\S+)$", text, re.M))
 
@@ -128,6 +117,25 @@ class Cluster:
             shutil.rmtree(node.folder, ignore_errors=True)
 
 
+def start_with_replicas(lab, name, program):
+    """Returns the address of a Redis or Valkey with two replicas, and the three processes."""
+    durable = ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"]
+    process, primary = lab.start_redis(f"{name}-primary", *durable, program=program)
+    processes = [process]
+    for i in range(2):
+        process, replica = lab.start_redis(f"{name}-replica{i}", *durable, "--replicaof", primary.replace(":", " "), program=program)
+        wait_for(lambda: link_is_up(replica), 60, "a replica's link")
+        processes.append(process)
+    return primary, processes
+
+
+def link_is_up(address):
+    """The Redis there is a replica that has everything."""
+    with contextlib.suppress(Failure):  # -LOADING
+        return b"master_link_status:up" in ask(address, "INFO", "replication")
+    return False
+
+
 # --- results of runs ---
 
 
@@ -163,7 +171,7 @@ def rounds_of(lab, name, runs):
 
 def processor_of(cluster):
     """Seconds that each node has used so far."""
-    return [peers.processor_seconds(f"/proc/{node.process.pid}/stat") for node in cluster.nodes]
+    return [processor_seconds(f"/proc/{node.process.pid}/stat") for node in cluster.nodes]
 
 
 def load_of(lab, node, *flags):

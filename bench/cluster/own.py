@@ -1,9 +1,11 @@
-"""Rows of scripts/bench-cluster about directory buckets: what the right to a key costs where it is, and on its way."""
+"""Rows of scripts/benchmark cluster about directory buckets: what the right to a key costs where it is, and on its way."""
 
 import contextlib
 
-from nodes import Failure, Row, count, load_of, median, milliseconds, rate_of, rate_row, rounds_of
-from ring import lead, lead_all, leads, let_leads_spread
+from bench.cluster.nodes import load_of, rate_of, rate_row, rounds_of
+from bench.cluster.ring import lead, lead_all, leads, let_leads_spread
+from bench.runner.lab import Failure
+from bench.runner.table import Row, count, median, milliseconds
 
 
 def cluster_at_home(lab):

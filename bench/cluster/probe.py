@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 
-from nodes import wait_for
+from bench.cluster.nodes import wait_for
 
 
 def range_of(key, ranges):

@@ -1,4 +1,4 @@
-"""Rows of scripts/bench-cluster about ranges: who holds and leads them, what their moves, their number, and a backup of
+"""Rows of scripts/benchmark cluster about ranges: who holds and leads them, what their moves, their number, and a backup of
 all of them cost."""
 
 import contextlib
@@ -11,8 +11,9 @@ import threading
 import time
 import urllib.request
 
-from nodes import (SPREAD, Cluster, Failure, Node, Row, Skip, count, load_of, median, milliseconds, peers, processor_of,
-                   rate_row, rounds_of, seconds, wait_for)
+from bench.cluster.nodes import SPREAD, Cluster, Node, load_of, processor_of, rate_row, rounds_of, seconds, wait_for
+from bench.runner.lab import Failure, Skip, backup, wait_until_calm
+from bench.runner.table import Row, count, median, milliseconds
 
 COPIES = 3
 
@@ -159,7 +160,7 @@ def move_seconds(lab, row, move):
     out = lab.path("move.json")
     try:
         lab.at_node(cluster.resp(), "--load-only", "--keys", lab.options.move_keys, "--value-size", 20)
-        peers.wait_until_calm(cluster.nodes[0].http)
+        wait_until_calm(cluster.nodes[0].http)
         command = [lab.program, "bench", "--no-progress", "--json", out, "--workload", "mixed", "--ratio", "1:1",
                    "--node", ",".join(node.resp for node in cluster.nodes[:4]), "--clients", "20", "--value-size", "20",
                    "--rate", str(lab.options.rate), "--seconds", "20", "--keys", str(lab.options.move_keys)]
@@ -267,7 +268,7 @@ def move_p99_rows(lab):
     try:
         lab.at_node(nodes, "--load-only", "--keys", keys, "--value-size", value, "--random-values")
         let_leads_spread(cluster)
-        peers.wait_until_calm(first.http)
+        wait_until_calm(first.http)
         rate = bearable_rate(lab, nodes, *flags)
         flags += ["--clients", 50, "--rate", rate, "--seconds", lab.seconds]
         before = [open_loop(lab, nodes, *flags) for _ in range(lab.rounds)]
@@ -355,7 +356,7 @@ def ranges_rows(lab):
             names = [node.name for node in clusters[ranges].nodes]
             lead(clusters[ranges], {part: names[part % 3] for part in leads(clusters[ranges].nodes[0])})
         for cluster in clusters.values():
-            peers.wait_until_calm(cluster.nodes[0].http)
+            wait_until_calm(cluster.nodes[0].http)
         few, many = idle_shares(lab, clusters)
         yield Row("ranges", "three idle nodes, 1,024 ranges against 64: processor of all", f"{many:.1f} % of a core",
                   f"{few:.1f} %", many / few, 2.0, least=False)
@@ -394,7 +395,7 @@ def cluster_backup_rows(lab):
     try:
         lab.at_node(cluster.resp(), "--load-only", "--keys", keys, "--random-values")
         let_leads_spread(cluster)
-        peers.wait_until_calm(cluster.nodes[0].http)
+        wait_until_calm(cluster.nodes[0].http)
         yield backup_rate_row(lab, cluster, zstd, keys)
         yield backup_p99_row(lab, cluster, keys)
     finally:
@@ -414,7 +415,7 @@ def backup_rate_row(lab, cluster, zstd, keys):
         rates[name].append(amount / (time.monotonic() - begin))
 
     for _ in range(lab.rounds):
-        measure("backup", size, peers.backup, lab, cluster.nodes[0].http, out)
+        measure("backup", size, backup, lab, cluster.nodes[0].http, out)
         measure("zstd -1 -T1", os.path.getsize(raw), subprocess.check_call,
                 [zstd, "-1", "-T1", "-q", "-f", raw, "-o", copy])
         measure("disk", size, subprocess.check_call,
@@ -438,7 +439,7 @@ def backup_p99_row(lab, cluster, keys):
     def keep_backing_up():
         try:
             while running:
-                peers.backup(lab, cluster.nodes[0].http, lab.path("out"))
+                backup(lab, cluster.nodes[0].http, lab.path("out"))
         except Failure as trouble:
             troubles.append(trouble)
 

@@ -1,13 +1,13 @@
-"""The measurements behind the row `backlog` of scripts/bench-peers. Nothing is pinned, and the nodes share one disk."""
+"""The measurements behind the row `backlog` of scripts/benchmark peers. Nothing is pinned, and the nodes share one disk."""
 
 import json
 import shutil
 import time
 import urllib.request
-from collections.abc import Callable
 from typing import Any
 
-from one_core import output_of
+from bench.peers.one_core import output_of
+from bench.runner.lab import free_port
 
 
 def leader_of_bucket(http: str) -> str:
@@ -20,7 +20,7 @@ def leader_of_bucket(http: str) -> str:
         time.sleep(0.2)
 
 
-def measure(lab: Any, program: str, peer: bool, free_port: Callable[[], int]) -> dict[str, float]:
+def measure(lab: Any, program: str, peer: bool) -> dict[str, float]:
     """Runs tests/apps/backlogs/bullmq against one Valkey, or through a node of three that does not lead."""
     servers = {}
     if peer:

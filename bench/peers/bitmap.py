@@ -1,4 +1,4 @@
-"""The measurements behind the row `bitmap` of scripts/bench-peers. valkey-benchmark cannot send a random offset."""
+"""The measurements behind the row `bitmap` of scripts/benchmark peers. valkey-benchmark cannot send a random offset."""
 
 import os
 import random
@@ -7,7 +7,8 @@ import socket
 import time
 from typing import Any
 
-from one_core import Run, Server, Trouble, cpu_seconds, logged_bytes, new_servers, running
+from bench.peers.one_core import Run, Server, cpu_seconds, logged_bytes, new_servers, running
+from bench.runner.lab import Failure
 
 SIZE, PIECE, CLIENTS, PIPELINE, REQUESTS = 100_000_000, 1_000_000, 50, 16, 800_000
 REPLY_SIZE = len(":0\r\n")
@@ -28,7 +29,7 @@ def fill(server: Server) -> None:
         for _ in range(SIZE // PIECE):
             client.sendall(encode(b"APPEND", b"bitmap", os.urandom(PIECE).translate(single_bits)))
             if not client.recv(100).startswith(b":"):
-                raise Trouble("APPEND has failed")
+                raise Failure("APPEND has failed")
 
 
 def set_bits(server: Server) -> Run:
@@ -42,7 +43,7 @@ def set_bits(server: Server) -> Run:
     while selector.get_map():
         for key, _ in selector.select():
             if key.data.recv(PIPELINE * REPLY_SIZE, socket.MSG_WAITALL).count(b":") != PIPELINE:
-                raise Trouble("SETBIT has failed")
+                raise Failure("SETBIT has failed")
             if batches:
                 key.data.sendall(batches.pop())
             else:

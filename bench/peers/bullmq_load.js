@@ -1,5 +1,5 @@
 'use strict'
-// The load of scripts/bench-programs with BullMQ: bullmq_load.js SECONDS DATABASE PORT...
+// The load of scripts/benchmark programs with BullMQ: bullmq_load.js SECONDS DATABASE PORT...
 // Eight workers do what eight producers add. Prints how many jobs were done a second, as JSON.
 const { Queue, Worker } = require('bullmq')
 

@@ -1,4 +1,4 @@
-"""The bar chart of `scripts/bench-peers --plot`: Duramen's rate divided by the peer's, a bar for each row."""
+"""The bar chart of `scripts/benchmark peers --plot`: Duramen's rate divided by the peer's, a bar for each row."""
 
 import html
 

@@ -1,4 +1,4 @@
-"""The measurements behind the row `continuous` of scripts/bench-peers. Nothing is pinned, and the backup shares the node's disk."""
+"""The measurements behind the row `continuous` of scripts/benchmark peers. Nothing is pinned, and the backup shares the node's disk."""
 
 import concurrent.futures
 import contextlib
@@ -12,7 +12,8 @@ import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-from one_core import Trouble, output_of
+from bench.peers.one_core import output_of
+from bench.runner.lab import Failure
 
 
 def age_of_newest_point(http: str) -> float:
@@ -29,7 +30,7 @@ def backing_up(lab: Any, http: str) -> Iterator[None]:
         try:
             while age_of_newest_point(http) > min(0.3, time.monotonic() - began):
                 if backup.poll() is not None:
-                    raise Trouble("the backup has ended")
+                    raise Failure("the backup has ended")
                 time.sleep(0.05)
             yield
         finally:

@@ -1,4 +1,4 @@
-// Load on etcd through its own client library, for scripts/bench-cluster: the same closed loop, keys and values as
+// Load on etcd through its own client library, for scripts/benchmark cluster: the same closed loop, keys and values as
 // `duramen bench`. Only Debian packages: golang-go, golang-etcd-server-dev.
 //
 //	GOPATH=/usr/share/gocode GO111MODULE=off go build -o etcd_load etcd_load.go

@@ -1,4 +1,4 @@
-"""The rows `large` and `large-growth` of scripts/bench-peers: session records, with little memory. Nothing is pinned."""
+"""The rows `large` and `large-growth` of scripts/benchmark peers: session records, with little memory. Nothing is pinned."""
 
 import concurrent.futures
 import os
@@ -10,8 +10,9 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from one_core import Trouble, output_of
-from threads import confined, drop_from_page_cache
+from bench.peers.one_core import output_of
+from bench.runner.lab import Failure
+from bench.peers.threads import confined, drop_from_page_cache
 
 MEMORY = 512 << 20  # of a server and its page cache
 WRITERS, BATCH = 8, 200  # MSET lets Kvrocks share an fsync among keys, and a pipeline does not
@@ -37,7 +38,7 @@ def write(address: str, shares: list[Iterator[Sequence[int]]], expires: bool = F
                 began = time.monotonic()
                 connection.sendall(command % pairs)
                 if (reply := replies.readline()) not in (b"+OK\r\n", b":1\r\n"):
-                    raise Trouble(f"MSET got {reply!r}")
+                    raise Failure(f"MSET got {reply!r}")
                 times.append(time.monotonic() - began)
         return times
 

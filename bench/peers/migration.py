@@ -1,4 +1,4 @@
-"""The measurements behind the rows `import` and `follow` of scripts/bench-peers. Nothing is pinned."""
+"""The measurements behind the rows `import` and `follow` of scripts/benchmark peers. Nothing is pinned."""
 
 import concurrent.futures
 import contextlib
@@ -12,7 +12,8 @@ import time
 import urllib.request
 from typing import Any
 
-from one_core import Trouble, output_of, tool
+from bench.peers.one_core import output_of, tool
+from bench.runner.lab import Failure
 
 KEYS, RATE = 5_000_000, 50_000
 
@@ -36,7 +37,7 @@ def import_round(lab: Any) -> dict[str, float]:
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         _, status, usage = os.wait4(process.pid, 0)
     if status != 0:
-        raise Trouble("the import has failed")
+        raise Failure("the import has failed")
     figures.update(duramen=time.monotonic() - start, mib=usage.ru_maxrss / 1024)
     lab.stop(node)
     shutil.rmtree(lab.path("imported"))
@@ -103,7 +104,7 @@ def following(lab: Any) -> dict[str, float]:
     lab.processes += [load, follower]
     while not is_following(http):
         if follower.poll() is not None:
-            raise Trouble("the follower has ended")
+            raise Failure("the follower has ended")
         time.sleep(0.1)
     with connect(source) as old, connect(node) as new, concurrent.futures.ThreadPoolExecutor() as pool:
         while lag_of_a_write(old, new) > 0.2 and follower.poll() is None and load.poll() is None:

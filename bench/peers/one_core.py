@@ -1,4 +1,4 @@
-"""The measurements behind the `core-` rows of scripts/bench-peers: a server on one core, with a million keys or elements.
+"""The measurements behind the `core-` rows of scripts/benchmark peers: a server on one core, with a million keys or elements.
 
 The servers of a row have the first core and the load has the last. A server is stopped (SIGSTOP) while the other one
 is measured, so its checkpoint neither slows the other nor gets done outside its own runs.
@@ -16,8 +16,10 @@ import statistics
 import subprocess
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
+
+from bench.runner.lab import Failure, Skip, wait_until_calm
 
 LIMITER = ("local used = tonumber(redis.call('GET', KEYS[1]) or 0) "
            "if used >= tonumber(ARGV[1]) then return 0 end "
@@ -29,6 +31,7 @@ INCR = "INCR counter:__rand_int__"
 HSET = f"HSET hash element:__rand_int__ {VALUE}"
 ZADD = "ZADD zset __rand_int__ element:__rand_1st__"
 LPUSH = "LPUSH list __data__"
+SADD = "SADD set element:__rand_int__"
 XADD = "XADD stream * field __data__"
 
 
@@ -40,7 +43,7 @@ class Work:
     fill: str = ""  # runs once for each key or element, before the rounds
     clients: int = 50
     pipeline: int = 16
-    cpu: bool = False  # compare requests for a second of the server's CPU time, not for a second
+    cpu: bool = False  # of reads: compare requests for a second of the server's CPU time, not for a second
     restart: bool = False  # between the fill and the rounds
     refill: bool = False  # the command removes an element, so each run is preceded by as many fills
     inserts: bool = False  # each run has new, empty servers, and as many requests as there are keys to draw from
@@ -62,6 +65,7 @@ WORKS = {
     "core-hget": Work("HGET on one hash, pipeline 16, CPU", 0.8, "HGET hash element:__rand_int__", HSET, cpu=True),
     "core-zadd": Work("ZADD on one sorted set, pipeline 16", 0.9, ZADD, ZADD, logged=True),
     "core-zadd-new": Work("ZADD on one sorted set from empty, pipeline 16", 1.0, ZADD, inserts=True, logged=True),
+    "core-sadd-new": Work("SADD on one set from empty, pipeline 16", 1.2, SADD, inserts=True, logged=True),
     "core-lpush": Work("LPUSH on one list, pipeline 16", 1.1, LPUSH, LPUSH, logged=True),
     "core-rpop": Work("RPOP on one list, pipeline 16", 1.1, "RPOP list", LPUSH, refill=True, logged=True),
     "core-xadd": Work("XADD on one stream, pipeline 16", 1.1, XADD, XADD, logged=True),
@@ -69,15 +73,12 @@ WORKS = {
 }
 
 
-class Trouble(Exception):
-    """A program failed; the text has its output."""
-
-
 @dataclasses.dataclass
 class Server:
     process: subprocess.Popen[bytes]
     address: str
     http: str = ""  # Duramen only
+    replicas: Sequence[subprocess.Popen[bytes]] = ()  # their CPU time counts too
 
 
 @dataclasses.dataclass
@@ -85,6 +86,7 @@ class Run:
     rate: float
     cpu_rate: float
     logged: float  # bytes for a request, with headers and padding; Duramen only
+    p99_ms: float = 0
 
 
 def tool(lab: Any, name: str) -> str | None:
@@ -93,23 +95,34 @@ def tool(lab: Any, name: str) -> str | None:
     return shutil.which(name, path=os.path.dirname(server)) or shutil.which(name) if server else None
 
 
+def require_valkey(lab: Any) -> None:
+    if tool(lab, "valkey-benchmark") is None:
+        raise Skip("Valkey is not installed: run `micromamba create -y -p DIR -c conda-forge valkey-server=9.1` "
+                   "and pass --valkey DIR/bin/valkey-server")
+
+
 def output_of(command: list[str]) -> str:
     done = subprocess.run(command, capture_output=True, text=True)
     if done.returncode != 0:
-        raise Trouble(f"{' '.join(command)}\n{done.stdout[-500:]}{done.stderr[-1000:]}")
+        raise Failure(f"{' '.join(command)}\n{done.stdout[-500:]}{done.stderr[-1000:]}")
     return done.stdout
 
 
 def cpu_seconds(server: Server) -> float:
     """Of all threads; the scheduler's count is finer than the ticks of /proc/PID/stat."""
-    return time.clock_gettime((~server.process.pid << 3) | 2)  # what clock_getcpuclockid(3) returns
+    clocks = ((~process.pid << 3) | 2 for process in (server.process, *server.replicas))  # what clock_getcpuclockid(3) returns
+    return sum(map(time.clock_gettime, clocks))
 
 
-def logged_bytes(server: Server) -> int:
+def counter(server: Server, name: str) -> int:
     if not server.http:
         return 0
     with urllib.request.urlopen(f"http://{server.http}/metrics", timeout=60) as answer:
-        return int(re.findall(r"^\w*log_written_bytes_total (\d+)", answer.read().decode(), re.M)[0])
+        return int(re.findall(rf"^duramen_{name}_total (\d+)", answer.read().decode(), re.M)[0])
+
+
+def logged_bytes(server: Server) -> int:
+    return counter(server, "log_written_bytes")
 
 
 @contextlib.contextmanager
@@ -146,20 +159,21 @@ def new_servers(lab: Any, *names: str) -> Iterator[dict[str, Server]]:
             shutil.rmtree(lab.path(name), ignore_errors=True)
 
 
-def benchmark(lab: Any, server: Server, command: str, requests: int, *flags: object) -> Run:
+def benchmark(lab: Any, server: Server, command: Sequence[str], requests: int, *flags: object) -> Run:
     # its own seed is time XOR pid, which often repeats; a repeated ZADD changes nothing and costs a third
     words = [tool(lab, "valkey-benchmark"), "-p", server.address.split(":")[1], "--csv", "-d", 100, "-r", lab.options.keys,
-             "-n", requests, "--seed", random.getrandbits(31), *flags, "--", *command.split()]
+             "-n", requests, "--seed", random.getrandbits(31), *flags, "--", *command]
     logged, cpu = logged_bytes(server), cpu_seconds(server)
     last_line = output_of(lab.pinned([str(word) for word in words], -1)).splitlines()[-1]
     cpu = cpu_seconds(server) - cpu
-    return Run(float(last_line.split('","')[1]), requests / cpu, (logged_bytes(server) - logged) / requests)
+    _, rate, *_, p99_ms, _ = last_line.rsplit('","', 7)
+    return Run(float(rate), requests / cpu, (logged_bytes(server) - logged) / requests, float(p99_ms))
 
 
 def fill(lab: Any, server: Server, work: Work, requests: int) -> None:
     """On one connection, where the benchmark's sequence reaches every key exactly once."""
     if work.fill:
-        benchmark(lab, server, work.fill, requests, "--sequential", "-c", 1, "-P", 1000)
+        benchmark(lab, server, work.fill.split(), requests, "--sequential", "-c", 1, "-P", 1000)
 
 
 def measure(lab: Any, server: Server, work: Work, requests: int) -> Run:
@@ -171,7 +185,12 @@ def measure(lab: Any, server: Server, work: Work, requests: int) -> Run:
         command = command.format(sha=output_of([*cli, "SCRIPT", "LOAD", LIMITER]).strip())
     if work.refill:
         fill(lab, server, work, requests)
-    return benchmark(lab, server, command, requests, "-c", work.clients, "-P", work.pipeline)
+    return benchmark(lab, server, command.split(), requests, "-c", work.clients, "-P", work.pipeline)
+
+
+def checkpoints(server: Server) -> int:
+    with running(server):
+        return counter(server, "checkpoints")
 
 
 def against_valkey(lab: Any, work: Work) -> tuple[list[Run], list[Run]]:
@@ -195,14 +214,15 @@ def against_valkey(lab: Any, work: Work) -> tuple[list[Run], list[Run]]:
                 probe = min(lab.options.keys, 1000 * work.pipeline + 200 * work.clients)
                 requests[name] = round(measure(lab, servers[name], work, probe).rate * lab.seconds)
         with lab.watching([server.process for server in servers.values()]):
-            for _ in range(lab.rounds):
+            wanted = 0 if work.cpu else checkpoints(servers["duramen"]) + lab.options.checkpoints
+            while len(runs["valkey"]) < lab.rounds or checkpoints(servers["duramen"]) < wanted:
                 for name, server in servers.items():
                     with running(server):
                         runs[name].append(measure(lab, server, work, requests[name]))
     return runs["duramen"], runs["valkey"]
 
 
-def ten_times_the_keys(lab: Any, wait_until_calm: Any) -> Iterator[tuple[str, float, float]]:
+def ten_times_the_keys(lab: Any) -> Iterator[tuple[str, float, float]]:
     """For GET and SET by `duramen bench`: the median rate with ten times the keys, and that with the usual number."""
     keys = {"large": 10 * lab.options.keys, "small": lab.options.keys}
     with new_servers(lab, *keys) as servers:

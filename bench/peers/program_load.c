@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* The load of scripts/bench-programs, which builds it: what programs do beyond single keys, for any server of RESP.
+/* The load of scripts/benchmark programs, which builds it: what programs do beyond single keys, for any server of RESP.
  *
  *     program_load WORK SECONDS RATE DATABASE PORT...
  *

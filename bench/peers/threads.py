@@ -1,4 +1,4 @@
-"""The measurements behind the rows `threads` and `cold` of scripts/bench-peers. Nothing is pinned."""
+"""The measurements behind the rows `threads` and `cold` of scripts/benchmark peers. Nothing is pinned."""
 
 import concurrent.futures
 import contextlib
@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from one_core import output_of
+from bench.peers.one_core import output_of
 
 MEMORY = 256 << 20  # of the node and its page cache, in the row `cold`
 VALUE = 500

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Each scripts/bench-* measures a row, briefly. They share their code for starting servers, so a change to one can break another.
+"""Each suite of scripts/benchmark measures a row, briefly, under the name that it has had in earlier releases.
 
 No speed is judged. Debian's Redis stands in for Valkey.
 """
@@ -43,6 +43,11 @@ def test_programs() -> None:
 
 def test_versions() -> None:
     check_measures("bench-versions", "set-1" + TWO_RATES, DURAMEN, "--after", DURAMEN, "--keys", "2000", "--only", "set-1")
+
+
+def test_eviction() -> None:
+    check_measures("compare-eviction", r"three nodes +\d+\.\d% +\d+\.\d%", "--program", DURAMEN, "--peer", "redis-server",
+                   "--requests", "20000", "allkeys-lru")
 
 
 if __name__ == "__main__":

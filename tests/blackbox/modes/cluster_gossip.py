@@ -183,7 +183,7 @@ def part_and_meet(count):
             time.sleep(1)  # one without a copy asks no more for so long when nobody has answered
         truth.check_all(cluster.nodes)
         difference = hints * (VALUE + len("n1:12345"))
-        # what it shall cost is measured by scripts/bench-cluster: here nodes have been dead to each other for a minute
+        # what it shall cost is measured by scripts/benchmark cluster: here nodes have been dead to each other for a minute
         check(not LONG or sent <= 5 * difference, "too much was sent", sent / difference)
         in_time(not LONG or took <= 5, "too long", took)
         print("  %d nodes: %d keys written in %.1f s while apart; the same %.2f s after they met; sent %.1f MB for %d records of "

@@ -1,0 +1,1 @@
+"""The suites that measure one node beside other servers."""

@@ -1,0 +1,1 @@
+"""What all suites share: the command line, the servers and the table of results."""

@@ -1,0 +1,46 @@
+"""A RESP client for preparing rows and for loads that count instead of timing."""
+
+import socket
+from collections.abc import Iterable, Sequence
+from typing import Self
+
+from bench.runner.lab import Failure
+
+
+class Client:
+    """Takes replies that are no arrays. An error reply raises Failure."""
+
+    def __init__(self, address: str) -> None:
+        host, port = address.split(":")
+        self.socket = socket.create_connection((host, int(port)), timeout=600)
+        self.replies = self.socket.makefile("rb")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.replies.close()
+        self.socket.close()
+
+    def read(self) -> bytes | None:
+        line = self.replies.readline()
+        if line[:1] not in (b"+", b":", b"$"):
+            raise Failure(f"unexpected reply: {line!r}")
+        if line[:1] != b"$":
+            return line[1:-2]
+        return None if int(line[1:]) < 0 else self.replies.read(int(line[1:]) + 2)[:-2]
+
+    def pipeline(self, commands: Iterable[Sequence[object]]) -> list[bytes | None]:
+        encoded = [[str(word).encode() for word in command] for command in commands]
+        self.socket.sendall(b"".join(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+                                     for words in encoded))
+        return [self.read() for _ in encoded]
+
+    def ask(self, *words: object) -> bytes:
+        return self.pipeline([words])[0] or b""
+
+
+def ask(address: str, *words: object) -> bytes:
+    """Runs one command on a connection of its own."""
+    with Client(address) as client:
+        return client.ask(*words)
