@@ -134,6 +134,7 @@ bool keepalive_on_message(struct node *node, struct peer *peer, const struct mes
     peer->command = told;
     peer->working_ns = node->host.now_ns;
     stalls_add_work(node, number, peer->number);
+    swim_heard(&node->membership.swim, peer->number);
     return true;
 }
 

@@ -667,6 +667,14 @@ void swim_hint(struct swim *swim, uint16_t node, bool up)
     peer->urgent = up || peer_live(peer);
 }
 
+void swim_heard(struct swim *swim, uint16_t node)
+{
+    struct swim_peer *peer = peer_of(swim, node);
+    if (peer == NULL) return;
+    probe_drop(swim, node);
+    if (peer->state == SWIM_SUSPECT) peer->suspect_ms = swim->clock_ms;
+}
+
 void swim_leave(struct swim *swim, uint64_t now_ms)
 {
     begin(swim, now_ms);

@@ -117,6 +117,23 @@ static void run(uint64_t passed_ms, const uint16_t *answering)
 
 static const uint16_t everybody[] = {2, 3, 4, 5, 0}, nobody[] = {0};
 
+Test(swim, a_busy_member_lives_as_long_as_it_is_heard)
+{
+    static const uint16_t others[] = {4, 5, 0};
+    open_default();
+    tell_by(4, 4, 3, SWIM_SUSPECT, BOOT);
+    for (int i = 0; i < 600; i++) {
+        run(100, others);
+        swim_heard(&swim, 2);
+        swim_heard(&swim, 3);
+    }
+    cr_assert_eq(swim_state(&swim, 2), SWIM_ALIVE);
+    cr_assert_eq(swim_state(&swim, 3), SWIM_SUSPECT);
+    run(60000, others);
+    cr_assert_eq(swim_state(&swim, 2), SWIM_DEAD);
+    cr_assert_eq(swim_state(&swim, 3), SWIM_DEAD);
+}
+
 Test(swim, a_packet_adds_nobody)
 {
     open_default();
