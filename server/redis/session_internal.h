@@ -14,6 +14,9 @@ static inline struct session *session_of(struct conn *conn)
 void session_count(struct session *session, uint64_t bytes);
 void session_account(struct session *session);
 void session_limit_strangers(const struct session *grown);
+/* So much output waits that the client is disconnected if it stops reading. */
+bool session_output_over_limit(const struct session *session);
+/* So much output waits that the client's next command must wait too. */
 bool session_output_crowded(const struct session *session);
 /* Call in each turn. Sets server->input.is_paced while client memory is short. */
 void sessions_pace_input(struct server *server);

@@ -18,6 +18,7 @@
 
 enum {
     OUT_UNAUTHENTICATED = 4 << 10,
+    OUTPUT_SHARE = 8, /* of client-memory, for one client's unread replies */
 };
 
 /* Adds to the memory that it is known to use, between two accounts; modulo 2^64: may be less. */
@@ -121,18 +122,27 @@ bool session_may_receive(struct session *session)
 
 static uint64_t waiting_max(const struct server_config *config)
 {
-    enum { LEAST = 32 << 20, SHARE = 8 };
-    uint64_t most = config->client_memory / SHARE > LEAST ? config->client_memory / SHARE : LEAST;
+    enum { LEAST = 32 << 20 };
+    uint64_t share = config->client_memory / OUTPUT_SHARE, most = share > LEAST ? share : LEAST;
     return most < config->output_limit / 2 ? most : config->output_limit / 2;
 }
 
-/* so much output waits for the peer that no further command is run for it */
-bool session_output_crowded(const struct session *session)
+bool session_output_over_limit(const struct session *session)
 {
     uint64_t bytes = session_output_bytes(session);
     if (!session->client.known) return bytes > OUT_UNAUTHENTICATED;
     return (bytes > CLIENT_LITTLE && bytes > waiting_max(&session->server->config)) ||
         client_over_budget(&session->client, bytes);
+}
+
+/* A buffer counts whole until its last byte is sent, and would leave no room for the client's next large reply. */
+bool session_output_crowded(const struct session *session)
+{
+    size_t held = session->out.capacity + session->conn.sending.capacity;
+    uint64_t share = session->server->config.client_memory / OUTPUT_SHARE;
+    return (held > CLIENT_LITTLE && held > share && share != 0 &&
+               session_output_bytes(session) > 0) ||
+        session_output_over_limit(session);
 }
 
 void session_drop_slow_reader(struct session *session)

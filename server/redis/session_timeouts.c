@@ -38,7 +38,7 @@ static void visit(struct session *session)
         (session->flags & (SESSION_READS_AHEAD | SESSION_CLOSE_AFTER)) == SESSION_READS_AHEAD &&
         idle_ns < STALLED_MAX_S * second;
     if (stalled_ns >= STALLED_MAX_S * second && !still_writes &&
-        (session_output_crowded(session) || (session->flags & SESSION_CLOSE_AFTER) != 0)) {
+        (session_output_over_limit(session) || (session->flags & SESSION_CLOSE_AFTER) != 0)) {
         session_drop_slow_reader(session);
         return;
     }
