@@ -48,9 +48,28 @@ static void take_field(struct loader *loader, const struct rdb_item *item)
         (void)bytes_decimal(item->value, UINT32_MAX, &loader->stream_database);
 }
 
+/* SETBIT makes strings that are too large for one argument. The expiry comes last, so that no piece begins a new key. */
+static bool send_in_pieces(struct loader *loader, const struct rdb_item *item, struct bytes expiry)
+{
+    enum { PIECE_SIZE = 4 << 20 };
+    struct bytes set[] = {bytes_of_text("SET"), item->key, bytes_of("", 0)};
+    bool sent = target_add(loader->target, item->database, 3, set);
+    for (size_t at = 0; at < item->value.size && sent; at += PIECE_SIZE) {
+        size_t left = item->value.size - at;
+        struct figure offset = figure_of(at);
+        struct bytes write[] = {bytes_of_text("SETRANGE"), item->key, bytes_of_text(offset.text),
+            bytes_of(item->value.at + at, left < PIECE_SIZE ? left : PIECE_SIZE)};
+        sent = target_add(loader->target, item->database, 4, write);
+    }
+    struct bytes expire[] = {bytes_of_text("PEXPIREAT"), item->key, expiry};
+    return sent && (item->expires_ms == 0 || target_add(loader->target, item->database, 3, expire));
+}
+
 static bool send_key(struct loader *loader, const struct rdb_item *item)
 {
     struct figure expiry = figure_of((uint64_t)item->expires_ms);
+    if (item->kind == RDB_STRING && item->value.size > load_value_max(loader))
+        return send_in_pieces(loader, item, bytes_of_text(expiry.text));
     if (item->kind == RDB_STRING) {
         struct bytes set[] = {bytes_of_text("SET"), item->key, item->value, bytes_of_text("PXAT"),
             bytes_of_text(expiry.text)};

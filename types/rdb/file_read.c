@@ -11,6 +11,8 @@ enum {
     VERSION_CHECKSUM = 5,
 };
 
+#define RAISE_TEXT " (a larger client-memory takes up to 512 MiB)"
+
 static uint64_t value_max(const struct rdb_input *input)
 {
     return input->value_max > VALUE_SIZE_MAX ? input->value_max : VALUE_SIZE_MAX;
@@ -103,8 +105,8 @@ static struct bytes take(struct file *file, size_t size)
     struct bytes bytes = bytes_of(buffer->at + buffer->head + file->taken, size);
     file->taken += size;
     if (file->copies && file->value.size + size > value_max(file->input)) {
-        reject(
-            file, "it has an element of about %d MiB or more", (int)(value_max(file->input) >> 20));
+        reject(file, "it has an element of about %d MiB or more" RAISE_TEXT,
+            (int)(value_max(file->input) >> 20));
     }
     if (file->copies) codec_put_bytes(&file->value, bytes);
     return bytes;
@@ -158,8 +160,9 @@ static void string(struct file *file, uint64_t most, struct buffer *out)
     expect(file, !compressed || (size > 0 && stored / 2 <= size));
     file->piece_bytes += size;
     if (size > most) {
-        reject(file, "it has a string of %llu bytes, and the limit is %llu",
-            (unsigned long long)size, (unsigned long long)most);
+        reject(file, "it has a string of %llu bytes, and the limit is %llu%s",
+            (unsigned long long)size, (unsigned long long)most,
+            out != &file->key && size <= STRING_SIZE_MAX ? RAISE_TEXT : "");
     }
     if (out == NULL || size > most) {
         skip(file, stored);
@@ -380,7 +383,8 @@ static void read_key(struct file *file, uint8_t code)
     if (form == NULL) {
         (code == FORM_MODULE ? skip_module : skip_array)(file);
     } else if (form->type == TYPE_STRING) {
-        string(file, value_max(file->input), &file->value);
+        bool has_pages = file->input->value_max > VALUE_SIZE_MAX;
+        string(file, has_pages ? STRING_SIZE_MAX : VALUE_SIZE_MAX, &file->value);
     } else {
         read_collection(file, form);
     }
