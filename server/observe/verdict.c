@@ -322,7 +322,7 @@ static void note_backup(struct server *server, struct verdict *verdict)
     if (node_has_older_backup(server->node) && node_level(server->node) >= LEVEL_LARGE) {
         NOTE(verdict,
             "the continuous backup runs an older version, so edits of large strings rewrite them "
-            "whole; upgrade its command");
+            "whole, and a value over 16 MiB would stop it; upgrade its command");
     }
     if (age_s < STALLED_S) return;
     NOTE(verdict,
