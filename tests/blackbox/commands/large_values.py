@@ -210,6 +210,34 @@ def test_a_pipeline_is_written_whole_before_its_replies_are_read():
         check(all(client.read() == b"v" * 1000 for _ in range(count)))
 
 
+def test_a_pipeline_of_large_reads_waits_for_its_own_replies():
+    with Node(args=["--client-memory", "48MiB"]) as node, node.client() as client:
+        client.must_all([("SETRANGE", "small", 7 * MB - 1, "x"), ("SETRANGE", "large", 24 * MB - 1, "x")])
+        replies = client.must_all([("GET", "large")] * 2 + [("GET", "small")] * 10 + [("GET", "large")])
+        check([len(reply) // MB for reply in replies] == [24] * 2 + [7] * 10 + [24])
+
+
+def test_a_bitmap_larger_than_an_argument_is_imported():
+    dump, reads = f"{temp_folder()}/dump.rdb", [("STRLEN", "k"), ("BITCOUNT", "k"), ("BITPOS", "k", 1, 9), ("PEXPIRETIME", "k")]
+    with Node(args=["--client-memory", "48MiB"]) as node, node.client() as client:
+        client.must_all([("SETBIT", "k", 3, 1), ("SETBIT", "k", 80 * MB, 1), ("SETBIT", "k", 320 * MB, 1), ("EXPIRE", "k", 9999)])
+        wanted = client.must_all(reads)
+        must_run("export", "--out", dump, "--node", node.http_address)
+        client.must("FLUSHALL")
+        must_run("import", dump, "--node", node.http_address)
+        check(client.must_all(reads) == wanted and metric(node, "collection_parts") < 10)
+
+
+@labels("long", "serial", "disk")
+def test_a_transaction_of_many_keys_leaves_all_members_alive():
+    with Cluster(args=["--follow-clients", "no", "--client-memory", "1GiB"]) as cluster:
+        with cluster.leader_of("k").client(300) as client:
+            client.must("EVAL", "for i = 1, 2000000 do redis.call('SET', i, ARGV[1]) end", 0, "x" * 50)
+        for node in cluster:  # a follower answers when it has applied the transaction
+            node.http("GET", "/status", timeout=120)
+        check(not any("state=dead" in node.stderr() for node in cluster))
+
+
 def test_a_cursor_survives_other_scans():
     with Node() as node, node.client() as slow, node.client() as fast:
         fast.must("MSET", *(word for i in range(20000) for word in (i, 1)))
