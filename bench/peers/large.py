@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from bench.peers.one_core import output_of
-from bench.runner.lab import Failure
 from bench.peers.threads import confined, drop_from_page_cache
+from bench.runner.lab import Failure
 
 MEMORY = 512 << 20  # of a server and its page cache
 WRITERS, BATCH = 8, 200  # MSET lets Kvrocks share an fsync among keys, and a pipeline does not

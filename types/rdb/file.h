@@ -14,8 +14,8 @@ struct rdb_input {
     void *ctx;
     struct buffer buffer; /* read and not yet consumed; the owner frees it */
     uint64_t offset; /* bytes consumed */
-    uint64_t
-        value_max; /* of an element, if it is above VALUE_SIZE_MAX; then strings may have any size */
+    /* If this is above VALUE_SIZE_MAX, it limits elements, and strings may have STRING_SIZE_MAX. */
+    uint64_t value_max;
 };
 
 /* Reads until the buffer has `size` bytes. ERR_TRUNCATED at the end, ERR_NOMEM, or the error of read(). */
