@@ -232,10 +232,11 @@ def test_a_bitmap_larger_than_an_argument_is_imported():
 def test_a_transaction_of_many_keys_leaves_all_members_alive():
     with Cluster(args=["--follow-clients", "no", "--client-memory", "1GiB"]) as cluster:
         with cluster.leader_of("k").client(300) as client:
+            suspicions = [node.stderr().count("state=suspect") for node in cluster]
             client.must("EVAL", "for i = 1, 2000000 do redis.call('SET', i, ARGV[1]) end", 0, "x" * 50)
         for node in cluster:  # a follower answers when it has applied the transaction
             node.http("GET", "/status", timeout=120)
-        check(not any("state=dead" in node.stderr() for node in cluster))
+        check([node.stderr().count("state=suspect") for node in cluster] == suspicions, "a busy member was suspected")
 
 
 def test_a_cursor_survives_other_scans():
