@@ -48,7 +48,7 @@ static void take_field(struct loader *loader, const struct rdb_item *item)
         (void)bytes_decimal(item->value, UINT32_MAX, &loader->stream_database);
 }
 
-/* SETBIT makes strings that are too large for one argument. The expiry comes last, so that no piece begins a new key. */
+/* SETBIT can make a string larger than one argument. The expiry comes last, so that no piece begins a new key. */
 static bool send_in_pieces(struct loader *loader, const struct rdb_item *item, struct bytes expiry)
 {
     enum { PIECE_SIZE = 4 << 20 };

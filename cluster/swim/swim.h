@@ -161,7 +161,7 @@ void swim_step(struct swim *swim, uint16_t from, struct bytes message, uint64_t 
 void swim_tick(struct swim *swim, uint64_t now_ms);
 /* A connection to `node` was made or broke. Only makes the next tick probe that node; no output. */
 void swim_hint(struct swim *swim, uint16_t node, bool up);
-/* `node` has shown that it runs, but is too busy to answer probes. Its probe ends and its suspicion starts over; no output. */
+/* `node` runs, but is too busy to answer probes. Its probe ends and its suspicion starts over; no output. */
 void swim_heard(struct swim *swim, uint16_t node);
 /* This node leaves on purpose: it tells as many members as fit into one call (later ticks tell the others), and
  * from now on does not contradict suspicions and suspects nobody. It still answers. */
