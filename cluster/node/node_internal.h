@@ -427,6 +427,12 @@ static inline uint16_t stored_in(const struct bucket_layout *layout, uint16_t bu
     return layout != NULL && layout->flipped ? stored_flip(bucket) : bucket;
 }
 
+/* Clients see versions that only grow, although a regrouping takes keys to a range with other indexes. */
+static inline uint64_t version_base(const struct bucket_layout *layout)
+{
+    return layout != NULL ? layout->version_base : 0;
+}
+
 /* peer.c */
 /* Makes it if nothing was known of it. NULL: there is no such number, or no memory. */
 struct peer *peer_of(struct node *node, uint16_t number);

@@ -22,12 +22,6 @@ static struct value pending_value(struct node *node, const struct pending_entry 
     };
 }
 
-/* Clients see versions that only grow, although a regrouping takes keys to a range with other indexes. */
-static uint64_t version_base(const struct bucket_layout *layout)
-{
-    return layout != NULL ? layout->version_base : 0;
-}
-
 enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out)
 {

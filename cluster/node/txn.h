@@ -37,10 +37,11 @@ uint8_t *node_put(
 /* The same into a range that is not the key's own: for records that belong to other keys. */
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms);
-/* As node_put_in(), without expiry, for a page that probably exists and changes little: the log may get a patch. Only
- * for buckets of parts, because readers of the log expect patches nowhere else. */
-uint8_t *node_rewrite_in(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, size_t value_size);
+/* As node_put_in(), without expiry, for a page that changes little: the log may get a patch. `old` is the page as the
+ * transaction has read it in the pending view. Only for buckets of parts, because readers of the log expect patches
+ * nowhere else. */
+uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, const struct value *old);
 /* As node_put_in(), with the size, expiry and flags of `value`, whose bytes must be there only if it is large. One
  * with the id of what it replaces leaves no chore. */
 uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,

@@ -22,21 +22,19 @@ static bool is_patchable(const struct value *base, struct bytes key, size_t valu
         value_size <= PATCH_VALUE_MAX && key.size >= PATCH_NUMBER_SIZE;
 }
 
-uint8_t *node_rewrite_in(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, size_t value_size)
+uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, const struct value *old)
 {
-    struct value base = {0};
+    uint64_t version = old->version - version_base(layout_of(node, range, bucket));
     /* Whole pages wait in memory until they are applied, and the WAL's backpressure counts only logged bytes. */
     bool patches = node_level(node) >= LEVEL_PATCHES &&
-        node->host.cache.bytes <= 2 * node->host.cache.max &&
-        read_as_stored(node, NODE_PENDING, range, bucket, key, &base) == OK &&
-        is_patchable(&base, key, value_size);
+        node->host.cache.bytes <= 2 * node->host.cache.max && is_patchable(old, key, value_size);
     uint8_t *value = node_put_in(node, range, bucket, key, value_size, 0);
     if (value == NULL || !patches) return value;
     struct txn_effect *put = put_with(node, value);
-    if (base.version < put->entry->lsn - put->number) {
-        put->base = base.bytes;
-        put->base_age = put->entry->lsn - base.version;
+    if (version < put->entry->lsn - put->number) {
+        put->base = old->bytes;
+        put->base_age = put->entry->lsn - version;
     } else if (put->superseded_size != 0 && node->txn.effects.at[put->superseded].base_age != 0) {
         const struct txn_effect *before = &node->txn.effects.at[put->superseded];
         put->base = before->base;

@@ -38,12 +38,12 @@ static struct hints *hints_for(struct collection_store *store, uint64_t *scope_o
 }
 
 static enum err get_committed(
-    struct collection_store *store, struct bytes key, struct bytes *bytes_out)
+    struct collection_store *store, struct bytes key, struct value *part_out)
 {
     struct part_store committed = *(struct part_store *)store;
     committed.view = NODE_COMMITTED;
     committed.waiter = NULL;
-    return store->get(&committed.store, key, bytes_out);
+    return store->get(&committed.store, key, part_out);
 }
 
 void leaf_hints_attach(struct part_store *parts)

@@ -60,25 +60,29 @@ static uint64_t number_of(struct bytes key)
     return load_u64_be(key.at + VALUE_ID_SIZE);
 }
 
-static enum err get(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
+static enum err get(struct collection_store *store, struct bytes key, struct value *part_out)
 {
     struct part_store *parts = (struct part_store *)store;
-    struct value value;
     if (number_of(key) > parts->highest_read) parts->highest_read = number_of(key);
     if (part_must_wait(parts, key)) return ERR_BUSY;
     parts->last_read = number_of(key);
-    TRY(node_get_in(parts->host->node, parts->view, parts->range, part_bucket(parts), key, &value));
-    *bytes_out = value.bytes;
-    return OK;
+    return node_get_in(
+        parts->host->node, parts->view, parts->range, part_bucket(parts), key, part_out);
 }
 
-static uint8_t *put(struct collection_store *store, struct bytes key, size_t size)
+static uint8_t *put(
+    struct collection_store *store, struct bytes key, size_t size, const struct value *old)
 {
     struct part_store *parts = (struct part_store *)store;
+    struct node *node = parts->host->node;
+    struct value found;
     parts->written += effect_size(key.size, size);
-    if (number_of(key) <= parts->highest_read)
-        return node_rewrite_in(parts->host->node, parts->range, part_bucket(parts), key, size);
-    return node_put_in(parts->host->node, parts->range, part_bucket(parts), key, size, 0);
+    /* a chunk of a string is rewritten too */
+    if (old == NULL && number_of(key) <= parts->highest_read &&
+        node_get_in(node, NODE_PENDING, parts->range, part_bucket(parts), key, &found) == OK)
+        old = &found;
+    if (old != NULL) return node_rewrite_in(node, parts->range, part_bucket(parts), key, size, old);
+    return node_put_in(node, parts->range, part_bucket(parts), key, size, 0);
 }
 
 static bool remove_part(struct collection_store *store, struct bytes key)

@@ -212,14 +212,16 @@ static void edit_hidden(
     edit(purge->self, entry->range, kind + stored_decode_key(entry->key).owner, key, value);
 }
 
-static enum err get_page(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
+static enum err get_page(struct collection_store *store, struct bytes key, struct value *page_out)
 {
     struct collection_store *spooled = &((struct purge *)store)->self->spool.store;
-    return spooled->get(spooled, key, bytes_out);
+    return spooled->get(spooled, key, page_out);
 }
 
-static uint8_t *put_page(struct collection_store *store, struct bytes key, size_t size)
+static uint8_t *put_page(
+    struct collection_store *store, struct bytes key, size_t size, const struct value *old)
 {
+    (void)old;
     struct purge *purge = (struct purge *)store;
     uint8_t *at =
         ARRAY_ROOM(&purge->pages, 1) ? work_take(purge->work, PART_KEY_SIZE + size) : NULL;

@@ -192,7 +192,7 @@ void spool_visit_all(struct spool *spool, spool_visitor *visit)
     visit_places(spool, 0, UINT64_MAX, visit);
 }
 
-static enum err get_page(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
+static enum err get_page(struct collection_store *store, struct bytes key, struct value *page_out)
 {
     struct spool *spool = (struct spool *)store;
     if (spool_failure(spool) != NULL) return ERR_CLOSED;
@@ -203,7 +203,7 @@ static enum err get_page(struct collection_store *store, struct bytes key, struc
     do {
         TRY(backup_entry_next(&rest, UINT16_MAX, &entry));
     } while (!bytes_equal(bytes_skip(entry.key, sizeof(uint16_t)), key));
-    *bytes_out = entry.value.bytes;
+    *page_out = entry.value;
     return OK;
 }
 

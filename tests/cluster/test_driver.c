@@ -1205,8 +1205,12 @@ static bool is_mended(const char *key, uint64_t applied)
 static size_t rewrite_page(const char *key, uint8_t first)
 {
     node_txn_begin(world.node);
-    uint8_t *page =
-        node_rewrite_in(world.node, group()->id, NODE_PART_BUCKETS, bytes_of_text(key), 1000);
+    struct node *node = world.node;
+    struct bytes name = bytes_of_text(key);
+    struct value old;
+    uint8_t *page = node_get_in(node, NODE_PENDING, group()->id, NODE_PART_BUCKETS, name, &old) == OK
+        ? node_rewrite_in(node, group()->id, NODE_PART_BUCKETS, name, 1000, &old)
+        : node_put_in(node, group()->id, NODE_PART_BUCKETS, name, 1000, 0);
     cr_assert_not_null(page);
     memset(page, 0, 1000);
     page[0] = first;

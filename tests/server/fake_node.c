@@ -395,9 +395,10 @@ uint8_t *node_put_as(
     return at;
 }
 
-uint8_t *node_rewrite_in(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, size_t value_size)
+uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, const struct value *old)
 {
+    (void)old;
     return node_put_in(node, range, bucket, key, value_size, 0);
 }
 

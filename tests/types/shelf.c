@@ -33,12 +33,12 @@ static struct bytes *part_at(struct shelf *shelf, struct bytes key)
     return &shelf->parts.at[place];
 }
 
-static enum err get(struct collection_store *store, struct bytes key, struct bytes *bytes_out)
+static enum err get(struct collection_store *store, struct bytes key, struct value *part_out)
 {
     struct shelf *shelf = (struct shelf *)store;
     shelf->reads++;
-    *bytes_out = *part_at(shelf, key);
-    return bytes_out->at == NULL ? ERR_NOT_FOUND : OK;
+    *part_out = (struct value){.bytes = *part_at(shelf, key)};
+    return part_out->bytes.at == NULL ? ERR_NOT_FOUND : OK;
 }
 
 static bool remove_part(struct collection_store *store, struct bytes key)
@@ -51,9 +51,11 @@ static bool remove_part(struct collection_store *store, struct bytes key)
     return true;
 }
 
-static uint8_t *put(struct collection_store *store, struct bytes key, size_t size)
+static uint8_t *put(
+    struct collection_store *store, struct bytes key, size_t size, const struct value *old)
 {
     struct shelf *shelf = (struct shelf *)store;
+    ASSERT_IF(old != NULL, old->bytes.at == part_at(shelf, key)->at);
     uint8_t *at = malloc(size);
     remove_part(store, key);
     *part_at(shelf, key) = bytes_of(at, size);

@@ -1,8 +1,10 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "tests/types/shelf.h"
+#include "types/collection/internal.h"
 
 enum { NAMES = 6000, NAME_MAX = 300, VALUE_MAX = 180 };
 
@@ -19,6 +21,22 @@ static void put_field(struct collection *hash, struct bytes name, size_t size)
 {
     static const uint8_t value[VALUE_MAX];
     (void)collection_put(hash, &(struct element){.member = name, .value = bytes_of(value, size)});
+}
+
+/* Random picks are fair only while no leaf has more than twice the items that its parent counts for it. */
+static void check_counts(const struct shelf *shelf)
+{
+    void *spare = NULL;
+    for (size_t number = 1; number < shelf->parts.count; number++) {
+        struct bytes bytes = shelf->parts.at[number];
+        if (bytes.size == 0 || bytes.at[0] != 1) continue; /* it is not a page above leaves */
+        struct work *work = work_begin(0, &spare);
+        const struct page *page = page_decode(work, bytes);
+        for (const struct item *link = page->items; link < page->items + page->count; link++)
+            ASSERT(page_open(work, shelf->parts.at[link->child_part])->count <= 2 * link->count);
+        work_end(work, &spare);
+    }
+    free(spare);
 }
 
 /* Each command is a work of its own, so it guesses, and finds the cache as earlier splits and merges have left it. */
@@ -46,6 +64,7 @@ Test(hints, a_stale_guess_changes_no_result)
                 number = (number + (uint32_t)prng_below(&shelf.random, 20)) % NAMES;
             } while (prng_below(&shelf.random, ends) != 0);
             ASSERT(shelf_close(&shelf) == OK);
+            if (round % 100 == 0) check_counts(&shelf);
         }
         shelf_deinit(&shelf);
     }
@@ -73,5 +92,23 @@ Test(hints, a_search_reads_about_one_page_also_after_the_tree_has_grown)
     }
     cr_expect_leq(reads, NAMES + NAMES / 20);
     cr_expect_geq(predicted, NAMES - NAMES / 20);
+    shelf_deinit(&shelf);
+}
+
+/* A search from the root would read three pages for each. */
+Test(hints, most_insertions_read_no_more_than_the_leaf_and_its_parent)
+{
+    struct shelf shelf;
+    char at[NAME_MAX];
+    uint64_t reads = 0;
+    shelf_init(&shelf, TYPE_HASH, 1);
+    shelf.hints = hints_new(64 << 10);
+    for (uint32_t i = 0; i < 2 * NAMES; i++) {
+        put_field(shelf_open(&shelf), name_of(at, 0, i * 7919 % (2 * NAMES)), 40);
+        reads += i < NAMES ? 0 : shelf.reads;
+        ASSERT(shelf_close(&shelf) == OK);
+    }
+    cr_expect_leq(reads, 2 * NAMES);
+    check_counts(&shelf);
     shelf_deinit(&shelf);
 }

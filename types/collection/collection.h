@@ -38,9 +38,11 @@ enum { PART_KEY_SIZE = VALUE_ID_SIZE + 8 };
 
 struct collection_store {
     /* A part: ERR_NOT_FOUND, or why it cannot be read. The bytes must last as long as the work. */
-    enum err (*get)(struct collection_store *store, struct bytes key, struct bytes *bytes_out);
-    /* Room for a part, which is filled at once. NULL and false: there is none. */
-    uint8_t *(*put)(struct collection_store *store, struct bytes key, size_t size);
+    enum err (*get)(struct collection_store *store, struct bytes key, struct value *part_out);
+    /* Room for a part, which is filled at once. NULL and false: there is none. `old` is what get() has returned for the
+     * key in this work, or NULL. */
+    uint8_t *(*put)(
+        struct collection_store *store, struct bytes key, size_t size, const struct value *old);
     bool (*remove)(struct collection_store *store, struct bytes key);
     /* Keeps `chore` under a new key that is like a part's, and has collection_sweep() called with it later. */
     bool (*sweep_later)(struct collection_store *store, struct bytes key, struct bytes chore);
@@ -55,7 +57,7 @@ struct collection_store {
     struct hints *(*hints)(struct collection_store *store, uint64_t *scope_out);
     /* For filling that cache: as get(), but without writes that may still be undone. */
     enum err (*get_committed)(
-        struct collection_store *store, struct bytes key, struct bytes *bytes_out);
+        struct collection_store *store, struct bytes key, struct value *part_out);
     /* These parts will be read soon: `count` keys in a row. May be NULL. */
     void (*prefetch)(struct collection_store *store, const uint8_t *keys, size_t count);
 };

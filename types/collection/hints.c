@@ -13,6 +13,7 @@
 enum {
     WAYS = 8,
     RECENT = 32,
+    PREDICTIONS = 64,
     SHARED_MAX = 52,
     HEAD_BYTES = 7,
     HEAD_IS_CUT = HEAD_BYTES + 1, /* in the place of the length: the key goes on */
@@ -26,6 +27,7 @@ _Static_assert(SHARED_MAX + HEAD_BYTES <= PREFIX_SIZE, "a page has these bytes o
 struct hint_node {
     uint8_t height, count, shared_size;
     uint8_t shared[SHARED_MAX];
+    uint64_t part;
     uint64_t heads[INNER_ITEMS_WIDE]; /* the first child has none */
     uint32_t children[INNER_ITEMS_WIDE];
 };
@@ -37,8 +39,16 @@ struct recent {
     uint8_t id[VALUE_ID_SIZE];
 };
 
+/* What hints_predict() has found for the member at this address, so that the command need not find it again. */
+struct prediction {
+    const uint8_t *member;
+    uint64_t seed;
+    struct guess guess;
+};
+
 struct hints {
     struct recent recent[RECENT];
+    struct prediction predictions[PREDICTIONS];
     uint64_t sets, credit, made;
     uint64_t *tags; /* 0: the node is free */
     struct hint_node nodes[];
@@ -60,6 +70,8 @@ static uint64_t head_of(struct bytes key, size_t skip)
     size_t size = key.size - skip;
     uint64_t head = 0;
     if (size > HEAD_BYTES) return load_u64_be(key.at + skip) >> 8 << 8 | HEAD_IS_CUT;
+    if (size > 0 && key.size >= sizeof head)
+        return load_u64_be(key.at + key.size - sizeof head) << (64 - 8 * size) | size;
     for (size_t i = 0; i < size; i++)
         head |= (uint64_t)key.at[skip + i] << (56 - 8 * i);
     return head | size;
@@ -110,6 +122,7 @@ static bool fill_node(struct hint_node *node, const struct page *page)
         while (memcmp(key.at, first.at, shared) != 0)
             shared--;
     }
+    node->part = page->part;
     node->height = page->height;
     node->count = (uint8_t)page->count;
     node->shared_size = (uint8_t)shared;
@@ -128,13 +141,14 @@ static const struct hint_node *make_node(
     struct hints *hints, struct parts *parts, uint64_t part, uint64_t tag)
 {
     uint8_t key[PART_KEY_SIZE];
-    struct bytes bytes;
+    struct value value;
     if (hints->credit < NODE_COST) return NULL;
     hints->credit -= NODE_COST;
-    if (parts->store->get_committed(parts->store, parts_key(parts, part, key), &bytes) != OK)
+    if (parts->store->get_committed(parts->store, parts_key(parts, part, key), &value) != OK)
         return NULL;
-    struct page *page = page_decode(parts->work, bytes);
+    struct page *page = page_decode(parts->work, value.bytes);
     if (page == NULL) return NULL;
+    page->part = part;
     uint64_t *set = set_of(hints, tag), *way = find_tag(set, 0);
     if (way == NULL) way = set + hints->made++ % WAYS;
     struct hint_node *node = &hints->nodes[way - hints->tags];
@@ -179,16 +193,22 @@ static const struct hint_node *descend(
     return NULL;
 }
 
-static uint64_t leaf_for(const struct hint_node *node, struct bytes member)
+static struct guess guess_by(const struct hint_node *node, struct bytes member)
 {
-    return node != NULL && node->height == 1 ? child_for(node, member) : 0;
+    if (node == NULL || node->height != 1) return (struct guess){0};
+    return (struct guess){.leaf = child_for(node, member), .parent = node->part};
 }
 
-uint64_t hints_guess_leaf(struct parts *parts, uint64_t root, struct bytes member)
+static struct prediction *prediction_for(struct hints *hints, struct bytes member)
+{
+    return &hints->predictions[(tag_of(0, (uintptr_t)member.at) >> 32) % PREDICTIONS];
+}
+
+struct guess hints_guess(struct parts *parts, uint64_t root, struct bytes member)
 {
     uint64_t scope = 0;
     struct hints *hints = hints_of(parts, &scope);
-    if (hints == NULL) return 0;
+    if (hints == NULL) return (struct guess){0};
     struct recent *tree = &hints->recent[scope % RECENT];
     if (tree->scope != scope || memcmp(tree->id, parts->id, VALUE_ID_SIZE) != 0) {
         tree->scope = scope;
@@ -197,7 +217,10 @@ uint64_t hints_guess_leaf(struct parts *parts, uint64_t root, struct bytes membe
     }
     tree->root = root;
     if (hints->credit < CREDIT_MAX) hints->credit++;
-    return leaf_for(descend(hints, tree, member, parts), member);
+    struct prediction *prediction = prediction_for(hints, member);
+    bool is_predicted = prediction->member == member.at && prediction->seed == tree->seed;
+    prediction->member = NULL;
+    return is_predicted ? prediction->guess : guess_by(descend(hints, tree, member, parts), member);
 }
 
 const struct hint_node *hints_approach(struct hints *hints, uint64_t scope, struct bytes member)
@@ -208,15 +231,25 @@ const struct hint_node *hints_approach(struct hints *hints, uint64_t scope, stru
     return node;
 }
 
-bool hints_predict(const struct hints *hints, uint64_t scope, const struct hint_node *node,
+bool hints_predict(struct hints *hints, uint64_t scope, const struct hint_node *node,
     struct bytes member, uint8_t *key_out)
 {
     const struct recent *tree = &hints->recent[scope % RECENT];
-    uint64_t leaf = leaf_for(node, member);
-    if (leaf == 0) return false;
+    struct guess guess = guess_by(node, member);
+    if (guess.leaf == 0) return false;
+    *prediction_for(hints, member) = (struct prediction){member.at, tree->seed, guess};
     memcpy(key_out, tree->id, VALUE_ID_SIZE);
-    store_u64_be(key_out + VALUE_ID_SIZE, leaf);
+    store_u64_be(key_out + VALUE_ID_SIZE, guess.leaf);
     return true;
+}
+
+void hints_forget(struct parts *parts, uint64_t part)
+{
+    uint64_t scope = 0;
+    struct hints *hints = hints_of(parts, &scope);
+    uint64_t tag = tag_of(seed_of(parts, scope), part);
+    uint64_t *way = hints != NULL ? find_tag(set_of(hints, tag), tag) : NULL;
+    if (way != NULL) *way = 0;
 }
 
 void hints_correct(struct parts *parts, const struct page *leaf, struct bytes member)

@@ -24,7 +24,7 @@ struct hints *hints_new(size_t memory);
  * scope is still there. NULL: there is no guess. The next search may replace the page. */
 const struct hint_node *hints_approach(struct hints *hints, uint64_t scope, struct bytes member);
 /* Writes the key (PART_KEY_SIZE bytes) of the leaf that the member is probably in. False: there is no guess. */
-bool hints_predict(const struct hints *hints, uint64_t scope, const struct hint_node *node,
+bool hints_predict(struct hints *hints, uint64_t scope, const struct hint_node *node,
     struct bytes member, uint8_t *key_out);
 
 #endif

@@ -63,7 +63,9 @@ struct page {
     uint64_t part; /* 0: the only page of a small collection */
     size_t size; /* of a leaf: about page_size(), for page_weight(); 0: not known */
     uint8_t height; /* 0: a leaf */
-    bool stored, dirty;
+    bool dirty;
+    uint64_t counted; /* of a guessed leaf: its count in its parent; 0: not known */
+    struct value stored; /* the part as it was read; no bytes: it is new */
     /* As of the last way down through it: */
     bool first, last; /* of its height */
     uint32_t index; /* where that went on */
@@ -187,8 +189,14 @@ void parts_write_changes(struct parts *parts);
 
 /* ---- hints.c ---- */
 
-/* The number of the leaf that has probably the member's place, in the tree by member with this root; 0: unknown. */
-uint64_t hints_guess_leaf(struct parts *parts, uint64_t root, struct bytes member);
+/* The numbers of the leaf that has probably a member's place, and of the page above it; 0: unknown. */
+struct guess {
+    uint64_t leaf, parent;
+};
+/* For the tree by member with this root. */
+struct guess hints_guess(struct parts *parts, uint64_t root, struct bytes member);
+/* Drops a cached page that is out of date. */
+void hints_forget(struct parts *parts, uint64_t part);
 /* A search from the root has led to `leaf`, not to the guessed one. Drops the cached pages that are out of date. */
 void hints_correct(struct parts *parts, const struct page *leaf, struct bytes member);
 
@@ -227,7 +235,9 @@ struct tree {
     struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
     struct known_leaf *known; /* room for KNOWN_MAX, from the first guess of tree_find() on */
     uint32_t known_count;
-    struct bytes guessed_for; /* a member that belongs to the cursor's leaf, if that was guessed */
+    /* If the cursor's leaf was guessed: a member that belongs to it, and its probable parent. */
+    struct bytes guessed_for;
+    uint64_t guessed_parent;
     struct deferred *deferred; /* room for DEFERRED_MAX, from the first on; `count` includes them */
     uint32_t deferred_count;
     uint64_t searched; /* part of the leaf that a key was last searched in */
@@ -242,7 +252,7 @@ bool tree_decode_small(struct tree *tree, struct bytes leaf);
  * equal. */
 bool tree_seek(struct tree *tree, double number, struct bytes member);
 /* The same in a tree that is not ranked, for an item that is only read, updated, inserted or removed: the cursor must
- * not move. Often that reads only the leaf. */
+ * not move, and the member must last until then. Often that reads only the leaf. */
 bool tree_find(struct tree *tree, struct bytes member);
 /* The same in a tree without numbers; cheaper if the key belongs to the leaf that the cursor is in. */
 bool tree_seek_near(struct tree *tree, struct bytes member);

@@ -44,9 +44,11 @@ static struct bytes member_of(uint64_t number, uint8_t room[sizeof number])
 static struct item *seek(struct collection *string, uint64_t number, bool is_near)
 {
     struct tree *tree = &string->trees[BY_MEMBER];
-    uint8_t member[sizeof(uint64_t)];
-    bool found = work_spend(string->parts.work, STEPS_TO_FIND) &&
-        (is_near ? tree_seek_near : tree_find)(tree, member_of(number, member));
+    struct work *work = string->parts.work;
+    uint8_t room[sizeof(uint64_t)];
+    struct bytes member = member_of(number, room);
+    bool found = work_spend(work, STEPS_TO_FIND) &&
+        (is_near ? tree_seek_near(tree, member) : tree_find(tree, work_copy(work, member)));
     return found ? &tree->leaf->items[tree->leaf->index] : NULL;
 }
 

@@ -21,54 +21,55 @@ struct bytes parts_key(const struct parts *parts, uint64_t part, uint8_t at[PART
 
 /* ---- reading ---- */
 
-static bool read_part(struct parts *parts, uint64_t part, struct bytes *bytes_out)
+static bool read_part(struct parts *parts, uint64_t part, struct value *value_out)
 {
     uint8_t key[PART_KEY_SIZE];
     if (!work_spend(parts->work, STEPS_TO_READ)) return false;
     enum err err = parts->large
-        ? parts->store->get(parts->store, parts_key(parts, part, key), bytes_out)
+        ? parts->store->get(parts->store, parts_key(parts, part, key), value_out)
         : ERR_NOT_FOUND;
-    if (err == OK) return work_spend(parts->work, bytes_out->size / BYTES_PER_STEP);
+    if (err == OK) return work_spend(parts->work, value_out->bytes.size / BYTES_PER_STEP);
     /* something has named it, so it has to be there */
     return work_fail(parts->work, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
 }
 
-static struct page *open_stored(struct parts *parts, uint64_t part, struct bytes bytes)
+static struct page *open_stored(struct parts *parts, uint64_t part, const struct value *value)
 {
-    struct page *page = page_open(parts->work, bytes);
+    struct page *page = page_open(parts->work, value->bytes);
     if (page == NULL) return NULL;
     page->part = part;
-    page->stored = true;
+    page->stored = *value;
     return page;
 }
 
 struct page *parts_read_page(struct parts *parts, uint64_t part)
 {
-    struct bytes bytes = {0};
-    return read_part(parts, part, &bytes) ? open_stored(parts, part, bytes) : NULL;
+    struct value value = {0};
+    return read_part(parts, part, &value) ? open_stored(parts, part, &value) : NULL;
 }
 
 struct page *parts_try_page(struct parts *parts, uint64_t part)
 {
     uint8_t key[PART_KEY_SIZE];
-    struct bytes bytes = {0};
+    struct value value = {0};
     bool found = work_spend(parts->work, STEPS_TO_READ) &&
-        parts->store->get(parts->store, parts_key(parts, part, key), &bytes) == OK;
-    return found ? open_stored(parts, part, bytes) : NULL;
+        parts->store->get(parts->store, parts_key(parts, part, key), &value) == OK;
+    return found ? open_stored(parts, part, &value) : NULL;
 }
 
 static bool read_string(struct parts *parts, uint64_t part, struct bytes *string)
 {
-    struct bytes bytes = {0};
+    struct value piece = {0};
     uint64_t count = parts_of_string(string->size);
     uint8_t *joined = count > 1 ? work_take(parts->work, string->size) : NULL;
     for (uint64_t i = 0; i < count; i++) {
-        if (!read_part(parts, part + i, &bytes)) return false;
-        if (bytes.size != parts_piece_size(string->size, i))
+        if (!read_part(parts, part + i, &piece)) return false;
+        if (piece.bytes.size != parts_piece_size(string->size, i))
             return work_fail(parts->work, ERR_CORRUPT);
-        if (joined != NULL) progress_copy(joined + i * VALUE_SIZE_MAX, bytes.at, bytes.size);
+        if (joined != NULL)
+            progress_copy(joined + i * VALUE_SIZE_MAX, piece.bytes.at, piece.bytes.size);
     }
-    string->at = joined != NULL ? joined : bytes.at;
+    string->at = joined != NULL ? joined : piece.bytes.at;
     return true;
 }
 
@@ -124,24 +125,25 @@ void parts_drop(struct parts *parts, uint64_t part, size_t size)
         note_change(parts, part + i, bytes_of(NULL, 0));
 }
 
-static uint8_t *room_for(struct parts *parts, uint64_t part, size_t size)
+static uint8_t *room_for(struct parts *parts, uint64_t part, size_t size, const struct value *old)
 {
     uint8_t key[PART_KEY_SIZE];
     if (parts->work->err != OK) return NULL;
-    uint8_t *at = parts->store->put(parts->store, parts_key(parts, part, key), size);
+    uint8_t *at = parts->store->put(parts->store, parts_key(parts, part, key), size, old);
     if (at == NULL) work_fail(parts->work, ERR_AGAIN);
     return at;
 }
 
 void parts_write(struct parts *parts, uint64_t part, struct bytes bytes)
 {
-    uint8_t *at = room_for(parts, part, bytes.size);
+    uint8_t *at = room_for(parts, part, bytes.size, NULL);
     if (at != NULL) progress_copy(at, bytes.at, bytes.size);
 }
 
 void parts_write_page(struct parts *parts, const struct page *page)
 {
-    uint8_t *at = room_for(parts, page->part, page_size(page));
+    const struct value *old = page->stored.bytes.size > 0 ? &page->stored : NULL;
+    uint8_t *at = room_for(parts, page->part, page_size(page), old);
     if (at != NULL) page_encode(page, at);
 }
 

@@ -121,21 +121,22 @@ struct bytes collection_copy_parts(struct work *work, struct collection_store *f
         push(work, &stack, load_u64(left.at + at));
     for (size_t copied = 0; stack.size > 0 && work->err == OK;) {
         uint64_t part = load_u64(stack.at + stack.size - sizeof part);
-        struct bytes bytes;
+        struct value value;
         memcpy(key, from_id, VALUE_ID_SIZE);
         store_u64_be(key + VALUE_ID_SIZE, part & ~IS_STRING);
-        enum err err = from->get(from, bytes_of(key, sizeof key), &bytes);
+        enum err err = from->get(from, bytes_of(key, sizeof key), &value);
         if (err != OK) {
             work_fail(work, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
             break;
         }
+        struct bytes bytes = value.bytes;
         if (copied > 0 && copied + bytes.size > most_bytes) break;
         copied += sizeof key + bytes.size;
         stack.size -= sizeof part;
         if ((part & IS_STRING) == 0) push_links(work, &stack, bytes);
         if (to == NULL) continue;
         memcpy(key, to_id, VALUE_ID_SIZE);
-        uint8_t *room = to->put(to, bytes_of(key, sizeof key), bytes.size);
+        uint8_t *room = to->put(to, bytes_of(key, sizeof key), bytes.size, NULL);
         if (room == NULL) work_fail(work, ERR_AGAIN);
         if (room != NULL) memcpy(room, bytes.at, bytes.size);
     }

@@ -215,44 +215,80 @@ static bool is_between_keys(const struct page *leaf)
     return leaf != NULL && leaf->index > 0 && leaf->index < leaf->count;
 }
 
-/* Returns the leaf that has probably the member's place, unless it is under the root already. */
-static struct page *guess_leaf(struct tree *tree, struct bytes member, uint64_t *part_out)
+static struct guess guess_for(struct tree *tree, struct bytes member)
 {
     /* leaves that were read before the first guess are not known */
     if (tree->known == NULL && tree->root == NULL && tree->count > LEAF_ITEMS)
         tree->known = work_take(work_of(tree), KNOWN_MAX * sizeof *tree->known);
-    if (tree->known == NULL || tree->known_count == KNOWN_MAX) return NULL;
-    *part_out = hints_guess_leaf(tree->parts, tree->root_part, member);
-    const struct known_leaf *known = find_known(tree, *part_out);
+    if (tree->known == NULL || tree->known_count == KNOWN_MAX) return (struct guess){0};
+    return hints_guess(tree->parts, tree->root_part, member);
+}
+
+/* Returns a leaf without its parents. NULL also if it is under the root already. */
+static struct page *guessed_leaf(struct tree *tree, uint64_t part)
+{
+    const struct known_leaf *known = find_known(tree, part);
     if (known != NULL) return known->guessed;
-    struct page *leaf = *part_out != 0 ? parts_try_page(tree->parts, *part_out) : NULL;
+    if (part == 0 || tree->known_count == KNOWN_MAX) return NULL;
+    struct page *leaf = parts_try_page(tree->parts, part);
     if (leaf == NULL || leaf->height > 0) return NULL;
-    tree->known[tree->known_count++] = (struct known_leaf){.part = *part_out, .guessed = leaf};
+    tree->known[tree->known_count++] = (struct known_leaf){.part = part, .guessed = leaf};
+    return leaf;
+}
+
+/* Returns the leaf that the stored bytes of the guessed parent name for the member, or NULL. The work may have changed
+ * that parent, but not the count of a leaf that is not under the root, whose range of keys can only have grown.
+ * *is_proven_out: the leaf is between two others, so the member cannot belong under another parent. */
+static struct page *ask_parent(struct tree *tree, struct bytes member, bool *is_proven_out)
+{
+    struct page *parent = parts_try_page(tree->parts, tree->guessed_parent), *leaf = NULL;
+    if (parent == NULL || parent->height != 1) return NULL;
+    if (!search(tree, parent, 1, 0, member)) parent->index--;
+    const struct item *link = item_at(tree, parent, parent->index);
+    if (work_of(tree)->err == OK) leaf = guessed_leaf(tree, link->child_part);
+    if (leaf != NULL) leaf->counted = link->count;
+    *is_proven_out = parent->index > 0 && parent->index + 1 < parent->count;
+    page_recycle(work_of(tree), parent);
     return leaf;
 }
 
 bool tree_find(struct tree *tree, struct bytes member)
 {
     ASSERT(!tree->ranked);
-    uint64_t guess = 0;
-    struct page *leaf = guess_leaf(tree, member, &guess);
-    bool equal = leaf != NULL && search(tree, leaf, 0, 0, member) && work_of(tree)->err == OK;
-    if (equal || is_between_keys(leaf)) {
+    struct guess guess = guess_for(tree, member);
+    struct page *leaf = guessed_leaf(tree, guess.leaf);
+    bool equal = leaf != NULL && search(tree, leaf, 0, 0, member);
+    bool is_proven = equal || is_between_keys(leaf);
+    tree->guessed_for = member;
+    tree->guessed_parent = guess.parent;
+    if (leaf != NULL && !is_proven) {
+        struct page *named = ask_parent(tree, member, &is_proven);
+        if (named != NULL && named != leaf) {
+            hints_forget(tree->parts, guess.parent);
+            equal = search(tree, named, 0, 0, member);
+        }
+        leaf = named;
+    }
+    if (leaf != NULL && is_proven) {
         tree->leaf = leaf;
-        tree->guessed_for = work_copy(work_of(tree), member);
-        return equal;
+        return equal && work_of(tree)->err == OK;
     }
     equal = tree_seek(tree, 0, member);
-    if (guess != 0 && tree->leaf != NULL && tree->leaf->part != guess)
+    if (guess.leaf != 0 && tree->leaf != NULL && tree->leaf->part != guess.leaf)
         hints_correct(tree->parts, tree->leaf, member);
     return equal;
+}
+
+static bool is_guessed(const struct tree *tree, const struct page *leaf)
+{
+    return leaf != NULL && leaf->parent == NULL && leaf != tree->root;
 }
 
 /* Reads the parents of the cursor's leaf, if it was guessed. False: the work has ended. */
 static bool attach(struct tree *tree)
 {
     struct page *leaf = tree->leaf;
-    if (leaf != NULL && leaf->parent == NULL && leaf != tree->root) {
+    if (is_guessed(tree, leaf)) {
         uint32_t index = leaf->index;
         (void)tree_seek(tree, 0, tree->guessed_for);
         if (tree->leaf != leaf) work_fail(work_of(tree), ERR_CORRUPT);
@@ -486,7 +522,7 @@ static bool split(struct tree *tree, struct page *page)
         right->part = page->part;
         right->stored = page->stored;
         link_to(tree, page)->child_part = page->part = fresh;
-        page->stored = false;
+        page->stored = (struct value){0};
     }
     struct item item = {0};
     if (page->height == 0) {
@@ -525,10 +561,23 @@ static void grown(struct tree *tree, int64_t more)
     recount(tree, page);
 }
 
+/* The cursor's leaf was guessed, and can take an item without a new count in its parent. That count is at least half of
+ * the leaf's, so an odd number of items leaves room for one. */
+static bool takes_one_more(struct tree *tree, const struct item *item)
+{
+    struct page *leaf = tree->leaf;
+    bool is_proven;
+    if (!is_guessed(tree, leaf) || work_of(tree)->err != OK) return false;
+    if (leaf->count % 2 == 1) return true;
+    bool splits = page_weight(leaf) + item->member.size + item->value.size > bytes_max(tree, leaf);
+    if (leaf->counted == 0 && !splits) (void)ask_parent(tree, tree->guessed_for, &is_proven);
+    return leaf->count < 2 * leaf->counted;
+}
+
 void tree_insert(struct tree *tree, struct item item)
 {
-    if (!attach(tree)) return;
-    if (tree->root == NULL) {
+    if (!takes_one_more(tree, &item) && !attach(tree)) return;
+    if (tree->root == NULL && tree->leaf == NULL) {
         tree->leaf = new_page(tree, 0);
         if (tree->leaf == NULL) return;
         set_root(tree, tree->leaf);
@@ -565,7 +614,7 @@ static bool is_sparse(const struct tree *tree, const struct page *page)
 
 static void drop_page(struct tree *tree, const struct page *page)
 {
-    if (page->stored) parts_drop(tree->parts, page->part, 0);
+    if (page->stored.bytes.size > 0) parts_drop(tree->parts, page->part, 0);
 }
 
 static void drop_key(struct tree *tree, struct item *item)
