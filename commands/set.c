@@ -213,7 +213,7 @@ const struct command commands_set[] = {
         run_combine_store, "target key...", "1.0.0", SMALLEST,
         "Intersect sets and store the result", .variant = INTERSECTION},
     {"sismember", 3, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_sismember, "key member",
-        "1.0.0", ONE, "Determine whether a set has a member", .member_at = 2},
+        "1.0.0", ONE, "Determine whether a set has a member", .member_at = 2, .kind = KIND_LOOKUP},
     {"smembers", 2, COMMAND_READ, ONE_KEY(READ), run_smembers, "key", "1.0.0",
         "O(N) with N members", "Get all members of a set"},
     {"smismember", -3, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_smismember,

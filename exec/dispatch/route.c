@@ -224,7 +224,8 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
     bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
     if (runs_here && prefetch_must_wait(call)) return defer(call, RETRY_DISK);
-    if (queue != NULL && plan.action == PLAN_RUN && call->command->kind == KIND_EDIT) {
+    bool may_repeat = call->command->kind == KIND_EDIT || call->command->kind == KIND_LOOKUP;
+    if (queue != NULL && plan.action == PLAN_RUN && may_repeat) {
         uint32_t count = series_run(call, queue);
         if (count > 0) return count;
     }

@@ -16,6 +16,7 @@ enum {
 struct series {
     const struct resp_queue *queue;
     uint32_t count;
+    enum node_view view;
     uint64_t start_ns;
     struct buffer replies;
     size_t ends[RESP_QUEUE_MAX]; /* of each command's reply */
@@ -57,13 +58,13 @@ static void set_arguments(struct call *call, const struct resp_queue *queue, uin
     call->size = command->size;
 }
 
-/* Runs the commands in the open transaction, and lowers the count to those that have succeeded. False: the transaction
+/* Runs the commands, and lowers the count to those that have succeeded. False: their replies and their transaction
  * must be dropped. */
 static bool run_all(struct call call, struct series *series)
 {
     uint32_t done = 0;
     bool failed = false;
-    call.view = NODE_PENDING;
+    call.view = series->view;
     call.answer.out = &series->replies;
     call.in_series = true;
     do {
@@ -104,17 +105,23 @@ uint32_t series_run(const struct call *first, const struct resp_queue *queue)
     struct series series = {.queue = queue, .count = count_repeats(first, queue)};
     if (series.count < 2 || !call_has(first, MODE_PAGES) || !is_unobserved(first)) return 0;
     series.start_ns = op_clock_ns(first->host);
-    bool stored = false;
-    while (series.count > 1 && !stored) {
+    bool writes = first->command->kind == KIND_EDIT, stored = false;
+    uint64_t found = first->host->keys_found, missed = first->host->keys_missed;
+    series.view = writes || first->client->awaits_own ? NODE_PENDING : NODE_COMMITTED;
+    while (series.count > 1) {
         buffer_reset(&series.replies, SIZE_MAX);
-        node_txn_begin(first->node);
+        if (writes) node_txn_begin(first->node);
         stored = run_all(*first, &series);
-        if (!stored) node_txn_abort(first->node);
+        if (stored) break;
+        if (writes) node_txn_abort(first->node);
+        first->host->keys_found = found;
+        first->host->keys_missed = missed;
     }
     first->client->disk_read = 0; /* the command that needs the page asks for it again */
     if (stored) {
-        ticket_t ticket = node_txn_commit(first->node);
-        if (ticket == 0) ticket = call_read_ticket(first, NODE_PENDING);
+        if (!writes) first->host->keys_found += series.count - 1; /* only the first has looked */
+        ticket_t ticket = writes ? node_txn_commit(first->node) : 0;
+        if (ticket == 0) ticket = call_read_ticket(first, series.view);
         answer_all(*first, &series, ticket);
     }
     buffer_deinit(&series.replies);

@@ -6,7 +6,7 @@
 
 /* A *series* is a part of a pipeline that repeats one KIND_EDIT command on one key, such as 16 times LPUSH q. It runs
  * as one transaction on a collection that stays open, so each page is read, logged and applied once
- * (docs/decisions/0082-a-series-shares-one-transaction.md). */
+ * (docs/decisions/0082-a-series-shares-one-transaction.md). A series of KIND_LOOKUP only opens its collection once. */
 
 /* The call is the first command of the queue, and has PLAN_RUN. Runs and answers the series that it begins, and returns
  * the number of its commands. 0: nothing has happened, and the call must run alone. */

@@ -48,6 +48,11 @@ def draws(chance: random.Random) -> list[Callable[[], Command]]:
         lambda: ("ZPOPMIN", "zset"),
         lambda: ("ZPOPMAX", "zset", mostly(1, 30)),
         lambda: ("XADD", "stream", "MAXLEN", mostly(300, 0, 20), mostly(next(ids), 1), "f", member()),
+        lambda: (mostly("HGET", "HEXISTS"), mostly("hash", "list", "none"), member()),
+        lambda: ("HSTRLEN", "hash", member()),
+        lambda: ("SISMEMBER", "set", member()),
+        lambda: ("ZSCORE", "zset", member()),
+        lambda: ("ZREVRANK", "zset", member(), mostly("WITHSCORE", "x")),
         lambda: ("EXPIRE", chance.choice(list(READS)), 10000),
     ]
 
@@ -67,7 +72,7 @@ def test_a_series_answers_and_stores_what_single_commands_do() -> None:
     with Node(args=["--http", "off"]) as node:
         together, single = node.client(), node.client()
         single.must("SELECT", 1)
-        for _ in range(600):
+        for _ in range(800):
             draw = chance.choice(kinds)
             commands = [draw() for _ in range(chance.randrange(2, 40))]
             apart = single.pipeline([each for command in commands for each in (command, ("PING",))])[::2]
@@ -90,6 +95,19 @@ def test_a_series_is_one_entry_and_each_command_is_counted_once() -> None:
             check(replies[:3] + replies[4:] == [1, 2, 3, 4, 5] and isinstance(replies[3], RespError), replies)
         stats = client.must("INFO", "commandstats")
         check(b"cmdstat_rpush:calls=1600," in stats and b"cmdstat_hincrby:calls=300," in stats, stats)
+
+
+def test_a_series_of_reads_sees_its_clients_writes_and_counts_each_lookup() -> None:
+    with Node(args=["--http", "off"]) as node:
+        client = node.client()
+        for number in range(50):
+            replies = client.pipeline([("ZADD", "zset", number, "a")] + [("ZSCORE", "zset", "a")] * 3)
+            check(replies[1:] == [b"%d" % number] * 3, replies)
+            replies = client.pipeline([("ZRANK", "zset", "a", word) for word in ("WITHSCORE", "WITHSCORE", "x")])
+            check(replies[:2] == [[0, b"%d" % number]] * 2 and isinstance(replies[2], RespError), replies)
+            check(client.pipeline([("HGET", "none", "a")] * 2) == [None, None])
+        stats = client.must("INFO", "stats")
+        check(b"keyspace_hits:250\r" in stats and b"keyspace_misses:100\r" in stats, stats)
 
 
 def test_blocked_clients_and_subscribers_see_each_command() -> None:
