@@ -43,6 +43,7 @@ enum {
     BIG = 128 << 10, /* values from here on have a mapping of their own */
     /* regrow a node's skip at a split only if that many bytes are won: it reads all its records */
     REGROW_LEAST = 4,
+    GROWTH_LEAST = 512, /* a half page of a collection gets room for the other half */
     UNSETTLED_LEAST = 64, /* the first capacities of these two arrays */
     CLEARED_LEAST = 8,
 };
@@ -264,6 +265,10 @@ static size_t common_size(struct bytes a, struct bytes b)
         if (differ != 0) return i + (size_t)__builtin_ctzll(differ) / 8;
         i += 8;
     }
+    if (i > 0) { /* the last word overlaps the one before */
+        uint64_t differ = load_u64(a.at + least - 8) ^ load_u64(b.at + least - 8);
+        return differ != 0 ? least - 8 + (size_t)__builtin_ctzll(differ) / 8 : least;
+    }
     while (i < least && a.at[i] == b.at[i])
         i++;
     return i;
@@ -315,10 +320,8 @@ static inline unsigned node_search(
     size_t skip = node->skip;
     if (skip > 0) {
         struct bytes shared = node_shared(memtable, node);
-        size_t least = key.size < skip ? key.size : skip;
-        int order = least == 0 ? 0 : memcmp(key.at, shared.at, least);
-        if (order < 0 || (order == 0 && key.size < skip)) return 0;
-        if (order > 0) return count;
+        size_t same = common_size(key, shared);
+        if (same < skip) return same == key.size || key.at[same] < shared.at[same] ? 0 : count;
     }
     uint64_t prefix = prefix_of(key, skip);
     const uint64_t *base = node->prefixes;
@@ -662,7 +665,8 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     }
     /* a value that grows once tends to grow again: some room, as long as it is small */
     record_ref ref;
-    size_t room = size < BIG / 2 ? size + size / 4 : size;
+    size_t extra = size < GROWTH_LEAST ? size : size / 4 > GROWTH_LEAST ? size / 4 : GROWTH_LEAST;
+    size_t room = size < BIG / 2 ? size + extra : size;
     struct record *record = record_new(memtable, range, key, room, &ref);
     if (record == NULL) return ERR_NOMEM;
     record_fill(record, value, tombstone);
