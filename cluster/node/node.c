@@ -274,6 +274,7 @@ static void flush(struct node *node, bool alone)
     if (wal_waiting(engine_wal(node->host.engine)))
         engine_flush(node->host.engine, alone && durable >= node->host.log.partial_lsn);
     if (node->host.log.durable != durable) requests_flushed(node);
+    host_apply_committed(&node->host);
 }
 
 static void end_turn(struct node *node, bool flushes, bool alone)

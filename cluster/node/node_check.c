@@ -7,7 +7,8 @@
 static void check_turn(const struct node *node)
 {
     ASSERT(!node->host.drafting);
-    ASSERT(node->host.turn.reading_count == 0 && node->host.turn.dirty_count == 0);
+    ASSERT(node->host.turn.reading_count == 0);
+    ASSERT_IF(node->host.turn.dirty_count > 0, wal_in_flight(engine_wal(node->host.engine)));
     const struct list *executions = &node->requests.executions;
     ASSERT((executions->first == NULL) == (executions->last == NULL));
 }
@@ -25,11 +26,12 @@ static void check_log(const struct node *node)
 static void check_sums(const struct node *node)
 {
     size_t bytes = 0, entries = 0;
-    uint32_t led = 0, incoming = 0, confirming = 0;
+    uint32_t led = 0, incoming = 0, confirming = 0, dirty = 0;
     for (uint32_t i = 0; i <= node->host.group_slots; i++) {
         const struct group *group = node->host.groups[i];
         if (group == NULL) continue;
-        ASSERT(!group->dirty && !group->reading);
+        ASSERT(!group->reading);
+        dirty += group->dirty;
         bytes += group->entries.bytes;
         entries += group->entries.ring.count;
         led += group->leading && !group_is_local(group);
@@ -39,6 +41,7 @@ static void check_sums(const struct node *node)
         confirming += peer->confirming;
     ASSERT(node->host.cache.bytes == bytes);
     ASSERT(node->host.cache.order.count >= entries); /* else some would never leave memory */
+    ASSERT(node->host.turn.dirty_count == dirty);
     ASSERT(node->host.stats.led == led);
     ASSERT(node->host.catchup.incoming_count == incoming);
     ASSERT(node->confirming == confirming);

@@ -113,6 +113,7 @@ struct raft_progress {
     bool active; /* heard from within the current check-quorum window */
     bool whole; /* as in its last answer to a heartbeat */
     bool is_quick; /* it was of the majority that confirmed the last round for reads */
+    bool is_spare; /* a majority had the newest acknowledged entries before this peer */
     bool probe_sent; /* PROBE: wait for the answer (or the next heartbeat reply) */
     uint64_t match, next;
     uint64_t snapshot; /* SNAPSHOT: index it will have */
@@ -285,6 +286,9 @@ struct raft_append {
         snapshot; /* the log view does not reach back that far: raft_snapshot_begin() is all that helps */
 };
 bool raft_append_next(struct raft *raft, raft_node to, struct raft_append *append_out);
+/* Leader: a majority commits without this peer, so the driver may collect its entries for a few milliseconds. It must
+ * send them then: if another voter has fallen silent, nothing commits before this one answers. */
+bool raft_append_may_wait(const struct raft *raft, raft_node to);
 void raft_append_sent(struct raft *raft, raft_node to, uint64_t last, uint64_t bytes);
 void raft_snapshot_begin(struct raft *raft, raft_node to, uint64_t index);
 /* The snapshot to `to` has ended. success: the peer has it, up to `index`; else it is probed again. */

@@ -137,12 +137,31 @@ void raft_progress_sync(struct raft *raft)
     memset(raft->votes_granted, 0, sizeof raft->votes_granted);
 }
 
+static uint64_t acknowledged_by(const struct raft *raft, raft_node node)
+{
+    return node == raft->self ? raft->last : raft_progress_find(raft, node)->match;
+}
+
+/* The followers that complete a majority first are not spare. */
+static void raise_match(struct raft *raft, struct raft_progress *peer, uint64_t index)
+{
+    uint64_t before = raft_config_reached(&raft->config, acknowledged_by, raft);
+    peer->match = index;
+    uint64_t reached = raft_config_reached(&raft->config, acknowledged_by, raft);
+    if (reached == before) return;
+    /* while the leader's own disk is behind, a commit needs one more follower */
+    bool needs_all = raft->persisted < reached;
+    for (uint32_t i = 0; i < raft->progress_count; i++)
+        raft->progress[i].is_spare = !needs_all && raft->progress[i].match < reached;
+    raft->append_due |= needs_all;
+}
+
 /* The peer durably has the log up to index, and it is ours. */
 static void matched(struct raft *raft, struct raft_progress *peer, uint64_t index)
 {
     bool further = index > peer->match;
     if (further) {
-        peer->match = index;
+        raise_match(raft, peer, index);
         peer->acked_ms = raft->now_ms;
         if (peer->next <= index) peer->next = index + 1;
     }
@@ -261,6 +280,16 @@ bool raft_append_next(struct raft *raft, raft_node to, struct raft_append *appen
         .snapshot = snapshot,
     };
     return true;
+}
+
+bool raft_append_may_wait(const struct raft *raft, raft_node to)
+{
+    enum { UNSENT_MAX = 64 }; /* with more, the peer would soon count as lagging */
+    const struct raft_progress *peer = raft_progress_find(raft, to);
+    bool is_steady =
+        raft->transfer_to == 0 && raft->config_index <= raft->commit && raft->config.old_count == 0;
+    return peer->is_spare && is_steady && peer->state == RAFT_REPLICATE &&
+        raft->last < peer->next + UNSENT_MAX && raft_config_is_voter(&raft->config, to);
 }
 
 void raft_append_sent(struct raft *raft, raft_node to, uint64_t last, uint64_t bytes)

@@ -36,7 +36,7 @@ void catchup_start(struct group *group, const struct raft_append *append)
     feed_want(group, append->to);
 }
 
-void catchup_send(struct group *group)
+void catchup_send(struct group *group, bool to_all)
 {
     struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
@@ -45,6 +45,10 @@ void catchup_send(struct group *group)
     for (uint32_t i = 0; i < raft->progress_count && raft->role == RAFT_LEADER; i++) {
         uint16_t to = raft->progress[i].node;
         struct raft_append append;
+        if (!to_all && group->id != META_RANGE && raft_append_may_wait(raft, to)) {
+            host->turn.has_unsent = true;
+            continue;
+        }
         while (wire_queued(host, to, NET_DATA) < QUEUE_BYTES_MAX && moves_may_send(group, to) &&
             raft_append_next(raft, to, &append)) {
             bool gone = append.last >= append.first && append.first < group->entries.first;

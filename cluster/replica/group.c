@@ -80,7 +80,7 @@ void group_free(struct group *group)
 bool group_serves(const struct group *group)
 {
     const struct raft *raft = &group->raft;
-    /* applied == commit only makes sure: apply() stops before it nowhere but in a replica that is not readable */
+    /* applied == commit only makes sure: a leader stops before it only if its replica is not readable */
     return raft_serving(raft) && group->applied == group_boundary(group, raft->commit) &&
         group_readable(group) && raft->transfer_to == 0;
 }
@@ -228,7 +228,7 @@ static void prefetch_committed(const struct group *group)
     engine_prefetch(engine);
 }
 
-static void apply(struct group *group)
+void group_apply(struct group *group)
 {
     struct replica_host *host = group->host;
     if (group->apply_paused || !health_trusts_data(group->health)) return;
@@ -379,8 +379,8 @@ static void send_messages(struct group *group)
     }
 }
 
-/* Does what the core wants: logs, sends messages or lets them wait, applies. After every call that steps it. */
-static void group_ready(struct group *group)
+/* Does what the core wants: logs, sends messages or lets them wait, and applies now or in host_apply_committed(). */
+static void carry_out(struct group *group, bool applies_later)
 {
     struct replica_host *host = group->host;
     struct raft *raft = &group->raft;
@@ -403,7 +403,8 @@ static void group_ready(struct group *group)
     bool leave = raft->config_wanted;
     if (raft->append_due) group_mark_dirty(group);
     raft_ready_clear(raft);
-    apply(group);
+    host->turn.applies_later[group->id] = applies_later;
+    if (!applies_later) group_apply(group);
     if (group->reads.count > 0) finish_reads(group);
     if (leave && raft->role == RAFT_LEADER && !host->failed) {
         struct raft_config next;
@@ -411,6 +412,12 @@ static void group_ready(struct group *group)
         group_propose_config(group, &next);
     }
     if (!host->failed) group_check(group);
+}
+
+/* After every call that steps the core. */
+static void group_ready(struct group *group)
+{
+    carry_out(group, false);
 }
 
 /* ---- steps of the core ---- */
@@ -738,9 +745,11 @@ void group_on_append(struct replica_host *host, uint16_t from, const struct mess
     raft_message.to = host->config.number;
     struct raft_accept accept;
     step(group, &raft_message, run.terms, run.configs, count, &accept);
-    if (accept.first <= accept.last) log_accepted(group, &accept, raft_message.index, &run);
+    bool logs = accept.first <= accept.last;
+    if (logs) log_accepted(group, &accept, raft_message.index, &run);
     if (run.count > 0) group->lags = raft_message.commit > group->raft.last + THROTTLE_CAUGHT_UP;
-    group_ready(group);
+    /* the leader waits for the write, not for the apply; later messages may need the meta range's state */
+    carry_out(group, logs && group->id != META_RANGE);
 }
 
 /* ---- messages out ---- */

@@ -5,6 +5,8 @@
 /* All groups of a node together: which there are, their clock and ticks, and the end of a turn. */
 
 enum { CACHE_SHARE = 8, TICK_LIMIT_MS = 50, SLOW_LOG_MS = 2000 };
+/* Entries that wait go to all followers at each tick, after a pause of more than a tick, and at this size. */
+enum { BATCH_NS = 15000000, BATCH_BYTES = 128 << 10 };
 
 enum err host_init(struct replica_host *host, const struct replica_config *config)
 {
@@ -21,10 +23,11 @@ enum err host_init(struct replica_host *host, const struct replica_config *confi
     host->reports = calloc(host->group_slots, sizeof *host->reports);
     host->turn.dirty = calloc(groups, sizeof *host->turn.dirty);
     host->turn.reading = calloc(groups, sizeof *host->turn.reading);
+    host->turn.applies_later = calloc(groups, sizeof *host->turn.applies_later);
     host->at_rest = calloc(groups, sizeof *host->at_rest);
     host->catchup.throttle.held_until_ns = calloc(groups, sizeof(uint64_t));
     bool all = host->groups != NULL && host->reports != NULL && host->turn.dirty != NULL &&
-        host->turn.reading != NULL && host->at_rest != NULL &&
+        host->turn.reading != NULL && host->turn.applies_later != NULL && host->at_rest != NULL &&
         host->catchup.throttle.held_until_ns != NULL;
     return all ? OK : ERR_NOMEM;
 }
@@ -41,6 +44,7 @@ void host_deinit(struct replica_host *host)
     free(host->reports);
     free(host->turn.dirty);
     free(host->turn.reading);
+    free(host->turn.applies_later);
     free(host->at_rest);
     free(host->catchup.throttle.held_until_ns);
     free(host->log.marks.at);
@@ -103,17 +107,58 @@ void host_start_reads(struct replica_host *host)
     host->turn.reading_count = 0;
 }
 
+/* Returns whether spare followers get their entries in this turn, and then marks the groups that may have some. */
+static bool begin_batch(struct replica_host *host)
+{
+    struct host_turn *turn = &host->turn;
+    if (host->now_ns < turn->batch_due_ns && turn->batch_bytes + host->proposals.bytes < BATCH_BYTES)
+        return false;
+    for (uint32_t i = 0; i < host->group_slots && turn->has_unsent; i++) {
+        if (host->groups[i] != NULL && host->groups[i]->leading) group_mark_dirty(host->groups[i]);
+    }
+    if (turn->dirty_count > 0) turn->batch_due_ns = host->now_ns + BATCH_NS;
+    turn->has_unsent = false;
+    return true;
+}
+
+/* Each follower that a commit needs has yet to acknowledge an append. A further one would only wait for its write. */
+static bool followers_are_busy(const struct raft *raft)
+{
+    for (uint32_t i = 0; i < raft->progress_count; i++) {
+        const struct raft_progress *peer = &raft->progress[i];
+        if (peer->inflight_count == 0 && !raft_append_may_wait(raft, peer->node)) return false;
+    }
+    return raft->role == RAFT_LEADER && raft->progress_count > 0;
+}
+
 void host_send_dirty(struct replica_host *host)
 {
+    bool to_all = begin_batch(host);
     /* a record would only wait for the write in flight, and its entries can take more meanwhile */
-    if (!wal_in_flight(engine_wal(host->engine))) proposals_log(host);
+    bool is_writing = wal_in_flight(engine_wal(host->engine));
+    uint32_t kept = 0;
+    if (!is_writing) proposals_log(host);
     for (uint32_t i = 0; i < host->turn.dirty_count && !host->failed; i++) {
         struct group *group = host->groups[host->turn.dirty[i]];
         ASSERT(group != NULL && group->dirty);
-        group->dirty = false;
-        catchup_send(group);
+        group->dirty = is_writing && !to_all && followers_are_busy(&group->raft);
+        if (group->dirty) {
+            host->turn.dirty[kept++] = group->id;
+        } else {
+            catchup_send(group, to_all);
+        }
     }
-    host->turn.dirty_count = 0;
+    host->turn.dirty_count = kept;
+    if (to_all) host->turn.batch_bytes = 0;
+}
+
+void host_apply_committed(struct replica_host *host)
+{
+    bool *all = host->turn.applies_later, *end = all + host->group_slots;
+    for (bool *at = all; !host->failed && (at = memchr(at, true, (size_t)(end - at))) != NULL;) {
+        *at = false;
+        if (host->groups[at - all] != NULL) group_apply(host->groups[at - all]);
+    }
 }
 
 uint64_t host_log_stalled_ms(const struct replica_host *host)
@@ -175,6 +220,7 @@ static void excuse_busy_time(struct replica_host *host, uint64_t passed_ms)
 void host_tick(struct replica_host *host)
 {
     proposals_log(host);
+    if (host->turn.has_unsent || host->turn.dirty_count > 0) host->turn.batch_due_ns = 0;
     /* A process that was kept waiting does not count that time against its leaders; what they sent meanwhile was
      * taken in first. With leases time is time. */
     uint64_t passed_ms = (host->now_ns - host->ticked_ns) / 1000000;

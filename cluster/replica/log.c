@@ -151,6 +151,7 @@ void proposals_log(struct replica_host *host)
         host_fail(host, "no memory for a log record");
         return;
     }
+    host->turn.batch_bytes += proposals->bytes;
     proposals->bytes = proposals->memory = 0;
     for (size_t i = 0; i < proposals->all.count; i++) {
         struct proposal proposal = proposals->all.at[i];

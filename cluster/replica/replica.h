@@ -205,6 +205,11 @@ struct host_turn {
     uint16_t *dirty; /* may have something to send to followers */
     uint16_t *reading; /* have reads that wait for a round */
     uint32_t dirty_count, reading_count;
+    bool *applies_later; /* by group: a follower has logged entries, and applies when their write has begun */
+    /* Followers that no commit needs get their entries in batches (docs/decisions/0090-spare-followers.md). */
+    bool has_unsent;
+    uint64_t batch_due_ns;
+    size_t batch_bytes; /* proposed since the last batch */
 };
 
 /* group.c and log.c: what waits for the log */
@@ -305,6 +310,8 @@ uint64_t host_log_stalled_ms(const struct replica_host *host);
 /* At the end of a turn: starts the rounds that its reads wait for; sends followers what they lack. */
 void host_start_reads(struct replica_host *host);
 void host_send_dirty(struct replica_host *host);
+/* After the turn's WAL write has begun: followers apply what their leaders have committed. */
+void host_apply_committed(struct replica_host *host);
 struct group *group_of(const struct replica_host *host, uint16_t range);
 /* This node is the range's only voter, so it commits without any other node. */
 static inline bool host_is_sole_voter(const struct replica_host *host, uint16_t range)
@@ -363,6 +370,8 @@ void group_limit(struct group *group);
 /* The store has a snapshot of the range now, which is one state of it from entry `whole_from` on. */
 void group_installed(struct group *group, const struct range_meta *meta,
     const struct raft_config *config, uint64_t whole_from);
+/* Applies what is committed, unless that is paused. */
+void group_apply(struct group *group);
 /* What is committed is applied again: no snapshot comes. */
 void group_resume(struct group *group);
 bool group_propose_config(struct group *group, const struct raft_config *config);
@@ -504,8 +513,8 @@ uint16_t copy_elsewhere(const struct group *group);
 void catchup_on_message(struct replica_host *host, uint16_t from, const struct message *message);
 /* The peer needs entries from `index` that are not in memory. */
 void catchup_start(struct group *group, const struct raft_append *append);
-/* Leader: sends what followers lack; at the end of a turn. */
-void catchup_send(struct group *group);
+/* Leader: sends what followers lack; at the end of a turn. Spare followers get it only with `to_all`. */
+void catchup_send(struct group *group, bool to_all);
 void catchup_turn(struct replica_host *host);
 void catchup_tick(struct replica_host *host);
 void catchup_peer_down(struct replica_host *host, uint16_t number);

@@ -13,6 +13,7 @@ unit_test(test_stay SOURCES test_stay.c driver_world.c USES cluster_node sim_wor
 unit_test(test_carry SOURCES test_carry.c driver_world.c USES cluster_node sim_world SUITES carry)
 unit_test(test_write_pace SOURCES test_write_pace.c driver_world.c USES cluster_node sim_world SUITES write_pace)
 unit_test(test_proposals SOURCES test_proposals.c driver_world.c USES cluster_node sim_world SUITES proposals)
+unit_test(test_followers SOURCES test_followers.c driver_world.c USES cluster_node sim_world SUITES followers)
 unit_test(test_together SOURCES test_together.c driver_world.c USES cluster_node sim_world SUITES together)
 unit_test(test_placement SOURCES test_placement.c driver_world.c USES cluster_node sim_world SUITES placement)
 unit_test(test_backup_share SOURCES test_backup_share.c driver_world.c USES cluster_node sim_world SUITES backup_share)

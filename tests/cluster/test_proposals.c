@@ -132,6 +132,7 @@ Test(proposals, an_entry_that_was_sent_takes_no_more_writes)
     silence(true);
     (void)put_shared("a", '1');
     node_turn_end(world.node, false);
+    say(2, (struct raft_message){.type = RAFT_APPEND_REPLY, .index = group()->raft.last});
     (void)put_shared("b", '1'); /* the WAL's first write is still in flight */
     node_turn_end(world.node, false);
     uint64_t sent = group()->raft.last;
