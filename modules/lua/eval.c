@@ -400,7 +400,13 @@ static bool take_script(struct run *run, const struct source *source, struct scr
     bool of_library = call->command->kind == KIND_FUNCTION_CALL;
     bool reads = !command_has(call->command, COMMAND_WRITE);
     enum script_kind kind = of_library ? SCRIPT_LIBRARY : SCRIPT_PLAIN;
-    what->script = script_find(scripts_of(call->host)->interpreter, kind, source->sha);
+    struct bytes name = source->sha;
+    struct sha sha;
+    if (name.size == 0 && source->text.size <= CATALOG_TEXT_MAX) {
+        sha = eval_sha(scripts_of(call->host), source->text);
+        name = sha_bytes(&sha);
+    }
+    what->script = script_find(scripts_of(call->host)->interpreter, kind, name);
     if (what->script == NULL) what->script = compile(call, &run->stopwatch, kind, source->text);
     if (what->script == NULL) return false;
     what->function = of_library ? script_function(what->script, call->argv[1]) : NULL;

@@ -5,6 +5,13 @@
 #include "modules/lua/eval.h"
 #include "modules/lua/eval_time.h"
 
+/* A text that EVAL has brought, with its SHA-1. */
+struct known_text {
+    struct buffer text;
+    struct sha sha;
+};
+enum { KNOWN_TEXTS = 32 };
+
 /* What a node keeps for scripts, from the first command about them on. */
 struct scripts {
     struct interpreter *interpreter;
@@ -15,8 +22,11 @@ struct scripts {
     struct list waiting; /* clients whose commands wait for a reply to the copy */
     struct waiter catalog_alarm, rest_alarm; /* wake executions that wait for time to pass */
     struct eval_figures figures;
+    struct known_text texts[KNOWN_TEXTS];
 };
 
+/* Returns the text's SHA-1. Clients send the same few texts again and again, and comparing is cheaper than hashing. */
+struct sha eval_sha(struct scripts *scripts, struct bytes text);
 /* The call reads the catalog itself: copy_is_outdated(). */
 bool eval_reads_catalog(const struct call *call);
 /* A trial is not enough for the command. True: it comes again after a rest; false: it has waited for long enough. */

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "cluster/node/level.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
@@ -157,6 +158,8 @@ static void eval_close(struct op_host *host)
     if (scripts == NULL) return;
     script_close(scripts->interpreter);
     copy_free(scripts->copy);
+    for (size_t i = 0; i < KNOWN_TEXTS; i++)
+        buffer_deinit(&scripts->texts[i].text);
     free(scripts);
     MODULE_STATE(host, lua_module, struct scripts *) = NULL;
 }
@@ -228,6 +231,20 @@ bool eval_reads_catalog(const struct call *call)
 
 /* ---- taking a command ---- */
 
+struct sha eval_sha(struct scripts *scripts, struct bytes text)
+{
+    enum { KEPT_MAX = 32 << 10 };
+    bool is_kept = text.size > 0 && text.size <= KEPT_MAX;
+    struct known_text *known = &scripts->texts[is_kept ? hash64(0, text) % KNOWN_TEXTS : 0];
+    if (is_kept && bytes_equal(buffer_view(&known->text), text)) return known->sha;
+    struct sha sha;
+    script_sha(text, sha.digits);
+    if (!is_kept) return sha;
+    buffer_deinit(&known->text);
+    if (buffer_append(&known->text, text.at, text.size) == OK) known->sha = sha;
+    return sha;
+}
+
 /* What does not compile is not added; the command will say why. */
 static bool compiles(const struct call *call, struct bytes text)
 {
@@ -245,9 +262,8 @@ static struct plan add_text(struct call *call, struct bytes text, bool loaded)
     struct scripts *scripts = scripts_of(call->host);
     struct copy_need need = need_of(call);
     struct bytes known;
-    struct sha sha;
     if (text.size > CATALOG_TEXT_MAX) return plan_of(PLAN_PASS);
-    script_sha(text, sha.digits);
+    struct sha sha = eval_sha(scripts, text);
     if (!copy_script(scripts->copy, &sha, &known)) {
         if (is_put_off(call)) return plan_wait(RETRY_TIME);
         if (!compiles(call, text)) return plan_of(PLAN_PASS);
