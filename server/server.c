@@ -509,8 +509,11 @@ static int open_folder(struct server *server, struct folder *folder)
 static int open_disks(struct server *server, const struct folder *folder)
 {
     struct disk disk = {0};
+    /* --io posix is often given because a sandbox kills a process that asks for io_uring */
+    bool avoids_ring = server->config.log_io == LOG_IO_AUTO && strcmp(server->config.io, "posix") == 0;
+    enum log_io wanted = avoids_ring ? LOG_IO_DSYNC : server->config.log_io;
     enum err err = disk_folder_open(folder->path, &server->io.home);
-    if (err == OK) err = disk_open(folder->wal, server->config.log_io, &disk, &server->wal_mode);
+    if (err == OK) err = disk_open(folder->wal, wanted, &disk, &server->wal_mode);
     if (err != OK)
         return SERVER_FAIL(EXIT_FAILED,
             "%s: the log's folder cannot be used with --log-io %s: %s; try --log-io posix",

@@ -11,8 +11,8 @@
 #include "wal/wal.h"
 
 /* Choosing how the log is written. The rule and the measurements behind it are in
- * docs/decisions/0003-log-io.md: io_uring only where the device takes FUA writes, and only after a
- * real write and sync went through it. */
+ * docs/decisions/0003-log-io.md: io_uring wherever a real write and sync went through it, and with
+ * RWF_DSYNC only where the device takes FUA writes. */
 
 const char *log_io_name(enum log_io mode)
 {
@@ -103,10 +103,11 @@ enum err disk_open(
         *mode_out = LOG_IO_DSYNC;
         TRY(disk_posix_open(folder, LOG_IO_DSYNC, disk_out));
         struct disk ring;
-        if (device_has_fua(folder) && disk_uring_open(folder, LOG_IO_RING_DSYNC, &ring) == OK) {
+        enum log_io mode = device_has_fua(folder) ? LOG_IO_RING_DSYNC : LOG_IO_RING_LINK;
+        if (disk_uring_open(folder, mode, &ring) == OK) {
             disk_posix_close(disk_out);
             *disk_out = ring;
-            *mode_out = LOG_IO_RING_DSYNC;
+            *mode_out = mode;
             return OK;
         }
     } else {

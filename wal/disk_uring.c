@@ -23,6 +23,9 @@
  * the link, so the rest is sent again with a sync of its own behind it, and only a sync that followed
  * the last byte counts. A delay is a time-out linked in front.
  *
+ * The completion of a linked write would wake the owner for nothing, so the kernel is asked to skip it. The pair then
+ * has exactly one: that of the write if it fails or is short, else that of the sync.
+ *
  * No kernel polling thread, ever: on two processors it starves the worker that completes the flush, and
  * a sync takes 4 ms. */
 
@@ -36,6 +39,7 @@ struct ring_op {
     size_t written;
     int rounds; /* resubmissions that made no headway */
     bool delay;
+    bool skips; /* ring-link: a write of all bytes has no completion */
     bool write_ok; /* ring-link: all bytes written, the sync's result decides */
     int pending; /* completions to come */
     int failure; /* errno, 0: none */
@@ -127,12 +131,14 @@ static void prepare(struct disk_uring *uring, struct ring_op *ring_op)
         sqe->rw_flags = RWF_DSYNC;
         return;
     }
-    sqe->flags |= IOSQE_IO_LINK;
+    /* a delay that ends its chain would leave both completions */
+    ring_op->skips = !ring_op->delay && (uring->ring.features & IORING_FEAT_CQE_SKIP) != 0;
+    sqe->flags |= IOSQE_IO_LINK | (ring_op->skips ? IOSQE_CQE_SKIP_SUCCESS : 0);
     sqe = io_uring_get_sqe(&uring->ring);
     ASSERT(sqe != NULL);
     io_uring_prep_fsync(sqe, op->file, IORING_FSYNC_DATASYNC);
     set_data(sqe, uring, ring_op, PART_SYNC);
-    ring_op->pending++;
+    ring_op->pending += !ring_op->skips;
 }
 
 static struct ring_op *free_slot(struct disk_uring *uring)
@@ -220,7 +226,9 @@ static bool note(struct ring_op *ring_op, enum part part, int result)
         } else if (result != -ECANCELED && result != -EINTR && result != -EAGAIN) {
             ring_op->failure = result == 0 ? EIO : -result;
         }
-    } else if (result < 0 && (ring_op->write_ok || result != -ECANCELED)) {
+    } else if (ring_op->skips && result == 0) {
+        ring_op->written = ring_op->op->size;
+    } else if (result < 0 && (ring_op->write_ok || ring_op->skips || result != -ECANCELED)) {
         /* Never asked for again. Cancelled behind a short write it did not start, and does not count. */
         ring_op->failure = -result;
     }

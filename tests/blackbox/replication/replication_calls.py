@@ -24,7 +24,7 @@ def test_followers_make_no_read_call_for_a_write() -> None:
     with Node() as node:
         if not re.search(rb'"io": ?"uring"', node.http("GET", "/status")[2]):
             skip("io_uring is not allowed here")
-    with Cluster(3, ranges=1, args=("--log-io", "ring-link")) as cluster:
+    with Cluster(3, ranges=1) as cluster:
         leader = cluster.busiest()
         client = leader.client()
         before = {node: read_calls(node) for node in cluster if node is not leader}
