@@ -97,7 +97,7 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     server/redis/session_input server/redis/session_memory server/redis/session_output)
   list(TRANSFORM way APPEND .c)
   set(folders base wal storage types resp cluster exec commands server)
-  set_property(SOURCE ${way} DIRECTORY ${folders} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
+  set_property(SOURCE ${way} DIRECTORY ${folders} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects -O3)
   target_link_options(flags INTERFACE $<IF:$<STREQUAL:$<TARGET_PROPERTY:NAME>,duramen>,-flto=auto,-fno-lto>)
 
   # A function that the training did not reach, or that has changed since, is optimised as usual.
