@@ -93,19 +93,11 @@ static bool begin_entry(struct node *node, size_t size)
     return true;
 }
 
-uint64_t node_memory_share(const struct node *node, uint64_t least, uint64_t most)
-{
-    uint64_t share = node->config.machine_memory / 4;
-    ASSERT(least <= most);
-    if (share == 0 || share > most) return most;
-    return share > least ? share : least;
-}
-
 static size_t memory_limit(const struct node *node)
 {
     size_t bytes = node_txn_limit(node);
     size_t most = MEMORY_FACTOR * bytes > MEMORY_LEAST ? MEMORY_FACTOR * bytes : MEMORY_LEAST;
-    return node_memory_share(node, 2 * bytes, most);
+    return memory_share(node->config.machine_memory, 2 * bytes, most);
 }
 
 static bool is_within_limits(const struct node *node, size_t size)

@@ -67,8 +67,8 @@ void settings_limit_sizes(struct server *server)
         arguments > ARGUMENTS_LEAST ? (uint32_t)arguments : ARGUMENTS_LEAST;
     server->limits[1].bulk_max = clients_value_max(server);
     server->limits[1].command_max = most > COMMAND_BYTES_SHORT ? most : COMMAND_BYTES_SHORT;
-    server->op.work_memory = node_memory_share(
-        server->node, clients, 2 * clients > WORK_BYTES_MAX ? 2 * clients : WORK_BYTES_MAX);
+    server->op.work_memory = memory_share(server->config.machine_memory, clients,
+        2 * clients > WORK_BYTES_MAX ? 2 * clients : WORK_BYTES_MAX);
     node_set_txn_limit(server->node, most);
 }
 

@@ -120,10 +120,16 @@ bool session_may_receive(struct session *session)
     return true;
 }
 
+/* 0: there is no limit. */
+static uint64_t output_share(const struct server_config *config)
+{
+    return config->client_memory / OUTPUT_SHARE;
+}
+
 static uint64_t waiting_max(const struct server_config *config)
 {
     enum { LEAST = 32 << 20 };
-    uint64_t share = config->client_memory / OUTPUT_SHARE, most = share > LEAST ? share : LEAST;
+    uint64_t share = output_share(config), most = share > LEAST ? share : LEAST;
     return most < config->output_limit / 2 ? most : config->output_limit / 2;
 }
 
@@ -139,7 +145,7 @@ bool session_output_over_limit(const struct session *session)
 bool session_output_crowded(const struct session *session)
 {
     size_t held = session->out.capacity + session->conn.sending.capacity;
-    uint64_t share = session->server->config.client_memory / OUTPUT_SHARE;
+    uint64_t share = output_share(&session->server->config);
     return (held > CLIENT_LITTLE && held > share && share != 0 &&
                session_output_bytes(session) > 0) ||
         session_output_over_limit(session);

@@ -20,13 +20,6 @@ void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
     (void)savepoint;
 }
 
-uint64_t node_memory_share(const struct node *node, uint64_t least, uint64_t most)
-{
-    (void)node;
-    (void)least;
-    return most;
-}
-
 size_t node_txn_limit(const struct node *node)
 {
     (void)node;
