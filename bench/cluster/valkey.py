@@ -41,8 +41,8 @@ LOADS = {
 
 
 def run(lab: Any, load: Load, server: one_core.Server, requests: int) -> one_core.Run:
-    batch = load.clients * load.pipeline
-    return one_core.benchmark(lab, server, load.command, max(requests // batch, 1) * batch, "-c", load.clients, "-P", load.pipeline)
+    requests = one_core.whole_batches(requests, load.clients, load.pipeline)
+    return one_core.benchmark(lab, server, load.command, requests, "-c", load.clients, "-P", load.pipeline)
 
 
 def start_valkeys(lab: Any) -> one_core.Server:

@@ -176,9 +176,13 @@ def fill(lab: Any, server: Server, work: Work, requests: int) -> None:
         benchmark(lab, server, work.fill.split(), requests, "--sequential", "-c", 1, "-P", 1000)
 
 
+def whole_batches(requests: int, clients: int, pipeline: int) -> int:
+    """valkey-benchmark sends whole pipelines, so other counts would falsify the CPU time of a request."""
+    return max(requests // (clients * pipeline), 1) * clients * pipeline
+
+
 def measure(lab: Any, server: Server, work: Work, requests: int) -> Run:
-    batch = work.clients * work.pipeline
-    requests = max(requests // batch, 1) * batch
+    requests = whole_batches(requests, work.clients, work.pipeline)
     command = work.command
     if "{sha}" in command:
         cli = [str(tool(lab, "valkey-cli")), "-p", server.address.split(":")[1]]
