@@ -95,6 +95,42 @@ Test(hints, a_search_reads_about_one_page_also_after_the_tree_has_grown)
     shelf_deinit(&shelf);
 }
 
+/* Purging shrinks the tree of members to one leaf, while its count still includes those that were cut. */
+Test(hints, a_predicted_leaf_may_have_become_the_root)
+{
+    struct shelf shelf;
+    char at[NAME_MAX];
+    uint8_t leaf[PART_KEY_SIZE];
+    struct bytes early = bytes_of("a", 1), inner = bytes_of("b", 1), last = bytes_of("d", 1);
+    shelf_init(&shelf, TYPE_ZSET, 1);
+    shelf.store.cut_steps = 400;
+    shelf.hints = hints_new(64 << 10);
+    struct collection *zset = shelf_open(&shelf);
+    for (uint32_t i = 0; i < NAMES; i++)
+        (void)collection_put(zset, &(struct element){.member = name_of(at, 0, i), .score = i});
+    (void)collection_put(zset, &(struct element){.member = early, .score = NAMES});
+    (void)collection_put(zset, &(struct element){.member = bytes_of("c", 1), .score = NAMES});
+    ASSERT(shelf_close(&shelf) == OK);
+    collection_cut(shelf_open(&shelf), 0, NAMES);
+    ASSERT(shelf_close(&shelf) == OK);
+    ASSERT(collection_find(shelf_open(&shelf), early, NULL));
+    ASSERT(shelf_close(&shelf) == OK);
+    cr_assert(hints_predict(shelf.hints, 0, hints_approach(shelf.hints, 0, inner), inner, leaf));
+    /* a pass that began before another cut leaves the count as it is */
+    struct purge_pass pass = {.surplus = 1, .next = bytes_of("", 0)};
+    collection_purge(shelf_open(&shelf), &pass, UINT64_MAX);
+    ASSERT(shelf_close(&shelf) == OK);
+    zset = shelf_open(&shelf);
+    (void)collection_put(zset, &(struct element){.member = inner, .score = 1});
+    (void)collection_put(zset, &(struct element){.member = last, .score = 2});
+    ASSERT(shelf_close(&shelf) == OK);
+    zset = shelf_open(&shelf);
+    cr_expect(collection_find(zset, inner, NULL));
+    cr_expect(collection_find(zset, last, NULL));
+    ASSERT(shelf_close(&shelf) == OK);
+    shelf_deinit(&shelf);
+}
+
 /* A search from the root would read three pages for each. */
 Test(hints, most_insertions_read_no_more_than_the_leaf_and_its_parent)
 {
@@ -108,7 +144,7 @@ Test(hints, most_insertions_read_no_more_than_the_leaf_and_its_parent)
         reads += i < NAMES ? 0 : shelf.reads;
         ASSERT(shelf_close(&shelf) == OK);
     }
-    cr_expect_leq(reads, 2 * NAMES);
+    cr_expect_leq(reads, UINT64_C(2) * NAMES);
     check_counts(&shelf);
     shelf_deinit(&shelf);
 }

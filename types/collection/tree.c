@@ -224,12 +224,12 @@ static struct guess guess_for(struct tree *tree, struct bytes member)
     return hints_guess(tree->parts, tree->root_part, member);
 }
 
-/* Returns a leaf without its parents. NULL also if it is under the root already. */
+/* Returns a leaf without its parents. NULL also if it is the root, or under the root already. */
 static struct page *guessed_leaf(struct tree *tree, uint64_t part)
 {
     const struct known_leaf *known = find_known(tree, part);
     if (known != NULL) return known->guessed;
-    if (part == 0 || tree->known_count == KNOWN_MAX) return NULL;
+    if (part == 0 || part == tree->root_part || tree->known_count == KNOWN_MAX) return NULL;
     struct page *leaf = parts_try_page(tree->parts, part);
     if (leaf == NULL || leaf->height > 0) return NULL;
     tree->known[tree->known_count++] = (struct known_leaf){.part = part, .guessed = leaf};
