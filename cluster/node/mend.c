@@ -81,7 +81,7 @@ static void hand_over(struct group *group, uint16_t asks)
     for (uint32_t i = 0; i < raft->progress_count; i++) {
         const struct raft_progress *peer = &raft->progress[i];
         bool suits = peer->node != asks && raft_config_is_voter(&raft->config, peer->node) &&
-            peer->active && peer->match >= group->reported;
+            peer->active && copy_of_peer_is_current(group, peer);
         if (!suits || !group_transfer(group, peer->node)) continue;
         group->repair.moves++;
         return;

@@ -45,7 +45,7 @@ void catchup_send(struct group *group, bool to_all)
     for (uint32_t i = 0; i < raft->progress_count && raft->role == RAFT_LEADER; i++) {
         uint16_t to = raft->progress[i].node;
         struct raft_append append;
-        if (!to_all && group->id != META_RANGE && raft_append_may_wait(raft, to)) {
+        if (!to_all && catchup_may_wait(group, to)) {
             host->turn.has_unsent = true;
             continue;
         }

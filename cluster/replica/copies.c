@@ -25,13 +25,19 @@ bool copy_is_whole(const struct group *group)
         !group->vote_suspended;
 }
 
+bool copy_of_peer_is_current(const struct group *group, const struct raft_progress *peer)
+{
+    /* what is being committed right now is still on its way to the slower ones */
+    return peer->match >= group->reported ||
+        (peer->inflight_count == 0 && catchup_may_wait(group, peer->node));
+}
+
 bool copy_of_peer_is_whole(const struct group *group, const struct raft_progress *peer)
 {
     const struct raft *raft = &group->raft;
     bool heard =
         peer->heard_ms != 0 && raft->now_ms - peer->heard_ms < 2 * raft->settings.election_ms;
-    /* what is being committed right now is still on its way to the slower ones */
-    return heard && peer->whole && peer->match > 0 && peer->match >= group->reported;
+    return heard && peer->whole && peer->match > 0 && copy_of_peer_is_current(group, peer);
 }
 
 uint16_t copy_elsewhere(const struct group *group)

@@ -6,7 +6,7 @@
 #include "cluster/replica/replica.h"
 
 /* One range's Raft group on this node: the core decides, this file does: log, then send, then apply. The order is
- * kept in one place, group_ready(): what a message rests on is in the log before it, and the message waits in
+ * kept in one place, carry_out(): what a message rests on is in the log before it, and the message waits in
  * the gate until that part of the log is durable.
  *
  * Whatever happens to a range goes into its core through a function of this file, and each brings out what the core

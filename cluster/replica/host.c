@@ -122,11 +122,12 @@ static bool begin_batch(struct replica_host *host)
 }
 
 /* Each follower that a commit needs has yet to acknowledge an append. A further one would only wait for its write. */
-static bool followers_are_busy(const struct raft *raft)
+static bool followers_are_busy(const struct group *group)
 {
+    const struct raft *raft = &group->raft;
     for (uint32_t i = 0; i < raft->progress_count; i++) {
         const struct raft_progress *peer = &raft->progress[i];
-        if (peer->inflight_count == 0 && !raft_append_may_wait(raft, peer->node)) return false;
+        if (peer->inflight_count == 0 && !catchup_may_wait(group, peer->node)) return false;
     }
     return raft->role == RAFT_LEADER && raft->progress_count > 0;
 }
@@ -141,7 +142,7 @@ void host_send_dirty(struct replica_host *host)
     for (uint32_t i = 0; i < host->turn.dirty_count && !host->failed; i++) {
         struct group *group = host->groups[host->turn.dirty[i]];
         ASSERT(group != NULL && group->dirty);
-        group->dirty = is_writing && !to_all && followers_are_busy(&group->raft);
+        group->dirty = is_writing && !to_all && followers_are_busy(group);
         if (group->dirty) {
             host->turn.dirty[kept++] = group->id;
         } else {

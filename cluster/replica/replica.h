@@ -504,7 +504,9 @@ bool group_readable(const struct group *group);
 void copy_note_damage(struct group *group, enum err err);
 /* This replica has all that it should: log and data. */
 bool copy_is_whole(const struct group *group);
-/* Leader: the peer lives, and has said that its copy is whole; it has all that was committed a moment ago. */
+/* Leader: the peer has all that was committed a moment ago, or all that it was sent as a spare follower. */
+bool copy_of_peer_is_current(const struct group *group, const struct raft_progress *peer);
+/* Leader: the peer lives, is current, and has said that its copy is whole. */
 bool copy_of_peer_is_whole(const struct group *group, const struct raft_progress *peer);
 /* Another voter that is known to have the range whole: what is damaged here can be fetched from there. 0: none. */
 uint16_t copy_elsewhere(const struct group *group);
@@ -513,6 +515,11 @@ uint16_t copy_elsewhere(const struct group *group);
 void catchup_on_message(struct replica_host *host, uint16_t from, const struct message *message);
 /* The peer needs entries from `index` that are not in memory. */
 void catchup_start(struct group *group, const struct raft_append *append);
+/* Leader: the peer is a spare follower. The meta range has none, because every node acts on its state. */
+static inline bool catchup_may_wait(const struct group *group, uint16_t to)
+{
+    return group->id != META_RANGE && raft_append_may_wait(&group->raft, to);
+}
 /* Leader: sends what followers lack; at the end of a turn. Spare followers get it only with `to_all`. */
 void catchup_send(struct group *group, bool to_all);
 void catchup_turn(struct replica_host *host);
