@@ -315,7 +315,7 @@ value may stand in quotes.
 	how the log writes: auto, dsync, ring-dsync, ring-link or posix
 
 *--io* HOW, DURAMEN_IO, default auto
-	how connections are served: auto, uring or posix (epoll)
+	how connections are served: auto, uring or posix (epoll, which makes log-io auto avoid io_uring too)
 
 *--io-threads* N|auto, DURAMEN_IO_THREADS, default auto
 	threads that receive, parse and send for clients; auto takes none on up to 2 cores
