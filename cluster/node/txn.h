@@ -25,9 +25,9 @@ void node_txn_share(struct node *node);
 void node_txn_allow_large(struct node *node);
 size_t node_txn_limit(const struct node *node);
 /* Returns what one transaction or command may allocate: a quarter of the container's memory, within these bounds. */
-static inline uint64_t memory_share(uint64_t machine_memory, uint64_t least, uint64_t most)
+static inline uint64_t memory_share(uint64_t container_bytes, uint64_t least, uint64_t most)
 {
-    uint64_t share = machine_memory / 4;
+    uint64_t share = container_bytes / 4;
     ASSERT(least <= most);
     if (share == 0 || share > most) return most;
     return share > least ? share : least;
