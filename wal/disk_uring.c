@@ -91,7 +91,7 @@ static int push_all(struct disk_uring *uring)
     for (int round = 0;; round++) {
         int sent = io_uring_submit(&uring->ring);
         if (sent >= 0 && io_uring_sq_ready(&uring->ring) == 0) return 0;
-        /* the rest of a chain that was cut in two would not wait for its beginning: an fsync could overtake its write */
+        /* the rest of a chain would not wait for its beginning, so an fsync could overtake its write */
         if (sent > 0 && uring->link) return EAGAIN;
         bool again = sent >= 0 || sent == -EAGAIN || sent == -EBUSY || sent == -EINTR;
         if (!again || round == 1000) return sent < 0 ? -sent : EAGAIN;
