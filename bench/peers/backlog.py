@@ -21,7 +21,7 @@ def measure(lab: Any, program: str, peer: bool) -> dict[str, float]:
         lab.stop(process)
         shutil.rmtree(lab.path("valkey"))
         return seconds
-    cluster = Cluster(lab, "backlog", 3)
+    cluster = Cluster(lab, "backlog", 3, settings=("--follow-clients", "no"))
     leader = cluster.leader()
     seconds = run(program, next(node.resp for node in cluster.nodes if node is not leader))
     cluster.stop()
