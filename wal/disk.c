@@ -1,4 +1,5 @@
 #define _GNU_SOURCE
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,8 +12,8 @@
 #include "wal/wal.h"
 
 /* Choosing how the log is written. The rule and the measurements behind it are in
- * docs/decisions/0003-log-io.md: io_uring wherever a real write and sync went through it, and with
- * RWF_DSYNC only where the device takes FUA writes. */
+ * docs/decisions/0003-log-io.md: io_uring wherever a real write and sync went through it, except in
+ * the one setup where a thread is faster. RWF_DSYNC is used only where the device takes FUA writes. */
 
 const char *log_io_name(enum log_io mode)
 {
@@ -44,6 +45,13 @@ static bool device_has_fua(const char *folder)
         return first == '1';
     }
     return false;
+}
+
+/* The log thread then shares the loop's CPU, and the ring is a tenth slower for clients without pipelines. */
+static bool has_two_cpus(void)
+{
+    cpu_set_t allowed;
+    return sched_getaffinity(0, sizeof allowed, &allowed) == 0 && CPU_COUNT(&allowed) == 2;
 }
 
 struct probe {
@@ -104,7 +112,8 @@ enum err disk_open(
         TRY(disk_posix_open(folder, LOG_IO_DSYNC, disk_out));
         struct disk ring;
         enum log_io mode = device_has_fua(folder) ? LOG_IO_RING_DSYNC : LOG_IO_RING_LINK;
-        if (disk_uring_open(folder, mode, &ring) == OK) {
+        bool prefers_thread = mode == LOG_IO_RING_LINK && has_two_cpus();
+        if (!prefers_thread && disk_uring_open(folder, mode, &ring) == OK) {
             disk_posix_close(disk_out);
             *disk_out = ring;
             *mode_out = mode;

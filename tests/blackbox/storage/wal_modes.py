@@ -42,13 +42,21 @@ def kill_under_load(node: Node) -> None:
 
 def test_each_mode_keeps_acknowledged_writes_through_a_kill() -> None:
     with Node() as node:
-        status = status_of(node)
-    has_ring = status["io"] == "uring"
-    check(status["log_io"].startswith("ring-") or not has_ring, "the default is", status["log_io"])
+        has_ring = status_of(node)["io"] == "uring"
     for mode in ["dsync", "posix", *(["ring-dsync", "ring-link"] if has_ring else [])]:
         with Node(args=["--log-io", mode]) as node:
             check(status_of(node)["log_io"] == mode)
             kill_under_load(node)
+
+
+def test_the_default_is_the_ring_unless_the_node_has_two_cpus() -> None:
+    cpus = sorted(os.sched_getaffinity(0))
+    for count in range(1, min(len(cpus), 3) + 1):
+        with Node(wrapper=["taskset", "-c", ",".join(map(str, cpus[:count]))]) as node:
+            status = status_of(node)
+        without_fua = "dsync" if count == 2 else "ring-link"
+        expected = [without_fua, "ring-dsync"] if status["io"] == "uring" else ["dsync"]
+        check(status["log_io"] in expected, "with", count, "CPUs the default is", status["log_io"])
 
 
 def test_io_posix_keeps_the_wal_from_the_ring_too() -> None:
