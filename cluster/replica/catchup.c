@@ -46,7 +46,7 @@ void catchup_send(struct group *group, bool to_all)
         uint16_t to = raft->progress[i].node;
         struct raft_append append;
         if (!to_all && catchup_may_wait(group, to)) {
-            host->turn.has_unsent = true;
+            host->turn.has_unsent |= raft->progress[i].next <= raft->last;
             continue;
         }
         while (wire_queued(host, to, NET_DATA) < QUEUE_BYTES_MAX && moves_may_send(group, to) &&

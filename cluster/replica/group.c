@@ -403,8 +403,13 @@ static void carry_out(struct group *group, bool applies_later)
     bool leave = raft->config_wanted;
     if (raft->append_due) group_mark_dirty(group);
     raft_ready_clear(raft);
-    host->turn.applies_later[group->id] = applies_later;
-    if (!applies_later) group_apply(group);
+    if (!applies_later) {
+        group_apply(group);
+    } else if (!group->applying) {
+        ASSERT(host->turn.applying_count <= host->group_slots);
+        group->applying = true;
+        host->turn.applying[host->turn.applying_count++] = group->id;
+    }
     if (group->reads.count > 0) finish_reads(group);
     if (leave && raft->role == RAFT_LEADER && !host->failed) {
         struct raft_config next;

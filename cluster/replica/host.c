@@ -23,11 +23,11 @@ enum err host_init(struct replica_host *host, const struct replica_config *confi
     host->reports = calloc(host->group_slots, sizeof *host->reports);
     host->turn.dirty = calloc(groups, sizeof *host->turn.dirty);
     host->turn.reading = calloc(groups, sizeof *host->turn.reading);
-    host->turn.applies_later = calloc(groups, sizeof *host->turn.applies_later);
+    host->turn.applying = calloc(groups, sizeof *host->turn.applying);
     host->at_rest = calloc(groups, sizeof *host->at_rest);
     host->catchup.throttle.held_until_ns = calloc(groups, sizeof(uint64_t));
     bool all = host->groups != NULL && host->reports != NULL && host->turn.dirty != NULL &&
-        host->turn.reading != NULL && host->turn.applies_later != NULL && host->at_rest != NULL &&
+        host->turn.reading != NULL && host->turn.applying != NULL && host->at_rest != NULL &&
         host->catchup.throttle.held_until_ns != NULL;
     return all ? OK : ERR_NOMEM;
 }
@@ -44,7 +44,7 @@ void host_deinit(struct replica_host *host)
     free(host->reports);
     free(host->turn.dirty);
     free(host->turn.reading);
-    free(host->turn.applies_later);
+    free(host->turn.applying);
     free(host->at_rest);
     free(host->catchup.throttle.held_until_ns);
     free(host->log.marks.at);
@@ -155,10 +155,11 @@ void host_send_dirty(struct replica_host *host)
 
 void host_apply_committed(struct replica_host *host)
 {
-    bool *all = host->turn.applies_later, *end = all + host->group_slots;
-    for (bool *at = all; !host->failed && (at = memchr(at, true, (size_t)(end - at))) != NULL;) {
-        *at = false;
-        if (host->groups[at - all] != NULL) group_apply(host->groups[at - all]);
+    while (host->turn.applying_count > 0 && !host->failed) {
+        struct group *group = host->groups[host->turn.applying[--host->turn.applying_count]];
+        ASSERT(group != NULL && group->applying);
+        group->applying = false;
+        group_apply(group);
     }
 }
 

@@ -409,7 +409,7 @@ static void start_anew(struct group *group, uint64_t whole_from)
     struct raft_restore restore = {.term = group->raft.term, .vote = group->raft.vote, .first = 1};
     uint16_t id = group->id;
     group_forget(group, 1);
-    bool dirty = group->dirty, reading = group->reading;
+    bool dirty = group->dirty, reading = group->reading, applying = group->applying;
     host->groups[id] = NULL;
     engine_checkpoint_forget(host->engine, group);
     group_free(group);
@@ -418,6 +418,7 @@ static void start_anew(struct group *group, uint64_t whole_from)
     if (group == NULL) return;
     group->dirty = dirty;
     group->reading = reading;
+    group->applying = applying;
     if (whole_from > 0) group_suspend_vote(group, whole_from);
 }
 

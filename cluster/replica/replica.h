@@ -84,6 +84,7 @@ struct group {
     uint16_t id;
     bool dirty; /* in host->turn.dirty: look for appends at the end of the turn */
     bool reading; /* in host->turn.reading: start the round that this turn's reads wait for */
+    bool applying; /* in host->turn.applying */
     bool awaited; /* the owner is to be told when it has applied more */
     bool leading; /* as of the last group_ready() */
     enum health health; /* changed by group_set_health() only */
@@ -204,8 +205,8 @@ struct replica_config {
 struct host_turn {
     uint16_t *dirty; /* may have something to send to followers */
     uint16_t *reading; /* have reads that wait for a round */
-    uint32_t dirty_count, reading_count;
-    bool *applies_later; /* by group: a follower has logged entries, and applies when their write has begun */
+    uint16_t *applying; /* followers that have logged entries, and apply when their write has begun */
+    uint32_t dirty_count, reading_count, applying_count;
     /* Followers that no commit needs get their entries in batches (docs/decisions/0090-spare-followers.md). */
     bool has_unsent;
     uint64_t batch_due_ns;
