@@ -68,6 +68,19 @@ Test(followers, no_follower_is_spare_while_the_leaders_disk_is_behind)
     cr_assert(has_sent(3, WIRE_APPEND, 0));
 }
 
+Test(followers, a_spare_followers_copy_is_current_until_it_leaves_a_batch_unanswered)
+{
+    begin_with_spare();
+    const struct raft_progress *peer = raft_progress_of(&group()->raft, 3);
+    world.silent[3] = true;
+    (void)put_with_quick_disk("key");
+    group()->reported = group()->raft.commit;
+    cr_assert_lt(peer->match, group()->reported);
+    cr_assert(copy_of_peer_is_current(group(), peer));
+    tick();
+    cr_assert_not(copy_of_peer_is_current(group(), peer));
+}
+
 Test(followers, a_hand_over_to_a_spare_follower_waits_for_no_tick)
 {
     begin_with_spare();
