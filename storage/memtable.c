@@ -665,7 +665,8 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     }
     /* a value that grows once tends to grow again: some room, as long as it is small */
     record_ref ref;
-    size_t extra = size < GROWTH_LEAST ? size : size / 4 > GROWTH_LEAST ? size / 4 : GROWTH_LEAST;
+    size_t extra = size < GROWTH_LEAST ? size : GROWTH_LEAST;
+    if (extra < size / 4) extra = size / 4;
     size_t room = size < BIG / 2 ? size + extra : size;
     struct record *record = record_new(memtable, range, key, room, &ref);
     if (record == NULL) return ERR_NOMEM;
