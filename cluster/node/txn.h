@@ -1,7 +1,6 @@
 #ifndef CLUSTER_NODE_TXN_H
 #define CLUSTER_NODE_TXN_H
 
-#include "base/check.h"
 #include "cluster/node/node.h"
 
 /* One transaction at a time; its effects are visible to NODE_PENDING reads at once and are proposed
@@ -24,14 +23,6 @@ void node_txn_share(struct node *node);
 /* The open transaction may take several entries and WAL records, up to node_txn_limit(). */
 void node_txn_allow_large(struct node *node);
 size_t node_txn_limit(const struct node *node);
-/* Returns what one transaction or command may allocate: a quarter of the container's memory, within these bounds. */
-static inline uint64_t memory_share(uint64_t container_bytes, uint64_t least, uint64_t most)
-{
-    uint64_t share = container_bytes / 4;
-    ASSERT(least <= most);
-    if (share == 0 || share > most) return most;
-    return share > least ? share : least;
-}
 /* Says which limit a transaction was too large for, and what lifts it. */
 const char *node_txn_refusal(const struct node *node);
 /* From now on, the open transaction logs only its last write of each key. */

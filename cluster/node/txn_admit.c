@@ -1,3 +1,4 @@
+#include "base/memory_share.h"
 #include "base/progress.h"
 #include "cluster/node/request_internal.h"
 #include "cluster/node/txn_internal.h"

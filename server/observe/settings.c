@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/memory_share.h"
 #include "base/text.h"
 #include "cluster/node/bucket.h"
 #include "cluster/node/membership.h"
