@@ -16,15 +16,23 @@ struct unit {
 
 static const char digits[] = "0123456789";
 
-/* Reads digits and one of the units, in any case. No sign, no space, no overflow. */
+/* Reads a number and one of the units, in any case, as in "64k" or "1.5 GiB". Rounds down. No sign, no overflow, and
+ * no decimals of the smallest unit. */
 static enum err parse_scaled(const char *text, const struct unit *units, uint64_t *value_out)
 {
-    uint64_t value;
-    size_t size = strspn(text, digits);
-    while (units->name != NULL && strcasecmp(units->name, text + size) != 0)
+    uint64_t value, part = 0;
+    const char *point = text + strspn(text, digits);
+    const char *end = *point == '.' ? point + 1 + strspn(point + 1, digits) : point;
+    const char *name = end + (end[0] == ' ' && end[1] != '\0');
+    while (units->name != NULL && strcasecmp(units->name, name) != 0)
         units++;
-    if (units->name == NULL || !bytes_decimal(bytes_of(text, size), UINT64_MAX, &value) ||
-        __builtin_mul_overflow(value, units->factor, &value))
+    if (units->name == NULL || end == point + 1 || (end > point && units->factor == 1))
+        return ERR_INVALID;
+    while (--end > point)
+        part = (part + (uint64_t)(*end - '0') * units->factor) / 10;
+    if (!bytes_decimal(bytes_of(text, (size_t)(point - text)), UINT64_MAX, &value) ||
+        __builtin_mul_overflow(value, units->factor, &value) ||
+        __builtin_add_overflow(value, part, &value))
         return ERR_INVALID;
     *value_out = value;
     return OK;
@@ -33,17 +41,18 @@ static enum err parse_scaled(const char *text, const struct unit *units, uint64_
 enum err option_size(const char *text, uint64_t *bytes_out)
 {
     static const struct unit units[] = {{"", 1}, {"b", 1}, {"k", 1ull << 10}, {"kb", 1000},
-        {"kib", 1ull << 10}, {"m", 1ull << 20}, {"mb", 1000000}, {"mib", 1ull << 20},
-        {"g", 1ull << 30}, {"gb", 1000000000}, {"gib", 1ull << 30}, {"t", 1ull << 40},
-        {"tb", 1000000000000}, {"tib", 1ull << 40}, {NULL, 0}};
+        {"ki", 1ull << 10}, {"kib", 1ull << 10}, {"m", 1ull << 20}, {"mb", 1000000},
+        {"mi", 1ull << 20}, {"mib", 1ull << 20}, {"g", 1ull << 30}, {"gb", 1000000000},
+        {"gi", 1ull << 30}, {"gib", 1ull << 30}, {"t", 1ull << 40}, {"tb", 1000000000000},
+        {"ti", 1ull << 40}, {"tib", 1ull << 40}, {NULL, 0}};
     return parse_scaled(text, units, bytes_out);
 }
 
 static enum err parse_amount(const char *text, uint64_t *value_out)
 {
-    static const struct unit units[] = {{"", 1}, {"k", 1000}, {"kb", 1000}, {"kib", 1u << 10},
-        {"m", 1000000}, {"mb", 1000000}, {"mib", 1u << 20}, {"g", 1000000000}, {"gb", 1000000000},
-        {"gib", 1u << 30}, {NULL, 0}};
+    static const struct unit units[] = {{"", 1}, {"k", 1000}, {"kb", 1000}, {"ki", 1u << 10},
+        {"kib", 1u << 10}, {"m", 1000000}, {"mb", 1000000}, {"mi", 1u << 20}, {"mib", 1u << 20},
+        {"g", 1000000000}, {"gb", 1000000000}, {"gi", 1u << 30}, {"gib", 1u << 30}, {NULL, 0}};
     return parse_scaled(text, units, value_out);
 }
 
@@ -112,6 +121,14 @@ enum err option_address(struct bytes typed, char *target, size_t capacity)
     }
     int size = snprintf(target, capacity, "%s%s", colon != NULL || off ? "" : "127.0.0.1:", text);
     return size > 0 && (size_t)size < capacity ? OK : ERR_INVALID;
+}
+
+/* For a result of option_address(). A name is not looked up: only the other side may know it. */
+static bool is_destination(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    return colon != NULL && strtoul(colon + 1, NULL, 10) != 0 &&
+        address + strspn(address, "0.:[]") < colon;
 }
 
 /* Checks every element of a comma-separated list and joins them again in full form. */
@@ -213,6 +230,10 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
     case OPTION_ADDRESS:
         return option_address(bytes_of_text(text), value->text, sizeof value->text) == OK ||
             advise(value, "write HOST:PORT, a port alone, [::1]:PORT or off");
+    case OPTION_DESTINATION:
+        return (option_address(bytes_of_text(text), value->text, sizeof value->text) == OK &&
+                   is_destination(value->text)) ||
+            advise(value, "write the HOST:PORT that others connect to, not 0.0.0.0 or port 0");
     case OPTION_ADDRESSES:
         return parse_list(spec->kind, text, value->text, sizeof value->text) ||
             advise(value, "write HOST:PORT, several separated by commas");
@@ -239,7 +260,7 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
         return advise(value, "write a number such as 64, 10M or 4KiB");
     case OPTION_SIZE:
         if (option_size(text, number) == OK) break;
-        return advise(value, "write a size such as 64MiB, 1GB or 1048576");
+        return advise(value, "write a size such as 64MiB, 1.5Gi, 1GB or 1048576");
     case OPTION_HUNDREDTHS:
         return (parse_hundredths(text, number) && check_bounds(spec, value)) ||
             advise(value, "write a number from %g to %g with at most two decimals",

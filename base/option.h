@@ -15,6 +15,7 @@ enum option_kind {
     OPTION_NAME, /* a letter or digit, then letters, digits, '_', '.', '-' */
     OPTION_HOSTS, /* host names, separated by commas */
     OPTION_ADDRESS, /* "host:port" or "off" */
+    OPTION_DESTINATION, /* "host:port" that can be connected to */
     OPTION_ADDRESSES, /* separated by commas, never "off" */
     OPTION_LETTERS, /* any of those in `words` */
     OPTION_WORD, /* one of `words` */
@@ -24,7 +25,7 @@ enum option_kind {
     OPTION_NUMBER,
     OPTION_LITERAL, /* a number as C writes it: 0x2a */
     OPTION_AMOUNT, /* 64, 4KiB, 10M; k, M and G are powers of 1000 */
-    OPTION_SIZE, /* bytes: 64MiB, 1GB; k, M and G are powers of 1024 */
+    OPTION_SIZE, /* bytes: 64MiB, 1.5Gi, 1GB; k, M and G are powers of 1024 */
     OPTION_HUNDREDTHS, /* 1.25 is 125 */
     OPTION_MICROS, /* 250, 10ms; "off" is UINT64_MAX */
     OPTION_MILLIS, /* 500ms, 10s; a plain number counts seconds */

@@ -1,5 +1,8 @@
 #include "modules/quota/syntax.h"
 
+#include "base/option.h"
+#include "base/text.h"
+
 enum { POLICY = QUOTA_MEASURES, NO_PROPERTY };
 
 const char *quota_policy_name(enum quota_policy policy)
@@ -14,8 +17,8 @@ bool quota_number(struct bytes text, uint64_t *number_out)
     static const struct {
         const char *word;
         uint64_t times;
-    } units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"kib", 1 << 10}, {"m", 1000000},
-        {"mb", 1 << 20}, {"mib", 1 << 20}, {"g", 1000000000}, {"gb", 1 << 30}, {"gib", 1 << 30}};
+    } units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"m", 1000000}, {"mb", 1 << 20},
+        {"g", 1000000000}, {"gb", 1 << 30}};
     size_t digits = 0;
     uint64_t number;
     while (digits < text.size && text.at[digits] >= '0' && text.at[digits] <= '9')
@@ -26,7 +29,14 @@ bool quota_number(struct bytes text, uint64_t *number_out)
         *number_out = number * units[i].times;
         return true;
     }
-    return false;
+    /* Redis has no binary units such as Gi and GiB, so these mean what they mean in a flag */
+    char typed[32];
+    text_copy(typed, sizeof typed, text);
+    if (strlen(typed) != text.size || strpbrk(typed, "iI") == NULL ||
+        option_size(typed, &number) != OK || number > INT64_MAX)
+        return false;
+    *number_out = number;
+    return true;
 }
 
 static int property_of(struct bytes word)

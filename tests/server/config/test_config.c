@@ -328,14 +328,17 @@ Test(config, sizes_have_units)
         uint64_t bytes;
     } good[] = {{"0", 0}, {"1048576", 1048576}, {"64MiB", 64 << 20}, {"64mib", 64 << 20},
         {"64M", 64 << 20}, {"1GB", 1000000000}, {"2k", 2048}, {"3KB", 3000},
-        {"18446744073709551615", UINT64_MAX}, {"1TiB", (uint64_t)1 << 40}};
+        {"18446744073709551615", UINT64_MAX}, {"1TiB", (uint64_t)1 << 40},
+        {"2Gi", (uint64_t)2 << 30}, {"512Mi", 512 << 20}, {"1.5GiB", 1536 << 20},
+        {"1.5 GiB", 1536 << 20}, {"0.25M", 256 << 10}, {"1.1GB", 1100000000}, {"0.0001k", 0}};
     for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
         uint64_t bytes = 7;
         cr_assert_eq(option_size(good[i].text, &bytes), OK, "%s", good[i].text);
         cr_assert_eq(bytes, good[i].bytes, "%s", good[i].text);
     }
-    const char *bad[] = {"", "-1", "+1", " 1", "1 ", "1.5GiB", "MiB", "1XiB",
-        "18446744073709551616", "18014398509481984KiB", "0x10", "1e3"};
+    const char *bad[] = {"", "-1", "+1", " 1", "1 ", "1.5", "1.GiB", ".5GiB", "1,5GiB", "MiB",
+        "1XiB", "1  GiB", "1.2.3G", "18446744.1TB", "18446744073709551616", "18014398509481984KiB",
+        "0x10", "1e3"};
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         uint64_t bytes = 7;
         cr_assert_eq(option_size(bad[i], &bytes), ERR_INVALID, "%s", bad[i]);
