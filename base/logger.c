@@ -21,6 +21,7 @@ enum { LINE_MAX_BYTES = 4096, MESSAGE_MAX = 640, DETAILS_MAX = 1536, FORMAT_MAX 
 static atomic_int least_level = LOG_INFO;
 static atomic_bool as_json;
 static atomic_bool journal;
+static const char *_Atomic unannounced;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct place {
@@ -41,6 +42,11 @@ void logger_setup(enum log_level least, bool json)
     struct stat status;
     journal = stream != NULL && sscanf(stream, "%lu:%lu", &device, &inode) == 2 &&
         fstat(STDERR_FILENO, &status) == 0 && status.st_dev == device && status.st_ino == inode;
+}
+
+void logger_announce(const char *version)
+{
+    atomic_store(&unannounced, version);
 }
 
 /* true if this message was written more than PER_SECOND times in this second */
@@ -130,6 +136,9 @@ static void write_fields(struct details *details, char target[DETAILS_MAX])
 void logger_line(enum log_level level, const char *message, const char *format, ...)
 {
     if ((int)level < atomic_load_explicit(&least_level, memory_order_relaxed)) return;
+    const char *version = atomic_exchange(&unannounced, NULL);
+    if (version != NULL)
+        log_info("Duramen is starting", "version=%s pid=%ld", version, (long)getpid());
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     if (too_often(message, now.tv_sec)) return;

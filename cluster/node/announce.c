@@ -146,7 +146,9 @@ static void refuse_restart(
 {
     struct peer *peer = peer_of(node, number);
     bool again = peer != NULL && boot != 0 && peer->refused_boot == boot;
-    if (!again) log_warn("a node is refused", "number=%u why=\"%s\"", number, why);
+    if (!again)
+        log_warn(
+            "a node is refused", "member=%s why=\"%s\"", host_label(&node->host, number).text, why);
     if (peer != NULL) peer->refused_boot = boot;
     struct buffer out = BUFFER_ON_STACK(8 + MEMBERS_DETAIL_MAX);
     codec_put_u64(&out, boot);
@@ -248,7 +250,7 @@ static void note_program(struct node *node, struct peer *peer, const struct rele
     if (news && strcmp(program->version, own) != 0)
         log_info(
             "a member runs another version; new features stay off until all members are upgraded",
-            "member=%u version=%s own=%s", peer->number,
+            "member=%s version=%s own=%s", host_label(&node->host, peer->number).text,
             program->version[0] != '\0' ? program->version : "older", own);
     peer->program = *program;
     peer->program_heard = true;

@@ -13,8 +13,8 @@ void detector_send(struct node *node)
     }
     for (uint32_t i = 0; i < node->membership.swim.event_count; i++) {
         const struct swim_event *event = &node->membership.swim.events[i];
-        log_info("a member's state changed", "member=%u state=%s", event->node,
-            swim_state_name(event->state));
+        log_info("a member's state changed", "member=%s state=%s",
+            host_label(&node->host, event->node).text, swim_state_name(event->state));
         const struct net *net = &node->config.io->net;
         if (event->state == SWIM_ALIVE && net->ctx != NULL) net->kick(net->ctx, event->node);
         if (event->state == SWIM_LEFT) node->membership.report_ns = 0; /* the table is to say so */
@@ -84,7 +84,7 @@ static void taken_for_another(struct node *node, uint16_t number)
                   "no data, so it serves no clients; if that member's disk was lost, run `duramen "
                   "member replace NAME` there and start here with an empty folder and --join; else "
                   "use another --peer address",
-            "member=%u peer=%s", number, text_or_empty(node->config.peer));
+            "number=%u peer=%s", number, text_or_empty(node->config.peer));
     node->membership.mistaken_ns = node->host.now_ns;
 }
 
@@ -93,7 +93,7 @@ void membership_outdated(struct node *node, uint16_t number)
     if (node->membership.mistaken_ns == 0)
         log_error("this folder is an older copy: it does not know a member that contacts it; the "
                   "node serves no clients until the others accept or refuse it",
-            "member=%u", number);
+            "member=%s", host_label(&node->host, number).text);
     node->membership.mistaken_ns = node->host.now_ns;
 }
 
@@ -127,7 +127,7 @@ void membership_event(struct node *node, uint16_t number, enum net_event event)
         peer->strange = true;
         log_warn("a node of another cluster answers at a member's address and is ignored; check "
                  "which node runs there",
-            "member=%u", number);
+            "member=%s", host_label(&node->host, number).text);
         break;
     case NET_REFUSED_CLONE:
         refused_as_copy(node, peer);

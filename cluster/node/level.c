@@ -73,7 +73,7 @@ void level_tick(struct node *node)
     if (soon && !membership->alone) return;
     membership->level_ns = node->host.now_ns;
     if (table->level != membership->told_level && table->level > RELEASE_FIRST)
-        log_info("cluster protocol version in use", "level=%u", table->level);
+        log_info("cluster protocol version in use", "protocol=%u", table->level);
     membership->told_level = table->level;
     (void)level_prepare(node, table->goal);
     bool lower = table->count > 0 && table->level < node->config.release->highest;

@@ -146,8 +146,8 @@ void membership_set_address(struct node *node, uint16_t number, const char *addr
         routing_peer_down(node, number);
     }
     if (err != OK)
-        log_warn(
-            "a member's address cannot be used; check its --peer setting", "member=%u", number);
+        log_warn("a member's address cannot be used; check its --peer setting", "member=%s",
+            host_label(&node->host, number).text);
 }
 
 /* An address belongs to a start of the folder: what a member has said itself may be newer than its record. */
@@ -221,7 +221,7 @@ void membership_table_changed(struct node *node)
         } else if (swim_set_member(&node->membership.swim, member->number, store) != OK) {
             log_warn(
                 "too many members for the failure detector; remove members that are not needed",
-                "member=%u", member->number);
+                "member=%s", member->name);
         }
     }
     membership_note_alone(node);

@@ -58,6 +58,11 @@ static bool may_pack(struct replica_host *host)
     return node_level(node_of(host)) >= LEVEL_PACKING;
 }
 
+static const char *member_name(struct replica_host *host, uint16_t number)
+{
+    return node_member_name(node_of(host), number);
+}
+
 static const struct replica_hooks hooks = {.created = on_created,
     .elected = on_elected,
     .awaited = past_on_awaited,
@@ -68,7 +73,8 @@ static const struct replica_hooks hooks = {.created = on_created,
     .voters_wanted = voters_wanted,
     .count_keys = count_keys,
     .hold = moving_send_hold,
-    .may_pack = may_pack};
+    .may_pack = may_pack,
+    .member_name = member_name};
 
 /* ---- called by the engine; ctx is the host ---- */
 

@@ -87,8 +87,8 @@ static bool take_step(struct group *group, const struct reconcile_step *step)
     ASSERT(group->raft.role == RAFT_LEADER);
     struct raft_config next = group->raft.config;
     if (step->kind != RECONCILE_NONE)
-        log_debug("a range's replicas change", "range=%u step=%s member=%u", group->id,
-            step_names[step->kind], step->node);
+        log_debug("a range's replicas change", "range=%u step=%s member=%s", group->id,
+            step_names[step->kind], host_label(group->host, step->node).text);
     switch (step->kind) {
     case RECONCILE_NONE:
         return false;
@@ -302,7 +302,8 @@ static void reconcile_group(struct node *node, struct group *group)
     }
     if (awaits_answers(node, group, &step)) return;
     if (take_step(group, &step) && step.kind == RECONCILE_PROMOTE)
-        log_info("a learner became a voter", "range=%u member=%u", group->id, step.node);
+        log_info("a learner became a voter", "range=%u member=%s", group->id,
+            host_label(group->host, step.node).text);
 }
 
 static void drop_stale(struct node *node, struct group *group)

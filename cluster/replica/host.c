@@ -1,3 +1,4 @@
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "cluster/replica/replica.h"
@@ -161,6 +162,18 @@ void host_apply_committed(struct replica_host *host)
         group->applying = false;
         group_apply(group);
     }
+}
+
+struct member_label host_label(struct replica_host *host, uint16_t number)
+{
+    struct member_label label;
+    const char *name = host->config.hooks->member_name(host, number);
+    if (name != NULL) {
+        (void)snprintf(label.text, sizeof label.text, "%s", name);
+    } else {
+        (void)snprintf(label.text, sizeof label.text, "#%u", number);
+    }
+    return label;
 }
 
 uint64_t host_log_stalled_ms(const struct replica_host *host)

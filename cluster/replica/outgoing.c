@@ -106,8 +106,8 @@ bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
     throttle_follow(group, to);
     /* what the store lacks is sent as log behind it: those that come next shall have less of that */
     if (group->raft.last - out->meta.index > MUCH_LOG) host_want_checkpoint(host);
-    log_debug("a snapshot is offered", "range=%u to=%u index=%llu", group->id, to,
-        (unsigned long long)out->meta.index);
+    log_debug("a snapshot is offered", "range=%u to=%s index=%llu", group->id,
+        host_label(group->host, to).text, (unsigned long long)out->meta.index);
     send_begin(host, out);
     return true;
 }
@@ -146,8 +146,8 @@ static enum err chunk_fill(struct outgoing *out, struct chunk *chunk, struct byt
 static void outgoing_failed(struct replica_host *host, struct outgoing *out, enum err err)
 {
     struct group *group = group_of(host, out->group);
-    log_warn("a snapshot could not be sent", "range=%u to=%u error=%s", out->group, out->to,
-        err_name(err));
+    log_warn("a snapshot could not be sent", "range=%u to=%s error=%s", out->group,
+        host_label(host, out->to).text, err_name(err));
     uint16_t to = out->to;
     outgoing_free(host, out);
     if (group == NULL) return;
@@ -200,8 +200,8 @@ static void outgoing_place_free(struct replica_host *host)
 static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms)
 {
     ASSERT(out->source != NULL || out->taken); /* else it waits already */
-    log_debug("a snapshot is put off", "range=%u to=%u ms=%llu", out->group, out->to,
-        (unsigned long long)ms);
+    log_debug("a snapshot is put off", "range=%u to=%s ms=%llu", out->group,
+        host_label(host, out->to).text, (unsigned long long)ms);
     out->retry_ns = host->now_ns + ms * 1000000;
     out->taken = false;
     outgoing_close(host, out);
@@ -299,7 +299,8 @@ void outgoing_on_done(struct replica_host *host, uint16_t from, const struct mes
         outgoing_wait(host, out, RESEND_MS);
         return;
     }
-    log_debug("a snapshot has arrived", "range=%u to=%u", out->group, out->to);
+    log_debug(
+        "a snapshot has arrived", "range=%u to=%s", out->group, host_label(host, out->to).text);
     outgoing_free(host, out);
     struct group *group = group_of(host, (uint16_t)message->group);
     if (group == NULL) return;

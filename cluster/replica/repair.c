@@ -71,7 +71,7 @@ void repair_on_hash(struct replica_host *host, uint16_t from, const struct messa
             host->stats.divergences++;
             log_error("a replica differs from the others and will be copied again; check that "
                       "member's disk and memory",
-                "range=%u member=%u", group->id, odd[i]);
+                "range=%u member=%s", group->id, host_label(group->host, odd[i]).text);
             (void)wire_add(host, odd[i], NET_CONTROL, WIRE_REFETCH, group->id, 0);
         }
         memset(group->peer_hash, 0, sizeof group->peer_hash);

@@ -76,7 +76,8 @@ void wire_unknown(struct replica_host *host, uint16_t from, const char *what, ui
     wire->unknown[wire->unknown_count++] = id;
     log_warn("a node of another version sent a message that this one does not know; upgrade all "
              "nodes to the same version",
-        "member=%u what=%s kind=%u version=%s", from, what, kind, host->config.version);
+        "member=%s what=%s kind=%u version=%s", host_label(host, from).text, what, kind,
+        host->config.version);
 }
 
 /* Makes it if there was none. NULL: no network, no such peer, or no memory. */

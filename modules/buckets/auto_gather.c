@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/logger.h"
+#include "base/text.h"
 #include "base/units.h"
 #include "cluster/map/map.h"
 #include "cluster/node/level.h"
@@ -32,7 +33,10 @@ struct bucket_wait {
 struct gatherer {
     bool is_asking;
     uint16_t asked;
-    char cause[CLIENT_PLACE_MAX + 64]; /* the command and its client, for the log */
+    /* The command that has asked, for the log: */
+    const char *command;
+    bool in_script;
+    char client[CLIENT_PLACE_MAX];
     uint64_t refused_ns;
     uint32_t refused_clock; /* node_layout_clock() at that time */
     uint16_t refused_bucket;
@@ -158,8 +162,10 @@ static void on_asked(struct bucket_op *op, const struct answer_failure *failure)
     wait->error_until_ns =
         op_turn_ns(host) + (uint64_t)(lasts ? REFUSED_MS : FAILED_MS) * MILLISECOND;
     if (failure == NULL && bucket_final_range(host->node, gatherer->asked) != 0) {
-        log_info("a bucket gathers itself into one range, because a command needs keys of several",
-            "bucket=%s %s", node_bucket_name(host->node, gatherer->asked), gatherer->cause);
+        log_info("moving a bucket into one range, because a command uses keys of several ranges",
+            gatherer->in_script ? "bucket=%s command=%s script=yes client=%s"
+                                : "bucket=%s command=%s client=%s",
+            node_bucket_name(host->node, gatherer->asked), gatherer->command, gatherer->client);
     }
     gatherer->is_asking = false;
     waiter_end(&op->waiter);
@@ -170,10 +176,9 @@ static void on_asked(struct bucket_op *op, const struct answer_failure *failure)
 static void ask(const struct call *call, uint16_t bucket, uint16_t slot)
 {
     struct gatherer *gatherer = *gatherer_of(call->host);
-    struct buffer cause = buffer_fixed((uint8_t *)gatherer->cause, sizeof gatherer->cause - 1);
-    buffer_printf(&cause, "command=%s%s client=\"%s\"", call->command->name,
-        call->in_script ? " script=yes" : "", (const char *)client_address(call->client).at);
-    gatherer->cause[cause.size] = '\0';
+    gatherer->command = call->command->name;
+    gatherer->in_script = call->in_script;
+    text_copy(gatherer->client, sizeof gatherer->client, client_address(call->client));
     gatherer->asked = bucket;
     gatherer->is_asking = bucket_gather(call->host, bucket, slot, on_asked) != NULL;
     call->host->wake(call->host->ctx);

@@ -244,7 +244,8 @@ static enum auth_result note(
         client->proof = proof;
     } else {
         auth->server->counters.auth_failures++;
-        if (result != AUTH_BUSY) log_warn("wrong password", "source=%08x", client->source);
+        if (result != AUTH_BUSY && client->address != NULL)
+            log_warn("wrong password", "client=%s", client->address);
     }
     return result;
 }

@@ -12,9 +12,10 @@
 
 struct server;
 
-/* Embedded in a connection. Zero but for `source` at first. */
+/* Embedded in a connection. Zero but for `source` and `address` at first. */
 struct auth_client {
     uint32_t source; /* server_source() of the peer */
+    const char *address; /* of the peer, for the log; the connection owns it */
     bool ended; /* auth_hurry() was called */
     uint64_t proof; /* keyed hash of the last claim that was right; 0: none */
     struct auth_attempt *attempt; /* whose verdict it waits for; NULL: none */

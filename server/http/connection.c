@@ -376,6 +376,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     connection->http = http;
     connection->spare = connection->last = place == HTTP_PLACE_SPARE;
     connection->auth.source = source;
+    connection->auth.address = connection->address;
     server_describe_address(&peer, connection->address, sizeof connection->address);
     http_parser_reset(&connection->parser, clients_value_max(http->server));
     enter(connection, PHASE_HEAD);

@@ -62,6 +62,7 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
     if (getpeername(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     server_describe_address(&address, session->address, sizeof session->address);
     session->auth.source = server_source(&address);
+    session->auth.address = session->address;
     size = sizeof address;
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     server_describe_address(&address, session->local_address, sizeof session->local_address);
