@@ -97,6 +97,10 @@ static bool is_overruled(const struct config *config, const struct memory *memor
     if (config->values[memory->index].origin != CONFIG_DEFAULT) return true;
     if (memory->from_file && config->file != NULL) return true;
     if (is_given_to_tls(config, memory)) return true;
+    /* a node, or a copy of it, at a new address must not claim the old one */
+    if (is_among("advertise-peer", memory->index)) return config_given(config, "peer");
+    if (is_among("advertise-resp", memory->index)) return config_given(config, "listen");
+    if (is_among("advertise-http", memory->index)) return config_given(config, "http");
     if (is_among(passwords, memory->index)) {
         return config->password != NULL || config->password_file != NULL ||
             (server->rescue && memory->text == NULL);

@@ -112,10 +112,10 @@ int peer_check(const struct server_config *config, bool has_password)
     }
     int code = address_check("peer", text, &loopback, &wildcard);
     if (code != 0) return code;
-    if (wildcard)
+    if (wildcard && config->advertise_peer == NULL)
         return SERVER_FAIL(EXIT_USAGE,
-            "--peer %s: other nodes have to be told an address that they reach this one "
-            "by; write that instead",
+            "--peer %s listens on all addresses, and other nodes need one to connect to; add "
+            "--advertise-peer HOST:PORT, or give --peer that address",
             text);
     if (config->cluster_secret_file != NULL) return 0;
     if (!loopback)
@@ -174,7 +174,7 @@ static void announce(const struct server *server, const char *setting, const cha
     size_t size = (size_t)(strrchr(setting, ':') - setting);
     if (size + strlen(port) < room) {
         snprintf(out, MEMBERS_ADDRESS_MAX, "%.*s%s", (int)size, setting, port);
-    } else if (strncmp(setting, server->peer_text, size + 1) == 0) {
+    } else if (strncmp(setting, peer_addresses(server)->peer, size + 1) == 0) {
         /* this stands for the host of the peer address, which has more room */
         snprintf(out, MEMBERS_ADDRESS_MAX, "0.0.0.0%s", port);
     } else {
@@ -194,9 +194,28 @@ static bool is_certified(const struct server_tls *tls, const char *address)
 static void announce_tls(const struct server *server, const char *setting,
     const struct tls_port *port, char out[MEMBERS_ADDRESS_MAX])
 {
-    if (port->fd < 0) return;
+    if (port == NULL || port->fd < 0) return;
     bool by_ip = is_certified(server->tls, port->text) && !is_certified(server->tls, setting);
     announce(server, by_ip ? NULL : setting, port->text, MEMBERS_TLS_MAX, out);
+}
+
+/* Puts an advertise-* setting in place of a protocol's addresses. A TLS port beside a plain one keeps its number. */
+static void advertise(const struct server *server, const char *setting, const struct tls_port *port,
+    char plain_out[MEMBERS_ADDRESS_MAX], char tls_out[MEMBERS_ADDRESS_MAX])
+{
+    if (setting == NULL) return;
+    bool has_plain = !address_is_off(plain_out);
+    if (has_plain) snprintf(plain_out, MEMBERS_ADDRESS_MAX, "%s", setting);
+    if (port == NULL || port->fd < 0) return;
+    const char *number = strrchr(has_plain && !port->shared ? port->text : setting, ':');
+    int size = (int)(strrchr(setting, ':') - setting);
+    if ((size_t)size + strlen(number) < MEMBERS_TLS_MAX) {
+        snprintf(tls_out, MEMBERS_ADDRESS_MAX, "%.*s%s", size, setting, number);
+    } else {
+        char any[MEMBERS_ADDRESS_MAX];
+        snprintf(any, sizeof any, "0.0.0.0%s", number);
+        announce(server, setting, any, MEMBERS_TLS_MAX, tls_out);
+    }
 }
 
 void peer_name_addresses(struct server *server)
@@ -204,11 +223,17 @@ void peer_name_addresses(struct server *server)
     const struct server_config *config = &server->config;
     const struct server_tls *tls = server->tls;
     struct peer_addresses *out = &server->peers->announced;
+    bool is_advertised = config->advertise_peer != NULL && !address_is_off(server->peer_text);
+    snprintf(out->peer, sizeof out->peer, "%s",
+        is_advertised ? config->advertise_peer : server->peer_text);
     announce(server, config->listen, server->resp_text, MEMBERS_ADDRESS_MAX, out->resp);
     announce(server, config->http, server->http_text, MEMBERS_ADDRESS_MAX, out->http);
-    if (tls == NULL) return;
-    announce_tls(server, config->tls_listen, &tls->resp, out->tls_resp);
-    announce_tls(server, config->tls_http, &tls->http, out->tls_http);
+    const struct tls_port *resp = tls != NULL ? &tls->resp : NULL;
+    const struct tls_port *http = tls != NULL ? &tls->http : NULL;
+    announce_tls(server, config->tls_listen, resp, out->tls_resp);
+    announce_tls(server, config->tls_http, http, out->tls_http);
+    advertise(server, config->advertise_resp, resp, out->resp, out->tls_resp);
+    advertise(server, config->advertise_http, http, out->http, out->tls_http);
 }
 
 const struct peer_addresses *peer_addresses(const struct server *server)
@@ -265,7 +290,7 @@ static int ask_to_join(struct server *server, struct join *join)
         uint64_t limit_ms = config->join_timeout_s * UINT64_C(1000);
         bool late = waited_ms > limit_ms;
         if (late || (waited_ms > JOIN_SAY_MS && why[0] == '\0')) {
-            if (seeds_diagnose(peer_seeds(server), server->peer_text, why))
+            if (seeds_diagnose(peer_seeds(server), peer_addresses(server)->peer, why))
                 return SERVER_FAIL(EXIT_FAILED, "this node cannot join: %s", why);
             if (late) {
                 output_complain(NULL, "unreachable",
@@ -318,7 +343,7 @@ static int join_cluster(struct server *server, struct folder *folder)
         .zone = config->zone != NULL ? config->zone : "",
         .weight = (uint16_t)config->weight,
         .blank = folder->identity.node_number == 0 && !has_data(folder),
-        .peer = server->peer_text,
+        .peer = peer_addresses(server)->peer,
         .resp = peer_addresses(server)->resp,
         .http = peer_addresses(server)->http};
     memcpy(request.store_id, folder->identity.node_id, sizeof request.store_id);

@@ -27,10 +27,10 @@ int peer_settle(struct server *server, struct folder *folder);
 #define SERVER_FAIL(code, ...) (output_complain(NULL, NULL, __VA_ARGS__), (code))
 enum { EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_DAMAGED = 3, EXIT_DURABILITY = 4 };
 
-/* The addresses that this node announces to members and clients. They keep the host names of the settings, because
- * clients check those against the certificate. "" for a TLS port that the node does not have. */
+/* The addresses that this node announces to members and clients. Without an advertise-* setting they keep the host
+ * names of the bound ones, because clients check those against the certificate. A TLS port that is off has "". */
 struct peer_addresses {
-    char resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
+    char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
     char tls_resp[MEMBERS_ADDRESS_MAX], tls_http[MEMBERS_ADDRESS_MAX];
 };
 /* Fills in these addresses. Call it after all ports are bound. */

@@ -158,7 +158,7 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
         .name = folder->identity.name,
         .zone = server->config.zone == NULL ? "" : server->config.zone,
         .weight = (uint16_t)server->config.weight,
-        .peer = server->peer_text,
+        .peer = peer_addresses(server)->peer,
         .resp = peer_addresses(server)->resp,
         .http = peer_addresses(server)->http,
         .rejoin_number = folder->identity.node_number};

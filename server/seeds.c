@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/join.h"
+#include "server/peer.h"
 #include "server/rejoin.h"
 #include "server/wal_ends.h"
 
@@ -71,7 +72,7 @@ bool seeds_fit(
     memcpy(identity.store_id, folder->identity.node_id, sizeof identity.store_id);
     net->start(net->ctx, &identity, &asked, on_frame, on_event);
     for (; count < JOIN_SEEDS_MAX && *seeds != NULL; seeds++) {
-        if (strcmp(*seeds, server->peer_text) == 0)
+        if (strcmp(*seeds, peer_addresses(server)->peer) == 0)
             continue; /* one file for all nodes names each */
         (void)net->set_peer(net->ctx, (uint16_t)(NET_BY_ADDRESS + count++), *seeds);
     }

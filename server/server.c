@@ -264,7 +264,7 @@ static struct node_config node_config_of(
         .accept_loss = config->accept_loss,
         .number = folder->identity.node_number,
         .starts = *starts,
-        .peer = server->peer_text,
+        .peer = peer_addresses(server)->peer,
         .resp = peer_addresses(server)->resp,
         .http = peer_addresses(server)->http,
         .tls_resp = peer_addresses(server)->tls_resp,
@@ -562,6 +562,7 @@ void server_know_commands(void)
 int server_run(struct server_config *config, struct process *process)
 {
     int code;
+    logger_announce(release_own.version);
     do {
         code = run_once(config, process);
     } while (code == EXIT_AGAIN);

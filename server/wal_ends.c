@@ -66,7 +66,7 @@ bool wal_ends_has_moved(const struct server *server)
 {
     const char *address = server->wal_ends->address;
     return address[0] != '\0' && server->io.net.ctx != NULL && !server->config.accept_older_copy &&
-        strcmp(address, server->peer_text) != 0;
+        strcmp(address, peer_addresses(server)->peer) != 0;
 }
 
 /* Returns whether `content` has changed. */
@@ -75,7 +75,8 @@ static bool encode(struct wal_ends *ends, const struct server *server)
     const struct node *node = server->node;
     bool is_asking = node_is_checking_move(node);
     struct buffer out = buffer_fixed(ends->content + HEAD, FILE_MAX - HEAD);
-    codec_put_string(&out, is_asking ? ends->address : server->peer_text, MEMBERS_ADDRESS_MAX);
+    codec_put_string(
+        &out, is_asking ? ends->address : peer_addresses(server)->peer, MEMBERS_ADDRESS_MAX);
     struct wal_end end = is_asking ? ends->own : node_next_wal_end(node, 0);
     while (end.member != 0 && HEAD + out.size + END_SIZE <= FILE_MAX) {
         codec_put_u16(&out, end.member);

@@ -84,11 +84,20 @@ enum client_outcome operator_http(
     return !reads ? CLIENT_UNKNOWN : delivered ? CLIENT_REFUSED : CLIENT_UNAVAILABLE;
 }
 
+/* With its colon; "" if there is none. */
+static const char *port_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    return colon != NULL ? colon : "";
+}
+
 static void field_of(
     const struct client_resp *resp, const char *name, char *target, size_t capacity)
 {
     text_copy(target, capacity, client_resp_field(resp, name));
 }
+
+/* A node may advertise other ports than it listens on. Both functions return the pair that has the port in use. */
 
 static enum client_outcome identify_by_resp(struct client_resp *resp, struct identity *identity)
 {
@@ -102,6 +111,13 @@ static enum client_outcome identify_by_resp(struct client_resp *resp, struct ide
     field_of(resp, tls ? "tls_port" : "tcp_port", identity->resp + 1, 8);
     field_of(
         resp, tls ? "tls_http_address" : "http_address", identity->http, sizeof identity->http);
+    char advertised[OPTION_ADDRESS_SIZE];
+    field_of(resp, "advertised_resp", advertised, sizeof advertised);
+    if (strcmp(port_of(advertised), port_of(resp->node)) == 0) {
+        memcpy(identity->resp, advertised, sizeof advertised);
+        field_of(resp, "advertised_http", advertised, sizeof advertised);
+        if (advertised[0] != '\0') memcpy(identity->http, advertised, sizeof advertised);
+    }
     if (identity->name[0] != '\0') return CLIENT_DONE;
     return client_resp_fail(resp, CLIENT_UNAVAILABLE, "speaks RESP, but is no Duramen node");
 }
@@ -121,6 +137,14 @@ static enum client_outcome identify_by_http(
         snprintf(identity->http, sizeof identity->http, "%s",
             operator_member_address(input, member, DOOR_HTTP));
     }
+    bool tls = remote_encrypts(&resp->login->access);
+    const json_t *bound = tls ? json_object_get(status, "tls") : status;
+    const char *port = port_of(resp->node);
+    if (strcmp(port_of(identity->http), port) != 0 &&
+        strcmp(port_of(text_of(bound, "http")), port) == 0) {
+        snprintf(identity->resp, sizeof identity->resp, "%s", text_of(bound, "resp"));
+        snprintf(identity->http, sizeof identity->http, "%s", text_of(bound, "http"));
+    }
     json_decref(status);
     return outcome;
 }
@@ -131,13 +155,6 @@ static enum client_outcome identify(struct operator_input *input, struct client_
     *identity = (struct identity){0};
     return door == DOOR_RESP ? identify_by_resp(resp, identity)
                              : identify_by_http(input, resp, identity);
-}
-
-/* With its colon; "" if there is none. */
-static const char *port_of(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-    return colon != NULL ? colon : "";
 }
 
 /* `resp` has knocked at the door of the current node that is not the `wanted` one. Leaves it at that one, logged in. */

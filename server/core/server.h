@@ -38,6 +38,7 @@ struct server_config {
     bool tls_clients_required;
     bool require_tls;
     char *peer;
+    char *advertise_peer, *advertise_resp, *advertise_http; /* "host:port"; NULL: as it is bound */
     char *join;
     char *name;
     char *zone;

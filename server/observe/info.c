@@ -68,6 +68,10 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     FIELD("tls_port", "%d", tls_port);
     FIELD("http_address", "%s", server->http_text);
     FIELD("tls_http_address", "%s", server->tls == NULL ? "" : server->tls->http.text);
+    if (server->config.advertise_resp != NULL)
+        FIELD("advertised_resp", "%s", server->config.advertise_resp);
+    if (server->config.advertise_http != NULL)
+        FIELD("advertised_http", "%s", server->config.advertise_http);
     FIELD("node_name", "%s", node_name(server->node));
     FIELD("cluster_id", "%s", node_cluster_id(server->node));
     FIELD("server_time_usec", "%llu", U(node_now_ms(server->node)) * 1000);

@@ -18,7 +18,7 @@ struct setting {
     bool picked; /* a remembered address whose port the system chose: another one will do */
 };
 
-enum { SETTINGS_MAX = 64, SETTING_ROOM = 192 };
+enum { SETTINGS_MAX = 80, SETTING_ROOM = 192 };
 
 struct settings {
     struct setting *rows;

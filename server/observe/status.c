@@ -380,6 +380,8 @@ void report_status_members(struct server *server, struct json_writer *json)
         range_of(json, NULL, server, id);
     json_end(json);
     range_of(json, "meta", server, 0);
+    json_put_text(json, "resp", server->resp_text);
+    json_put_text(json, "http", server->http_text);
     json_put_text(json, "io", loop_name(server->loop));
     json_put_text(json, "log_io", log_io_name(server->wal_mode));
     json_put_uint(json, "uptime_seconds", sample.uptime_s);

@@ -44,7 +44,11 @@ static bool find_arrival(const struct session *session, const char *peer, struct
 void endpoint_of_self(
     const struct session *session, const struct node_member *self, struct endpoint *out)
 {
-    if (!endpoint_split(endpoint_address(session, self), out) || !is_name(out->host))
+    const char *address = endpoint_address(session, self);
+    if (session->server->config.advertise_resp != NULL &&
+        endpoint_find(session, address, self->peer, out))
+        return;
+    if (!endpoint_split(address, out) || !is_name(out->host))
         (void)find_arrival(session, self->peer, out);
 }
 
