@@ -20,11 +20,11 @@
     X(ERR_PERMISSION, -11, "permission denied")                                                    \
     X(ERR_CLOSED, -12, "closed")                                                                   \
     X(ERR_UNSUPPORTED, -13, "not supported here")                                                  \
-    X(ERR_POISONED, -14, "the log failed; durability is lost")                                     \
+    X(ERR_POISONED, -14, "the WAL failed; durability is lost")                                     \
     X(ERR_AGAIN, -15, "not now; try again")                                                        \
     X(ERR_TRUNCATED, -16, "ends too early")                                                        \
-    X(ERR_GAP, -17, "a part of the log is missing")                                                \
-    X(ERR_UNREADABLE, -18, "a page of the store is damaged or cannot be read")                \
+    X(ERR_GAP, -17, "a part of the WAL is missing")                                                \
+    X(ERR_UNREADABLE, -18, "a page of the store is damaged or cannot be read")                     \
     X(ERR_REPLIED, -19, "the command has already replied with an error")
 
 #define ERR_ENUM(name, number, text) name = number,

@@ -131,7 +131,7 @@ const char *output_advice(int number)
     if (number == EACCES || number == EPERM) return "check its permissions, or run as its owner";
     if (number == ENOSPC || number == EDQUOT) return "free some space, or choose another disk";
     if (number == EROFS) return "choose a place that is not read-only";
-    if (number == EISDIR) return "name a file, not a folder";
+    if (number == EISDIR) return "name a file, not a directory";
     if (number == EEXIST) return "choose another name, or remove it first";
     return number == EIO ? "check the disk" : "check the path";
 }

@@ -57,7 +57,7 @@ static void duramen_close(void *handle)
 static void duramen_describe(void *handle, char *at, size_t size)
 {
     struct duramen *engine = handle;
-    snprintf(at, size, "%s, every put synced, log %s, checkpoints %s", release_own.version,
+    snprintf(at, size, "%s, every put synced, WAL %s, checkpoints %s", release_own.version,
         log_io_name(engine->log_io), engine->checkpoint ? "on" : "off");
 }
 

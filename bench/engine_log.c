@@ -72,7 +72,7 @@ static enum err log_engine_open(const struct engine_setup *setup, void **engine_
     struct wal_recovery report;
     err = wal_open(&config, &report, &engine->wal);
     if (err != OK) {
-        output_complain("bench", NULL, "cannot open the log: %s", report.detail);
+        output_complain("bench", NULL, "cannot open the WAL: %s", report.detail);
         disk_close(&engine->io.disk);
         close(engine->wake);
         free(engine);

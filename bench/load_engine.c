@@ -451,8 +451,9 @@ static bool prepare(struct target *target, const struct bench_options *options, 
         .checkpoint = options->checkpoint && options->workload != WORKLOAD_APPLY};
     snprintf(result->name, sizeof result->name, "%s", target->name);
     if (mkdir(target->folder, 0700) != 0) {
-        output_complain("bench", NULL, "cannot make the folder %s: %s; choose another with --dir",
-            target->folder, strerror(errno));
+        output_complain("bench", NULL,
+            "cannot make the directory %s: %s; choose another with --dir", target->folder,
+            strerror(errno));
         return false;
     }
     enum err err = driver->open(&setup, &target->engine);
@@ -594,7 +595,7 @@ static bool make_root(const struct bench_options *options, char *root, size_t si
         snprintf(root, size, "%s/duramen-bench.XXXXXX", base == NULL ? "/var/tmp" : base);
     }
     if (mkdtemp(root) == NULL) {
-        output_complain("bench", NULL, "cannot make a folder %s: %s; choose another with --dir",
+        output_complain("bench", NULL, "cannot make a directory %s: %s; choose another with --dir",
             root, strerror(errno));
         return false;
     }

@@ -381,7 +381,7 @@ static bool take_replies(struct generator *generator, struct connection *connect
         if (result == REPLY_MORE) break;
         if (result == REPLY_BROKEN || connection->in_flight == 0) {
             recorder_error(generator->worker->recorder, "not RESP",
-                result == REPLY_BROKEN ? "bytes that are no reply" : "a reply nobody asked for");
+                result == REPLY_BROKEN ? "bytes that are no reply" : "an unexpected reply");
             lose(generator, connection, "closed after bytes that are no RESP reply");
             return false;
         }

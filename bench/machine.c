@@ -33,7 +33,7 @@ void machine_describe(struct machine *machine_out)
 {
     memset(machine_out, 0, sizeof *machine_out);
     if (!line_of("/proc/cpuinfo", "model name", machine_out->cpu, sizeof machine_out->cpu)) {
-        snprintf(machine_out->cpu, sizeof machine_out->cpu, "unknown processor");
+        snprintf(machine_out->cpu, sizeof machine_out->cpu, "unknown CPU");
     }
     struct utsname names;
     if (uname(&names) == 0) {

@@ -103,12 +103,12 @@ const struct option_spec bench_flags[] = {
         .most = 9},
     {"engine", "NAME[,NAME...]", OPTION_TEXT, FIELD(engines), "",
         "Instead of a server, engines in this process: duramen, lmdb, rocksdb, log, disk. Several "
-        "are measured in turn, round by round. NAME:IO chooses the log's back end, as in "
+        "are measured in turn, round by round. NAME:IO chooses the WAL's back end, as in "
         "log:dsync,log:ring-dsync"},
     {.help = "Load"},
     {"workload", "NAME", .fallback = "",
-        "set (default), get, mixed, the YCSB mixes a to f; own (read, then write, under the right "
-        "to the key), own-incr, watch (the same as a transaction); jobs (a program reads ten keys "
+        "set (default), get, mixed, the YCSB mixes a to f; own (read, then write, under the lease "
+        "on the key), own-incr, watch (the same as a transaction); jobs (a program reads ten keys "
         "and writes two), trips (a client does); hash, list, sets, zset (writes and reads of one "
         "type), queue (ZADD and ZPOPMIN in turn on one key); for engines also scan and apply",
         .take = take_workload},
@@ -116,10 +116,11 @@ const struct option_spec bench_flags[] = {
         "Only this command about collections, or the one that takes from the queue: " COMMANDS,
         .take = take_command},
     {"locality", "PERCENT", OPTION_AMOUNT, FIELD(mix.locality), "100",
-        "Each node has its share of the keys, and that many of its clients' requests are about it, "
-        "the others about another node's (default: all use all keys; own and own-incr: 100)",
+        "Give each node a share of the keys; this percentage of its clients' requests goes to that "
+        "share, the rest to other nodes' keys (default: all use all keys; own and own-incr: 100)",
         .most = 100},
-    {"ratio", "SET:GET", .fallback = "1:10", "Of the mixed workload", .take = take_ratio},
+    {"ratio", "SET:GET", .fallback = "1:10", "Ratio of writes to reads in the mixed workload",
+        .take = take_ratio},
     {"clients", "N", OPTION_AMOUNT, FIELD(clients), "50", "Connections", .least = 1,
         .most = 100000},
     {"pipeline", "N", OPTION_AMOUNT, FIELD(pipeline), "1", "Requests in flight on each connection",
@@ -128,7 +129,7 @@ const struct option_spec bench_flags[] = {
         "Open loop: N arrivals a second whatever the answers do; latency counts from the arrival",
         .least = 1, .most = 1000000000},
     {"seconds", "S", OPTION_REAL, FIELD(seconds), "10", "Measured time", .up_to = 1e6},
-    {"warmup", "S", OPTION_REAL, FIELD(warmup), "0", "Time before it that does not count",
+    {"warmup", "S", OPTION_REAL, FIELD(warmup), "0", "Warm-up time, which is not measured",
         .above = -1e-9, .up_to = 1e6},
     {"requests", "N", OPTION_AMOUNT, FIELD(requests), "", "Stop after N requests instead",
         .least = 1, .most = UINT64_MAX / 2},
@@ -140,15 +141,15 @@ const struct option_spec bench_flags[] = {
         .least = 1, .most = 1u << 20},
     {"rounds", "N", OPTION_AMOUNT, FIELD(rounds), "1", "Repeat, and report the median", .least = 1,
         .most = ROUNDS_MAX},
-    {"busy", "N", OPTION_AMOUNT, FIELD(busy), "",
-        "N threads that do nothing but occupy the processors", .most = 1024},
+    {"busy", "N", OPTION_AMOUNT, FIELD(busy), "", "N threads that do nothing but occupy the CPUs",
+        .most = 1024},
     {.help = "Data"},
     {"keys", "N", OPTION_AMOUNT, FIELD(keys), "1M",
         "Keys \"key:000000000000\" up to N (default 1,000,000) or, of collections, 100,000",
         .least = 1, .most = 100000000000},
     {"elements", "N", OPTION_AMOUNT, FIELD(elements), "",
-        "Of each collection (default 10; lrange and zrange: 100; queue: 10,000)", .least = 1,
-        .most = 100000000},
+        "Elements of each collection (default 10; lrange and zrange: 100; queue: 10,000)",
+        .least = 1, .most = 100000000},
     {"value-size", "BYTES", OPTION_AMOUNT, FIELD(value_size), "100",
         "Size of values (default 100) or, in collections, 16", .most = VALUE_SIZE_MAX},
     {"random-values", NULL, OPTION_SWITCH, FIELD(random_values), "",
@@ -159,7 +160,7 @@ const struct option_spec bench_flags[] = {
     {"theta", "X", OPTION_REAL, FIELD(mix.theta), "0.99", "Skew of zipfian, above 0 and below 1",
         .up_to = 0.9999},
     {"bucket", "NAME", OPTION_TEXT, 'b', FIELD(bucket), "",
-        "Bucket of the keys; made if there is none, as a directory or with --mode (own and "
+        "Bucket of the keys; made if there is none, in mode directory or with --mode (own and "
         "own-incr: bench)"},
     {"mode", "MODE", OPTION_WORD, FIELD(mode), "",
         "Mode of that bucket: leader, directory, quorum or gossip (its name by default: "
@@ -167,14 +168,15 @@ const struct option_spec bench_flags[] = {
         .words = MODES},
     {"load", NULL, OPTION_SWITCH, FIELD(load), "", "Write all keys first (engines always do)"},
     {"load-only", NULL, OPTION_SWITCH, FIELD(load_only), "", "Write all keys and stop"},
-    {"seed", "N", OPTION_AMOUNT, FIELD(mix.seed), "1", "Of all random choices", .most = UINT64_MAX},
+    {"seed", "N", OPTION_AMOUNT, FIELD(mix.seed), "1", "Seed of all random choices",
+        .most = UINT64_MAX},
     {.help = "Engines"},
     {"dir", "DIR", OPTION_TEXT, FIELD(dir), "",
-        "Where they keep their data (default: a temporary folder)"},
+        "Where engines keep their data (default: a temporary directory)"},
     {"memory", "BYTES", OPTION_AMOUNT, FIELD(memory), "",
         "Memtables or block cache (default 512MiB)", .least = 1u << 20, .most = 1ull << 44},
     {"log-bytes", "BYTES", OPTION_AMOUNT, FIELD(log_bytes), "",
-        "Budget of the log (default: the engine's)", .least = 1u << 20, .most = 1ull << 44},
+        "Disk space for the WAL (default: the engine's)", .least = 1u << 20, .most = 1ull << 44},
     {"ranges", "N", OPTION_AMOUNT, FIELD(ranges), "",
         "Ranges of a new store (default: the engine's)", .least = 1, .most = 16384},
     {"log-io", "NAME", OPTION_CHOICE, FIELD(log_io), "",
@@ -275,8 +277,8 @@ static void finish_mode(const struct command_line *line, struct bench_options *o
         uint32_t lacks; /* operations */
         const char *reason;
     } modes[] = {
-        {"bench-leader", OWN, "only directories have rights to keys"},
-        {"bench-directory", WATCH, "who has the right to a key needs no WATCH"},
+        {"bench-leader", OWN, "only directory buckets have leases on keys"},
+        {"bench-directory", WATCH, "the holder of a key's lease needs no WATCH"},
         {"bench-quorum", RMW | WATCH | OWN | JOB | 1 << OPERATION_INCR,
             "a write that depends on what was read needs a leader"},
         {"bench-gossip", WATCH | OWN | JOB, "transactions need a leader"},

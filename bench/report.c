@@ -203,7 +203,7 @@ static void print_result(FILE *out, const struct bench_options *options,
     print_rounds(out, result);
     if (options->workload == WORKLOAD_QUEUE) print_course(out, round->recorder);
     print_troubles(out, options, round);
-    fprintf(out, "  processors: %s %.0f %%", options->engines == NULL ? "generator" : "bench",
+    fprintf(out, "  CPUs: %s %.0f %%", options->engines == NULL ? "generator" : "bench",
         round->cpu_self);
     if (options->engines == NULL && round->cpu_server > 0) {
         fprintf(out, ", server %.0f %%", round->cpu_server);

@@ -249,7 +249,7 @@ enum err store_open(const struct store_config *config, struct store **store_out)
     enum err err =
         folder_open(config->folder, false, &wanted, &store->folder, detail, sizeof detail);
     if (err != OK) {
-        log_error("cannot open the folder", "%s", detail);
+        log_error("cannot open the directory", "%s", detail);
         free(store);
         return err;
     }

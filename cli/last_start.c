@@ -113,7 +113,7 @@ static bool is_usable(const char *data, const struct memory *memory, bool foreig
 {
     const struct option_spec *setting = &config_settings[memory->index];
     if (setting->kind == OPTION_SECRET) {
-        cli_complain("%s last served with a password, which a data folder never stores; give it "
+        cli_complain("%s last served with a password, which a data directory never stores; give it "
                      "again (--password-file FILE is remembered), or to serve without one " AFRESH,
             data);
     } else if (memory->text == NULL ||
@@ -122,7 +122,7 @@ static bool is_usable(const char *data, const struct memory *memory, bool foreig
                      "it " AFRESH,
             data, setting->name,
             memory->text == NULL ? "could not be remembered"
-                                 : "is not taken from a folder of another user");
+                                 : "is not taken from a data directory that another user owns");
     } else if (setting->kind == OPTION_PATH && access(memory->text, F_OK) != 0) {
         cli_complain("%s last served with --%s %s (%m); give the path that it has now, or to serve "
                      "without it " AFRESH,
@@ -198,12 +198,12 @@ int last_start_recall(struct config *config)
     if (err == OK) return recall_all(config, &note, place);
     if (err == ERR_NOT_FOUND) return CLI_DONE;
     if (afresh) {
-        cli_complain("%s %s; this start does without it, and writes it anew", place, flaw_of(err));
+        cli_complain("%s %s; this start ignores it, and rewrites it", place, flaw_of(err));
         return CLI_DONE;
     }
     return cli_error(err == ERR_CORRUPT ? CLI_DAMAGED : CLI_FAILED,
         "%s, which has the node's addresses and settings, %s; start once with --listen, --http, "
-        "--peer and the node's other settings, which writes it anew",
+        "--peer and the node's other settings, which rewrites it",
         place, flaw_of(err));
 }
 
@@ -294,7 +294,8 @@ void last_start_note(void *ctx, const struct server *server)
         : lines.failed                   ? ERR_NOMEM
                                          : folder_write_note(server->folder, buffer_view(&lines));
     if (err != OK) {
-        log_warn("the folder cannot remember this start; give all settings again at the next one",
+        log_warn("the settings of this start cannot be saved in the data directory; give them all "
+                 "again at the next start",
             "data=%s error=\"%s\"", config->server.data, err_text(err));
     }
     buffer_deinit(&lines);

@@ -102,9 +102,8 @@ static bool settle_ranges(struct config *config, const struct folder_identity *i
     uint32_t wanted = config->server.ranges;
     config->server.ranges = identity->ranges;
     if (!config_given(config, "ranges") || wanted == identity->ranges) return true;
-    return cli_complain(
-        "%s: ranges is %u, but %s was created with %u, which cannot be changed; leave the "
-        "setting out, or restore a backup into a new folder",
+    return cli_complain("%s: ranges is %u, but %s was created with %u, which cannot be changed; "
+                        "leave the setting out, or restore a backup into a new data directory",
         config->values[config_find("ranges")].place, wanted, config->server.data, identity->ranges);
 }
 
@@ -114,8 +113,8 @@ static bool settle_name(const struct config *config, const struct folder_identit
     const char *wanted = config->server.name;
     if (wanted == NULL || identity->node_number == 0 || strcmp(wanted, identity->name) == 0)
         return true;
-    cli_complain("%s: name is %s, but %s is the folder of %s, whose name cannot be changed; leave "
-                 "the setting out, or check --data",
+    cli_complain("%s: name is %s, but %s is the data directory of %s, whose name cannot be "
+                 "changed; leave the setting out, or check --data",
         config->values[config_find("name")].place, wanted, config->server.data, identity->name);
     /* 0.2 kept the name that was in the backup, whatever its first start was given */
     return folder_is_restored(identity);
@@ -182,7 +181,8 @@ static int run_server(struct config *config)
     if (config_check_tls(config) != OK) return CLI_USAGE;
     if (config->server.data == NULL) {
         return cli_error(CLI_USAGE,
-            "the data folder is missing; give --data DIR, which is created if it does not exist");
+            "the data directory is missing; give --data DIR, which is created if it does not "
+            "exist");
     }
     char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
     struct process process;
@@ -214,17 +214,18 @@ static int run_serve(const struct command_line *line)
 
 const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_settings,
     sizeof(struct config), .take = take_setting,
-    .doc = "Runs a node. On an empty folder it starts a new cluster, or with --join becomes a "
-           "member of one. A restart needs only --data: the folder remembers the addresses and "
-           "settings of the last start, unless --listen, --http and --peer are all given.\v"
-           "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a "
-           "line of the configuration file (log-bytes = 4GiB); a flag is stronger than the "
-           "environment, which is stronger than the file.\n\n"
-           "Examples:\n"
-           "  duramen serve --data /var/lib/duramen\n"
-           "  duramen serve --data ./data --listen 7000 --http off\n"
-           "  duramen serve --data n2 --listen 7389 --http 7390 --peer 7391 --join 7381\n"
-           "  duramen serve --config /etc/duramen/duramen.conf"};
+    .doc =
+        "Runs a node. With an empty data directory it starts a new cluster, or with --join becomes "
+        "a member of one. A restart needs only --data: the data directory stores the addresses and "
+        "settings of the last start, unless --listen, --http and --peer are all given.\v"
+        "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a line of "
+        "the configuration file (log-bytes = 4GiB); a flag overrides the environment, which "
+        "overrides the file.\n\n"
+        "Examples:\n"
+        "  duramen serve --data /var/lib/duramen\n"
+        "  duramen serve --data ./data --listen 7000 --http off\n"
+        "  duramen serve --data n2 --listen 7389 --http 7390 --peer 7391 --join 7381\n"
+        "  duramen serve --config /etc/duramen/duramen.conf"};
 
 /* What `config show` or `config list` tell of a setting; `value` is NULL for the latter. */
 static json_t *setting_json(const struct option_spec *setting, const struct config_value *value)

@@ -29,7 +29,7 @@ static bool request_of(struct call *call, struct versioned_request *request)
     } else if (call_has(call, MODE_LEASES) &&
         !(is_any(request->if_match) && is_any(request->if_none_match))) {
         answer_error(&call->answer, ANSWER_NOT_IN_MODE,
-            "a directory bucket has no versions and no Duramen-Client: use the right to a key "
+            "a directory bucket has no versions and no Duramen-Client: use the lease on a key "
             "(POST .../own/) instead");
     } else {
         return true;

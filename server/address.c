@@ -54,7 +54,7 @@ static bool are_loopback(const struct addrinfo *address)
 static const char *origin_of(const struct server *server, const char *flag)
 {
     const struct setting *setting = settings_find(server->config.settings, flag);
-    return setting->remembered ? " (where this folder last served)" : "";
+    return setting->remembered ? " (where this node last served)" : "";
 }
 
 int address_refuse_unbound(
@@ -62,9 +62,8 @@ int address_refuse_unbound(
 {
     const char *origin = origin_of(server, flag);
     if (why != NULL) {
-        return SERVER_FAIL(EXIT_FAILED,
-            "--%s %s%s cannot be listened on: %s; give --%s another address", flag, text, origin,
-            why, flag);
+        return SERVER_FAIL(EXIT_FAILED, "--%s %s%s cannot be used: %s; give --%s another address",
+            flag, text, origin, why, flag);
     }
     return SERVER_FAIL(EXIT_FAILED,
         "--%s %s%s: the port is in use by another process; stop it or choose another with --%s",

@@ -62,8 +62,8 @@ bool opening_begins(struct opening *opening, const struct folder *folder, int si
     int fd = open(opening->path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
     /* without the mark, only the operator can tell */
     if (fd < 0)
-        log_warn("the file that counts crashed starts cannot be written; check the folder's "
-                 "permissions and free space",
+        log_warn("the file that counts crashed starts cannot be written; check the data "
+                 "directory's permissions and free space",
             "path=%s", opening->path);
     atomic_store(&mark_fd, fd);
     pthread_once(&once, install);

@@ -38,7 +38,7 @@ static void warn_of_unseen(const char *path, struct bytes secret)
     const char *wrong = text_open(secret, &text);
     if (wrong == NULL && bytes_equal(text_trim(secret), secret)) return;
     log_warn("the secret has invisible characters, such as a space at its end or a byte-order "
-             "mark; give all nodes the very same file, or `duramen secret rotate` refuses",
+             "mark; give all nodes an identical file, or `duramen secret rotate` refuses",
         "cluster-secret-file=%s", path);
 }
 
@@ -294,7 +294,7 @@ static int ask_to_join(struct server *server, struct join *join)
                 return SERVER_FAIL(EXIT_FAILED, "this node cannot join: %s", why);
             if (late) {
                 output_complain(NULL, "unreachable",
-                    "nobody has let this node in within %u seconds (--join-timeout): %s%s",
+                    "no member has admitted this node within %u seconds (--join-timeout): %s%s",
                     config->join_timeout_s, why, founding);
                 return EXIT_FAILED;
             }
@@ -354,7 +354,8 @@ static int join_cluster(struct server *server, struct folder *folder)
     free(join);
     if (code != 0) return code;
     if (joined->number == 0) {
-        log_info("all nodes of --join have empty folders, so this one starts a new cluster",
+        log_info(
+            "all nodes of --join have empty data directories, so this one starts a new cluster",
             "join=%s", config->join);
         return found_cluster(server, folder);
     }
@@ -375,8 +376,8 @@ int peer_settle(struct server *server, struct folder *folder)
     struct folder_identity identity = folder->identity;
     if (server->io.net.ctx == NULL && rejoin_has_others(folder))
         return SERVER_FAIL(EXIT_USAGE,
-            "%s is of a cluster of several nodes, which this one cannot reach: its peer "
-            "port is off; set --peer and, with a password, --cluster-secret-file",
+            "%s belongs to a cluster of several nodes, which this node cannot reach: its peer port "
+            "is off; set --peer and, with a password, --cluster-secret-file",
             folder->path);
     if (identity.node_number != 0) {
         /* a member that never heard from the others asks again: they answer who asks twice the same */
@@ -385,8 +386,8 @@ int peer_settle(struct server *server, struct folder *folder)
         if (early) return join_cluster(server, folder);
         if (seeds_fit(server, folder, identity.node_number, peer_seeds(server))) return 0;
         return SERVER_FAIL(EXIT_USAGE,
-            "--join %s is another cluster than the one that %s belongs to; leave the "
-            "setting out, or join with an empty folder",
+            "--join %s is another cluster, not the one that %s belongs to; leave the setting "
+            "out, or join with an empty data directory",
             server->config.join, folder->path);
     }
     if (peer_seeds(server) == NULL) return found_cluster(server, folder);
@@ -394,7 +395,7 @@ int peer_settle(struct server *server, struct folder *folder)
     if (seeds_fit(server, folder, FIRST_NUMBER, peer_seeds(server)))
         return found_cluster(server, folder);
     return SERVER_FAIL(EXIT_FAILED,
-        "%s holds data of a backup and cannot join another cluster, and one runs at %s; stop that "
-        "cluster or start without --join, then let empty nodes join this one",
+        "%s was restored from a backup and cannot join another cluster, and one runs at %s; stop "
+        "that cluster or start without --join, then let empty nodes join this one",
         folder->path, server->config.join);
 }

@@ -174,8 +174,8 @@ static int leave_root(struct process *process, const struct server_config *confi
     process->leaves_root = false;
     if (access(config->data, R_OK | W_OK | X_OK) == 0 || errno != EACCES) return 0;
     return SERVER_FAIL(EXIT_USAGE,
-        "--user %s may not use %s; give it the folder (chown -R %u %s), and access (chmod +x) to "
-        "the folders above it",
+        "--user %s may not use %s; make it the owner (chown -R %u %s), and give it access (chmod "
+        "+x) to the parent directories",
         config->user, config->data, process->uid, config->data);
 }
 

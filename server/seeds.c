@@ -90,9 +90,9 @@ bool seeds_fit(
     if (asked.known || count == 0) return true;
     if (asked.strangers == all || (alone && asked.strangers != 0)) return false;
     if (alone || asked.strangers != 0) {
-        log_warn(
-            "no node at --join answers as a member of this folder's cluster, so --join is ignored; "
-            "to join another cluster, the node needs an empty folder and that cluster's secret",
+        log_warn("no node at --join answers as a member of this node's cluster, so --join is "
+                 "ignored; to join another cluster, the node needs an empty data directory and "
+                 "that cluster's secret",
             "join=%s data=%s", server->config.join, folder->path);
     }
     return true;

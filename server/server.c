@@ -240,8 +240,8 @@ static bool prepare_folder(void *ctx, uint16_t level)
     enum err err = folder_raise_format(server->folder, format);
     /* it is asked again and again */
     if (err != OK && !server->format_waits)
-        log_warn("the folder's identity file cannot be written, which holds up the cluster's "
-                 "upgrade; check the disk and its free space",
+        log_warn("the identity file in the data directory cannot be written, which holds up the "
+                 "cluster's upgrade; check the disk and its free space",
             "error=%s", err_name(err));
     server->format_waits = err != OK;
     return err == OK;
@@ -338,15 +338,15 @@ static int open_node(struct server *server, struct folder *folder)
         return SERVER_FAIL(EXIT_USAGE, "%s: %s", config->data, detail);
     if (err == ERR_FULL) {
         output_complain(NULL, "full",
-            "%s: the data cannot be opened: %s; free some space on its disk, or move the folder "
-            "to a larger one",
+            "%s: the data cannot be opened: %s; free some space on its disk, or move the data "
+            "directory to a larger one",
             config->data, err_text(err));
         return exit_code_of(err);
     }
     if (err != OK) {
         const char *way = damaged && rejoin_known_peers(folder, known, JOIN_PEERS_MAX) > 1
             ? "; or, as a member of a cluster: run `duramen member replace NAME` at another member "
-              "and start here with an empty folder and --join"
+              "and start here with an empty data directory and --join"
             : "";
         return SERVER_FAIL(exit_code_of(err), "%s: the data cannot be opened: %s%s%s%s",
             config->data, err_text(err), detail[0] != '\0' ? ": " : "", detail, way);
@@ -452,8 +452,8 @@ static int serve(struct server *server)
     notify("STOPPING=1\n");
     if (!server->shutdown.leaving) return 0;
     return SERVER_FAIL(EXIT_USAGE,
-        "this node was removed from the cluster, and others have its data; start with "
-        "an empty folder and --join to come back");
+        "this node was removed from the cluster, and its data has moved to other nodes; start with "
+        "an empty data directory and --join to come back");
 }
 
 /* Closes whatever the start has opened, however far it got. */
@@ -516,7 +516,7 @@ static int open_disks(struct server *server, const struct folder *folder)
     if (err == OK) err = disk_open(folder->wal, wanted, &disk, &server->wal_mode);
     if (err != OK)
         return SERVER_FAIL(EXIT_FAILED,
-            "%s: the log's folder cannot be used with --log-io %s: %s; try --log-io posix",
+            "%s: the WAL directory cannot be used with --log-io %s: %s; try --log-io posix",
             folder->wal, log_io_name(server->config.log_io), err_text(err));
     if (sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS) disk_follow(&disk);
     server->io.disk = disk;

@@ -77,8 +77,8 @@ static bool end_process(struct server *server)
 _Noreturn static void exit_with_open_connections(void)
 {
     output_exit_now(SERVER_FAIL(EXIT_FAILED,
-        "some connections did not close in time, so the node stopped without a checkpoint; "
-        "nothing is lost, and the next start replays the log"));
+        "some connections did not close in time, so the node stopped without a checkpoint; nothing "
+        "is lost, and the next start replays the WAL"));
 }
 
 void shutdown_turn_end(struct server *server)
@@ -112,7 +112,8 @@ static void begin_to_stop(struct server *server)
 void shutdown_leave_if_removed(struct server *server)
 {
     if (server->shutdown.hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
-    log_info("leaving the cluster: others have the data", "clients=%zu", server->sessions.count);
+    log_info("leaving the cluster: other nodes have taken over this node's replicas", "clients=%zu",
+        server->sessions.count);
     server->shutdown.leaving = true;
     begin_to_stop(server);
 }

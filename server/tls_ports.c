@@ -178,7 +178,7 @@ bool tls_ports_reload(struct server *server, struct buffer *said)
         return false;
     }
     if (untimely_parts(server, detail) != 0) {
-        buffer_printf(said, "the files of TLS were read again, but %s", detail);
+        buffer_printf(said, "the TLS files were read again, but %s", detail);
         return false;
     }
     long long days = seconds_left(server, TLS_CHAIN) / DAY_S;

@@ -62,12 +62,12 @@ static void on_turn_begin(void *ctx)
 /* Nothing that the log could not make durable may be answered: the process ends here. */
 _Noreturn static void stop_poisoned(void)
 {
-    log_error("the log failed: the node stops, because further writes could be lost; check the "
+    log_error("the WAL failed: the node stops, because further writes could be lost; check the "
               "disk (dmesg) before you start it again",
         "exit=%d", EXIT_DURABILITY);
     output_exit_now(SERVER_FAIL(EXIT_DURABILITY,
-        "a write or sync of the log failed; what was acknowledged before is safe; check the "
-        "disk, then start again"));
+        "a write or sync of the WAL failed; what was acknowledged before is safe; check the disk, "
+        "then start again"));
 }
 
 _Noreturn static void stop_refused(const struct server *server)
@@ -79,10 +79,11 @@ _Noreturn static void stop_refused(const struct server *server)
 /* What is new cannot be brought into the store, and the log would fill up. */
 _Noreturn static void stop_damaged(struct server *server)
 {
-    output_exit_now(SERVER_FAIL(EXIT_DAMAGED,
-        "%s/db/data.mdb: damaged pages were met by a write; %s", server->config.data,
-        node_alone(server->node) ? "run duramen verify, and restore a backup into a new folder"
-                                 : "start the node again, and the other members give it its data"));
+    output_exit_now(SERVER_FAIL(EXIT_DAMAGED, "%s/db/data.mdb: a write found damaged pages; %s",
+        server->config.data,
+        node_alone(server->node)
+            ? "run duramen verify, and restore a backup into a new data directory"
+            : "start the node again, and the other members rebuild its data"));
 }
 
 static void poll_node(struct server *server)

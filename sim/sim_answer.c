@@ -187,7 +187,7 @@ static enum history_outcome outcome_of(
     if (cluster->nemesis.scenario.lua && contains(text, "until all members")) return HISTORY_FAILED;
     /* the word is the same for what is wrong with a command and what is wrong here */
     if (!contains(text, "damaged") && !contains(text, "cannot be read") &&
-        !contains(text, "the log failed"))
+        !contains(text, "the WAL failed"))
         sim_cluster_violation(cluster, "m%u refuses a sound command: %s %.*s", caller->machine,
             answer_word(error), (int)text.size, (const char *)text.at);
     return HISTORY_FAILED;

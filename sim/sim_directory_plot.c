@@ -12,7 +12,7 @@ static const char *const colours[] = {
 enum { COLOURS = sizeof colours / sizeof *colours };
 
 static const char *const titles[SIM_PLOT_LOADS] = {
-    "any vertex asks", "9 of 10 ask near where the right is"};
+    "any vertex asks", "9 of 10 ask near the lease holder"};
 
 static double across(int load, int size)
 {
@@ -80,7 +80,7 @@ bool sim_directory_plot(const char *path, const struct sim_directory_curve *curv
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 %d %d\" width=\"%d\" "
         "height=\"%d\" font-family=\"sans-serif\" font-size=\"13\" fill=\"#222\">\n"
         "<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n"
-        "<text x=\"%d\" y=\"30\" font-size=\"16\">Way of a request until it finds the right; 1 is "
+        "<text x=\"%d\" y=\"30\" font-size=\"16\">Path of a request until it finds the lease; 1 is "
         "the mean distance of two vertices</text>\n",
         WIDTH, HEIGHT, WIDTH, HEIGHT, LEFT);
     double most = most_of(curves, count);

@@ -90,7 +90,7 @@ static bool print_costs(
 {
     printf(
         "%" PRIu32 " vertices in a square; way 1 is the mean distance of two. Who asks: any, nine "
-        "of ten near the\nright, or the one whose way to it is the worst\n  policy       tree     ",
+        "of ten near the\nlease, or the one whose way to it is the worst\n  policy       tree     ",
         options->vertices);
     for (int load = 0; load < LOADS; load++)
         printf("  %8s: hops  way", loads[load]);

@@ -114,22 +114,19 @@ static const struct option_spec flags[] = {
     {"scenario", "NAME", OPTION_TEXT, FIELD(scenario), "",
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
         "slow, expiry, ranges, keyspace, backup, continuous, restore, own, jobs, scripts, quorum, "
-        "voters, "
-        "doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, collections, "
-        "transactions, regroup, order, growth, replicas, quorum-replicas, large, busy, "
-        "streams, pubsub, eviction, users or mending; "
-        "with one node "
-        "calm, crash, cache, torn, eio, full, "
-        "store, rot, clock or mixed; drawn from the seed if absent (those up to all). Others have "
-        "sizes of their own: placement (who would hold what while a cluster grows to so many "
-        "nodes), scale (what each of so many members costs the others), chord (the ring of "
-        "--routing chord alone; --ticks: default 6000, fewer for more than 20000 nodes), directory "
-        "(the trees by which the right to a key travels; --runs: default 2000)",
+        "voters, doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, "
+        "collections, transactions, regroup, order, growth, replicas, quorum-replicas, large, "
+        "busy, streams, pubsub, eviction, users or mending; with one node calm, crash, cache, "
+        "torn, eio, full, store, rot, clock or mixed; drawn from the seed if absent (those up to "
+        "all). Others have sizes of their own: placement (where replicas go while a cluster grows "
+        "to so many nodes), scale (what each of so many members costs the others), chord (the ring "
+        "of --routing chord alone; --ticks: default 6000, fewer for more than 20000 nodes), "
+        "directory (the trees along which a key's lease travels; --runs: default 2000)",
         .letter = 'c'},
     {"ranges", "N", OPTION_LITERAL, FIELD(ranges), "64",
         "With placement and scale: ranges, a power of two", .least = 1, .most = MAP_RANGES_MAX},
     {"replicas", "N", OPTION_LITERAL, FIELD(replicas), "3",
-        "With placement: copies of a range, 1 to 7", .least = 1, .most = PLACE_REPLICAS_MAX},
+        "With placement: replicas of a range, 1 to 7", .least = 1, .most = PLACE_REPLICAS_MAX},
     {"churn", "TIME", OPTION_TEXT, FIELD(churn), "",
         "With chord: time in which half of the nodes are replaced, like 600 or 10min (default), or "
         "off"},
@@ -138,14 +135,14 @@ static const struct option_spec flags[] = {
         "- or without a FILE to "
         "standard output"},
     {"plot", "FILE.svg", OPTION_TEXT, FIELD(plot), "",
-        "With chord: draws how many lookups took how many hops; with directory: how long the way "
+        "With chord: draws how many lookups took how many hops; with directory: how long the path "
         "of a request is, by policy, tree and number of vertices"},
     {"trace", "FILE.json", OPTION_TEXT, FIELD(trace), "",
-        "With directory: only the run of the first seed, written there for the dashboard to go "
-        "through"},
+        "With directory: only the run of the first seed, written there for the dashboard to "
+        "replay"},
     {"campaign", NULL, OPTION_SWITCH, FIELD(campaign), "",
-        "Run seeds on all processors until SIGINT or SIGTERM, or --runs: clusters of 3, 5 and 7 "
-        "nodes and all scenarios in turn"},
+        "Run seeds on all CPUs until SIGINT or SIGTERM, or --runs: clusters of 3, 5 and 7 nodes "
+        "and all scenarios in turn"},
     {"failures", "FILE", OPTION_TEXT, FIELD(failures), "sim-failures.txt",
         "Where a campaign appends the runs that failed, each with the command that replays it"},
     {"coverage", NULL, OPTION_SWITCH, FIELD(coverage), "",
@@ -352,7 +349,7 @@ static int run_simulator(const struct command_line *line)
 const struct subcommand sim_command = {"sim", "run the deterministic simulator", run_simulator,
     flags, sizeof(struct arguments),
     .doc =
-        "Run the deterministic simulator: shipped nodes over simulated disks, stores, clocks and "
+        "Run the deterministic simulator: real nodes over simulated disks, stores, clocks and "
         "network, with faults drawn from the seed; clients' histories are checked for "
         "linearizability, replicas for equality.\v"
         "Exit status: 0 no fault was found, 1 a safety violation, 3 no progress within its bound.\n"

@@ -45,10 +45,11 @@ static bool give_back(void *ctx)
         atomic_fetch_add(&compaction->given_bytes, given);
     } while (err == OK && place != 0 && thread_rest(&compaction->thread, pause_ns));
     if (err == OK)
-        log_info("disk space was given back", "bytes=%llu", (unsigned long long)all);
+        log_info(
+            "disk space was returned to the file system", "bytes=%llu", (unsigned long long)all);
     else
-        log_warn(
-            "disk space cannot be given back; check the disk, then run `duramen compact` again",
+        log_warn("disk space cannot be returned to the file system; check the disk, then run "
+                 "`duramen compact` again",
             "error=%s", err_name(err));
     compaction_end(compaction, err);
     return true;

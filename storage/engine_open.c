@@ -47,8 +47,8 @@ static enum err load_ranges(struct engine *engine, struct engine_report *report)
     enum err err = range_table_load(engine->table, engine->config.kv, engine->read);
     if (err == ERR_CORRUPT)
         snprintf(report->detail, sizeof report->detail,
-            "the state of a range in the store (db/) is damaged; restore a backup into a new "
-            "folder");
+            "the state of a range in the store (db/) is damaged; restore a backup into a new data "
+            "directory");
     if (err == ERR_MISMATCH) return store_is_newer(report);
     for (uint32_t range = 0; range <= engine->config.ranges && err == OK; range++) {
         const struct range_slot *slot = &engine->table->slots[range];
@@ -64,7 +64,7 @@ static enum err store_is_lost(struct engine_report *report)
 {
     return err_explain(ERR_GAP, report->detail, sizeof report->detail,
         "the store (db/) is empty or missing, but this node had one; mount it or put it back, or "
-        "restore a backup into a new folder");
+        "restore a backup into a new data directory");
 }
 
 /* Folders of older versions lack the last range, and say so. */
@@ -133,7 +133,8 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
         return err;
     } else if (store.size != 16 || memcmp(store.at, engine->config.store_id, 16) != 0) {
         return err_explain(ERR_CORRUPT, report->detail, sizeof report->detail,
-            "the store (db/) in this folder belongs to another node; restore the folder's own db/");
+            "the store (db/) in this data directory belongs to another node; put this node's own "
+            "db/ back");
     }
     uint64_t ranges;
     err = meta_number(engine, META_RANGES, 4, &ranges);
@@ -144,10 +145,11 @@ static enum err meta_load(struct engine *engine, struct engine_report *report, b
     if (err == OK) err = load_numbers(engine, fresh_out);
     if (err != OK)
         return err_explain(err, report->detail, sizeof report->detail,
-            "the metadata of the store (db/) cannot be read; restore a backup into a new folder");
+            "the metadata of the store (db/) cannot be read; restore a backup into a new data "
+            "directory");
     if (ranges != engine->config.ranges + 1)
         return err_explain(ERR_MISMATCH, report->detail, sizeof report->detail,
-            "the store has %llu ranges but the identity file says %u; put the folder's own files "
+            "the store has %llu ranges but the identity file says %u; put this node's own files "
             "back, or restore a backup",
             (unsigned long long)ranges - 1, engine->config.ranges);
     return load_ranges(engine, report);
@@ -172,7 +174,7 @@ static void on_found(void *ctx, bool missing, const char *sentence)
     log_error("the store is damaged", "%s", sentence);
     if (missing && !start->missing)
         snprintf(start->report->detail, sizeof start->report->detail,
-            "the store is damaged: %.200s; restore a backup into a new folder", sentence);
+            "the store is damaged: %.200s; restore a backup into a new data directory", sentence);
     start->missing = start->missing || missing;
 }
 
@@ -497,7 +499,7 @@ void engine_close(struct engine *engine, bool checkpoint)
         if (err == OK) engine_reserve_anew(engine);
         if (err != OK && engine_is_condemned(engine)) err = ERR_UNREADABLE;
         if (err != OK)
-            log_warn("closing without a checkpoint; the next start replays the log", "error=%s",
+            log_warn("closing without a checkpoint; the next start replays the WAL", "error=%s",
                 err_name(err));
     }
     engine_free(engine);

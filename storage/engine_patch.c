@@ -29,9 +29,8 @@ enum err engine_patched(struct engine *engine, const struct patch *patch, uint64
     bool is_ahead = err == ERR_NOT_FOUND || (err == OK && base.version >= index);
     if (is_ahead && may_be_ahead(engine, put->range, index)) return ERR_NOT_FOUND;
     if (err != ERR_CORRUPT) {
-        log_error(
-            "a page of a collection is not the one that the log changes, and counts as damaged; "
-            "check this node's disk and memory",
+        log_error("a page of a collection is not the one that the WAL changes, and counts as "
+                  "damaged; check this node's disk and memory",
             "range=%u index=%llu", put->range, (unsigned long long)index);
     }
     damage_note(engine->damage, put->range, key);

@@ -47,7 +47,7 @@ static enum err read_identity(int folder_fd, const char *path, struct folder_ide
             path);
     if (fd < 0)
         return err_explain(err_from_errno(errno), detail, detail_size,
-            "%s/identity cannot be read (%s); run as the owner of the folder.", path,
+            "%s/identity cannot be read (%s); run as the owner of the data directory.", path,
             strerror(errno));
     size_t size = 0;
     enum err err = file_read_all(fd, text, sizeof text, &size);
@@ -59,8 +59,7 @@ static enum err read_identity(int folder_fd, const char *path, struct folder_ide
     if (err == ERR_MISMATCH && identity_out->format < FOLDER_FORMAT_LEAST)
         snprintf(detail, detail_size,
             "%s was made by a pre-release of Duramen; take a backup with that version and restore "
-            "it "
-            "into a new folder.",
+            "it into a new data directory.",
             path);
     else if (err == ERR_MISMATCH)
         snprintf(detail, detail_size,
@@ -68,7 +67,7 @@ static enum err read_identity(int folder_fd, const char *path, struct folder_ide
     else if (err != OK)
         snprintf(detail, detail_size,
             "%s/identity is damaged (its checksum does not match); put the file back from a copy, "
-            "or restore a backup into a new folder.",
+            "or restore a backup into a new data directory.",
             path);
     return err;
 }
@@ -84,8 +83,8 @@ enum err folder_read_identity(
     enum err err = read_identity(fd, path, identity_out, detail, detail_size);
     if (err == ERR_NOT_FOUND)
         snprintf(detail, detail_size,
-            "%s has no identity file: it is not a Duramen data folder, or the file is lost; check "
-            "the path.",
+            "%s has no identity file: it is not a Duramen data directory, or the file is lost; "
+            "check the path.",
             path);
     close(fd);
     return err;
@@ -464,14 +463,14 @@ static enum err open_path(
         if (mkdir(path, 0700) != 0 && errno != EEXIST) {
             return err_explain(errno == EROFS ? ERR_PERMISSION : err_from_errno(errno), detail,
                 detail_size, "%s cannot be created (%s); %s.", path, strerror(errno),
-                errno == ENOENT ? "create the folder above it first"
-                                : "check the permissions of the folder above it");
+                errno == ENOENT ? "create its parent directory first"
+                                : "check the permissions of its parent directory");
         }
         fd = file_open_folder(AT_FDCWD, path);
     }
     if (fd < 0)
         return err_explain(errno == ENOTDIR ? ERR_MISMATCH : err_from_errno(errno), detail,
-            detail_size, "%s cannot be opened as a folder (%s); check the path.", path,
+            detail_size, "%s cannot be opened as a directory (%s); check the path.", path,
             strerror(errno));
     *fd_out = fd;
     return OK;
@@ -492,16 +491,16 @@ static enum err recognise(int fd, const char *path, bool existing,
     if (absent && found.lost)
         return err_explain(ERR_CORRUPT, detail, detail_size,
             "%s holds data but its identity file is missing; put the file back from a copy, or "
-            "restore a backup into a new folder.",
+            "restore a backup into a new data directory.",
             path);
     if (absent && found.foreign[0] != 0)
         return err_explain(ERR_MISMATCH, detail, detail_size,
-            "The folder %s is not empty and not a Duramen data folder (it has '%.60s'); choose "
-            "another.",
+            "The directory %s is not empty and not a Duramen data directory (it has '%.60s'); "
+            "choose another.",
             path, found.foreign);
     if (absent && existing)
         return err_explain(ERR_NOT_FOUND, detail, detail_size,
-            "%s is not a Duramen data folder: it is empty.", path);
+            "%s is not a Duramen data directory: it is empty.", path);
     return OK;
 }
 
@@ -523,7 +522,7 @@ enum err folder_open(const char *path, bool existing, const struct folder_identi
     struct folder folder;
     if (!folder_init(&folder, path))
         return err_explain(ERR_INVALID, detail, detail_size,
-            "The path of the data folder is %s; choose another.",
+            "The path of the data directory is %s; choose another.",
             path[0] == 0 ? "empty" : "too long");
     int fd = -1;
     TRY(open_path(path, existing, &fd, detail, detail_size));

@@ -49,7 +49,7 @@ static enum err check_entry(
     if (fstatat(folder_fd, name, &entry, AT_SYMLINK_NOFOLLOW) != 0) {
         if (errno == ENOENT) return OK;
         return err_explain(err_from_errno(errno), detail, detail_size,
-            "%s/%s cannot be accessed (%s); run as the owner of the folder.", path, name,
+            "%s/%s cannot be accessed (%s); run as the owner of the data directory.", path, name,
             strerror(errno));
     }
     if (S_ISREG(entry.st_mode) || S_ISDIR(entry.st_mode)) return OK;
@@ -109,11 +109,11 @@ static void tighten(int fd, const char *path)
     if (fstat(fd, &folder) != 0 || (folder.st_mode & (S_IWGRP | S_IWOTH)) == 0) return;
     unsigned mode = folder.st_mode & 07777;
     if (folder.st_uid == geteuid() && fchmod(fd, 0700) == 0) {
-        log_warn("other users could write to a data folder; it has mode 0700 now",
+        log_warn("the data directory was writable by other users; its mode is now 0700",
             "path=%s mode=%04o", path, mode);
     } else {
-        log_warn("other users can write to a data folder, and so replace what is in it; use a "
-                 "folder within it, or have its owner run chmod 700",
+        log_warn("the data directory is writable by other users, who could replace its files; use "
+                 "a subdirectory of it, or have its owner run chmod 700",
             "path=%s mode=%04o owner=%u", path, mode, (unsigned)folder.st_uid);
     }
 }

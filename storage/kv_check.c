@@ -226,7 +226,7 @@ enum err kv_check(struct kv_check *check)
     if (dictionaries > 0)
         found(check, false,
             "compression dictionaries with a damaged copy: %u; a node repairs those whose other "
-            "copy is sound",
+            "copy is intact",
             dictionaries);
     check->ops->omit_compressed(check->read, check->visit == NULL);
     for (uint32_t range = 0; range <= check->ranges && !walk.stopped; range++) {

@@ -67,8 +67,7 @@ _Noreturn static void write_lost(struct kv *kv)
     char sentence[4400];
     condemn(kv);
     int size = snprintf(sentence, sizeof sentence,
-        "duramen: %s/" FAULT_FILE
-        ": a damaged page was met while it was written to; run duramen verify\n",
+        "duramen: %s/" FAULT_FILE ": a damaged page was found during a write; run duramen verify\n",
         kv->folder);
     (void)!write(STDERR_FILENO, sentence, (size_t)size);
     _exit(EXIT_DAMAGED);

@@ -82,8 +82,8 @@ static void on_found(void *ctx, const struct range_finding *finding)
                 "range=%u bucket=%u pages=%llu", scrub->range, stored_decode(finding->bucket).owner,
                 (unsigned long long)finding->orphans);
     } else if (is_unchanged(scrub, finding) && ++pass->found.broken > before->broken) {
-        log_error("a collection is broken and cannot be read whole; delete the key and write it "
-                  "again, or restore a backup",
+        log_error("a collection is broken and cannot be read completely; delete the key and write "
+                  "it again, or restore a backup",
             "range=%u bucket=%u key=%s problem=\"%s\"", scrub->range,
             stored_decode(finding->bucket).owner, range_key_text(finding->key, key),
             finding->problem);

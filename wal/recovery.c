@@ -225,7 +225,7 @@ static enum err load_witness(struct recovery *r)
                                 : err_text(err));
     } else if (damaged) {
         /* It is an end of the log that is missing, not a part: everything else still has to fit together. */
-        static const char sentence[] = "the file witness, which records where the log ends, is "
+        static const char sentence[] = "the file witness, which records where the WAL ends, is "
                                        "damaged or another node's; the next start makes a new one";
         if (r->read_only) damage(r, sentence);
         log_warn(sentence, "%s", "");
@@ -235,8 +235,8 @@ static enum err load_witness(struct recovery *r)
         r->config->segment_floor > noted->sequence ? r->config->segment_floor : noted->sequence;
     if (noted->stored <= r->config->applied) return OK;
     return EXPLAIN(r->report, ERR_GAP,
-        "the store (db/) has the log's records up to LSN %llu, but it had them up to %llu before: "
-        "it is an older copy; put the newest back, or restore a backup into a new folder",
+        "the store (db/) has the WAL's records up to LSN %llu, but it had them up to %llu before: "
+        "it is an older copy; put the newest back, or restore a backup into a new data directory",
         (unsigned long long)r->config->applied, (unsigned long long)noted->stored);
 }
 
@@ -441,8 +441,8 @@ static enum err judge(struct recovery *r, const struct segment *segment, uint64_
     }
     if (missing) {
         return EXPLAIN(r->report, ERR_GAP,
-            "segment %llu of the log is missing: LSN %llu and later up to %llu were durable (%s "
-            "says so); accept their loss with --accept-loss %llu, or restore a backup",
+            "WAL segment %llu is missing: LSN %llu and later up to %llu were durable (%s says so); "
+            "accept their loss with --accept-loss %llu, or restore a backup",
             (unsigned long long)r->hole, (unsigned long long)needed, (unsigned long long)known,
             says, (unsigned long long)needed);
     }
@@ -538,7 +538,7 @@ static enum err scan(struct recovery *r)
         bool new = config->applied == 0 && r->floor == 0 && !config->begun;
         if (r->sequence == 0 && (new || config->fresh)) return OK;
         return EXPLAIN(r->report, ERR_GAP,
-            "the log after LSN %llu is missing: no file in wal/ holds it; restore a backup, or "
+            "the WAL after LSN %llu is missing: no file in wal/ holds it; restore a backup, or "
             "accept the loss with --accept-loss %llu",
             (unsigned long long)config->applied, (unsigned long long)config->applied + 1);
     }
@@ -571,7 +571,7 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
     r->report->torn_tail = err == OK && r->looks_torn;
     if (err == OK && config->accept_loss != 0) {
         return EXPLAIN(r->report, ERR_INVALID,
-            "the log is whole up to its end at LSN %llu: there is no loss to accept at LSN %llu; "
+            "the WAL is intact up to its end at LSN %llu: there is no loss to accept at LSN %llu; "
             "start without --accept-loss",
             (unsigned long long)out->end, (unsigned long long)config->accept_loss);
     }
@@ -600,8 +600,8 @@ static enum err conclude(struct recovery *r, enum err err, struct recovered *out
         r->sequence = r->floor;
     }
     /* At a level that is never switched off, and before anything is changed. */
-    log_error("a loss is accepted (--accept-loss): the log is cut, and the writes in these records "
-              "are lost",
+    log_error("a loss is accepted (--accept-loss): the WAL is truncated, and the writes in these "
+              "records are lost",
         "first_lsn=%llu last_lsn=%llu because=\"%s\"", (unsigned long long)out->end + 1,
         (unsigned long long)highest, r->report->detail);
     return EXPLAIN(r->report, OK, "the loss of LSN %llu to %llu was accepted",

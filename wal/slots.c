@@ -251,7 +251,7 @@ void slot_made(struct wal *wal, struct slot *slot, enum err err)
         return;
     }
     if (wal->retry_ns == 0)
-        log_warn("a new log file cannot be created in wal/; check the disk and its free space; "
+        log_warn("a new WAL file cannot be created in wal/; check the disk and its free space; "
                  "trying again every second",
             "error=%s spare=%u", err_name(err), wal->spare.count);
     wal->retry_ns = wal_now_ns(wal) + RETRY_NS;

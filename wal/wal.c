@@ -242,7 +242,7 @@ static void chunk_written(struct disk_op *op, enum err result)
     histogram_record(&wal->sync_ns, took > waited ? took - waited : 0);
     if (result == OK) return;
     if (!wal->poisoned) {
-        log_error("a write of the log failed; durability is lost; check the disk (dmesg) before "
+        log_error("a write to the WAL failed; durability is lost; check the disk (dmesg) before "
                   "you start the node again",
             "error=%s first_lsn=%llu", err_name(result), (unsigned long long)chunk->first);
     }
@@ -366,7 +366,7 @@ enum err wal_admit(struct wal *wal, size_t size)
         atomic_store_explicit(&wal->full, !fits, memory_order_relaxed);
         /* at its budget the log only waits for a checkpoint */
         if (!fits && wal_is_starved(wal)) {
-            log_warn("the log is full; writes are refused until there is room: free disk space or "
+            log_warn("the WAL is full; writes are refused until there is space: free disk space or "
                      "delete keys",
                 "slots=%u bytes=%llu", slot_count(wal),
                 (unsigned long long)counter_get(&wal->bytes));
@@ -694,7 +694,7 @@ enum err wal_open(
     /* a slot's name may be in the cache alone, if the process that made it died before it could sync the folder */
     err = config->io->disk.sync_folder(config->io->disk.ctx);
     if (err != OK) {
-        EXPLAIN(report, err, "the folder of the log cannot be synced: %s", err_text(err));
+        EXPLAIN(report, err, "the WAL directory cannot be synced: %s", err_text(err));
         goto out;
     }
     wal->next = wal->recovered.base;
@@ -708,7 +708,7 @@ enum err wal_open(
     wal->stored = config->applied;
     err = segment_first(wal);
     if (err != OK) {
-        EXPLAIN(report, err, "the log cannot start a new segment: %s", err_text(err));
+        EXPLAIN(report, err, "the WAL cannot start a new segment: %s", err_text(err));
         goto out;
     }
     struct note note = end_note(wal);
@@ -724,7 +724,7 @@ enum err wal_open(
     return OK;
 out:
     if (report->detail[0] == 0) {
-        EXPLAIN(report, err, "the log cannot be read: %s", err_text(err));
+        EXPLAIN(report, err, "the WAL cannot be read: %s", err_text(err));
     }
     wal_free(wal);
     return err;

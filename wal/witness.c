@@ -141,7 +141,7 @@ static void write_note(struct witness *witness, const struct note *note)
         }
     }
     if (err != OK && !atomic_load(&witness->failing))
-        log_warn("the file witness, which records where the log ends, cannot be written; check the "
+        log_warn("the file witness, which records where the WAL ends, cannot be written; check the "
                  "disk; trying again every second",
             "error=%s", err_name(err));
     atomic_store(&witness->failing, err != OK);

@@ -37,8 +37,8 @@ int operator_directory_path(
     snprintf(path + strlen(path), size - strlen(path), "%s", between);
     if (fits && client_path_add(path, size, bytes_of_text(key))) return CLI_DONE;
     return cli_error(CLI_USAGE,
-        "the key or the bucket's name is too long; use at most 400 bytes for a key of a "
-        "directory, and 64 for its bucket");
+        "the key or the bucket's name is too long; use at most 400 bytes for a key of a directory "
+        "bucket, and 64 for its bucket");
 }
 
 static void print_quota(const json_t *bucket)
@@ -168,25 +168,28 @@ static int run_bucket(const struct command_line *line)
 
 static const struct option_spec options[] = {NODE_OPTIONS,
     {"mode", "MODE", OPTION_TEXT, INPUT(mode), "",
-        "create: leader, the usual one; directory, whose keys move to who uses them; quorum or "
-        "gossip, which have no leaders"},
+        "create: leader (Raft, the usual choice); directory (keys move to the node that uses "
+        "them); quorum or gossip (leaderless)"},
     {"protocol", "PROTOCOL", OPTION_TEXT, INPUT(protocol), "",
-        "create, for a directory: arrow, ivy or arvy"},
+        "create, mode directory: how lease requests are routed: arrow, ivy or arvy"},
     {"policy", "POLICY", OPTION_TEXT, INPUT(policy), "",
-        "create, for arvy: random, edge-min, ratio, pair-min or dynamic-star"},
+        "create, protocol arvy: how requests rearrange the routing tree: random, edge-min, ratio, "
+        "pair-min or dynamic-star"},
     {"tree", "TREE", OPTION_TEXT, INPUT(tree), "",
-        "create, for a directory: zonestar, star, attach3 or mst at first"},
+        "create, mode directory: where a new vertex joins the routing tree of a key: zonestar (at "
+        "its zone's hub), star (at the first vertex), attach3 (nearest of three) or mst (nearest "
+        "of all)"},
     {"replicas", "N", OPTION_TEXT, INPUT(replicas), "",
-        "create: refused if the cluster keeps fewer copies"},
+        "create: fail if the cluster keeps fewer replicas than this"},
     {"layout", "LAYOUT", OPTION_WORD, INPUT(layout), "",
         "create, set: together keeps all keys in one range, for transactions over any of them; "
         "spread uses all ranges; auto gathers them when a command needs it",
         .words = "auto|spread|together"},
     {"together", NULL, OPTION_SWITCH, INPUT(together), "", "create, set: as --layout together"},
     {"max-keys", "N", OPTION_TEXT, INPUT(max_keys), "",
-        "create, set: the most keys that it may have; 0: no limit"},
+        "create, set: maximum number of keys; 0: no limit"},
     {"max-bytes", "SIZE", OPTION_TEXT, INPUT(max_bytes), "",
-        "create, set: the most bytes of its keys and values; 0: no limit"},
+        "create, set: maximum size of all keys and values; 0: no limit"},
     {"eviction", "POLICY", OPTION_TEXT, INPUT(eviction), "",
         "create, set: what happens at the quota, as in Redis: noeviction, allkeys-lru, "
         "allkeys-lfu, "
@@ -201,5 +204,5 @@ const struct subcommand cli_bucket = {"bucket", "create, show, change and drop b
     .missing = "write bucket create NAME --mode MODE, bucket list, bucket info NAME, bucket set "
                "NAME or bucket drop NAME",
     .doc = "Creates buckets, shows them, sets their layouts and quotas, and drops them.\v"
-           "In a directory the exclusive right to a key, and its value, move to whoever uses "
-           "the key (`duramen own`). Dropping a bucket deletes all its keys."};
+           "In a directory bucket, a key's lease and value move to the node that uses the key "
+           "(`duramen own`). Dropping a bucket deletes all its keys."};

@@ -151,7 +151,7 @@ static bool provide_ca(struct folder *folder, bool *made_out)
     const char *wrong = found ? certificate_check(&order, NULL, &folder->ca) : NULL;
     if (wrong != NULL) {
         return cli_complain(
-            "%s/ca.crt %s; a CA is never replaced: fix that, or name a new folder with --dir",
+            "%s/ca.crt %s; a CA is never replaced: fix that, or name a new directory with --dir",
             folder->input->dir, wrong);
     }
     if (!found && !make(folder, "ca", &order, &folder->ca)) return false;
@@ -254,8 +254,8 @@ static int run_cert(const struct command_line *line)
     if (mkdir(input->dir, 0755) == 0 || errno == EEXIST)
         folder.fd = file_open_folder(AT_FDCWD, input->dir);
     if (folder.fd < 0) {
-        return cli_error(CLI_FAILED, "the folder '%s' cannot be made or opened: %m; %s", input->dir,
-            output_advice(errno));
+        return cli_error(CLI_FAILED, "the directory '%s' cannot be made or opened: %m; %s",
+            input->dir, output_advice(errno));
     }
     (void)flock(folder.fd, LOCK_EX); /* two at once would make two CAs; not all file systems can */
     folder.told = json_array();
@@ -269,26 +269,26 @@ static int run_cert(const struct command_line *line)
 #define FIELD(member) OPTION_FIELD(struct cert_input, member)
 
 static const struct option_spec options[] = {
-    {"dir", "DIR", OPTION_PATH, FIELD(dir), "tls", "the folder of the CA and its certificates"},
+    {"dir", "DIR", OPTION_PATH, FIELD(dir), "tls", "the directory of the CA and its certificates"},
     {"host", "HOST[,...]", .fallback = "",
-        "names and IP addresses under which clients reach the node, beside localhost, 127.0.0.1, "
+        "names and IP addresses under which clients reach the node, besides localhost, 127.0.0.1, "
         "::1 and this machine's name",
         .take = take_hosts},
-    {"name", "NAME", OPTION_NAME, FIELD(name), "server", "of the node's certificate and its files"},
+    {"name", "NAME", OPTION_NAME, FIELD(name), "server",
+        "name of the node's certificate and its files"},
     {"client", "USER[,...]", .fallback = "",
         "certificates for clients, which log in as these users", .take = take_clients},
-    {"days", "N", OPTION_NUMBER, FIELD(days), "365", "how long they are valid", .least = 1,
-        .most = 36500},
-    {"force", NULL, OPTION_SWITCH, FIELD(force), "",
-        "replace those that are there already; never the CA"},
+    {"days", "N", OPTION_NUMBER, FIELD(days), "365", "how long the certificates are valid",
+        .least = 1, .most = 36500},
+    {"force", NULL, OPTION_SWITCH, FIELD(force), "", "replace existing certificates; never the CA"},
     {0}};
 
 const struct subcommand cli_cert = {"cert", "make a CA and certificates for a first try of TLS",
     run_cert, options, sizeof(struct cert_input),
-    .doc =
-        "Makes a CA, a certificate for a node and one for a client, each as NAME.crt and NAME.key. "
-        "If the folder has a CA, that signs what is asked for. What is there already is kept.\v"
-        "Examples:\n"
-        "  duramen cert\n"
-        "  duramen cert --name n2 --host db2.example.com,10.0.0.2\n"
-        "  duramen cert --client alice,bob"};
+    .doc = "Makes a CA, a certificate for a node and one for a client, each as NAME.crt and "
+           "NAME.key. If the directory already has a CA, it signs the new certificates. Existing "
+           "certificates are kept.\v"
+           "Examples:\n"
+           "  duramen cert\n"
+           "  duramen cert --name n2 --host db2.example.com,10.0.0.2\n"
+           "  duramen cert --client alice,bob"};

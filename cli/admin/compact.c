@@ -43,7 +43,7 @@ static int run_compact(const struct command_line *line)
         return cli_error(CLI_FAILED, "%s could not free disk space: %s; %s", operator_node(input),
             after.error,
             strcmp(after.error, err_text(ERR_UNSUPPORTED)) == 0
-                ? "its data folder needs a file system that can punch holes, such as ext4 or XFS"
+                ? "its data directory needs a file system that can punch holes, such as ext4 or XFS"
                 : "see its log");
     }
     double freed = before.disk > after.disk ? before.disk - after.disk : 0;

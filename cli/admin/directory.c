@@ -189,7 +189,7 @@ static void print_directory(const json_t *view)
     if (json_array_size(missing) > 0) {
         printf("missing     ");
         print_names(missing, json_array_size(missing));
-        puts(": without them nobody knows where the right is");
+        puts(": without them the holder of the lease is unknown");
     }
     printf("repairs     %" JSON_INTEGER_FORMAT "%s\n", number_of(view, "repairs"),
         is_true(view, "repairing") ? ", and one is under way" : "");
@@ -207,8 +207,8 @@ static int run_directory(const struct command_line *line)
 static const struct option_spec options[] = {NODE_OPTIONS, BUCKET_OPTION, {0}};
 
 const struct subcommand cli_directory = {"directory",
-    "show who holds the exclusive right to a key, and who waits", run_directory, OPERATOR(options),
+    "show which node holds the lease on a key, and which wait", run_directory, OPERATOR(options),
     "KEY", 1, 1, .missing = "the key is missing; write directory KEY",
-    .doc = "Shows who has the exclusive right to a key of a directory bucket, who waits for "
-           "it, and the tree by which requests for it travel: each node is shown below the one "
-           "that it passes requests to."};
+    .doc = "Shows which node holds the lease on a key of a directory bucket, which nodes wait for "
+           "it, and the tree along which lease requests travel: each node is shown below the one "
+           "that it forwards requests to."};

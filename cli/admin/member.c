@@ -99,9 +99,9 @@ const struct subcommand cli_member = {"member",
     .missing = "write member list, member remove NAME, member replace NAME or member replicas N (a "
                "node is added with `duramen serve --join`)",
     .doc = "Lists the members of the cluster, or removes one for good. replace lets a new node "
-           "with an empty folder join under the name of a dead one. replicas sets how many "
-           "replicas each range has; from then on the nodes' setting of that name does not count.\v"
-           "A change is refused if it would leave some data without a majority of its copies."};
+           "with an empty data directory join under the name of a dead one. replicas sets how many "
+           "replicas each range has; from then on the nodes' setting of that name is ignored.\v"
+           "A change is refused if it would leave some data without a majority of its replicas."};
 
 static int run_leader(const struct command_line *line)
 {
@@ -120,4 +120,5 @@ const struct subcommand cli_leader = {"leader", "move the leadership of ranges t
     run_leader, OPERATOR(leader_options), "transfer NAME", 1, 2, .actions = "transfer",
     .missing = "write leader transfer NAME",
     .doc = "Moves the leadership of ranges to a member. It stays there for ten minutes, or until "
-           "the node that it was taken from restarts."};
+           "the node that it was taken from restarts. The number of ranges that it prints includes "
+           "range 0, which holds the list of members, so it can be one more than --ranges."};

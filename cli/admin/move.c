@@ -26,7 +26,7 @@ static bool describe_move(const void *moves, size_t index, struct layout_row *ro
     if (json_is_number(json_object_get(move, "eta_seconds")))
         LAYOUT_CELL(row, ETA, seconds < 600 ? "%.0f s" : "%.0f min",
             seconds < 600 ? seconds : seconds / 60);
-    LAYOUT_CELL(row, WHY, "%s", is_true(move, "repair") ? "lacks a copy" : "moves");
+    LAYOUT_CELL(row, WHY, "%s", is_true(move, "repair") ? "lacks a replica" : "moves");
     return true;
 }
 
@@ -133,7 +133,7 @@ static int run_move(const struct command_line *line)
 
 static const struct option_spec options[] = {NODE_OPTIONS,
     {"all", NULL, OPTION_SWITCH, INPUT(all), "",
-        "pause: also stop the repair of missing copies, which leaves data at risk"},
+        "pause: also stop the repair of missing replicas, which leaves data at risk"},
     {"at-once", "N", OPTION_NUMBER, INPUT(at_once), "",
         "limit: snapshots that a node sends at a time, 1 to 4 (default 4)", .least = 1,
         .most = MOVES_AT_ONCE_MAX},
@@ -145,8 +145,9 @@ const struct subcommand cli_move = {"move",
     .actions = "list|pause|resume|limit",
     .missing = "write move list, move pause, move resume or move limit RATE",
     .doc =
-        "Shows what ranges are being copied and what buckets regrouped, stops that, or limits it.\v"
-        "RATE is what each node may send in a second, like 50MiB; off: no limit; default: "
-        "100MiB, less while clients would be slowed down. A pause lasts until `resume`, also over "
-        "restarts. It does not apply to ranges that have fewer live copies than they should, "
+        "Shows, pauses or limits moves: ranges being copied between nodes, and buckets changing "
+        "their layout.\v"
+        "RATE is what each node may send in a second, like 50MiB; off: no limit; default: 100MiB, "
+        "less while clients would be slowed down. A pause lasts until `resume`, even across "
+        "restarts. It does not apply to ranges that have fewer live replicas than they should, "
         "unless --all is given. What was sent before a pause of up to a minute is kept."};

@@ -80,7 +80,7 @@ static enum said ask(
     snprintf(path, sizeof path, "%s?%s", right->path, query);
     struct client_request request = {.node = operator_node(input),
         .path = path,
-        .what = "a request for the right to the key",
+        .what = "a request for the lease on the key",
         .login = operator_login(input),
         .post = !remove,
         .remove = remove,
@@ -131,7 +131,7 @@ static bool acquire(struct right *right)
     }
     if (said == SAID_NO)
         cli_fail("owned",
-            "the right to '%.80s' did not come within %.1f s, as another client holds it; try "
+            "the lease on '%.80s' was not granted within %.1f s, as another client holds it; try "
             "again, or give a longer --wait",
             right->key, (double)input->wait_ms / 1000);
     else
@@ -192,7 +192,7 @@ static int run(struct right *right, char **command)
     thread_stop(&right->keeper);
     if (stopped) {
         return cli_fail("fenced",
-            "the right to '%.80s' was lost, so the command was stopped: %s; check `duramen "
+            "the lease on '%.80s' was lost, so the command was stopped: %s; check `duramen "
             "status`, and run it again",
             right->key, right->detail);
     }
@@ -226,20 +226,21 @@ static const struct option_spec options[] = {
         .variable = "DURAMEN_NODE", .take = operator_take_nodes},
     LOGIN_OPTIONS, BUCKET_OPTION,
     {"ttl", "TIME", OPTION_MILLIS, INPUT(ttl_ms), "10s",
-        "the right expires after this long if it cannot be renewed", .least = TTL_LEAST_MS,
+        "the lease expires after this long if it cannot be renewed", .least = TTL_LEAST_MS,
         .most = DAY_MS},
-    {"wait", "TIME", OPTION_MILLIS, INPUT(wait_ms), "60s", "how long to wait for the right",
+    {"wait", "TIME", OPTION_MILLIS, INPUT(wait_ms), "60s", "how long to wait for the lease",
         .most = DAY_MS},
     {0}};
 
-const struct subcommand cli_own = {"own", "run a command while it has the exclusive right to a key",
-    run_own, OPERATOR(options), "KEY -- COMMAND [ARG...]", 2, SIZE_MAX,
+const struct subcommand cli_own = {"own", "run a command while holding the lease on a key", run_own,
+    OPERATOR(options), "KEY -- COMMAND [ARG...]", 2, SIZE_MAX,
     .missing = "the key or the command is missing; write own KEY -- COMMAND [ARG...]",
-    .doc = "Waits for the exclusive right to a key of a directory bucket, and runs a command "
-           "while it has it.\v"
-           "The command finds the right's epoch in DURAMEN_FENCE, and DURAMEN_KEY and "
-           "DURAMEN_BUCKET: what it writes with that fence is refused once the right is lost. "
-           "Then, or shortly before the right would end, it gets SIGTERM, and SIGKILL 5 s later "
-           "or when the right ends.\n\nThe exit status is the command's (128 + N if signal N "
-           "ended it; 126, 127: it cannot be run), or 1 if the right did not come or was lost. "
-           "With --json the command's output goes to standard error."};
+    .doc = "Waits for the exclusive lease on a key of a directory bucket, and runs a command while "
+           "holding it.\v"
+           "The command gets the lease's epoch in DURAMEN_FENCE, and also DURAMEN_KEY and "
+           "DURAMEN_BUCKET. Writes with that fence are refused once the lease is lost. If the "
+           "lease is lost or about to expire, the command gets SIGTERM. SIGKILL follows after 5 s, "
+           "or when the lease expires if that is sooner.\n\n"
+           "The exit status is the command's (128 + N if signal N ended it; 126, 127: it cannot be "
+           "run), or 1 if the lease was not granted or was lost. With --json the command's output "
+           "goes to standard error."};

@@ -49,5 +49,5 @@ static int run_route(const struct command_line *line)
 const struct subcommand cli_route = {"route", "show where a key is, and how its requests get there",
     run_route, OPERATOR(operator_options), "KEY", 1, 1,
     .missing = "the key is missing; write route KEY",
-    .doc = "Shows where a key is and which way its requests take from a node: by the map of all "
-           "leaders, and by asking from node to node (serve --routing)."};
+    .doc = "Shows where a key is and which path its requests take from a node: by the map of all "
+           "leaders, and hop by hop on the Chord ring (serve --routing)."};

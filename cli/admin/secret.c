@@ -236,13 +236,12 @@ const struct subcommand cli_secret = {"secret",
     .doc = "Makes the secret that the nodes of a cluster share, or changes it while they serve "
            "clients. Only fingerprints are shown, never secrets.\v"
            "rotate changes the secret of all members, through any one of them: `duramen secret "
-           "rotate --node HOST:PORT`. All accept the new secret, then use it, then drop the "
-           "old one, and each writes that into its cluster-secret-file. The new secret is random, "
-           "or that of FILE, which is sent to the node. While a member is away, no step is taken. "
+           "rotate --node HOST:PORT`. All accept the new secret, then use it, then drop the old "
+           "one, and each writes that into its cluster-secret-file. The new secret is random, or "
+           "that of FILE, which is sent to the node. While a member is down, no step is taken. "
            "After an interruption, run it again.\n\n"
            "status shows what each member uses and accepts. new makes a file with a random secret. "
            "show prints the fingerprints in a file.\n\n"
            "combine is for files that the nodes cannot write. It writes FILE from files with one "
            "secret each. Take three steps, each on all nodes, with `duramen config reload`, SIGHUP "
-           "or a restart after it: --use OLD --new NEW; then --use NEW --old OLD; then --use "
-           "NEW."};
+           "or a restart after it: --use OLD --new NEW; then --use NEW --old OLD; then --use NEW."};

@@ -253,7 +253,7 @@ static int run_status(const struct command_line *line)
 }
 
 static const struct option_spec options[] = {NODE_OPTIONS,
-    {"json", NULL, OPTION_SWITCH, INPUT(json), "", "print the node's answer as it is"},
+    {"json", NULL, OPTION_SWITCH, INPUT(json), "", "print the node's status as JSON"},
     {"watch", "TIME", OPTION_SWITCH, .fallback = "",
         "show it again every second, or every TIME, until Ctrl-C", .implied = "1s",
         .take = take_watch},
@@ -261,7 +261,7 @@ static const struct option_spec options[] = {NODE_OPTIONS,
         "wait until it is OK, for a minute or for TIME, also while no node answers yet",
         .implied = "60s", .take = take_wait},
     {"details", NULL, OPTION_SWITCH, OPTION_FIELD(struct status_input, details), "",
-        "show all figures of the node: log, memory, store, addresses, lag"},
+        "show all figures of the node: WAL, memory, store, addresses, lag"},
     {0}};
 
 const struct subcommand cli_status = {"status",

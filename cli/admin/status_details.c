@@ -134,7 +134,11 @@ void status_print_details(const json_t *status, const char *node)
     print_trouble(json_object_get(status, "ranges"));
     print_full(json_object_get(status, "members"));
     status_print_between(status, "\n");
-    puts("\nLAG: log entries that the slowest copy of a range still lacks. UNAPPLIED: committed "
+    puts("\nLAG: Raft entries that the slowest replica of a range lacks. UNAPPLIED: committed "
          "entries that\nthis node has yet to apply. Both are the highest of a leader's ranges, and "
-         "0 when nobody writes.");
+         "0 without writes.");
+    if (json_object_get(status, "collections") != NULL) {
+        puts("collections: parts are the pages of large collections. chores are deleted\n"
+             "collections that await garbage collection, and hashes with fields that expire.");
+    }
 }

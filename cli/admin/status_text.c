@@ -220,9 +220,9 @@ void status_print_between(const json_t *status, const char *before)
     if (highest <= level) return;
     printf("%sthe cluster is between versions: ", before);
     if (lowest <= level) {
-        printf("what is new waits until all members can do it, and %s cannot yet\n", oldest);
+        printf("new features stay off until all members support them, and %s cannot yet\n", oldest);
     } else {
-        printf("its members prepare their folders for what is new\n");
+        printf("its members are upgrading their data directories\n");
     }
 }
 
@@ -279,7 +279,7 @@ void status_print_regroupings(const json_t *status, const char *before)
     JSON_EACH (json_object_get(status, "regroupings"), each) {
         double done = real_of(each, "bytes_done"), all = done + real_of(each, "bytes_left");
         if (text_is(each, "state", "failed")) {
-            printf("%sbucket %s was not regrouped: %s\n", before, text_of(each, "bucket"),
+            printf("%sbucket %s did not change its layout: %s\n", before, text_of(each, "bucket"),
                 text_of(each, "reason"));
         } else {
             printf("%s%s bucket %s: %s of about %s copied%s\n", before, text_of(each, "state"),

@@ -22,9 +22,8 @@ static bool replaceable(const char *path)
     if (access(path, W_OK) != 0) return cli_complain("%s cannot be replaced: %m", path);
     if (statx(AT_FDCWD, path, 0, 0, &status) == 0 &&
         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
-        return cli_complain(
-            "%s is a mount of its own and cannot be replaced; name a file in a folder, or "
-            "write --out - > %s",
+        return cli_complain("%s is a mount of its own and cannot be replaced; name a file in a "
+                            "directory, or write --out - > %s",
             path, path);
     }
     return true;
@@ -41,13 +40,13 @@ enum backup_place backup_judge_place(const char *out, char **path_out)
             return *path_out == NULL ? PLACE_NONE : PLACE_FILE;
         }
         cli_complain(number == ENOENT ? "%s is a symbolic link to a file that does not exist"
-                                      : "%s cannot be looked at: %s",
+                                      : "%s cannot be accessed: %s",
             out, strerror(number));
         return PLACE_NONE;
     }
     if (S_ISDIR(status.st_mode) || S_ISSOCK(status.st_mode)) {
         cli_complain("%s is a %s; name a file for the backup%s", out,
-            S_ISDIR(status.st_mode) ? "folder" : "socket",
+            S_ISDIR(status.st_mode) ? "directory" : "socket",
             S_ISDIR(status.st_mode) ? ", or write --dir in place of --out" : "");
         return PLACE_NONE;
     }
@@ -67,7 +66,8 @@ int backup_open_stream(const char *out)
     }
     if (fd < 0) {
         cli_complain(
-            errno == ENXIO ? "%s: nobody reads from this pipe" : "%s cannot be opened: %m", out);
+            errno == ENXIO ? "%s: no process reads from this pipe" : "%s cannot be opened: %m",
+            out);
         return -1;
     }
     (void)fcntl(fd, F_SETFL, O_WRONLY); /* cannot fail; writes are to wait for the reader */
@@ -189,7 +189,7 @@ static void check_flags(const struct command_line *line)
     if (input->dir == NULL &&
         (input->continuous || input->every_ms > 0 || input->keep > 0 ||
             subcommand_given(line, "retain"))) {
-        subcommand_refuse(line, "--%s needs a folder for the backups; give --dir DIR%s",
+        subcommand_refuse(line, "--%s needs a directory for the backups; give --dir DIR%s",
             input->continuous         ? "continuous"
                 : input->every_ms > 0 ? "every"
                 : input->keep > 0     ? "keep"
@@ -197,8 +197,8 @@ static void check_flags(const struct command_line *line)
             out != NULL ? " in place of --out" : "");
     }
     if (place == NULL || place[0] == '\0') {
-        subcommand_refuse(
-            line, "where shall the backup go? give --out FILE (- is standard output) or --dir DIR");
+        subcommand_refuse(line,
+            "the backup needs a destination; give --out FILE (- is standard output) or --dir DIR");
     }
     if (out != NULL && s3_is_url(out))
         subcommand_refuse(line, "--out names a file; give --dir s3://BUCKET/PREFIX");
@@ -228,7 +228,7 @@ static int run_backup(const struct command_line *line)
         !input->continuous)
         input->retain_ms = 0;
     if (input->continuous && input->every_ms == 0) input->every_ms = UINT64_C(6) * 3600 * 1000;
-    if (path_check(folder ? "--dir" : "--out", folder ? "folder" : "file",
+    if (path_check(folder ? "--dir" : "--out", folder ? "directory" : "file",
             folder ? input->dir : input->operator.out) != OK)
         return CLI_USAGE;
     input->key = backup_key_read(input->operator.key_file, &key);
@@ -244,26 +244,25 @@ static int run_backup(const struct command_line *line)
 static const struct option_spec backup_options[] = {NODE_OPTIONS,
     {"out", "FILE", OPTION_TEXT, INPUT(out), "", "where the backup goes; - is standard output"},
     {"dir", "DIR", OPTION_TEXT, BACKUP(dir), "",
-        "instead of --out: a new file in this folder or s3://BUCKET/PREFIX, named by the time"},
+        "instead of --out: a new file in this directory or s3://BUCKET/PREFIX, named by the time"},
     {"continuous", NULL, OPTION_SWITCH, BACKUP(continuous), "",
         "until stopped, also store the log in --dir every second; --every is then 6h by default"},
     {"retire", NULL, OPTION_SWITCH, BACKUP(retire), "",
         "tell the cluster that its continuous backup was stopped for good, and make no backup"},
     {"keep", "N", OPTION_NUMBER, BACKUP(keep), "",
-        "keep all from the newest N good, planned backups of this cluster in --dir on, and the "
-        "last one from before a sharp drop in size; remove older ones",
+        "keep the newest N good, scheduled backups of this cluster in --dir, all later files, and "
+        "the last backup from before a sharp drop in size; remove older ones",
         .least = 1, .most = 1000000},
     {"retain", "TIME", OPTION_MILLIS, BACKUP(retain_ms), "",
-        "keep all that a restore into this span needs, such as 7d; without this and --keep, all "
-        "stay; also DURAMEN_BACKUP_RETAIN",
+        "keep what is needed to restore any time within this span, such as 7d; without this and "
+        "--keep, nothing is removed; also DURAMEN_BACKUP_RETAIN",
         .variable = "DURAMEN_BACKUP_RETAIN", .least = 1, .most = UINT64_C(1) << 42},
     {"every", "TIME", OPTION_MILLIS, BACKUP(every_ms), "",
-        "back up now, and then so often until stopped: 15m, 1h, 1d", .least = 100,
+        "back up now, and then at this interval until stopped: 15m, 1h, 1d", .least = 100,
         .most = UINT64_C(1) << 40},
     {"after", "COMMAND", OPTION_TEXT, BACKUP(after), "",
-        "shell command to run after each verified backup and each piece of the log, with the file "
-        "as $1 and "
-        "DURAMEN_BACKUP_FILE; also DURAMEN_BACKUP_AFTER",
+        "shell command to run after each verified backup and each log segment, with the file as $1 "
+        "and DURAMEN_BACKUP_FILE; also DURAMEN_BACKUP_AFTER",
         .variable = "DURAMEN_BACKUP_AFTER"},
     {"after-timeout", "TIME", OPTION_MILLIS, BACKUP(after_ms), "6h",
         "stop that command if it takes longer", .least = 1, .most = UINT64_C(1) << 40},
@@ -271,7 +270,7 @@ static const struct option_spec backup_options[] = {NODE_OPTIONS,
     {"make-key", "FILE", OPTION_TEXT, BACKUP(make_key), "",
         "write a new key for --key-file, and make no backup"},
     {"local", NULL, OPTION_SWITCH, INPUT(local), "",
-        "only what this node itself has, perhaps old; it must have every range"},
+        "back up only this node's replicas, which may be stale; it must have every range"},
     {"salvage", NULL, OPTION_SWITCH, INPUT(salvage), "",
         "when a majority is lost for good: the newest replica of each range from the nodes that "
         "answer"},
@@ -281,8 +280,8 @@ const struct subcommand cli_backup = {"backup", "back up a running cluster, once
     run_backup, backup_options, sizeof(struct backup_input),
     .doc = "Copies the data of a running cluster, as of one moment, into one compressed and "
            "checksummed file. Any node can be asked. The file gets its name only when it is on "
-           "disk, and was read back and verified. A device or "
-           "a pipe takes the backup as it comes.\v"
+           "disk, and was read back and verified. To a device or a pipe, the backup is streamed "
+           "without that check.\v"
            "Examples:\n"
            "  duramen backup --out monday.backup\n"
            "  duramen backup --every 1h --keep 24 --dir /backup\n"

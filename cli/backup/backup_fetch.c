@@ -128,8 +128,8 @@ static int open_locked(const char *path)
         struct stat opened, named;
         int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
         if (fd < 0) {
-            cli_complain("%s cannot be created: %m; check that its folder exists and that you may "
-                         "write to it",
+            cli_complain("%s cannot be created: %m; check that its directory exists and that you "
+                         "may write to it",
                 path);
             return -1;
         }
@@ -210,7 +210,7 @@ bool partial_rename(struct partial *partial, const char *path)
     backup_stop_hold(false);
     if (!partial->named) return false;
     if (file_sync_folder_of(path) == OK) return true;
-    return cli_complain("the folder of %s cannot be synced: %m; check the disk", path);
+    return cli_complain("the directory of %s cannot be synced: %m; check the disk", path);
 }
 
 void partial_close(struct partial *partial)

@@ -42,7 +42,7 @@ bool backup_key_make(const char *path)
     if (fd < 0) {
         return cli_complain(errno == EEXIST
                 ? "%s exists, and backups may need the key in it; name a new file"
-                : "%s cannot be created (%m); name a file in a folder that you can write to",
+                : "%s cannot be created (%m); name a file in a directory that you can write to",
             path);
     }
     bool done = encryption_new_secret(secret) == OK;

@@ -59,7 +59,8 @@ static char *make_folder(const char *dir)
     bool usable = inside != NULL && access(inside, R_OK | W_OK | X_OK) == 0 &&
         (!made || file_sync_folder_of(real) == OK);
     if (!usable) {
-        cli_complain("%s cannot hold backups (%m); give --dir a folder that you may write to", dir);
+        cli_complain(
+            "%s cannot hold backups (%m); give --dir a directory that you may write to", dir);
         free(real);
     }
     free(inside);
@@ -161,7 +162,7 @@ static bool is_extra(const struct round *round, int64_t began_ms)
 static void mark_extra(const struct round *round)
 {
     if (place_mark(round->dir, backup_marker(round->name, MARKER_EXTRA, 0), NULL) == OK) return;
-    fprintf(stderr, "--keep will count %s, which cannot be marked as unplanned: %s\n",
+    fprintf(stderr, "--keep will count %s, which cannot be marked as unscheduled: %s\n",
         round->name.text, place_reason(round->dir));
 }
 
@@ -292,7 +293,7 @@ static bool make_room(struct round *round)
     }
     (void)backup_remove_old(series, round->dir, NULL, round->removed, round->kept);
     JSON_EACH (round->removed, path) {
-        fprintf(stderr, "%s was removed to make room\n", json_string_value(path));
+        fprintf(stderr, "%s was removed to free space\n", json_string_value(path));
     }
     json_array_clear(round->kept);
     return json_array_size(round->removed) > 0;

@@ -195,7 +195,7 @@ static enum err take_block(void *ctx, struct bytes raw)
         if (err == OK || err == ERR_EXISTS) continue;
         if (err == ERR_GAP || err == ERR_CORRUPT) return err;
         return EXPLAIN(chain, ERR_IO,
-            "the log cannot be sorted in %s: %s; set TMPDIR to a folder that has room",
+            "the log cannot be sorted in %s: %s; set TMPDIR to a directory that has free space",
             cli_temporary_folder(), err_text(err));
     }
     return OK;
@@ -212,7 +212,7 @@ enum err chain_read_piece(struct chain *chain, const struct backup_name *name, b
         (struct backup_observer){
             .ctx = &reading, .entries = take_block, .point = end, .is_piece = true});
     if (err == OK && !reading.fits_name)
-        err = EXPLAIN(chain, ERR_CORRUPT, "%s has the content of another piece", chain->path);
+        err = EXPLAIN(chain, ERR_CORRUPT, "%s has the content of another log segment", chain->path);
     if (err == OK) {
         err = follows ? point_arrive(&chain->point, end)
                       : point_set(&chain->point, &end->header, end->ranges);
@@ -229,7 +229,7 @@ enum err chain_explain_missing(
     struct chain *chain, const struct backup_name *name, uint64_t reached)
 {
     return EXPLAIN(chain, ERR_GAP, "%s is missing%s", chain_path(chain, name),
-        name->from > reached ? ", and so are pieces before it" : "");
+        name->from > reached ? ", and so are log segments before it" : "");
 }
 
 /* ---- finding a point ---- */

@@ -303,7 +303,7 @@ static void walk(struct survey *survey)
     } else if (survey->next_marker < chain->own.markers.count) {
         report(survey,
             err_explain(ERR_GAP, chain->detail, sizeof chain->detail,
-                "the last piece of the log before %s is missing",
+                "the last log segment before %s is missing",
                 chain_path(chain, &chain->own.markers.at[survey->next_marker])));
     }
 }
@@ -341,7 +341,7 @@ static int survey_cluster(
 static void print_chain(const json_t *each)
 {
     const char *last = NULL;
-    printf("cluster %s: %lld full backups, %lld pieces of the log\n", text_of(each, "cluster"),
+    printf("cluster %s: %lld full backups, %lld log segments\n", text_of(each, "cluster"),
         number_of(each, "backups"), number_of(each, "pieces"));
     JSON_EACH (json_object_get(each, "spans"), span) {
         if (last != NULL) printf("  gap        from %s to %s\n", last, text_of(span, "from"));
@@ -386,6 +386,6 @@ int chain_survey(struct chain *chain, const char *cluster_id, backup_verifier *v
     return cli_error(worst,
         worst == CLI_DAMAGED ? "%s is damaged; put the files named above back, or make a new full "
                                "backup there and remove the older files"
-                             : "%s cannot be read whole; mend what is named above",
+                             : "%s cannot be read completely; fix the errors above",
         chain->place);
 }

@@ -82,8 +82,8 @@ static enum err check_time(struct restore_input *input, int64_t time_ms, uint64_
     if (newer_ms == 0) newer_ms = newer_log_ms(chain, &chain->own.markers, time_ms, position);
     if (newer_ms != 0) {
         snprintf(why, sizeof why,
-            "the log goes on to %s, but a full backup or piece that leads there is missing, or is "
-            "still being made",
+            "the log continues to %s, but a full backup or log segment that leads there is "
+            "missing, or is still being made",
             time_text(newer_ms).text);
     } else if (missed_ms > CHAIN_GAP_MS) {
         snprintf(why, sizeof why, "the backup has a gap or ends %.0f s before %s",
@@ -130,8 +130,8 @@ static enum err fall_back_within(
     }
     if (err != OK || !chain->link.previous.has_events) return err;
     return REFUSE(chain,
-        "the flush may have begun in a piece of the log that is gone, so %s may lack keys; nothing "
-        "was restored: accept that backup with --at %s",
+        "the flush may have begun in a log segment that is gone, so %s may lack keys; nothing was "
+        "restored: accept that backup with --at %s",
         chain->path, time_text(chain->base_ms).text);
 }
 

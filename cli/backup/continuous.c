@@ -202,11 +202,12 @@ static bool resume(struct shipper *self, const char *cluster_id)
     self->reached_ms = self->last.time_ms;
     enum err err = chain_read_piece(chain, &self->last, false);
     if (err == OK && point_is_of(&chain->point, &self->cut.header)) {
-        fprintf(stderr, "the log goes on from %s\n", time_text(self->last.time_ms).text);
+        fprintf(stderr, "the log continues from %s\n", time_text(self->last.time_ms).text);
         return true;
     }
     if (err == ERR_BUSY) return stall(self, NULL, chain->detail);
-    cli_complain("a new full backup follows, because the log cannot go on from its last piece: %s",
+    cli_complain(
+        "a new full backup follows, because the log cannot continue from its last segment: %s",
         chain->detail);
     return begin_anew(self);
 }
@@ -442,8 +443,8 @@ static bool has_lost_last_piece(struct shipper *self)
         ? chain_read_piece(&self->chain, &self->last, false)
         : OK;
     if (err != ERR_NOT_FOUND && err != ERR_CORRUPT) return false;
-    cli_complain("a new full backup follows, because the last piece of the log is lost: %s",
-        self->chain.detail);
+    cli_complain(
+        "a new full backup follows, because the last log segment is lost: %s", self->chain.detail);
     return true;
 }
 
@@ -453,8 +454,8 @@ static void check_clock(struct shipper *self, int64_t time_ms)
 {
     bool is_behind = time_ms < self->reached_ms - PIECE_MS;
     if (is_behind && !self->is_clock_behind) {
-        cli_complain("the clock is behind the last piece, of %s; until then `restore --at` gives "
-                     "wrong times, so check the clock, and use --before or another --dir",
+        cli_complain("the clock is behind the last log segment, of %s; until then `restore --at` "
+                     "gives wrong times, so check the clock, and use --before or another --dir",
             time_text(self->reached_ms).text);
     }
     self->is_clock_behind = is_behind;
@@ -484,7 +485,7 @@ static bool ship(struct shipper *self)
     if (err == ERR_GAP || err == ERR_UNSUPPORTED) {
         cli_complain("%s since %s, so there is a gap, and a new full backup follows",
             err == ERR_GAP
-                ? "the backup has fallen too far behind: the nodes no longer have the log"
+                ? "the backup has fallen too far behind: the nodes no longer have the WAL"
                 : "a quorum or gossip bucket has been replaced",
             self->last.text[0] != '\0' ? time_text(self->last.time_ms).text : "its start");
         (void)mark_idle(self, time_ms); /* else the gap begins a few seconds earlier */
@@ -532,7 +533,8 @@ static int stop_shipping(struct shipper *self)
         (self->series->input->after == NULL || self->result->is_finished);
     if (!self->is_stalled && (self->has_base || has_new_base)) return CLI_DONE;
     return cli_error(CLI_FAILED, UNFINISHED ", because %s",
-        self->is_stalled ? "the last piece was not stored" : "the full backup was not finished");
+        self->is_stalled ? "the last log segment was not stored"
+                         : "the full backup was not finished");
 }
 
 int backup_continuous(struct series *series, const char *place)

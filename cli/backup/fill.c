@@ -628,7 +628,7 @@ static bool await_replaced(struct fill_run *run, uint64_t *switched_out)
         if (polls == POLLS_UNTOLD)
             fprintf(stderr,
                 "the cluster is moving the keys into place, even if this command ends; `duramen "
-                "status` shows how far, and dropping the bucket %s cancels it\n",
+                "status` shows the progress, and dropping the bucket %s cancels it\n",
                 run->only->name);
         usleep(POLL_US);
     }
@@ -653,7 +653,7 @@ static bool replace_bucket(struct fill_run *run)
     if (there == run->only->there || (after != before && spare == BUCKET_ABSENT)) return true;
     return has_begun &&
         text_refuse(run->detail, sizeof run->detail,
-            "the cluster has given up the replacement, for lack of disk space or because a bucket "
+            "the cluster has aborted the replacement, for lack of disk space or because a bucket "
             "was changed");
 }
 
@@ -688,7 +688,7 @@ static int fill(struct fill_run *run)
     if (!begin(run)) return refuse(run);
     uint64_t from = run->from;
     if (from > 0)
-        fprintf(stderr, "going on after %llu of %llu entries\n",
+        fprintf(stderr, "resuming after %llu of %llu entries\n",
             (unsigned long long)(from < entries ? from : entries), (unsigned long long)entries);
     bool is_prepared = find_buckets(run, true) && raise_versions(run) && set_layouts(run, false) &&
         set_quotas(run, true);
@@ -710,7 +710,7 @@ static int fill(struct fill_run *run)
     if (err != OK || ask_patiently(run, parameters, users, NULL, run->detail) != 200 ||
         (run->input->replace && !replace_bucket(run))) {
         bool needs_time = is_newest_point(run->input);
-        cli_complain("the restore is not complete%s: %s; run the same command again to go on%s%s",
+        cli_complain("the restore is not complete%s: %s; run the same command again to resume%s%s",
             run->locks ? ", and clients get -LOADING until it is" : "",
             run->detail[0] != '\0' ? run->detail : err_text(err), needs_time ? ", with --at " : "",
             needs_time ? time_text(run->input->chain.time_ms).text : "");

@@ -97,7 +97,7 @@ void restore_note_times(const struct restore_input *input, const struct backup_i
     if (ahead_s > NOTED_S)
         fprintf(stderr,
             "the cluster of the backup was %lld s ahead of this machine's clock, and the restored "
-            "one goes on from its time\n",
+            "one continues from its time\n",
             (long long)ahead_s);
 }
 
@@ -132,8 +132,8 @@ static int open_place(struct restore_input *input)
     if (chain->all.names.count > 0) return CLI_DONE;
     if (chain->all.pieces.count > 0)
         return cli_error(CLI_DAMAGED,
-            "%s has pieces of a log, but its full backup is missing; put that back, or wait until "
-            "it is made",
+            "%s has log segments, but its full backup is missing; put that back, or wait until it "
+            "is made",
             input->file);
     return cli_error(CLI_FAILED,
         "%s has no backups; name a file that `duramen backup` has written, or its --dir",
@@ -160,14 +160,14 @@ static void check_restore_flags(const struct command_line *line)
             "--node HOST:PORT");
     if (running && input->data != NULL)
         subcommand_refuse(line,
-            "a backup goes into a folder or into a cluster, not both; give only --data DIR or only "
-            "--node");
+            "a backup goes into a data directory or into a cluster, not both; give only --data DIR "
+            "or only --node");
     int choices = (flags->at != NULL) + (flags->before != NULL) + flags->list;
     if (choices > 1) subcommand_refuse(line, "give only one of --at, --before and --list");
     if ((choices > 0 || flags->cluster != NULL) && !is_place(input->in))
         subcommand_refuse(line,
-            "--at, --before, --list and --cluster need a folder that exists, or an S3 prefix; give "
-            "--in the --dir of `duramen backup`");
+            "--at, --before, --list and --cluster need a directory that exists, or an S3 prefix; "
+            "give --in the --dir of `duramen backup`");
     if (input->bucket != NULL ? !running : flags->as != NULL || flags->replace)
         subcommand_refuse(line,
             "one bucket is restored into a running cluster; give --bucket NAME and --node "
@@ -225,7 +225,8 @@ static int run_restore(const struct command_line *line)
         subcommand_refuse(line,
             "--at needs a time with its zone; write it as 2026-12-29T11:15:00+01:00, "
             "'2026-12-29 10:15 UTC' or '10min ago'");
-    if (input->operator.data != NULL && path_check("--data", "folder", input->operator.data) != OK)
+    if (input->operator.data != NULL &&
+        path_check("--data", "directory", input->operator.data) != OK)
         return CLI_USAGE;
     input->key = backup_key_read(input->operator.key_file, &room);
     input->file = input->operator.in;
@@ -248,7 +249,7 @@ static int run_restore(const struct command_line *line)
 
 static const struct option_spec restore_options[] = {
     {"in", "FILE", OPTION_TEXT, INPUT(in), "",
-        "the backup, or a folder or s3://BUCKET/PREFIX with backups; - is standard input"},
+        "the backup, or a directory or s3://BUCKET/PREFIX with backups; - is standard input"},
     {"list", NULL, OPTION_SWITCH, RESTORE(list), "",
         "show the times that can be restored, and the flushes and drops"},
     {"at", "TIME", OPTION_TEXT, RESTORE(at), "",
@@ -257,8 +258,9 @@ static const struct option_spec restore_options[] = {
     {"before", "ID", OPTION_TEXT, RESTORE(before), "",
         "the last state before this flush or drop of --list"},
     {"cluster", "ID", OPTION_TEXT, RESTORE(cluster), "",
-        "which one, if the place has backups of several clusters"},
-    {"data", "DIR", OPTION_TEXT, INPUT(data), "", "the new data folder; must be absent or empty"},
+        "which cluster, if --in has backups of several"},
+    {"data", "DIR", OPTION_TEXT, INPUT(data), "",
+        "the new data directory; must be absent or empty"},
     {"node", "HOST:PORT[,...]", .fallback = "",
         "instead of --data: fill the empty cluster that these nodes belong to; also DURAMEN_NODE",
         .take = operator_take_nodes},
@@ -283,11 +285,12 @@ static const struct option_spec restore_options[] = {
     {0}};
 
 const struct subcommand cli_restore = {"restore",
-    "make a data folder from a backup, or fill a cluster", run_restore, restore_options,
+    "make a data directory from a backup, or fill a cluster", run_restore, restore_options,
     sizeof(struct restore_input),
-    .doc = "Makes a data folder from a backup, which appears only when all of it is on disk, or "
+    .doc = "Makes a data directory from a backup, which appears only when all of it is on disk, or "
            "fills a running, empty cluster of any size. If that is interrupted, run the same "
-           "command again to go on.\vExamples:\n"
+           "command again to resume.\v"
+           "Examples:\n"
            "  duramen restore --in monday.backup --data ./data\n"
            "  duramen restore --in monday.backup --node db1:7380\n"
            "  duramen restore --in s3://backups/prod --data ./data --at 2026-12-29T10:15:00Z\n"
@@ -353,8 +356,9 @@ static int run_verify(const struct command_line *line)
     struct restore_input *input = line->values;
     const char *path = input->file = line->word_count > 0 ? line->words[0] : input->operator.in;
     if (line->word_count + (input->operator.in != NULL) != 1)
-        subcommand_refuse(
-            line, "write what to verify: a data folder or a backup file, or a place with backups");
+        subcommand_refuse(line,
+            "write what to verify: a data directory or a backup file, or a directory or S3 prefix "
+            "with backups");
     bool is_local = strcmp(path, "-") != 0 && !s3_is_url(path);
     if (is_local && access(path, F_OK) != 0)
         return cli_error(CLI_FAILED, "%s cannot be opened: %m; %s", path, output_advice(errno));
@@ -377,10 +381,9 @@ static const struct option_spec verify_options[] = {
     BACKUP_KEY_OPTION("the key of an encrypted backup"), {0}};
 
 const struct subcommand cli_verify = {"verify",
-    "check every checksum of a stopped node's folder or of a backup", run_verify, verify_options,
-    sizeof(struct restore_input), .usage = "DIR|FILE|s3://BUCKET/PREFIX", 0, 1,
-    .doc =
-        "Checks every checksum of a stopped node's data folder, or of a backup (- is standard "
-        "input), and the structure of collections. In a folder or s3://BUCKET/PREFIX with backups "
-        "it checks all, and that their log has no gap. If there is damage, each place is a line on "
-        "standard error, and the exit code is 3."};
+    "check every checksum of a stopped node's data directory or of a backup", run_verify,
+    verify_options, sizeof(struct restore_input), .usage = "DIR|FILE|s3://BUCKET/PREFIX", 0, 1,
+    .doc = "Checks every checksum of a stopped node's data directory, or of a backup (- is "
+           "standard input), and the structure of collections. In a directory or "
+           "s3://BUCKET/PREFIX with backups it checks all, and that their log has no gap. If there "
+           "is damage, each finding is a line on standard error, and the exit code is 3."};

@@ -119,7 +119,7 @@ bool place_unwritable(const char *path)
 {
     bool is_full = !s3_is_url(path) && err_from_errno(errno) == ERR_FULL;
     return cli_complain("%s cannot be written: %s%s", path, place_reason(path),
-        is_full ? "; make room there, or back up to another disk" : "");
+        is_full ? "; free some space there, or back up to another disk" : "");
 }
 
 /* ---- sinks ---- */

@@ -14,7 +14,8 @@ static void warn_of(const struct backup_loss *loss, const char *what)
 void salvage_warn(const struct backup_losses *losses)
 {
     if (!losses->is_salvaged) return;
-    fputs("warning: this backup was salvaged, so its ranges are not of one moment\n", stderr);
+    fputs("warning: this backup was salvaged, so its ranges are not from a single point in time\n",
+        stderr);
     warn_of(&losses->in_doubt, "had no majority, and may lack acknowledged writes");
     if (losses->in_doubt.used > 0) {
         fputs("warning: any quorum and gossip keys of such a range come from one survivor, and "

@@ -102,9 +102,9 @@ static const char *const habits[][2] = {{"prefix", by_prefix}, {NULL}};
 
 const struct subcommand cli_del = {"del", "delete keys", run_del, KEYS(options), "KEY...", 1,
     SIZE_MAX, .missing = "which keys? write: del KEY...", .habits = habits,
-    .doc = "Deletes keys, and prints how many of them existed.\vExit code 5: none of them existed. "
-           "The keys are not deleted in one transaction. A key that begins with - stands behind "
-           "--.\n\n"
+    .doc = "Deletes keys, and prints how many of them existed.\v"
+           "Exit code 5: none of them existed. The keys are not deleted in one transaction. A key "
+           "that begins with - must follow --.\n\n"
            "Examples:\n"
            "  duramen del greeting user:1\n"
            "  duramen scan session: --hex | xargs -r duramen del --hex-key"};

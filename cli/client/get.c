@@ -124,8 +124,9 @@ static const char *const habits[][2] = {{"prefix", "write `duramen scan PREFIX -
 const struct subcommand cli_get = {"get", "print the value of a key", run_get, KEYS(options), "KEY",
     1, 1, .missing = "which key? write: get KEY", .habits = habits,
     .doc = "Prints the value of a key, and a line end; a hash, list, set, sorted set or stream as "
-           "JSON.\vExit code 5: there is no such key. On a terminal, a value that is not text is "
-           "shown in quotes, with escapes. A key that begins with - stands behind --.\n\n"
+           "JSON.\v"
+           "Exit code 5: there is no such key. On a terminal, a value that is not text is shown in "
+           "quotes, with escapes. A key that begins with - must follow --.\n\n"
            "Examples:\n"
            "  duramen get greeting\n"
            "  duramen get -b photos cat --raw > cat.jpg"};

@@ -117,7 +117,7 @@ bool keys_take(struct bytes *rest, enum answer_type type, struct answer_piece *p
 
 enum client_outcome keys_strange(struct keys_job *job)
 {
-    return client_resp_fail(&job->resp, CLIENT_UNKNOWN, "gave an answer that makes no sense here");
+    return client_resp_fail(&job->resp, CLIENT_UNKNOWN, "sent an unexpected reply");
 }
 
 enum key_form keys_form(const struct keys_job *job)

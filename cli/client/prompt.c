@@ -243,7 +243,7 @@ static int run_lines(struct prompt *prompt)
         cli_fail(session->code, "stopped at line %zu, because the lines after it depend on it: %s",
             number, session->error);
     } else if (unread) {
-        cli_complain("standard input cannot be read behind line %zu: %m", number);
+        cli_complain("standard input cannot be read after line %zu: %m", number);
     } else if (failures > 0) {
         cli_complain(
             failures == 1 ? "%zu command failed, in %s" : "%zu commands failed, the first in %s",
@@ -252,7 +252,7 @@ static int run_lines(struct prompt *prompt)
         cli_complain("the input ends inside MULTI, so nothing of the transaction was applied; end "
                      "it with EXEC");
     } else if (interrupted && !session->streamed) {
-        cli_complain("interrupted behind line %zu", number);
+        cli_complain("interrupted after line %zu", number);
     } else {
         return CLI_DONE;
     }

@@ -431,7 +431,7 @@ static enum session_result tell_loss(struct prompt_session *session, const struc
         return prompt_session_fail(session, "unreachable", "%s; give the command again", detail);
     if (is_among(errand, "exec")) end_transaction(session);
     return prompt_session_fail(session, "unknown",
-        "it is not known whether the %s was applied: %s; look before you repeat it",
+        "it is not known whether the %s was applied: %s; check before you repeat it",
         is_among(errand, "exec") ? "transaction" : "command", detail);
 }
 

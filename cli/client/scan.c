@@ -215,7 +215,7 @@ static int run_scan(const struct command_line *line)
     struct bytes prefix = buffer_view(&job->key);
     bool starred = !job->input->hex_key && prefix.size > 0 && prefix.at[prefix.size - 1] == '*';
     if (outcome == CLIENT_DONE && job->done == 0 && starred)
-        cli_complain("no key begins so; a prefix is not a pattern, so leave the * out");
+        cli_complain("no key has this prefix; a prefix is not a pattern, so leave the * out");
     buffer_deinit(&scan.last);
     buffer_deinit(&scan.key);
     buffer_deinit(&scan.value);
@@ -223,8 +223,8 @@ static int run_scan(const struct command_line *line)
 }
 
 static const struct option_spec options[] = {CLIENT_OPTIONS,
-    {"values", NULL, OPTION_SWITCH, KEYS_INPUT(values), "", "print each key's value behind a tab"},
-    {"limit", "N", OPTION_NUMBER, KEYS_INPUT(limit), "", "stop after so many keys", .least = 1,
+    {"values", NULL, OPTION_SWITCH, KEYS_INPUT(values), "", "print each key's value after a tab"},
+    {"limit", "N", OPTION_NUMBER, KEYS_INPUT(limit), "", "stop after this many keys", .least = 1,
         .most = INT64_MAX},
     FORM_OPTIONS(
         "print keys and values without quotes and escapes", "print keys and values in hex digits"),

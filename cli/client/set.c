@@ -151,18 +151,16 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
     {"ttl", "TIME", OPTION_MILLIS, KEYS_INPUT(nodes.ttl_ms), "",
         "the key expires after so long, like 60s", .least = 1,
         .most = UINT64_C(100) * 365 * 86400 * 1000},
-    {"file", "FILE", OPTION_TEXT, 'f', KEYS_INPUT(file), "", "the value is what this file has"},
+    {"file", "FILE", OPTION_TEXT, 'f', KEYS_INPUT(file), "", "read the value from this file"},
     FORM_OPTIONS("store VALUE as it is, even if it is -", "the value is written in hex digits"),
     HEX_KEY_OPTION("KEY"), {0}};
 
 #define DOC(name)                                                                                  \
     "Stores a value of up to 16 MiB under a key, and prints OK once it is durable. Without "       \
-    "VALUE, "                                                                                      \
-    "or if that is -, it stores all of standard input.\vA write whose outcome is not known is "    \
-    "not "                                                                                         \
-    "sent to another node: the exit code is 1, and the message says so. Behind -- keys and "       \
-    "values "                                                                                      \
-    "are taken as they are, even if they begin with -.\n\n"                                        \
+    "VALUE, or if that is -, it stores all of standard input.\v"                                   \
+    "A write whose outcome is not known is not sent to another node: the exit code is 1, and the " \
+    "message says so. After --, keys and values are taken as they are, even if they begin with "   \
+    "-.\n\n"                                                                                       \
     "Examples:\n"                                                                                  \
     "  duramen " name " greeting hello --ttl 60s\n"                                                \
     "  duramen " name " -b photos cat < cat.jpg"

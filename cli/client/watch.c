@@ -292,7 +292,7 @@ static enum client_outcome follow(struct watch *watch)
         } else if (cli_now_s() - lost_s >= wait_s) {
             return outcome;
         } else if (!told) {
-            cli_complain("no node can go on with the watch; trying again for %.0f s", wait_s);
+            cli_complain("no node can continue the watch; trying again for %.0f s", wait_s);
             told = true;
         }
         usleep(LOOK_MS * 1000);
@@ -317,9 +317,9 @@ static int run_watch(const struct command_line *line)
     bool resumable = watch.events > 0 && strlen(watch.position) <= SHOWN_MAX;
     bool lost = outcome == CLIENT_UNAVAILABLE && resumable;
     if (lost) {
-        cli_fail(job->resp.code, "%s, and go on with --from %s", job->resp.detail, watch.position);
+        cli_fail(job->resp.code, "%s, and resume with --from %s", job->resp.detail, watch.position);
     } else if (interrupted && resumable && isatty(STDERR_FILENO)) {
-        cli_complain("to go on from here, add --from %s", watch.position);
+        cli_complain("to resume from here, add --from %s", watch.position);
     }
     buffer_deinit(&watch.in);
     buffer_deinit(&watch.id);
@@ -331,13 +331,14 @@ static int run_watch(const struct command_line *line)
 
 static const struct option_spec options[] = {CLIENT_OPTIONS,
     {"from", "POSITION", OPTION_TEXT, KEYS_INPUT(from), "",
-        "begin with the changes behind this position (default: now)"},
+        "begin with the changes after this position (default: now)"},
     {"positions", NULL, OPTION_SWITCH, KEYS_INPUT(positions), "",
         "print the position at the start, after each change, and every 2 s"},
-    {"limit", "N", OPTION_NUMBER, KEYS_INPUT(limit), "", "stop after so many changes", .least = 1,
+    {"limit", "N", OPTION_NUMBER, KEYS_INPUT(limit), "", "stop after this many changes", .least = 1,
         .most = INT64_MAX},
     {"wait", "TIME", OPTION_MILLIS, KEYS_INPUT(nodes.wait_ms), "20s",
-        "give up if no node can go on for so long", .most = UINT64_C(365) * 86400 * 1000},
+        "exit if no node can continue the watch for this long",
+        .most = UINT64_C(365) * 86400 * 1000},
     FORM_OPTIONS(
         "print keys and values without quotes and escapes", "print keys and values in hex digits"),
     HEX_KEY_OPTION("PREFIX"), {0}};
@@ -350,9 +351,9 @@ const struct subcommand cli_watch = {"watch", "print the changes of keys as they
     KEYS(options), "PREFIX", 1, 1,
     .missing = "which keys? write: watch PREFIX, or watch '' for all", .habits = habits,
     .doc = "Prints a line for each change of a key that begins with PREFIX, until Ctrl-C: put KEY "
-           "VALUE, delete KEY, or clear if the bucket was emptied, with tabs between the "
-           "parts.\vIf its node dies it goes on through another, and prints each change once. A "
-           "line that begins with reset says that changes were missed.\n\n"
+           "VALUE, delete KEY, or clear if the bucket was emptied, with tabs between the fields.\v"
+           "If its node dies it continues through another, and prints each change once. A line "
+           "that begins with reset says that changes were missed.\n\n"
            "Examples:\n"
            "  duramen watch config:\n"
            "  duramen watch '' --json --node db1,db2,db3"};

@@ -103,8 +103,8 @@ const char *client_advice(const struct client_login *login, bool forbids)
 {
     if (login->access.user == NULL && login->password[0] == '\0' && !forbids)
         return "give the password with --password-file or DURAMEN_PASSWORD, and a user with --user";
-    return forbids ? "log in as a user who may, with --user and --password-file, or have the right "
-                     "given by ACL SETUSER"
+    return forbids ? "log in as a user with that permission, with --user and --password-file, or "
+                     "have it granted with ACL SETUSER"
                    : "check --user and the password in --password-file or DURAMEN_PASSWORD";
 }
 
@@ -138,7 +138,7 @@ static const char *next_step(const char *code, const char *message)
     if (strcmp(code, "bucket_exists") == 0) return "; choose another, or see `duramen bucket list`";
     if (strcmp(code, "unavailable") == 0 || strcmp(code, "no_backup") == 0)
         return "; see `duramen status`, and try again";
-    if (strcmp(code, "unknown") == 0) return "; look whether it was before you repeat it";
+    if (strcmp(code, "unknown") == 0) return "; check whether it was applied before you repeat it";
     if (strncmp(message, "there is no ", 12) == 0 && strstr(message, " member ") != NULL)
         return "; `duramen member list` shows the members";
     return strstr(message, "made with the mode directory") != NULL

@@ -192,7 +192,7 @@ bool client_resp_send(struct client_resp *resp, const struct bytes *words, size_
 static enum err lose(struct client_resp *resp, const char *why)
 {
     client_resp_fail(resp, CLIENT_UNKNOWN, "%s: %s",
-        buffer_view(&resp->in).size > 0 ? "broke its answer off" : "did not answer", why);
+        buffer_view(&resp->in).size > 0 ? "sent an incomplete reply" : "did not answer", why);
     client_resp_close(resp);
     return ERR_CLOSED;
 }

@@ -50,7 +50,7 @@ enum client_outcome operator_in_turn(
     }
     if (!advised) {
         text_append(all, sizeof all, "; %s",
-            strcmp(resp->code, "unavailable") == 0 ? "`duramen status` says what the cluster lacks"
+            strcmp(resp->code, "unavailable") == 0 ? "`duramen status` shows what is wrong"
                                                    : OPERATOR_NODE_ADVICE);
     }
     memcpy(resp->detail, all, sizeof all);

@@ -51,10 +51,8 @@ struct operator_input {
         .take = operator_take_bucket}
 /* clang-format on */
 #define BUCKET_OPTION                                                                              \
-    {                                                                                              \
-        "bucket", "NAME", OPTION_TEXT, 'b', INPUT(bucket), "",                                     \
-            "the key's bucket; not needed if there is only one directory"                          \
-    }
+    {"bucket", "NAME", OPTION_TEXT, 'b', INPUT(bucket), "",                                        \
+        "the key's bucket; not needed if there is only one directory bucket"}
 
 /* The table of a command that has no other flags. */
 extern const struct option_spec operator_options[];

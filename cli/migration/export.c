@@ -160,6 +160,7 @@ static const struct option_spec options[] = {NODE_OPTIONS,
 const struct subcommand cli_export = {"export", "write all data as an RDB file for Redis or Valkey",
     run_export, options, sizeof(struct export_input),
     .doc = "Writes the keys and functions of one moment as an RDB file, which Redis 7, Redis 8 and "
-           "Valkey load. Named buckets become the databases that are free. It needs room for a "
-           "copy of the data in TMPDIR."
-           "\vExamples:\n  duramen export --out dump.rdb"};
+           "Valkey load. Named buckets become the databases that are free. It needs space for a "
+           "copy of the data in TMPDIR.\v"
+           "Examples:\n"
+           "  duramen export --out dump.rdb"};

@@ -333,7 +333,7 @@ static void abandon(struct import *self)
         (has_keys ? target_commit(target) : target_clear(target) && target_finish(target));
     if (has_keys) {
         fprintf(stderr, "the keys that were loaded so far stay; %s replaces them\n",
-            self->loader.is_damaged ? "importing a sound copy with --merge"
+            self->loader.is_damaged ? "importing an intact copy with --merge"
                                     : "importing the same file again");
     } else if (!is_stored && !bucket_set_is_empty(&target->state.locked)) {
         fputs("the buckets may stay locked until the next import, or `duramen follow --cancel`\n",
@@ -350,7 +350,7 @@ static enum err read_commands(struct import *self, struct replay *replay, bool m
     struct loader *loader = &self->loader;
     enum err err;
     if (self->has_begun && !self->target.locks) {
-        cli_complain("%s has commands behind an RDB file; import it from a file, not from a pipe",
+        cli_complain("%s has commands after an RDB file; import it from a file, not from a pipe",
             loader->name);
         return ERR_CLOSED;
     }
@@ -594,10 +594,10 @@ static const struct option_spec options[] = {NODE_OPTIONS,
 const struct subcommand cli_import = {"import",
     "load an RDB file or append-only file of Redis or Valkey", run_import, options,
     sizeof(struct import_input), "FILE|DIR|-", 1, 1,
-    .missing = "name an RDB file, an append-only file or folder, or - for standard input",
-    .doc = "Loads an RDB file, an append-only file or an append-only folder into a running "
+    .missing = "name an RDB file, an append-only file or directory, or - for standard input",
+    .doc = "Loads an RDB file, an append-only file or an append-only directory into a running "
            "cluster. Files may be compressed with gzip or zstd. Each database goes to the bucket "
-           "with its number, which must be empty. After "
-           "an interruption, run it again."
-           "\vExamples:\n  duramen import dump.rdb --dry-run\n  duramen import "
-           "/var/lib/redis/appendonlydir"};
+           "with its number, which must be empty. After an interruption, run it again.\v"
+           "Examples:\n"
+           "  duramen import dump.rdb --dry-run\n"
+           "  duramen import /var/lib/redis/appendonlydir"};

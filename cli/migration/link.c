@@ -83,7 +83,8 @@ static bool spool(struct receiver *self, size_t size)
     if (size == 0) return true;
     if (file_write_all(self->link->spool, bytes_of(buffer_view(&self->resp->in).at, size)) != OK) {
         client_resp_fail(self->resp, CLIENT_REFUSED,
-            "sends more than fits into a file in %s: %m; set TMPDIR to a folder that has room",
+            "sends more than fits into a file in %s: %m; set TMPDIR to a directory that has free "
+            "space",
             cli_temporary_folder());
         return false;
     }

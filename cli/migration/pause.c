@@ -142,7 +142,7 @@ enum err pause_node(struct follower *self, struct client_resp *node, bool for_a_
     return outcome == CLIENT_DONE
         ? OK
         : follower_refuse(
-              self, "writes cannot be paused: %s; mend that, " PAUSE_ADVICE, node->detail);
+              self, "writes cannot be paused: %s; fix that, " PAUSE_ADVICE, node->detail);
 }
 
 /* Over new connections, since replies may be outstanding. */

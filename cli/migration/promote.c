@@ -41,7 +41,7 @@ enum err follower_refuse(struct follower *self, const char *format, ...)
 static enum err refuse_for(struct promotion *self, const struct client_resp *source)
 {
     return follower_refuse(self->follower,
-        "the two sides cannot be compared: %s; mend that, or open the buckets unchecked with "
+        "the two sides cannot be compared: %s; fix that, or open the buckets unchecked with "
         "--force",
         source->detail);
 }

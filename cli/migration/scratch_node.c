@@ -68,8 +68,8 @@ bool scratch_node_start(struct scratch_node *node, uint64_t databases)
         operator_add_node(&node->access, bytes_of_text(address));
     close(out[0]);
     return is_ready ||
-        cli_complain("--merge replays commands in a temporary node, which cannot start in %s; "
-                     "set TMPDIR to a folder that has room",
+        cli_complain("--merge replays commands in a temporary node, which cannot start in %s; set "
+                     "TMPDIR to a directory that has free space",
             cli_temporary_folder());
 }
 

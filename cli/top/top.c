@@ -166,15 +166,14 @@ static int run_top(const struct command_line *line)
 static const struct option_spec options[] = {NODE_OPTIONS,
     {"interval", "TIME", OPTION_MILLIS, FIELD(interval_ms), "1s",
         "time between two frames, from 100ms to 1m", .least = 100, .most = INTERVAL_MAX_MS},
-    {"count", "N", OPTION_NUMBER, 'n', FIELD(count), "", "print so many frames, and end",
+    {"count", "N", OPTION_NUMBER, 'n', FIELD(count), "", "print this many frames, and end",
         .least = 1, .most = UINT32_MAX},
     {"once", NULL, OPTION_SWITCH, FIELD(once), "", "print one frame, and end"}, {0}};
 
 const struct subcommand cli_top = {"top", "show live what is busy and what is slow in the cluster",
     run_top, options, sizeof(struct top_input),
-    .doc =
-        "Shows the cluster's state, rates and p99 of each node, moves, the slowest commands, and "
-        "the busiest keys, ranges and clients of the last five seconds. q quits.\v"
-        "Without a terminal, or with --count or --once, it prints plain text; with --json one "
-        "line for each frame. The first frame comes after one interval, because nodes count "
-        "only while somebody looks."};
+    .doc = "Shows the cluster's state, rates and p99 of each node, moves, the slowest commands, "
+           "and the busiest keys, ranges and clients of the last five seconds. q quits.\v"
+           "Without a terminal, or with --count or --once, it prints plain text; with --json one "
+           "line for each frame. The first frame comes after one interval, because nodes count "
+           "only while top is running."};

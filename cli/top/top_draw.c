@@ -283,7 +283,7 @@ static const char *put_key(struct drawing *drawing, size_t index)
             head ? "WRITES/S" : rate_text(key, "writes_per_second").text);
     } else {
         const char *none =
-            json_is_null(keys) ? "(not shown: needs the right to MONITOR)" : why_none(drawing);
+            json_is_null(keys) ? "(not shown: needs permission for MONITOR)" : why_none(drawing);
         buffer_printf(
             &drawing->line, "%-*s", width + 2 + BUCKET_WIDTH + FIGURES, index == 0 ? none : "");
     }
@@ -342,10 +342,10 @@ static const struct table_kind tables[] = {
     {"nodes", NULL, put_node, NULL, false, 5},
     {"threads", NULL, put_thread, NULL, false, 1},
     {"moves", NULL, put_move, NULL, false, 1},
-    {"slow", NULL, put_slow, "(not shown: needs the right to SLOWLOG GET)", false, 1},
+    {"slow", NULL, put_slow, "(not shown: needs permission for SLOWLOG GET)", false, 1},
     {"commands", NULL, put_command, NULL, true, 1},
     {"keys", "ranges", put_key, "", true, 2},
-    {"clients", NULL, put_client, "(not shown: needs the right to CLIENT LIST)", true, 1},
+    {"clients", NULL, put_client, "(not shown: needs permission for CLIENT LIST)", true, 1},
 };
 enum { TABLES = sizeof tables / sizeof *tables };
 
@@ -451,7 +451,7 @@ static void draw_sums(struct drawing *drawing)
         text_of(frame, "node"), drawing->look.rows > 0 ? "   q quits" : "");
     end_line(drawing, BOLD);
     if (number_of(moves, "copies") == 0) return;
-    buffer_printf(&drawing->line, "Copies to move: %s, %s left at %s/s",
+    buffer_printf(&drawing->line, "Replicas to move: %s, %s left at %s/s",
         rate_text(moves, "copies").text, bytes_text(moves, "bytes_left").text,
         bytes_text(moves, "rate").text);
     if (json_is_number(json_object_get(moves, "eta_seconds")))

@@ -182,10 +182,11 @@ static void take_activity(struct probe *probe)
     if (!own) json_decref(question->activity);
     probe->answered_round = probe->poll->round;
     probe->has_answered |= own;
-    static const char *const reasons[] = {[TOP_ANSWERED] = "is not what answers at its address",
+    static const char *const reasons[] = {
+        [TOP_ANSWERED] = "is not the node that answers at its address",
         [TOP_SILENT] = SILENT,
         [TOP_OLDER] = "runs an older version",
-        [TOP_REFUSED] = "refuses to tell"};
+        [TOP_REFUSED] = "refuses to report"};
     probe->missing = reasons[question->line.outcome];
 }
 

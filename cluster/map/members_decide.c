@@ -177,8 +177,8 @@ static void make_name(
 static bool make_room(const struct members *members, struct members_decision *decision)
 {
     if (members->next_number > MEMBERS_NUMBER_MAX)
-        return refuse(
-            decision, "the cluster has given out all its %u numbers", (unsigned)MEMBERS_NUMBER_MAX);
+        return refuse(decision, "the cluster has used up all %u member numbers",
+            (unsigned)MEMBERS_NUMBER_MAX);
     if (members->count < MEMBERS_MAX) return true;
     for (uint32_t i = 0; i < members->count; i++) {
         if (members->at[i].state != MEMBER_REMOVED) continue;
@@ -217,7 +217,7 @@ static bool admit(const struct members *members, const struct members_identity *
     decision->next_number = (uint16_t)(members->next_number + 1);
     decision->replicas = members->replicas;
     return accept(decision, member.number, "%s is member %u%s", member.name,
-        (unsigned)member.number, replaced != NULL ? ", in the place of the one before" : "");
+        (unsigned)member.number, replaced != NULL ? ", replacing the previous one" : "");
 }
 
 bool members_start_is_new(const struct member *member, const struct members_identity *identity,
@@ -225,9 +225,8 @@ bool members_start_is_new(const struct member *member, const struct members_iden
 {
     if (identity->starts.count < member->incarnation) {
         return refuse(decision,
-            "this folder is an older copy of that of %s (%llu starts, the cluster has seen %llu): "
-            "run "
-            "`duramen member replace %s` and start here with an empty folder and --join",
+            "this is an older copy of %s's data directory (%llu starts, the cluster has seen "
+            "%llu): run `duramen member replace %s`, then start with an empty one and --join",
             member->name, (unsigned long long)identity->starts.count,
             (unsigned long long)member->incarnation, member->name);
     }
@@ -235,10 +234,9 @@ bool members_start_is_new(const struct member *member, const struct members_iden
     bool present = member->incarnation == identity->starts.count;
     if (boot != member->boot && (present || boot != 0)) {
         return refuse(decision,
-            "another process was started with the folder of %s or a copy of it: stop that one; if "
-            "this "
-            "is an older copy, run `duramen member replace %s` and start with an empty folder and "
-            "--join",
+            "another process was started with %s's data directory or a copy of it: stop that one; "
+            "if this is an older copy, run `duramen member replace %s` and --join with an empty "
+            "one",
             member->name, member->name);
     }
     return true;
@@ -270,11 +268,13 @@ static bool join_again(const struct member *member, const struct members_identit
 {
     if (member->state == MEMBER_REMOVED || member->successor != 0) {
         return refuse(decision,
-            "this folder belongs to %s, member %u, which was removed; start with an empty folder",
+            "this data directory belongs to %s, member %u, which was removed; start with an empty "
+            "one",
             member->name, (unsigned)member->number);
     }
     if (member->state == MEMBER_LEAVING)
-        return refuse(decision, "%s is being removed; start with an empty folder", member->name);
+        return refuse(
+            decision, "%s is being removed; start with an empty data directory", member->name);
     /* once it has started with its number, an answer that came late must not set it back */
     if (!member->joined) {
         if (!members_start_is_new(member, identity, decision)) return false;
@@ -290,14 +290,13 @@ static bool join_taken(const struct members *members, const struct member *holde
 {
     if (!replace && !holder->replaceable) {
         return refuse(decision,
-            "%s is a member with another data folder; choose another --name or, if that folder is "
-            "lost, run `duramen member "
-            "replace %s`",
+            "%s is a member with another data directory; choose another --name or, if that is "
+            "lost, run `duramen member replace %s`",
             holder->name, holder->name);
     }
     if (looks_alive(alive, holder->number)) {
         return refuse(decision,
-            "%s runs with another data folder; stop it before another node takes its place",
+            "%s runs with another data directory; stop it before another node takes its place",
             holder->name);
     }
     if (holder->state == MEMBER_LEAVING)
@@ -353,19 +352,19 @@ static bool identity_fits(const struct members *members, uint16_t number,
     const struct member *member = members_by_number(members, number);
     if (member == NULL && number >= members->next_number) {
         return refuse(decision,
-            "this cluster has not given out number %u; is this folder another cluster's?",
+            "this cluster has no member number %u; is this data directory from another cluster?",
             (unsigned)number);
     }
     if (member == NULL || member->state == MEMBER_REMOVED) {
         return refuse(decision,
-            "member %u was removed from the cluster; start with an empty folder to join anew",
+            "member %u was removed from the cluster; start with an empty data directory to join "
+            "again",
             (unsigned)number);
     }
     if (memcmp(member->store_id, identity->store_id, MEMBERS_STORE_ID) != 0) {
         return refuse(decision,
-            "%s, member %u, has another data folder; if that folder is lost, run `duramen member "
-            "replace %s` "
-            "and start with an empty one",
+            "%s, member %u, has another data directory; if that is lost, run `duramen member "
+            "replace %s` and start with an empty one",
             member->name, (unsigned)number, member->name);
     }
     return members_start_is_new(member, identity, decision);
@@ -379,7 +378,7 @@ bool members_decide_restart(const struct members *members, uint16_t number,
     const struct member *member = members_by_number(members, number);
     if (member->successor != 0) {
         return refuse(decision_out,
-            "member %u took the place of %s; start with an empty folder to join anew",
+            "member %u took the place of %s; start with an empty data directory to join again",
             (unsigned)member->successor, member->name);
     }
     if (!details_legal(members, identity, decision_out)) return false;
@@ -397,8 +396,8 @@ bool members_decide_rejoin(const struct members *members, uint16_t number,
     /* who did not hear the answer asks again, and the old number may have been removed meanwhile */
     if (heir != NULL) {
         if (member == NULL || member->successor != heir->number)
-            return refuse(
-                decision_out, "the new folder belongs to member %u", (unsigned)heir->number);
+            return refuse(decision_out, "the new data directory belongs to member %u",
+                (unsigned)heir->number);
         return accept(
             decision_out, heir->number, "%s is member %u", heir->name, (unsigned)heir->number);
     }
@@ -439,7 +438,7 @@ bool members_decide_remove(const struct members *members, const char *name,
         change(decision_out, &leaving);
     }
     return accept(decision_out, member->number,
-        "%s leaves; it is removed when its data is with the others", member->name);
+        "%s leaves; it is removed when its replicas have moved to other nodes", member->name);
 }
 
 bool members_decide_replace(const struct members *members, const char *name,
@@ -461,7 +460,7 @@ bool members_decide_replace(const struct members *members, const char *name,
         change(decision_out, &marked);
     }
     return accept(decision_out, member->number,
-        "a node that joins as %s with an empty folder will take its place", name);
+        "a node that joins as %s with an empty data directory will take its place", name);
 }
 
 bool members_decide_replicas(const struct members *members, uint64_t replicas, bool commanded,

@@ -54,8 +54,8 @@ bool members_understand(
     if (program->version[0] != '\0') snprintf(runs, sizeof runs, "version %s", program->version);
     if (at_least_first(program->highest) < members->level) {
         return text_refuse(detail, MEMBERS_DETAIL_MAX,
-            "this node runs %s, and the cluster has gone on to version %s: install that or a newer "
-            "one on this node",
+            "this node runs %s, and the cluster has been upgraded to version %s: install that or a "
+            "newer one on this node",
             runs, members->needs);
     }
     if (program->lowest <= members->level) return true;

@@ -25,12 +25,11 @@ static void execute_transfer(
         reply_text(reply, true, TRANSFER_DONE);
     } else if (!raft_config_is_voter(&group->raft.config, member->number)) {
         reply_text(reply, false,
-            TRANSFER_NO_REPLICA "; choose another (`duramen route KEY` "
-                                "shows who has one)");
+            TRANSFER_NO_REPLICA "; choose another (`duramen route KEY` lists the replicas)");
     } else if (!membership_looks_alive(node, member->number)) {
         reply_text(reply, false, "that member does not answer; start it, or choose another");
     } else if (!group_transfer(group, member->number)) {
-        reply_text(reply, false, "the hand-over cannot start now; try again");
+        reply_text(reply, false, "the leadership transfer cannot start now; try again");
     } else {
         reply_text(reply, true, "the leadership is being handed over");
     }

@@ -281,8 +281,8 @@ bool announce_on_message(struct node *node, struct peer *peer, const struct mess
     if (gone) {
         refuse_restart(node, from, 0, identity->peer,
             member->successor != 0 ? "another node has taken its place"
-                                   : "it was removed from the cluster; start with an empty folder "
-                                     "and --join to come back");
+                                   : "it was removed from the cluster; start with an empty data "
+                                     "directory and --join to come back");
         return true;
     }
     struct members_decision decision = {0};
@@ -344,7 +344,7 @@ static bool runs_elsewhere(struct node *node, uint16_t number, struct members_de
     if (!runs) return false;
     *decision = (struct members_decision){0};
     snprintf(decision->detail, sizeof decision->detail,
-        "member %u is running; a damaged copy of its folder must not take its place",
+        "member %u is running; a damaged copy of its data directory must not take its place",
         (unsigned)number);
     return true;
 }

@@ -126,7 +126,7 @@ __attribute__((format(printf, 3, 4))) static void give_up(
 {
     TEXT_FORMAT(backup->reason, sizeof backup->reason, format);
     if (!backup->is_cut)
-        log_warn("a backup was given up; run it again", "why=\"%s\"", backup->reason);
+        log_warn("a backup was aborted; run it again", "why=\"%s\"", backup->reason);
     struct buffer last = {0};
     /* who reads gets an error in any case; this says why */
     if (backup->phase == PHASE_SEND &&
@@ -465,7 +465,8 @@ static void on_fixed(struct node_backup *backup, struct source *source, struct b
         begin_send(backup);
     else if (backup->local)
         give_up(backup, ERR_NOT_FOUND,
-            "node %s does not have every range; use `duramen backup --salvage`",
+            "node %s does not have every range, so --local cannot work; leave it out, or if the "
+            "majority is lost, use `duramen backup --salvage`",
             backup->node->name);
 }
 
@@ -582,7 +583,8 @@ static void on_failed(struct node_backup *backup, struct source *source, struct 
     else if (err == ERR_CLOSED)
         snprintf(why, sizeof why, "node %s no longer has its part of the snapshot", name);
     else if (err == ERR_MISMATCH)
-        snprintf(why, sizeof why, "node %s has only a part of a regrouping; ask another", name);
+        snprintf(why, sizeof why, "node %s has only part of a bucket's layout change; ask another",
+            name);
     else if (err == ERR_UNSUPPORTED)
         snprintf(why, sizeof why,
             "node %s runs a version without this kind of backup; upgrade it%s", name,

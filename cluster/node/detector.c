@@ -64,9 +64,9 @@ static void refused_as_copy(struct node *node, struct peer *peer)
     }
     if (refusing * 2 <= others) return;
     announce_refuse_self(node,
-        "another process was started with this data folder or a copy of it: stop that one; if this "
-        "is an older copy, run `duramen member replace %s` and start with an empty folder and "
-        "--join",
+        "another process was started with this data directory or a copy of it: stop that one; if "
+        "this is an older copy, run `duramen member replace %s` and start with an empty data "
+        "directory and --join",
         node->name);
 }
 
@@ -82,8 +82,8 @@ static void taken_for_another(struct node *node, uint16_t number)
     if (node->membership.mistaken_ns == 0)
         log_error("another cluster expects one of its members at this address, and this node has "
                   "no data, so it serves no clients; if that member's disk was lost, run `duramen "
-                  "member replace NAME` there and start here with an empty folder and --join; else "
-                  "use another --peer address",
+                  "member replace NAME` there and start here with an empty data directory and "
+                  "--join; else use another --peer address",
             "number=%u peer=%s", number, text_or_empty(node->config.peer));
     node->membership.mistaken_ns = node->host.now_ns;
 }
@@ -91,8 +91,8 @@ static void taken_for_another(struct node *node, uint16_t number)
 void membership_outdated(struct node *node, uint16_t number)
 {
     if (node->membership.mistaken_ns == 0)
-        log_error("this folder is an older copy: it does not know a member that contacts it; the "
-                  "node serves no clients until the others accept or refuse it",
+        log_error("this data directory is an older copy: it does not know a member that contacts "
+                  "it; the node serves no clients until the others accept or refuse it",
             "member=%s", host_label(&node->host, number).text);
     node->membership.mistaken_ns = node->host.now_ns;
 }

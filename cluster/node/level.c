@@ -39,7 +39,8 @@ enum err level_open(struct node *node, char *detail, size_t detail_size)
         return err_explain(ERR_UNSUPPORTED, detail, detail_size, "%s", why);
     if (level_prepare(node, table->goal > node->config.level ? table->goal : node->config.level))
         return OK;
-    return err_explain(ERR_IO, detail, detail_size, "the folder's identity file cannot be written");
+    return err_explain(
+        ERR_IO, detail, detail_size, "the identity file in the data directory cannot be written");
 }
 
 /* Whoever is alone need not wait for anybody, nor for itself to say so. */

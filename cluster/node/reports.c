@@ -496,8 +496,8 @@ static bool has_lost_majority(const struct node *node, const struct node_range *
     uint32_t count = lost_voters(node, range, lost);
     if (count == 0) return false;
     snprintf(detail, detail_size,
-        "range %u has lost its majority; before %s can be given up, start one of its members that "
-        "look dead:",
+        "range %u has lost its majority; %s cannot be removed or replaced until you start one of "
+        "the range's members that look dead:",
         (unsigned)range->id, name);
     for (uint32_t i = 0; i < count; i++)
         text_append(detail, detail_size, "%s %s", i == 0 ? "" : ",", lost[i]);
@@ -517,10 +517,10 @@ static bool copies_without(struct node *node, uint16_t number, char *detail, siz
         if (!known && has_lost_majority(node, &range, name, detail, detail_size)) return false;
         if (!known || joint) {
             return text_refuse(detail, detail_size,
-                "range %u %s, so it is not known who has all of it; %s must not be given up before "
-                "that: try again in a moment",
+                "range %u %s, so it is not known which replicas are complete; %s cannot be removed "
+                "or replaced until then: try again in a moment",
                 (unsigned)id,
-                joint ? "is changing its replicas" : "has no leader that was heard lately", name);
+                joint ? "is changing its replicas" : "has no leader that answered recently", name);
         }
         uint32_t voters = 0, whole = 0;
         uint16_t filling = 0;
@@ -537,9 +537,9 @@ static bool copies_without(struct node *node, uint16_t number, char *detail, siz
         if (!holds || whole >= voters / 2 + 1) continue;
         const char *other = filling == 0 ? NULL : node_member_name(node, filling);
         return text_refuse(detail, detail_size,
-            "without %s range %u would have %u whole copies of %u, no majority%s%s%s", name,
+            "without %s range %u would have %u complete replicas of %u, no majority%s%s%s", name,
             (unsigned)id, (unsigned)whole, (unsigned)voters, other == NULL ? "" : "; wait until ",
-            other == NULL ? "" : other, other == NULL ? "" : " has all of it, or start it");
+            other == NULL ? "" : other, other == NULL ? "" : " has caught up, or start it");
     }
     return true;
 }

@@ -126,7 +126,7 @@ static void log_start(struct node *node, struct peer *peer)
     uint8_t *at = wal_append(engine_wal(node->host.engine), WAL_RECORD_START, META_RANGE,
         START_RECORD_SIZE, &peer->start_lsn);
     if (at == NULL) {
-        host_fail(&node->host, "no memory for a log record");
+        host_fail(&node->host, "no memory for a WAL record");
         return;
     }
     start_record_encode(at,

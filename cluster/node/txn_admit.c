@@ -40,9 +40,9 @@ size_t node_txn_limit(const struct node *node)
 
 const char *node_txn_refusal(const struct node *node)
 {
-    if (node->txn.lacks_disk) return "the disk has no room for a write of this size";
+    if (node->txn.lacks_disk) return "the disk has no space for a write of this size";
     if (node_level(node) < LEVEL_LARGE)
-        return "the write is larger than one log record may be, until all members are upgraded";
+        return "the write is larger than one WAL record may be, until all members are upgraded";
     if (replica_limit(node) < own_limit(node)) {
         return "the write is larger than two fifths of another member's memory: give its machine "
                "or container more";

@@ -228,7 +228,7 @@ ticket_t node_txn_commit(struct node *node)
     if (ticket == 0 || node->host.failed) {
         /* the log has no memory although it admitted the write: stop rather than answer wrongly. The
          * ticket is never fulfilled, so no reply leaves */
-        host_fail(&node->host, "no memory for a log record");
+        host_fail(&node->host, "no memory for a WAL record");
         return tell_end(node, false, UINT64_MAX);
     }
     return tell_end(node, true, ticket);
@@ -257,7 +257,7 @@ void txn_propose_time(struct group *group)
     struct entry *entry = entry_new(0, group->raft.term, ENTRY_EFFECTS, TIME_BYTES);
     if (entry != NULL) put_time(group, entry);
     if (entry == NULL || !await_next(group, ticket_new(group, 1)) || !group_propose(group, entry))
-        host_fail(&node->host, "no memory for a log record");
+        host_fail(&node->host, "no memory for a WAL record");
     proposals_make_room(&node->host, 0);
 }
 

@@ -30,7 +30,7 @@ static bool visit(void *ctx, struct bytes stored, const struct value *value)
     struct bytes key = bytes_skip(stored, 2);
     struct quota_amount amount = {{1, 0}};
     if (use_weigh(kind, key, value->bytes, &amount.of[QUOTA_BYTES]) != OK)
-        scan->audit->fault = "a part or a charge is malformed";
+        scan->audit->fault = "a collection page or a quota record is malformed";
     quota_add(&scan->sum, amount, 1);
     if (scan->each != NULL) scan->each(scan->audit, key, value);
     return true;
@@ -60,7 +60,7 @@ static int64_t check_size(struct audit *audit, struct bytes bytes)
     struct quota_amount parts =
         add_up(audit, NODE_PART_BUCKETS + audit->bucket, bytes_of(bytes.at, VALUE_ID_SIZE), NULL);
     if (size != parts.of[QUOTA_BYTES])
-        audit->fault = "a collection's size is not that of its parts";
+        audit->fault = "a collection's size is not that of its pages";
     return size;
 }
 
@@ -96,13 +96,13 @@ static const char *compare(struct audit *audit, const struct use_record *record)
     if (record->keys != keys.of[QUOTA_KEYS] || record->bytes[USE_KEYS] != keys.of[QUOTA_BYTES])
         return "the keys are miscounted";
     if (record->legacy)
-        return record->bytes[USE_PARTS] != parts ? "the parts are miscounted" : NULL;
+        return record->bytes[USE_PARTS] != parts ? "the collection pages are miscounted" : NULL;
     int64_t expiries = add_up(audit, NODE_CHORE_BUCKETS + bucket, all, on_chore).of[QUOTA_BYTES];
     int64_t charges = add_up(audit, NODE_CHARGE_BUCKETS + bucket, all, NULL).of[QUOTA_BYTES];
     (void)add_up(audit, NODE_SIZE_BUCKETS + bucket, all, on_size);
     if (record->bytes[USE_PARTS] != audit->sized_bytes ||
         (!audit->sweeps && (audit->live_bytes != parts || audit->sized_bytes != parts)))
-        return "the parts are miscounted";
+        return "the collection pages are miscounted";
     if (record->bytes[USE_FIELD_EXPIRIES] != expiries || record->exempt > expiries)
         return "the field expiries are miscounted";
     if (record->bytes[USE_CHARGES] != charges) return "the stored replies and jobs are miscounted";

@@ -244,7 +244,7 @@ static bool feed_turn(struct replica_host *host, struct feed *feed)
             runs_send(host, feed);
             feed_close_reader(feed);
             if (err != ERR_NOT_FOUND) {
-                log_warn("the log cannot be read back to catch up a replica; check the disk",
+                log_warn("the WAL cannot be read back to catch up a replica; check the disk",
                     "error=%s", err_name(err));
                 return false;
             }

@@ -102,7 +102,7 @@ static void log_hard(struct group *group)
     uint8_t *at =
         wal_append(engine_wal(host->engine), WAL_RECORD_HARD, group->id, HARD_RECORD_SIZE, &lsn);
     if (at == NULL) {
-        host_fail(host, "no memory for a log record");
+        host_fail(host, "no memory for a WAL record");
         return;
     }
     ASSERT(lsn > group->log_lsn);

@@ -71,7 +71,7 @@ bool group_log(struct group *group, struct entry *entry)
     if (group->proposed != NULL) proposals_log(host);
     if (host->failed || !append_entry(group, entry)) {
         entry_free(entry);
-        host_fail(host, "no memory for a log record");
+        host_fail(host, "no memory for a WAL record");
         return false;
     }
     await_durable(group, entry);
@@ -148,7 +148,7 @@ void proposals_log(struct replica_host *host)
     struct host_proposals *proposals = &host->proposals;
     if (proposals->all.count == 0 || host->failed) return;
     if (!append_record(host)) {
-        host_fail(host, "no memory for a log record");
+        host_fail(host, "no memory for a WAL record");
         return;
     }
     host->turn.batch_bytes += proposals->bytes;

@@ -200,7 +200,7 @@ static void outgoing_place_free(struct replica_host *host)
 static void outgoing_wait(struct replica_host *host, struct outgoing *out, uint64_t ms)
 {
     ASSERT(out->source != NULL || out->taken); /* else it waits already */
-    log_debug("a snapshot is put off", "range=%u to=%s ms=%llu", out->group,
+    log_debug("a snapshot is postponed", "range=%u to=%s ms=%llu", out->group,
         host_label(host, out->to).text, (unsigned long long)ms);
     out->retry_ns = host->now_ns + ms * 1000000;
     out->taken = false;

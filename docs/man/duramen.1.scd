@@ -23,15 +23,15 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *serve*
 	Runs a node in the foreground. Prints _ready resp=... http=... peer=..._ on standard output when it serves. On SIGTERM and
 	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP does what *config reload* does; others are logged and change nothing.
-	With TLS the line ends with _tls-resp=... tls-http=..._. A restart needs only *--data*: the folder remembers the addresses
+	With TLS the line ends with _tls-resp=... tls-http=..._. A restart needs only *--data*: the data directory stores the addresses
 	and settings of the last start, unless *--listen*, *--http* and *--peer* are all given.
 
 *get* KEY [--raw | --hex] [--hex-key] [-b _BUCKET_]
 	Prints the value of a key and a line end; with *--raw* exactly its bytes. *--hex* prints hex digits, and *--hex-key* reads KEY
-	as such. *-b* names a bucket, which must exist. A key that begins with \- and is no number stands behind \-\-.
+	as such. *-b* names a bucket, which must exist. A key that begins with \- and is no number must follow \-\-.
 
 *set* KEY [VALUE | --file _FILE_] [--ttl _TIME_] [--raw | --hex] [--hex-key] [-b _BUCKET_], *put*
-	Stores a value of up to 16 MiB and prints _OK_. Without VALUE, or if that is \-, it stores standard input; behind \-\- or
+	Stores a value of up to 16 MiB and prints _OK_. Without VALUE, or if that is \-, it stores standard input; after \-\- or
 	with *--raw* a dash is a dash. With *--hex* the value is in hex digits. A bucket that does not exist is made. A write whose
 	outcome is not known is not sent again; the command says so and fails.
 
@@ -58,7 +58,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 *status* [--node _HOST:PORT_[,...]] [--wait[=TIME] | --watch[=TIME]] [--details]
 	Begins with one line: OK, DEGRADED (writes are taken, but something needs attention) or NO WRITES, why, and what to do.
-	Then a row for each node: up or dead since when, ranges led, copies whole and missing, disk, memory, version, and when
+	Then a row for each node: up or dead since when, ranges led, replicas complete and missing, disk, memory, version, and when
 	repair begins. Any living node will do. The exit status is 0 for OK, else 1. *--wait* waits until it is OK, for a minute
 	or for TIME, also while no node answers yet. *--watch* shows it again every second, or every TIME, and asks other members
 	when its node dies. *--details* shows all figures of the node in place of the rows. NO_COLOR turns colour off.
@@ -70,7 +70,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 *member* list, *member* remove NAME, *member* replace NAME
 	Lists the members of the cluster; removes one for good, after its data was copied to others; or allows a new node with an
-	empty folder to take the name and place of a dead one. Refused if some range would lose its majority. A removal that
+	empty data directory to take the name and place of a dead one. Refused if some range would lose its majority. A removal that
 	leaves fewer than three running nodes warns.
 
 *member* replicas N
@@ -78,39 +78,39 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 
 *leader* transfer NAME [--range N]
 	Moves the leadership of all ranges, or of one, to a member. It stays there for ten minutes, or until
-	the node that it was taken from starts anew.
+	the node that it was taken from restarts. The number of ranges that it prints includes range 0, which holds the list of members.
 
 *move* list, *move* pause [--all], *move* resume, *move* limit RATE [--at-once N]
 	Shows the ranges that are being copied from node to node, and the buckets being regrouped; stops that until *resume*; or limits what each node sends in a
-	second (50MiB; off; default). Ranges with fewer live copies than they should have are copied in a pause, too, unless *--all*
+	second (50MiB; off; default). Ranges with fewer live replicas than they should have are copied in a pause, too, unless *--all*
 	is given.
 
 *route* KEY [--node _HOST:PORT_]
 	Shows a key's identifier, range, replicas and leader, and the nodes that a request for it passes, with either *--routing*.
 
 *bucket* create NAME --mode leader|directory|quorum|gossip [--replicas N] [--protocol arrow|ivy|arvy] [--policy _POLICY_] [--tree _TREE_]
-	Makes a bucket of a kind. In a _directory_ the exclusive right to a key, and its value, move to whoever uses the key.
+	Makes a bucket of a kind. In a _directory_ bucket, a key's lease and value move to the node that uses the key.
 
 *bucket* set NAME [--max-keys N] [--max-bytes _SIZE_] [--eviction _POLICY_]
 	Changes the quota of a bucket; 0 is none. At its quota it refuses writes that add to it, or evicts by one of Redis' policies. *create* takes these, too.
 
 *bucket* set NAME --layout auto|spread|together
 	With _together_, gathers the bucket's keys into one range, so that any of them go into one transaction; with _spread_, returns
-	them to all ranges. With _auto_, the default, the bucket gathers itself when a command needs that, up to *--gather-limit*.
+	them to all ranges. With _auto_, the default, the bucket is gathered automatically when a command needs that, up to *--gather-limit*.
 	The bucket keeps serving, and *move list* shows the progress. *--together* is short for *--layout together*. *create* takes these, too.
 
 *bucket* list, *bucket* info NAME, *bucket* drop NAME
-	Shows buckets; drops one with all it has, unless a client has the right to one of its keys.
+	Shows buckets; drops one with all it has, unless a client holds the lease on one of its keys.
 
 *own* KEY [--bucket NAME] [--ttl _TIME_] [--wait _TIME_] [--node _HOST:PORT_[,...]] -- _COMMAND_ [_ARG_...]
-	Waits for the exclusive right to a key (60s), and runs a command while it has it, with the right's epoch in DURAMEN_FENCE, and
-	DURAMEN_KEY and DURAMEN_BUCKET. The right is renewed all the time; it ends by itself *--ttl* (10s) after the last renewal. If it is
-	lost, or about to end, the command gets SIGTERM, then SIGKILL after 5 s or when the right ends. Signals are passed on. What the command has started is ended with it, unless it ends by itself.
+	Waits for the exclusive lease on a key (60s), and runs a command while holding it, with the lease's epoch in DURAMEN_FENCE, and
+	DURAMEN_KEY and DURAMEN_BUCKET. The lease is renewed continuously; it expires *--ttl* (10s) after the last renewal. If it is
+	lost, or about to expire, the command gets SIGTERM, then SIGKILL after 5 s or when the lease expires. Signals are passed on. What the command has started is ended with it, unless it ends by itself.
 	If a node does not answer, the next one is asked, and then the members that they have named. The exit status is the command's (128 + N if
-	signal N ended it; 126 or 127 if it cannot be run), or 1 if the right did not come or was lost.
+	signal N ended it; 126 or 127 if it cannot be run), or 1 if the lease was not granted or was lost.
 
 *directory* KEY [--bucket NAME] [--node _HOST:PORT_]
-	Shows who has the right to a key, who waits for it, the tree by which requests for it travel, and what has happened lately.
+	Shows which node holds the lease on a key, which nodes wait for it, the tree by which requests for it travel, and what has happened lately.
 
 *backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:PORT_] [--local | --salvage]
 	Copies all data of a running cluster, as of one moment, into one compressed and checksummed file. Any node can be asked.
@@ -128,7 +128,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	hourly, with the settings in /etc/duramen/backup.conf, once it is enabled.
 
 *backup* --continuous --dir _PLACE_ [--keep _N_] [--retain _TIME_] [--every _TIME_]
-	Also stores the log every second. PLACE is a folder, or s3://BUCKET/PREFIX with the usual AWS variables.
+	Also stores the log every second. PLACE is a directory, or s3://BUCKET/PREFIX with the usual AWS variables.
 
 *backup* --retire
 	Tells the cluster that its continuous backup was stopped for good, so that *status* no longer warns of it.
@@ -144,14 +144,14 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	command goes on.
 
 *restore* --in _FILE_ --data _DIR_ [--dry-run]
-	Makes a data folder, which must be absent or empty, from a backup (\- is standard input). The restored node is a new cluster.
+	Makes a data directory, which must be absent or empty, from a backup (\- is standard input). The restored node is a new cluster.
 
 *restore* --in _PLACE_ [--list | --at _TIME_ | --before _ID_] [--bucket _NAME_ [--as _NAME_ | --replace]]
 	With \--data or \--node, restores the state of a time; with \--bucket, only that bucket, while the cluster serves.
 	If the backups lack that state, it changes nothing, and names the flag that accepts what they have.
 
 *import* _FILE_|_DIR_ [--dry-run]
-	Loads an RDB file, or an append-only file or folder, of Redis or Valkey into the running cluster (\- is standard input).
+	Loads an RDB file, or an append-only file or directory, of Redis or Valkey into the running cluster (\- is standard input).
 
 *follow* redis[s]://[_USER_:_PASSWORD_@]_HOST_:_PORT_
 	Copies a running Redis or Valkey and follows it; the same command resumes. *follow --promote* opens the buckets for writes.
@@ -163,15 +163,15 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	Checks every checksum of a stopped node's data or of a backup (\- is standard input). Damage is named on standard error.
 
 *bench*
-	Puts load on a server, or on a storage engine in process. *--workload own* reads and writes each key under the exclusive right to it, and
+	Puts load on a server, or on a storage engine in process. *--workload own* reads and writes each key under its lease, and
 	*own-incr* counts, in a directory bucket that is made for it; *--locality 90* has nine of ten requests about keys of the node that is asked.
 	*jobs* runs a program that reads ten keys and writes two; *trips* does the same by round trips.
 
 *sim*
 	Runs the deterministic simulator: nodes over simulated disks, stores, clocks and network, with faults drawn from a seed (*--scenario* says of which kinds, and *--help* lists them);
-	*--nodes 1* compares one node with a model. *--campaign* runs seeds on all processors until SIGINT or SIGTERM and
+	*--nodes 1* compares one node with a model. *--campaign* runs seeds on all CPUs until SIGINT or SIGTERM and
 	writes those that fail to sim-failures.txt. Exit status 1: a guarantee was broken; 3: no progress after the faults ended. *--scenario chord* simulates the ring of
-	*--routing chord* with up to 100,000 nodes that come and go (*--churn*), and tells hops, wrong and late lookups; *--scenario directory* the trees by which the right to a key will travel.
+	*--routing chord* with up to 100,000 nodes that come and go (*--churn*), and tells hops, wrong and late lookups; *--scenario directory* the trees along which a key's lease travels.
 
 *secret* rotate [FILE] [--until STEP] | status
 	Changes the secret of all members while they run, to a random one or that of FILE; or shows the fingerprints of what each uses and accepts.
@@ -228,13 +228,13 @@ Every command that talks to a node takes these.
 
 Each is a flag of *serve*, an environment variable, and a line _name = value_ of the configuration file; a flag wins over
 the environment, which wins over the file. Sizes: 64MiB, 1GB, 1048576. Times: 500ms, 10s, 5m, 1h, 1d. Addresses:
-host:port, a port of this machine, [::1]:port, off. # and ; begin remarks at the front of a line and behind a blank; a
+host:port, a port of this machine, [::1]:port, off. # and ; begin comments at the start of a line and after a space; a
 value may stand in quotes.
 
 ; settings: begin
 
 *--data* DIR, DURAMEN_DATA
-	folder of this node's data; created if it does not exist
+	data directory of this node; created if it does not exist
 
 *--listen* HOST:PORT, DURAMEN_LISTEN, default 127.0.0.1:7379
 	address for Redis clients; port 0 picks a free one, off serves none
@@ -255,7 +255,7 @@ value may stand in quotes.
 	its private key, as PEM without a passphrase; others must not be able to read it
 
 *--tls-ca* FILE, DURAMEN_TLS_CA
-	the CAs of clients' certificates; without it no client is asked for one
+	the CAs that sign client certificates; without it, clients are not asked for a certificate
 
 *--tls-clients* optional|required, DURAMEN_TLS_CLIENTS, default optional
 	whether clients with TLS must show a certificate
@@ -264,13 +264,22 @@ value may stand in quotes.
 	refuses to start if other machines could reach an address without TLS
 
 *--peer* HOST:PORT, DURAMEN_PEER, default 127.0.0.1:7381
-	address other nodes reach this one by; port 0 picks a free one, off keeps the node alone
+	address for other nodes; port 0 picks a free one, off keeps the node alone
+
+*--advertise-peer* HOST:PORT, DURAMEN_ADVERTISE_PEER
+	address that other nodes connect to, if it is not peer: behind NAT, or with peer on 0.0.0.0
+
+*--advertise-resp* HOST:PORT, DURAMEN_ADVERTISE_RESP
+	address that Sentinel and Redis Cluster clients are sent to, if it is not listen
+
+*--advertise-http* HOST:PORT, DURAMEN_ADVERTISE_HTTP
+	address that HTTP clients and the dashboard's links are sent to, if it is not http
 
 *--join* HOST:PORT[,...], DURAMEN_JOIN
-	peer address of any running node of the cluster that a new folder becomes a member of
+	peer address of any running node of the cluster to join; needed only while the data directory is empty
 
 *--join-timeout* TIME, DURAMEN_JOIN_TIMEOUT, default 60s
-	gives up joining after this long
+	how long to keep trying to join
 
 *--cluster-secret-file* FILE, DURAMEN_CLUSTER_SECRET_FILE
 	file with the secret all nodes share; needed unless peer is on loopback and there is no password
@@ -279,46 +288,46 @@ value may stand in quotes.
 	name of this node, fixed at the first start; generated if not given
 
 *--zone* ZONE, DURAMEN_ZONE
-	failure domain of this node, such as its rack; copies are spread over zones
+	failure domain of this node, such as its rack; replicas are spread over zones
 
 *--weight* W, DURAMEN_WEIGHT, default 1
-	this node's share of copies and leaderships, relative to a node of weight 1
+	this node's share of replicas and leaderships, relative to a node of weight 1
 
 *--replicas* N, DURAMEN_REPLICAS, default 3
 	replicas of each range; a higher number on all members takes effect, unless `duramen member replicas` has set one
 
 *--replace-after* TIME, DURAMEN_REPLACE_AFTER, default 10min
-	the copies of a node that has been dead this long are rebuilt on the others; or off
+	the replicas of a node that has been dead this long are rebuilt on other nodes; or off
 
 *--forget-after* TIME, DURAMEN_FORGET_AFTER, default 10min
-	how long deletions in quorum and gossip buckets are remembered at least
+	minimum time for which quorum and gossip buckets keep tombstones of deleted keys
 
 *--deadline-ms* MILLISECONDS, DURAMEN_DEADLINE_MS, default 2000
-	after this long a request that needs other nodes is answered with an error
+	a request that needs other nodes fails after this long
 
 *--leases* yes|no, DURAMEN_LEASES, default no
-	leaders answer reads without asking a majority; needs clocks that run evenly
+	leaders serve reads under a lease, without asking a majority; needs clocks with little drift
 
 *--routing* HOW, DURAMEN_ROUTING, default map
-	how this node finds a key's leader: map (it knows all leaders) or chord (it asks from node to node)
+	how this node finds a key's leader: map (it knows all leaders) or chord (it asks hop by hop on a Chord ring)
 
 *--ranges* N, DURAMEN_RANGES, default 64
-	parts of the key space, a power of two; fixed at the first start
+	number of ranges (Raft groups) that the key space is split into, a power of two; fixed at the first start
 
 *--memory* SIZE, DURAMEN_MEMORY, default 512MiB
-	memory for new writes, Raft entries, checkpoints and a cache of what is read
+	memory for new writes, Raft entries, checkpoints and the read cache
 
 *--log-bytes* SIZE, DURAMEN_LOG_BYTES, default 4GiB
-	disk space the log may take; writes wait when it is full
+	disk space the WAL may take; writes wait when it is full
 
 *--log-io* HOW, DURAMEN_LOG_IO, default auto
-	how the log writes: auto, dsync, ring-dsync, ring-link or posix
+	how the WAL is written: auto, dsync, ring-dsync, ring-link or posix
 
 *--io* HOW, DURAMEN_IO, default auto
 	how connections are served: auto, uring or posix (epoll, which makes log-io auto avoid io_uring too)
 
 *--io-threads* N|auto, DURAMEN_IO_THREADS, default auto
-	threads that receive, parse and send for clients; auto takes none on up to 2 cores
+	threads for the network I/O and parsing of clients; auto uses none on up to 2 cores
 
 *--requirepass* SECRET, DURAMEN_REQUIREPASS
 	password of all clients, plain or as `duramen passwd` prints it; other users of the machine can see flags, so prefer password-file
@@ -327,7 +336,7 @@ value may stand in quotes.
 	file whose first line is the password, plain or as `duramen passwd` prints it
 
 *--connections* N, DURAMEN_CONNECTIONS, default 10000
-	clients at once; more are refused with an error
+	maximum number of client connections; more are refused with an error
 
 *--output-limit* SIZE, DURAMEN_OUTPUT_LIMIT, default 1GiB
 	longest reply; a longer one is replaced by an error
@@ -339,10 +348,10 @@ value may stand in quotes.
 	closes connections idle for longer, or off
 
 *--notify-keyspace-events* LETTERS, DURAMEN_NOTIFY_KEYSPACE_EVENTS
-	classes of keyspace events that are published, as in Redis, until CONFIG SET names others
+	classes of keyspace events that are published, as in Redis, until CONFIG SET changes them
 
 *--script-timeout* TIME, DURAMEN_SCRIPT_TIMEOUT, default 60s
-	processor time after which a Lua script is ended, and changes nothing
+	CPU time after which a Lua script is stopped and its writes are undone
 
 *--busy-reply-threshold* MILLISECONDS, DURAMEN_BUSY_REPLY_THRESHOLD, default 5000
 	other clients get -BUSY once a command has run for so long; 0 for never
@@ -351,16 +360,16 @@ value may stand in quotes.
 	memory that a Lua script may take
 
 *--databases* N, DURAMEN_DATABASES, default 16
-	number of numbered buckets; the same on all nodes
+	number of numbered buckets, the databases of Redis; the same on all nodes
 
 *--initial-layout* gathered|spread, DURAMEN_INITIAL_LAYOUT, default gathered
-	how the numbered buckets of a new cluster begin; spread by default with redis-cluster yes or gather-limit 0
+	layout of a new cluster's numbered buckets: gathered (all keys in one range) or spread (over all ranges); spread by default with redis-cluster yes or gather-limit 0
 
 *--follow-clients* yes|no, DURAMEN_FOLLOW_CLIENTS, default yes
 	the replica that gets most commands of a gathered bucket becomes its leader
 
 *--gather-limit* SIZE, DURAMEN_GATHER_LIMIT, default 128MiB
-	a spread bucket is gathered automatically up to this size; 0 for never
+	largest spread bucket that is automatically moved into one range (gathered) when a command needs keys of several ranges; 0 for never
 
 *--slowlog-us* MICROSECONDS, DURAMEN_SLOWLOG_US, default 10000
 	commands that take longer go to SLOWLOG; off for none
@@ -372,16 +381,16 @@ value may stand in quotes.
 	allows DEBUG
 
 *--redis-cluster* auto|yes|no, DURAMEN_REDIS_CLUSTER, default auto
-	whether Redis clients are told which node leads a key: those that ask where slots are, all, or none
+	which Redis clients are redirected (-MOVED) to a key's leader: auto (those that sent CLUSTER SLOTS, CLUSTER SHARDS or ASKING), yes (all) or no (none)
 
 *--sentinel-names* NAME[,...], DURAMEN_SENTINEL_NAMES, default mymaster,master,redis-master,redis,default,duramen
-	services that SENTINEL MASTERS lists, for clients that look for theirs there
+	master names that SENTINEL MASTERS lists, for clients that look up their master there
 
 *--jobs-dir* DIR, DURAMEN_JOBS_DIR
-	folder of executables that clients may run as jobs; none if not given
+	directory of executables that clients may run as jobs; none if not given
 
 *--jobs-timeout* TIME, DURAMEN_JOBS_TIMEOUT, default 10s
-	an executable that runs for longer is ended
+	an executable job that runs longer than this is killed
 
 *--scrub* yes|no, DURAMEN_SCRUB, default yes
 	checks every stored value in the background
@@ -390,7 +399,7 @@ value may stand in quotes.
 	compresses values with zstd when they are written to the store
 
 *--accept-loss* LSN, on the command line only
-	cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged from there on is lost
+	truncates a damaged WAL at this LSN, which the error at startup names; writes acknowledged from there on are lost
 
 *--accept-older-copy* yes|no, on the command line only, default no
 	lets a snapshot of a member's disk replace that member at a new address; the original is refused from then on
@@ -399,7 +408,7 @@ value may stand in quotes.
 	if you are locked out: the user default may do everything on this node, which then listens on loopback only
 
 *--allowed-hosts* NAME[,...], DURAMEN_ALLOWED_HOSTS
-	names the HTTP Host header may have beside those of this machine
+	additional host names that are accepted in the HTTP Host header, besides this machine's
 
 *--log-level* LEVEL, DURAMEN_LOG_LEVEL, default info
 	debug, info, warn or error
@@ -408,10 +417,10 @@ value may stand in quotes.
 	logfmt or json, one line an event on standard error
 
 *--audit-log* FILE|syslog, DURAMEN_AUDIT_LOG
-	where a line is written for each login, refusal and change; none if not given
+	where to log each login, refusal and change; no audit log if not given
 
 *--user* USER[:GROUP], DURAMEN_USER
-	user of the machine that the node becomes, without capabilities, when it has bound its ports and read its keys
+	system user that the node switches to, without capabilities, after binding its ports and reading its keys
 
 *--seccomp* HOW, DURAMEN_SECCOMP, default auto
 	what happens on system calls that a node does not need: auto (they fail), kill (the node ends) or no; with jobs-dir there is no filter
@@ -439,7 +448,7 @@ value may stand in quotes.
 	Data is damaged.
 
 *4*
-	Durability lost: a write or sync of the log failed.
+	Durability lost: a write or sync of the WAL failed.
 
 *5*
 	The key is absent; of *del*, all of them.

@@ -145,7 +145,7 @@ void call_refuse_no_room(struct call *call, enum err err)
             "disk full: writes are refused until there is space again");
     } else {
         answer_error(&call->answer, ANSWER_NO_ROOM,
-            "no room for this write: %s; nothing was changed", node_txn_refusal(call->node));
+            "no space for this write: %s; nothing was changed", node_txn_refusal(call->node));
     }
 }
 

@@ -189,6 +189,7 @@ static inline bool client_is_crowded(struct op_client *client)
     return client->door->crowded != NULL && client->door->crowded(client);
 }
 
-#define OVER_BUDGET "command refused: connections use all the memory they may; raise client-memory"
+#define OVER_BUDGET                                                                                \
+    "command refused: connections have reached their memory limit; raise client-memory"
 
 #endif

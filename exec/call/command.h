@@ -217,7 +217,7 @@ bool arguments_have(uint32_t argc, const struct bytes *argv, uint32_t from, cons
 #define BUCKET_CLOSED_TEXT "the bucket's keys are moving to other ranges; nothing was changed"
 #define KEYS_UNREACHED_TEXT "some of the keys cannot be reached yet; nothing was changed"
 #define JUST_STARTED_TEXT                                                                          \
-    "this node has just started, and has yet to hear of the others; nothing was changed"
+    "this node has just started, and has not reached the other nodes yet; nothing was changed"
 #define SCRIPTS_NEED_LEADER_TEXT "scripts need a leader: use a bucket of mode leader or directory"
 #define BUCKET_GONE_TEXT "the selected bucket was dropped; SELECT another one"
 #define SELECT_REFUSED_TEXT "the last SELECT was refused; SELECT a bucket again"

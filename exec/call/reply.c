@@ -102,7 +102,7 @@ void reply_unreadable(struct call *call, enum err err)
 void reply_no_room(struct call *call)
 {
     call->abort = true;
-    answer_error(&call->answer, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+    answer_error(&call->answer, ANSWER_NO_ROOM, "no space for this write; nothing was changed");
 }
 
 /* Writes the name of the command in upper case; of a subcommand, that of its container. */

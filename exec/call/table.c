@@ -396,10 +396,10 @@ enum answer_error command_refusal(enum err err, const char **text_out)
         return ANSWER_NO_ROOM;
     case ERR_TOO_LARGE:
         *text_out =
-            "the command is larger than a log record may be (about 32 MiB); nothing was changed";
+            "the command is larger than a WAL record may be (about 32 MiB); nothing was changed";
         return ANSWER_TOO_LARGE;
     case ERR_POISONED:
-        *text_out = "the log failed; this node is stopping";
+        *text_out = "the WAL failed; this node is stopping";
         return ANSWER_FAILED;
     default:
         *text_out = "out of memory";

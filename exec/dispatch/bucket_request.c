@@ -47,8 +47,8 @@ static void on_news(struct waiter *waiter)
         bucket->done(bucket, NULL, id);
     } else {
         struct answer_failure failure = answer_failure_of(ANSWER_UNAVAILABLE,
-            bucket->all_made ? "this node has not heard of all buckets yet; nothing was changed"
-                             : "this node has not heard of the bucket yet; select it again");
+            bucket->all_made ? "this node does not know all buckets yet; nothing was changed"
+                             : "this node does not know the bucket yet; select it again");
         bucket->done(bucket, &failure, 0);
     }
 }

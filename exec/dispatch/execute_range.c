@@ -171,7 +171,7 @@ static bool answer_clear(struct op_host *host, uint16_t bucket, struct node_exec
     if (!room) {
         node_txn_abort(node);
         return execution_fail(
-            execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+            execution, ANSWER_NO_ROOM, "no space for this write; nothing was changed");
     }
     codec_put_u8(execution->reply, FORWARD_DONE);
     node_remember(node, execution);
@@ -300,9 +300,9 @@ static bool answer_bucket(
             snprintf(text, sizeof text, BUCKET_NOT_THERE);
         else if (err == ERR_FULL && node_level(node) < LEVEL_NUMBERS)
             snprintf(text, sizeof text,
-                "no number is left for another bucket until all nodes run the new version");
+                "no id is left for another bucket until all nodes run the new version");
         else if (err == ERR_FULL)
-            snprintf(text, sizeof text, "no room for another bucket: %d at most", NODE_BUCKETS_MAX);
+            snprintf(text, sizeof text, "too many buckets: %d at most", NODE_BUCKETS_MAX);
         else
             snprintf(text, sizeof text, "the bucket cannot be changed: %s", err_text(err));
         return execution_fail(execution, ANSWER_WRONG, text);

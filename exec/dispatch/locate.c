@@ -366,8 +366,7 @@ static struct plan locate_for_script(
     call->range = range;
     if (call->bucket == script->bucket || node_has_bucket(call->node, range, call->bucket))
         return plan_of(PLAN_RUN);
-    return plan_refuse(
-        ANSWER_AGAIN, "this node has yet to hear of the bucket; nothing was changed");
+    return plan_refuse(ANSWER_AGAIN, "this node does not know the bucket yet; nothing was changed");
 }
 
 struct plan locate(struct call *call, struct origin *origin, const struct mode *mode)

@@ -173,7 +173,7 @@ static void run_once(struct call *call)
     enum err found = node_get(call->node, NODE_PENDING, ONCE_BUCKET, key, &value);
     if (found != OK && found != ERR_NOT_FOUND) {
         answer_error(&call->answer, ANSWER_DAMAGED,
-            "what is known of this client cannot be read: %s", err_text(found));
+            "the deduplication record of this client cannot be read: %s", err_text(found));
         return;
     }
     struct bytes record = found == OK ? value.bytes : (struct bytes){0};
@@ -190,8 +190,8 @@ static void run_once(struct call *call)
         break;
     case ONCE_EXPIRED:
         answer_error(&call->answer, ANSWER_CLIENT_EXPIRED,
-            "nothing is known of this client here; nothing was run: "
-            "start anew with another id and number 1");
+            "this client id is unknown or has expired; nothing was run: start again with a new id "
+            "and sequence number 1");
         break;
     }
 }
@@ -199,7 +199,8 @@ static void run_once(struct call *call)
 const struct command commands_once[] = {
     {"duramen.once", -5, COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_WRAPS, NO_KEYS, run_once,
         "client sequence command [argument]...", "1.0.0", "That of the command",
-        "Run a command that writes once for a client and sequence number, however often it is sent",
+        "Run a write command exactly once for a client id and sequence number, however often it is "
+        "sent",
         .inner_at = ONCE_WRAPPED},
     {.name = NULL},
 };

@@ -323,7 +323,7 @@ static struct plan check_goes_on(const struct call *call, size_t mark, size_t be
         return plan_refuse(ANSWER_FENCED, FENCED_TEXT);
     if (call->abort || (error_is_own_limit(call->answer.error) && !call->answer.script_error)) {
         struct bytes why =
-            bytes_of_text("there is no room for it, or one of its commands is over a limit.");
+            bytes_of_text("there is no space for it, or one of its commands is over a limit.");
         (void)answer_error_in(bytes_skip(buffer_view(call->answer.out), before), &why);
         return plan_refusef(
             call, ANSWER_DISCARDED, "Transaction discarded: %.*s", (int)why.size, why.at);

@@ -68,7 +68,8 @@ void users_refresh(struct op_host *host);
 enum users_state { USERS_KNOWN, USERS_AWAITED, USERS_UNKNOWN };
 enum users_state users_state(const struct op_host *host);
 #define USERS_UNKNOWN_TEXT                                                                         \
-    "this node does not know the users yet, and serves nobody until it has heard from the others"
+    "this node does not know the users yet, and serves no clients until it has received them "     \
+    "from other nodes"
 
 /* NULL: there is none. Borrowed for the turn. */
 struct user *users_find(struct op_host *host, struct bytes name);

@@ -117,10 +117,10 @@ static struct plan explain(const struct call *call, uint16_t bucket, enum obstac
         [IS_SPREAD] = {"has the layout SPREAD"},
         [MAY_NOT_WRITE] = {"is not gathered, and this user may not write to it", NULL,
             "let a user who may write send the command once"},
-        [TOO_LARGE] = {"is too large to gather itself (--gather-limit)", NULL,
+        [TOO_LARGE] = {"is too large to be gathered automatically (--gather-limit)", NULL,
             "raise gather-limit on all nodes"},
-        [NO_ROOM] = {
-            "cannot gather itself while a node lacks disk space", "free some", "free some"}};
+        [NO_ROOM] = {"cannot be gathered while a node lacks disk space", "free some disk space",
+            "free some disk space"}};
     const char *name = node_bucket_name(call->node, bucket);
     const char *why = texts[obstacle][0], *advice = texts[obstacle][several ? 2 : 1];
     if (advice != NULL) {

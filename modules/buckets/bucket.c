@@ -305,7 +305,7 @@ static bool take_held(struct scatter_slot *slot, struct codec_reader *reader)
     if (found) {
         op->failure.error = ANSWER_OWNED;
         snprintf(op->failure.text, sizeof op->failure.text,
-            "a client has the right to '%.*s' in this bucket; nothing was changed",
+            "a client holds the lease on '%.*s' in this bucket; nothing was changed",
             (int)(key.size < 64 ? key.size : 64), (const char *)key.at);
     }
     buffer_reset(&slot->place, KEY_SIZE_MAX);

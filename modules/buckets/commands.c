@@ -321,7 +321,7 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
     if (begun && err == OK) call->read_pending = true;
     if (err == OK) return true;
     if (err == ERR_FULL) {
-        reply_error(call, "no room for another bucket: %d at most", NODE_BUCKETS_MAX);
+        reply_error(call, "too many buckets: %d at most", NODE_BUCKETS_MAX);
     } else if (err == ERR_AGAIN) {
         if (!call->in_exec) call->retry = RETRY_SPACE;
         answer_error(
@@ -388,9 +388,9 @@ const struct command commands_bucket[] = {
     {"bucket|help", 2, 0, NO_KEYS, reply_help, "", "1.0.0", "O(1)",
         "Return helpful text about the different subcommands"},
     {"bucket|info", 3, COMMAND_FOLLOWS, SPECS(BUCKET_AT(2), ALL_KEYS(READ)), run_info, "bucket",
-        "1.0.0", "O(1)", "What kind of bucket it is"},
+        "1.0.0", "O(1)", "Get the mode and settings of a bucket"},
     {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) with the buckets",
-        "All named buckets"},
+        "List all named buckets"},
     {"bucket|set", -4, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_set,
         "bucket (TOGETHER|SPREAD|AUTO|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "1.0.0",
         "O(N) with the ranges", "Set the quota or the layout of a bucket",

@@ -89,7 +89,7 @@ static void decide(struct coordinator *coordinator, enum regroup_step step, uint
 static void give_up(struct coordinator *coordinator, enum regroup_failure failure)
 {
     log_warn(failure == REGROUP_NO_ROOM
-            ? "a regrouping is given up, because a disk is full; the bucket stays as it was"
+            ? "a layout change was aborted because a disk is full; the bucket stays as it was"
             : "a bucket stays spread, because it is larger than --gather-limit; BUCKET SET name "
               "TOGETHER gathers it anyway",
         "bucket=%s", node_bucket_name(coordinator->host->node, coordinator->bucket));
@@ -146,7 +146,7 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
     } else if (layout->limit != 0 && coordinator->copied > layout->limit) {
         give_up(coordinator, REGROUP_TOO_LARGE);
     } else if (coordinator->worst == RANGE_LOST) {
-        log_info("a regrouping begins again, because a range has a new leader or could not go on",
+        log_info("a layout change restarts, because a range has a new leader or could not continue",
             "bucket=%s", node_bucket_name(node, coordinator->bucket));
         decide(coordinator, REGROUP_RESTART, 0);
         coordinator->ask_at_ns = now_ns + coordinator->pause_ns;

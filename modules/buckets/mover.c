@@ -91,7 +91,7 @@ static void fail(struct mover *mover, enum range_state failure, const char *why)
     ASSERT(failure == RANGE_LOST || failure == RANGE_NO_ROOM);
     if (mover->failure != RANGE_BUSY) return;
     mover->failure = failure;
-    log_info("a range cannot go on with its part of a regrouping", "bucket=%s range=%u why=\"%s\"",
+    log_info("a range cannot continue its part of a layout change", "bucket=%s range=%u why=\"%s\"",
         node_bucket_name(mover->host->node, mover->bucket), mover->range, why);
 }
 

@@ -9,8 +9,8 @@
  *   u8 1, u16 bucket, u32 serial that the leader is to know        to others  -> u8 result, u64 keys, u64 bytes */
 
 #define QUOTA_NEEDS_LEADER                                                                         \
-    "only a bucket of mode leader has a quota: in others no leader sees all that a range has"
-#define QUOTA_NEEDS_LEVEL "quotas wait until all members run 0.6.0 or newer"
+    "only a bucket of mode leader has a quota: in other modes no leader sees all keys of a range"
+#define QUOTA_NEEDS_LEVEL "quotas cannot be set until all members run 0.6.0 or newer"
 
 /* Starts an operation. When it is done, every leader that can be reached goes by the new quota. NULL: no memory. */
 struct bucket_op *bucket_set_quota(struct op_client *client, struct bytes name,

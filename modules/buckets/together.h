@@ -9,8 +9,9 @@
 /* Texts of ANSWER_WRONG. */
 #define TOGETHER_NOT_EMPTY                                                                         \
     "the bucket has keys, and only an empty one is put together in one range; nothing was changed"
-#define TOGETHER_NEEDS_LEADER "only the keys of a bucket of mode leader are together"
-#define TOGETHER_NEEDS_LEVEL "no bucket is put together until all nodes run the new version"
+#define TOGETHER_NEEDS_LEADER "only a bucket of mode leader can be together in one range"
+#define TOGETHER_NEEDS_LEVEL                                                                       \
+    "no bucket can be put together in one range until all nodes run the new version"
 
 /* For whoever asks about such a bucket. */
 #define TOGETHER_COST                                                                              \

@@ -103,10 +103,10 @@ static const char *misfit(const struct changefeed *feed)
     const struct node *node = feed->request.host->node;
     const struct position *position = &feed->position;
     struct range_run ranges = scatter_ranges(node, feed->request.bucket);
-    if (position->cluster != cluster_of(node)) return "the position is of another cluster";
+    if (position->cluster != cluster_of(node)) return "the position is from another cluster";
     if (position->bucket != feed->request.bucket ||
         node_bucket_state(node, position->bucket, position->generation) != NODE_BUCKET_THERE)
-        return "the position is of another bucket";
+        return "the position is from another bucket";
     if (position->first != ranges.first || position->count != ranges.last - ranges.first + 1 ||
         position->switched != node_bucket_switched(node, position->bucket))
         return "the bucket's keys are in other ranges now";
@@ -578,7 +578,7 @@ struct changefeed *changefeed_open(
     feed->resumes = request->from.size > 0;
     if (feed->resumes && !position_read(request->from, node_ranges(node), &feed->position)) {
         return refuse(feed, ANSWER_BAD_CONDITION,
-            "this is no position: give the id of an event, as it was", failure_out);
+            "this is not a valid position: give the id of an event, unchanged", failure_out);
     }
     if (!tail_join(host, &feed->reader))
         return refuse(feed, ANSWER_FAILED, "out of memory", failure_out);

@@ -168,10 +168,10 @@ static void run_unwatch(struct call *call)
 
 const struct command commands_watch[] = {
     {"duramen.unwatch", 1, COMMAND_FAST | COMMAND_NO_MULTI, NO_KEYS, run_unwatch, "", "0.5.0",
-        "O(1)", "Stop being told of the changes of a prefix"},
+        "O(1)", "Stop watching a prefix"},
     {"duramen.watch", -2, COMMAND_NO_MULTI, SPECS(VISIBLE_KEYS), run_watch,
         "prefix [FROM position]", "0.5.0", "O(N) where N is the number of ranges",
-        "Be told of every committed change of the keys with a prefix",
+        "Receive every committed change of the keys with a prefix",
         .categories = "@slow @keyspace @read"},
     {.name = NULL},
 };

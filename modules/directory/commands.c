@@ -122,7 +122,7 @@ static uint64_t epoch_argument(
         epoch = (int64_t)own_epoch_of(call->client, object);
         if (epoch == 0)
             answer_error(&call->answer, ANSWER_FENCED,
-                "this connection does not have the right to the key; nothing was changed");
+                "this connection does not hold the lease on the key; nothing was changed");
     } else if (!bytes_integer(*argument, &epoch) || epoch < 1) {
         epoch = 0;
         reply_error(call, "the epoch must be the positive number that OWN returned");
@@ -242,26 +242,27 @@ static void run_fence(struct call *call)
 const struct command commands_own[] = {
     {"own", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_own, "key [TTL ms] [WAIT ms]", "1.0.0",
-        "O(1)", "Wait for the exclusive right to a key of a directory bucket",
+        "O(1)", "Wait for the exclusive lease on a key of a directory bucket",
         .categories = "@keyspace @write @fast @blocking"},
     {"own.check", 3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_epoch, "key epoch", "1.0.0", "O(1)",
-        "Whether an epoch has the right to a key now", .variant = OWN_CHECK,
+        "Check whether an epoch holds the lease on a key", .variant = OWN_CHECK,
         .categories = "@keyspace @read @fast"},
     {"own.info", 2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_info, "key", "1.0.0",
-        "O(N) with the nodes that use it", "Get the owner and the state of the right to a key",
+        "O(N) with the nodes that use it", "Get the owner and the state of the lease on a key",
         .categories = "@keyspace @read @slow"},
     {"own.release", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_epoch, "key [epoch]", "1.0.0", "O(1)",
-        "Release the right to a key", .variant = OWN_RELEASE,
+        "Release the lease on a key", .variant = OWN_RELEASE,
         .categories = "@keyspace @write @fast"},
     {"own.renew", -3, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_epoch, "key epoch [TTL ms]", "1.0.0",
-        "O(1)", "Renew the right to a key", .variant = OWN_RENEW,
+        "O(1)", "Renew the lease on a key", .variant = OWN_RENEW,
         .categories = "@keyspace @write @fast"},
     {"fence", -3, COMMAND_WRITE | COMMAND_WRAPS, NO_KEYS, run_fence, "epoch command [argument]...",
-        "1.0.0", "That of the command", "Run a command only if the epoch has the right to its keys",
-        .kind = KIND_FENCE, .inner_at = FENCE_WRAPPED, .categories = "@keyspace @write @fast"},
+        "1.0.0", "That of the command",
+        "Run a command only if the epoch holds the lease on its keys", .kind = KIND_FENCE,
+        .inner_at = FENCE_WRAPPED, .categories = "@keyspace @write @fast"},
     {.name = NULL},
 };

@@ -149,7 +149,7 @@ static enum answer_error lease_find_for_exec(
     *lease_out = (struct key_lease){0};
     if (client->watched != NULL) {
         *text_out =
-            "NOTINMODE WATCH is not for directory buckets, whose keys nobody else can change";
+            "NOTINMODE WATCH is not for directory buckets, where only a key's owner can change it";
         return ANSWER_DISCARDED;
     }
     QUEUE_EACH (client, queued) {
@@ -170,9 +170,8 @@ enum answer_error own_state_error(enum own_state state, const char **text_out)
         return ANSWER_SOUND;
     case OWN_AWAY:
     case OWN_NEW:
-        *text_out =
-            "another client has the right to this key, or it cannot be reached; nothing was "
-            "changed (OWN.INFO says more)";
+        *text_out = "another client holds the lease on this key, or it cannot be reached; nothing "
+                    "was changed (OWN.INFO says more)";
         return ANSWER_OWNED;
     case OWN_FENCED:
         *text_out = FENCED_TEXT;
@@ -180,7 +179,7 @@ enum answer_error own_state_error(enum own_state state, const char **text_out)
     case OWN_UNREADABLE:
         break;
     }
-    *text_out = "what is stored about the right to this key is damaged";
+    *text_out = "the stored lease on this key is damaged";
     return ANSWER_DAMAGED;
 }
 

@@ -192,7 +192,7 @@ static void on_home(void *ctx, struct rpc_reply *reply)
     if (record.size == 0)
         sum_up(request); /* nobody has used the key yet */
     else if (own_get_home(record, &home) != OK)
-        fail(request, ANSWER_DAMAGED, "what is stored about the right to this key is damaged");
+        fail(request, ANSWER_DAMAGED, "the stored lease on this key is damaged");
     else
         ask_vertices(request, &home);
     free(home.core.members);

@@ -183,7 +183,7 @@ static const char *flaw_of(struct bytes front)
         return "has lines that end with CR; save it with LF";
     for (size_t i = 0; i < text.size && text.at[i] != '\n'; i++) {
         if (text_blank(bytes_of(text.at + i, text.size - i)) > 1)
-            return "has a blank in its #! line that is not a plain space";
+            return "has whitespace in its #! line that is not a plain space";
     }
     return NULL;
 }

@@ -479,7 +479,7 @@ static void take_answer(struct run *run)
         taken = reply_take(&rest, &piece); /* the program's own answer */
     else if (taken && executed && piece.type == ANSWER_NOTHING) {
         fail(run, ANSWER_JOB_FAILED,
-            "somebody else has changed a key of the job while it ran; nothing was changed by it");
+            "another client has changed a key of the job while it ran; nothing was changed by it");
         return;
     }
     if (!taken || piece.type == ANSWER_ERROR)

@@ -89,7 +89,7 @@ bool job_is_open_to(const struct op_client *client, enum acl_access access, stru
 /* What is known of a job: ERR_NOT_FOUND, or its record in JOB_ENDED_BUCKET, empty while it waits. */
 enum err job_look(
     struct node *node, enum node_view view, struct bytes id, struct bytes *record_out) MUST_CHECK;
-#define JOB_UNKNOWN "there is no job with this id; what became of one is kept for an hour"
+#define JOB_UNKNOWN "there is no job with this id; results are kept for an hour"
 /* Answers state and result, by what job_look() has found; JOB_UNKNOWN if the job has ended and is another user's. */
 void job_answer_end(struct call *call, struct bytes record);
 

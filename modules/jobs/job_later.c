@@ -168,7 +168,7 @@ static bool perform(struct call *call, struct bytes id, enum node_bucket_state s
     if (call->command != NULL && call->argc > JOB_NAME)
         (void)job_get_text(call->argv[JOB_NAME], &work.name, &work.text);
     if (call->command == NULL) {
-        answer_error(&call->answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
+        answer_error(&call->answer, ANSWER_DAMAGED, "the stored record of this job cannot be read");
     } else if (state == NODE_BUCKET_GONE) {
         reply_error(call, "its bucket was dropped");
     } else if (!command_range(
@@ -383,7 +383,7 @@ void job_answer_end(struct call *call, struct bytes record)
         return;
     }
     if (!readable) {
-        answer_error(answer, ANSWER_DAMAGED, "what is stored of this job cannot be read");
+        answer_error(answer, ANSWER_DAMAGED, "the stored record of this job cannot be read");
         return;
     }
     answer_array(answer, 2);

@@ -140,7 +140,7 @@ static enum err put(void *ctx, uint32_t key, struct bytes value, int64_t expires
     if (!value_fits(run->call, value.size)) return ERR_TOO_LARGE;
     if (run->bytes - slot->size + value.size > BYTES_MAX) {
         answer_error(&run->call->answer, ANSWER_NO_ROOM,
-            "the job writes more than a log record has room for; nothing was changed");
+            "the job writes more than a WAL record can hold; nothing was changed");
         return ERR_TOO_LARGE;
     }
     uint8_t *at = malloc(value.size + 1);

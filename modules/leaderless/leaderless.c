@@ -276,7 +276,7 @@ static enum answer_error refusal_of(const struct call *call, const char **text_o
     const struct command *command = call->command;
     struct key_list keys;
     if (command_has(command, COMMAND_WRAPS)) {
-        *text_out = "exactly once and fences need a leader: use a bucket of another mode";
+        *text_out = "exactly-once writes and fences need a leader: use a bucket of another mode";
     } else if (command_has(command, COMMAND_JOB)) {
         *text_out = "jobs need a leader: use a bucket of mode leader or directory";
     } else if (command_has(command, COMMAND_SCRIPT)) {

@@ -321,7 +321,7 @@ static bool execute_add(struct op_host *host, const struct sha *sha, struct byte
     node_txn_abort(node);
     if (err == ERR_FULL) {
         return execution_fail(execution, ANSWER_NO_ROOM,
-            "no room for another script: 65536 scripts and 64 MiB at most, until SCRIPT FLUSH");
+            "too many scripts: 65536 scripts and 64 MiB at most, until SCRIPT FLUSH");
     }
     return err == ERR_NOMEM ? execution_refuse(execution, err)
                             : execution_fail(execution, ANSWER_DAMAGED, damaged);

@@ -514,9 +514,8 @@ void eval_run(struct call *call)
         run.stopwatch.spent_ns >= run.stopwatch.allowed_ns) {
         answer_back(&call->answer, mark);
         reply_error(call,
-            "Script exceeded the limit of %llu ms of execution time, which holds for a while as it "
-            "or "
-            "another one has run into a limit of time or memory; nothing was changed; raise "
+            "Script exceeded the limit of %llu ms of execution time, which applies for a while as "
+            "it or another script has hit a time or memory limit; nothing was changed; raise "
             "script-timeout to allow more",
             (unsigned long long)(run.stopwatch.trial_ns / MILLISECOND));
     }

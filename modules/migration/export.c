@@ -149,7 +149,7 @@ static void check_output(struct rdb_export *self)
 {
     if (self->writer.out->failed) {
         spool_fail(
-            &self->spool, "the RDB file cannot be written: %m; check that its disk has room");
+            &self->spool, "the RDB file cannot be written: %m; check that its disk has free space");
     }
 }
 
@@ -282,7 +282,7 @@ struct rdb_export *export_open(const struct export_config *config)
     struct rdb_export *self = calloc(1, sizeof *self);
     if (self == NULL) return NULL;
     spool_init(&self->spool, config->folder,
-        "run `duramen export` with TMPDIR set to a folder that has room", config->stop);
+        "run `duramen export` with TMPDIR set to a directory that has free space", config->stop);
     self->config = *config;
     return self;
 }

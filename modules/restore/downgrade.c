@@ -531,8 +531,8 @@ struct downgrade *downgrade_open(const struct downgrade_config *config)
     ASSERT(config->format < BACKUP_FORMAT);
     struct downgrade *self = calloc(1, sizeof *self);
     if (self == NULL) return NULL;
-    spool_init(
-        &self->spool, config->folder, "a command of the nodes' release needs none", config->stop);
+    spool_init(&self->spool, config->folder,
+        "`duramen backup` of the nodes' release needs no such file", config->stop);
     self->config = *config;
     self->keepalive_at_ns = clock_now_ns() + config->keepalive_ms * MILLISECOND;
     return self;

@@ -95,7 +95,7 @@ void fill_note(struct fill_found *found, uint16_t bucket, struct bytes key, enum
 {
     if (bucket < NODE_BUCKETS_MAX && found->keys > 0) found->keys--;
     if (fate == FILL_EXPIRED || found->wrong++ > 0) return;
-    if (node_is_of_collections(bucket)) key = bytes_of_text("(a part of a collection)");
+    if (node_is_of_collections(bucket)) key = bytes_of_text("(a page of a collection)");
     snprintf(found->first, sizeof found->first, "'%.*s' of bucket %s %s",
         key.size < 64 ? (int)key.size : 64, (const char *)key.at,
         fill_bucket_name(found->node, bucket),
@@ -360,7 +360,7 @@ static const char *judge(struct fill *fill)
         return FILL_BUCKET_HOLDS_KEYS;
     if (fill->foreign) return FILL_HOLDS_KEYS;
     if (fill->keys && !fill->unfinished)
-        return "the cluster holds keys: this very backup was restored into it before";
+        return "the cluster holds keys: the same backup was restored into it before";
     return NULL;
 }
 
@@ -374,8 +374,8 @@ static void answer(struct fill *fill, const struct answer_failure *failure)
     if (failure == NULL && found->wrong > 0) {
         char more[64] = "";
         if (found->wrong > 1)
-            snprintf(more, sizeof more, ", and %llu more are not right",
-                (unsigned long long)found->wrong - 1);
+            snprintf(
+                more, sizeof more, ", and %llu more differ", (unsigned long long)found->wrong - 1);
         snprintf(wrong.text, sizeof wrong.text, "%.100s%.60s; has a client written there?",
             found->first, more);
         failure = &wrong;

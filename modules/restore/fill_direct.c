@@ -259,7 +259,7 @@ static void on_reply(void *ctx, struct rpc_reply *reply)
     struct answer_piece piece = {0};
     bool sense = reply->outcome == NODE_REPLIED && reply_take(&reply->reader.rest, &piece);
     if (!sense) {
-        note_failure(entry, ANSWER_UNAVAILABLE, bytes_of_text("the right to it cannot be had now"));
+        note_failure(entry, ANSWER_UNAVAILABLE, bytes_of_text("its lease cannot be acquired now"));
     } else if (piece.type == ANSWER_ERROR) {
         struct bytes text;
         enum answer_error error = answer_error_of(piece.text, &text);

@@ -532,7 +532,7 @@ static bool reply_taken(const struct filling *filling, enum taken taken)
         return execution_fail(execution, ANSWER_DAMAGED, "a value that was restored is damaged");
     if (taken == TAKEN_NO_ROOM)
         return execution_fail(
-            execution, ANSWER_NO_ROOM, "no room for this write; nothing was changed");
+            execution, ANSWER_NO_ROOM, "no space for this write; nothing was changed");
     codec_put_u8(execution->reply, FORWARD_DONE);
     codec_put_u32(execution->reply, (uint32_t)(filling->fates.size / FATE_SIZE));
     codec_put_bytes(execution->reply, buffer_view(&filling->fates));

@@ -22,7 +22,7 @@ enum { CONFIG_MEMORY_LEAST = 16 << 20 };
 
 const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"data", "DIR", OPTION_PATH, FIELD(server.data), "",
-        "folder of this node's data; created if it does not exist"},
+        "data directory of this node; created if it does not exist"},
     {"listen", "HOST:PORT", OPTION_ADDRESS, FIELD(server.listen), "127.0.0.1:7379",
         "address for Redis clients; port 0 picks a free one, off serves none"},
     {"http", "HOST:PORT", OPTION_ADDRESS, FIELD(server.http), "127.0.0.1:7380",
@@ -36,7 +36,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"tls-key", "FILE", OPTION_PATH, FIELD(server.tls_key), "",
         "its private key, as PEM without a passphrase; others must not be able to read it"},
     {"tls-ca", "FILE", OPTION_PATH, FIELD(server.tls_ca), "",
-        "the CAs of clients' certificates; without it no client is asked for one"},
+        "the CAs that sign client certificates; without it, clients are not asked for a "
+        "certificate"},
     {"tls-clients", "optional|required", OPTION_CHOICE, FIELD(server.tls_clients_required),
         "optional", "whether clients with TLS must show a certificate",
         .words = "optional|required"},
@@ -52,56 +53,58 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"advertise-http", "HOST:PORT", OPTION_DESTINATION, FIELD(server.advertise_http), "",
         "address that HTTP clients and the dashboard's links are sent to, if it is not http"},
     {"join", "HOST:PORT[,...]", OPTION_ADDRESSES, FIELD(server.join), "",
-        "peer address of any running node of the cluster that a new folder becomes a member of"},
+        "peer address of any running node of the cluster to join; needed only while the data "
+        "directory is empty"},
     {"join-timeout", "TIME", OPTION_SECONDS, FIELD(server.join_timeout_s), "60s",
-        "gives up joining after this long", .least = 1, .most = 86400},
+        "how long to keep trying to join", .least = 1, .most = 86400},
     {"cluster-secret-file", "FILE", OPTION_PATH, FIELD(server.cluster_secret_file), "",
         "file with the secret all nodes share; needed unless peer is on loopback and there is no "
         "password"},
     {"name", "NAME", OPTION_NAME, FIELD(server.name), "",
         "name of this node, fixed at the first start; generated if not given"},
     {"zone", "ZONE", OPTION_NAME, FIELD(server.zone), "",
-        "failure domain of this node, such as its rack; copies are spread over zones"},
+        "failure domain of this node, such as its rack; replicas are spread over zones"},
     {"weight", "W", OPTION_HUNDREDTHS, FIELD(server.weight), "1",
-        "this node's share of copies and leaderships, relative to a node of weight 1",
+        "this node's share of replicas and leaderships, relative to a node of weight 1",
         .least = PLACE_WEIGHT_LEAST, .most = PLACE_WEIGHT_MOST},
     {"replicas", "N", OPTION_NUMBER, FIELD(server.replicas), "3",
         "replicas of each range; a higher number on all members takes effect, unless `duramen "
         "member replicas` has set one",
         .least = 1, .most = 7},
     {"replace-after", "TIME", OPTION_SECONDS, FIELD(server.replace_after_s), "10min",
-        "the copies of a node that has been dead this long are rebuilt on the others; or off",
+        "the replicas of a node that has been dead this long are rebuilt on other nodes; or off",
         .least = 1, .most = 31536000, .or_off = true},
     {"forget-after", "TIME", OPTION_SECONDS, FIELD(server.forget_after_s), "10min",
-        "how long deletions in quorum and gossip buckets are remembered at least", .least = 1,
-        .most = 31536000},
+        "minimum time for which quorum and gossip buckets keep tombstones of deleted keys",
+        .least = 1, .most = 31536000},
     {"deadline-ms", "MILLISECONDS", OPTION_NUMBER, FIELD(server.deadline_ms), "2000",
-        "after this long a request that needs other nodes is answered with an error", .least = 100,
-        .most = 60000},
+        "a request that needs other nodes fails after this long", .least = 100, .most = 60000},
     {"leases", "yes|no", OPTION_SWITCH, FIELD(server.leases), "no",
-        "leaders answer reads without asking a majority; needs clocks that run evenly"},
+        "leaders serve reads under a lease, without asking a majority; needs clocks with little "
+        "drift"},
     {"routing", "HOW", OPTION_WORD, FIELD(server.routing), "map",
-        "how this node finds a key's leader: map (it knows all leaders) or chord (it asks from "
-        "node to node)",
+        "how this node finds a key's leader: map (it knows all leaders) or chord (it asks hop by "
+        "hop on a Chord ring)",
         .words = "map|chord"},
     {"ranges", "N", OPTION_NUMBER, FIELD(server.ranges), "64",
-        "parts of the key space, a power of two; fixed at the first start", .least = 1,
-        .most = MAP_RANGES_MAX},
+        "number of ranges (Raft groups) that the key space is split into, a power of two; fixed at "
+        "the first start",
+        .least = 1, .most = MAP_RANGES_MAX},
     {"memory", "SIZE", OPTION_SIZE, FIELD(server.memory), "512MiB",
-        "memory for new writes, Raft entries, checkpoints and a cache of what is read",
+        "memory for new writes, Raft entries, checkpoints and the read cache",
         .least = CONFIG_MEMORY_LEAST, .most = (uint64_t)1 << 46},
     {"log-bytes", "SIZE", OPTION_SIZE, FIELD(server.log_bytes), "4GiB",
-        "disk space the log may take; writes wait when it is full", .least = 256 << 20,
+        "disk space the WAL may take; writes wait when it is full", .least = 256 << 20,
         .most = (uint64_t)1 << 46},
     {"log-io", "HOW", OPTION_CHOICE, FIELD(server.log_io), "auto",
-        "how the log writes: auto, dsync, ring-dsync, ring-link or posix",
+        "how the WAL is written: auto, dsync, ring-dsync, ring-link or posix",
         .words = "auto|dsync|ring-dsync|ring-link|posix"},
     {"io", "HOW", OPTION_WORD, FIELD(server.io), "auto",
         "how connections are served: auto, uring or posix (epoll, which makes log-io auto avoid "
         "io_uring too)",
         .words = "auto|uring|posix"},
     {"io-threads", "N|auto", OPTION_NUMBER, FIELD(server.io_threads), "auto",
-        "threads that receive, parse and send for clients; auto takes none on up to 2 cores",
+        "threads for the network I/O and parsing of clients; auto uses none on up to 2 cores",
         .most = IO_THREADS_MAX, .or_auto = true},
     {"requirepass", "SECRET", OPTION_SECRET, FIELD(password), "",
         "password of all clients, plain or as `duramen passwd` prints it; other users of the "
@@ -109,7 +112,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"password-file", "FILE", OPTION_PATH, FIELD(password_file), "",
         "file whose first line is the password, plain or as `duramen passwd` prints it"},
     {"connections", "N", OPTION_NUMBER, FIELD(server.connections_max), "10000",
-        "clients at once; more are refused with an error", .least = 1, .most = 1000000},
+        "maximum number of client connections; more are refused with an error", .least = 1,
+        .most = 1000000},
     {"output-limit", "SIZE", OPTION_SIZE, FIELD(server.output_limit), "1GiB",
         "longest reply; a longer one is replaced by an error", .least = 64 << 10,
         .most = (uint64_t)1 << 40},
@@ -119,10 +123,10 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"idle-timeout", "TIME", OPTION_SECONDS, FIELD(server.idle_timeout_s), "off",
         "closes connections idle for longer, or off", .most = 31536000},
     {"notify-keyspace-events", "LETTERS", OPTION_LETTERS, FIELD(server.notify_events), "",
-        "classes of keyspace events that are published, as in Redis, until CONFIG SET names others",
+        "classes of keyspace events that are published, as in Redis, until CONFIG SET changes them",
         .words = "Ag$lshzxeKEtmdn"},
     {"script-timeout", "TIME", OPTION_MILLIS, FIELD(server.script_timeout_ms), "60s",
-        "processor time after which a Lua script is ended, and changes nothing", .least = 1,
+        "CPU time after which a Lua script is stopped and its writes are undone", .least = 1,
         .most = UINT32_MAX},
     {"busy-reply-threshold", "MILLISECONDS", OPTION_NUMBER, FIELD(server.busy_threshold_ms), "5000",
         "other clients get -BUSY once a command has run for so long; 0 for never",
@@ -130,16 +134,17 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"script-memory", "SIZE", OPTION_SIZE, FIELD(server.script_memory), "512MiB",
         "memory that a Lua script may take", .least = 1 << 20, .most = (uint64_t)1 << 32},
     {"databases", "N", OPTION_NUMBER, FIELD(server.databases), "16",
-        "number of numbered buckets; the same on all nodes", .least = NODE_BUCKETS_NUMBERED,
-        .most = DATABASES_MAX},
+        "number of numbered buckets, the databases of Redis; the same on all nodes",
+        .least = NODE_BUCKETS_NUMBERED, .most = DATABASES_MAX},
     {"initial-layout", "gathered|spread", OPTION_CHOICE, FIELD(server.begins_spread), "gathered",
-        "how the numbered buckets of a new cluster begin; spread by default with redis-cluster yes "
-        "or gather-limit 0",
+        "layout of a new cluster's numbered buckets: gathered (all keys in one range) or spread "
+        "(over all ranges); spread by default with redis-cluster yes or gather-limit 0",
         .words = "gathered|spread"},
     {"follow-clients", "yes|no", OPTION_SWITCH, FIELD(server.follow_clients), "yes",
         "the replica that gets most commands of a gathered bucket becomes its leader"},
     {"gather-limit", "SIZE", OPTION_SIZE, FIELD(server.gather_limit), "128MiB",
-        "a spread bucket is gathered automatically up to this size; 0 for never",
+        "largest spread bucket that is automatically moved into one range (gathered) when a "
+        "command needs keys of several ranges; 0 for never",
         .most = (uint64_t)1 << 50},
     {"slowlog-us", "MICROSECONDS", OPTION_MICROS, FIELD(server.slowlog_us), "10000",
         "commands that take longer go to SLOWLOG; off for none", .most = UINT64_MAX},
@@ -148,23 +153,23 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"enable-debug-command", "yes|no", OPTION_SWITCH, FIELD(server.debug_command), "no",
         "allows DEBUG"},
     {"redis-cluster", "auto|yes|no", OPTION_CHOICE, FIELD(server.redis_cluster), "auto",
-        "whether Redis clients are told which node leads a key: those that ask where slots are, "
-        "all, or none",
+        "which Redis clients are redirected (-MOVED) to a key's leader: auto (those that sent "
+        "CLUSTER SLOTS, CLUSTER SHARDS or ASKING), yes (all) or no (none)",
         .words = "auto|yes|no"},
     {"sentinel-names", "NAME[,...]", OPTION_HOSTS, FIELD(server.sentinel_names),
         "mymaster,master,redis-master,redis,default,duramen",
-        "services that SENTINEL MASTERS lists, for clients that look for theirs there"},
+        "master names that SENTINEL MASTERS lists, for clients that look up their master there"},
     {"jobs-dir", "DIR", OPTION_PATH, FIELD(server.jobs_dir), "",
-        "folder of executables that clients may run as jobs; none if not given"},
+        "directory of executables that clients may run as jobs; none if not given"},
     {"jobs-timeout", "TIME", OPTION_SECONDS, FIELD(server.jobs_timeout_s), "10s",
-        "an executable that runs for longer is ended", .least = 1, .most = 3600},
+        "an executable job that runs longer than this is killed", .least = 1, .most = 3600},
     {"scrub", "yes|no", OPTION_SWITCH, FIELD(server.scrub), "yes",
         "checks every stored value in the background"},
     {"compression", "yes|no", OPTION_SWITCH, FIELD(server.compression), "yes",
         "compresses values with zstd when they are written to the store"},
     {"accept-loss", "LSN", OPTION_NUMBER, FIELD(server.accept_loss), "",
-        "cuts a damaged log at this LSN, as the refusal to start named it; what was acknowledged "
-        "from there on is lost",
+        "truncates a damaged WAL at this LSN, which the error at startup names; writes "
+        "acknowledged from there on are lost",
         .most = UINT64_MAX, .not_in_file = true, .only_flag = true},
     {"accept-older-copy", "yes|no", OPTION_SWITCH, FIELD(server.accept_older_copy), "no",
         "lets a snapshot of a member's disk replace that member at a new address; the original is "
@@ -175,16 +180,16 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "listens on loopback only",
         .not_in_file = true, .only_flag = true},
     {"allowed-hosts", "NAME[,...]", OPTION_HOSTS, FIELD(server.allowed_hosts), "",
-        "names the HTTP Host header may have beside those of this machine"},
+        "additional host names that are accepted in the HTTP Host header, besides this machine's"},
     {"log-level", "LEVEL", OPTION_WORD, FIELD(server.log_level), "info",
         "debug, info, warn or error", .words = "debug|info|warn|error"},
     {"log-format", "FORMAT", OPTION_CHOICE, FIELD(server.log_json), "logfmt",
         "logfmt or json, one line an event on standard error", .words = "logfmt|json"},
     {"audit-log", "FILE|syslog", OPTION_TEXT, FIELD(server.audit_log), "",
-        "where a line is written for each login, refusal and change; none if not given"},
+        "where to log each login, refusal and change; no audit log if not given"},
     {"user", "USER[:GROUP]", OPTION_TEXT, FIELD(server.user), "",
-        "user of the machine that the node becomes, without capabilities, when it has bound its "
-        "ports and read its keys"},
+        "system user that the node switches to, without capabilities, after binding its ports and "
+        "reading its keys"},
     {"seccomp", "HOW", OPTION_CHOICE, FIELD(server.seccomp), "auto",
         "what happens on system calls that a node does not need: auto (they fail), kill (the node "
         "ends) or no; "
@@ -247,12 +252,13 @@ static void explain_password(const struct config *config, const struct config_va
     const char *text = value->text != NULL ? value->text : "";
     const char *what = NULL;
     if (value->older != NULL) {
-        what = "has blanks, quotes or a remark around it; clients are let in with them or without";
+        what =
+            "has spaces, quotes or a comment around it; clients may send it with or without them";
     } else if (!bytes_equal(text_value(typed), bytes_of_text(text))) {
-        what = "has what may be a remark, which is taken as a part of the password";
+        what = "seems to contain a comment, which is taken as part of the password";
     } else if (text_is_unclear(typed)) {
-        what = text[0] != '\0' ? "ends before the ; that begins a remark"
-                               : "is only a remark, so there is no password";
+        what = text[0] != '\0' ? "ends before the ; that begins a comment"
+                               : "is only a comment, so there is no password";
     }
     if (what != NULL)
         config_say(config, "%s: requirepass %s. In a password-file the whole first line counts",
@@ -461,7 +467,7 @@ static enum err lower_size(struct config *config, const char *name, uint64_t *si
     char *copy = strdup(text);
     if (copy == NULL) return ERR_NOMEM;
     if (value->origin != CONFIG_DEFAULT)
-        config_say(config, "%s: %s is %s, of which this node can use no more than %s here",
+        config_say(config, "%s: %s is %s, but this node has memory for only %s, and uses that",
             value->place, name, value->text, text);
     free(value->asked);
     value->asked = value->text;

@@ -60,15 +60,15 @@ static const char *flaw_of(const char *path)
 {
     struct bytes text = bytes_of_text(path);
     if (has_controls(path)) return "has a control character, such as the end of a line";
-    if (!bytes_equal(text, text_trim(text))) return "begins or ends with a blank";
-    if (has_quote_at_end(text)) return "begins or ends with a quote that is no part of a pair";
-    if (path[0] == '#' || path[0] == ';') return "begins like a remark";
+    if (!bytes_equal(text, text_trim(text))) return "begins or ends with a space";
+    if (has_quote_at_end(text)) return "begins or ends with an unmatched quote";
+    if (path[0] == '#' || path[0] == ';') return "begins like a comment";
     if (has_remark(path)) {
-        return "seems to end in a remark, whose mark needs a blank before it; if it is meant so, "
-               "make it first";
+        return "seems to end in a comment, which needs a space before it; if that is the real "
+               "name, create it first";
     }
     if (path[0] == '~' || has_variable(path))
-        return "has what only shells replace; write the whole path";
+        return "has a ~ or a variable, which only shells expand; write the full path";
     if (!text_is_utf8(text)) return "is not UTF-8";
     return NULL;
 }
@@ -111,8 +111,8 @@ enum err path_settle(struct config *config, int index)
     }
     if (value->older != NULL && text_is_unclear(bytes_of_text(value->older))) {
         config_say(config,
-            "%s: %s '%s' has a remark, or a name with a #; write a blank behind the # of a remark, "
-            "or the path in quotes",
+            "%s: %s '%s' has a comment, or a name with a #; write a space after the # of a "
+            "comment, or put the path in quotes",
             value->place, name, shown(name, value->older));
         return ERR_INVALID;
     }

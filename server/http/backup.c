@@ -46,7 +46,8 @@ static void convert(struct converter *converter)
         goes_on = downgrade_add(downgrade, bytes);
     const char *failure = downgrade != NULL ? downgrade_finish(downgrade) : "out of memory";
     if (failure != NULL && !converter->thread.stop) {
-        log_warn("a backup for an older command has failed", "why=\"%s\"", failure);
+        log_warn(
+            "a backup for an older version of `duramen backup` has failed", "why=\"%s\"", failure);
         snprintf(converter->failure, sizeof converter->failure, "%s", failure);
     }
     downgrade_close(downgrade);
@@ -186,7 +187,7 @@ void request_make_cut(struct request *request)
         request->value.size = 0;
         request_fail(request, 409, "refused",
             "the cluster's log has strings in pages or elements of 16 MiB or more, which this "
-            "command cannot read; upgrade it");
+            "version of `duramen backup` cannot read; upgrade it");
     } else {
         snprintf(request->message, sizeof request->message, "%s",
             *cut != NULL                 ? node_backup_reason(*cut)

@@ -136,7 +136,7 @@ static bool submit_key(struct request *request)
     if (request->head->client.size > 0 && !mode_has(mode, MODE_VERSIONS)) {
         return request_fail(request, 400, "not_in_mode",
             mode_has(mode, MODE_LEASES)
-                ? "a directory bucket has no versions and no Duramen-Client: use the right to a "
+                ? "a directory bucket has no versions and no Duramen-Client: use the lease on a "
                   "key (POST .../own/) instead"
                 : "Duramen-Client (exactly once) needs a leader: use a bucket of another mode");
     }
@@ -245,7 +245,7 @@ static void take_done(struct request *request, const char *warning)
     json_put_text(&json, "done", request->message);
     if (warning != NULL) json_put_text(&json, "warning", warning);
     request->outcome = json_end_document(&json) != OK
-        ? outcome_of(503, "no_memory", "done, but memory is used up")
+        ? outcome_of(503, "no_memory", "the change was made, but there is no memory for the reply")
         : outcome_page(request);
 }
 
@@ -293,7 +293,7 @@ static bool continue_transfer(struct request *request, bool accepted, struct byt
     transfer->done += is_done;
     transfer->open += is_open;
     if (accepted)
-        sentence = bytes_of_text("that member does not take or keep the lead; see its log");
+        sentence = bytes_of_text("that member does not take or keep the leadership; see its log");
     if (is_open || transfer->open == 0)
         text_copy(request->message, sizeof request->message, sentence);
     if (transfer->range++ < transfer->last) return ask_admin(request);
@@ -448,7 +448,8 @@ void request_compact(struct request *request)
     if (!request_has_no_query(request, "a compaction takes no parameters")) return;
     enum err err = engine_compact(node_engine(request->http->server->node));
     if (err == ERR_UNSUPPORTED) {
-        request_fail(request, 409, "refused", "this store cannot give disk space back");
+        request_fail(
+            request, 409, "refused", "this store cannot return disk space to the file system");
         return;
     }
     snprintf(request->message, sizeof request->message,

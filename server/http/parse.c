@@ -71,7 +71,7 @@ static enum http_event keep(struct http_parser *parser, enum http_kept which, st
         parser->head.repeated = true;
     } else if (buffer_append(kept, value.at, value.size) != OK ||
         buffer_append(kept, ",", 1) != OK) {
-        return refuse(parser, 503, "no room for another connection; try again later");
+        return refuse(parser, 503, "too many connections; try again later");
     }
     return HTTP_MORE;
 }

@@ -125,8 +125,8 @@ static void take_bucket(
         return;
     }
     snprintf(request->message, sizeof request->message,
-        "the bucket '%.*s' is there already and has %s than in the backup (mode %s, not %s); "
-        "drop it first, while nobody uses it",
+        "the bucket '%.*s' is there already and has %s than in the backup (mode %s, not %s); drop "
+        "it first, while no client uses it",
         (int)name.size, (const char *)name.at,
         here->mode == wanted->mode ? "another protocol, policy or tree" : "another mode",
         bucket_mode_name(here->mode), bucket_mode_name(wanted->mode));
@@ -286,7 +286,7 @@ static void on_replaced(struct bucket_op *op, const struct answer_failure *failu
     if (failure == NULL && op->bucket != BUCKET_ABSENT &&
         node_regroup_source(node, op->bucket) != op->bucket) {
         request_fail(request, 409, "busy",
-            "the bucket is being replaced; `duramen status` shows how far that is");
+            "the bucket is being replaced; `duramen status` shows the progress");
         request_finish(request);
     } else {
         finish_step(request, failure, "switched", node_bucket_switched(node, op->bucket));
@@ -346,8 +346,8 @@ static void refuse_ungathered(struct request *request, uint16_t bucket, bool is_
     snprintf(request->message, sizeof request->message,
         "bucket %s is spread here, but gathered in the backup: %s",
         fill_bucket_name(request->http->server->node, bucket % FILL_GATHERED),
-        is_gathering ? "its gather has not ended (if it has large collections, flush it)"
-                     : "somebody has spread it, or a disk is full");
+        is_gathering ? "it is still being gathered (if it has large collections, flush it)"
+                     : "a client has spread it, or a disk is full");
     request_fail(request, is_gathering ? 503 : 409, is_gathering ? "unavailable" : "refused",
         request->message);
 }

@@ -535,7 +535,7 @@ static void add_notes(const struct diagnosis *diagnosis, struct verdict *verdict
     note_fragility(diagnosis, verdict);
     if (diagnosis->moves > 0) {
         NOTE(verdict, "%u %s %s", diagnosis->moves,
-            by_count(diagnosis->moves, "copy is", "copies are"),
+            by_count(diagnosis->moves, "replica is", "replicas are"),
             diagnosis->moves_paused ? "to be moved, and moves are paused (`duramen move resume`)"
                                     : "being moved (`duramen move list`)");
     }
@@ -544,7 +544,8 @@ static void add_notes(const struct diagnosis *diagnosis, struct verdict *verdict
         NOTE(verdict, "%s %s leaving the cluster", names.text, by_count(names.count, "is", "are"));
     names = names_of(diagnosis, gets_repaired);
     if (names.count > 0) {
-        NOTE(verdict, "other nodes get the copies of %s by themselves (--replace-after)",
+        NOTE(verdict,
+            "the replicas of %s will be rebuilt on other nodes automatically (--replace-after)",
             names.text);
     }
     names = names_of(diagnosis, is_filling);

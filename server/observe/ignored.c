@@ -19,9 +19,9 @@ static const struct {
     const char *name, *why;
 } checked[CHECKED] = {
     {"replicas", "set a higher number on all members, or run `duramen member replicas N`"},
-    {"ranges", "the first node has fixed the number; remove the setting"},
-    {"name", "the first start has fixed the name; remove the setting"},
-    {"initial-layout", "only a new cluster takes it; `BUCKET SET` changes a layout"},
+    {"ranges", "the number was fixed when the cluster was created; remove the setting"},
+    {"name", "the name was fixed at the first start; remove the setting"},
+    {"initial-layout", "it applies only to a new cluster; `BUCKET SET` changes a layout"},
     {"memory", "the machine has too little memory; lower the setting"},
     {"connections", "the limit of open files is too low; raise it (ulimit -n)"},
     {"io-threads", "the limit of open files is too low; raise it (ulimit -n)"},

@@ -80,8 +80,8 @@ static void note_size(
     if (!node_has_room_to_regroup(node, 2 * largest.bytes)) {
         NOTE(verdict, "bucket %s is in one range, and %s: %s" HOW_TO_SPREAD, name,
             node_has_room_to_regroup(node, largest.bytes)
-                ? "the disks will soon lack the room to spread it"
-                : "the disks need more room before it can be spread",
+                ? "the disks will soon lack the space to spread it"
+                : "the disks need more space before it can be spread",
             has_spare ? "" : "add nodes, ", name, name);
     } else if (has_spare && largest.bytes > server->config.gather_limit) {
         NOTE(verdict, "bucket %s is large and uses only %u nodes: to spread it, " HOW_TO_SPREAD,
@@ -166,7 +166,7 @@ void layout_log_advice(struct server *server, const struct survey_member *member
         struct largest largest = largest_among(server->node, members, count);
         if (largest.name == NULL) return;
         log_warn("a gathered bucket cannot use more members than it has replicas; BUCKET SET name "
-                 "SPREAD spreads it, as long as the disks have room for a second copy",
+                 "SPREAD spreads it, as long as the disks have space for a second copy",
             "bucket=%s bytes=%llu members=%u replicas=%u", largest.name,
             (unsigned long long)largest.bytes, staying, replicas);
     }

@@ -109,7 +109,7 @@ static void metrics_process(struct buffer *out, struct server *server, const str
         "Resident memory without the page cache, which the kernel can evict.", sample->own_memory);
     counter(out, "loop_major_faults_total",
         "Page faults for which the event loop waited for the disk.", sample->loop_faults);
-    about(out, "cpu_seconds_total", "counter", "Processor time used.");
+    about(out, "cpu_seconds_total", "counter", "CPU time used.");
     buffer_printf(
         out, "duramen_cpu_seconds_total{mode=\"user\"} %.6f\n", (double)sample->cpu_user_us / 1e6);
     buffer_printf(out, "duramen_cpu_seconds_total{mode=\"system\"} %.6f\n",
@@ -120,10 +120,10 @@ static void metrics_process(struct buffer *out, struct server *server, const str
         buffer_printf(out, "duramen_thread_cpu_seconds_total{thread=\"%s\"} %.6f\n",
             io_threads_name(server->loop, i), (double)io_threads_cpu_ns(server->loop, i) / 1e9);
     }
-    gauge(out, "disk_free_bytes", "Free space on the file system of the data folder.",
+    gauge(out, "disk_free_bytes", "Free space on the file system of the data directory.",
         sample->disk_free);
-    gauge(
-        out, "disk_size_bytes", "Size of the file system of the data folder.", sample->disk_total);
+    gauge(out, "disk_size_bytes", "Size of the file system of the data directory.",
+        sample->disk_total);
 }
 
 static void script_metrics(struct buffer *out, const struct op_host *host)
@@ -133,8 +133,7 @@ static void script_metrics(struct buffer *out, const struct op_host *host)
     sample_of(out, "scripts_total", "end", "returned", figures.kept);
     sample_of(out, "scripts_total", "end", "failed", figures.failed);
     sample_of(out, "scripts_total", "end", "limit", figures.exceeded);
-    about(out, "script_seconds_total", "counter",
-        "Processor time used by Lua scripts and functions.");
+    about(out, "script_seconds_total", "counter", "CPU time used by Lua scripts and functions.");
     buffer_printf(out, "duramen_script_seconds_total %.6f\n", (double)figures.spent_ns / 1e9);
     counter(out, "script_rests_total",
         "Times a script was delayed because others had hit their limits.", figures.rested);
@@ -228,7 +227,7 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(out, "slow_readers_total", "Connections dropped for not reading their replies.",
         counters->slow_readers);
     counter(out, "throttled_total",
-        "Times a command had to wait for room in the log or the memtable.", server->op.throttled);
+        "Times a command had to wait for space in the WAL or the memtable.", server->op.throttled);
     uint32_t pacing = node_pacing(server->node);
     about(out, "writes_slowed", "gauge",
         "1 while this node slows writers, so that its checkpoint or a replica can keep up.");
@@ -249,7 +248,7 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
     counter(out, "keyspace_misses_total", "Reads of absent keys.", server->op.keys_missed);
     script_metrics(out, &server->op);
     about(out, "jobs_total", "counter",
-        "Job programs run here, as the leader of their keys or on copies.");
+        "Job programs run here, as the leader of their keys or on replicas.");
     sample_of(out, "jobs_total", "place", "leader", job_host(&server->op)->runs);
     sample_of(out, "jobs_total", "place", "copy", job_host(&server->op)->runs_on_copies);
     gauge(out, "jobs_waiting", "Submitted jobs that this node is about to run.",
@@ -267,7 +266,7 @@ static void metrics_clients(struct buffer *out, struct server *server, const str
         (uint64_t)node_last_backup_ms(server->node) / 1000);
     if (node_restorable_age_ms(server->node) >= 0) {
         about(out, "backup_restorable_age_seconds", "gauge",
-            "Age of the newest moment that a continuous backup can restore.");
+            "Age of the newest point in time that a continuous backup can restore.");
         buffer_printf(out, "duramen_backup_restorable_age_seconds %.3f\n",
             (double)node_restorable_age_ms(server->node) / 1000);
     }
@@ -303,22 +302,22 @@ static void metrics_commands(struct buffer *out, struct server *server)
 static void metrics_log(struct buffer *out, const struct sample *sample)
 {
     const struct wal_stats *wal = &sample->engine.wal;
-    gauge(out, "log_last_lsn", "LSN of the newest record appended to the log.", wal->last);
+    gauge(out, "log_last_lsn", "LSN of the newest record appended to the WAL.", wal->last);
     gauge(out, "log_durable_lsn", "LSN of the newest record on stable storage.", wal->durable);
     gauge(out, "log_checkpoint_lsn", "LSN of the newest record checkpointed to LMDB.",
         sample->engine.checkpointed);
-    gauge(out, "log_bytes", "Size of all log files on disk.", wal->bytes);
-    gauge(out, "log_spare_slots", "Log files preallocated for later use.", wal->slots_spare);
+    gauge(out, "log_bytes", "Size of all WAL files on disk.", wal->bytes);
+    gauge(out, "log_spare_slots", "WAL files preallocated for later use.", wal->slots_spare);
     gauge(
         out, "log_full", "1 while writes are refused for want of disk space.", sample->engine.full);
-    counter(out, "log_batches_total", "Durable writes of the log.", wal->batches);
-    counter(out, "log_payload_bytes_total", "Bytes of records appended to the log.",
+    counter(out, "log_batches_total", "Durable writes of the WAL.", wal->batches);
+    counter(out, "log_payload_bytes_total", "Bytes of records appended to the WAL.",
         wal->payload_bytes);
     counter(out, "log_written_bytes_total",
-        "Bytes written to the log, headers and padding included.", wal->written_bytes);
-    counter(out, "log_delayed_total", "Log writes delayed to let the checkpoint keep up.",
+        "Bytes written to the WAL, headers and padding included.", wal->written_bytes);
+    counter(out, "log_delayed_total", "WAL writes delayed to let the checkpoint keep up.",
         sample->engine.throttled);
-    about(out, "log_sync_seconds", "histogram", "Duration of one durable write of the log.");
+    about(out, "log_sync_seconds", "histogram", "Duration of one durable write of the WAL.");
     buckets(
         out, "log_sync_seconds", "", wal->sync_ns, seconds_bounds, COUNT_OF(seconds_bounds), 1e9);
     about(out, "log_batch_records", "histogram", "Records that shared one durable write.");
@@ -329,7 +328,7 @@ static void metrics_log(struct buffer *out, const struct sample *sample)
 static void metrics_storage(struct buffer *out, struct server *server, const struct sample *sample)
 {
     const struct engine_stats *engine = &sample->engine;
-    about(out, "memtable_bytes", "gauge", "Memory of what is not checkpointed yet.");
+    about(out, "memtable_bytes", "gauge", "Memory used by writes that are not checkpointed yet.");
     sample_of(out, "memtable_bytes", "state", "active", engine->memtable_bytes);
     sample_of(out, "memtable_bytes", "state", "sealed", engine->sealed_bytes);
     about(out, "memtable_entries", "gauge", "Keys not checkpointed yet, removed ones included.");
@@ -339,7 +338,7 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
         engine->memory_limit);
     gauge(out, "row_cache_bytes", "Memory of the cache in front of LMDB.", engine->cache_bytes);
     counter(out, "disk_reads_total",
-        "Reads of LMDB's pages that commands waited for while others ran.", engine->disk_reads);
+        "Reads of LMDB pages that commands waited for in the background.", engine->disk_reads);
     counter(out, "checkpoints_total", "Checkpoints completed.", engine->checkpoints);
     counter(
         out, "checkpoint_puts_total", "Entries written by checkpoints.", engine->checkpoint_puts);
@@ -363,7 +362,7 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     gauge(out, "collection_parts",
         "Pages and long strings of large collections; not counted as keys.", server->report.parts);
     gauge(out, "collection_chores",
-        "Deleted collections whose parts are still to go, and hashes with fields that expire.",
+        "Deleted collections that await garbage collection, and hashes with fields that expire.",
         server->report.chores);
     counter(out, "expired_keys_total", "Keys removed because they had expired.",
         node_expired_count(server->node));
@@ -387,7 +386,7 @@ static void metrics_verdict(struct buffer *out, struct server *server)
         sample_of(out, "verdict", "state", verdict_label(state), state == verdict.state);
     gauge(out, "ranges_refusing_writes", "Data ranges that take no writes through this node.",
         verdict.ranges_refusing);
-    gauge(out, "copies_missing", "Copies of data ranges that are not there, or not whole.",
+    gauge(out, "copies_missing", "Replicas of data ranges that are missing or incomplete.",
         verdict.copies_missing);
     if (verdict_cluster_keys(server, &keys))
         gauge(out, "cluster_keys", "Keys of the whole cluster, each counted once.", keys);
@@ -417,7 +416,8 @@ static void metrics_cluster(struct buffer *out, struct server *server)
             out, "members", "state", report_state_name((enum node_state)state), states[state]);
     gauge(out, "ranges", "Data ranges of the cluster.", node_ranges(server->node));
     gauge(out, "ranges_led", "Ranges this node leads, the meta range included.", stats.led);
-    counter(out, "elections_total", "Elections this node stood in.", stats.elections);
+    counter(
+        out, "elections_total", "Elections in which this node was a candidate.", stats.elections);
     counter(out, "leader_changes_total", "Changes of a range's leader seen here.",
         stats.leader_changes);
     counter(out, "config_changes_total", "Changes of a range's replicas begun here.",
@@ -440,7 +440,7 @@ static void metrics_cluster(struct buffer *out, struct server *server)
     for (int reason = 0; reason < NODE_DROP_REASONS; reason++)
         sample_of(out, "dropped_total", "reason", node_drop_name((enum node_drop)reason),
             stats.dropped[reason]);
-    counter(out, "log_catch_ups_total", "Replicas brought up to date from the log.",
+    counter(out, "log_catch_ups_total", "Replicas brought up to date from the WAL.",
         stats.log_catch_ups);
     counter(out, "table_copies_total",
         "Copies of the member table taken by a member without a replica of range 0.",
@@ -594,7 +594,7 @@ static void metrics_moves(struct buffer *out, struct server *server)
     /* its own come first */
     while (count < all && count < MOVES_SHOWN && moves[count].from == moving.self)
         count++;
-    gauge(out, "moves", "Ranges on their way from this node to another one.", count);
+    gauge(out, "moves", "Ranges being moved from this node to another one.", count);
     gauge(out, "moves_paused", "1 while moves are paused.", moving.settings.paused);
     gauge(out, "move_limit_bytes",
         "Bytes a second that this node may now send for moves; 0: no limit.", moving.rate);

@@ -225,10 +225,10 @@ const char *report_unready(struct server *server, bool for_writes)
 {
     struct engine_stats stats;
     if (server->shutdown.hand_over_by_ns != 0) return "the server is stopping";
-    if (server->op.users_unsure) return "the users are not known here yet";
+    if (server->op.users_unsure) return "this node has not received the ACL users yet";
     engine_stats(node_engine(server->node), &stats);
     if (for_writes && stats.full)
-        return "the disk is full: writes are refused until keys are deleted or there is room on it";
+        return "the disk is full: writes are refused until keys are deleted or space is freed";
     if (stats.damaged > 0)
         return "stored values failed their checksum: see the log, and check the disk";
     for (uint32_t id = 0; id <= node_ranges(server->node); id++) {

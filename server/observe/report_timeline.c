@@ -23,7 +23,7 @@ static void note_regroupings(struct server *server)
         const struct bucket_settings *settings = node_bucket_settings(server->node, id);
         const char *name = node_bucket_name(server->node, id);
         const char *how =
-            settings->layout.wish == LAYOUT_AUTO ? "has gathered itself" : "was gathered";
+            settings->layout.wish == LAYOUT_AUTO ? "was gathered automatically" : "was gathered";
         if (name == NULL || settings->layout.switched < unseen ||
             bucket_has_initial_layout(settings))
             continue;

@@ -171,7 +171,8 @@ static void status_regroupings(struct json_writer *json, const struct node *node
 {
     static const char *const reasons[REGROUP_FAILURES] = {NULL,
         "it is larger than --gather-limit; the layout `together` gathers it anyway",
-        "a node lacked the disk space for a second copy; free some, and set the layout again"};
+        "a node lacked the disk space for a second copy; free disk space, and set the layout "
+        "again"};
     json_begin_array(json, "regroupings");
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         const struct bucket_layout *layout = &node_bucket_settings(node, id)->layout;

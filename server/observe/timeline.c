@@ -114,7 +114,7 @@ static void tell_changes(
     if (is_full(now) && !is_full(before))
         timeline_tell(timeline, TIMELINE_ERROR, "the disk of %s is full", now->name);
     if (is_full(before) && is_heard(now) && !is_full(now))
-        timeline_tell(timeline, TIMELINE_INFO, "the disk of %s has room again", now->name);
+        timeline_tell(timeline, TIMELINE_INFO, "the disk of %s has free space again", now->name);
 }
 
 /* `likely`: where it is unless members have come or gone. */

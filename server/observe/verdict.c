@@ -322,7 +322,7 @@ static void note_backup(struct server *server, struct verdict *verdict)
     if (node_has_older_backup(server->node) && node_level(server->node) >= LEVEL_LARGE) {
         NOTE(verdict,
             "the continuous backup runs an older version, so edits of large strings rewrite them "
-            "whole, and a value over 16 MiB would stop it; upgrade its command");
+            "in full, and a value over 16 MiB would stop it; upgrade `duramen backup`");
     }
     if (age_s < STALLED_S) return;
     NOTE(verdict,
@@ -379,7 +379,7 @@ static void note_follower(const struct verdict_watch *watch, struct verdict *ver
     for (uint32_t i = 0; i < watch->count; i++)
         troubles |= watch->surveyed[i].load.troubles;
     if ((troubles & (NODE_FOLLOWER_STOPPED | NODE_FOLLOWER_STALLED)) == 0) return;
-    NOTE(verdict, "the follower of Redis has stalled, so its buckets are out of date: %s",
+    NOTE(verdict, "replication from Redis has stalled, so its buckets are out of date: %s",
         (troubles & NODE_FOLLOWER_STOPPED) != 0
             ? "`duramen follow` is not running; start it again, or end it with --promote or "
               "--cancel"

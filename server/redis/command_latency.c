@@ -137,14 +137,14 @@ static void run_doctor(struct call *call)
     const struct histogram *sync_ns = stats.wal.sync_ns;
     if (sync_ns != NULL && sync_ns->count > 0) {
         buffer_printf(&text,
-            "Each write waits for the log: its syncs took %.2f ms in the median, %.2f ms at the "
+            "Each write waits for the WAL: its syncs took %.2f ms at the median, %.2f ms at the "
             "99th percentile, and %.2f ms at most.\n",
             (double)histogram_quantile(sync_ns, 0.5) / 1e6,
             (double)histogram_quantile(sync_ns, 0.99) / 1e6, (double)sync_ns->max / 1e6);
     }
     if (call->host->throttled > 0) {
         buffer_printf(&text,
-            "Commands that had to wait for room in the log or the memtable: %llu.\n",
+            "Commands that had to wait for space in the WAL or the memtable: %llu.\n",
             (unsigned long long)call->host->throttled);
     }
     reply_verbatim_and_free(call, &text);

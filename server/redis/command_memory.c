@@ -86,7 +86,7 @@ static void run_memory_doctor(struct call *call)
         (double)memory.resident / mib);
     buffer_printf(&text, "%s\n",
         clients_over_budget(server)
-            ? "Connections are over their budget: CLIENT LIST shows whose tot-mem is large."
+            ? "Connections are over their budget: CLIENT LIST shows each client's use as tot-mem."
             : "No memory issue was found: data does not have to fit into memory.");
     reply_verbatim_and_free(call, &text);
 }

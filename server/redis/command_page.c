@@ -119,7 +119,8 @@ static bool may_list(struct call *call, const struct page_request *request)
     size_t most = node_key_max(call->node);
     /* a rule that keeps a user from listing keys holds for this way, too */
     if (!sight_is_open(&sight)) {
-        answer_error(&call->answer, ANSWER_FORBIDDEN, "this needs the right to the 'scan' command");
+        answer_error(
+            &call->answer, ANSWER_FORBIDDEN, "this needs permission to run the 'scan' command");
     } else if (request->prefix.size > most || request->after.size > most) {
         reply_error(call, "prefix or key is longer than %zu bytes", most);
     } else if (has_bucket(call) && !bucket_has(call->node, request->bucket, MODE_LISTING)) {

@@ -228,7 +228,7 @@ static void run_myid(struct call *call)
 #define MEMBERS "O(N) where N is the number of nodes"
 
 const struct command commands_sentinel[] = {
-    {CONTAINER_ROW("sentinel", "2.8.4", "A container for what clients ask a Sentinel")},
+    {CONTAINER_ROW("sentinel", "2.8.4", "A container for Sentinel commands")},
     {"sentinel|ckquorum", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_ckquorum, "name",
         "2.8.4", MEMBERS, "Check that a majority of the nodes is reached"},
     {"sentinel|get-master-addr-by-name", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS,

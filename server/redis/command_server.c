@@ -762,7 +762,7 @@ const struct command commands_server[] = {
         "current connection",
         .categories = "@slow @connection", .group = "generic"},
     {"waitaof", 4, COMMAND_IN_SCRIPT, NO_KEYS, run_waitaof, "local replicas ms", "7.2.0", "O(1)",
-        "Say on how many disks all writes of the current connection are",
+        "Get the number of disks that have all writes of the current connection",
         .categories = "@slow @connection", .group = "generic"},
     {.name = NULL},
 };

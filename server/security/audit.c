@@ -228,9 +228,10 @@ bool audit_reload(struct server *server, struct buffer *said)
     if (server->audit == NULL) return true;
     bool opened = audit_sink_reopen(&server->audit->sink) == OK;
     if (opened) {
-        buffer_printf(said, "the audit goes on in %s", server->config.audit_log);
+        buffer_printf(said, "the audit log continues in %s", server->config.audit_log);
     } else {
-        buffer_printf(said, "%s cannot be opened (%s); the audit goes on in the file that was open",
+        buffer_printf(said,
+            "%s cannot be opened (%s); the audit log continues in the file that was open",
             server->config.audit_log, strerror(errno));
     }
     write_own(server, "reload", "");

@@ -34,8 +34,8 @@ static bool write_file(struct audit_sink *sink, struct bytes lines)
     sink->torn = err != OK;
     /* pipes and terminals cannot be synced */
     if (err == OK && (fdatasync(sink->fd) == 0 || errno == EINVAL || errno == EROFS)) return true;
-    log_error("the audit cannot be written, so events are lost; check the file and the free space "
-              "of its disk",
+    log_error("the audit log cannot be written, so events are lost; check the file and the free "
+              "space of its disk",
         "file=%s error=\"%m\"", sink->target);
     return false;
 }

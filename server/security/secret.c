@@ -451,7 +451,7 @@ static bool can_all_write(struct server *server, uint64_t to, char *why, size_t 
         if (answer->writable || (answer->has.stage == SECRETS_ONE && answer->has.used == to))
             continue;
         return text_refuse(why, why_size,
-            "%s cannot replace its secret file; let it write the file and its folder, or change "
+            "%s cannot replace its secret file; let it write the file and its directory, or change "
             "the files yourself: see `duramen secret --help`",
             name_of(server, answer));
     }
@@ -499,7 +499,7 @@ bool secret_step(struct server *server, uint64_t since_ns, const struct secret_w
     if (order.step != ROTATION_DONE && !can_all_write(server, order.to, why, why_size))
         return false;
     if (order.step == ROTATION_BEGIN && wish->given == NULL && wanted != 0)
-        return text_refuse(why, why_size, "somebody else has changed the secret meanwhile");
+        return text_refuse(why, why_size, "another client has changed the secret meanwhile");
     bool here = order.step == ROTATION_USE || order.step == ROTATION_DROP;
     if ((order.step == ROTATION_BEGIN && !begin(server, wish->given, &order)) ||
         (here && !follow(server, &order, NULL)))

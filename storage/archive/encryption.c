@@ -242,7 +242,7 @@ static enum err read_chunk(struct encryption *stream)
     if (load_u32(head + HEAD_CRC_AT) != crc32c(0, head, HEAD_CRC_AT) || size > ENCRYPTION_CHUNK)
         return damaged(stream, changed);
     if (load_u64(head) != stream->number)
-        return damaged(stream, "has parts that are missing or out of order");
+        return damaged(stream, "has chunks that are missing or out of order");
     TRY(read_exactly(stream, stream->stored, stored));
     if (STREAM(pull)(&stream->state, stream->plain, NULL, &tag, stream->stored, stored,
             stream->about, about_size(stream)) != 0)

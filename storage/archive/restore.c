@@ -261,7 +261,7 @@ static enum err open_file(struct reader *reader, const char *file)
         return explain(reader, err_from_errno(errno), "cannot be opened (%s); %s.", strerror(errno),
             output_advice(errno));
     if (S_ISDIR(stat.st_mode))
-        return explain(reader, ERR_INVALID, "is a folder, and a backup is a file; " NAME_ONE);
+        return explain(reader, ERR_INVALID, "is a directory, and a backup is a file; " NAME_ONE);
     reader->size = S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
     return OK;
 }
@@ -272,11 +272,11 @@ static enum err check_kind(struct reader *reader)
     const struct backup_point *later = reader->observer.replayed;
     if (header->is_piece != reader->observer.is_piece) {
         return explain(reader, ERR_CORRUPT,
-            header->is_piece ? "is a piece of the log, not a full backup; name its folder."
-                             : "is a full backup, not a piece of the log.");
+            header->is_piece ? "is a log segment, not a full backup; name its directory."
+                             : "is a full backup, not a log segment.");
     }
     if (reader->observer.replay == NULL) return OK;
-    if (!point_is_of(later, header)) return damaged(reader, ERR_CORRUPT, "does not fit its log");
+    if (!point_is_of(later, header)) return damaged(reader, ERR_CORRUPT, "does not match its log");
     if (later->header.format > header->format) header->format = later->header.format;
     header->lsn = later->header.lsn;
     header->wall_ms = later->header.wall_ms;
@@ -692,7 +692,7 @@ static enum err restore_into(struct reader *reader, const char *folder)
     while (size > 1 && folder[size - 1] == '/')
         size--;
     if (size == 0 || size >= sizeof target)
-        return explain(reader, ERR_INVALID, "the path of the folder is empty or too long.");
+        return explain(reader, ERR_INVALID, "the path of the data directory is empty or too long.");
     snprintf(target, sizeof target, "%.*s", (int)size, folder);
     enum err err = folder_check_empty(target);
     bool fresh = err == ERR_NOT_FOUND;
@@ -707,8 +707,8 @@ static enum err restore_into(struct reader *reader, const char *folder)
     int held = make_temporary(parent, target, fresh, temporary);
     if (held < 0)
         return explain(reader, err_from_errno(errno),
-            "no folder can be made in %s (%s); give --data a place in a folder that exists and "
-            "that you may write to.",
+            "no directory can be created in %s (%s); give --data a place in a directory that "
+            "exists and that you may write to.",
             parent, strerror(errno));
 
     err = fill_folder(reader, temporary);
@@ -717,8 +717,9 @@ static enum err restore_into(struct reader *reader, const char *folder)
     if (err == OK && fresh && rename(temporary, target) != 0) {
         int number = errno;
         err = number == ENOTEMPTY || number == EEXIST ? ERR_EXISTS : err_from_errno(number);
-        explain(reader, err, "%s cannot be put in place (%s); restore into a new folder beside it.",
-            target, strerror(number));
+        explain(reader, err,
+            "%s cannot be put in place (%s); restore into a new directory beside it.", target,
+            strerror(number));
     }
     close(held);
     if (err != OK) {

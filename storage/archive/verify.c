@@ -388,7 +388,7 @@ static enum err inspect(struct inspection *inspection, const struct folder *fold
     /* Nothing was ever served from it: the next start goes on with what there is, or begins anew. */
     if (folder->new) return OK;
     if (access(data, F_OK) != 0) {
-        report(inspection, "db/data.mdb is missing; the log could not be checked without it");
+        report(inspection, "db/data.mdb is missing; the WAL could not be checked without it");
         return OK;
     }
     TRY(inspect_store(inspection, folder));
@@ -409,7 +409,7 @@ static enum err inspect(struct inspection *inspection, const struct folder *fold
             inspection->store, id);
     }
     if (io->disk.ctx == NULL) {
-        if (inspection->absent == 0) report(inspection, "wal: the folder of the log is missing");
+        if (inspection->absent == 0) report(inspection, "wal: the WAL directory is missing");
         return OK;
     }
     return inspect_log(inspection, folder, io, records_out, detail, detail_size);
@@ -444,7 +444,7 @@ static enum err inspect_starts(
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_MISMATCH) {
         report(inspection,
             FOLDER_NOTE_NAME ": the settings of the last start cannot be read: %s; a start with "
-                             "--listen, --http and --peer writes them anew",
+                             "--listen, --http and --peer rewrites them",
             err_text(err));
     }
     return OK;

@@ -326,7 +326,7 @@ Test(members, a_wiped_node_is_not_taken_under_its_old_name)
     struct table table;
     found(&table, 3);
     cr_assert(!join(&table, "b", 99, false, ALIVE(1, 3)));
-    refused(&table, "b is a member with another data folder");
+    refused(&table, "b is a member with another data directory");
     refused(&table, "duramen member replace b");
     cr_assert(!restart(&table, 2, 99, 5));
     refused(&table, "duramen member replace b");
@@ -467,7 +467,7 @@ Test(members, who_was_removed_or_never_known_stays_out)
     refused(&table, "was removed");
     cr_assert(join(&table, "d", 44, false, nobody), "its name is free");
     cr_assert(!restart(&table, 30, 4, 3));
-    refused(&table, "has not given out number 30");
+    refused(&table, "has no member number 30");
 }
 
 Test(members, a_node_with_a_damaged_log_comes_back_with_a_new_number)
@@ -648,7 +648,7 @@ Test(members, a_mark_is_void_when_the_old_node_comes_back)
     cr_assert(restart(&table, 2, 2, 2));
     commit(&table);
     cr_assert(!join(&table, "b", 22, false, ALIVE(1, 3)));
-    refused(&table, "another data folder");
+    refused(&table, "another data directory");
 }
 
 /* ---- down and up ---- */

@@ -123,7 +123,8 @@ Test(placement, who_gives_a_member_up_is_told_which_ones_a_range_lacks)
     cr_assert(decision.accepted, "%s", decision.detail);
     reports_spare_copies(world.node, &decision);
     cr_assert_not(decision.accepted);
-    cr_assert_not_null(strstr(decision.detail, "start one of its members that look dead: n2"), "%s",
+    cr_assert_not_null(
+        strstr(decision.detail, "start one of the range's members that look dead: n2"), "%s",
         decision.detail);
     end();
 }

@@ -107,7 +107,7 @@ def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
         with Node(data=os.path.join(folder, "data")) as node:
             client = node.client()
             replies = client.pipeline([("MULTI",), *(("SETRANGE", i, 5 << 20, "v") for i in range(4)), ("EXEC",)])
-            check(isinstance(replies[-1], RespError) and "no room" in str(replies[-1]), replies)
+            check(isinstance(replies[-1], RespError) and "no space" in str(replies[-1]), replies)
             for i in range(600):
                 eventually(lambda: client.cmd("SET", "key", b"%d" % i * 20000) == "OK", 20, "the small files are reused")
             node.kill9()

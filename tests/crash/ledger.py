@@ -68,7 +68,7 @@ class Writer:
                 for size in sizes:
                     for _ in range(size):
                         reply = client.read()
-                        if isinstance(reply, RespError) and "log failed" in str(reply):
+                        if isinstance(reply, RespError) and "WAL failed" in str(reply):
                             return  # the node is on its way out, as it must be: nothing more is acknowledged
                         if isinstance(reply, RespError):
                             self.failure = "unexpected reply %s" % reply

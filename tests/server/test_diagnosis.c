@@ -277,7 +277,7 @@ Test(diagnosis, joining_moving_and_leaving_are_ok)
     holds(VERDICT_OK, 0);
     members[3] = (struct diagnosis_member){.name = "n4"};
     holds(VERDICT_OK, 5000);
-    SAYS(verdict.notes[0], "1 copy is being moved");
+    SAYS(verdict.notes[0], "1 replica is being moved");
     cr_assert_eq(judged[3].missing, 0);
     ranges[1].copies[3] = (struct diagnosis_copy){3, true, true};
     ranges[1].changing = true;

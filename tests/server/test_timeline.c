@@ -176,7 +176,7 @@ Test(timeline, each_change_is_told_once)
     members[2].load.disk_free = 0;
     expect(2, "the disk of n3 is full");
     members[2].load.disk_free = 1;
-    expect(2, "the disk of n3 has room again");
+    expect(2, "the disk of n3 has free space again");
     look.member_count = 3;
     expect(2, "n4 has left the cluster");
     look.last_backup_ms = START_MS - 3600000;

@@ -197,7 +197,7 @@ Test(folder, a_foreign_folder_is_refused_and_left_alone)
     cr_assert_eq(mkdir(path, 0755), 0);
     write_file("holiday.jpg", "x", 1);
     cr_assert_eq(open_again(false), ERR_MISMATCH);
-    cr_assert_not_null(strstr(detail, "not empty and not a Duramen data folder"));
+    cr_assert_not_null(strstr(detail, "not empty and not a Duramen data directory"));
     cr_assert_not_null(strstr(detail, "holiday.jpg"));
     cr_assert(!exists("lock"));
     cr_assert(!exists("identity"));

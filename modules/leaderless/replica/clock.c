@@ -269,7 +269,7 @@ void clock_on_told(struct leaderless *leaderless, uint16_t from, const struct te
         clock_turn(leaderless);
     bool before = telling->stamp.start < (uint32_t)node_starts(leaderless->node);
     if (before && telling->index > leaderless->opened_index)
-        doubt_all(leaderless, "other nodes have seen writes that are not in this node's log");
+        doubt_all(leaderless, "other nodes have seen writes that are not in this node's WAL");
     if (is_new || telling->way != 0) clock_tell(leaderless, from, false);
 }
 
@@ -321,5 +321,5 @@ void clock_open(struct leaderless *leaderless)
     leaderless->promised = promised;
     leaderless->stamped = stamped > promised ? stamped : promised;
     leaderless->stamped_most = most > leaderless->stamped ? most : leaderless->stamped;
-    if (node_accepted_loss(node)) doubt_all(leaderless, "a damaged log was cut");
+    if (node_accepted_loss(node)) doubt_all(leaderless, "a damaged WAL was truncated");
 }

@@ -72,7 +72,7 @@ def test_the_folder_and_its_two_parts_may_be_links_of_the_operator():
         os.symlink(os.path.join(aside, part), os.path.join(data, part))
     os.symlink("/nowhere", os.path.join(data, "notes"))
     os.symlink(data, os.path.join(aside, "data"))
-    check("other users c" not in serves(os.path.join(aside, "data")))
+    check("writable by other users" not in serves(os.path.join(aside, "data")))
     if os.geteuid() == 0:
         os.lchown(os.path.join(data, "db"), NOBODY, NOBODY)
         check("that another user (%d) has made" % NOBODY in refusal(data))
@@ -92,7 +92,7 @@ def test_a_folder_that_others_can_write_to_is_tightened_or_named():
     if os.geteuid() == 0:
         os.chown(data, NOBODY, NOBODY)
         os.chmod(data, 0o2775)
-        check("other users can write" in serves(data) and mode_of(data) == 0o2775, "what is another's stays as it is")
+        check("is writable by other users" in serves(data) and mode_of(data) == 0o2775, "what is another's stays as it is")
 
 
 if __name__ == "__main__":

@@ -250,7 +250,7 @@ def test_what_was_broken_off_goes_on():
         cluster[2].kill9()
         out, err = client.communicate(timeout=120)
         check(client.returncode == 0, client.returncode, out, err)
-        check(b"going on after" in err, "it began anew", err)
+        check(b"resuming after" in err, "it began anew", err)
         cluster[2].start()
         cluster.settle(60)
         compare(cluster, expected)

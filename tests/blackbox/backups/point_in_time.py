@@ -99,7 +99,7 @@ def test_each_time_has_its_state() -> None:
                 states.append((shipped(backup, node), snapshot(client)))
             backup.kill()
             backup.start()
-            backup.until(lambda: b"goes on from" in read(backup.log), "it resumes")
+            backup.until(lambda: b"continues from" in read(backup.log), "it resumes")
             client.must("SET", "last", 1)
             backup.process.terminate()
             backup.ends(0, "")
@@ -138,7 +138,8 @@ def test_a_bad_piece_is_named() -> None:
     before, name, behind = map(os.path.basename, sorted(glob.glob(sound + "/*.log"))[-3:])
     whole, stranger = read(f"{sound}/{name}"), sorted(glob.glob(foreign + "/*.log"))[-1]
     good_time = "{}-{}-{}:{}:{}".format(*re.findall(r"-(....)(..)(..T..)(..)(.*Z)", before)[0])
-    for content, says in ((None, "is missing"), (whole[:-9], "cut off"), (b"", "too short"), (read(f"{sound}/{behind}"), "another piece"),
+    for content, says in ((None, "is missing"), (whole[:-9], "cut off"), (b"", "too short"),
+                          (read(f"{sound}/{behind}"), "another log segment"),
                           (read(stranger), "another cluster"), (whole[:-99] + bytes([whole[-99] ^ 1]) + whole[-98:], "checksum")):
         place = shutil.copytree(sound, temp_folder() + "/copy")
         os.remove(f"{place}/{name}")
@@ -214,7 +215,7 @@ def test_a_replacement_ends_with_a_flush_and_with_its_cluster() -> None:
             duramen(node, "backup", "--out", folder + "/meanwhile")
             client.must_all([("SELECT", "duramen-restore.0"), ("FLUSHDB",)])
             check_given_up(node)
-            first.ends(1, "given up")
+            first.ends(1, "aborted the replacement")
             second.ends(0, "restored bucket 1")
         must("restore", "--in", folder + "/meanwhile", "--data", folder + "/data")
         with Node(data=folder + "/data", args=SMALL) as other:

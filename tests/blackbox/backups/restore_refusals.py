@@ -65,7 +65,7 @@ def test_a_new_quorum_bucket_and_a_lost_full_backup() -> None:
         must("verify", copy, code=3, says=lost)
     for flags in ([], ["--at", stamp(moment)]):
         must("restore", "--in", copy, "--dry-run", *flags, code=1, says="--allow-older")
-        must("restore", "--in", copy, "--dry-run", *flags, "--allow-older", says="the log goes on to")
+        must("restore", "--in", copy, "--dry-run", *flags, "--allow-older", says="the log continues to")
 
 
 @labels("long")

@@ -194,7 +194,7 @@ def test_a_span_in_the_environment_is_only_for_schedules() -> None:
         command = ("backup", "--node", node.http_address, "--out", temp_folder() + "/file")
         done = run(*command, env={"DURAMEN_BACKUP_RETAIN": "7d"})
         check(done.code == 0, done)
-        must(*command, "--retain", "7d", code=2, says="--retain needs a folder")
+        must(*command, "--retain", "7d", code=2, says="--retain needs a directory")
         place = temp_folder()
         for _ in range(3):
             run("backup", "--node", node.http_address, "--dir", place, env={"DURAMEN_BACKUP_RETAIN": "1ms"})

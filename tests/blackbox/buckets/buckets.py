@@ -16,7 +16,7 @@ def use_all_numbers(client, made=0):
     """But for those of the buckets that there are."""
     rest = client.pipeline([("BUCKET", "CREATE", "more%d" % i, "MODE", "leader") for i in range(NAMED - made)])
     check(rest == ["OK"] * len(rest))
-    check("no room for another bucket" in str(client.cmd("BUCKET", "CREATE", "last", "MODE", "leader")))
+    check("too many buckets" in str(client.cmd("BUCKET", "CREATE", "last", "MODE", "leader")))
 
 
 @labels("long")

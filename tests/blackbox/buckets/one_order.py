@@ -248,7 +248,7 @@ def test_status_advises_spreading_while_there_is_room() -> None:
                 room = os.statvfs(disk)
                 size = ballast.truncate(os.fstat(ballast.fileno()).st_blocks * 512 + room.f_bavail * room.f_frsize - (60 << 20))
                 os.posix_fallocate(ballast.fileno(), 0, size)
-            return "will soon lack the room" in notes(fourth)
+            return "will soon lack the space" in notes(fourth)
         eventually(warns, what="a warning")
         check(info(client)["together"] == 1)
         os.unlink(disk + "/ballast")

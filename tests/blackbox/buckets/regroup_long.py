@@ -19,7 +19,7 @@ def is_regrouping(cluster: Cluster) -> bool:
 
 def check_one_attempt(cluster: Cluster) -> None:
     eventually(lambda: not is_regrouping(cluster), what="the end of the regrouping")
-    check(not any("a regrouping begins again" in node.stderr() for node in cluster))
+    check(not any("a layout change restarts" in node.stderr() for node in cluster))
 
 
 def test_leaders_stay_until_it_ends() -> None:

@@ -67,7 +67,7 @@ def test_progress_and_events() -> None:
         cluster.client(0).must("BUCKET", "SET", 2, "TOGETHER")
         cluster[1].enter("quick").cmd("RENAME", A, B)
         for node in cluster:
-            eventually(lambda node=node: events(node, "bucket quick has gathered itself"), what="the event")
+            eventually(lambda node=node: events(node, "bucket quick was gathered automatically"), what="the event")
             check(len(events(node, "bucket 0 was gathered")) == 1 and node.status()["regroupings"] == [])
         cluster.client(0).must("BUCKET", "SET", 0, "SPREAD")
         eventually(lambda: events(cluster[2], "bucket 0 was spread"), what="the event")
@@ -174,7 +174,7 @@ def test_a_full_disk_fails_a_regrouping() -> None:
         check(node.run("move", "resume").code == 0)
         eventually(lambda: node.status()["regroupings"][0]["state"] == "failed", what="the failure")
         for words in (("status",), ("move", "list")):
-            check("bucket 0 was not regrouped: a node lacked the disk space" in node.run(*words).out, node.run(*words))
+            check("bucket 0 did not change its layout: a node lacked the disk space" in node.run(*words).out, node.run(*words))
 
 
 def test_a_saturated_leader_is_noted() -> None:

@@ -108,7 +108,7 @@ def test_missing_flag():
     refused(2, "serve", says="--data DIR")
     refused(2, "backup", says="--out FILE")
     refused(2, "restore", "--in", "x", says="--data DIR")
-    refused(2, "verify", says="data folder or a backup file")
+    refused(2, "verify", says="data directory or a backup file")
     refused(2, "config", says="check, show, list or reload")
     refused(2, "completion", says="bash, zsh or fish")
     refused(2, "completion", "tcsh", says="tcsh")
@@ -361,7 +361,7 @@ def test_foreign_folder_is_refused():
     refused(1, "serve", "--data", folder, *ports, says="choose another")
     check(os.listdir(folder) == ["letter.txt"], "it was not touched", os.listdir(folder))
     refused(1, "serve", "--data", os.path.join(folder, "letter.txt"), *ports, says="letter.txt")
-    refused(1, "serve", "--data", os.path.join(folder, "a", "b", "c"), *ports, says="folder above it")
+    refused(1, "serve", "--data", os.path.join(folder, "a", "b", "c"), *ports, says="parent directory")
 
 
 def test_newer_format_is_refused():
@@ -647,7 +647,7 @@ def test_a_backup_that_cannot_arrive_is_not_begun():
     with socket.create_server(("127.0.0.1", 0)) as asked:
         node = "127.0.0.1:%d" % asked.getsockname()[1]
         asked.settimeout(0)
-        refused(1, "backup", "--node", node, "--out", folder, says="is a folder")
+        refused(1, "backup", "--node", node, "--out", folder, says="is a directory")
         refused(1, "backup", "--node", node, "--out", os.path.join(folder, "link"), says="symbolic link")
         refused(1, "backup", "--node", node, "--out", os.path.join(folder, "no", "b"), says="cannot be created")
         for closed in ("backup --node %s --out - >&-" % node, "version >&-", "config list >&-"):

@@ -323,7 +323,7 @@ def test_watch_goes_on_where_it_was():
                 watcher.process.stdout.close()
                 code, said = watcher.end()
                 check(code == 0 and "changes were missed" in said, code, said)
-            fails(1, "no position", "watch", "w:", "--from", "nonsense", "--node", door)
+            fails(1, "not a valid position", "watch", "w:", "--from", "nonsense", "--node", door)
 
 
 @labels("long")

@@ -87,7 +87,7 @@ MISTAKES = [
     (SERVE + " --data running", 1, "failed", "stop it first"),
     (SERVE + " --data foreign", 1, "failed", "choose another"),
     (SERVE + " --data text", 1, "failed", "check the path"),
-    (SERVE + " --data absent/data", 1, "failed", "create the folder above it first"),
+    (SERVE + " --data absent/data", 1, "failed", "create its parent directory first"),
     (SERVE + " --data stopped --ranges 8", 2, "usage", "leave the setting out"),
     (SERVE + " --data stopped2 --name other", 2, "usage", "leave the setting out"),
     # joining
@@ -156,7 +156,7 @@ MISTAKES = [
     ("backup", 2, "usage", "--out FILE"),
     ("backup monday", 2, "usage", "did you mean --out monday?"),
     ("backup --out foreign", 1, "failed", "name a file"),
-    ("backup --out absent/b", 1, "failed", "check that its folder exists"),
+    ("backup --out absent/b", 1, "failed", "check that its directory exists"),
     ("backup --every 1h", 2, "usage", "give --dir DIR"),
     ("backup --keep 3 --out {new}", 2, "usage", "in place of --out"),
     ("backup --out {new} --key key", 1, "tls", "write --key-file"),
@@ -168,7 +168,7 @@ MISTAKES = [
     ("restore --in dump.rdb --data {new}", 3, "corrupt", "name a file that `duramen backup` has written"),
     ("restore --in cut.backup --data {new}", 3, "corrupt", "take another"),
     ("restore --in foreign --data {new}", 1, "failed", "name a file that `duramen backup` has written"),
-    ("restore --in good.backup --data absent/data", 1, "failed", "a folder that exists"),
+    ("restore --in good.backup --data absent/data", 1, "failed", "a directory that exists"),
     ("restore --in good.backup --data foreign", 1, "failed", "choose a new one"),
     ("restore --in good.backup --data {new} --node {http}", 2, "usage", "give only"),
     ("restore --in good.backup --node {http}", 1, "refused", "take an empty one"),
@@ -207,7 +207,7 @@ IN_NAMESPACES = [
     ("backup --out {new}", 1, "unreachable", "name a running node with --node"),
     (SERVE + " --data full/{new}", 1, "full", "free some space"),
     ("restore --in good.backup --data full/restored-{new}", 1, "failed", "free some space"),
-    ("backup --node {http} --out full/{new}.backup", 1, "failed", "make room there"),
+    ("backup --node {http} --out full/{new}.backup", 1, "failed", "free some space there"),
 ]
 
 

@@ -287,12 +287,12 @@ def test_strings_stay_plain_for_an_older_continuous_backup():
     with Node() as node, node.client() as client:
         check(node.http("POST", "/backup/verified?log_age_ms=0", headers=old)[0] == 200)
         client.must("SETRANGE", "k", 9000, "x" * 2000)
-        check(node.http("GET", "/backup/cut", headers=old)[0] == 200 and b"upgrade its command" in node.http("GET", "/status")[2])
+        check(node.http("GET", "/backup/cut", headers=old)[0] == 200 and b"upgrade `duramen backup`" in node.http("GET", "/status")[2])
         check(node.http("POST", "/backup/verified?log_age_ms=0", headers=new)[0] == 200)
         client.must("APPEND", "k", "x")
         status, _, body = node.http("GET", "/backup/cut", headers=old)
         check(status == 409 and b"strings in pages" in body, status, body)
-        check(node.http("GET", "/backup/cut", headers=new)[0] == 200 and b"upgrade its command" not in node.http("GET", "/status")[2])
+        check(node.http("GET", "/backup/cut", headers=new)[0] == 200 and b"upgrade `duramen backup`" not in node.http("GET", "/status")[2])
 
 
 @labels("long")
@@ -301,7 +301,7 @@ def test_the_continuous_backup_of_the_last_release_goes_on():
     with Node() as node, node.client() as client:
         with subprocess.Popen([older, "backup", "--continuous", "--dir", f"{folder}/log", "--node", node.http_address]) as shipper:
             try:
-                eventually(lambda: b"upgrade its command" in node.http("GET", "/status")[2], what="the first restorable point")
+                eventually(lambda: b"upgrade `duramen backup`" in node.http("GET", "/status")[2], what="the first restorable point")
                 client.must_all([("SETBIT", "bits", 8 * MB, 1), ("APPEND", "bits", "end")])
                 wanted = client.must("GET", "bits")
             finally:

@@ -154,7 +154,7 @@ def test_a_key_that_others_change_meanwhile_stays_theirs():
         time.sleep(0.5)
         cluster[1].client().must("SET", "k", "theirs")
         thread.join()
-        check(refused(answers[0], "somebody else") and cluster[2].client().must("GET", "k") == b"theirs", answers)
+        check(refused(answers[0], "another client has changed") and cluster[2].client().must("GET", "k") == b"theirs", answers)
 
 
 def test_a_node_that_is_busy_is_waited_for_and_then_another_one_runs_it():

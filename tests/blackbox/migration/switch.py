@@ -277,10 +277,10 @@ def test_nodes_without_the_record_know_of_the_follower() -> None:
             reply = node.client().cmd("FLUSHALL")
             check(refused(reply, "READONLY") and node.enter(9).must("DBSIZE") == 300, reply)
         peer.process.send_signal(signal.SIGSTOP)
-        all_say("follower of Redis has stalled")
+        all_say("replication from Redis has stalled")
         duramen(cluster[0], "follow", "--promote", code=1, says="wait for a master")
         peer.process.send_signal(signal.SIGCONT)
-        all_say("follower of Redis has stalled", False)
+        all_say("replication from Redis has stalled", False)
         follower.kill()
         all_say("`duramen follow` is not running")
 

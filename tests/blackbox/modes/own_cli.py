@@ -89,7 +89,7 @@ def test_a_command_that_has_the_right():
         os.mkfifo(pipe)
         first = own(node, "sh", "-c", "echo $$; read line < " + pipe)
         has_begun(first)
-        ends(own(node, "true", flags=("--wait", "200ms")), 1, "did not come within 0.2 s")
+        ends(own(node, "true", flags=("--wait", "200ms")), 1, "was not granted within 0.2 s")
         second = own(node, "true")
         eventually(lambda: len(seen(node)["queue"]) == 1, 10, "it waits")
         with open(pipe, "w", encoding="ascii") as go:

@@ -232,7 +232,7 @@ def test_moves_and_a_password():
         check(cluster[0].run("move", "limit", "200KiB").code == 0)
         cluster.add()
         with Terminal(["top", "--node", cluster[0].resp_port]) as terminal:
-            terminal.wait_for(r"^Copies to move: \d.* about \d", r"^MOVES.*\nrange \d +n1 +n2 .* \d+ (s|min) ")
+            terminal.wait_for(r"^Replicas to move: \d.* about \d", r"^MOVES.*\nrange \d +n1 +n2 .* \d+ (s|min) ")
 
 
 @labels("long")

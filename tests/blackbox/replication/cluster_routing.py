@@ -15,7 +15,7 @@ from lib import encode, labels, run  # noqa: E402
 
 TEST_LABELS = ["io", "spread"]
 
-CROSSSLOT = ("CROSSSLOT Keys in request don't hash to the same slot: bucket 0 is too large to gather itself (--gather-limit); "
+CROSSSLOT = ("CROSSSLOT Keys in request don't hash to the same slot: bucket 0 is too large to be gathered automatically (--gather-limit); "
              "run BUCKET SET 0 TOGETHER")
 
 

@@ -206,7 +206,7 @@ def test_a_target_that_fails_stops_no_client():
     with Node(args=["--audit-log", "/dev/full"]) as node:
         node.client().must("FLUSHALL")
         eventually(lambda: b"\nduramen_audit_omitted_total 0" not in node.http("GET", "/metrics")[2], what="the count")
-        check("the audit cannot be written" in node.stderr())
+        check("the audit log cannot be written" in node.stderr())
 
 
 def test_syslog():

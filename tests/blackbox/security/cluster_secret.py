@@ -174,7 +174,7 @@ def test_a_member_that_is_away_stops_it_and_any_may_restart():
             cluster.add("n4", args=("--join-timeout", "2s"))
             check(False, "a node with the old secret has joined")
         except NodeExited as error:
-            check("nobody has let this node in" in error.stderr, error.stderr)
+            check("no member has admitted this node" in error.stderr, error.stderr)
         check("does not accept" in cluster[0].stderr())
         cluster.nodes.pop().close()
         # one joins with the present secret alone while the next is in use, and leads the rest
