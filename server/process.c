@@ -187,7 +187,7 @@ static const char *filter_calls(const struct server_config *config)
     if (config->jobs_dir != NULL && config->jobs_dir[0] != '\0')
         return "off: the executables of jobs-dir would inherit it";
     if (seccomp_confine(config->seccomp == SECCOMP_KILL) != OK) return "not supported here";
-    return config->seccomp == SECCOMP_KILL ? "kills" : "refuses";
+    return config->seccomp == SECCOMP_KILL ? "on: forbidden system calls kill the node" : "on";
 }
 
 int process_settle(struct process *process, const struct server_config *config)

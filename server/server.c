@@ -370,12 +370,13 @@ static int open_node(struct server *server, struct folder *folder)
     if (config->notify_events != NULL &&
         classes_parse(bytes_of_text(config->notify_events), &classes))
         messages_take_classes(&server->op, classes);
-    err = folder->new ? folder_set_new(folder, false) : OK;
+    bool is_new = folder->new;
+    err = is_new ? folder_set_new(folder, false) : OK;
     if (err != OK)
         return SERVER_FAIL(exit_code_of(err),
             "%s cannot be written to: %s; check its disk and permissions", folder->path,
             err_text(err));
-    log_info("recovered",
+    log_info(is_new ? "created a new store" : "recovered",
         "data=%s checkpointed=%llu replayed=%llu replayed_bytes=%llu last=%llu torn_tail=%d "
         "took_ms=%llu log_io=%s io=%s",
         config->data, (unsigned long long)report.checkpointed,
@@ -538,7 +539,7 @@ static int run_once(struct server_config *config, struct process *process)
     int code = prepare_process(server);
     if (code == 0) code = bind_all(server);
     if (code == 0) code = process_settle(process, config);
-    if (code == 0 && config->seccomp == SECCOMP_KILL && strcmp(process->filter, "kills") != 0)
+    if (code == 0 && config->seccomp == SECCOMP_KILL && strncmp(process->filter, "on", 2) != 0)
         server->config.seccomp = SECCOMP_NO;
     if (code == 0) code = open_folder(server, &folder);
     if (code == 0) code = wal_ends_open(server);

@@ -46,9 +46,10 @@ static bool record_success(struct operator_input *input, const struct backup_inf
 
 static void print_text(const char *name, const struct backup_info *info, const json_t *removed)
 {
-    printf("%s: %llu entries as of LSN %llu, %s, %schecked\n", name,
+    printf("%s: %llu entries as of LSN %llu, %s, %llu keys, %schecked\n", name,
         (unsigned long long)info->entries, (unsigned long long)info->end_lsn,
-        cli_bytes((double)info->bytes).text, info->encrypted ? "encrypted, " : "");
+        cli_bytes((double)info->bytes).text, (unsigned long long)info->keys,
+        info->encrypted ? "encrypted, " : "");
     JSON_EACH (removed, path) {
         printf("%s: removed\n", json_string_value(path));
     }

@@ -136,6 +136,7 @@ static const char *next_step(const char *code, const char *message)
 {
     if (strcmp(code, "bucket_not_found") == 0) return "; `duramen bucket list` shows the buckets";
     if (strcmp(code, "bucket_exists") == 0) return "; choose another, or see `duramen bucket list`";
+    if (strstr(message, "does not have every range") != NULL) return "";
     if (strcmp(code, "unavailable") == 0 || strcmp(code, "no_backup") == 0)
         return "; see `duramen status`, and try again";
     if (strcmp(code, "unknown") == 0) return "; check whether it was applied before you repeat it";

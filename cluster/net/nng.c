@@ -796,8 +796,7 @@ enum err net_nng_open(
     if (transport == NULL) return err_explain(ERR_NOMEM, detail, detail_size, "out of memory");
     int result = listen_on(transport, config->listen);
     if (result != 0) {
-        (void)snprintf(
-            detail, detail_size, "cannot listen on %s: %s", config->listen, text_of(result));
+        (void)snprintf(detail, detail_size, "%s", text_of(result));
         transport_free(transport);
         return error_of(result);
     }

@@ -133,7 +133,14 @@ static void meta_duties(struct node *node)
         struct members_decision decision = {0};
         decide_state(node, &node->membership.table.at[i], alive, &decision);
         if (!decision.accepted || membership_propose(node, &decision) == 0) continue;
-        log_warn("the cluster is changing a member's state", "what=\"%s\"", decision.detail);
+        const struct member *changed = &decision.changed[0];
+        if (changed->state == MEMBER_REMOVED && changed->successor != 0) {
+            log_info("a member's replacement is complete",
+                "member=%s what=\"the previous %s is removed\"", changed->name, changed->name);
+        } else {
+            log_warn("the cluster is changing a member's state", "member=%s what=\"%s\"",
+                changed->name, decision.detail);
+        }
         return;
     }
     /* who starts alone has to know the buckets that can be used without a leader */

@@ -123,6 +123,7 @@ static void confirm(struct op_host *host, struct users_news *news, uint64_t now_
     if (news->resigned || trust == NODE_USERS_UNKNOWN || now_ns - news->doubt_ns < enough_ns)
         return;
     news->resigned = true;
+    if (!users_are_used(host)) return;
     log_info("no majority can be reached to check for changed ACL users; this node uses the users "
              "that it last knew",
         "version=%llu", (unsigned long long)host->users->version);

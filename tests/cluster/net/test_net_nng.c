@@ -243,7 +243,7 @@ Test(net_nng, addresses_that_are_none_are_refused)
     char detail[200];
     struct net_nng_config config = {.listen = a.address};
     cr_assert_eq(net_nng_open(&config, &net, detail, sizeof detail), ERR_BUSY);
-    cr_assert_neq(strstr(detail, a.address), NULL);
+    cr_assert_str_eq(detail, "Address in use");
     config.listen = "here";
     cr_assert_eq(net_nng_open(&config, &net, detail, sizeof detail), ERR_INVALID);
     end_close(&a);
