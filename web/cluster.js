@@ -90,7 +90,7 @@ export class Cluster {
   // What somebody should look at, in words. Empty: nothing.
   /** @param {KeyRange} range */
   troubles(range) {
-    const found = range.replicas.filter((replica) => replica.faulty).map((replica) => `the copy on ${replica.name} is damaged`);
+    const found = range.replicas.filter((replica) => replica.faulty).map((replica) => `the replica on ${replica.name} is damaged`);
     return this.leader(range) === null && range.used !== false ? ['no leader', ...found] : found;
   }
 

@@ -26,7 +26,7 @@ let listings = 0; // how many were asked for: only the answer to the last one co
 let readings = 0;
 
 /** @param {Refusal} error */
-const refusalOf = (error) => (error.status === 403 ? 'Your user lacks a right: ' : 'Reading failed: ') + error.message + '.';
+const refusalOf = (error) => (error.status === 403 ? 'Your user lacks a permission: ' : 'Reading failed: ') + error.message + '.';
 
 function closeValue() {
   readings++;

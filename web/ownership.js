@@ -57,8 +57,8 @@ function nameOfGroup(group) {
 /** @param {Step} step */
 function sentence(step) {
   const to = nameOfGroup(step.to);
-  if (step.kind === 'gets') return `${to} has the right, epoch ${step.epoch}`;
-  if (step.kind === 'moves') return `the right goes from ${nameOfGroup(step.from)} to ${to}`;
+  if (step.kind === 'gets') return `${to} has the lease, epoch ${step.epoch}`;
+  if (step.kind === 'moves') return `the lease goes from ${nameOfGroup(step.from)} to ${to}`;
   return step.kind === 'asks' ? `${nameOfGroup(step.from)} asks ${to}` : `${nameOfGroup(step.from)} passes the request of ${nameOfGroup(step.by)} on to ${to}`;
 }
 
@@ -66,12 +66,12 @@ function stateNow() {
   const silent = report.vertices.filter((vertex) => !vertex.answered).map((vertex) => vertex.group);
   switch (report.state) {
     case 'unused': return 'Nobody has used this key yet.';
-    case 'held': return `${report.owner} has the right.`;
-    case 'free': return `Free: ${report.owner} had the right last, and hands it to whoever asks.`;
-    case 'moving': return 'The right is on its way.';
+    case 'held': return `${report.owner} has the lease.`;
+    case 'free': return `Free: ${report.owner} had the lease last, and hands it over on request.`;
+    case 'moving': return 'The lease is on its way.';
     default: {
       const missing = report.missing.length > 0 ? ` Missing: ${report.missing.join(', ')}.` : '';
-      return `Unavailable: the right may be in a group of replicas that has lost its majority: ${silent.join(', ')}.` + missing;
+      return `Unavailable: the lease may be in a group of replicas that has lost its majority: ${silent.join(', ')}.` + missing;
     }
   }
 }
@@ -97,10 +97,10 @@ function complain(text) {
 
 function mine() {
   if (refusal !== '') return refusal;
-  if (request !== null) return `This page waits for the right to ${request.key}.`;
+  if (request !== null) return `This page waits for the lease on ${request.key}.`;
   const right = chosen === null ? undefined : rights.get(nameOf(chosen));
   if (!right) return '';
-  return right.held ? `This page has the right, epoch ${right.epoch}.` : `This page had epoch ${right.epoch}, and has the right no longer.`;
+  return right.held ? `This page has the lease, epoch ${right.epoch}.` : `This page had epoch ${right.epoch}, and has the lease no longer.`;
 }
 
 function showMine() {

@@ -53,7 +53,7 @@ export function moveRows(moves) {
 /** @param {Regrouping[]} regroupings */
 export function regroupingRows(regroupings) {
   return regroupings.slice(0, MOVES_LISTED).map((one) => {
-    if (one.state === 'failed') return make('li', {}, make('span', { class: 'trouble' }, `Bucket ${one.bucket} was not regrouped`), make('span', {}, withCode(one.reason)));
+    if (one.state === 'failed') return make('li', {}, make('span', { class: 'trouble' }, `Bucket ${one.bucket} did not change its layout`), make('span', {}, withCode(one.reason)));
     const all = one.bytes_done + one.bytes_left;
     return make('li', {}, make('span', {}, one.state === 'gathering' ? `Gathering bucket ${one.bucket} into one range`
       : `${one.state === 'replacing' ? 'Replacing' : 'Spreading'} bucket ${one.bucket}`),
@@ -67,7 +67,7 @@ const rough = (seconds) => (seconds < 120 ? seconds : Math.round(seconds / 60) *
 // All that is still to be moved, in a sentence.
 /** @param {Status} status */
 export function movesTotal({ moves, moves_total: total, move_settings: settings }) {
-  const left = `${some(total.copies, 'copy', 'copies')} to go, about ${bytes(total.bytes_left)}`;
+  const left = `${some(total.copies, 'replica', 'replicas')} to go, about ${bytes(total.bytes_left)}`;
   if (settings.paused && moves.every((move) => move.paused)) return left + '; paused until `duramen move resume`';
   const time = total.eta_seconds === null ? 'the time left is not known yet' : `about ${age(rough(total.eta_seconds))} left`;
   return `${left}; ${time}` + (settings.default || settings.limit === 0 ? '' : ` (limited to ${bytes(settings.limit)}/s for each node)`);
@@ -139,7 +139,7 @@ export function nodeDetail(cluster, name) {
       ['Peer address', member.peer || null]])),
     make('h3', {}, 'Leads ' + some(led.length, 'range')),
     led.length > 0 ? make('p', { class: 'ids' }, listed(led.map((range) => rangeLink(range.id)))) : null,
-    make('h3', {}, 'Has a copy of ' + some(others.length, 'other range')),
+    make('h3', {}, 'Has a replica of ' + some(others.length, 'other range')),
     others.length > 0 ? make('p', { class: 'ids' }, listed(others.map((range) => rangeLink(range.id)))) : null] };
 }
 
@@ -156,12 +156,12 @@ export function ownFacts({ status, recordsASecond }) {
       ['Cluster ID', status.cluster_id],
       ['Metadata leader', status.meta.leader === null ? 'none' : nodeLink(status.meta.leader)],
       ['Connections', `${status.connections.resp} Redis, ${status.connections.http} HTTP`],
-      ['I/O', `network: ${status.io}, log: ${status.log_io}`]]),
+      ['I/O', `network: ${status.io}, WAL: ${status.log_io}`]]),
     log: facts([
-      ['Log writes a second', recordsASecond === null ? '–' : short(recordsASecond)],
-      ['Log sync, p99', micros(status.log_sync_p99_us || null)],
-      ['Log on disk', bytes(wal.bytes) + (wal.full ? ', full' : '')],
-      ['Log records', `${count(wal.last)}, ${count(wal.last - wal.durable)} not yet synced`],
+      ['WAL writes a second', recordsASecond === null ? '–' : short(recordsASecond)],
+      ['WAL sync, p99', micros(status.log_sync_p99_us || null)],
+      ['WAL on disk', bytes(wal.bytes) + (wal.full ? ', full' : '')],
+      ['WAL records', `${count(wal.last)}, ${count(wal.last - wal.durable)} not yet synced`],
       ['Since last checkpoint', some(checkpoint.lag, 'record')],
       ['Checkpoints', count(checkpoint.completed) + (checkpoint.completed > 0 ? `, the last took ${micros(checkpoint.last_seconds * 1e6)}` : '') +
         (checkpoint.running ? '; one is running' : '')]]),

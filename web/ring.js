@@ -168,7 +168,7 @@ export class Ring {
     const trouble = [...cluster.troubles(range), ...cluster.missing(range).map((name) => name + ' is down')];
     return `Range ${range.id}, hash slots ${count(first)} to ${count(last)}, ` + (range.used === false ? 'unused, ' : '') +
       (cluster.leader(range) === null ? 'no leader' : 'led by ' + cluster.leader(range)) +
-      (others.length > 0 ? ', copies on ' + others.join(', ') : '') + (trouble.length > 0 ? '. ' + trouble.join('; ') : '');
+      (others.length > 0 ? ', replicas on ' + others.join(', ') : '') + (trouble.length > 0 ? '. ' + trouble.join('; ') : '');
   }
 
   /** @param {Cluster} cluster @param {KeyRange} range */

@@ -83,7 +83,7 @@ export class Scenario {
     const find = () => this.rights.findIndex((right) => right.key === key);
     while (find() < 0 && this.waiting.size > 0) await Promise.race(this.waiting);
     const index = find();
-    if (index < 0) throw new Error(`This scenario does not have the right to ${key}.`);
+    if (index < 0) throw new Error(`This scenario does not hold the lease on ${key}.`);
     const [{ epoch }] = this.rights.splice(index, 1);
     await release(this.page.bucket, key, epoch);
   }

@@ -19,7 +19,7 @@ function longest(commands) {
 
 /** @param {Activity} activity */
 function sentenceOf({ node, slow, commands, slow_threshold_us: threshold }) {
-  if (slow === null) return 'Your user may not read them: that needs the right to SLOWLOG GET.';
+  if (slow === null) return 'Your user may not read them: that needs permission for SLOWLOG GET.';
   if (threshold === null && slow.length === 0) return `The slow log is turned off on ${node}.`;
   if (slow.length === 0) return `No command kept ${node} busy for ${micros(threshold)} or more in the last 10 minutes.` + longest(commands);
   return `On ${node} in the last 10 minutes, the slowest first.`;

@@ -197,7 +197,7 @@ def test_moves_and_troubles_are_shown():
         browser.wait("document.querySelectorAll('#ring .way').length === 1", 5, "the move is drawn")
         text = browser.run("document.getElementById('moves').innerText")
         check("Range 10 from %s to %s" % (holders[1], goal) in text and "300 MiB of about 400 MiB" in text, text)
-        check("9 copies to go, about 3.2 GiB; about 1 min 6 s left" in text, "of all, not of the one that has begun:", text)
+        check("9 replicas to go, about 3.2 GiB; about 1 min 6 s left" in text, "of all, not of the one that has begun:", text)
         node.tell(moves=[], moves_total=made_up()["moves_total"], ranges=[dict(parts[3], leader=None)])
         browser.wait("document.querySelectorAll('#ring .alarm').length === 1", 5, "a range without a leader is marked")
         check("1 with no leader" in browser.run("document.getElementById('ring').textContent"))

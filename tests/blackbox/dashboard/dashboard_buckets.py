@@ -111,7 +111,7 @@ def test_it_can_be_read_anywhere():
         node.answers["/txn"] = (200, {"succeeded": True, "answers": [jobs]})
         browser.open(node.address)
         wait_for_jobs(browser, "!document.getElementById('job-failed').hidden")
-        check("Bucket 1 was not regrouped" in browser.run("document.getElementById('regroupings').innerText"))
+        check("Bucket 1 did not change its layout" in browser.run("document.getElementById('regroupings').innerText"))
         for theme, width in (("light", 1280), ("light", 390), ("dark", 390), ("dark", 1280)):
             browser.prefer(color_scheme=theme)
             browser.size(width, 844)

@@ -113,11 +113,11 @@ def test_it_shows_what_its_user_may_read():
             open_keys(browser, "http://reader:secret@%s/" % node.http_address)
             check(browser.run(KEYS) == ["mine:1", "mine:2"], browser.run(KEYS), browser.run(text_of("key-state")))
             check("my value" in first_value(browser)[1])
-            check(value_of(browser, "mine:2")[1].startswith("Your user lacks a right"), browser.run(text_of("key-body")))
+            check(value_of(browser, "mine:2")[1].startswith("Your user lacks a permission"), browser.run(text_of("key-body")))
             check("hidden" not in browser.run("document.body.textContent"))
         with Browser() as browser:
             open_keys(browser, "http://viewer:secret@%s/" % node.http_address)
-            check(browser.run(KEYS) == [] and browser.run(text_of("key-state")).startswith("Your user lacks a right"))
+            check(browser.run(KEYS) == [] and browser.run(text_of("key-state")).startswith("Your user lacks a permission"))
             browser.wait("(document.getElementById('slow').scrollIntoView(), %s.includes('SLOWLOG GET'))" % text_of("slow-state"))
 
 
@@ -138,7 +138,7 @@ def test_ownership_offers_buckets_and_keys():
         browser.run("document.getElementById('own-key').value = 'ord'")
         browser.wait(offered + " === 'order-7'", what="those that begin so")
         browser.click("#own-keys a")
-        browser.wait(text_of("own-state") + ".endsWith(' has the right.')")
+        browser.wait(text_of("own-state") + ".endsWith(' has the lease.')")
         check(browser.complaints() == [], browser.complaints())
 
 

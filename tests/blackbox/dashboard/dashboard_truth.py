@@ -59,7 +59,8 @@ def page_differs(browser, situation, status):
     wrong = {name: (page[name], value) for name, value in wanted.items() if page[name] != value}
     wrong.update({one["name"]: (page["rows"].get(one["name"]), one) for one in status["members"]
                   if one["name"] not in page["rows"] or row_differs(page["rows"][one["name"]], one)})
-    if not ((page["moves"] or "").startswith("%d cop" % status["moves_total"]["copies"]) if situation.moving else page["moves"] is None):
+    if not ((page["moves"] or "").startswith("%d replica" % status["moves_total"]["copies"])
+            if situation.moving else page["moves"] is None):
         wrong["moves"] = (page["moves"], status["moves_total"])
     return wrong and ("the page", wrong)
 

@@ -79,20 +79,20 @@ def test_the_right_goes_from_node_to_node():
         for node in cluster:
             client = node.client()
             epoch = own(client, "order-7")
-            browser.wait("%s === '%s has the right.' && %s === '%s'" % (STATE, node.name, OWNER, node.name), 10, node.name + " is shown")
+            browser.wait("%s === '%s has the lease.' && %s === '%s'" % (STATE, node.name, OWNER, node.name), 10, node.name + " is shown")
             check(epoch > last and str(epoch) in browser.run("document.getElementById('own-facts').textContent"))
             last = epoch
             client.must("OWN.RELEASE", "order-7")
 
         # the page has it itself, and then not any more
         browser.click("#own-ask")
-        browser.wait(MINE + ".startsWith('This page has the right, epoch ')", 20)
-        browser.wait("%s === 'n1 has the right.'" % STATE, 10)
+        browser.wait(MINE + ".startsWith('This page has the lease, epoch ')", 20)
+        browser.wait("%s === 'n1 has the lease.'" % STATE, 10)
         browser.click("#own-release")
         browser.wait(STATE + ".startsWith('Free')", 10)
         fill(browser, hold=1)
         browser.click("#own-ask")
-        browser.wait(MINE + ".endsWith('has the right no longer.')", 20, "its time is over")
+        browser.wait(MINE + ".endsWith('has the lease no longer.')", 20, "its time is over")
         check(browser.complaints() == [], browser.complaints())
 
         # what the server refuses it explains
@@ -144,11 +144,11 @@ def test_history_is_gone_through():
             browser.click("#own-back")
             seen.append((browser.run(STATE).split(": ")[1], links(browser)))
         check(seen[0] == ("n2 asks n1.", {"32": 7, "46": 46, "7": 7}), seen)
-        check(seen[1][0] == "n3 has the right, epoch 77." and seen[1][1] == {"32": 7, "46": 32, "7": 7}, seen)
-        check(seen[4] == ("n1 has the right, epoch 60.", {"32": 32, "46": 32, "7": 32}), seen)
+        check(seen[1][0] == "n3 has the lease, epoch 77." and seen[1][1] == {"32": 7, "46": 32, "7": 7}, seen)
+        check(seen[4] == ("n1 has the lease, epoch 60.", {"32": 32, "46": 32, "7": 32}), seen)
         check(browser.run(OWNER) == "n1" and browser.run("document.getElementById('own-back').disabled"))
         browser.click("#own-play")
-        browser.wait(STATE + " === 'n3 has the right.'", 20, "played to the end")
+        browser.wait(STATE + " === 'n3 has the lease.'", 20, "played to the end")
 
         # a run of the simulator
         trace = os.path.join(temp_folder(), "trace.json")
