@@ -8,10 +8,10 @@
 
 /* The state of such a build. */
 struct progress {
-    uint32_t stage; /* the command's; a slice works on one */
-    uint32_t input; /* that is walked */
+    uint32_t stage; /* defined by the command; a slice works on one stage */
+    uint32_t input; /* the input that is being walked */
     uint64_t position; /* elements or rows that this stage has passed */
-    struct bytes next; /* the member at which a walk by member goes on */
+    struct bytes next; /* the member at which a walk by member continues */
     bool paused; /* the walk has not ended, but the slice has */
     struct scored *rows, *spare;
     uint64_t count; /* of rows, or of what the command counts */
@@ -36,10 +36,10 @@ void progress_advance(struct progress *progress);
 /* ---- in commands/zset_combine.c ---- */
 
 enum outcome { ANSWERED, STORED, COUNTED };
-/* Redis has sets of up to so many integers sorted, and programs have come to rely on it. */
+/* Redis has sets of up to this many integers sorted, and programs have come to rely on it. */
 enum { SORTED_INTEGERS_MAX = 512 };
 
-/* Runs SUNION or its kin on the `count` sets from argument `first` on. `limit` is that of a count; 0: none. */
+/* Runs SUNION or a similar command on the `count` sets from argument `first` on. `limit` caps a count; 0: none. */
 void combine_sets(
     struct call *call, uint32_t first, uint32_t count, enum outcome outcome, int64_t limit);
 /* Replies with the members as a set. It may reorder them. */

@@ -14,7 +14,7 @@ struct range_finding {
     struct bytes key; /* without its bucket */
     uint64_t version;
     const char *problem; /* for people */
-    /* or, if this is not 0, so many records in the bucket that belong to no key. */
+    /* or, if this is not 0, the number of records in the bucket that belong to no key. */
     uint64_t orphans;
 };
 
@@ -26,7 +26,7 @@ struct range_check {
     /* the checker's own */
     void *state;
     bool failed, allows_orphans;
-    bool is_copy[STORED_NO_OWNER + 1][2]; /* by owner and staged: a regrouping is filling it */
+    bool is_copy[STORED_NO_OWNER + 1][2]; /* by owner and staged: a layout change is filling it */
 };
 
 struct range_checker {

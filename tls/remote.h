@@ -6,7 +6,7 @@
 #include "base/option.h"
 
 /* A command's connection to a server, with TLS or without, and the flags that say which. With TLS the server's chain
- * and name are always verified. What goes wrong is told in one sentence that names the flag to change. No call raises
+ * and name are always verified. An error is reported in one sentence that names the flag to change. No call raises
  * SIGPIPE. */
 
 struct remote_access {
@@ -36,7 +36,7 @@ struct remote_access {
 /* NOLINTEND(bugprone-macro-parentheses) */
 /* clang-format on */
 
-/* Who names a file of TLS and forgets --tls does not want a password sent in the clear. */
+/* Naming a TLS file implies --tls, so that forgetting that flag does not send a password in the clear. */
 static inline bool remote_encrypts(const struct remote_access *access)
 {
     return access->tls || access->tls_url || access->ca != NULL || access->cert != NULL ||
@@ -90,7 +90,7 @@ ssize_t remote_receive(struct remote *remote, void *at, size_t capacity);
 bool remote_send_all(struct remote *remote, struct bytes bytes) MUST_CHECK;
 
 /* For a connection that ended before it had an answer: true if TLS is the reason, and then `sentence` says it. In TLS
- * 1.3 a client hears only then that its certificate is refused. Of a connection without TLS, asks whether the port
+ * 1.3 a client learns only then that its certificate is refused. Of a connection without TLS, asks whether the port
  * wants it. */
 bool remote_refused(
     const struct remote *remote, const char *address, char sentence[REMOTE_SENTENCE_SIZE]);

@@ -9,12 +9,12 @@
 
 /* Turns RDB files (load.c) and streams of commands (replay.c) into batches for the target.
  *
- * ERR_CLOSED means that a function has complained, or that a signal has come. */
+ * ERR_CLOSED means that a function has printed an error, or that a signal has arrived. */
 
 enum { LIFE_BITS = 18 };
 
 struct database_counts {
-    uint64_t keys, bytes; /* a quota counts at least so many bytes */
+    uint64_t keys, bytes; /* a quota counts at least this many bytes */
     uint64_t expiring
         [LIFE_BITS]; /* among the keys, by the bit length of the seconds that they have to live */
     uint64_t with_field_expiry; /* among those that may expire at once */
@@ -34,18 +34,18 @@ struct overlap {
 struct loader {
     struct target *target; /* NULL: the input is only checked and counted */
     const char *name; /* of the input, for messages */
-    bool lists; /* prints what Duramen cannot take, and goes on */
-    bool skips; /* leaves that out */
+    bool lists; /* prints what Duramen cannot take, and continues */
+    bool skips; /* leaves out what Duramen cannot take */
     bool may_evict; /* --allow-eviction */
     struct overlap *overlap; /* NULL without --merge, or without a cluster */
     bool follows; /* the input is a running server */
-    uint64_t databases; /* that the cluster has */
+    uint64_t databases; /* number of databases in the cluster */
     bool keeps_expired; /* commands follow the RDB file, and may renew its keys */
     /* Called before each write, also for a library, with DATABASES_MAX. */
     bool (*prepare)(struct loader *loader, uint64_t bucket);
     /* What has been read: */
     uint64_t fingerprint; /* of the RDB file's metadata and first key */
-    uint64_t stream_database; /* in which the commands behind an RDB file begin */
+    uint64_t stream_database; /* in which the commands after an RDB file begin */
     struct bucket_set buckets; /* the databases that are written */
     struct database_counts counts[DATABASES_MAX];
     uint64_t expired, commands;
@@ -57,7 +57,7 @@ struct loader {
     uint64_t found; /* keys in the buckets, after count_result() */
     bool has_slot_marks;
     uint64_t slots[MAP_SLOTS / 64]; /* without a target: a bit for each hash slot with a key */
-    bool is_damaged; /* the complaint was about that */
+    bool is_damaged; /* the printed error was about damaged input */
     uint64_t token; /* of the collection that is being loaded */
     int64_t began_ms;
     struct bins *bins; /* keys that are not sent yet */
@@ -76,7 +76,7 @@ bool load_use(struct loader *loader, uint64_t bucket);
 /* Reports something that Duramen cannot take. False: that ends the loading. */
 bool load_reject(struct loader *loader, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Complains that the input is damaged. Returns ERR_CLOSED. */
+/* Prints an error that the input is damaged. Returns ERR_CLOSED. */
 enum err load_damaged(struct loader *loader, const char *how);
 
 /* ---- count.c ---- */
@@ -143,8 +143,8 @@ struct replay {
     struct rdb_input input;
     bool is_shard; /* one master of several, so its flushes concern only some of the keys */
     uint64_t database;
-    uint64_t complete; /* the offset behind the last unit */
-    bool is_split; /* that is within a transaction */
+    uint64_t complete; /* the offset after the last unit */
+    bool is_split; /* `complete` is within a transaction */
     uint64_t writes; /* commands that have changed data */
     struct resp_parser parser;
     bool in_multi;

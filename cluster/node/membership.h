@@ -13,8 +13,8 @@ struct node_request; /* cluster/node/request.h */
 /* What is wrong with a member. */
 enum {
     NODE_DAMAGED = 1, /* stored data fails its checksum */
-    NODE_WAS_DAMAGED = 2, /* some did, since it started */
-    NODE_STALLED = 4, /* a write of its log has waited for longer than a request does */
+    NODE_WAS_DAMAGED = 2, /* some data has failed its checksum since the member started */
+    NODE_STALLED = 4, /* a WAL write has taken longer than the request deadline */
     NODE_TLS_UNTIMELY = 8, /* shifted left by an enum tls_part: that part is not valid now */
     NODE_BROKEN = 64, /* the scrub has found a broken collection */
     NODE_SATURATED = 128, /* its event loop needs most of a core */
@@ -30,17 +30,17 @@ enum { NODE_TLS_PARTS = 3 };
 /* Returns the NODE_PACES_ flags of this node. */
 uint32_t node_pacing(const struct node *node);
 
-/* How a member is doing, in its own words, of about the last second. All zero: it has not said yet. */
+/* The load that a member has reported for about the last second. All zero: it has not reported yet. */
 struct node_load {
     uint64_t disk_free, disk_total; /* bytes, of the file system that has its data */
-    uint64_t store_bytes; /* of the bottom store, in use */
-    uint64_t memory_bytes; /* resident, without the page cache; 0: its version does not say */
+    uint64_t store_bytes; /* in use in the storage back end */
+    uint64_t memory_bytes; /* resident, without the page cache; 0: its version does not report it */
     uint64_t machine_memory; /* of its machine or container; 0: likewise */
     uint32_t troubles; /* NODE_DAMAGED, ... */
     uint32_t commands_per_second; /* of its own clients, wherever they run */
     /* From a command's arrival to its last byte's departure, in microseconds; the commands of one delivery are one. */
     uint32_t p50_us, p99_us;
-    uint32_t jobs; /* that wait there to be run */
+    uint32_t jobs; /* queued on that member */
     uint64_t hints; /* records of buckets of mode gossip that other replicas have not confirmed */
     uint32_t tls_expires_s[NODE_TLS_PARTS]; /* Unix time, by enum tls_part; 0: none */
     uint16_t gathered_bucket; /* the largest gathered bucket of which it has a replica, */
@@ -48,7 +48,7 @@ struct node_load {
     struct node_settings {
         uint8_t replicas; /* 0: the setting is not given */
         uint16_t ignored; /* 12 bits, for settings not in force: server/observe/ignored.c */
-        uint16_t databases; /* 0: its version does not tell its settings */
+        uint16_t databases; /* 0: its version does not report its settings */
         uint32_t replace_after_s, forget_after_s;
     } settings;
 };
@@ -75,27 +75,27 @@ struct node_member {
     uint16_t number;
     enum node_state state;
     uint16_t weight; /* in hundredths */
-    uint64_t starts; /* of its folder, as far as the table knows */
-    struct release program; /* all zero: it does not say */
+    uint64_t starts; /* of its data directory, according to the member table */
+    struct release program; /* all zero: not reported */
     char name[64];
     char peer[NODE_TEXT_MAX], resp[NODE_TEXT_MAX], http[NODE_TEXT_MAX], zone[64];
     char tls_resp[NODE_TEXT_MAX], tls_http[NODE_TEXT_MAX]; /* "": none */
-    struct node_load load; /* all zero: nothing was heard of that lately */
+    struct node_load load; /* all zero: no recent report */
 };
 /* Returns how many there are; fills at most `max`. */
 uint32_t node_members(const struct node *node, struct node_member *out, uint32_t max);
 /* How many nodes have ever joined, as far as this one knows. */
 uint16_t node_joined(const struct node *node);
-/* How a member is doing, as this node sees it; *load_out is all zero if nothing was heard of that lately. */
+/* How a member is doing, as this node sees it; *load_out is all zero without a recent report. */
 enum node_state node_member_state(
     const struct node *node, uint16_t number, struct node_load *load_out);
-/* Tells this node how it is doing, about once a second; it tells the others. */
+/* Sets this node's load, about once a second. The node sends it to the other members. */
 void node_set_load(struct node *node, const struct node_load *load);
-/* The same of up to NODE_BUSY_MAX buckets, those that its clients use most. */
+/* Like node_set_load(), for the rates of up to NODE_BUSY_MAX buckets that its clients use most. */
 void node_set_busy(struct node *node, const struct node_busy *buckets, uint32_t count);
-/* What the clients of all members do in a bucket, as far as these have told. */
+/* Returns a bucket's rates, summed over the reports of all members. */
 struct node_busy node_busy(const struct node *node, uint16_t bucket);
-/* Sum of node_load.hints, of all members that live. */
+/* Sum of node_load.hints, over all live members. */
 uint64_t node_hints(const struct node *node);
 const char *node_member_name(const struct node *node, uint16_t number); /* NULL: unknown */
 /* Where a member takes RESP clients and peers, "host:port" or "off"; the texts live until the node's next turn. False:
@@ -104,11 +104,11 @@ bool node_member_addresses(const struct node *node, uint16_t number, bool tls,
     const char **resp_out, const char **peer_out);
 /* This node's own number. */
 uint16_t node_number(const struct node *node);
-/* The member lives, and this node is connected to it, or is it. */
+/* Whether the member is this node, or is alive and connected to it. */
 bool node_reaches(const struct node *node, uint16_t number);
-/* The ranges that a member shall lead, as the placement has it; 0: nobody knows. */
+/* Returns the member that should lead the range according to the placement; 0: unknown. */
 uint16_t node_preferred_leader(const struct node *node, uint16_t range);
-/* Copies of each range, as the cluster wants them. */
+/* Returns the configured number of replicas of each range. */
 uint32_t node_replicas(const struct node *node);
 /* `member replicas` has set that number, so the members' settings do not count. */
 bool node_replicas_commanded(const struct node *node);
@@ -133,14 +133,14 @@ struct node_range {
 void node_range_status(const struct node *node, uint16_t range, struct node_range *out);
 /* Voters of the data range that has fewest of them, as far as this node knows. */
 uint32_t node_copies(const struct node *node);
-/* Who leads the range as far as this node knows: if its own replica was left out, whoever reports to
- * lead. 0: nobody known. */
+/* Returns the range's leader as this node knows it; 0: unknown. If this node's replica was removed from the
+ * group, that is the member that reports itself as the leader. */
 uint16_t node_range_leader(const struct node *node, uint16_t range);
 
-/* What is on its way to replicas that lack their range, all over the cluster; returns how many there are, and fills at
- * most `max`. Where the operator or the leader of range 0 is cut off, as far as this node knows. */
+/* Lists the moves to replicas that lack their range, in the whole cluster. Returns their number, and fills at most
+ * `max`. During a partition the list has only the moves that this node knows of. */
 uint32_t node_moves(const struct node *node, struct node_move *out, uint32_t max);
-/* What this node itself sends, and what holds for that. */
+/* The moves that this node sends, and the settings that apply to them. */
 struct node_moving {
     uint16_t self; /* the sender in what node_moves() says of them, which is first there */
     struct move_settings settings;
@@ -149,7 +149,7 @@ struct node_moving {
     uint64_t finished, bytes; /* since the node was opened */
 };
 void node_moving(const struct node *node, struct node_moving *out);
-/* How a key's requests go from here. */
+/* The path of a key's requests from this node. */
 enum { NODE_PATH_MAX = 34 };
 struct node_path {
     uint32_t count;
@@ -167,7 +167,7 @@ struct node_route {
 /* False: not all of it is known yet, and was asked for: try again in a later turn. */
 bool node_route(struct node *node, uint16_t bucket, struct bytes key, struct node_route *out);
 
-/* Whose majorities decide about a range, as this replica has applied it. */
+/* A range's voters, in the configuration that this replica has applied. */
 enum { NODE_VOTERS_MAX = 7 };
 struct node_voters {
     uint64_t index; /* of the entry that brought them */
@@ -180,8 +180,8 @@ struct node_voters {
 
 /* False: this node has no vote there, or does not know of one yet. */
 bool node_voters(const struct node *node, uint16_t range, struct node_voters *out);
-/* Says something to another member's node_config.told: both parts, in one piece. It may get lost. The parts
- * are copied once, into the frame that goes to the system. */
+/* Sends `head` and `body` as one message to another member's node_config.told. It may get lost. Both
+ * are copied once, into the frame that goes to the kernel. */
 void node_tell(struct node *node, uint16_t to, struct bytes head, struct bytes body);
 
 /* Counts since the node was opened. */
@@ -209,12 +209,12 @@ enum node_admin {
 enum err node_admin_start(struct node *node, struct node_request *request, enum node_admin what,
     const char *name, uint16_t range) MUST_CHECK;
 
-/* Planned stop: hands every led range over and lets what is under way finish; call until it says
- * true (done or nothing to hand over) or patience ends. */
+/* For a planned stop: transfers every leadership and lets running requests finish. Call it until it returns
+ * true (done, or nothing to transfer) or the caller times out. */
 bool node_hand_over(struct node *node);
 
-/* The operator has this member removed, and others have all that it had: the process is to answer its clients, say that
- * it leaves, and end. Until then the others still know it. */
+/* Whether this member is being removed and all its replicas have moved. The process should then reply to its clients,
+ * call node_leave(), and exit. Until then it stays in the member table. */
 bool node_may_leave(const struct node *node);
 void node_leave(struct node *node);
 

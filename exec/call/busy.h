@@ -20,7 +20,8 @@ static inline void host_end_busy(struct op_host *host)
     if (host->busy.has_begun && host->depth == 0) host_end_busy_now(host);
 }
 
-/* The error is of a limit that Redis lacks. No program expects it, so it aborts the whole transaction or script. */
+/* Whether the error comes from a limit that Redis lacks. No client expects it, so it aborts the whole
+ * transaction or script. */
 static inline bool error_is_own_limit(enum answer_error error)
 {
     return error == ANSWER_TOO_LARGE || error == ANSWER_NO_ROOM || error == ANSWER_TOO_MANY_KEYS;

@@ -25,7 +25,7 @@ enum mode_feature {
     MODE_LEADER_FEATURES = (1 << 11) - 1,
 
     MODE_LEASES = 1 << 11, /* a key moves to the range that has its lease; OWN and FENCE */
-    MODE_MERGES = 1 << 12, /* replicas converge by merging, and each answers from its own copy */
+    MODE_MERGES = 1 << 12, /* replicas converge by merging, and each answers from its own data */
 };
 
 /* The keys of a command in a bucket with MODE_LEASES: they share one hash tag, and so one lease. */
@@ -69,7 +69,7 @@ struct mode_coordinator {
     bool (*sync)(
         struct op_host *host, struct node_execution *execution, bool majority, bool *done_out);
     /* At the range's leader: deletes the keys of all buckets without leaders from `first` to `last`. False as for
-     * sync(), or the reply says that the work goes on: then the requester comes again with the same `id`, and with
+     * sync(), or the reply says that the work continues: then the requester retries with the same `id`, and with
      * `begun` once it was told FORWARD_CLEAR_BEGUN. */
     bool (*clear)(struct op_host *host, struct node_execution *execution, uint64_t id, bool begun,
         uint16_t first, uint16_t last, bool *done_out);

@@ -15,27 +15,26 @@ enum bucket_ask { BUCKET_MAKE, BUCKET_FIND, BUCKET_CREATE, BUCKET_DROP };
 #define BUCKETS_UNAVAILABLE                                                                        \
     "buckets cannot be changed: no majority can be reached; nothing was changed"
 
-/* Rises with each bucket that is made, and is the same on all nodes that have heard of the same ones. The version of
- * the table will not do for who must not go on without them: a copy's is higher than that of what it was taken from. */
+/* Rises with each bucket that is created, and is equal on all nodes that know the same buckets. A caller that must
+ * know all buckets cannot use the table's version instead, because a copy has a higher version than its source. */
 uint64_t buckets_made(const struct node *node);
 
-/* A bucket by its name, made if there is none, and known to this node when done() runs. Embedded. */
+/* Looks up a bucket by name, and creates it if needed. This node knows it when done() runs. Embedded in its owner. */
 struct bucket_request {
-    struct waiter waiter; /* for news of the bucket */
+    struct waiter waiter; /* waits for an update of the bucket table */
     struct rpc rpc;
     struct op_host *host;
     char name[NODE_BUCKET_NAME_MAX + 1];
     enum bucket_ask
         what; /* BUCKET_FIND: BUCKET_ABSENT if there is none; BUCKET_CREATE: refused if there is one */
     struct bucket_settings settings; /* for BUCKET_CREATE and BUCKET_MAKE */
-    bool all; /* this node is to know all that range 0 says, and not only of this bucket */
-    bool all_made; /* BUCKET_FIND: it is only to know all buckets that were made */
+    bool all; /* wait until this node has all of range 0's table, not only this bucket */
+    bool all_made; /* BUCKET_FIND: only wait until this node knows all created buckets */
     void (*done)(struct bucket_request *bucket, const struct answer_failure *failure, uint16_t id);
-    uint16_t told; /* what range 0 has said, */
-    uint64_t
-        version; /* as of which version of the table; 0: a node of before, which does not say it */
-    uint64_t made; /* buckets_made() there; 0 likewise */
-    bool together; /* it is so there */
+    uint16_t told; /* the bucket id in range 0's reply */
+    uint64_t version; /* of the table in that reply; 0: an older release, which does not send it */
+    uint64_t made; /* buckets_made() in that reply; 0 likewise */
+    bool together; /* range 0 reports the bucket as colocated */
     uint64_t until_ns;
 };
 /* The caller fills in name, what, host and done. */

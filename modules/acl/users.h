@@ -11,12 +11,12 @@
 enum { USER_OWNER_SIZE = ACL_NAME_MAX + 18 };
 
 /* A user for as long as it exists: it stays at its address while its rules change, and after it was deleted for as long
- * as somebody holds it. One that is made anew under the same name is another. */
+ * as a reference is held. A user that is created again under the same name is a different object. */
 struct user {
-    /* Never NULL. Replaced by a change: who keeps it beyond the turn holds it. Of a deleted user, and of one whose
+    /* Never NULL. A change replaces it, so take a reference to keep it beyond the turn. For a deleted user, or if the
      * record cannot be read, it is off and allows nothing. */
     struct acl_user *acl;
-    uint32_t holders; /* clients, others who keep it, and the table */
+    uint32_t holders; /* reference count, including clients and the table */
     bool deleted;
     bool unreadable;
     bool
@@ -45,7 +45,7 @@ struct users {
     uint64_t readings;
     bool whole; /* it has all records as of `version` */
     bool all_channels; /* users that are made through this node begin with them */
-    bool heedless; /* the operator wants clients served even while this node is unsure */
+    bool heedless; /* the operator wants clients served even while this table may be stale */
     uint64_t patience_ns; /* until then clients wait while op_host.users_unsure */
     struct denials denials; /* ACL LOG */
     struct users_news *news; /* modules/acl/users_news.c's */
@@ -61,10 +61,10 @@ bool command_is_in_category(const struct command *command, struct bytes name);
 /* Makes host->users, with `default` alone. ERR_NOMEM. */
 enum err users_open(struct op_host *host) MUST_CHECK;
 void users_close(struct op_host *host);
-/* Takes in what has changed in the records, and tells host->user_changed(). */
+/* Applies the changes of the records, and calls host->user_changed(). */
 void users_refresh(struct op_host *host);
 
-/* Whether this node may go by its table: modules/acl/users_news.h says when it may not. */
+/* Whether this node may trust its table: modules/acl/users_news.h says when it may not. */
 enum users_state { USERS_KNOWN, USERS_AWAITED, USERS_UNKNOWN };
 enum users_state users_state(const struct op_host *host);
 #define USERS_UNKNOWN_TEXT                                                                         \
@@ -77,20 +77,20 @@ static inline struct user *users_default(const struct op_host *host)
 {
     return host->users->standard;
 }
-/* A record can have it. */
+/* Whether a user record can store this name. */
 bool user_name_is_legal(struct bytes name);
-/* Some record is there: somebody has made a user, or changed `default`. */
+/* Whether any user record exists: a user was created, or `default` was changed. */
 bool users_are_used(const struct op_host *host);
-/* Any password will do for it, or none. That is what `nopass` says, unless the node's own password stands in. */
+/* Whether the user logs in with any password or none: it has `nopass`, and the node's own password does not apply. */
 bool user_needs_no_password(const struct op_host *host, const struct user *user);
 
-/* One that is not in the table, and may do everything; the caller holds it. NULL: no memory. */
+/* Returns a user with all permissions that is not in the table. The caller holds the reference. NULL: no memory. */
 struct user *user_new_almighty(struct bytes name);
 /* Both take NULL. */
 struct user *user_hold(struct user *user);
 void user_release(struct user *user);
 
-/* The client is this user from its next command on; NULL: a stranger. Sets `known`. */
+/* The client is this user from its next command on; NULL: unauthenticated. Sets `known`. */
 void client_set_user(struct op_client *client, struct user *user);
 /* The name of the client's user. An unauthenticated client counts as `default`, as in Redis. */
 static inline const char *client_user_name(const struct op_client *client)

@@ -7,21 +7,21 @@
 
 /* Changing users, through any node: docs/decisions/0066-users-are-records-of-range-0.md.
  *
- * The leader of range 0 applies the rules to the user as it is there, so changes that meet all count. Passwords are
- * hashed before they leave this node. A change is answered when every member that can be reached goes by it. */
+ * The leader of range 0 applies the rules to the user as it is there, so concurrent changes all apply. Passwords are
+ * hashed before they leave this node. A change is answered when every member that can be reached has applied it. */
 
 /* Both block the client and answer it later, as ACL SETUSER and ACL DELUSER do: with OK, with how many there were, or
  * with an error. Among other commands of a transaction, or in a script, they answer an error. */
 void users_set(struct call *call, const struct acl_change *change);
 void users_delete(struct call *call, uint32_t count, const struct bytes *names);
 
-/* For the rows of these two commands. A transaction of them is one change: all of them hold, or none. */
+/* For the rows of these two commands. A transaction of them is one change: all of them apply, or none. */
 void users_run_set(struct call *call);
 void users_run_delete(struct call *call);
 extern const struct command_hooks users_hooks;
 
-/* Users of a backup take the place of those with their names, all at once. `records`: text of name, text of record,
- * for each. done() comes later, never from within; failure NULL: it holds. NULL: no memory. */
+/* Users of a backup replace those with their names, all at once. `records`: text of name, text of record,
+ * for each. done() comes later, never from within; failure NULL: success. NULL: no memory. */
 struct users_change;
 struct users_change *users_restore(struct op_host *host, struct bytes records,
     void (*done)(void *ctx, const struct answer_failure *failure), void *ctx);
@@ -38,11 +38,11 @@ void users_change_free(struct users_change *change);
  *   DELETE   arguments: names                                             -> u8 result, u64 version, u32 how many
  *   RESTORE  text: the records                                            -> u8 result, u64 version
  *   SEAL     node_users_seal()                                            -> u8 result
- *   MANY     any number of SET and DELETE, each behind its u8             -> u8 result, u64 version, u32 how many for
+ *   MANY     any number of SET and DELETE, each after its u8             -> u8 result, u64 version, u32 how many for
  *                                                                            each DELETE */
 enum users_ask { USERS_SET, USERS_DELETE, USERS_RESTORE, USERS_SEAL, USERS_MANY };
 
-/* What another node asks for with FORWARD_USERS; as op_execute(). */
+/* Executes a FORWARD_USERS request of another node, like op_execute(). */
 bool users_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 

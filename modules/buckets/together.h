@@ -13,7 +13,7 @@
 #define TOGETHER_NEEDS_LEVEL                                                                       \
     "no bucket can be put together in one range until all nodes run the new version"
 
-/* For whoever asks about such a bucket. */
+/* Explains the cost of a colocated bucket to the user. */
 #define TOGETHER_COST                                                                              \
     "one node evaluates all its commands, and each replica of one range holds all its data"
 
@@ -30,8 +30,8 @@ enum together_step {
 struct bucket_op *bucket_put_together(
     struct op_client *client, struct bytes name, bucket_callback *done);
 
-/* Before a command is refused for having keys in several ranges: this node may not have heard yet of a change of
- * layout. False: range 0 is asked, and the client is blocked until its command may come again. */
+/* Before a command is refused for having keys in several ranges: this node may not yet know of a change of
+ * layout. False: range 0 is asked, and the client is blocked until its command can be retried. */
 bool together_check(struct call *call);
 
 extern struct module together_module;

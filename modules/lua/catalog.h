@@ -8,9 +8,9 @@
 /* The catalog: the scripts and the libraries of functions that the cluster knows. It is data of CATALOG_RANGE, and so
  * durable, replicated and moved as keys are.
  *
- * A node runs scripts from its copy (modules/lua/catalog_copy.h). What is added needs no word to the copies: who misses
- * something asks. What is removed or replaced does. So each answer is a lease: for CATALOG_LEASE_NS from the question
- * on, nothing that it says is taken back. The leader stops giving leases, and waits for the last one, before it does
+ * A node runs scripts from its copy (modules/lua/catalog_copy.h). Additions need no invalidation, because a node asks
+ * on a miss. Removals and replacements do. So each reply is a lease: for CATALOG_LEASE_NS after the request was
+ * sent, nothing in it is revoked. The leader stops giving leases, and waits for the last one, before it does
  * that. docs/decisions/0057-any-node-knows-any-script.md has the reasons. */
 
 #define CATALOG_LEASE_NS UINT64_C(100000000)
@@ -48,13 +48,13 @@ struct catalog_script {
 /* `sha` is any bytes, in either case. ERR_NOT_FOUND, ERR_CORRUPT. */
 enum err catalog_find(struct node *node, enum node_view view, struct bytes sha,
     struct catalog_script *script_out) MUST_CHECK;
-/* In the open transaction; nothing if it is there. ERR_FULL: too many are loaded. ERR_NOMEM: no room. ERR_CORRUPT. */
+/* In the open transaction; nothing if it is there. ERR_FULL: too many are loaded. ERR_NOMEM: no space. ERR_CORRUPT. */
 enum err catalog_add(
     struct op_host *host, const struct sha *sha, struct bytes text, bool loaded) MUST_CHECK;
-/* In the open transaction, after catalog_revoke(). False: no room. */
+/* In the open transaction, after catalog_revoke(). False: no space. */
 bool catalog_flush(struct op_host *host);
 
-/* ---- libraries: one record has all, one behind the other ---- */
+/* ---- libraries: one record has all, one after the other ---- */
 
 struct catalog_library {
     struct bytes name, text;
@@ -69,24 +69,24 @@ void catalog_put_library(struct buffer *libraries, const struct script *library,
 /* Orders the names of functions, whatever their case. */
 int catalog_compare_names(struct bytes one, struct bytes other);
 
-/* All of them, which may be none, and a number that is another after each change. ERR_CORRUPT. */
+/* All of them, which may be none, and a version that differs after each change. ERR_CORRUPT. */
 enum err catalog_libraries(struct node *node, enum node_view view, struct bytes *libraries_out,
     uint64_t *version_out) MUST_CHECK;
-/* In the open transaction; after catalog_revoke(), unless it only adds. False: no room. */
+/* In the open transaction; after catalog_revoke(), unless it only adds. False: no space. */
 bool catalog_store_libraries(struct op_host *host, struct bytes libraries);
 
 /* ---- leases ---- */
 
-/* What the leader knows of those that other nodes have. */
+/* The leader's record of the leases that other nodes hold. */
 struct catalog_leases {
     uint64_t term; /* in which it has given them */
     uint64_t end_ns; /* of the last */
-    uint64_t none_until_ns; /* something is to be taken back */
+    uint64_t none_until_ns; /* no leases until then, because a revocation is pending */
 };
-/* Gives no more for a while, and returns how long one may still last; 0: none does. */
+/* Stops granting leases for a while. Returns how long the last one may still be valid; 0: none is. */
 uint64_t catalog_revoke(struct op_host *host, struct catalog_leases *leases);
 
-/* FORWARD_CATALOG: u8 what, u64 version of the libraries that the asker has, SHA-1 (or nothing), text (or nothing)
+/* FORWARD_CATALOG: u8 what, u64 version of the libraries that the requester has, SHA-1 (or nothing), text (or nothing)
  *   -> u8 result, u8 leased, u64 epoch of the scripts, u64 place of the oldest of EVAL, u64 version, libraries (if that
  *      is another), u8 found, u64 place, text (only for CATALOG_LOOK) */
 enum catalog_ask { CATALOG_LOOK, CATALOG_SEEN, CATALOG_LOAD };

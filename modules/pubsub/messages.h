@@ -8,7 +8,7 @@
 
 /* Clients and transactions as subscribers and publishers of modules/pubsub/core. */
 
-/* What a transaction has said, until its ticket is done. */
+/* A transaction's pending publishes, kept until its ticket is done. */
 struct parcel {
     struct buffer records; /* empty: it is gone */
     ticket_t ticket;
@@ -27,7 +27,7 @@ struct messages {
     void (*show)(void *ctx, struct bytes line);
     /* modules/pubsub/outbox.c's */
     bool follows; /* what is staged ends with the open transaction, of this client and range: */
-    struct op_client *publisher; /* NULL: of nobody here */
+    struct op_client *publisher; /* NULL: no client of this node */
     uint16_t range;
     RING(struct parcel) parcels;
     uint64_t parcels_gone; /* from the front of the ring */
@@ -37,12 +37,12 @@ struct messages {
 
 /* ---- the node (modules/pubsub/messages.c) ---- */
 
-/* Returns the node's, which begins to hear others with the first call. NULL: no memory. */
+/* Returns the node's state, which receives from other nodes from the first call on. NULL: no memory. */
 struct messages *op_messages(struct op_host *host);
 /* The same for a command. NULL: an error is answered. */
 struct messages *call_messages(struct call *call);
 extern struct module pubsub_module;
-/* Returns the node's; NULL: op_messages() was not called yet. */
+/* Returns the node's state; NULL: op_messages() was not called yet. */
 static inline struct messages *messages_of(const struct op_host *host)
 {
     return MODULE_STATE(host, pubsub_module, struct messages *);
@@ -85,7 +85,7 @@ enum { CLASSES_TEXT_SIZE = 24 };
 bool classes_parse(struct bytes text, uint32_t *classes_out);
 void classes_text(uint32_t classes, char text_out[CLASSES_TEXT_SIZE]);
 #define CLASSES_REFUSAL "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
-/* Sets them on this node, until it hears that a client has set them anywhere. */
+/* Sets them on this node, until it learns that a client has set them anywhere. */
 void messages_take_classes(struct op_host *host, uint32_t classes);
 /* Sets them for all nodes; the client's output is withheld as for a subscription. */
 void client_set_classes(struct op_client *client, uint32_t classes);
@@ -102,7 +102,7 @@ void outbox_notify(
  * expiry that the background removal would no longer find. */
 void outbox_note_put(struct call *call, struct bytes key, uint8_t flags);
 void outbox_note_delete(struct call *call, struct bytes key);
-/* A hash needs this in addition, before its parts are written. True: "hexpired" was staged for the old value. */
+/* A hash needs this in addition, before its pages are written. True: "hexpired" was staged for the old value. */
 bool outbox_note_hash(struct call *call, struct bytes key);
 /* A collection was removed because it is empty. */
 void outbox_note_emptied(struct call *call, struct bytes key);
@@ -112,7 +112,7 @@ void outbox_note_flush(struct call *call, uint16_t bucket);
 void outbox_ran(struct call *call, size_t before);
 /* Publishes what comes with an answer from another node, and returns the answer itself. */
 struct bytes outbox_take(struct op_client *client, struct bytes written);
-/* Some ticket is done, or has come to nothing. */
+/* Call this when a ticket has completed or failed. */
 void outbox_tickets(struct op_host *host);
 
 #endif

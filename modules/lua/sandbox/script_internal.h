@@ -32,7 +32,7 @@ struct interpreter {
     struct table by_sha;
     struct list by_use; /* the least recent first */
     size_t cache_size;
-    size_t settled; /* bytes in use after the last whole collection between runs */
+    size_t settled; /* bytes in use after the last full garbage collection between runs */
     struct prng prng;
     const char *version; /* while it is opened */
     bool lacks_server; /* see script_open_as_redis() */
@@ -93,7 +93,7 @@ static inline int push_raw_field(lua_State *lua, int table, const char *name)
 /* ---- scratch.c: a string that is made piece by piece, within the limits ---- */
 
 void scratch_begin(struct interpreter *interpreter);
-/* Adds so many bytes, and returns them to be filled in. */
+/* Appends `size` bytes, and returns them to be filled in. */
 uint8_t *scratch_extend(struct interpreter *interpreter, size_t size);
 void scratch_add(struct interpreter *interpreter, struct bytes bytes);
 void scratch_push(struct interpreter *interpreter, lua_State *lua);
