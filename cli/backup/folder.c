@@ -193,7 +193,7 @@ static int restore(struct restore_input *flags)
     if (input->node_count > 0) return cli_fill(flags);
     if (input->dry_run && input->data != NULL && folder_check_empty(input->data) == ERR_EXISTS)
         return cli_error(CLI_FAILED,
-            "%s is not an empty folder, and nothing is restored over data; choose a new one",
+            "%s is not an empty directory, and nothing is restored over data; choose a new one",
             input->data);
     struct backup_info info = {0};
     char detail[512] = "";

@@ -108,7 +108,7 @@ struct mode {
     const struct mode_coordinator *coordinator; /* not NULL exactly without MODE_LEADERS */
 };
 
-#define FENCED_TEXT "this epoch does not have the right to the key (any more); nothing was changed"
+#define FENCED_TEXT "this epoch does not hold the key's lease; nothing was changed"
 
 /* By enum bucket_mode. Only mode_register() writes to it. */
 extern const struct mode *mode_table[BUCKET_GOSSIP + 1];

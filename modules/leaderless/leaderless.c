@@ -328,7 +328,7 @@ enum answer_error leaderless_command_start(struct call *call, const char **text_
     if (blind) (void)run(command);
     if (blind && command->staged.reads) {
         waiter_end(&command->waiter);
-        *text_out = "what this command writes depends on what the key has, and that "
+        *text_out = "this command reads the key before it writes, which "
                     "needs a leader: use a bucket of mode leader or directory";
         return ANSWER_NOT_IN_MODE;
     }

@@ -167,8 +167,8 @@ static struct outcome outcome_of_key(struct request *request, const struct versi
     /* in the words of this door */
     static const char *const messages[ANSWER_ERROR_LAST + 1] = {
         [ANSWER_NUMBER_OLD] = "this sequence number was used before; its answer is no longer kept",
-        [ANSWER_CLIENT_EXPIRED] = "nothing is known of this client here; nothing was run: start "
-                                  "anew with another Duramen-Client and number 1",
+        [ANSWER_CLIENT_EXPIRED] = "this client id is unknown or has expired; nothing was run: "
+                                  "start again with another Duramen-Client and number 1",
         [ANSWER_BUCKET_GONE] = "the bucket was dropped",
     };
     enum answer_error error = answer->error;

@@ -698,7 +698,7 @@ static enum err restore_into(struct reader *reader, const char *folder)
     bool fresh = err == ERR_NOT_FOUND;
     if (err == ERR_EXISTS)
         return explain(reader, err,
-            "%s is not an empty folder, and nothing is restored over data; choose a new one.",
+            "%s is not an empty directory, and nothing is restored over data; choose a new one.",
             target);
     if (err != OK && !fresh)
         return explain(reader, err, "%s cannot be read: %s.", target, err_text(err));

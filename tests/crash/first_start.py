@@ -169,7 +169,7 @@ def interrupt_a_restore(there, how, disk=None):
             shutil.rmtree(copy)
             again = run(*restore)
             # it may have been complete, but for what only a power cut would have undone
-            check(again.code == 0 or "not an empty folder" in again.err, step, again)
+            check(again.code == 0 or "not an empty directory" in again.err, step, again)
         parts = sorted(name for name in os.listdir(data) if name != "lock")
         check(os.listdir(above) == ["data"] and parts[:3] == ["db", "identity", "wal"], step, os.listdir(above), parts)
         # the folder that it has worked in may be left, empty, behind the last step

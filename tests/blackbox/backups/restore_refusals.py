@@ -30,7 +30,7 @@ def test_clusters_and_times() -> None:
             must(*dry, "--at", text, code=2)
         must(*dry, "--at", "0s ago", "--allow-older", says=" 1 keys")
         must(*dry, "--at", "2130-01-01T00:00Z", "--allow-older", says="warning")
-        must(*dry, "--data", place, code=1, says="not an empty folder")
+        must(*dry, "--data", place, code=1, says="not an empty directory")
         duramen(old, *dry, code=1, says="holds keys")
 
         wiped.client().must("SET", "k", "live")

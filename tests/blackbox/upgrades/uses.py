@@ -32,6 +32,13 @@ REWORDED = {
     "$ duramen member replace nobody": 'there is no member called "nobody"',
     "$ duramen leader transfer nobody": "there is no ",
 }
+# Explanations behind an error's code that are in other words now. All else in the answer stays.
+NEW_WORDS = {
+    "this epoch does not have the right to the key (any more)": "this epoch does not hold the key's lease",
+    "what this command writes depends on what the key has, and that": "this command reads the key before it writes, which",
+    "nothing is known of this client here; nothing was run: start anew": "this client id is unknown or has expired; nothing was run: start again",
+    "is not an empty folder": "is not an empty directory",
+}
 # Outputs that have moved behind a flag, where they have to be whole.
 MOVED = {
     # `status` has to begin with the verdict since 0.7.0, and shows a row a node in the place of raw fields
@@ -63,6 +70,8 @@ def without_numbers(line):
 
 def holds(use, then, now):
     """The same; or, where that is marked, nothing is missing: later versions may say more."""
+    for old, new in NEW_WORDS.items():
+        then = then.replace(old, new)
     if use in REWORDED:
         return REWORDED[use] in now and now.split("\n")[1:] == then.split("\n")[-1:]
     if not use.startswith("$~"):
