@@ -127,8 +127,7 @@ enum err option_address(struct bytes typed, char *target, size_t capacity)
 static bool is_destination(const char *address)
 {
     const char *colon = strrchr(address, ':');
-    return colon != NULL && strtoul(colon + 1, NULL, 10) != 0 &&
-        address + strspn(address, "0.:[]") < colon;
+    return strtoul(colon + 1, NULL, 10) != 0 && address + strspn(address, "0.:[]") < colon;
 }
 
 /* Checks every element of a comma-separated list and joins them again in full form. */
@@ -231,7 +230,8 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
         return option_address(bytes_of_text(text), value->text, sizeof value->text) == OK ||
             advise(value, "write HOST:PORT, a port alone, [::1]:PORT or off");
     case OPTION_DESTINATION:
-        return (option_address(bytes_of_text(text), value->text, sizeof value->text) == OK &&
+        return (strchr(text, ':') != NULL &&
+                   option_address(bytes_of_text(text), value->text, sizeof value->text) == OK &&
                    is_destination(value->text)) ||
             advise(value, "write the HOST:PORT that others connect to, not 0.0.0.0 or port 0");
     case OPTION_ADDRESSES:

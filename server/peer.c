@@ -147,6 +147,11 @@ int peer_open(struct server *server)
         return stay_alone(config);
     }
     if (code == 0) code = open_net(server, net_config);
+    if (code == 0 && config->cluster_secret_file == NULL && config->advertise_peer != NULL) {
+        log_warn("anyone who reaches the advertised peer address can pose as a node; set "
+                 "cluster-secret-file",
+            "advertise-peer=%s", config->advertise_peer);
+    }
     if (code == 0)
         snprintf(
             server->peer_text, sizeof server->peer_text, "%s", net_nng_address(&server->io.net));
@@ -272,7 +277,8 @@ static int ask_to_join(struct server *server, struct join *join)
     char why[SEEDS_WHY_SIZE] = "";
     char said[sizeof join->result.detail] = "";
     const char *founding = join->founders != 0
-        ? "; a new cluster starts only when all nodes of --join run, each with the same list"
+        ? "; a new cluster starts only when all nodes of --join run, each with the same list of "
+          "the addresses that they advertise"
         : "";
     for (;;) {
         enum err err = join_poll(join);

@@ -11,6 +11,7 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/file.h"
+#include "base/hash.h"
 #include "base/thread.h"
 #include "cluster/map/members.h"
 #include "cluster/node/moved.h"
@@ -31,6 +32,7 @@ enum {
 struct wal_ends {
     char path[PATH_MAX + 16];
     char address[MEMBERS_ADDRESS_MAX]; /* as the file had it; empty: there was none */
+    char current[MEMBERS_ADDRESS_MAX]; /* that of this start */
     struct bytes read; /* the ends in `content`, until wal_ends_restore() */
     struct wal_end own;
     struct thread thread;
@@ -38,11 +40,25 @@ struct wal_ends {
     uint8_t content[FILE_MAX];
 };
 
+/* A copy on another machine can bind 0.0.0.0 and advertise the same address, so the host's name counts then. */
+static void describe_place(const struct server *server, char out[MEMBERS_ADDRESS_MAX])
+{
+    char host[HOST_NAME_MAX + 1] = "";
+    const char *advertised = server->config.advertise_peer;
+    (void)snprintf(out, MEMBERS_ADDRESS_MAX, "%s", server->peer_text);
+    if (advertised == NULL) return;
+    (void)gethostname(host, sizeof host - 1);
+    uint64_t hash = hash64(hash64(0, bytes_of_text(advertised)), bytes_of_text(host));
+    (void)snprintf(out, MEMBERS_ADDRESS_MAX, "%016llx",
+        (unsigned long long)hash64(hash, bytes_of_text(server->peer_text)));
+}
+
 int wal_ends_open(struct server *server)
 {
     struct wal_ends *ends = server->wal_ends = calloc(1, sizeof *ends);
     if (ends == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
     snprintf(ends->path, sizeof ends->path, "%s/wal-ends", server->folder->path);
+    describe_place(server, ends->current);
     size_t size = 0;
     int fd = open(ends->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     bool is_read =
@@ -66,7 +82,7 @@ bool wal_ends_has_moved(const struct server *server)
 {
     const char *address = server->wal_ends->address;
     return address[0] != '\0' && server->io.net.ctx != NULL && !server->config.accept_older_copy &&
-        strcmp(address, peer_addresses(server)->peer) != 0;
+        strcmp(address, server->wal_ends->current) != 0;
 }
 
 /* Returns whether `content` has changed. */
@@ -75,8 +91,7 @@ static bool encode(struct wal_ends *ends, const struct server *server)
     const struct node *node = server->node;
     bool is_asking = node_is_checking_move(node);
     struct buffer out = buffer_fixed(ends->content + HEAD, FILE_MAX - HEAD);
-    codec_put_string(
-        &out, is_asking ? ends->address : peer_addresses(server)->peer, MEMBERS_ADDRESS_MAX);
+    codec_put_string(&out, is_asking ? ends->address : ends->current, MEMBERS_ADDRESS_MAX);
     struct wal_end end = is_asking ? ends->own : node_next_wal_end(node, 0);
     while (end.member != 0 && HEAD + out.size + END_SIZE <= FILE_MAX) {
         codec_put_u16(&out, end.member);

@@ -97,7 +97,14 @@ static void field_of(
     text_copy(target, capacity, client_resp_field(resp, name));
 }
 
-/* A node may advertise other ports than it listens on. Both functions return the pair that has the port in use. */
+/* Whether the user has named a node by an address that it advertises, and not by the one that it is bound to. Its
+ * advertised ports count only then, and only if it advertises both: else the other port may be anybody's here. */
+static bool is_advertised(const char *named, const char *bound, const char *advertised)
+{
+    return strcmp(named, advertised) == 0 ||
+        (strcmp(port_of(named), port_of(advertised)) == 0 &&
+            strcmp(port_of(named), port_of(bound)) != 0);
+}
 
 static enum client_outcome identify_by_resp(struct client_resp *resp, struct identity *identity)
 {
@@ -111,13 +118,11 @@ static enum client_outcome identify_by_resp(struct client_resp *resp, struct ide
     field_of(resp, tls ? "tls_port" : "tcp_port", identity->resp + 1, 8);
     field_of(
         resp, tls ? "tls_http_address" : "http_address", identity->http, sizeof identity->http);
-    char advertised[OPTION_ADDRESS_SIZE];
-    field_of(resp, "advertised_resp", advertised, sizeof advertised);
-    if (strcmp(port_of(advertised), port_of(resp->node)) == 0) {
-        memcpy(identity->resp, advertised, sizeof advertised);
-        field_of(resp, "advertised_http", advertised, sizeof advertised);
-        if (advertised[0] != '\0') memcpy(identity->http, advertised, sizeof advertised);
-    }
+    struct identity advertised = *identity;
+    field_of(resp, "advertised_resp", advertised.resp, sizeof advertised.resp);
+    field_of(resp, "advertised_http", advertised.http, sizeof advertised.http);
+    if (advertised.http[0] != '\0' && is_advertised(resp->node, identity->resp, advertised.resp))
+        *identity = advertised;
     if (identity->name[0] != '\0') return CLIENT_DONE;
     return client_resp_fail(resp, CLIENT_UNAVAILABLE, "speaks RESP, but is no Duramen node");
 }
@@ -139,9 +144,9 @@ static enum client_outcome identify_by_http(
     }
     bool tls = remote_encrypts(&resp->login->access);
     const json_t *bound = tls ? json_object_get(status, "tls") : status;
-    const char *port = port_of(resp->node);
-    if (strcmp(port_of(identity->http), port) != 0 &&
-        strcmp(port_of(text_of(bound, "http")), port) == 0) {
+    if (text_of(bound, "http")[0] != '\0' &&
+        (text_is(bound, "resp", identity->resp) ||
+            !is_advertised(resp->node, text_of(bound, "http"), identity->http))) {
         snprintf(identity->resp, sizeof identity->resp, "%s", text_of(bound, "resp"));
         snprintf(identity->http, sizeof identity->http, "%s", text_of(bound, "http"));
     }

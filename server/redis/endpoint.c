@@ -45,9 +45,9 @@ void endpoint_of_self(
     const struct session *session, const struct node_member *self, struct endpoint *out)
 {
     const char *address = endpoint_address(session, self);
-    if (session->server->config.advertise_resp != NULL &&
-        endpoint_find(session, address, self->peer, out))
-        return;
+    const struct server_config *config = &session->server->config;
+    bool advertises = config->advertise_resp != NULL || config->advertise_peer != NULL;
+    if (advertises && endpoint_find(session, address, self->peer, out)) return;
     if (!endpoint_split(address, out) || !is_name(out->host))
         (void)find_arrival(session, self->peer, out);
 }

@@ -4,6 +4,7 @@
 import contextlib
 import json
 import os
+import select
 import socket
 import sys
 import threading
@@ -113,6 +114,15 @@ def test_the_command_line_finds_the_other_port_from_inside_and_outside() -> None
                 check(done.code == 0, address, done)
 
 
+def test_no_password_goes_to_a_port_that_is_not_advertised() -> None:
+    for name, command in ("resp", ["status"]), ("http", ["cli", "PING"]):
+        with Forwarder() as port, Node(args=[FLAGS[name], port.target, "--advertise-" + name, port.address, "--requirepass", "secret"]) as node:
+            other = node.http_port if name == "resp" else node.resp_port
+            with socket.create_server((OUTSIDE, other)) as foreign:
+                done = run(*command, "--node", port.address, env={"DURAMEN_PASSWORD": "secret"})
+                check(done.code == 1 and "--node" in done.out + done.err and not select.select([foreign], [], [], 0)[0], done)
+
+
 def advertised(node: Node, field: str) -> str:
     return str(json.loads(node.http("GET", "/status")[2])["members"][0][field])
 
@@ -139,7 +149,7 @@ def test_a_tls_port_gets_the_advertised_host() -> None:
 
 def test_an_address_that_nobody_can_connect_to_is_refused() -> None:
     for name in FLAGS:
-        for address in ("0.0.0.0:7381", "[::]:7381", "db.example:0", "db.example", "off"):
+        for address in ("0.0.0.0:7381", "[::]:7381", "db.example:0", "db.example", "7381", "off"):
             done = run("config", "check", "--advertise-" + name, address)
             check(done.code == 2 and "--advertise-" + name in done.err, done)
     done = run("config", "check", "--peer", "0.0.0.0:7381", *secret_flags())
