@@ -42,7 +42,7 @@ def calls_rows(lab: Any) -> Iterator[Any]:
 
 def busiest_seconds(lab: Any, cluster: Any) -> float:
     before = nodes.processor_of(cluster)
-    result = lab.at_node(cluster.resp(), *put_flags(lab, "--pipeline", 16))
+    result = lab.at_node(cluster.resp(), *put_flags(lab, "--pipeline", 16, "--clients", 16 * len(cluster.nodes)))
     return float(max(now - then for now, then in zip(nodes.processor_of(cluster), before)) / result["operations"])
 
 
