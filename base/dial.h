@@ -10,7 +10,7 @@ struct addrinfo;
 int dial(const char *address, unsigned timeout_s, const char **reason_out);
 /* Calls getaddrinfo() for an address of that form, which must have its colon, and returns that function's code. */
 int dial_resolve(const char *address, struct addrinfo **list_out);
-/* The resolver says that the host of "host:port" does not exist; not merely that it cannot tell now. */
+/* Returns whether the resolver says that the host of "host:port" does not exist. False after a temporary failure. */
 bool dial_is_unknown(const char *address);
 
 #endif

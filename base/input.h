@@ -4,8 +4,8 @@
 #include "base/buffer.h"
 
 /* The one reader of files that people give the program: settings, passwords, secrets, keys, certificates, values. It
- * blocks, bounds the size, leaves no copy of the content in memory, and words each failure. base/text.h has the rules
- * for what is in a text file. The functions at the end keep secrets out of error messages. */
+ * blocks, bounds the size, leaves no copy of the content in memory, and has a message for each failure. base/text.h has
+ * the rules for what is in a text file. The functions at the end keep secrets out of error messages. */
 
 enum {
     INPUT_TEXT = 1, /* drops a byte-order mark, and refuses UTF-16 */
@@ -18,7 +18,7 @@ enum { INPUT_WHY_SIZE = 512, INPUT_QUOTE_SIZE = 121 };
 
 struct input {
     struct buffer content;
-    char why[INPUT_WHY_SIZE]; /* after a failure: words that follow the file's name */
+    char why[INPUT_WHY_SIZE]; /* after a failure: the message, to follow the file's name */
 };
 
 /* Call input_deinit() afterwards, whatever the result. ERR_NOT_FOUND: there is no such file. ERR_TOO_LARGE: `content`

@@ -48,7 +48,7 @@ static inline bool list_is_linked(const struct list_link *link)
     return link->list != NULL;
 }
 
-/* NULL: there is none. */
+/* NULL: there is no such item. */
 #define LIST_HEAD_OF(list, type, member) CONTAINER_OR_NULL((list)->first, type, member)
 #define LIST_NEXT_OF(item, type, member) CONTAINER_OR_NULL((item)->member.next, type, member)
 

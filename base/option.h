@@ -42,7 +42,7 @@ struct option_spec {
     char letter; /* of a short flag */
     bool or_off; /* OPTION_SECONDS: "off" is legal whatever `least` is */
     bool or_auto; /* OPTION_NUMBER: "auto" is UINT64_MAX */
-    bool not_in_file, only_flag; /* of settings: no line of a file; nor a variable */
+    bool not_in_file, only_flag; /* settings: not in a config file; nor in a variable either */
     size_t offset, size; /* of the field: OPTION_FIELD() */
     const char *fallback; /* the default, as it would be typed; "": none */
     const char *help;
@@ -51,7 +51,8 @@ struct option_spec {
     const char *words; /* separated by '|' */
     const char *implied; /* the value of a flag that takes none; NULL: "yes" */
     const char *variable; /* of the environment, read if the flag is absent */
-    /* Stores a value that has a syntax of its own, in place of kind and field. Returns NULL, or what to write. */
+    /* Parses and stores a value with its own syntax, instead of kind and field. Returns NULL, or advice on what to
+     * write. */
     const char *(*take)(void *values, const char *text);
 };
 

@@ -9,7 +9,7 @@ enum {
     PREFETCH_ROW = 192, /* enough for a header, a short key and a value of some 100 bytes */
 };
 
-/* Asks the CPU for the cache line at an address, which need not be mapped. gcc sees no effect in a function that only
+/* Prefetches the CPU cache line at an address, which need not be mapped. gcc sees no effect in a function that only
  * prefetches, and drops its calls; the empty asm is an effect. */
 static inline void prefetch_line(const void *at)
 {
@@ -17,7 +17,7 @@ static inline void prefetch_line(const void *at)
     __asm__ volatile("");
 }
 
-/* The same for all lines of `size` bytes. */
+/* Prefetches all cache lines of `size` bytes. */
 static inline void prefetch_bytes(const void *at, size_t size)
 {
     for (size_t offset = 0; offset <= size; offset += CACHE_LINE)

@@ -8,7 +8,7 @@
  *
  * The listener may send messages to peers. So code that builds or sends a frame must not report in the middle of it. */
 
-enum { PROGRESS_BYTES = 4 << 20 }; /* that are copied between two reports */
+enum { PROGRESS_BYTES = 4 << 20 }; /* bytes copied between two reports */
 
 /* Sets the listener of the calling thread; NULL: none. */
 void progress_listen(void (*listener)(void *ctx), void *ctx);

@@ -124,7 +124,7 @@ enum meta_kind { REGISTRY_META_KEYS(STORED_META_KIND, STORED_META_KIND) IS_META_
 
 struct stored_meta {
     enum meta_kind kind;
-    struct bytes name; /* the bytes behind a prefix */
+    struct bytes name; /* the bytes after a prefix */
     enum on_offline_restore offline;
     enum on_online_restore online;
     uint32_t format; /* an offline restore skips the key in an older backup */

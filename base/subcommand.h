@@ -6,7 +6,7 @@
 
 /* A subcommand of the program as data: its flags, its words and its help. Parsing, --help, suggestions for typos and
  * the shells' completions all read this one description. Every subcommand has --json (base/output.h), --help and
- * --usage; a row of its own that is called json takes the place of the first. */
+ * --usage; a row of its own that is called json replaces the built-in --json. */
 
 enum { SUBCOMMAND_WRONG_USAGE = 2 }; /* the exit code */
 
@@ -14,9 +14,9 @@ struct command_line {
     const struct subcommand *command;
     void *
         values; /* the struct that the rows describe: zeroed, then filled from flags and defaults */
-    char **words; /* the arguments that are no flags; ends with NULL */
+    char **words; /* the arguments that are not flags; ends with NULL */
     size_t word_count;
-    size_t quoted_count; /* of them, at the end: those behind -- */
+    size_t quoted_count; /* how many of them come after -- */
     int action; /* index of the first word among the subcommand's actions */
     uint64_t given; /* a bit for each row whose flag was there */
 };
@@ -30,14 +30,14 @@ struct subcommand {
     const char *usage; /* the words, a line for each form */
     size_t words_least, words_most;
     const char *actions; /* what the first word may be, separated by '|'; NULL: anything */
-    const char *missing; /* the complaint if words are missing, or the action is none */
-    const char *doc; /* before the flags in the help; behind a \v, after them */
-    bool
-        dashed_words; /* behind the first word, one dash begins a flag only if that is a letter of its own: -inf */
+    const char *missing; /* the error if words are missing, or the action is unknown */
+    const char *doc; /* help text before the flags; the part after a \v follows them */
+    /* After the first word, a single dash begins a flag only with one of the command's letters, so -inf is a word. */
+    bool dashed_words;
     /* Flags (without dashes) and words that other programs take here, in lower case and separated by '|', and what to
      * do instead. Ends with NULL; may be NULL. */
     const char *const (*habits)[2];
-    /* Takes every flag in place of its row, for values that have other sources, too. Defaults are its business. */
+    /* Receives every flag instead of its row, for values that also have other sources. It must apply the defaults. */
     void (*take)(const struct command_line *line, int index, char *text);
 };
 
@@ -45,15 +45,15 @@ struct subcommand {
  * usage. A negative number is a word, not a flag; the action `ls` is `list`. argv ends with NULL. */
 int subcommand_run(const struct subcommand *command, int argc, char **argv);
 bool subcommand_given(const struct command_line *line, const char *name);
-/* Says on standard error what is wrong with the command line, and ends the process. */
+/* Prints a usage error on standard error, and exits. */
 _Noreturn void subcommand_refuse(const struct command_line *line, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Likewise, of a word that the command has no use for. */
+/* Like subcommand_refuse(), for an unexpected word. */
 _Noreturn void subcommand_refuse_word(const struct command_line *line, const char *word);
 /* Refuses the flag with any action but these, which are separated by '|'. */
 void subcommand_only_for(const struct command_line *line, const char *flag, const char *actions);
 
-/* The command's rows, then those that all commands have; NULL behind the last. */
+/* Returns the command's rows by index, then those that all commands have; NULL after the last. */
 const struct option_spec *subcommand_row(const struct subcommand *command, int index);
 /* How many arguments a flag that is written in full, or as one letter, takes up: 1, or 2 with its value. 0: the command
  * has no such flag. */

@@ -6,27 +6,27 @@
 
 #include "base/bytes.h"
 
-/* Text that people give, whatever editor, shell or system has written it down. What is no part of what they see is no
- * part of it here. docs/operations/setup.md has the rules for users; whoever reads such a text uses these.
+/* Parses text that people write, with any editor, shell or system, and ignores what they cannot see in it.
+ * docs/operations/setup.md has the rules for users. All code that reads such text uses these functions.
  *
- * A blank is white space of any kind, or a mark without width, such as that of byte order. */
+ * A blank is white space of any kind, or a zero-width character such as the byte-order mark. */
 
-/* NULL: *text_out is the file's text, without its byte-order mark. Else why it cannot be read: "is ...". */
+/* Sets *text_out to the file's text without its byte-order mark. Returns NULL, or why it cannot be read: "is ...". */
 const char *text_open(struct bytes file, struct bytes *text_out);
 /* Takes the next line off, without its end: LF, CR LF or CR. False: there is none. */
 bool text_line(struct bytes *rest, struct bytes *line_out);
-/* Without the blanks at either end. */
+/* Returns the text without blanks at either end. */
 struct bytes text_trim(struct bytes text);
-/* Without the line ends at its end. */
+/* Returns the text without trailing line ends. */
 struct bytes text_without_end(struct bytes text);
-/* What stands before a remark, which begins with one of `marks` behind a blank. */
+/* Returns the text before a comment, which begins with one of `marks` after a blank. */
 struct bytes text_before(struct bytes text, const char *marks);
-/* The value in what stands behind `name =`: without blanks around it and a remark behind it, both of which belong to it
- * in quotes, "..." or '...'. */
+/* Returns the value in the text after `name =`, without surrounding blanks and a trailing comment. Inside quotes, "..."
+ * or '...', both are part of the value. */
 struct bytes text_value(struct bytes text);
-/* The remark behind the value may as well be a part of it, as no blank follows its mark: `disk #2`. */
+/* Returns whether the comment after the value could be a part of it, because no blank follows its mark: `disk #2`. */
 bool text_is_unclear(struct bytes text);
-/* Bytes of the blank, or of the UTF-8 character, that the text begins with; 0: it does not. */
+/* Return the size of the blank, or of the UTF-8 character, that the text begins with; 0: there is none. */
 size_t text_blank(struct bytes text);
 size_t text_character(struct bytes text);
 bool text_is_utf8(struct bytes text);
@@ -57,8 +57,8 @@ void text_copy(char *target, size_t size, struct bytes text);
 bool text_refuse(char *target, size_t size, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* The password in a file, or in a line that was typed: all of its first line, whatever that has. NULL, or why there is
- * none: "has ...". */
+/* Finds the password in a file or a typed line: the whole first line, whatever it contains. Returns NULL, or why there
+ * is none: "has ...". */
 const char *text_password(struct bytes file, struct bytes *password_out);
 
 #endif

@@ -22,11 +22,11 @@ static inline size_t varint_put(uint8_t *at, uint64_t number)
     return size;
 }
 
-/* Takes a number off the front. False: there is none. */
+/* Consumes a varint. False: the input has no valid one. */
 static inline bool varint_take(struct bytes *rest, uint64_t *number_out)
 {
     uint64_t number = 0;
-    if (rest->size > 0 && rest->at[0] < 0x80) { /* nearly all are */
+    if (rest->size > 0 && rest->at[0] < 0x80) { /* nearly all varints have one byte */
         *number_out = rest->at[0];
         *rest = bytes_skip(*rest, 1);
         return true;
