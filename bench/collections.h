@@ -15,15 +15,15 @@ enum expected {
     EXPECT_FOUND, /* a number; 0 is a miss */
     EXPECT_ONE, /* a string or a score; null is a miss */
     EXPECT_SOME, /* an empty array is a miss */
-    EXPECT_SPAN, /* fewer elements than were asked for are a miss */
-    EXPECT_ALL, /* so are fewer pairs than were loaded */
+    EXPECT_SPAN, /* fewer elements than requested are a miss */
+    EXPECT_ALL, /* fewer pairs than were loaded are a miss */
 };
 
 struct collection_command {
     const char *name;
     const char *prefix; /* of its keys: KEY_PREFIX_SIZE bytes */
-    /* The arguments behind the key, a letter each. m: a member that is loaded; n: a new one; v: a value; s: a score;
-     * t: the time; a, z: the ends of a span of positions. A digit is itself. */
+    /* The arguments after the key, a letter each. m: a member that is loaded; n: a new one; v: a value; s: a score; t:
+     * the time; a, z: the ends of a span of positions. A digit is itself. */
     const char *arguments;
     enum operation operation;
     enum expected expected;
@@ -32,15 +32,15 @@ struct collection_command {
 
 /* NULL: there is none of that name. */
 const struct collection_command *collection_command_named(const char *name);
-/* What adds to the workload `queue`. */
+/* The command that pushes in the workload `queue`. */
 extern const struct collection_command queue_adder;
 
 struct collection_shape {
-    uint64_t elements; /* that each key is loaded with */
+    uint64_t elements; /* loaded into each key */
     uint32_t value_size;
 };
 
-/* Bytes of the longest request: of one that loads, or of another. */
+/* Returns the size of the longest request, for loading or for the workload itself. */
 size_t collection_request_max(struct collection_shape shape, bool loading);
 /* These two write a request and return its end. */
 uint8_t *collection_request(uint8_t *at, const struct collection_command *command,
@@ -49,7 +49,7 @@ uint8_t *collection_request(uint8_t *at, const struct collection_command *comman
 uint8_t *collection_load_request(uint8_t *at, const struct collection_command *loader,
     struct collection_shape shape, uint64_t batch, struct prng *prng);
 uint64_t collection_batches(struct collection_shape shape);
-/* False: no server should answer so. */
+/* False: a correct server would not give this reply. */
 bool collection_reply_fits(const struct collection_command *command, struct collection_shape shape,
     const struct reply *reply, bool *missed_out);
 
