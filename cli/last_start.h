@@ -3,13 +3,13 @@
 
 #include "server/config/config.h"
 
-/* What a data folder remembers of the last start that came to serve, so that the next needs only --data
+/* A data directory stores the settings of its last successful start, so that the next start needs only --data
  * (docs/formats/folder.md, docs/decisions/0071-the-folder-remembers-its-last-start.md). */
 
-/* Fills in what flags, environment and file have left out, with the origin CONFIG_FOLDER. Changes nothing in the
- * folder. Complains, and returns an exit code. */
+/* Fills in what flags, environment and file have left out, with the origin CONFIG_FOLDER. Changes nothing in the data
+ * directory. Prints any error, and returns an exit code. */
 int last_start_recall(struct config *config);
-/* Writes down the settings of a node that serves. A failure is logged, and the node goes on. `ctx`: the config. */
+/* Stores the settings of a node that serves. A failure is logged, and the node goes on. `ctx`: the config. */
 void last_start_note(void *ctx, const struct server *server);
 
 #endif

@@ -11,14 +11,14 @@
 #include "cli/common/operator.h"
 #include "cli/common/result.h"
 
-/* The parts of `duramen backup`. Whatever fails here has complained. */
+/* The parts of `duramen backup`. A function that fails here has printed an error. */
 
 struct backup_input {
     struct operator_input operator; /* with --out, --key-file and --local */
     const char *dir, *after, *make_key;
     uint64_t every_ms, after_ms;
     uint32_t keep; /* 0: not given */
-    uint64_t retain_ms; /* likewise */
+    uint64_t retain_ms; /* 0: not given */
     bool continuous, retire;
     const struct encryption_key *key; /* NULL: no encryption */
 };
@@ -27,27 +27,27 @@ struct backup_input {
 
 /* Where a backup goes. */
 enum backup_place {
-    PLACE_NONE, /* nowhere: the complaint is made */
-    PLACE_FILE, /* a new file, or one that is replaced when the new one is whole */
-    PLACE_STREAM, /* a device, a pipe: it takes the bytes as they come, and stays what it is */
+    PLACE_NONE, /* unusable; an error was printed */
+    PLACE_FILE, /* a new file, or one that is replaced once the new one is complete */
+    PLACE_STREAM, /* a device or a pipe: it is written to directly, and never replaced */
 };
 
-/* Looks at what stands there before anything is copied. *path_out: free() it; behind a link the file itself. */
+/* Examines the destination before anything is copied. The caller frees *path_out, which has a symlink resolved. */
 enum backup_place backup_judge_place(const char *out, char **path_out);
-/* -1 after complaining. A pipe may get its reader a little later. */
+/* Returns -1 after printing an error. Waits a few seconds for a pipe's reader. */
 int backup_open_stream(const char *out);
 
 /* ---- backup_fetch.c: from a node into a stream or a file ---- */
 
 enum fetched {
     FETCHED,
-    FETCH_BROKE_OFF, /* after a node had begun to send: another one may do better */
+    FETCH_BROKE_OFF, /* a node had begun to send; another one may succeed */
     FETCH_FAILED,
-    FETCH_UNWRITABLE, /* the destination has refused it */
+    FETCH_UNWRITABLE, /* writing to the destination has failed */
     FETCH_UNVERIFIED, /* it was stored, but reading it back has failed */
 };
 
-/* The checksums are compared as the bytes pass. `name`: of the stream, for complaints. */
+/* Verifies the checksums as the bytes pass. `name` is the stream's name in error messages. */
 enum fetched backup_fetch_stream(struct operator_input *input, const struct encryption_key *key,
     int fd, const char *name, struct backup_losses *losses_out);
 
@@ -57,8 +57,8 @@ struct partial {
     const char *path; /* borrowed */
     int fd;
     bool named;
-    /* An object in S3 appears whole under its real name. So it needs only partial_fill(), with `fd` -1. That writes
-     * the digits of the cluster's id to this place in `path`. */
+    /* An object in S3 appears atomically under its real name. So it needs only partial_fill(), with `fd` -1. That
+     * writes the digits of the cluster's id to this position in `path`. */
     char *cluster_at;
     bool is_scheduled; /* as in struct s3_upload */
 };
@@ -68,12 +68,12 @@ bool partial_open(struct partial *partial, const char *path);
  * and FETCH_UNVERIFIED, *info_out has at most the cluster's id. */
 enum fetched partial_fill(struct partial *partial, struct operator_input *input,
     const struct encryption_key *key, struct backup_info *info_out);
-/* Gives it its real name, durably. */
+/* Renames the file to its real name, durably. */
 bool partial_rename(struct partial *partial, const char *path);
 void partial_close(struct partial *partial);
 
-/* As backup_read(), but from the disk, and without leaving the file in the system's memory. `drops` (may be
- * NULL) gets the sizes of its buckets. */
+/* As backup_read(), but from the disk, and without leaving the file in the page cache. `drops` (may be NULL) gets the
+ * sizes of its buckets. */
 enum err backup_read_back(const char *path, const struct encryption_key *key,
     struct backup_drops *drops, struct backup_info *info_out, char *detail,
     size_t detail_size) MUST_CHECK;
@@ -82,9 +82,9 @@ enum err backup_read_back(const char *path, const struct encryption_key *key,
 
 void backup_start_after(
     const struct backup_input *input, const char *path, struct shell *shell_out);
-/* Runs --after; if that succeeds, tells the cluster of the success. Prints the result, which calls the file `name`.
- * `removed`: the paths of old backups that went; `kept`: of those that stay because of a drop in size; both may be
- * NULL. Returns the exit code. */
+/* Runs --after and, if that succeeds, reports the success to the cluster. Prints the result, which calls the file
+ * `name`. `removed` has the paths of the old backups that were removed, and `kept` of those kept because of a drop in
+ * size; both may be NULL. Returns the exit code. */
 int backup_finish(struct backup_input *input, const char *path, const char *name,
     const struct backup_info *info, json_t *removed, json_t *kept);
 
@@ -97,17 +97,18 @@ struct series {
     struct backup_input *input;
     struct operator_input named; /* as on the command line */
     char cluster_id[33]; /* of the last backup; "": there was none */
-    bool denied_status; /* the user lacks the right to it */
+    bool denied_status; /* the user has no permission for /status */
     bool is_extra; /* the next backup is outside the schedule */
-    bool has_restarted; /* it is so if the last planned one is younger than --every */
+    /* The next backup is extra if the last planned one is younger than --every. */
+    bool has_restarted;
     int64_t
-        own_ms; /* later backups in the folder were made by other commands, outside the schedule; 0: unknown */
+        own_ms; /* Later backups in the directory were made by other commands, outside the schedule; 0: unknown. */
 };
 /* A round sets this as it goes. Another process may watch it. */
 struct round_result {
     struct backup_name name;
     atomic_bool is_made; /* there is a new file of that name */
-    bool is_finished; /* and --after has got it */
+    bool is_finished; /* and --after has processed it */
 };
 /* One backup, and what follows it. Returns the exit code. */
 int backup_series_round(struct series *series, struct round_result *result);
@@ -118,7 +119,7 @@ void backup_series_choose_node(struct series *series);
 /* ---- retention.c: --keep and --retain ---- */
 
 /* Removes old backups of the series' cluster, and their log. `fresh` is the backup that was just made, or NULL. Appends
- * paths to the two arrays, as backup_finish() takes them. False after complaining. */
+ * paths to the two arrays, as backup_finish() takes them. False: an error was printed. */
 bool backup_remove_old(const struct series *series, const char *dir,
     const struct backup_name *fresh, json_t *removed, json_t *kept);
 
@@ -128,11 +129,11 @@ int backup_continuous(struct series *series, const char *place);
 
 /* ---- backup_stop.c: SIGTERM, SIGINT and SIGHUP ---- */
 
-/* From now on they end the process at once, after clearing up; `is_normal`: with exit code 0. */
+/* From now on these signals clean up and end the process at once; with `is_normal` the exit code is 0. */
 void backup_stop_catch(bool is_normal);
-/* While they are held, they wait: around a change and the call below that tells of it. */
+/* Blocks or unblocks the signals. Block them around a change and the call below that registers it. */
 void backup_stop_hold(bool held);
-/* What is to be cleared up: a file to remove, or NULL; a process group to end, or 0. */
+/* Register what a signal must clean up: a file to remove, or NULL; a process group to end, or 0. */
 void backup_stop_removes(const char *path);
 void backup_stop_ends(pid_t group);
 

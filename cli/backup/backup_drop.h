@@ -13,18 +13,19 @@ struct backup_size {
 
 struct backup_drops {
     int64_t now_ms; /* of the newest backup: keys that expire by then count in no backup */
-    struct backup_bucket here[NODE_BUCKETS_MAX]; /* in the backup at hand */
+    struct backup_bucket here[NODE_BUCKETS_MAX]; /* in the current backup */
     struct bucket_history {
         struct backup_size
-            least; /* in the newer backups, back to the last one that was kept for it */
-        struct backup_size kept; /* the most in those that were kept for it */
-        bool dropped; /* after the backup at hand */
+            least; /* the minimum in newer backups, back to the last one kept for this bucket */
+        struct backup_size kept; /* the maximum in the backups kept for this bucket */
+        bool dropped; /* the bucket shrank after the current backup */
     } buckets[NODE_BUCKETS_MAX];
 };
 
 /* NULL: no memory. Freed with free(). */
 struct backup_drops *backup_drops_new(void);
-/* True: the backup must stay. Writes PATH.keep for a new drop. Warns then, and if the backup is `due` for removal. */
+/* Returns true if the backup must be kept. Writes PATH.keep for a new drop. Warns for a new drop, and if a kept backup
+ * is `due` for removal. */
 bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due);
 /* The backup was removed: removes its PATH.keep, if there is one. */
 void backup_drops_forget(const char *path);

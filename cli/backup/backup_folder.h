@@ -7,10 +7,10 @@
 #include "base/array.h"
 #include "base/err.h"
 
-/* The backups in a folder or S3 prefix, by their names: duramen-20261226T104833.123Z-5f3a9c01.backup has the time in
- * UTC and the first digits of the cluster's id. Names sort in the order in which the backups were made. A piece of the
- * log ends in .FROM-TO.log instead, with its positions; or in .FROM-TO.flush.log, if it may have a flush or a drop.
- * A *marker* ends in .NUMBER.KIND, and its name is all that it says. */
+/* The backups in a directory or S3 prefix, by their names: duramen-20261226T104833.123Z-5f3a9c01.backup has the time in
+ * UTC and the first digits of the cluster's id. Names sort in the order in which the backups were made. A log segment
+ * (*piece*) ends in .FROM-TO.log instead, with its positions; or in .FROM-TO.flush.log, if it may have a flush or a
+ * drop. A *marker* ends in .NUMBER.KIND, and has no content. */
 
 #define BACKUP_NAME_START "duramen-"
 enum { BACKUP_NAME_SIZE = 96 };
@@ -20,7 +20,7 @@ enum marker {
     MARKER_IDLE, /* nothing was written from the position NUMBER up to its time */
     MARKER_EXTRA, /* the full backup of its time was not planned, so --keep does not count it */
     MARKER_READING, /* a restore reads the full backup of its time, until the time NUMBER */
-    MARKER_SENT, /* --after has got all files up to its time */
+    MARKER_SENT, /* --after has processed all files up to its time */
     MARKERS
 };
 
@@ -31,7 +31,7 @@ struct backup_name {
     enum marker marker;
     int64_t time_ms;
     uint64_t from, to; /* `to` is also a marker's number */
-    uint64_t size; /* if the listing has told it */
+    uint64_t size; /* if the listing has reported it */
 };
 typedef ARRAY(struct backup_name) backup_names;
 
@@ -42,7 +42,7 @@ struct backup_folder {
 
 /* Sets the text from the other members. */
 void backup_name_print(struct backup_name *name);
-/* False: it is none of ours. */
+/* False: this is not the name of a backup file. */
 bool backup_name_parse(const char *text, struct backup_name *name_out);
 
 /* Returns a marker with the time and cluster of another name. */
@@ -52,12 +52,13 @@ struct backup_path {
     char text[PATH_MAX + BACKUP_NAME_SIZE];
 };
 struct backup_path backup_path(const char *place, const struct backup_name *name);
-/* The length of a folder's path without the slashes at its end. */
+/* Returns the length of a directory's path without trailing slashes. */
 int backup_folder_length(const char *path);
 /* Fills a zeroed `folder`, which needs backup_folder_deinit() also after an error. Then place_reason() says why. */
 enum err backup_folder_init(struct backup_folder *folder, const char *path) MUST_CHECK;
 void backup_folder_deinit(struct backup_folder *folder);
-/* For a backup that begins at `now_ms`: it sorts after all that are there, whatever the clock has done. */
+/* Returns the name for a backup that begins at `now_ms`. It sorts after all existing ones, even if the clock went
+ * back. */
 struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id);
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id);

@@ -10,9 +10,9 @@
     {"key-file", "FILE", OPTION_TEXT, INPUT(key_file), "", what "; also DURAMEN_BACKUP_KEY_FILE",  \
         .variable = "DURAMEN_BACKUP_KEY_FILE"}
 
-/* Reads the key into `room`, and returns that; NULL if `path` is. Ends the process if the file has no key. */
+/* Reads the key into `room`, and returns that; NULL if `path` is NULL. Exits if the file has no key. */
 const struct encryption_key *backup_key_read(const char *path, struct encryption_key *room);
-/* Writes a new key file, durably, and never over another. False after complaining. */
+/* Writes a new key file, durably, and never over another. False: an error was printed. */
 bool backup_key_make(const char *path);
 
 #endif

@@ -15,7 +15,7 @@ struct backup_structure {
     uint64_t broken; /* collections */
     struct bucket_set broken_in; /* the buckets of those collections */
     uint64_t orphans; /* pages */
-    struct backup_point point; /* the caller gives this to the observer, if it needs: */
+    struct backup_point point; /* the caller gives this to the observer if it needs `locked` */
     struct bucket_set locked; /* buckets that were themselves being restored */
     struct {
         uint32_t bucket, lock;
@@ -29,10 +29,10 @@ struct backup_structure {
 
 /* For backup_read(): `structure` is a struct backup_structure. ERR_NOMEM, ERR_CORRUPT. */
 enum err backup_structure_add(void *structure, struct bytes entries) MUST_CHECK;
-/* Likewise, as accept(): warns of what was half restored, or refuses it with ERR_INVALID. */
+/* The observer's accept(): warns of half restored data, or refuses it with ERR_INVALID. */
 enum err backup_structure_accept(void *structure, char *detail, size_t detail_size) MUST_CHECK;
 /* Ends a read of the backup that returned `err` and `detail`: completes the counts, frees all memory, and warns if
- * `key` was not needed. False after complaining of `err`. */
+ * `key` was not needed. False: `err` was printed. */
 bool backup_structure_end(struct backup_structure *structure, enum err err, const char *detail,
     const struct encryption_key *key, const struct backup_info *info);
 /* Sums up the findings of a backup that was `restored` or only read, and returns the exit code. */

@@ -3,8 +3,8 @@
 
 #include "cli/backup/place.h"
 
-/* A restore holds its full backup, and retention then spares that and all that is newer. In a folder the hold is a file
- * lock, which needs no permission to write. In S3 it is a marker that a thread renews, and that expires. */
+/* A restore holds its full backup, and retention then spares that and all that is newer. In a directory the hold is a
+ * file lock, which needs no permission to write. In S3 it is a marker that a thread renews, and that expires. */
 
 struct hold;
 
@@ -12,7 +12,7 @@ struct hold;
 struct hold *hold_take(const char *path);
 /* NULL is fine. */
 void hold_release(struct hold *hold);
-/* OK: nobody holds the backup. ERR_EXISTS: a restore does. After other errors place_reason() says why. */
+/* OK: the backup is not held. ERR_EXISTS: a restore holds it. After other errors place_reason() says why. */
 enum err hold_check(const char *place, const struct backup_name *name) MUST_CHECK;
 
 #endif

@@ -11,7 +11,7 @@ struct restore_input {
     struct operator_input operator; /* with --in, --data, --bucket, --key-file and --dry-run */
     const char *at, *before, *cluster, *as;
     bool list, replace, allow_older, allow_empty, allow_eviction, allow_lost_ranges, allow_partial;
-    /* What is restored: a full backup, and if --in names a place, the log of this chain. */
+    /* What is restored: a full backup, and if --in names a directory or S3 prefix, the log of this chain. */
     const char *file;
     const struct encryption_key *key;
     struct chain chain;
@@ -36,7 +36,8 @@ int restore_finish(const struct restore_input *flags, const struct backup_info *
 /* Warns if some buckets are older than the chosen point, or the restored cluster is ahead of this machine's clock. */
 void restore_note_times(const struct restore_input *input, const struct backup_info *info);
 
-/* fill.c: fills an empty cluster or one bucket, or goes on with that. Says what came of it; returns the exit code. */
+/* fill.c: the online restore into an empty cluster or one bucket, or its continuation. Prints the result, and returns
+ * the exit code. */
 int cli_fill(struct restore_input *input);
 
 #endif

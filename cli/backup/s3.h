@@ -3,11 +3,11 @@
 
 #include "base/buffer.h"
 
-/* Objects in S3 or a compatible service, named s3://BUCKET/KEY. s3_account.h has the endpoint and the credentials.
- * Each request is repeated after a timeout or a server's error. Each thread has its own connection and reason.
+/* Objects in S3 or a compatible service, named s3://BUCKET/KEY. s3_account.h has the endpoint and the credentials. Each
+ * request is repeated after a timeout or a server's error. Each thread has its own connection and reason.
  *
  * ERR_NOT_FOUND only if the service says that the key does not exist; ERR_BUSY: all attempts have failed;
- * ERR_UNSUPPORTED: the object is archived, or locked against removal. After any error s3_reason() has a sentence. */
+ * ERR_UNSUPPORTED: the object is archived, or locked against removal. After any error s3_reason() has the message. */
 
 static inline bool s3_is_url(const char *path)
 {
@@ -18,22 +18,22 @@ const char *s3_reason(void);
 /* Closes this thread's connection, which a child process must not share. */
 void s3_disconnect(void);
 
-/* Calls each() with the names and sizes in the folder `url` that begin with `prefix`. Its error ends the listing. */
+/* Calls each() with the names and sizes in the directory `url` that begin with `prefix`. Its error ends the listing. */
 enum err s3_list(const char *url, const char *prefix,
     enum err (*each)(void *ctx, const char *name, uint64_t size), void *ctx) MUST_CHECK;
 /* Aborts the unfinished uploads there whose names is_stale() accepts. */
 enum err s3_abort_uploads(const char *url, const char *prefix,
     bool (*is_stale)(void *ctx, const char *name), void *ctx) MUST_CHECK;
-/* Fails if the service refuses to list the folder, but not if it is down. */
+/* Fails if the service refuses to list the directory, but not if it is down. */
 enum err s3_check(const char *url) MUST_CHECK;
 /* Whether the object was uploaded with `is_scheduled`. False also after an error. */
 bool s3_is_scheduled(const char *url);
 enum err s3_remove(const char *url) MUST_CHECK;
 enum { S3_BATCH_MAX = 1000 };
-/* Removes objects of the folder `url` with one request, which not every service has. An error may leave some. */
+/* Removes objects of the directory `url` with one request, which not every service has. An error may leave some. */
 enum err s3_remove_batch(const char *url, const char *const *names, size_t count) MUST_CHECK;
 
-/* Zeroed but for `url`. The owner frees `part`. */
+/* Zeroed except for `url`. The owner frees `part`. */
 struct s3_download {
     const char *url;
     uint64_t offset, size; /* of the next part; of the object, once a part has come */
@@ -46,7 +46,7 @@ enum err s3_read_part(struct s3_download *download) MUST_CHECK;
 /* Reads `size` bytes, fewer only at the end. */
 enum err s3_read(struct s3_download *download, void *to, size_t size, size_t *size_out) MUST_CHECK;
 
-/* Zeroed but for `url`, whose text may change until there is an `id`. */
+/* Zeroed except for `url`, whose text may change until there is an `id`. */
 struct s3_upload {
     const char *url;
     char *id; /* the query that names a multipart upload */
@@ -59,7 +59,8 @@ struct s3_upload {
     struct buffer part, listed;
 };
 enum err s3_write(struct s3_upload *upload, struct bytes bytes) MUST_CHECK;
-/* The object appears whole. ERR_EXISTS: one with other bytes has the name, and stays. */
+/* Completes the upload; the object appears atomically. ERR_EXISTS: an object with other content has the name, and
+ * stays. */
 enum err s3_finish(struct s3_upload *upload) MUST_CHECK;
 /* Aborts an upload that has not finished, and frees its memory. */
 void s3_upload_deinit(struct s3_upload *upload);

@@ -15,7 +15,7 @@ struct s3_account {
 /* Returns a variable of the environment, or `fallback` if it is unset or empty. */
 const char *s3_setting(const char *name, const char *fallback);
 /* Copies the account, which is renewed before it expires, and at once if S3 `has_refused` it. Any thread may call this.
- * After an error s3_reason() has a sentence. */
+ * After an error s3_reason() has the message. */
 enum err s3_account_get(struct s3_account *account_out, bool has_refused) MUST_CHECK;
 
 /* ---- s3.c, for s3_account.c ---- */

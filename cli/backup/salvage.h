@@ -9,7 +9,7 @@
 
 /* Names the ranges on standard error. */
 void salvage_warn(const struct backup_losses *losses);
-/* The same for a file that was just written. Returns the exit code. */
+/* Like salvage_warn(), for a file that was just written. Returns the exit code. */
 int salvage_conclude(const struct backup_losses *losses, const char *name);
 /* Adds the counts to a result, and returns that. */
 json_t *salvage_add_json(json_t *result, const struct backup_losses *losses);

@@ -12,7 +12,7 @@ enum { SHELL_POLL_US = 10000 };
 struct shell {
     double limit_s;
     const char *limit_name; /* for `failure` */
-    pid_t pid; /* 0: it does not run */
+    pid_t pid; /* 0: not running */
     double began_s;
     bool is_late;
     char failure

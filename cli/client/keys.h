@@ -7,8 +7,8 @@
 
 /* What the commands on keys share: get, set, del, scan and watch.
  *
- * An address may be a node's RESP or its HTTP door, and the node may have no other. So each command can do its work in
- * both protocols, and goes on in the one from where it has got to in the other. */
+ * An address may be a node's RESP or its HTTP port, and the node may have only that one. So each command can work in
+ * both protocols, and can continue in one where it has stopped in the other. */
 
 struct keys_input {
     struct operator_input nodes;
@@ -32,12 +32,12 @@ struct keys_input {
 
 /* The first member of a command's own struct. */
 struct keys_job {
-    /* With the current node. Over RESP the user is logged in, and in the bucket. */
+    /* Run the command on the current node. Over RESP the user is logged in, and the bucket is selected. */
     enum client_outcome (*over_resp)(struct keys_job *job);
     enum client_outcome (*over_http)(struct keys_job *job);
-    bool writes; /* else what is not known to be done is tried with the next node */
+    bool writes; /* false: after an unknown outcome the next node is tried */
     bool makes_bucket, made_bucket;
-    bool over; /* no further node is to be asked */
+    bool over; /* do not try another node */
     uint64_t done; /* keys that are deleted or printed so far */
     struct keys_input *input;
     struct client_resp resp; /* has the `detail` of either protocol */
@@ -48,28 +48,29 @@ struct keys_job {
 
 /* Checks the flags and takes the first word as the key. Ends the process on wrong usage. */
 void keys_begin(struct keys_job *job, const struct command_line *line);
-/* Appends the key that a word stands for. Likewise. */
+/* Appends the key that a word stands for. Exits on wrong usage. */
 void keys_take_key(const struct command_line *line, const char *word, struct buffer *out);
 /* Tries the nodes in turn, and again as long as a round advances `done`: each key may have another leader. */
 enum client_outcome keys_try(struct keys_job *job);
-/* Writes what is left, complains unless the outcome is CLIENT_DONE, releases the job, and returns the exit code. */
+/* Writes what is left, prints an error unless the outcome is CLIENT_DONE, releases the job, and returns the exit
+ * code. */
 int keys_end(struct keys_job *job, enum client_outcome outcome);
 
 /* For over_http(): sends the request to a path of the bucket, which is `start`, the key and `end`. */
 enum client_outcome keys_http(struct keys_job *job, struct client_request *request,
     const char *start, struct bytes key, const char *end);
-/* For over_resp(): takes a piece of that type off a reply. */
+/* For over_resp(): consumes an element of that type from a reply. */
 bool keys_take(struct bytes *rest, enum answer_type type, struct answer_piece *piece_out);
-/* Says that an answer is not what a node would give. */
+/* Records the error that a reply is not one that a node would give. */
 enum client_outcome keys_strange(struct keys_job *job);
 
-/* How the flags want a key or a value in a line. */
+/* Returns the output format that the flags select for a key or a value. */
 enum key_form keys_form(const struct keys_job *job);
-/* Writes what a key has: as members of `json`, or as a tab and a field if that is NULL. Only a "string" has a
+/* Writes a key's type and value: as members of `json`, or as a tab and a field if that is NULL. Only a "string" has a
  * `value`. */
 void keys_put_value(
     struct keys_job *job, struct json_writer *json, struct bytes type, struct bytes value);
-/* Writes `out`. False: that fails, perhaps only because nobody reads any more. */
+/* Writes `out`. False: the write has failed, perhaps only because the reader has closed the pipe. */
 bool keys_flush(struct keys_job *job);
 
 #endif

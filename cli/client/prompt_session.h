@@ -13,7 +13,7 @@
  * if it reads, or if a node that is cut off has refused it. No command of a transaction runs outside it, and no
  * transaction without its WATCH. */
 
-/* What a connection is, beyond being open. */
+/* The state that a new connection must restore. */
 struct standing {
     char user[256], password[CLI_PASSWORD_SIZE], bucket[256]; /* "": the default */
     bool resp3;
@@ -26,10 +26,10 @@ struct prompt_session {
     const volatile sig_atomic_t *interrupted; /* by Ctrl-C */
     enum show_style style;
     bool interactive;
-    bool quiet_errors; /* the caller tells of a command's error */
+    bool quiet_errors; /* the caller prints a command's error */
     bool in_multi, watching;
-    bool lost; /* the connection that had begun the transaction, or its WATCH */
-    bool spoilt; /* a line of the transaction could not be sent */
+    bool lost; /* the connection was lost during a MULTI or after a WATCH */
+    bool spoilt; /* the transaction is aborted: one of its lines could not be sent */
     bool streamed; /* Ctrl-C has ended a subscription */
     struct buffer
         selects; /* a text with its NUL for each queued command: the bucket of a SELECT, else "" */
@@ -49,14 +49,14 @@ void prompt_session_close(struct prompt_session *session);
 /* Sends a command, and prints its reply or why there is none. A subscription is followed until Ctrl-C. */
 enum session_result prompt_session_run(
     struct prompt_session *session, const struct bytes *words, size_t count);
-/* Notes a failure that is not the node's reply, and prints it in the place of one. Returns SESSION_FAILED. */
+/* Notes a failure that is not the node's reply, and prints it instead of a reply. Returns SESSION_FAILED. */
 enum session_result prompt_session_fail(struct prompt_session *session, const char *code,
     const char *format, ...) __attribute__((format(printf, 3, 4)));
-/* The same for a line that cannot be sent. It spoils a transaction, as a command does that the node refuses. */
+/* Like prompt_session_fail(), for a line that cannot be sent. It aborts a transaction, as a refused command does. */
 enum session_result prompt_session_refuse(struct prompt_session *session, const char *why);
 /* Prints a reply that no node has sent. */
 enum session_result prompt_session_show(struct prompt_session *session, struct bytes reply);
-/* The node's reply to COMMAND DOCS, valid until the next command; empty if it cannot be asked now. */
+/* The node's reply to COMMAND DOCS, valid until the next command; empty if it cannot be fetched now. */
 struct bytes prompt_session_docs(struct prompt_session *session);
 /* The row of this program's own table that the words name; NULL: none. */
 const struct command *prompt_command(const struct bytes *words, size_t count);

@@ -13,7 +13,7 @@ enum show_style {
     SHOW_JSON,
 };
 
-/* Appends one whole reply of RESP 2 or 3, and a line end. False: it is none, or is nested too deeply. */
+/* Appends one complete reply of RESP 2 or 3, and a line end. False: it is malformed, or is nested too deeply. */
 bool show_reply(struct buffer *out, struct bytes reply, enum show_style style) MUST_CHECK;
 /* Takes one reply off the front of *rest. Returns the first error in it, however deep; at == NULL: there is none. */
 struct bytes show_skip(struct bytes *rest);

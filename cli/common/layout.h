@@ -12,13 +12,13 @@ enum { LAYOUT_COLUMNS_MAX = 9, LAYOUT_CELL_SIZE = 272 };
 struct layout_column {
     const char *title;
     int least; /* width, as long as the table fits with it */
-    bool right; /* aligned, as numbers are */
+    bool right; /* right-aligned, for numbers */
 };
 
 struct layout_row {
     char cells[LAYOUT_COLUMNS_MAX][LAYOUT_CELL_SIZE]; /* an empty one prints as "-" */
     const char *tints[LAYOUT_COLUMNS_MAX]; /* escape sequences; NULL: plain */
-    bool continues; /* the row above it: empty cells stay blank */
+    bool continues; /* continues the row above: empty cells stay blank */
 };
 
 #define LAYOUT_CELL(row, column, ...)                                                              \

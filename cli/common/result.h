@@ -11,11 +11,11 @@ struct backup_info;
 json_t *result_text(const char *text);
 /* Writes the value as one line; `digits` is the precision of real numbers, 0 for all. Errors are in `out`. */
 void result_dump(const json_t *value, int digits, FILE *out);
-/* Prints the value as one line, and releases it; NULL is a lack of memory. Returns the exit code. */
+/* Prints the value as one line, and releases it; NULL means out of memory. Returns the exit code. */
 int result_print(json_t *value);
-/* Says what a change has done: as a line, or as {"done":...}. Returns the exit code. */
+/* Prints what a change has done, as a line or as {"done":...}. Returns the exit code. */
 int result_done(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* What restore and verify tell of a backup: `what` has become of it at that place. */
+/* Returns the result of restore or verify for the backup at `place`; `what` says what was done with it. */
 json_t *result_backup(const char *place, const struct backup_info *info, const char *what);
 
 #endif

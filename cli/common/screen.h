@@ -5,15 +5,14 @@
 
 #include "base/bytes.h"
 
-/* The terminal as a whole screen: its alternate one, with keys that are not echoed. Between open and close the signals
- * that would end or stop the process are events, so that the terminal is left as it was found. */
+/* Full-screen mode: the terminal's alternate screen, without echo. Between open and close, the signals that would end
+ * or stop the process become events, so that the terminal is always restored. */
 
 struct screen {
     int signal_fd;
     bool has_keys; /* standard input is a terminal */
     bool entered;
-    bool
-        plain; /* it cannot move its cursor: only its keys are taken, and what is shown is appended */
+    bool plain; /* no cursor movement: keys are read, and output is appended */
     struct termios found;
 };
 
@@ -24,9 +23,9 @@ enum screen_event {
     SCREEN_RESUMED, /* the process was stopped, for any time */
 };
 
-/* Standard output is a terminal that can move its cursor. */
+/* Returns whether standard output is a terminal that can move its cursor. */
 bool screen_is_there(void);
-/* The same, and NO_COLOR does not forbid colours. */
+/* Like screen_is_there(), but also false if NO_COLOR forbids colours. */
 bool screen_has_colours(void);
 /* False: standard output has no size; then both stay as they are. */
 bool screen_size(unsigned *columns_out, unsigned *rows_out);

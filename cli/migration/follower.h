@@ -28,19 +28,19 @@ struct feed {
     struct monitor monitor;
     struct replay replay;
     struct client_resp control; /* for ordinary commands */
-    uint64_t room; /* during the switch: bytes until its master reaches maxmemory */
+    uint64_t room; /* during the switch: free bytes until its master reaches maxmemory */
     /* The link had received up to `sampled` at `sampled_s`. All that it had at `current_s` is committed. */
     uint64_t sampled;
     double sampled_s, current_s;
 };
 
 struct follower {
-    struct loader loader; /* first */
+    struct loader loader; /* must be the first member */
     struct target target;
     struct source_server server;
     int own_request; /* it runs only for this request, and takes no full copy; or 0 */
     bool restarts; /* it takes a full copy even if it could resume */
-    bool drops_functions; /* the cluster has none, or the user has given them up */
+    bool drops_functions; /* the cluster has no functions, or the user has agreed to drop them */
     bool is_first_copy;
     bool awaits_copy; /* the buckets keep the old copy until the new one has arrived */
     struct address master; /* of the first shard */
@@ -51,8 +51,8 @@ struct follower {
     struct feed *feeds;
     struct shard_position *positions;
     int event;
-    struct buffer answer; /* to the last request */
-    bool has_yielded; /* to REQUEST_EXIT */
+    struct buffer answer; /* the reply to the last request */
+    bool has_yielded; /* it has obeyed REQUEST_EXIT */
     double polled_s, shown_s;
     /* During the switch: */
     struct key_set paused; /* addresses, with PAUSED_BY_SWITCH or PAUSED_BEFORE */
@@ -63,31 +63,33 @@ struct follower {
         has_spared_source; /* an element was not compared, because the source has no memory for a copy */
 };
 
-/* Follows until a signal, a request or a failure ends it. The target is open. False: it has complained. */
+/* Follows until a signal, a request or a failure ends it. The target is open. False: an error was printed. */
 bool follower_run(struct follower *self);
-/* Commits the commands that have arrived from one shard, for a moment, but none behind the offset `limit`. */
+/* Commits the commands that have arrived from one shard, for a moment, but none beyond the offset `limit`. */
 enum err follower_apply(struct follower *self, size_t index, uint64_t limit) MUST_CHECK;
 /* Measures and reports the lag, and looks for requests. `waits`: first waits a moment for the links. */
 enum err follower_tick(struct follower *self, bool waits) MUST_CHECK;
-/* Both of these, for all shards. */
+/* Calls follower_apply() for all shards, and follower_tick(). */
 enum err follower_step(struct follower *self, bool waits) MUST_CHECK;
-/* Reads the topology through a feed's control connection. ERR_AGAIN: that has failed. A migration of slots ends it. */
+/* Reads the topology through a feed's control connection. ERR_AGAIN: that has failed. ERR_CLOSED: slots are migrating
+ * or have moved, which ends the follower. */
 enum err follower_check_slots(struct follower *self, struct feed *feed) MUST_CHECK;
 
-/* promote.c. Answers the request in the record, which has MIGRATION_NONE if the buckets are open now. */
+/* promote.c. Runs the switch, and replies to the request in the record. The record has MIGRATION_NONE if the buckets
+ * are open now. */
 enum err follower_promote(struct follower *self, bool pauses, uint64_t id) MUST_CHECK;
 
-/* Sets the answer that refuses the switch. Returns ERR_AGAIN. */
+/* Sets the reply that refuses the switch. Returns ERR_AGAIN. */
 enum err follower_refuse(struct follower *self, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* pause.c. ERR_AGAIN: they have refused the switch.
+/* pause.c. ERR_AGAIN: the function has refused the switch.
  *
  * Pauses writes, and adds the node to `paused`. A brief pause ends by itself if this process dies. */
 enum err pause_node(struct follower *self, struct client_resp *node, bool for_a_day) MUST_CHECK;
 /* Pauses the replicas of all masters for a day, or only checks that this will work. */
 enum err pause_replicas(struct follower *self, bool only_checks) MUST_CHECK;
-/* Ends the pauses. Nodes that do not answer, or were paused before, stay in `paused`. */
+/* Ends the pauses. Nodes that do not respond, or were paused before, stay in `paused`. */
 void pause_undo(struct follower *self);
 
 /* compare.c. Says for each key whether it differs between the two sides at this moment.

@@ -19,9 +19,9 @@ struct key_set {
     struct list all;
 };
 
-/* NULL: it is not there. */
+/* NULL: not found. */
 struct key_entry *key_set_find(const struct key_set *set, uint64_t number, struct bytes name);
-/* Copies the name, unless it is there. False: it has complained of a lack of memory. */
+/* Adds a copy of the name, unless it is present. False: out of memory, and an error was printed. */
 bool key_set_add(struct key_set *set, uint64_t number, struct bytes name);
 /* `entry` may be NULL. */
 void key_set_remove(struct key_set *set, struct key_entry *entry);

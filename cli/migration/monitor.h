@@ -12,10 +12,10 @@ struct monitor {
     struct source_link *link;
     struct thread thread;
     atomic_bool
-        is_cut_off; /* the link's node does not answer, or is a replica that has lost its master */
+        is_cut_off; /* the link's node does not respond, or is a replica that has lost its master */
     atomic_bool is_resharded; /* slots migrate, or have done so */
     struct key_set replicas; /* under the lock: all addresses that INFO has ever listed */
-    /* The thread's: */
+    /* Owned by the thread: */
     struct source_server server; /* with a short timeout */
     struct shard shard;
     size_t shard_count;
@@ -24,10 +24,10 @@ struct monitor {
     bool follows_master; /* else the user has chosen a replica */
 };
 
-/* The struct is zeroed, and the link runs. Complains. */
+/* The struct must be zeroed, and the link running. Prints any error. */
 bool monitor_start(
     struct monitor *self, struct source_link *link, const struct topology *topology, size_t index);
-/* Adds all replicas that it has seen outside a Redis Cluster. Complains. */
+/* Adds all replicas that it has seen outside a Redis Cluster. Prints any error. */
 bool monitor_list_replicas(struct monitor *self, struct key_set *out);
 void monitor_stop(struct monitor *self);
 

@@ -9,15 +9,15 @@
 
 struct scratch_node {
     struct operator_input access;
-    pid_t keeper; /* the process that removes them, */
-    int lifeline; /* when this pipe is closed */
+    pid_t keeper; /* the process that removes them */
+    int lifeline; /* closing this pipe triggers the removal */
 };
 
-/* Complains. scratch_node_stop() must follow, also after a failure. */
+/* Prints any error. scratch_node_stop() must follow, also after a failure. */
 bool scratch_node_start(struct scratch_node *node, uint64_t databases);
 void scratch_node_stop(struct scratch_node *node);
 
-/* export.c. Writes an RDB file that loses nothing, for an import. Complains. */
+/* export.c. Writes an RDB file that loses nothing, for an import. Prints any error. */
 bool export_for_import(const struct operator_input *access, int fd);
 
 #endif

@@ -4,8 +4,8 @@
 #include "cli/migration/key_set.h"
 #include "cli/migration/target.h"
 
-/* Connections to the Redis or Valkey that is followed, and the shards of its cluster. Nothing here complains: after a
- * failure resp->detail says why. */
+/* Connections to the Redis or Valkey that is followed, and the shards of its cluster. Nothing here prints errors: after
+ * a failure resp->detail says why. */
 
 enum { SHARD_NODES_MAX = 32 };
 
@@ -21,9 +21,9 @@ struct source_server {
     bool is_hurried; /* its connections wait 2 s for a reply, not 10 s */
 };
 
-/* A master and its replicas. A server that is no cluster is one shard. */
+/* A master and its replicas. A server that is not a cluster is one shard. */
 struct shard {
-    uint64_t slots; /* a hash of them; 0: it is no cluster */
+    uint64_t slots; /* a hash of its slots; 0: not a cluster */
     uint64_t master, epoch; /* a hash of its id, and its config epoch */
     struct address nodes[SHARD_NODES_MAX]; /* the master first */
     size_t node_count;
@@ -36,18 +36,18 @@ struct topology {
 
 /* Takes redis[s]://[USER:PASSWORD@]HOST[:PORT]. server->login.access has the flags of TLS already. */
 bool source_parse(struct source_server *server, struct bytes url);
-/* Connects to the server, or to another node of its cluster, and logs in. CLIENT_REFUSED will happen again. */
+/* Connects to the server, or to another node of its cluster, and logs in. CLIENT_REFUSED is permanent. */
 enum client_outcome source_connect(
     const struct source_server *server, const char *address, struct client_resp *resp);
-/* An error is CLIENT_REFUSED, unless it may pass. */
+/* Classifies a reply. An error is CLIENT_REFUSED, or CLIENT_UNAVAILABLE if it is temporary. */
 enum client_outcome source_judge(struct client_resp *resp, struct bytes reply);
 /* Sends the words of both texts as one command. */
 bool source_send(struct client_resp *resp, const char *before, const char *after);
-/* Waits for a reply, and judges it. */
+/* Waits for a reply, and calls source_judge(). */
 enum client_outcome source_await(struct client_resp *resp);
-/* Sends these words, and does that. */
+/* Sends these words, and calls source_await(). */
 enum client_outcome source_ask(struct client_resp *resp, const char *words);
-/* The number at the start of a field in the reply to INFO, behind `prefix`; 0 if there is none. */
+/* Returns the number at the start of a field in the reply to INFO, after `prefix`; 0 if there is none. */
 uint64_t source_number(const struct client_resp *resp, const char *field, const char *prefix);
 uint64_t source_keys(const struct client_resp *resp, uint64_t database);
 /* These read the reply to INFO, too. An orphan is a replica whose link to its master is down. */
@@ -57,14 +57,14 @@ struct address source_master(const struct client_resp *resp);
 /* Finds the next replica that listens on a port. *index begins with 0. */
 bool source_next_replica(
     const struct client_resp *resp, size_t *index, struct address *address_out);
-/* Adds them all. False: as for key_set_add(). */
+/* Adds all such replicas. False: as for key_set_add(). */
 bool source_list_replicas(const struct client_resp *resp, struct key_set *replicas);
 /* Asks whether a Sentinel is connected to the server. */
 bool source_has_sentinel(struct client_resp *resp);
-/* Takes the lines of CLUSTER NODES; none if the server is no cluster. False: no memory. */
+/* Parses the lines of CLUSTER NODES, which are empty if the server is not a cluster. False: no memory. */
 bool source_parse_nodes(
     const struct client_resp *resp, struct bytes all, struct topology *topology);
-/* Asks for those lines, and does that. */
+/* Sends CLUSTER NODES, and calls source_parse_nodes(). */
 bool source_discover(struct client_resp *resp, struct topology *topology);
 
 #endif

@@ -8,12 +8,13 @@
 #include "modules/migration/record.h"
 
 /* The cluster that an import or a follower writes to. Commands are sent in batches, and a batch whose outcome is not
- * known is sent again, through any node. A function that returns false has complained, unless a signal has come. */
+ * known is sent again, through any node. A function that returns false has printed an error, unless a signal has
+ * interrupted it. */
 
 /* Set by SIGINT and SIGTERM, from target_open() on. */
 extern atomic_bool migration_interrupted;
 
-/* A place in a stream of commands. */
+/* A position in a stream of commands. */
 struct stream_mark {
     uint64_t offset, database;
 };
@@ -28,7 +29,7 @@ struct commands {
 struct unit {
     size_t end; /* these two count from the start of the batch */
     uint64_t words;
-    struct stream_mark mark; /* behind it */
+    struct stream_mark mark; /* the position after the unit */
 };
 
 /* Reads encoded commands. The owner sets `rest`, and frees `argv`. */
@@ -43,17 +44,17 @@ enum { SENT_MAX = 16 };
 struct target {
     struct operator_input *input;
     struct client_resp resp;
-    double patience_s; /* with a cluster that does not answer */
-    const char *advice; /* ends the complaint about a refused command */
+    double patience_s; /* timeout for a cluster that does not respond */
+    const char *advice; /* ends the error message for a refused command */
     /* The record, as of target_read(). The owner changes it, and the next batch stores it. */
     struct migration state;
     struct buffer stored; /* the record as it was read */
     char request[64]; /* of MIGRATION REQUEST */
-    uint64_t databases; /* that the cluster has */
-    uint64_t value_max; /* bytes of one argument that it takes */
+    uint64_t databases; /* the cluster's number of databases */
+    uint64_t value_max; /* the cluster's size limit for one argument */
     uint64_t next_stamp;
     double stored_s; /* when the record was last written */
-    bool is_lost; /* the cluster has not answered in time */
+    bool is_lost; /* the cluster has timed out */
     bool fenced; /* another process has written the record */
     /* True: buckets are locked, and commands run exactly once in MIGRATION APPLY. False: they are sent as they are, so
      * they must be idempotent. */
@@ -67,7 +68,7 @@ struct target {
     bool (*recover)(void *ctx, struct bytes commands);
     void *ctx;
     /* Without `locks`: */
-    uint64_t database; /* that the batch has selected */
+    uint64_t database; /* selected by the batch */
     struct sent_batch {
         struct buffer bytes;
         size_t replies;
@@ -85,7 +86,7 @@ bool target_read(struct target *target, bool with_state);
 bool target_claim(struct target *target, bool (*adopt)(void *ctx), void *ctx);
 /* Runs an idempotent command with one more argument, which may be NULL. Its reply is in target->resp. */
 bool target_ask(struct target *target, const char *command, const char *argument);
-/* Sends commands, and has take() receive their replies. Both are repeated after an error that may pass. */
+/* Sends commands, and lets take() receive their replies. Both are repeated after a temporary error. */
 bool target_exchange(struct target *target, const struct buffer *request,
     enum client_outcome (*take)(struct client_resp *resp, void *ctx), void *ctx);
 bool target_count_keys(struct target *target, uint64_t bucket, uint64_t *keys_out);
@@ -117,11 +118,11 @@ bool target_lock(struct target *target, uint64_t bucket);
 void commands_add(
     struct commands *commands, uint64_t bucket, size_t argc, const struct bytes *argv);
 void commands_add_flushes(struct commands *commands, const struct target *target);
-/* False at the end, and after complaining of a lack of memory, which leaves `rest` as it is. */
+/* False at the end, and after printing an out-of-memory error, which leaves `rest` unchanged. */
 bool commands_next(struct command_reader *reader);
 /* Moves the commands, which may be none, into the batch as one unit. A full batch is sent. */
 bool target_add_unit(struct target *target, struct commands *commands, struct stream_mark mark);
-/* The same for one command outside of a stream; also without `locks`. */
+/* Like target_add_unit(), for one command outside of a stream. It also works without `locks`. */
 bool target_add(struct target *target, uint64_t bucket, size_t argc, const struct bytes *argv);
 /* Commits the batch and the record. A batch that fails is dropped. */
 bool target_commit(struct target *target);
@@ -136,7 +137,7 @@ bool target_finish(struct target *target);
 /* Appends a command: the words of `before`, then `key` unless that is NULL, then the words of `after`. */
 void request_add(
     struct buffer *request, const char *before, const struct bytes *key, const char *after);
-/* Takes one value off a reply, with all that is nested in it, and returns its first piece. */
+/* Consumes one value of a reply, with all that is nested in it, and returns its first element. */
 struct answer_piece reply_skip(struct bytes *rest);
 struct figure figure_of(uint64_t number);
 /* The beginning of a key, for messages. */

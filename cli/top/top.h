@@ -6,7 +6,7 @@
 /* duramen top. A frame is the cluster at one moment, as docs/schemas/top.json describes it: what --json prints, and all
  * that is drawn. */
 
-/* cli/top/top_frame.c: adds up the answers of a round. NULL: no memory. */
+/* cli/top/top_frame.c: adds up the replies of a round. NULL: no memory. */
 json_t *top_frame(const struct top_poll *poll);
 
 struct top_look {

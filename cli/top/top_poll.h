@@ -5,36 +5,36 @@
 #include "base/thread.h"
 #include "cli/top/top_ask.h"
 
-/* Asks all members for /activity at once, and one for /status, in rounds. Each is asked by a thread of its own, so that
- * none waits for another. Nothing here blocks, and no old answer is given out. */
+/* Polls all members for /activity at once, and one for /status, in rounds. Each member has its own thread, so that none
+ * waits for another. Nothing here blocks, and no stale reply is returned. */
 
 enum { TOP_ROUND_S = 1 }; /* a member that needs longer is not waited for the next time */
 
 /* Zero-initialised is closed. */
 struct top_poll {
     const struct top_line *first;
-    int fd; /* readable when an answer has come */
+    int fd; /* readable when a reply has arrived */
     struct list probes; /* the first is for the nodes of --node */
-    struct probe *source; /* is asked for /status first */
+    struct probe *source; /* the first to be asked for /status */
     uint64_t round;
     json_t *status; /* the last one */
     uint64_t status_round;
     double status_s; /* when that came: cli_now_s() */
-    char failure[CLIENT_DETAIL_SIZE]; /* why the nodes of --node last gave none, or "" */
+    char failure[CLIENT_DETAIL_SIZE]; /* why the nodes of --node last gave no status, or "" */
 };
 
-/* `status`, which it takes, has come through `first`, which it borrows. False: no memory. */
+/* Takes ownership of `status`, which was fetched through `first`, and borrows `first`. False: no memory. */
 bool top_poll_open(struct top_poll *poll, const struct top_line *first, json_t *status);
 /* False: some threads still wait for their nodes, and the process has to end by _exit(). */
 bool top_poll_close(struct top_poll *poll);
 
 void top_poll_begin_round(struct top_poll *poll);
-/* For a round that has brought no /status: asks all that are not busy for it. */
+/* Call if a round has brought no /status: requests it from all members that are not busy. */
 void top_poll_ask_others(struct top_poll *poll);
-/* Takes what has come. True: nothing that is worth waiting for is left of the round. */
+/* Collects the replies that have arrived. True: nothing that is worth waiting for is left of the round. */
 bool top_poll_take(struct top_poll *poll);
 
-/* Of this round, borrowed until the next; NULL: there is none. */
+/* Returns this round's status, borrowed until the next round; NULL: there is none. */
 static inline const json_t *top_poll_status(const struct top_poll *poll)
 {
     return poll->status_round == poll->round ? poll->status : NULL;
@@ -43,7 +43,7 @@ static inline const json_t *top_poll_status(const struct top_poll *poll)
 struct top_member {
     const json_t *activity; /* as top_poll_status() */
     const char *missing; /* why there is none, to follow the member's name */
-    bool fell_silent; /* it has answered in an earlier round, and not in this one */
+    bool fell_silent; /* it has replied in an earlier round, but not in this one */
 };
 struct top_member top_poll_member(const struct top_poll *poll, const char *name);
 
