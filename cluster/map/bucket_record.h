@@ -29,14 +29,14 @@ enum quota_policy {
     QUOTA_POLICIES
 };
 
-/* All zero: it never had one. */
+/* All zero: the bucket has never had a quota. */
 struct bucket_quota {
-    struct quota_amount most; /* 0: any */
+    struct quota_amount most; /* the limits; 0: none */
     uint32_t serial; /* counts its changes */
     uint8_t policy; /* enum quota_policy */
 };
 
-/* What somebody wants of a quota: the parts that are not `given` stay as they are. */
+/* A requested change of a quota. The fields that are not `given` stay as they are. */
 enum { QUOTA_GIVES_POLICY = 1 << QUOTA_MEASURES, QUOTA_GIVES_ALL = 2 * QUOTA_GIVES_POLICY - 1 };
 struct quota_wish {
     struct bucket_quota quota;
@@ -48,7 +48,7 @@ static inline bool quota_limits(const struct bucket_quota *quota)
     return (quota->most.of[QUOTA_KEYS] | quota->most.of[QUOTA_BYTES]) != 0;
 }
 
-/* It limits, or has a policy for when it will. */
+/* Returns whether the quota has a limit, or an eviction policy for a later limit. */
 static inline bool quota_is_set(const struct bucket_quota *quota)
 {
     return quota_limits(quota) || quota->policy != QUOTA_NOEVICTION;
@@ -65,15 +65,15 @@ static inline void quota_add(struct quota_amount *sum, struct quota_amount more,
         sum->of[i] += more.of[i] * times;
 }
 
-/* Gives the quota the parts that are wished, and its next serial number. */
+/* Applies the requested fields to the quota, and advances its serial number. */
 void quota_wish_apply(const struct quota_wish *wish, struct bucket_quota *quota);
 
 /* u64 keys, u64 bytes, u32 serial, u8 policy. Its key is META_QUOTA_PREFIX and the bucket's id in decimal. */
 enum { QUOTA_RECORD_SIZE = 21 };
 void quota_encode(const struct bucket_quota *quota, uint8_t at[QUOTA_RECORD_SIZE]);
-/* False: it is no such record. */
+/* False: the record is malformed. */
 bool quota_decode(struct bytes record, struct bucket_quota *quota_out);
-/* The same for a key of range 0 and its value. Ids are below `id_end`. */
+/* Like quota_decode(), for a key of range 0 and its value. Ids are below `id_end`. */
 bool quota_decode_entry(struct bytes key, struct bytes value, uint32_t id_end, uint16_t *id_out,
     struct bucket_quota *quota_out);
 
@@ -93,7 +93,7 @@ enum {
 
 enum layout_wish { LAYOUT_AUTO, LAYOUT_SPREAD, LAYOUT_TOGETHER, LAYOUT_WISHES };
 enum regroup_failure { REGROUP_NO_FAILURE, REGROUP_TOO_LARGE, REGROUP_NO_ROOM, REGROUP_FAILURES };
-enum { SLOT_SPREAD = 0xffff }; /* in the place of a slot: each key has its own */
+enum { SLOT_SPREAD = 0xffff }; /* instead of a slot: each key has its own */
 
 /* What regrouping (cluster/node/regroup.h) has done to a bucket, and is doing. */
 struct bucket_layout {
@@ -142,32 +142,31 @@ static inline bool bucket_set_is_empty(const struct bucket_set *set)
 struct bucket_settings {
     uint8_t mode; /* enum bucket_mode */
     uint8_t policy, tree; /* of a directory; modules/directory/own/own.h has the values */
-    bool together; /* all its keys have one hash slot: */
-    uint16_t slot; /* as range 0 has chosen it */
+    bool together; /* colocated: all keys have the hash slot `slot` */
+    uint16_t slot; /* chosen by range 0 */
     struct bucket_layout layout;
-    struct bucket_quota quota; /* it has a record of its own */
+    struct bucket_quota quota; /* stored in a record of its own */
 };
 
-/* The bucket was gathered from its beginning, and nobody has chosen a layout since. The beginning is the first
- * tick of the layout clock, and any other switch is later. */
+/* Returns whether the bucket was gathered from its creation, and no layout was chosen since. That first switch is tick
+ * 1 of the layout clock, and any other switch is later. */
 static inline bool bucket_has_initial_layout(const struct bucket_settings *settings)
 {
     return settings->together && settings->layout.wish == LAYOUT_AUTO &&
         settings->layout.switched <= 1;
 }
 
-/* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is together or closed: u8 together, u16 slot,
+/* u16 id; unless it is a plain one: u8 mode, u8 policy, u8 tree; if it is colocated or closed: u8 together, u16 slot,
  * u32 closing; if it was given a layout or regrouped: the fields of struct bucket_layout, in their order. */
 struct bucket_record {
     uint16_t id;
     struct bucket_settings settings;
-    uint32_t
-        closing; /* the number under which it is closed (cluster/node/together.c); 0: it is open */
+    uint32_t closing; /* the id of its freeze (cluster/node/together.c); 0: the bucket is open */
 };
 
-/* Returns the size: the shortest that says it all, as older programs know the short forms. */
+/* Returns the size. Uses the shortest form that fits, because older programs know only the short forms. */
 size_t bucket_record_encode(const struct bucket_record *record, uint8_t at[BUCKET_RECORD_MAX]);
-/* False: it is no such record. */
+/* False: the record is malformed. */
 bool bucket_record_decode(struct bytes value, struct bucket_record *record_out);
 
 /* ---- databases ----

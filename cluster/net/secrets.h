@@ -14,7 +14,7 @@ enum {
     SECRET_NAME_SIZE = 17, /* of a fingerprint as text */
 };
 
-/* How far a change of the secret has come at one node. The numbers are sent to others. */
+/* One node's stage in a rotation of the secret. The numbers are sent to other nodes. */
 enum secrets_stage {
     SECRETS_ONE = 1,
     SECRETS_NEW, /* the other one is accepted, and will be used */
@@ -32,7 +32,7 @@ struct secrets {
     struct secret used, other;
 };
 
-/* Empty ones, in locked memory that is left out of core dumps. NULL: no memory. */
+/* Returns empty secrets, in locked memory that is left out of core dumps. NULL: no memory. */
 struct secrets *secrets_new(void);
 /* Wipes them. May be NULL. */
 void secrets_free(struct secrets *secrets);
@@ -42,19 +42,19 @@ static inline struct bytes secret_bytes(const struct secret *secret)
     return bytes_of(secret->at, secret->size);
 }
 
-/* What a node accepts beside `used`: the other secret during a rotation, else `used` without a byte-order mark and
- * blanks at its ends, if it has any. So nodes meet whose files differ only in what an editor does not show. Empty:
- * nothing. */
+/* Returns the secret that a node accepts besides `used`: the other one during a rotation, else `used` without a
+ * byte-order mark and surrounding blanks, if it has any. So nodes can connect if their files differ only in invisible
+ * characters. Empty: there is none. */
 struct bytes secrets_second(const struct secrets *secrets);
 
 /* False: too short or too long. */
 bool secret_set(struct secret *secret, struct bytes bytes) MUST_CHECK;
-/* 256 random bits, as a line of text. */
+/* Generates a secret of 256 random bits, as a line of text. */
 void secret_draw(struct secret *secret);
 /* Returns target. */
 const char *secret_name(uint64_t fingerprint, char target[SECRET_NAME_SIZE]);
 
-/* NULL, or what is wrong with the file, in words that follow its name and show nothing of it. */
+/* Returns NULL, or an error message that follows the file's name and reveals none of its content. */
 const char *secrets_parse(struct bytes file, struct secrets *out);
 /* Returns the size. One secret is written as programs of all versions read it. */
 size_t secrets_format(const struct secrets *secrets, uint8_t out[SECRETS_TEXT_MAX]);
@@ -62,7 +62,7 @@ size_t secrets_format(const struct secrets *secrets, uint8_t out[SECRETS_TEXT_MA
 /* Encrypts a secret with another, so that no buffer on its way to a member has it in the clear. Returns the size. */
 size_t secret_wrap(
     const struct secret *secret, const struct secret *with, uint8_t out[SECRET_WRAPPED_MAX]);
-/* False: it was not wrapped with that one. */
+/* False: the secret was not encrypted with `with`. */
 bool secret_unwrap(struct bytes wrapped, const struct secret *with, struct secret *out) MUST_CHECK;
 
 #endif

@@ -4,14 +4,15 @@
 #include "base/hash.h"
 #include "cluster/node/node.h"
 
-/* The keys of chores, in NODE_CHORE_BUCKETS (docs/formats/collections.md). The results borrow from `at`. */
+/* The keys of GC tasks (*chores*), in NODE_CHORE_BUCKETS (docs/formats/collections.md). The results borrow from
+ * `at`. */
 
 enum { DELETED_KEY_SIZE = VALUE_ID_SIZE + 8, FIELD_EXPIRY_KEY_SIZE = 2 + 16 };
 
-/* The flags of the chore for a sorted set with stale members. Releases before LEVEL_BULK would misread that set. */
+/* The flags of the GC task for a sorted set with stale members. Releases before LEVEL_BULK would misread that set. */
 enum { CHORE_PURGES = TYPE_ZSET };
 
-/* Of the chore that removes the parts of a deleted collection. */
+/* Returns the key of the GC task that removes the pages of a deleted collection. */
 static inline struct bytes chore_deleted_key(
     const uint8_t id[VALUE_ID_SIZE], uint8_t at[DELETED_KEY_SIZE])
 {
@@ -20,13 +21,14 @@ static inline struct bytes chore_deleted_key(
     return bytes_of(at, DELETED_KEY_SIZE);
 }
 
-/* A value with these flags may have the chore below: a hash for its expiring fields, a sorted set for stale members. */
+/* Returns whether a value with these flags may have the GC task below: a hash for its expiring fields, or a large
+ * sorted set for stale members. */
 static inline bool chore_may_follow(uint8_t flags)
 {
     return value_type(flags) == TYPE_HASH || flags == (TYPE_ZSET | VALUE_LARGE);
 }
 
-/* Of the chore that removes the expired fields, or the stale members, of the collection under `key`. */
+/* Returns the key of the GC task that removes the expired fields, or the stale members, of the collection at `key`. */
 static inline struct bytes chore_field_expiry_key(
     const struct node *node, uint16_t bucket, struct bytes key, uint8_t at[FIELD_EXPIRY_KEY_SIZE])
 {

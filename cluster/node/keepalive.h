@@ -3,33 +3,34 @@
 
 #include "cluster/node/request.h"
 
-/* A node whose thread is at one piece of work for long keeps its leaderships, and nobody's deadline counts that time
+/* Keepalives: a node whose event loop is busy with one long task keeps its leaderships, and no timeout counts that time
  * (docs/decisions/0089-long-commands-and-large-transactions.md). */
 
 enum { NODE_KEEPALIVE_MS = 50, NODE_COMMAND_NAME_SIZE = 40 };
 
-/* What a member is busy with. */
+/* The long command that a member is running. */
 struct long_command {
-    char name[NODE_COMMAND_NAME_SIZE]; /* empty: nothing */
+    char name[NODE_COMMAND_NAME_SIZE]; /* empty: none */
     bool is_script;
     uint32_t number; /* counts the member's long commands */
     uint32_t killed; /* the number of the last one that was killed */
-    uint64_t ms; /* for which it has run */
+    uint64_t ms; /* how long it has run */
 };
 
-/* Sends keepalives if the turn, or the last keepalive, is NODE_KEEPALIVE_MS ago. Allowed at any time. */
+/* Sends keepalives if NODE_KEEPALIVE_MS have passed since the turn began, or since the last ones. Safe at any time. */
 void node_keep_alive(struct node *node);
-/* The same for a running command. False: the command has not been long so far. */
+/* Like node_keep_alive(), from a running command. False: the command does not count as long yet. */
 bool node_command_goes_on(struct node *node, const char *name, bool is_script);
-/* After such a command, outside of its transaction. The node's time moves on. */
+/* Call after a long command, outside of its transaction. Advances the node's time. */
 void node_command_ended(struct node *node);
-/* Of this or another member; NULL: it is not busy. */
+/* Returns the long command of this or another member; NULL: the member is not busy. */
 const struct long_command *node_long_command(const struct node *node, uint16_t number);
 
 /* During a long command, and not within node_poll(): receives from peers. RPCs are queued, and messages that would
  * change a replica wait for the next node_poll(). */
 void node_poll_while_busy(struct node *node);
-/* Offers the queued RPCs of other nodes that certainly have not run. If `refuse` returns true, its reply is sent. */
+/* Calls `refuse` for each queued RPC of another node that certainly has not run. If it returns true, its reply is
+ * sent. */
 void node_refuse_queued(struct node *node, bool (*refuse)(struct bytes body, struct buffer *reply));
 
 /* Kills the script that runs on this member, or else on another one. ERR_NOT_FOUND: there is none, or it has ended by

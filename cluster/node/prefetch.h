@@ -7,20 +7,21 @@
 
 /* Notes a key that a command is about to read. Nothing happens unless this node leads its range. */
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key);
-/* The same for a key that is about to be replaced. That reads it only if the bucket has large collections. */
+/* Like node_prefetch_add(), for a key that is about to be overwritten. Such a write reads the key only if the bucket
+ * has large collections. */
 void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key);
 /* Fetches the keys that were noted. Returns 0, or the number of a disk read that one of them waits for. */
 uint64_t node_prefetch(struct node *node);
-/* The same for the next `count` keys of a node_walk() within one range. */
+/* Like node_prefetch(), for the next `count` keys of a node_walk() within one range. */
 uint64_t node_prefetch_walk(
     struct node *node, uint16_t bucket, const struct node_position *position, uint64_t count);
 /* Returns 0, or the disk read that node_counted() waits for. */
 uint64_t node_counting_read(const struct node *node);
 /* Updates node_is_cold() within a long command. */
 void node_watch_faults(struct node *node);
-/* The loop has lately waited for the disk, so node_prefetch() looks for keys that are not in memory. */
+/* Returns whether the loop has recently waited for the disk. If so, node_prefetch() looks for keys not in memory. */
 bool node_is_cold(const struct node *node);
-/* The disk read has ended, as in engine_has_read(). */
+/* Returns whether the disk read has completed, as engine_has_read() does. */
 bool node_has_read(const struct node *node, uint64_t number);
 
 /* For node_execution.awaits: the next turn of the loop, and a disk read. */

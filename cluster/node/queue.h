@@ -4,18 +4,18 @@
 #include "cluster/node/node.h"
 #include "cluster/node/request.h"
 
-/* Queues of keys: who waits for which key, in which order, and whose turn it is. For the files of cluster/node.
+/* For each key, a FIFO queue of the RPCs that are blocked on it. Private to cluster/node.
  *
- * A queue becomes ready when its key is written. Then it is passed through once, from its head, for as long as the key
- * is what they wait for; and once more if the key was written meanwhile. */
+ * A queue becomes ready when its key is written. It is then served in one pass from its head, as long as the key is
+ * what its RPCs wait for, and in another pass if the key was written meanwhile. */
 
 struct key_queue; /* cluster/node/queue.c */
 struct stay; /* cluster/node/request_internal.h */
 
-/* Somebody's place in one queue. */
+/* The position of a blocked RPC in one queue. */
 struct queue_place {
     struct list_link link;
-    struct key_queue *queue; /* NULL: in none */
+    struct key_queue *queue; /* NULL: not queued */
     uint64_t arrival; /* the lowest is first */
     struct stay *stay;
 };
@@ -24,30 +24,30 @@ struct queue_place {
 struct key_queues {
     struct table by_key;
     struct list ready;
-    struct list of_loss; /* those that notice that a key is lost */
-    struct list timed; /* those that become ready at a time */
+    struct list of_loss; /* queues that wake when their key is deleted or changes its type */
+    struct list timed; /* queues with a timer */
     uint64_t seed;
-    int64_t keys, keys_of_loss; /* that have a queue; that have one in `of_loss` */
+    int64_t keys, keys_of_loss; /* keys with a queue; keys with a queue in `of_loss` */
 };
 
-/* Takes the place in the queue of one of the keys, unless the same stay has just taken one there. False: no memory. */
+/* Adds `place` to the queue of one of the keys, unless the same RPC has just joined that queue. False: no memory. */
 bool queue_enter(struct key_queues *queues, const struct node_stay_terms *terms, struct bytes key,
     struct queue_place *place);
 void queue_leave(struct key_queues *queues, struct queue_place *place);
 
-/* Some request waits for the key. */
+/* Returns whether any RPC is blocked on the key. */
 bool queues_have_key(const struct key_queues *queues, uint16_t bucket, struct bytes key);
-/* The key was put or deleted; some bucket was cleared. */
+/* Report that the key was put or deleted, or that some bucket was cleared. */
 void queues_note_key(struct key_queues *queues, uint16_t bucket, struct bytes key);
 void queues_note_clear(struct key_queues *queues);
-/* The place's queue becomes ready at this time, unless it has an earlier one. */
+/* Makes the place's queue ready at this time, unless it has an earlier timer. */
 void queue_wake_at(struct key_queues *queues, const struct queue_place *place, uint64_t due_ms);
 void queues_note_time(struct key_queues *queues, uint64_t now_ms);
 
-/* Returns whose turn it is, as the pending view has the keys: the same one until it leaves, or passes. NULL: nobody's.
- */
+/* Returns the next RPC to serve, judged by the pending view, or NULL. The result stays the same until queue_leave() or
+ * queue_pass(). */
 struct queue_place *queues_next(struct key_queues *queues, struct node *node);
-/* It has had its turn, and waits on; so do the others of its group. */
+/* Skips an RPC that has run and stays blocked, and with it the others of its group. */
 void queue_pass(struct queue_place *place);
 
 #endif

@@ -5,9 +5,9 @@
 
 /* Reads and scans of the local replicas. */
 
-/* What a reply waits for that wrote nothing: that this node led the range at this moment; with NODE_PENDING, that what
- * is proposed now is committed; and if it calls keys gone because they have expired, that this is so for the next
- * leader, too. 0: nothing (group of one, valid lease; NODE_ALL_RANGES on a node that is not alone). */
+/* Returns the ticket that a read-only reply waits for. It confirms that this node led the range at this moment; with
+ * NODE_PENDING, that everything proposed so far is committed; and if the reply treats keys as expired, that the next
+ * leader will do so too. 0: no wait is needed (a group of one, a valid lease, or NODE_ALL_RANGES in a cluster). */
 enum node_view { NODE_COMMITTED, NODE_PENDING };
 ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view);
 
@@ -20,20 +20,20 @@ enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struc
 enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;
 
-/* The pending view still stores the key, although it has expired. */
+/* Returns whether the pending view still stores the key, although it has expired. */
 bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
-/* What is answered now takes something in the range for expired at that time, as a read of a key would. */
+/* Notes that the current reply treats something in the range with this expiry as expired, as a read of a key would. */
 void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms);
 
-/* Walks the keys of a bucket in (range, key) order; absent and expired keys are left out. With
- * several nodes each range is walked where it is led (only_range). */
+/* The position of a walk over a bucket's keys in (range, key) order; absent and expired keys are left out. In a cluster
+ * each range is walked at its leader (only_range). */
 struct node_position {
     uint16_t only_range; /* 0: all ranges of this node */
     uint16_t range; /* 0: from the start */
     uint16_t key_size;
     uint8_t key[EFFECT_KEY_MAX]; /* the walk goes on after this key */
 };
-/* Behind this key of one range; behind the empty one are all others. */
+/* Returns the position after this key of one range. The empty key sorts before all others. */
 static inline struct node_position node_position_behind(uint16_t range, struct bytes key)
 {
     struct node_position position = {
@@ -41,7 +41,7 @@ static inline struct node_position node_position_behind(uint16_t range, struct b
     if (key.size > 0) memcpy(position.key, key.at, key.size);
     return position;
 }
-/* Behind a random key of the range, or with 0 of any range; as engine_random_key(). */
+/* Returns the position after a random key of the range, or with 0 of any range; see engine_random_key(). */
 struct node_position node_random_position(
     struct node *node, uint16_t only_range, uint16_t bucket, uint64_t seed);
 /* Visits up to `limit` entries from *position, which is advanced; *done_out at the end. each() may return
@@ -49,17 +49,19 @@ struct node_position node_random_position(
 enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
     struct node_position *position, uint64_t limit, bool *done_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
-/* In key order over all ranges of this node (only_range != 0: over one), committed view: keys that
- * have `prefix` and are > `after` (.at NULL: all; the empty key is one too). */
+/* Visits committed keys in key order, over all ranges of this node or over `only_range` if that is not 0. The keys have
+ * `prefix` and are greater than `after`. If after.at is NULL there is no lower bound; the empty key is a valid
+ * bound. */
 enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, struct bytes prefix,
     struct bytes after, uint64_t limit, bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
-/* Whether node_count() is exact in this turn. If not, some more was found out about it: the loop is woken, and who
- * counts asks again in the next turn. */
+/* Returns whether node_count() is exact in this turn. If not, the count has made some progress and the loop is woken:
+ * call again in the next turn. */
 bool node_counted(struct node *node);
 /* For reports: also true if an exact count needs many disk reads. Overwritten keys then count twice. */
 bool node_counted_roughly(struct node *node);
-/* Keys of a bucket, expired ones not yet removed included; only_range as above. Never too low. */
+/* Returns the number of keys in a bucket, including expired ones that are not removed yet. It is never too low.
+ * `only_range` is as in node_page(). */
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket);
 
 #endif

@@ -7,14 +7,14 @@
 /* Regrouping moves the keys of a bucket into one range (gathering) or back to the ranges of their hash slots
  * (spreading), while the bucket serves. docs/decisions/0079-a-bucket-gathers-itself.md has the reasons.
  *
- * 1. Range 0 begins an *attempt*. Each range notes it, and clears the bucket's staging area (stored_flip()).
- * 2. The leaders of the source ranges copy their keys into the staging areas of the targets, and follow their logs.
- * 3. Range 0 closes the bucket. Each range logs a fence, and each source sends what was written before its fence.
- * 4. Range 0 switches: in one entry the staging areas become the bucket, and the old keys become the staging areas.
+ * 1. Range 0 begins an *attempt*. Each range notes it, and clears the bucket's staging area (stored_flip()). 2. The
+ * leaders of the source ranges copy their keys into the staging areas of the targets, and follow their logs. 3. Range 0
+ * closes the bucket. Each range logs a fence, and each source sends what was written before its fence. 4. Range 0
+ * switches: in one entry the staging areas become the bucket, and the old keys become the staging areas.
  *
- * Until step 4 the old place is whole, and range 0 may reopen the bucket or begin another attempt. Each of these
+ * Until step 4 the old copy is complete, and range 0 may reopen the bucket or begin another attempt. Each of these
  * changes advances the *layout clock*. A range stores the newest value that it has acted on, and a leader that has not
- * heard of that value does not serve the range.
+ * learned that value does not serve the range.
  *
  * A restore replaces a bucket's keys by the same steps: they are copied from another bucket, which the switch drops.
  *
@@ -22,9 +22,9 @@
 
 /* ---- range 0 ---- */
 
-/* Within a txn: records what an operator wants, and begins, keeps or cancels an attempt accordingly. `bytes` is the
- * bucket's estimated size. ERR_NOT_FOUND; ERR_MISMATCH: the mode is not leader; ERR_AGAIN: it is closed by an older
- * protocol. */
+/* Within a txn: records the layout that an operator requests, and begins, keeps or cancels an attempt accordingly.
+ * `bytes` is the bucket's estimated size. ERR_NOT_FOUND; ERR_MISMATCH: the mode is not leader; ERR_AGAIN: it is closed
+ * by an older protocol. */
 enum err node_regroup_wish(
     struct node *node, uint16_t bucket, enum layout_wish wish, uint64_t bytes) MUST_CHECK;
 /* Within a txn: begins to gather the bucket into `slot`, if node_may_gather() still holds. The attempt is given up when
@@ -37,9 +37,9 @@ enum err node_regroup_spread_initial(struct node *node, uint16_t bucket) MUST_CH
 /* Within a txn: clients see only versions above `floor` from now on. Errors as above. */
 enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t floor) MUST_CHECK;
 
-/* Within a txn: the keys of the named bucket `source` take the place of the bucket's, and `source` ends. If both have
- * the mode leader, this begins an attempt, whose switch also brings the quota and layout of `source`, if it has any.
- * Else the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND; ERR_AGAIN. */
+/* Within a txn: the keys of the named bucket `source` replace the bucket's, and `source` is dropped. If both have the
+ * mode leader, this begins an attempt, whose switch also brings the quota and layout of `source`, if it has any. Else
+ * the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND; ERR_AGAIN. */
 enum err node_bucket_replace(
     struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes) MUST_CHECK;
 
@@ -59,9 +59,9 @@ bool node_regroup_step(struct node *node, uint16_t bucket, enum regroup_step ste
 
 /* The slot of the databases that begin gathered or gather by themselves. Its range also has the scripts. */
 enum { SHARED_SLOT = 0, SHARED_RANGE = 1 };
-/* The slot into which a bucket gathers for its own commands. */
+/* Returns the slot into which a bucket gathers for its own commands. */
 uint16_t node_gather_slot(const struct node *node, uint16_t bucket);
-/* The bucket may gather by itself, is not in the range of `slot`, and is not being regrouped. */
+/* Returns whether the bucket may gather automatically, is not in the range of `slot`, and is not being regrouped. */
 bool node_may_gather(const struct node *node, uint16_t bucket, uint16_t slot);
 /* The bucket whose keys the running attempt copies. */
 static inline uint16_t node_regroup_source(const struct node *node, uint16_t bucket)
@@ -69,40 +69,40 @@ static inline uint16_t node_regroup_source(const struct node *node, uint16_t buc
     uint16_t source = node_bucket_settings(node, bucket)->layout.source;
     return source != 0 ? source : bucket;
 }
-/* The closing under which the bucket is closed; 0: it is open. */
+/* Returns the id of the bucket's current freeze (*closing*); 0: the bucket is open. */
 uint32_t node_bucket_closing(const struct node *node, uint16_t bucket);
-/* Why the last attempt was given up, if that was in the last seconds. */
+/* Returns why the last attempt was abandoned, if that was in the last few seconds. */
 enum regroup_failure node_regroup_recent_failure(const struct node *node, uint16_t bucket);
-/* All members that report their free disk space have room for a second copy of so many bytes. */
+/* Returns whether all members that report their free disk space can hold a second copy of so many bytes. */
 bool node_has_room_to_regroup(const struct node *node, uint64_t bytes);
-/* Estimates the bytes of a bucket in a range from its first keys and parts, which may be much larger than the others.
+/* Estimates the bytes of a bucket in a range from its first keys and pages, which may be much larger than the others.
  * `at_least`: returns a lower bound instead. */
 uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, bool at_least);
-/* What a record weighs in that estimate, and in the progress of an attempt. */
+/* Returns the bytes that a record counts for in that estimate, and in the progress of an attempt. */
 static inline uint64_t regroup_weight(struct bytes key, const struct value *value)
 {
     return EFFECT_HEADER + key.size + value->bytes.size;
 }
-/* On a single node: a command of this bucket has used keys of several ranges. The bucket is gathered before a second
- * node joins. */
+/* On a single node: notes that a command of this bucket has used keys of several ranges. The bucket is gathered before
+ * a second node joins. */
 void node_mark_bucket(struct node *node, uint16_t bucket);
 const struct bucket_set *node_marked_buckets(const struct node *node);
-/* This node has not heard of a layout change that another node has: asks for the table, if it has only a copy. */
+/* Call when another node knows a newer layout. Requests the table, if this node has no replica of range 0. */
 void node_want_layouts(struct node *node);
 
 /* ---- the leader of a data range ---- */
 
-/* Within a txn: makes the range a part of the bucket's attempt. *is_new_out: it was not, and its staging area is
- * cleared now. */
+/* Within a txn: adds the range to the bucket's attempt. *is_new_out: the range was not part of it, and its staging area
+ * is cleared now. */
 enum err node_regroup_enter(
     struct node *node, uint16_t range, uint16_t bucket, bool *is_new_out) MUST_CHECK;
-/* Within a txn, while the bucket is closed: nothing of it changes in this range until that closing ends. */
+/* Within a txn, while the bucket is closed: logs a fence. The bucket does not change in this range until it reopens. */
 enum err node_regroup_fence(struct node *node, uint16_t range, uint16_t bucket) MUST_CHECK;
 /* Returns the index of the last fence at which the range was about to get the bucket's keys, as they were in the layout
  * of the switch `switched`. 0: the last one was of another kind, or cannot be read. */
 uint64_t node_regroup_fence_index(
     struct node *node, uint16_t range, uint16_t bucket, uint32_t switched);
-/* The bucket is closed, and its keys in this range may not change. */
+/* Returns whether the bucket is closed, and its keys in this range may not change. */
 bool node_bucket_is_frozen(struct node *node, uint16_t range, uint16_t bucket);
 /* The index of the range's last proposed entry. */
 uint64_t node_proposed(const struct node *node, uint16_t range);
@@ -115,14 +115,14 @@ enum err node_regroup_staged(struct node *node, uint16_t range, uint16_t bucket,
 enum err node_regroup_set_staged(
     struct node *node, uint16_t range, uint16_t bucket, uint16_t source, uint64_t bytes) MUST_CHECK;
 
-/* The entry with these effects belongs to a regrouping, and changes nothing that clients see. */
+/* Returns whether the entry with these effects belongs to a regrouping, and so changes nothing that clients see. */
 static inline bool effects_are_staged(struct bytes effects)
 {
     struct effect first;
     return effect_next(&effects, &first) == OK && first.bucket == REGROUP_BUCKET;
 }
 
-/* The entry with these effects is a node_regroup_enter() of the bucket. */
+/* Returns whether the entry with these effects is a node_regroup_enter() of the bucket. */
 static inline bool effects_enter_attempt(struct bytes effects, uint16_t bucket)
 {
     struct effect first;
@@ -130,7 +130,7 @@ static inline bool effects_enter_attempt(struct bytes effects, uint16_t bucket)
         first.kind == EFFECT_PUT && first.key.size == 2 && load_u16_be(first.key.at) == bucket;
 }
 
-/* Copies share the rate limit of replica moves, and their pause. */
+/* Regrouping shares the rate limit of replica moves, and pauses when they are paused. */
 bool node_move_may_send(const struct node *node);
 void node_move_sent(struct node *node, uint64_t bytes);
 

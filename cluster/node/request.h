@@ -9,16 +9,16 @@
 
 struct stay; /* cluster/node/request_internal.h */
 
-/* Bytes of a request to another node, or of its reply; the second before LEVEL_LARGE. */
+/* The size limit of an RPC to another node, or of its reply. NODE_REQUEST_SHORT applies before LEVEL_LARGE. */
 enum { NODE_REQUEST_MAX = 1 << 30, NODE_REQUEST_SHORT = 40 << 20 };
 size_t node_request_max(const struct node *node);
 
-/* Which request it is, of those that run once however often they are sent: cluster/node/receipt.c. */
+/* Identifies an RPC that runs once however often it is sent, for its dedup record (cluster/node/receipt.c). */
 struct node_receipt {
     uint64_t id;
-    uint32_t start; /* of the origin's folder */
+    uint32_t start; /* the incarnation of the origin */
     uint16_t origin;
-    uint16_t number; /* 0: it is not one of those */
+    uint16_t number; /* 0: the RPC is not deduplicated */
 };
 
 /* What a command remembers while it starts over after disk reads. */
@@ -27,37 +27,37 @@ struct node_reruns {
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
 };
 
-/* A request that is evaluated here for some node (perhaps this one). */
+/* An RPC as the node that evaluates it sees it. The sender may be this node. */
 struct node_execution {
     uint16_t range;
-    uint16_t origin; /* where it started; 0: here */
-    uint64_t id; /* among the requests of its origin; all attempts have the same */
-    bool again; /* it has awaited something */
+    uint16_t origin; /* the sender; 0: this node */
+    uint64_t id; /* unique for its origin, and the same in all attempts */
+    bool again; /* the RPC has waited for an event, and is evaluated again */
     struct node_reruns reruns; /* as the last evaluation left it; a new wait extends the deadline */
-    bool copy; /* this node need not lead the range: node_request has it */
-    uint64_t came_ns; /* by the monotonic clock */
-    bool late; /* its time is nearly over: it is to be answered now */
+    bool copy; /* this node need not lead the range: node_request.copy */
+    uint64_t came_ns; /* time of arrival, by the monotonic clock */
+    bool late; /* the deadline is near: reply now */
     struct bytes body; /* what node_request_start() got */
-    uint32_t
-        generation; /* as of which the numbers of buckets in `body` were looked up: node_bucket_state() */
+    uint32_t generation; /* of the bucket ids in `body`: see node_bucket_state() */
     uint32_t layouts; /* node_layout_clock() by which its origin chose the range */
     /* May be set by an evaluation that returns false: the request ends as NODE_MOVED. So does one that is late and
      * awaits NODE_AWAITS_OPENING. */
     bool moved;
     struct node_receipt receipt;
-    bool resent; /* an earlier attempt may have been evaluated, without leaving a receipt */
-    bool remembered; /* the node's: its receipt is written */
-    bool may_stay; /* node_stay() may be called, unless: */
-    bool over; /* it has stayed, and is to say now that there is nothing */
-    bool stays; /* the node's: that was called */
-    struct stay *stay; /* the node's; not NULL: it is in its queues already */
-    struct buffer *reply; /* to be filled */
-    ticket_t ticket; /* to be set: what the reply waits for */
-    uint64_t
-        awaits; /* may be set when it cannot be answered yet: it comes again after node_wake(), or when it is late */
+    bool resent; /* an earlier attempt may have been evaluated, without leaving a dedup record */
+    bool remembered; /* set by the node: the dedup record is written */
+    bool may_stay; /* node_stay() may be called, unless `over` is set */
+    bool over; /* the RPC was blocked and its wait has ended: give the empty reply */
+    bool stays; /* set by the node: node_stay() was called */
+    struct stay *stay; /* set by the node; not NULL: the RPC is in its key queues already */
+    struct buffer *reply; /* the evaluation writes its reply here */
+    ticket_t ticket; /* set by the evaluation: what the reply waits for */
+    /* May be set by an evaluation that cannot reply yet: it is repeated after node_wake() of this value, or when the
+     * RPC is `late`. */
+    uint64_t awaits;
 };
 
-/* ---- requests for any node's ranges ---- */
+/* ---- RPCs to ranges on any node ---- */
 
 enum node_outcome {
     NODE_REPLIED,
@@ -66,102 +66,104 @@ enum node_outcome {
     NODE_MOVED, /* not applied: a bucket's layout has changed, or is about to; the owner may route it anew */
 };
 
-/* Embedded by its owner, who leaves it alone until done() ran or it is cancelled. */
+/* Embedded in its owner, which must not touch it until done() has run or the RPC is cancelled. */
 struct node_request {
     void (*done)(struct node_request *request, enum node_outcome outcome, struct bytes reply);
     void *ctx;
-    bool read_only; /* set by the owner: it may be evaluated twice */
-    /* Set by the owner of a write whose evaluation calls node_remember(): it is sent again when its outcome is not
-     * known, until the deadline, and runs once. Not below LEVEL_PROGRAMS. */
+    bool read_only; /* set by the owner: the RPC may be evaluated twice */
+    /* Set by the owner of a write whose evaluation calls node_remember(): the RPC is resent until the deadline while
+     * its outcome is unknown, and runs once. Needs LEVEL_PROGRAMS. */
     bool once;
-    /* Set by the owner of one that may stay at the leader (node_stay()), not below LEVEL_PROGRAMS: called once, when it
-     * does; `body` is what the evaluation has made of it. From then on it has no deadline until node_request_end(), and
-     * is sent again for as long as it takes. It cancels no request. A write is
-     * not started without a number for its receipt: ERR_FULL. */
+    /* Set by the owner of an RPC that the leader may park (node_stay()); needs LEVEL_PROGRAMS. Called once, when the
+     * RPC is parked; `body` is then the body that the evaluation has produced. From then on the RPC has no deadline
+     * until node_request_end(), and is resent for as long as it takes. The callback must not cancel any RPC. Starting
+     * such a write fails with ERR_FULL if no number is free for its dedup record. */
     void (*stays)(struct node_request *request);
-    bool admin; /* the node's own kind */
-    /* Set by the owner: so many generations of numbers have begun since those of buckets in the body were looked up. */
+    bool admin; /* an internal RPC, which the node itself evaluates */
+    /* Set by the owner: how far node_bucket_generation() has advanced since the body's bucket ids were looked up. */
     uint32_t generations_old;
-    uint32_t
-        layouts_old; /* likewise: how far node_layout_clock() has advanced since the range was chosen */
+    uint32_t layouts_old; /* likewise for node_layout_clock(), since the range was chosen */
     struct bytes sent; /* the body, during done() */
-    bool copy; /* it is evaluated here, if this node has a copy and a vote, whoever leads */
-    /* the node's */
+    /* Evaluate it here if this node has a voting replica, even if it is not the leader. */
+    bool copy;
+    /* private to the node */
     struct list_link link;
     struct table_link by_id;
     uint64_t id;
     uint64_t deadline_ns;
-    uint64_t excused_ns; /* for which large transfers have postponed it */
-    uint64_t passed_ns; /* another leader than the one asked is known, since */
-    uint32_t generation; /* of the numbers in the body */
+    uint64_t excused_ns; /* how long large transfers have postponed the deadline */
+    uint64_t passed_ns; /* since when a leader other than `sent_to` has been known */
+    uint32_t generation; /* of the bucket ids in the body */
     uint32_t layouts; /* node_layout_clock() when the range was chosen */
-    bool
-        moved; /* the leader has said so; `layouts` is its clock, which this node is to reach first */
+    bool moved; /* the leader has a newer layout; this node must first reach its clock, `layouts` */
     uint16_t range, sent_to;
-    uint16_t receipt; /* its number; 0: it has none */
-    uint16_t attempt; /* 0: it has certainly not run, unless where it is now */
+    uint16_t receipt; /* the number of its dedup record; 0: none */
+    uint16_t attempt; /* 0: no earlier attempt can have run */
     uint8_t state;
     bool has_stayed, rests, over;
     uint64_t sent_ns;
     struct buffer body;
 };
-/* Copies `body` (up to node_request_max()). done() comes later, never from within, in order for requests of the
- * same range that were started in order and wait for no election or member table. ERR_TOO_LARGE, ERR_NOMEM. */
+/* Starts an RPC with a copy of `body` (up to node_request_max()). done() is called later, never from this function.
+ * RPCs to one range complete in the order of their start, unless they wait for an election or the member table.
+ * ERR_TOO_LARGE, ERR_NOMEM. */
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body) MUST_CHECK;
-/* The same without a copy: takes the memory of `body`, which is empty afterwards, unless there is an error. */
+/* Like node_request_start(), but takes the memory of `body`, which is empty afterwards unless there is an error. */
 enum err node_request_adopt(struct node *node, struct node_request *request, uint16_t range,
     struct buffer *body) MUST_CHECK;
 void node_request_cancel(struct node *node, struct node_request *request);
-/* In the transaction that has the effects of a request, last before the commit, when the reply is whole: from then on
- * whoever leads answers the same request with that reply, and does not evaluate it. Nothing for a request that is not
- * `once`, or has no effects. */
+/* Adds the RPC's dedup record to the transaction that has its effects. Call it last before the commit, when the reply
+ * is complete. From then on any leader returns that reply for the same RPC, without evaluating it. Does nothing for an
+ * RPC that is not `once`, or has no effects. */
 void node_remember(struct node *node, struct node_execution *execution);
-/* Executions that await this are tried again, in the order they came. */
+/* Evaluates again the RPCs that wait for this event, in order of arrival. */
 void node_wake(struct node *node, uint64_t awaits);
-/* What an execution awaits while node_counted() is false. Its deadline is extended meanwhile. */
+/* Returns the event that an RPC awaits while node_counted() is false. Its deadline is extended meanwhile. */
 uint64_t node_awaits_count(struct node *node);
-/* There are such, woken or not. */
+/* Returns whether any RPC waits for this event, including RPCs already woken. */
 bool node_awaited(const struct node *node, uint64_t awaits);
-/* A request was of a kind that only newer programs know. */
+/* Reports an RPC of a kind that only newer programs know. */
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind);
 
-/* ---- requests that stay at the leader until a key is written ---- */
+/* ---- blocked RPCs (*stays*), which the leader parks until a key is written ---- */
 
 struct node_stay_terms {
     uint16_t bucket;
-    const struct bytes *keys; /* of the request's range, except on a single node */
+    const struct bytes *keys; /* all in the RPC's range, except on a single node */
     uint32_t key_count;
-    uint8_t type; /* that a key has when it is worth another evaluation; */
-    bool notices_loss; /* or any change is, also one that leaves no such key */
-    struct bytes
-        group; /* if there is nothing for one of it, there is nothing for the others; empty: none */
-    uint64_t variant; /* what `group` says holds only among requests where this is equal */
-    int64_t retry_ms; /* it is evaluated again after this time, whatever is written; 0: never */
-    uint64_t arrival; /* those of one key are evaluated in the order of this */
-    struct bytes reply_key; /* in ONCE_BUCKET: a write of this key wakes it too; empty: none */
+    uint8_t type; /* the RPC is evaluated again when a write leaves a key with this type */
+    bool notices_loss; /* any change wakes it, also one that leaves no key of that type */
+    struct bytes group; /* if one RPC of a group finds nothing, so will the others; empty: none */
+    uint64_t variant; /* the rule of `group` applies only among RPCs with an equal variant */
+    /* The RPC is evaluated again after this time, even without a write; 0: never. */
+    int64_t retry_ms;
+    uint64_t arrival; /* orders the RPCs that wait for one key */
+    /* In ONCE_BUCKET: a write of this key also wakes the RPC; empty: none. */
+    struct bytes reply_key;
 };
-/* Last in an evaluation that returns true, and has found nothing: the request is not answered, but evaluated again
- * behind each transaction that writes one of the keys. The first time `reply` is its body from now on, and its origin
- * is told when `ticket` is done; later both are ignored, as are all terms but `retry_ms`. ERR_NOMEM. */
+/* Parks the RPC. Call it last in an evaluation that has found nothing and returns true. The RPC gets no reply, and is
+ * evaluated again after each transaction that writes one of the keys. On the first call, `reply` becomes the RPC's new
+ * body, and the origin is notified when `ticket` is done. Later calls ignore both, and all terms but `retry_ms`.
+ * ERR_NOMEM. */
 enum err node_stay(struct node *node, struct node_execution *execution,
     const struct node_stay_terms *terms) MUST_CHECK;
-/* Evaluates those whose keys were written, as far as there is room and the turn has time. The node does so around
- * requests; who runs a command by other ways does so before. No done() is called from within. */
+/* Evaluates the parked RPCs whose keys were written, as far as WAL space and the turn's time allow. The node does this
+ * around each RPC; code that runs a command in another way must call it first. It calls no done(). */
 void node_serve_stays(struct node *node);
 bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes key);
-/* Some request waits for a key that the open transaction writes, in its effects from `first` on. */
+/* Returns whether any RPC waits for a key that the open transaction writes, in its effects from `first` on. */
 bool node_txn_wakes(const struct node *node, size_t first);
-/* As node_serve_stays(), during an evaluation that has just committed a transaction with its receipt. True: the
- * evaluation may go on with another transaction, and must return true. False: it is to end with the reply so far. */
+/* Like node_serve_stays(), during an evaluation that has just committed a transaction with its dedup record. True: the
+ * evaluation may go on with another transaction, and must return true. False: it must end with the reply so far. */
 bool node_serve_stays_within(struct node *node, struct node_execution *execution);
-/* Of a request that has stayed: it is evaluated as `over`, unless it has been answered meanwhile; done() comes within
- * the deadline. */
+/* Ends the wait of an RPC that was parked: it is evaluated with `over` set, unless it was served meanwhile. done() is
+ * called within the deadline. */
 void node_request_end(struct node *node, struct node_request *request);
-/* What stays here, for all members. */
+/* The RPCs of all members that are parked on this node. */
 struct node_stay_stats {
     uint64_t requests, queues;
-    int64_t keys, keys_of_loss; /* that are waited for; by requests that notice their loss */
+    int64_t keys, keys_of_loss; /* keys with waiters; those with a waiter that `notices_loss` */
 };
 void node_stay_stats(const struct node *node, struct node_stay_stats *out);
 

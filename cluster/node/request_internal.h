@@ -3,14 +3,14 @@
 
 #include "cluster/node/node_internal.h"
 
-/* What request.c shares with the files about requests that stay. */
+/* What request.c shares with the files for blocked RPCs (*stays*). */
 
 enum request_flags {
     REQUEST_READ_ONLY = 1,
     REQUEST_ADMIN = 2,
     REQUEST_RECEIPT = 4,
     REQUEST_MAY_STAY = 8,
-    REQUEST_OVER = 16, /* it has stayed for long enough */
+    REQUEST_OVER = 16, /* the RPC's wait has ended */
     REQUEST_LAYOUTS = 32,
 };
 
@@ -21,28 +21,28 @@ enum reply_how {
     REPLY_NOT_LEADER,
     REPLY_UNKNOWN,
     REPLY_REFUSED,
-    REPLY_FORGOTTEN, /* not known, and no further attempt will find out */
-    REPLY_STAYS, /* not the last: with the body that the request has from now on */
-    REPLY_WORKING, /* not the last: the request waits here, and its deadline begins anew. From LEVEL_BULK on */
+    REPLY_FORGOTTEN, /* the outcome is unknown, and no further attempt will find out */
+    REPLY_STAYS, /* interim reply: the RPC is parked, and this is its new body */
+    REPLY_WORKING, /* interim reply: the RPC waits here, and its deadline restarts. Needs LEVEL_BULK */
 };
 
 struct execution_item {
-    struct list_link link; /* in executions, replies or awaiting; in none while it stays */
+    struct list_link link; /* in executions, replies or awaiting; in none while parked */
     struct table_link by_awaits, by_id;
-    struct stay *stay; /* NULL: it does not stay */
+    struct stay *stay; /* NULL: the RPC is not parked */
     bool findable; /* by_id is in stays.by_id */
     bool awaits, awaits_layout, awaits_build, again;
     struct node_reruns reruns;
     bool copy; /* this node need not lead the range */
     uint64_t id;
-    uint16_t origin; /* 0: here */
+    uint16_t origin; /* 0: this node */
     uint16_t range;
     uint32_t flags;
     uint32_t generation, layouts;
-    uint32_t vouched; /* the origin's term; 0: it does not vouch */
+    uint32_t vouched; /* the origin's Raft term, which confirms this leader for a read; 0: none */
     struct node_receipt receipt;
     uint16_t attempt;
-    bool forgotten; /* it is answered so */
+    bool forgotten; /* the reply is REPLY_FORGOTTEN */
     uint64_t deadline_ns;
     uint64_t extended_ns; /* added to the deadline while it waited for space or for the disk */
     ticket_t ticket;
@@ -52,18 +52,18 @@ struct execution_item {
 };
 
 enum {
-    ROLL_MS = 1000, /* between roll calls */
-    STAY_TRIES_MAX = 1024, /* evaluations of stays in a turn */
+    ROLL_MS = 1000, /* between keepalives for parked RPCs */
+    STAY_TRIES_MAX = 1024, /* evaluations of parked RPCs in a turn */
 };
 
-/* Of an item that stays here. */
+/* The state of an RPC that is parked on this node. */
 struct stay {
     struct execution_item *item;
     struct list_link of_range, untold;
-    struct buffer body; /* in the place of the item's */
+    struct buffer body; /* replaces the item's body */
     ticket_t ticket; /* of its first evaluation */
     uint64_t term;
-    uint64_t named_ns; /* when its origin last spoke of it */
+    uint64_t named_ns; /* when its origin last sent or renewed it */
     uint16_t bucket;
     uint32_t layout; /* node_bucket_layout() when it began */
     uint32_t place_count;
@@ -71,11 +71,11 @@ struct stay {
 };
 
 struct stay_range {
-    struct list here; /* stays, oldest first */
-    struct list away; /* requests of this node that rest, oldest first, */
-    uint16_t leader; /* at this member; 0: here */
-    uint32_t unanswered; /* roll calls */
-    uint64_t roll_ns; /* when the next one is due */
+    struct list here; /* RPCs parked on this node, oldest first */
+    struct list away; /* this node's own RPCs that are parked at `leader`, oldest first */
+    uint16_t leader; /* 0: this node */
+    uint32_t unanswered; /* keepalives without a reply */
+    uint64_t roll_ns; /* when the next keepalive is due */
 };
 
 static inline uint64_t request_deadline_ns(const struct node *node)
@@ -85,20 +85,20 @@ static inline uint64_t request_deadline_ns(const struct node *node)
 
 /* request.c */
 struct node_request *request_find(struct node *node, uint64_t id);
-/* Nobody knows what became of the attempt. done() may be called. */
+/* Marks the outcome of the current attempt as unknown. May call done(). */
 void request_lose(struct node *node, struct node_request *request);
-/* As node_request_cancel(), and tells nobody. */
+/* Like node_request_cancel(), but does not notify the leader. */
 void request_release(struct node *node, struct node_request *request);
-/* Somebody else leads the range now, and nothing has come for a while from the one that was asked. */
+/* Returns whether the member `asked` has been silent for a while, and another member leads the range now. */
 bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked);
 void item_enqueue(struct node *node, struct execution_item *item);
 enum evaluation {
-    EVALUATION_DONE, /* it has its reply and ticket */
-    EVALUATION_STAYS, /* it has a stay; the first time also its new body as the reply, and a ticket */
-    EVALUATION_LATER, /* no room now, or another change is under way; or it awaits something (*awaits_out not 0) */
+    EVALUATION_DONE, /* the item has its reply and ticket */
+    EVALUATION_STAYS, /* the item is parked; the first time it also has a ticket, and its new body as the reply */
+    EVALUATION_LATER, /* no space now, another change is in progress, or the item waits for *awaits_out (not 0) */
 };
 enum evaluation item_evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out);
-/* Says something to its origin; and the last thing, after which it is freed. */
+/* item_tell() sends a reply to the item's origin. item_answer() sends the final one, and frees the item. */
 void item_tell(
     struct node *node, const struct execution_item *item, enum reply_how how, struct bytes reply);
 void item_answer(struct node *node, struct execution_item *item, enum reply_how how);
@@ -107,25 +107,25 @@ void item_free(struct node *node, struct execution_item *item);
 /* stay.c; the origin of this node's own requests is 0 */
 /* NULL: no memory. */
 struct stay_range *stay_range_of(struct node *node, uint16_t range);
-/* An item that may stay has come: it takes the place of earlier attempts. False: it is to be dropped. */
+/* Registers a new item that may be parked, in place of earlier attempts. False: drop the item. */
 bool stay_admit(struct node *node, struct execution_item *item);
-/* After its first EVALUATION_STAYS. */
+/* Call after the item's first EVALUATION_STAYS. */
 void stay_begin(struct node *node, struct execution_item *item);
 void stay_forget(struct node *node, struct execution_item *item);
-/* What origins say: it is over; nobody wants it any more; it is still wanted (false: it is not here). */
+/* Messages from an origin: the wait has ended; the RPC is cancelled; a keepalive (false: the RPC is not here). */
 void stay_end(struct node *node, uint16_t origin, uint64_t id);
 void stay_withdraw(struct node *node, uint16_t origin, uint64_t id);
 bool stay_renew(struct node *node, uint16_t origin, uint64_t id);
-/* Tells origins of stays whose tickets are done. */
+/* Sends REPLY_STAYS to the origins of newly parked RPCs whose tickets are done. */
 void stays_tell(struct node *node);
 void stays_tick(struct node *node);
 void stays_peer_down(struct node *node, uint16_t number);
 void stays_free(struct node *node);
 
 /* stay_origin.c */
-/* REPLY_STAYS has come. */
+/* Handles REPLY_STAYS: marks the RPC as parked. */
 void request_rest(struct node *node, struct node_request *request, struct bytes body);
-/* If it rests, it becomes a request as others are, with a new deadline. */
+/* Turns a parked RPC into an ordinary one, with a new deadline. Does nothing to other RPCs. */
 void request_rouse(struct node *node, struct node_request *request);
 void request_withdraw(struct node *node, const struct node_request *request);
 void resting_tick(struct node *node);

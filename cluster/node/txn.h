@@ -3,51 +3,53 @@
 
 #include "cluster/node/node.h"
 
-/* One transaction at a time; its effects are visible to NODE_PENDING reads at once and are proposed
- * together at commit. Callers ask node_admit() first, so that nothing here can fail half way. */
+/* One transaction at a time; its effects are visible to NODE_PENDING reads at once and are proposed together at commit.
+ * Callers call node_admit() first, so that nothing here can fail half way. */
 
-/* OK, ERR_FULL, ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN: keep the command and try again after the
- * next wake or tick. `size`: about what keys and values of the command add up to. */
+/* Checks whether a write may begin. Returns OK, ERR_FULL, ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN: keep the command
+ * and retry after the next wake or tick. `size` is about the bytes of the command's keys and values. */
 enum err node_admit(struct node *node, size_t size) MUST_CHECK;
-/* The same for a transaction that only removes: a full disk does not refuse it. */
+/* Like node_admit(), for a transaction that only deletes: a full disk does not refuse it. */
 enum err node_admit_removal(struct node *node, size_t size) MUST_CHECK;
-/* Uncommitted entries take too much memory, and some are of this range (0: of any). Its clients wait for those. */
+/* Returns whether uncommitted entries take too much memory, and some are of this range (0: of any). The range's clients
+ * then wait for them. */
 bool node_is_congested(const struct node *node, uint16_t range);
 /* A write that has not been proposed after so long is refused. */
 enum { NODE_PACED_MS_MAX = 30000 };
-/* Client writes to the range have to wait a moment, so that a replica can catch up. Range 0: to any range. */
+/* Returns whether client writes to the range (0: to any range) are throttled, so that a replica can catch up. */
 bool node_holds_writes(const struct node *node, uint16_t range);
 void node_txn_begin(struct node *node);
-/* The open transaction may share its entry, and so its version and its ticket, with others that write other keys. */
+/* Lets the open transaction share its entry, and so its version and its ticket, with others that write other keys. */
 void node_txn_share(struct node *node);
-/* The open transaction may take several entries and WAL records, up to node_txn_limit(). */
+/* Lets the open transaction take several entries and WAL records, up to node_txn_limit(). */
 void node_txn_allow_large(struct node *node);
 size_t node_txn_limit(const struct node *node);
-/* Says which limit a transaction was too large for, and what lifts it. */
+/* Returns a message that names the limit which a transaction exceeded, and how to raise it. */
 const char *node_txn_refusal(const struct node *node);
 /* From now on, the open transaction logs only its last write of each key. */
 void node_txn_keep_last(struct node *node);
-/* Returns where to write value_size bytes before anything else is called; NULL: this transaction
- * would become too large or there is no memory, and is to be aborted. A large value (VALUE_LARGE) that is replaced or
- * deleted becomes a chore of its bucket, under its id and 8 zeros, which is due at once. */
+/* Puts a key. Returns a buffer for value_size bytes, which the caller fills before any other call. NULL: the
+ * transaction would become too large or there is no memory, and it must be aborted. Replacing or deleting a large value
+ * (VALUE_LARGE) leaves a GC task in its bucket, which is due at once; the task's key is the value's id and 8 zero
+ * bytes. */
 uint8_t *node_put(
     struct node *node, uint16_t bucket, struct bytes key, size_t value_size, int64_t expires_ms);
-/* The same into a range that is not the key's own: for records that belong to other keys. */
+/* Like node_put(), into a range that need not be the key's own: for records that belong to other keys. */
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms);
 /* As node_put_in(), without expiry, for a page that changes little: the log may get a patch. `old` is the page as the
- * transaction has read it in the pending view. Only for buckets of parts, because readers of the log expect patches
+ * transaction has read it in the pending view. Only for buckets of pages, because readers of the log expect patches
  * nowhere else. */
 uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, const struct value *old);
-/* As node_put_in(), with the size, expiry and flags of `value`, whose bytes must be there only if it is large. One
- * with the id of what it replaces leaves no chore. */
+/* Like node_put_in(), with the size, expiry and flags of `value`. Its bytes are needed only if it is large. A large
+ * value with the same id as the one that it replaces leaves no GC task. */
 uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value);
-/* And copies its bytes. */
+/* Like node_put_as(), but also copies the value. */
 bool node_put_value(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value);
-/* Writes an id for a large value that never comes again, in this cluster or one that is restored from it. */
+/* Writes a new id for a large value. It is never reused, in this cluster or in one that is restored from it. */
 void node_new_id(struct node *node, uint16_t range, uint16_t slot, uint8_t id_out[VALUE_ID_SIZE]);
 /* Gives an id another slot, so that it still differs from all others. */
 static inline void node_move_id(uint8_t id[VALUE_ID_SIZE], uint16_t slot)
@@ -57,16 +59,16 @@ static inline void node_move_id(uint8_t id[VALUE_ID_SIZE], uint16_t slot)
     store_u16_be(id + HIGH_INDEX_AT, load_u16_be(id + HIGH_INDEX_AT) ^ moved);
     store_u16_be(id, slot);
 }
-/* Deleting what is absent is allowed (and logged): look first. False: as NULL above. */
+/* Deleting an absent key is allowed, but is logged, so check first. False: as NULL from node_put(). */
 bool node_delete(struct node *node, uint16_t bucket, struct bytes key);
 bool node_delete_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
-/* Deletes a large value that another key has now: it leaves no chore. */
+/* Deletes the key of a large value that has moved to another key, so it leaves no GC task. */
 bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
 /* How many effects the open transaction has. */
 size_t node_txn_effects(const struct node *node);
-/* Removes all keys of a bucket, with parts and chores, in one range; or on a single node in NODE_ALL_RANGES. */
+/* Removes all keys of a bucket, with their pages and GC tasks, in one range; or on a single node in NODE_ALL_RANGES. */
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range);
-/* How far the open transaction has come; its fields are the node's. Savepoints nest, and need not be given back. */
+/* A position in the open transaction; its fields are private. Savepoints nest, and need not be released. */
 struct node_savepoint {
     size_t effects, bytes, superseded_bytes, entry_bytes;
     size_t compacted; /* superseded_bytes after its last node_txn_compact() */
@@ -75,17 +77,18 @@ struct node_savepoint {
     uint32_t touched, buckets, number;
 };
 struct node_savepoint node_txn_savepoint(const struct node *node);
-/* Drops the effects since then, which have made no bucket; the transaction goes on. Values that were read from them,
- * and later savepoints, are no longer valid. */
+/* Drops the effects since the savepoint, which must not have created a bucket; the transaction goes on. Values that
+ * were read from those effects, and later savepoints, are no longer valid. */
 void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint);
 /* Frees the effects since the savepoint that later ones have superseded, if they are many. As after a rollback, values
  * that were read and later savepoints are no longer valid. */
 void node_txn_compact(struct node *node, struct node_savepoint *savepoint);
-/* Has on_end() called once, when the open transaction has been committed, with its ticket, or aborted. One may follow
- * it. False: none is open. */
+/* Registers on_end(), which is called once when the open transaction is committed (with its ticket) or aborted. A
+ * transaction can have only one such callback. False: no transaction is open. */
 bool node_txn_follow(
     struct node *node, void (*on_end)(void *ctx, bool committed, ticket_t ticket), void *ctx);
-/* Proposes the effects; 0 if there were none. They must be of one range that this node serves, unless it is alone. */
+/* Proposes the effects, and returns their ticket; 0 if there were none. In a cluster they must all be of one range that
+ * this node serves. */
 ticket_t node_txn_commit(struct node *node);
 /* Drops the effects since begin. */
 void node_txn_abort(struct node *node);

@@ -8,7 +8,8 @@
 enum { TIME_BYTES = 8 };
 
 /* txn_admit.c */
-/* Checks the limits for one more effect, and begins another entry if it needs one. A receipt has its room reserved. */
+/* Checks the limits for one more effect, and begins another entry if it needs one. Space for a dedup record is always
+ * reserved. */
 bool txn_make_room(struct node *node, size_t size, bool is_receipt);
 
 /* txn.c */

@@ -3,19 +3,19 @@
 
 #include "cluster/replica/types.h"
 
-/* A range's committed entries, read again: from memory, or from what the log's files still have. That reaches back
- * behind checkpoints and restarts (wal_past_read()), and costs nothing until somebody asks for it. */
+/* Reads a range's committed entries again, from memory or from what the WAL's files still have. That reaches back
+ * beyond checkpoints and restarts (wal_past_read()), and costs nothing until it is used. */
 
 struct group;
 struct replica_host;
 
-/* Shows applied entries from `index` on, in order, until each() says false or the next one is not at hand: at least
- * one, unless `index` is not applied yet. With `reads_log`, at most one page of the log is read. ERR_AGAIN: nothing was
- * shown, but a call with `reads_log` gets nearer. ERR_GAP: this replica does not have it, or cannot read it. ERR_NOMEM.
- */
+/* Visits applied entries from `index` on, in order, until each() returns false or the next one is not in memory. It
+ * visits at least one, unless `index` is not applied yet. With `reads_log`, at most one page of the WAL is read.
+ * ERR_AGAIN: nothing was visited, but a call with `reads_log` makes progress. ERR_GAP: this replica does not have the
+ * entry, or cannot read it. ERR_NOMEM. */
 enum err past_read(
     struct group *group, uint64_t index, bool reads_log, past_entry_fn *each, void *ctx) MUST_CHECK;
-/* Frees what nobody has asked for in a while; now and then. */
+/* Frees the state that has not been used for a while. Call it periodically. */
 void past_tick(struct replica_host *host);
 void past_free(struct replica_host *host);
 

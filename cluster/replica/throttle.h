@@ -19,10 +19,10 @@ enum { THROTTLE_CAUGHT_UP = 128 }; /* entries behind; a learner within this dist
 enum throttle_reason { THROTTLE_REPLICA, THROTTLE_CHECKPOINT, THROTTLE_REASONS };
 
 struct throttle {
-    /* What this node obeys. By range: client writes wait until then. At index 0: the latest of all. */
+    /* The holds that this node obeys. By range: client writes wait until then. At index 0: the latest of all. */
     uint64_t *held_until_ns;
 
-    /* What this node asks for. */
+    /* The holds that this node requests. */
     struct list laggards;
     bool awaits_checkpoint; /* a snapshot cannot begin until the running checkpoint ends */
     double rate; /* bytes a second by which the WAL may grow; 0: no limit */
@@ -41,17 +41,17 @@ struct throttle {
 /* Leader: whether the WAL can keep the entries after `index` long enough for a snapshot. If not, a checkpoint is
  * started, and the snapshot should wait for it. */
 bool throttle_may_snapshot(struct group *group, uint64_t index);
-/* Leader: follows the peer from the start of its snapshot, the end of its move or its fall behind the entry cache,
- * until it has caught up. */
+/* Leader: tracks the peer from the start of its snapshot, the end of its move or its fall behind the entry cache, until
+ * it has caught up. */
 void throttle_follow(struct group *group, uint16_t peer);
-/* The peer is followed, so that the log will bring it up to date however many entries it lacks. */
+/* Returns whether the peer is tracked, so that the log will bring it up to date however many entries it lacks. */
 bool throttle_follows(const struct group *group, uint16_t peer);
 /* Leader: holds the range's writers for a moment, unless the log's reader has stalled since `progress_ns`. */
 void throttle_hold_range(struct group *group, uint64_t progress_ns);
 /* Sends the holds that are due; at the end of each turn. */
 void throttle_turn(struct replica_host *host);
 void throttle_on_hold(struct replica_host *host, struct bytes body);
-/* This node has slowed writers within the last seconds. */
+/* Returns whether this node has slowed writers within the last few seconds. */
 bool throttle_is_active(const struct replica_host *host, enum throttle_reason reason);
 void throttle_free(struct replica_host *host);
 
