@@ -3,9 +3,9 @@
 
 #include "exec/call/collections.h"
 
-/* What the commands of several types of collections do alike. False: an error is answered, or will be. */
+/* Helpers for the commands of several collection types. False: an error reply was or will be written. */
 
-/* What is answered of an element. */
+/* Which fields of an element go into the reply. */
 enum shown {
     SHOW_MEMBER = 1,
     SHOW_VALUE = 2,
@@ -18,11 +18,11 @@ enum set_operation { UNION, INTERSECTION, DIFFERENCE };
 
 /* Begins an array of `count` elements. */
 void reply_elements(struct call *call, uint64_t count, uint32_t shown);
-/* False: the answer, which begins at `mark`, is too long. The dispatcher says so. */
+/* False: the reply, which begins at `mark`, is too long. The dispatcher writes the error. */
 bool reply_element(struct call *call, size_t mark, const struct element *element, uint32_t shown);
-/* Answers up to `most` elements of the walk that was begun. It stops when the answer is too long. */
+/* Replies with up to `most` elements of the current walk. Stops when the reply is too long. */
 void reply_walk(struct call *call, struct collection *collection, uint64_t most, uint32_t shown);
-/* Answers the value of a hash's field, or null. True: it is there. */
+/* Replies with the value of a hash's field, or null. True: the field exists. */
 bool reply_field(
     struct call *call, struct collection *hash, struct bytes name, struct element *field_out);
 
@@ -37,29 +37,30 @@ void run_remove_members(struct call *call);
 
 /* ---- sorting ---- */
 
-/* qsort(), paid for in steps. `bytes`: of all the strings that `compare` may look at. False: the work has ended. */
+/* qsort(), paid for in steps. `bytes` is the size of all strings that `compare` may look at. False: the work has
+ * ended. */
 bool sort_within(struct work *work, void *items, size_t count, size_t size, size_t bytes,
     int (*compare)(const void *, const void *));
 /* The find_keys() of SORT and GEORADIUS: their second key follows the last STORE or STOREDIST. */
 bool find_store_key(const struct command *command, struct key_list *keys);
 
-/* ---- pops, which may wait ---- */
+/* ---- pops, which may block ---- */
 
-/* The keys of a pop: the first that has elements gives them. */
+/* The keys of a pop command. It pops from the first one that has elements. */
 struct pop_keys {
     uint8_t type;
     uint32_t first, end; /* among the arguments */
-    uint32_t timeout; /* the argument that has it, if the command has COMMAND_BLOCKS */
+    uint32_t timeout; /* the index of the timeout argument, if the command has COMMAND_BLOCKS */
 };
 
-/* What LMPOP, ZMPOP and their forms that wait are given: numkeys key... END [COUNT count]. */
+/* The arguments of LMPOP, ZMPOP and their blocking forms: numkeys key... END [COUNT count]. */
 struct multi_pop {
     struct pop_keys keys;
     bool last; /* END is the second of `ends` */
     uint64_t count;
 };
 
-/* Reads these, which follow the time-out if there is one. */
+/* Parses these arguments, which follow the timeout if there is one. */
 bool multi_pop_arguments(
     struct call *call, uint8_t type, const char *const ends[2], struct multi_pop *pop_out);
 /* Opens the first key that is not empty, and sets *found_out to its position among the arguments. NULL: the command
@@ -70,7 +71,7 @@ struct collection *seek_first_filled(
  * are empty, the reply is a null array. NULL: the command returns. */
 struct collection *begin_pop(struct call *call, const struct pop_keys *keys, uint64_t length);
 
-/* Members, each once, in the memory of the call's work. Their bytes are borrowed. */
+/* A set of distinct members, in the memory of the call's work. Their bytes are borrowed. */
 struct distinct {
     struct bytes *members; /* in the order of their arrival */
     uint32_t count;
@@ -79,11 +80,11 @@ struct distinct {
     uint64_t seed;
 };
 
-/* Spends the steps for adding `most` of them. */
+/* Spends the steps for adding `most` members. */
 bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most);
-/* Adds it if it is new, and returns its index among `members`. */
+/* Adds the member if it is new, and returns its index in `members`. */
 uint32_t distinct_index(struct distinct *distinct, struct bytes member);
-/* True: it is new. */
+/* True: the member is new. */
 bool distinct_add(struct distinct *distinct, struct bytes member);
 
 #endif

@@ -3,8 +3,8 @@
 
 #include "exec/call/call.h"
 
-/* The options that keys and the fields of hashes have alike. Each function reads the arguments from `from` to before
- * `end`, and adds to what it is given. False: an error is answered. */
+/* Options that keys and hash fields share. Each parser reads the arguments from `from` to before `end`, and adds to the
+ * options that it is given. False: an error reply was written. */
 
 /* Deletes the key of argument 1, which is given a time in the past. The event is "del", as in Redis; if generic events
  * are off it is "expired", as in Valkey. */
@@ -43,7 +43,7 @@ bool parse_set_options(
 /* The `enum expiry_unit` of a request's expiry. */
 uint32_t expiry_unit(uint32_t options);
 
-/* ---- of EXPIRE, HEXPIRE and their kin ---- */
+/* ---- of EXPIRE, HEXPIRE and their variants ---- */
 
 enum expire_options { EXPIRE_NX = 1, EXPIRE_XX = 2, EXPIRE_GT = 4, EXPIRE_LT = 8 };
 

@@ -39,7 +39,7 @@ extern const struct command commands_zset[];
 extern const struct command commands_zset_combine[];
 extern const struct command commands_zset_range[];
 
-/* Adds these to the command table, and transactions and exactly once. A second call does nothing. */
+/* Adds these to the command table, with the transaction and exactly-once commands. A second call does nothing. */
 void commands_register(void);
 /* Fills the table of modules; commands_register() calls this. */
 void modules_register(void);

@@ -4,7 +4,7 @@
 #include "commands/elements.h"
 #include "exec/call/score.h"
 
-/* What the commands of sorted sets share with each other, and with those of places. */
+/* What the sorted set commands share with each other, and with the geo commands. */
 
 enum { SHOW_SCORED = SHOW_MEMBER | SHOW_SCORE | SHOW_PAIR };
 
@@ -19,7 +19,7 @@ enum zadd_options {
     ZADD_INCR = 32,
 };
 
-/* Returns which of the `allowed` options the arguments from *next on are, and moves *next behind them. */
+/* Returns which of the `allowed` options the arguments from *next on are, and moves *next past them. */
 uint32_t zadd_options(const struct call *call, uint32_t allowed, uint32_t *next);
 
 struct scored {
@@ -27,10 +27,10 @@ struct scored {
     double score;
 };
 
-/* Adds to the sorted set that argument 1 names, and answers as ZADD. */
+/* Adds to the sorted set that argument 1 names, and replies as ZADD does. */
 void zadd(struct call *call, uint32_t options, const struct scored *members, size_t count);
-/* Opens an empty sorted set in the place of whatever `key` has, into which the caller puts `count` members, and answers
- * that number. NULL: as of call_create(). */
+/* Opens an empty sorted set that replaces the value of `key`, and replies with `count`. The caller must put that many
+ * members. NULL: as for call_create(). */
 struct collection *zset_create(struct call *call, struct bytes key, uint64_t count);
 /* Adds or replaces. True: the member is new. */
 bool zset_put(struct collection *zset, struct bytes member, double score);
