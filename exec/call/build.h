@@ -16,7 +16,7 @@
 
 enum { BUILD_STATE_SIZE = 96 };
 
-/* The key of the sweep chore that owns an unfinished collection. No part has this number, so no other chore has it. */
+/* Returns the key of the GC task that owns an unfinished collection. No page has this number, so the key is unique. */
 static inline struct bytes build_chore_key(
     const uint8_t id[VALUE_ID_SIZE], uint8_t at[PART_KEY_SIZE])
 {
@@ -27,15 +27,15 @@ static inline struct bytes build_chore_key(
 
 /* ---- within a slice ---- */
 
-/* Spends `steps`. False: the slice is over. True at least twice in a slice, and always outside of one. */
+/* Spends `steps`. Returns false when the slice is over: never in its first two calls, and never outside of a slice. */
 bool build_goes_on(struct call *call, uint64_t steps);
 /* Returns memory that lasts as long as the build. NULL: the slice has failed. */
 void *build_allocate(struct call *call, size_t size);
 /* Opens the result, which begins empty and is meant for `key`. The slice saves it. NULL: the slice has failed. */
 struct collection *build_target(struct call *call, struct bytes key, uint8_t type);
-/* The same for a result that begins as a copy of the first source. NULL also while that is being copied. */
+/* Like build_target(), but the result begins as a copy of the first source. Also NULL while that is being copied. */
 struct collection *build_target_copy(struct call *call, struct bytes key);
-/* This slice is the last. The memory of build_allocate() is freed, unless the reply needs it. */
+/* Marks this slice as the last. The memory of build_allocate() is freed, unless the reply needs it. */
 void build_finish(struct call *call, bool keeps_memory);
 
 /* ---- for exec/call/collections.c ---- */
@@ -49,40 +49,41 @@ struct build_request {
 
 /* Returns the finished build for the request, if its sources are unchanged in the call's view; else NULL. */
 struct build *build_find(const struct call *call, struct build_request request);
-/* Returns the command's state, which begins zeroed. A slice that finds no room is repeated with the state that it began
- * with, so a slice that writes must leave the memory of build_allocate() as it needs it. */
+/* Returns the command's state, which begins zeroed. A slice that runs out of space is repeated with the state that it
+ * began with, so a slice that writes must keep the memory of build_allocate() valid for that repeat. */
 void *build_state(struct build *build);
-/* Gives the result to the open transaction, which must store it. It has no bytes if it is empty. False: no room. */
+/* Gives the result to the open transaction, which must store it. An empty result has no bytes. False: no space. */
 bool build_take(const struct build *build, struct value *value_out);
 /* Appends a key to the sources of build_begin(). */
 void build_add_source(struct buffer *sources, uint16_t bucket, struct bytes key);
-/* False: the command has to run in one piece, for example because its build has failed. */
+/* Returns false if the command has to run without a build, for example because its build has failed. */
 bool build_may_begin(const struct call *call, struct build_request request);
-/* True: a build has begun, or has to be waited for, and the command is to run again. */
+/* Returns true if a build has begun or must be waited for. The command then runs again later. */
 bool build_begin(
     const struct call *call, struct build_request request, const struct buffer *sources);
 
-/* ---- for the dispatcher and the chores ---- */
+/* ---- for the dispatcher and the GC tasks ---- */
 
 extern struct module build_module;
 
 struct builds {
-    /* the builds of one client or RPC, and a placeholder for each other that awaits its turn */
+    /* The builds of one client or RPC, and a placeholder for each other client or RPC that is queued. */
     struct list all;
     uint32_t memory; /* bytes of build_allocate() */
     uint8_t count; /* without placeholders */
-    uint8_t rest_turns; /* until another build may begin */
+    uint8_t rest_turns; /* turns until another build may begin */
 };
 
 static inline struct builds *builds_of(const struct op_host *host)
 {
     return &MODULE_STATE(host, build_module, struct builds);
 }
-/* The key is a source of a build, so neither it nor its parts should change. */
+/* Returns whether the key is a source of a build. If so, neither the key nor its pages should change. */
 bool builds_hold(const struct op_host *host, uint16_t bucket, struct bytes key);
-/* For a command that is about to run while there are builds. False: it waits for its own, a source or its turn. */
+/* Call before a command runs while there are builds. Returns false if the command must wait: for its own build, for a
+ * source of another build, or in the queue. */
 bool builds_allow(const struct call *call);
-/* The RPC has its reply. A client's builds end with its command. */
+/* Ends the builds of an RPC that has its reply. A local client's builds end with its command. */
 void builds_end(struct op_host *host, const struct node_execution *execution);
 
 #endif

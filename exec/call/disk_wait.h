@@ -6,9 +6,10 @@
 /* A running command that needs data from the disk ends with RETRY_DISK, and starts over when the read is done. One that
  * cannot start over, such as a script, still has its next pages read ahead. */
 
-/* Then the loop reads what is missing: one page of a command may be evicted while it waits for another. */
+/* After this many waits the loop reads synchronously: one page of a command may be evicted while it waits for
+ * another. */
 enum { DISK_WAITS_MAX = 1024 };
-/* The same for the reads before a command runs, each of which fetches many keys. */
+/* The same limit for the reads before a command runs, each of which fetches many keys. */
 enum { KEY_WAITS_MAX = 64 };
 
 /* Sets call->may_start_over for a command that is about to run, unless another command runs it. */

@@ -3,22 +3,22 @@
 
 #include "storage/effect.h"
 
-/* What Valkey would call the encoding of a collection with this content. It says nothing of how that is stored here. */
+/* The encoding that Valkey would report for a collection with this content. It is unrelated to the storage here. */
 
-/* Valkey's settings of these names, which decide nothing else. */
+/* Valkey's settings of these names. Except where noted, they affect only the reported encoding. */
 struct encoding_limits {
     int64_t hash_entries, hash_value;
     int64_t list_size; /* elements; if negative, from -1 for 4 KiB to -5 for 64 KiB */
-    int64_t list_compress_depth; /* not even that */
+    int64_t list_compress_depth; /* has no effect at all */
     int64_t set_integers, set_entries, set_value;
     int64_t zset_entries, zset_value;
-    int64_t stream_entries; /* but this: trimming with ~ takes so many at a time */
+    int64_t stream_entries; /* trimming with ~ removes so many entries at a time */
     int64_t stream_bytes;
 };
 
 extern const struct encoding_limits encoding_defaults;
 
-/* How many entries of a stream go together. */
+/* Returns how many entries of a stream are trimmed as one batch. */
 uint64_t stream_batch(const struct encoding_limits *limits);
 
 struct collection; /* types/collection/collection.h */

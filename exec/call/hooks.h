@@ -13,7 +13,7 @@ struct command_hooks {
     struct plan (*receive)(struct call *call);
     /* Called there before the usual routing, which PLAN_PASS leaves in force. */
     struct plan (*route)(struct call *call);
-    /* The command of a READONLY client is better run on the local replica than at the leader. NULL: always. */
+    /* Returns whether a READONLY client's command is better run on the local replica than at the leader. NULL: yes. */
     bool (*prefers_replica)(const struct call *call);
     /* Called on the node that is about to run the command. `call` is the command, its wrapper or its EXEC. */
     struct plan (*prepare)(
@@ -45,16 +45,17 @@ struct exec_hooks {
     /* Hashes a client's id together with its user, which must be set. False: the user is `default`. */
     bool (*scope_id)(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE]);
 
-    /* Quotas, for a host that has some. Calls run(), and undoes the command if it has added too much. */
+    /* Quotas, for a host that has any. Calls run(), and undoes the command if it has added too much. */
     void (*run_within_quota)(struct call *call, void (*run)(struct call *call));
     void (*quota_tend)(struct op_host *host); /* a transaction has ended */
-    /* The queued command need not wait for its bucket's quota. */
+    /* Returns whether the queued command can run without waiting for its bucket's quota. */
     bool (*quota_is_open)(struct op_host *host, const struct queued_command *queued);
-    bool (*quota_is_awaited)(const struct node_execution *execution); /* by a command of this RPC */
-    /* The open transaction has written this chore, which removes parts that still count as used. */
+    /* A command of this RPC waits for a quota. */
+    bool (*quota_is_awaited)(const struct node_execution *execution);
+    /* Notes that the open transaction has written this GC task, which removes pages that still count as used. */
     void (*quota_note_garbage)(
         struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
-    /* For any host: so many more bytes fit into the bucket without evictions. */
+    /* Returns whether so many more bytes fit into the bucket without evictions. Also for a host without quotas. */
     bool (*quota_has_room)(struct op_host *host, uint16_t bucket, size_t bytes);
 
     /* Pub/sub. */
@@ -71,18 +72,18 @@ struct exec_hooks {
     void (*notify_put)(struct call *call, struct bytes key, uint8_t flags);
     void (*notify_delete)(struct call *call, struct bytes key);
     void (*notify_emptied)(struct call *call, struct bytes key);
-    /* The call is about to write the parts of a hash. True: "hexpired" was reported for the old value. */
+    /* The call is about to write the pages of a hash. True: "hexpired" was reported for the old value. */
     bool (*notify_hash)(struct call *call, struct bytes key);
 
     /* The call needs keys of several ranges, in these buckets. Returns PLAN_WAIT while they are gathered into one, or
-     * else `refusal`, perhaps with the cure. A single node only notes the need, and returns PLAN_PASS. */
+     * else `refusal`, perhaps with advice added. A single node only notes the need, and returns PLAN_PASS. */
     struct plan (*gather)(struct call *call, const struct bucket_set *buckets, struct plan refusal);
     /* Called before a CROSSSLOT. False: the client is blocked while this node asks whether the bucket's keys have been
      * put into one range. */
     bool (*confirm_spread)(struct call *call);
 
-    /* An unfinished restore locks the bucket, as the local replica of `range` shows; 0 stands for any range.
-     * NODE_ALL_BUCKETS asks only for a restore of the whole cluster. */
+    /* Returns whether an unfinished restore locks the bucket, as the local replica of `range` shows; 0 stands for any
+     * range. NODE_ALL_BUCKETS checks only for a restore of the whole cluster. */
     bool (*is_restoring)(struct op_host *host, uint16_t range, uint16_t bucket);
 };
 

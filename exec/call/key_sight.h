@@ -4,11 +4,11 @@
 #include "cluster/node/bucket.h"
 #include "exec/call/host.h"
 
-/* The filter that hides keys from a client in KEYS, SCAN and pages. The ACL module evaluates it: shared code asks
- * through exec_hooks (exec/call/hooks.h), and other code through modules/acl/sight.h. */
+/* The ACL filter (a *sight*) that hides keys from a client in KEYS, SCAN and paged listings. The ACL module evaluates
+ * it: shared code calls exec_hooks (exec/call/hooks.h), and other code modules/acl/sight.h. */
 
-/* Rights know a bucket by its name. This stands for one whose name is not known, and for all: only a selector that has
- * all buckets has it. */
+/* Permissions identify a bucket by name. This stands for all buckets, and for one whose name is unknown: only a
+ * selector that allows all buckets matches it. */
 #define EVERY_BUCKET ((struct bytes){0})
 
 static inline struct bytes sight_bucket(const struct node *node, uint16_t bucket)
@@ -20,7 +20,7 @@ static inline struct bytes sight_bucket(const struct node *node, uint16_t bucket
 /* The keys of a bucket that a client may read. */
 struct sight {
     const struct op_client *client;
-    const struct command *command; /* in a selector that allows this; NULL: in any */
+    const struct command *command; /* only selectors that allow this command count; NULL: all do */
     struct bytes bucket;
 };
 
@@ -30,8 +30,8 @@ static inline struct sight sight_of(
     return (struct sight){client, command, sight_bucket(client->host->node, bucket)};
 }
 
-/* How many keys out of sight one page of a list passes over at most. Until then it does not show that there are any;
- * and the number is drawn, so that a page which ends early does not tell how many. */
+/* Returns how many hidden keys one page of a listing skips at most. Below that limit the page does not reveal that
+ * there are any. The limit is random, so that a page which ends early does not reveal how many. */
 static inline uint64_t sight_patience(struct op_host *host)
 {
     enum { LEAST = 1 << 15 };

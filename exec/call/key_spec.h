@@ -14,7 +14,7 @@ enum key_access {
     ACCESS_WRITE = 2, /* changes the value without returning it */
     ACCESS_READ_WRITE = ACCESS_READ | ACCESS_WRITE,
     ACCESS_OVERWRITE = ACCESS_WRITE | 4, /* replaces the value, whatever it was */
-    /* The rest need the same permissions as those above, and only tell clients more. */
+    /* The rest need the same permissions as those above, and only give clients more detail. */
     ACCESS_INSERT = ACCESS_WRITE | 8, /* only adds to the value */
     ACCESS_DELETE = ACCESS_WRITE | 16, /* only removes from it */
     ACCESS_READ_INSERT = ACCESS_READ | ACCESS_INSERT,

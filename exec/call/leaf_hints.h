@@ -10,7 +10,7 @@ struct hint_node;
 
 enum { LEAF_BATCH_MAX = 16 };
 
-/* Searches whose leaves are to be prefetched. Only `count` needs a first value. */
+/* Searches whose leaves are to be prefetched. Only `count` needs to be initialised. */
 struct leaf_batch {
     uint32_t count;
     struct leaf_search {
@@ -29,7 +29,7 @@ bool leaf_hints_add(struct op_host *host, struct leaf_batch *batch, uint16_t buc
     struct bytes key, struct bytes member);
 /* Notes the probable leaves for node_prefetch(), and empties the batch. */
 void leaf_hints_flush(struct op_host *host, struct leaf_batch *batch);
-/* Empties the cache. A range's leader must call this when it writes parts that have an older history. */
+/* Empties the cache. A range's leader must call this when it writes older versions of pages. */
 void leaf_hints_clear(struct op_host *host);
 
 extern struct module leaf_hints_module;

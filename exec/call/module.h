@@ -11,8 +11,8 @@
  * A feature defines one `struct module`, and commands/modules.c lists it. The table is filled once at the start
  * of the program, like the command table, and serves all hosts of the process. Every callback is optional. */
 
-/* Evaluates an RPC at the leader of its range; `reader` is behind the request's kind. False: the node calls again
- * later. */
+/* Evaluates an RPC at the leader of its range; `reader` is positioned after the request's kind. False: the node calls
+ * again later. */
 typedef bool module_request(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 
@@ -38,7 +38,7 @@ struct module {
     void (*expired)(struct op_host *host, uint16_t bucket, struct bytes key);
 
     /* The leader of a range runs its part of a FLUSHDB, or with ALL_BUCKETS of a FLUSHALL. flushing() is called in the
-     * open transaction before the keys are removed; false: no room. flushed() is called after the commit. */
+     * open transaction before the keys are removed; false: no space. flushed() is called after the commit. */
     bool (*flushing)(struct op_host *host, uint16_t range, uint16_t bucket);
     void (*flushed)(struct op_host *host);
     /* A flush calls this in a separate transaction, before it deletes the first key of a quorum or gossip bucket. */
@@ -46,7 +46,7 @@ struct module {
 
     /* False: the module has unfinished work on the bucket in this range, so its keys must stay there for now. */
     bool (*may_regroup)(struct op_host *host, uint16_t range, uint16_t bucket);
-    /* The bucket was restored and compared in this cluster, and the range's part has not been flushed since. */
+    /* Returns whether the bucket was restored and verified in this cluster, and not flushed in this range since. */
     bool (*is_restored)(struct op_host *host, uint16_t range, uint16_t bucket);
 
     /* For a module that keeps data outside the Raft log. False delays a shutdown, a change of a range's voters, or a
@@ -69,7 +69,7 @@ void module_register(struct module *module);
 void modules_set_closing_order(const struct module *const *modules);
 /* Returns the function for a kind of request; NULL: no module has that kind. */
 module_request *module_find_request(enum forward_kind kind);
-/* Call emptying(), flushing() and flushed() of all modules. False: no room. */
+/* Call emptying(), flushing() and flushed() of all modules. False: no space. */
 bool modules_emptying(struct op_host *host, uint16_t range, uint16_t bucket);
 bool modules_flushing(struct op_host *host, uint16_t range, uint16_t bucket);
 void modules_flushed(struct op_host *host);

@@ -57,8 +57,8 @@ void rpc_cancel(struct rpc *rpc);
 /* For a reply that begins with an enum forward_result: reads that byte. Returns NULL for FORWARD_DONE; else the
  * leader's error, or the error for a missing reply. */
 const struct answer_failure *rpc_failure(struct rpc_reply *reply);
-/* The same, with the caller's texts for NODE_UNKNOWN and NODE_UNAVAILABLE. `unknown` NULL: both outcomes are
- * ANSWER_UNAVAILABLE. */
+/* Like rpc_failure(), with the caller's texts for NODE_UNKNOWN and NODE_UNAVAILABLE. If `unknown` is NULL, both
+ * outcomes are ANSWER_UNAVAILABLE. */
 const struct answer_failure *rpc_failure_saying(
     struct rpc_reply *reply, const char *unknown, const char *unavailable);
 

@@ -3,19 +3,19 @@
 
 #include "exec/call/waiter.h"
 
-/* A command of very many arguments that need not be atomic, as WATCH and SUBSCRIBE, takes a slice of them in each turn
- * while its client is blocked. This is the copy of its arguments. */
+/* A command with very many arguments that need not be atomic, such as WATCH or SUBSCRIBE, processes a slice of them in
+ * each turn while its client is blocked. struct slices is the copy of its arguments. */
 
-enum { SLICE_ARGUMENTS = 256, SLICE_BYTES = 64 << 10 }; /* a tenth of a millisecond or two */
+enum { SLICE_ARGUMENTS = 256, SLICE_BYTES = 64 << 10 }; /* 0.1 to 0.2 ms of work */
 
-/* Zero-initialised it has none. */
+/* A zeroed struct has no arguments. */
 struct slices {
     struct bytes *argv; /* without the command's name */
     uint32_t count, taken;
-    size_t bytes; /* of memory */
+    size_t bytes; /* allocated memory */
 };
 
-/* Its client can wait; within a transaction or a script nobody can. */
+/* Returns whether the client can be blocked. In a transaction or a script it cannot. */
 static inline bool slices_possible(const struct call *call)
 {
     return !call->in_exec && !call->in_script && call->client->door != NULL;
@@ -26,10 +26,10 @@ static inline bool slices_wanted(const struct call *call)
     return call->argc > 1 + SLICE_ARGUMENTS && slices_possible(call);
 }
 
-/* False: no memory, or none that the client may have. */
+/* False: out of memory, or the client would exceed its memory limit. */
 bool slices_init(struct slices *slices, const struct call *call);
 void slices_deinit(struct slices *slices);
-/* Returns how many the next slice has, from *argv_out on; 0: all are taken. */
+/* Returns the number of arguments in the next slice, which begins at *argv_out. 0: none are left. */
 uint32_t slices_next(struct slices *slices, const struct bytes **argv_out);
 
 static inline bool slices_done(const struct slices *slices)
@@ -37,7 +37,7 @@ static inline bool slices_done(const struct slices *slices)
     return slices->taken == slices->count;
 }
 
-/* Has kind->wake() called in the next turn, which is to come at once. */
+/* Schedules kind->wake() for the next turn, and wakes the loop so that this turn starts at once. */
 static inline void slices_go_on(struct waiter *waiter)
 {
     waiter_sleep(waiter, 0, AWAITS_NOTHING);

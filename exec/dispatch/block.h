@@ -4,13 +4,13 @@
 #include "exec/call/wait.h"
 #include "exec/wire/wire.h"
 
-/* Clients that are blocked by a command which waits for keys (exec/call/wait.h). The command is a request that stays
- * where its keys are led, here or elsewhere; its client's node keeps the time. */
+/* Clients that are blocked on keys (exec/call/wait.h). The command is an RPC that is parked at the leader of its keys,
+ * on this node or another. The client's node runs the timeout. */
 
-/* The call's command, or the one that it wraps, may wait, and so can its client. */
+/* Returns whether the call's command, or the one that it wraps, may block, and its client can be blocked. */
 bool block_concerns(const struct call *call);
-/* Blocks the client, and has the command run where call->range is led; or, if it has been run here and waits, has it
- * go on with that. */
+/* Blocks the client, and sends the command to the leader of call->range. A command that has already run here and called
+ * call_wait() continues that wait. */
 void block_start(struct call *call);
 
 /* For a command that waits for its bucket's layout. If it is a blocking one, its timeout begins now, and block_end()
@@ -18,27 +18,27 @@ void block_start(struct call *call);
 void block_await_layout(const struct call *call);
 
 enum block_end {
-    BLOCK_TIMES_OUT, /* the answer is that there is nothing */
-    BLOCK_FAILS, /* it is the error UNBLOCKED */
-    BLOCK_FORBIDDEN, /* it is that the client has lost a right */
-    BLOCK_ABANDONED, /* there is none: the client goes */
+    BLOCK_TIMES_OUT, /* the command gives its empty reply */
+    BLOCK_FAILS, /* the reply is the error UNBLOCKED */
+    BLOCK_FORBIDDEN, /* the reply says that the client has lost a permission */
+    BLOCK_ABANDONED, /* no reply: the client disconnects */
 };
-/* Ends the client's wait; it is unblocked a moment later. If the command has been served meanwhile, its answer is given
- * all the same. False: it does not wait for keys. */
+/* Ends the client's wait; it is unblocked a moment later. If the command was served meanwhile, it still gets that
+ * reply. False: the client is not blocked on keys. */
 bool block_end(struct op_client *client, enum block_end how);
 bool block_waits(const struct op_client *client);
-/* Clients of this node that wait for keys. */
+/* Returns the number of this node's clients that are blocked on keys. */
 uint64_t block_count(const struct op_host *host);
 
-/* ---- where the keys are led ---- */
+/* ---- at the leader of the keys ---- */
 
-/* What a FORWARD_WAIT has before its arguments. */
+/* The header of a FORWARD_WAIT, before its arguments. */
 struct block_head {
     int dialect;
     uint16_t bucket;
-    uint64_t arrival; /* 0: it has not waited yet */
+    uint64_t arrival; /* 0: the command has not blocked yet */
     uint64_t timeout_ms;
-    uint64_t author; /* as op_client has it */
+    uint64_t author; /* origin client id: op_client.author */
 };
 struct block_head block_get_head(struct codec_reader *reader);
 /* Parks the RPC of a command that has called call_wait(), or replies with an error. The requester gets the body to send

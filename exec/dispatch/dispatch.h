@@ -17,7 +17,7 @@ enum origin_kind {
 
 struct origin {
     enum origin_kind kind;
-    size_t bytes; /* that the WAL needs room for beside call->size */
+    size_t bytes; /* WAL space that is needed in addition to call->size */
 
     /* FROM_PEER */
     /* FORWARD_NEW_KEY: the plan is PLAN_FORWARD if the key's lease was granted before. */
@@ -31,8 +31,8 @@ struct origin {
     bool read_only; /* by the script's command or flags */
     bool on_replica; /* the script may write, but has to start again at the leader then */
     uint16_t first_range; /* of its first key, where that does not bind the script */
-    uint16_t spread_range; /* the same if the bucket were spread */
-    bool has_crossed; /* it has left that range */
+    uint16_t spread_range; /* first_range as it would be if the bucket were spread */
+    bool has_crossed; /* the script has left spread_range */
     bool probes; /* the run only looks for the script's first key */
 };
 
@@ -42,7 +42,7 @@ static inline bool origin_is_client(const struct origin *origin)
 }
 
 /* Returns the plan for call->command, which is resolved. Sets call->range, and for a directory bucket call->mode,
- * call->place and call->epoch. With PLAN_WAIT the client may be blocked, or the execution may await something. */
+ * call->place and call->epoch. With PLAN_WAIT the client may be blocked, or the RPC may await an event. */
 struct plan dispatch(struct call *call, struct origin *origin);
 /* Returns the next plan for a client's script that has stopped because it has to start again in call->range. */
 struct plan dispatch_restart(struct call *call, bool allows_stale);
@@ -50,8 +50,8 @@ struct plan dispatch_restart(struct call *call, bool allows_stale);
  * are not stored in the bucket's range. */
 struct plan dispatch_check_bucket(
     const struct node *node, struct node_execution *execution, uint16_t bucket, bool of_names);
-/* The part of that which checks that the bucket (or NODE_ALL_BUCKETS) is open, and has the layout by which the RPC's
- * origin has chosen the range. */
+/* The part of dispatch_check_bucket() that checks that the bucket (or NODE_ALL_BUCKETS) is open, and has the layout by
+ * which the RPC's origin chose the range. */
 struct plan dispatch_check_layout(
     const struct node *node, struct node_execution *execution, uint16_t bucket);
 

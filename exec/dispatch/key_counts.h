@@ -11,9 +11,9 @@ struct key_counts {
     } of[DATABASES_MAX]; /* by number */
 };
 
-/* Asks the leaders of the ranges that this node has no replica of, or with `of_leaders` those of all ranges. A range
- * that does not answer soon is counted from this node's replica, or as it last answered. Inside a transaction or script
- * no range is asked. False: the call is to be run again, and its client may be blocked until then. */
+/* Queries the leaders of the ranges that this node has no replica of, or with `of_leaders` those of all ranges. A range
+ * that does not reply soon is counted from the local replica, or from its last reply. Inside a transaction or script no
+ * RPC is sent. False: the call must run again, and its client may be blocked until then. */
 bool key_counts_get(struct call *call, bool of_leaders, struct key_counts *counts_out);
 /* Appends the reply to FORWARD_COUNT of all buckets. False: no memory. */
 bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply);

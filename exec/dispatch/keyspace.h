@@ -3,23 +3,23 @@
 
 #include "exec/call/call.h"
 
-/* Commands on all keys, for which the ranges are asked (exec/dispatch/scatter.h). Each blocks the client until it is
- * answered, or answers at once. */
+/* Commands on the whole keyspace, which are scattered to the ranges (exec/dispatch/scatter.h). Each replies at once, or
+ * blocks the client until its reply. */
 
 struct scan_arguments {
     uint64_t cursor;
     int64_t count;
     struct bytes pattern;
-    bool typed; /* only keys of this type are wanted: */
+    bool typed; /* only keys of `type` are wanted */
     uint8_t type;
 };
 
-/* A choice among the keys of one range. */
+/* A filter for the keys of one range. */
 struct key_filter {
     bool (*wanted)(struct bytes key, uint32_t number);
     uint32_t number;
-    uint64_t most; /* that are answered */
-    bool counted; /* their number is answered, and not the keys */
+    uint64_t most; /* the limit of keys in the reply */
+    bool counted; /* reply with the number of keys instead of the keys */
 };
 
 /* DBSIZE, KEYS, SCAN, RANDOMKEY, and FLUSHDB or FLUSHALL. */
@@ -28,18 +28,18 @@ void keyspace_keys(struct call *call, struct bytes pattern);
 void keyspace_scan(struct call *call, const struct scan_arguments *scan);
 void keyspace_random(struct call *call);
 void keyspace_clear(struct call *call);
-/* Answers the keys in the call's bucket that are wanted: of `range`, or of all if they are together. */
+/* Replies with the bucket's keys that pass the filter: those of `range`, or all if the bucket is colocated. */
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter);
 
 /* RANDOMKEY takes a random number of steps into this node's keys, at most so many. */
 enum { RANDOM_STEPS_MAX = 256 };
-/* The caller fills in the first part. Then it walks from `position` with random_walk_visit(), to a key or to the end,
- * as long as random_walk_next() returns true. */
+/* The caller sets the first group of fields. As long as random_walk_next() returns true, it then walks from `position`
+ * with random_walk_visit(), to a key or to the end. */
 struct random_walk {
     struct op_host *host;
     uint16_t bucket, only_range;
-    uint64_t count, random; /* of keys; any number */
-    /* its own */
+    uint64_t count, random; /* the number of keys; any random number */
+    /* private */
     int attempts;
     uint64_t skip;
     struct node_position position;

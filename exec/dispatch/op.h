@@ -4,45 +4,46 @@
 #include "exec/call/call.h"
 #include "resp/resp_queue.h"
 
-/* Operations: how a command reaches its keys, and what its answer waits for. A door gives its clients' commands to
- * op_submit(); the process lets the node's events through to the rest. */
+/* The entry points of command execution. A front end (a *door*) passes its clients' commands to op_submit(), which
+ * routes them and decides what their replies wait for. The process passes the node's events to the other functions. */
 
-/* ---- for a door (exec/dispatch/route.c, pipeline.c) ---- */
+/* ---- for a front end (exec/dispatch/route.c, pipeline.c) ---- */
 
-/* Runs the client's next command here or where its keys are led, or queues it (MULTI). Its answer is given now or
- * later through door->answered(). `size`: bytes of all arguments. False: not now; the caller keeps the command and
- * comes again in a later turn, or, if the client is `blocked`, after door->resume(). */
+/* Runs the client's next command here or at the leader of its keys, or queues it (MULTI). The reply comes now or later
+ * through door->answered(). `size` is the bytes of all arguments. False: the command was not taken; the caller keeps it
+ * and submits it again in a later turn or, if the client is `blocked`, after door->resume(). */
 bool op_submit(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size);
-/* As op_submit(), for the first command of a queue. Those behind it may run with it (exec/dispatch/series.h). Returns
+/* As op_submit(), for the first command of a queue. Those after it may run with it (exec/dispatch/series.h). Returns
  * how many commands were taken; the caller pops them. */
 uint32_t op_submit_queued(struct op_client *client, const struct resp_queue *queue);
 /* As op_submit(), within another client's long command. It takes only commands with `allow_busy`. */
 bool op_submit_while_busy(struct op_client *client, uint32_t argc, const struct bytes *argv);
-/* Answers with an error in the place of the client's next command. `argc` 0: the command could not be read. */
+/* Replies with an error instead of running the client's next command. `argc` 0: the command could not be parsed. */
 void op_refuse(
     struct op_client *client, uint32_t argc, const struct bytes *argv, const char *error);
-/* The command only changes the state of its connection, as MULTI does, and needs neither data nor other nodes. A door
- * submits it even while it refuses others for a time: the commands behind it would have another meaning without it. */
+/* Returns whether the command only changes the state of its connection, as MULTI does, and needs neither data nor other
+ * nodes. A front end submits such a command even while it refuses others, because later commands depend on that
+ * state. */
 bool op_sets_state(const struct op_client *client, uint32_t argc, const struct bytes *argv);
-/* Sends what op_submit() has left for other nodes: after each delivery of commands, so that those which came together
- * go together. */
+/* Sends the commands that op_submit() has buffered for other nodes. Call it after each batch of input, so that commands
+ * which arrived together are forwarded together. */
 void op_client_flush(struct op_client *client);
-/* Memory that operations hold for it. */
+/* Returns the bytes of memory that pending operations hold for the client. */
 size_t op_client_bytes(const struct op_client *client);
-/* It is idle: frees what it does not need now. */
+/* Frees the memory that an idle client does not need. */
 void op_client_trim(struct op_client *client);
-/* It is gone: takes back what is under way and frees all. */
+/* For a client that has disconnected: cancels its work in flight, and frees all its memory. */
 void op_client_close(struct op_client *client);
 
 /* ---- for the process (exec/dispatch/modules.c) ---- */
 
-/* Frees what operations keep. */
+/* Frees the state of the dispatcher and the modules. */
 void op_close(struct op_host *host);
-/* Goes on with what waits for the node, or for time to pass: in every turn, after node_poll(). */
+/* Continues the work that waits for the node or for a timer. Call it in every turn, after node_poll(). */
 void op_turn(struct op_host *host);
-/* Neither the node nor a module has work that needs a turn within the next `duration_ms`, unless an event comes. */
+/* Returns whether the node and all modules can do without a turn for `duration_ms`, unless an event comes. */
 bool op_may_sleep(struct op_host *host, uint32_t duration_ms);
-/* All that was written here without a leader is known to others, as far as these can be reached. */
+/* Returns whether all leaderless writes of this node have been replicated to the peers that can be reached. */
 bool op_has_spread(const struct op_host *host);
 /* For node_config.on_tickets. */
 void op_tickets(struct op_host *host);

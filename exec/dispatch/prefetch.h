@@ -10,8 +10,8 @@
  * such calls. */
 void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
     uint32_t argc, const struct bytes *argv);
-/* For a call that is about to run here, while node_is_cold(). True: a key is on disk, and the call must come again when
- * the read client->disk_read has ended. After false, a page of a collection may still be on disk; the
+/* For a call that is about to run here, while node_is_cold(). True: a key is on disk, and the call must be dispatched
+ * again when the read client->disk_read has ended. After false, a page of a collection may still be on disk; the
  * command then sets call->retry. */
 bool prefetch_must_wait(struct call *call);
 

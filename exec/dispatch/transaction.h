@@ -7,7 +7,7 @@
 
 extern const struct command commands_transaction[];
 
-/* Bytes of arguments that one command or transaction may have: with any settings, and with the node's. */
+/* The limit for the argument bytes of one command or transaction: what any settings allow, and what this node's do. */
 enum { COMMAND_BYTES_SHORT = 64 << 20 };
 size_t transaction_bytes_max(const struct node *node);
 
@@ -21,21 +21,21 @@ bool transaction_queue_refusal(struct op_client *client, struct bytes reply);
  * the queue is taken before it runs. */
 struct queued_command *transaction_take_queue(struct op_client *client);
 void transaction_free_queue(struct queued_command *queued);
-/* Leaves MULTI: drops the queue and the watched keys. Also for clients that go. */
+/* Leaves MULTI: drops the queue and the watched keys. Also for clients that disconnect. */
 void transaction_discard(struct op_client *client);
 /* Runs a WATCH for which slices_wanted(), of keys that this node leads (exec/dispatch/watch_slices.c). Blocks the
  * client, or replies with an error. */
 void watch_in_slices(struct call *call);
 /* Called for each WATCH before it runs or is refused. Repeating a refused WATCH makes up for the refusal. */
 void transaction_note_watch(struct op_client *client, uint32_t argc, const struct bytes *argv);
-/* Keeps the commands behind a refused one from running with another meaning. A refused EXEC ends its transaction, and
- * any other command inside MULTI spoils it. A WATCH that Redis would have accepted makes the next EXEC fail. After a
- * temporary error, a SELECT leaves the client without a bucket. `command` may be NULL. */
+/* Keeps the commands after a refused one from running with another meaning. A refused EXEC ends its transaction, and
+ * any other command inside MULTI makes it abort. A WATCH that Redis would have accepted makes the next EXEC fail. After
+ * a temporary error, a SELECT leaves the client without a bucket. `command` may be NULL. */
 void transaction_note_refusal(
     struct op_client *client, const struct command *command, enum answer_error error);
-/* One of the queued commands has one of the flags. */
+/* Returns whether any queued command has one of the flags. */
 bool transaction_has(const struct op_client *client, uint32_t flags);
-/* The bucket of what is queued behind the command, if it was `bucket` before: SELECT may be among them. */
+/* Returns the selected bucket after a queued command, which may be a SELECT, if it was `bucket` before. */
 uint16_t transaction_bucket_behind(
     struct node *node, const struct queued_command *queued, uint16_t bucket);
 /* Sets queued_command.bucket, which the functions below use. */
@@ -45,7 +45,7 @@ struct plan transaction_range(const struct op_client *client, uint16_t *range_ou
 /* Returns the range of the first key that a queued script touches; 0: none does. Changes nothing. */
 uint16_t transaction_probe(struct op_client *client);
 /* Runs the commands in the open node transaction; their replies count from `mark`. Returns PLAN_RUN, or a refusal if
- * the transaction has to be aborted: no room, too many steps, replies that are too long. */
+ * the transaction has to be aborted: no space, too many steps, replies that are too long. */
 struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark);
 
 static inline bool command_is_watch(const struct command *command)

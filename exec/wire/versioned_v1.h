@@ -4,12 +4,12 @@
 #include "exec/wire/versioned.h"
 #include "exec/wire/wire.h"
 
-/* The first format of versioned requests and answers. Nodes speak it (FORWARD_KEY) below LEVEL_VERSIONED, and
- * DURAMEN.ONCE stores its answers in it. Pure.
+/* The first format of versioned requests and replies. Nodes speak it (FORWARD_KEY) below LEVEL_VERSIONED, and
+ * DURAMEN.ONCE stores its replies in it. Pure.
  *
  *   request  u8 method, u16 bucket, key, u8 conditions given, if-match, if-none-match, u64 ttl-ms, client,
  *            u64 sequence, u64 fence, value
- *   answer   u16 number, u64 version, word, text, value; if it is unchanged, u64 size, unless that is 0 */
+ *   reply    u16 number, u64 version, word, text, value; if it is unchanged, u64 size, unless that is 0 */
 
 void versioned_v1_put_request(
     struct buffer *out, uint16_t bucket, const struct versioned_request *request);
@@ -17,7 +17,7 @@ void versioned_v1_put_request(
 uint16_t versioned_v1_get_request(
     struct codec_reader *reader, struct versioned_request *request_out);
 void versioned_v1_put_answer(struct buffer *out, const struct versioned_answer *answer);
-/* Borrows. What is no answer becomes ANSWER_DAMAGED. */
+/* Borrows from the input. A malformed reply becomes ANSWER_DAMAGED. */
 struct versioned_answer versioned_v1_get_answer(struct bytes written);
 
 #endif
