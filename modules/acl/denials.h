@@ -18,7 +18,7 @@ enum denial_reason {
 };
 enum { DENIAL_REASONS = DENIED_DATABASE + 1 };
 struct denials {
-    struct list entries; /* the one that happened last first */
+    struct list entries; /* newest first */
     int64_t most;
     uint64_t next_id;
     uint64_t counts[DENIAL_REASONS];
@@ -29,7 +29,7 @@ struct denial {
     const char *context; /* a constant: "toplevel", "multi", "lua" */
     struct bytes object; /* the command's name, the key, the channel, the bucket; "AUTH" */
     struct bytes user;
-    const struct op_client *client; /* NULL: there is none, but: */
+    const struct op_client *client; /* NULL: there is none, and `address` is used */
     const char *address; /* may be NULL */
 };
 
@@ -46,7 +46,7 @@ struct denial_entry {
 /* Logs and counts a denial. If a script runs here for a client of another node, a copy of the entry goes there with the
  * script's reply. */
 void denials_note(struct op_host *host, const struct denial *denial);
-/* The same for a command that lacks a permission. */
+/* Like denials_note(), for a command that lacks a permission. */
 void denials_note_refusal(const struct op_client *client, const struct refusal *refusal);
 /* Logs the entries that came with a reply: op_host.denied(). */
 void denials_receive(void *ctx, const struct op_client *client, struct bytes entries);

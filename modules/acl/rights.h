@@ -4,13 +4,13 @@
 #include "exec/call/hooks.h"
 #include "modules/acl/sight.h"
 
-/* The one place where it is decided whether a user may do something, and the one where that is refused.
+/* All permission (*rights*) checks and their refusals are here.
  *
- * A command is judged by its row of the table, its arguments and the name of its bucket, never by what is stored: a
- * refusal says nothing of a key. That is done by its client's node, before anything else is. What a script does is
- * known only where it runs, so its user travels with it. What nobody has named is modules/acl/sight.h's. */
+ * A command is checked by its row of the table, its arguments and the name of its bucket, never by stored data, so a
+ * refusal reveals nothing about a key. The client's node checks before it does anything else. What a script does is
+ * known only where it runs, so its user is sent with it. modules/acl/sight.h filters what a command does not name. */
 
-/* If several selectors refuse, the one that got furthest in this order is told. */
+/* If several selectors refuse, the one that got furthest in this order is reported. */
 enum lack {
     LACKS_NOTHING,
     LACKS_DATABASE, /* a bucket, in a selector that is `by_database` */
@@ -39,12 +39,12 @@ struct attempt {
     bool everywhere; /* its keys stand for all keys of all buckets */
 };
 
-/* Changes nothing, and tells nobody. False: *refusal_out says why. */
+/* Checks an attempt, without any side effect or log entry. False: *refusal_out says why. */
 bool rights_judge(struct node *node, const struct acl_user *user, const struct attempt *attempt,
     struct refusal *refusal_out);
-/* The sentence of ACL DRYRUN, which names the object. */
+/* Appends the message of ACL DRYRUN, which names the object. */
 void rights_explain(const struct refusal *refusal, struct buffer *out);
-/* A client is refused: tells op_host.forbidden(), and returns the error for it. */
+/* Reports a client's refusal to op_host.forbidden(), and returns the error for it. */
 struct answer_failure rights_refuse(const struct op_client *client, const struct refusal *refusal);
 
 /* ---- for the check_permissions() of a row; false: *check->refusal says what is missing ---- */
@@ -67,17 +67,17 @@ bool rights_check_bucket(const struct permission_check *check, uint32_t position
 bool rights_check_any_key(
     const struct permission_check *check, const char *option, uint32_t position);
 
-/* ---- on the ways of a command; all take a client of any user, or of none ---- */
+/* ---- on a command's path; all accept a client with any user, or with none ---- */
 
 bool rights_judge_call(const struct call *call, struct refusal *refusal_out);
-/* Judges the call in the bucket that it will run in; an EXEC, with all that it runs and watches. */
+/* Checks the call in the bucket that it will run in. For EXEC, checks all queued commands and watched keys. */
 static inline bool rights_allow(const struct call *call, struct refusal *refusal_out)
 {
     return client_may_all(call->client) || rights_judge_call(call, refusal_out);
 }
-/* The same for the dispatcher: exec_hooks.check_permission(). */
+/* Like rights_allow(), for the dispatcher: exec_hooks.check_permission(). */
 struct plan rights_check(const struct call *call, bool report);
-/* For what is not submitted as the command that it stands for. False: it is refused, with *failure_out. */
+/* Checks an action that is not submitted as its equivalent command. False: it is refused, with *failure_out. */
 bool rights_demand(const struct op_client *client, const struct attempt *attempt,
     struct answer_failure *failure_out);
 /* The user's rules have changed from `before`. Checks again everything that its clients wait for or listen to, and ends
@@ -86,7 +86,7 @@ void rights_review(struct op_host *host, const struct user *user, const struct a
 /* Logs the client in as `user`, and checks its waiters in the same way. */
 void rights_switch_user(struct op_client *client, struct user *user);
 
-/* The name under which a client's things are kept apart from those of others; empty for `default`, and for none. */
+/* Returns the name that separates a client's resources from other users'; empty for `default`, and without a user. */
 struct bytes rights_owner(const struct op_client *client);
 /* As may_keep_waiting() and scope_id() of struct exec_hooks. */
 bool rights_recheck(const struct call *call, struct answer_failure *failure_out);
@@ -96,8 +96,8 @@ bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t ou
 
 /* Begins the body of a request with FORWARD_AS_USER, unless the client is `default` and may do everything. */
 void rights_put_user(struct buffer *body, const struct op_client *client);
-/* Reads what follows that head, and makes the client that user, with the rules that it had there: this node's table may
- * be older or newer. The caller releases client->user. ERR_INVALID, ERR_NOMEM. */
+/* Reads what follows that header, and gives the client that user, with the sender's version of its rules: this node's
+ * table may be older or newer. The caller releases client->user. ERR_INVALID, ERR_NOMEM. */
 enum err rights_get_user(struct codec_reader *reader, struct op_client *client,
     char address_out[CLIENT_PLACE_MAX]) MUST_CHECK;
 

@@ -3,28 +3,27 @@
 
 #include "modules/acl/users.h"
 
-/* What a user may ask of this node, at all doors together: requests a second, and connections (docs/QUOTAS.md). */
+/* A user's limits on this node, over all front ends: requests a second, and connections (docs/QUOTAS.md). */
 
-/* A connection, as it counts for a user. Zero-initialised it counts for nobody. */
+/* A connection slot, which counts against a user's limit. A zeroed one counts for no user. */
 struct user_seat {
-    struct user *user; /* held */
+    struct user *user; /* holds a reference */
 };
 
-/* The connection counts for this user from now on, and not for the one before. False: the user has all that it may
- * have, and nothing has changed. */
+/* Moves the slot to this user. False: the user is at its connection limit, and nothing has changed. */
 bool seat_take(struct user_seat *seat, struct user *user);
 void seat_leave(struct user_seat *seat);
-/* Counts that a connection is refused for this, and says so. */
+/* Counts a connection that was refused at the limit, and returns the error. */
 struct answer_failure seat_refusal(struct user *user);
 
 enum rate_verdict {
     RATE_WITHIN,
     RATE_OVER,
-    RATE_FAR_OVER, /* so far that even refusals are too many: who can wait does, and asks again */
+    RATE_FAR_OVER, /* even refusals are too many: a caller that can wait does so, and retries */
 };
-/* Counts a request. What a user has not used of the last second it may use at once. */
+/* Counts a request. The unused allowance of the last second may be used as a burst. */
 enum rate_verdict rate_take(struct user *user, uint64_t now_ns);
-/* Counts that a request is refused for this, and says so. */
+/* Counts a request that was refused at the limit, and returns the error. */
 struct answer_failure rate_refusal(struct user *user);
 
 #endif

@@ -15,9 +15,9 @@ struct user_record {
     bool takes_node_password;
     struct bytes rules;
 };
-/* Appends; a failure is remembered by the buffer. */
+/* Appends the record. Out of memory sets out->failed. */
 void user_record_encode(const struct user_record *record, struct buffer *out);
-/* The result borrows. False: it is no record that this program knows. */
+/* The result borrows from `bytes`. False: this program cannot decode the record. */
 bool user_record_decode(struct bytes bytes, struct user_record *record_out);
 
 #endif

@@ -3,28 +3,30 @@
 
 #include "modules/acl/users.h"
 
-/* How a node comes to go by the newest users. For hosts with users_open().
+/* How changes of users propagate to all nodes. For hosts with users_open().
  *
- * Who has changed a user tells the members in reach, and waits until each says that it has that version. A member that
- * could not be told, because it was not running or stood still, is unsure when it goes on (op_host.users_unsure): it
- * serves nobody until it has the version that the leader of range 0 names. If that one cannot be asked, it goes by the
- * users that it last knew, as a node does that is cut off; one that has never known them goes on refusing. */
+ * The node that has changed a user notifies the reachable members, and waits until each acknowledges that version. A
+ * member that may have missed this, because it was down or stalled, is unsure when it continues (op_host.users_unsure):
+ * it serves no client until it has the version that the leader of range 0 names. If that leader is unreachable, the
+ * member uses the users that it last knew, as a partitioned node does. A member that has never known them keeps
+ * refusing. */
 
-/* A member that says nothing for so long is not waited for; a node that has had no turn for half of it is unsure. */
+/* A member that is silent for so long is not waited for. A node that has had no turn for half of it is unsure. */
 #define USERS_SILENCE_NS UINT64_C(1000000000)
 
-/* Brings the table up to date, and goes on with all below: after users_open(), and in every turn. */
+/* Updates the table of users, and advances the work below. Call it after users_open(), and in every turn. */
 void users_turn(struct op_host *host);
-/* Sees whether the node has stood still: for who takes commands in a turn before users_turn(). */
+/* Checks whether the node has stalled. Call it before taking commands earlier in a turn than users_turn(). */
 void users_turn_begins(struct op_host *host);
-/* The node is not unsure, and that is not only because nobody could be asked. */
+/* Returns whether the node's users are confirmed as current, and not merely used because no peer was reachable. */
 bool users_are_confirmed(const struct op_host *host);
 extern struct module users_module;
 
-/* Embedded by its owner, who sets the first two. */
+/* Embedded in its owner, which sets the first two fields. */
 struct users_spreading {
     uint64_t version;
-    /* From users_turn(). `lagging` 0: all in reach go by the version; else a member that speaks, and still does not. */
+    /* Called from users_turn(). `lagging` is 0 if all reachable members use the version, or else a member that responds
+     * but still does not. */
     void (*done)(struct users_spreading *spreading, uint16_t lagging);
     struct list_link link;
     uint64_t began_ns;

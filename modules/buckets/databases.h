@@ -9,7 +9,7 @@
 
 /* Finds the id of a database, which it gets on first use. Refuses a number that is out of range. */
 struct plan database_find(struct call *call, int64_t number, uint16_t *bucket_out);
-/* The same for a running command. False: it has replied with an error, or is to run again. */
+/* Like database_find(), for a running command. False: it has replied with an error, or must run again. */
 bool database_number(struct call *call, int64_t number, uint16_t *bucket_out);
 
 /* For a FLUSHALL that runs in call->range alone: passes if all other buckets were empty after the call had arrived. */

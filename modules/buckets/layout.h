@@ -5,11 +5,12 @@
 #include "modules/buckets/bucket.h"
 
 /* Operations that begin a regrouping (cluster/node/regroup.h). Any node runs them: it has the ranges measure the
- * buckets, checks limit and disk space, and asks range 0. They are done when this node has heard of the beginning. */
+ * buckets, checks limit and disk space, and asks range 0. They are done when this node knows that the regrouping has
+ * begun. */
 
 /* "auto", "spread" or "together". */
 const char *layout_wish_name(enum layout_wish wish);
-/* In any case. False: there is no such layout. */
+/* Ignores case. False: there is no such layout. */
 bool layout_wish_named(struct bytes name, enum layout_wish *wish_out);
 
 /* BUCKET SET with a layout, if `slot` is SLOT_SPREAD. With another, for a restore, the layout becomes AUTO and the
@@ -34,7 +35,7 @@ struct bucket_op *bucket_spread_initial(
 struct bucket_op *bucket_gather(
     struct op_host *host, uint16_t bucket, uint16_t slot, bucket_callback *done);
 
-/* Returns the range in which the bucket is together, or into which it is being gathered; 0: none. */
+/* Returns the range in which the bucket is colocated, or into which it is being gathered; 0: none. */
 uint16_t bucket_final_range(const struct node *node, uint16_t bucket);
 
 extern struct module layout_module;

@@ -3,14 +3,14 @@
 
 #include "exec/wire/wire.h"
 
-/* Changes of keys as nodes tell them to each other, and the position by which a client says how far it has got. Pure.
+/* The wire format of key changes between nodes, and the position from which a client resumes. Pure.
  *
  *   CHANGES  place, u64 last index, u16 bucket, u8 flags, prefix
  *                 -> u8 result, u8 enum changes_found, u64 version of the table, place, place, u64 time, changes
  *   place    u64 index, u32 effect
  *   change   place, u8 kind, u8 type, u8 ends its entry, u16 bucket, u64 author, key, value */
 
-/* In a range's log: before this effect, from 0, of this entry. */
+/* A position in a range's log: before effect number `effect` (from 0) of the entry `index`. */
 struct place {
     uint64_t index;
     uint32_t effect;
@@ -28,12 +28,12 @@ enum { CHANGE_ALL_BUCKETS = 0xffff };
 struct change {
     struct place place;
     uint8_t kind;
-    uint8_t type; /* of what is put: storage/effect.h */
+    uint8_t type; /* of the value that is put: storage/effect.h */
     bool ends_entry;
-    uint16_t bucket; /* of a clear also CHANGE_ALL_BUCKETS */
-    uint64_t author; /* of the client that has made it; 0: not known */
+    uint16_t bucket; /* for a clear, may be CHANGE_ALL_BUCKETS */
+    uint64_t author; /* origin client id of the write; 0: unknown */
     struct bytes key;
-    struct bytes value; /* of a string, if values were asked for */
+    struct bytes value; /* of a string, if values were requested */
 };
 
 static inline struct place change_behind(const struct change *change)
@@ -51,32 +51,32 @@ static inline bool change_concerns(
 }
 
 void change_put(struct buffer *out, const struct change *change);
-/* Takes the next one off; false: there is none. It borrows. */
+/* Consumes the next change, which borrows from the input. False: there is none. */
 bool change_next(struct bytes *rest, struct change *change_out);
 
-/* What a range is asked. */
+/* A request to a range for its changes. */
 struct changes_request {
-    struct place from; /* index 0: from now on, so the reply only says where that is */
-    uint64_t last; /* no entry behind this one */
-    uint16_t bucket; /* or CHANGE_ALL_BUCKETS, whatever the prefix is */
+    struct place from; /* index 0: from now on, so the reply only has the current position */
+    uint64_t last; /* the last entry to include */
+    uint16_t bucket; /* or CHANGE_ALL_BUCKETS, which ignores the prefix */
     bool values;
-    bool waits; /* for an entry, if there is none yet */
+    bool waits; /* wait for an entry if there is none yet */
     struct bytes prefix;
 };
 void changes_put_request(struct buffer *out, const struct changes_request *request);
-/* Behind the head of the body. */
+/* `reader` is positioned after the header of the body. */
 void changes_get_request(struct codec_reader *reader, struct changes_request *request_out);
 
 enum changes_found {
-    CHANGES_ALL, /* that are committed, or were asked for */
-    CHANGES_SOME, /* perhaps none: ask again */
+    CHANGES_ALL, /* all that are committed, or were requested */
+    CHANGES_SOME, /* only some, perhaps none: send another request */
     CHANGES_GONE, /* this replica does not have the entries */
 };
 
-/* All changes that were asked for between two places. */
+/* All requested changes between two log positions. */
 struct changes_reply {
     uint8_t found;
-    uint64_t table; /* node_table_version() of who replies */
+    uint64_t table; /* node_table_version() of the replying node */
     struct place from, to;
     int64_t time_ms; /* of the last entry that was looked at; 0: none */
     struct bytes changes;
@@ -84,10 +84,10 @@ struct changes_reply {
 enum { CHANGES_REPLY_HEAD = 41 };
 /* Writes what is between the result and the changes. */
 void changes_put_reply(uint8_t at[CHANGES_REPLY_HEAD], const struct changes_reply *reply);
-/* Of what is behind FORWARD_DONE. False: it is malformed. The changes of one that is not can all be read. */
+/* Parses the bytes after FORWARD_DONE. False: they are malformed. After true, all changes can be read. */
 bool changes_get_reply(struct bytes bytes, struct changes_reply *reply_out);
 
-/* The same of a whole reply, which may be an error. */
+/* Like changes_get_reply(), for a whole reply, which may be an error. */
 static inline bool changes_get_done(struct bytes bytes, struct changes_reply *reply_out)
 {
     return bytes.size > 0 && bytes.at[0] == FORWARD_DONE &&
@@ -96,11 +96,11 @@ static inline bool changes_get_done(struct bytes bytes, struct changes_reply *re
 
 /* ---- positions ---- */
 
-/* Of a bucket, a place in each range that may have its keys. */
+/* A position in a bucket's changefeed: a log position for each range that may have its keys. */
 struct position {
     uint32_t cluster; /* a checksum of its id */
     uint16_t bucket;
-    uint32_t generation; /* as of which that is its number */
+    uint32_t generation; /* of the bucket id */
     uint32_t switched; /* node_bucket_switched(): the layout that the places are of */
     uint16_t first, count; /* of the ranges */
     struct place *places; /* borrowed */
@@ -108,11 +108,12 @@ struct position {
 
 enum { POSITION_RANGES_MAX = 16384 }; /* as many as a cluster may have */
 
-/* Of the text of one with so many places. */
+/* Returns the maximum text size of a position with `count` ranges. */
 size_t position_size_max(uint32_t count);
 /* Appends its text: letters, digits, '-' and '_'. */
 void position_write(struct buffer *out, const struct position *position);
-/* position_out->places has room for `most`; if there are more, it is left as it is. False: it is no position. */
+/* position_out->places has space for `most` entries, and is left unchanged if there are more. False: the text is not a
+ * valid position. */
 bool position_read(struct bytes text, uint32_t most, struct position *position_out);
 
 #endif

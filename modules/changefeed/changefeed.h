@@ -6,27 +6,28 @@
 
 /* A changefeed: the committed changes of the keys with a prefix, for one client and at its pace (docs/WATCH.md).
  *
- * Each change is an event once, and those of a key in their order. The position behind any event opens a changefeed on
- * any node that goes on exactly there. Where that cannot be kept, the event is a reset: never a gap. */
+ * Each change is delivered once, and those of one key in order. With the position of any event, a changefeed on any
+ * node resumes exactly after that event. Where that is impossible, the client gets a reset event, never a silent
+ * gap. */
 
 struct changefeed;
 
 enum event_kind {
-    EVENT_START, /* the first, unless that is a reset: all that is acknowledged from now on will be seen */
-    EVENT_CHANGE, /* a clear is for all ranges: behind all that it has removed, before all that it has not */
+    EVENT_START, /* the first event, unless that is a reset: all writes acknowledged from now on will be seen */
+    EVENT_CHANGE, /* a clear covers all ranges: it follows the writes that it removed, and precedes all others */
     EVENT_PROGRESS, /* nothing has changed for a while; the position may be newer */
-    EVENT_STALLED, /* in its place: some changes cannot be learnt of at the moment. None is lost by that */
-    EVENT_RESET, /* changes were missed. It goes on from now, as after a start */
-    EVENT_END, /* the bucket is gone, or the right to watch it; the last, and without a position */
+    EVENT_STALLED, /* instead of progress: some changes are unavailable for now. None is lost */
+    EVENT_RESET, /* changes were missed; the feed continues from now, as after a start */
+    EVENT_END, /* the bucket was dropped, or the permission revoked; the last event, without a position */
 };
 
-/* It borrows until the next call, or the node's next event. */
+/* Borrows its data until the next call, or the node's next event. */
 struct changefeed_event {
     enum event_kind kind;
     struct bytes position;
     struct change change;
-    uint64_t version; /* that the change has given its key */
-    const char *reason; /* of the last three kinds: a sentence */
+    uint64_t version; /* the key's version after the change */
+    const char *reason; /* a message, for the last three kinds */
 };
 
 struct changefeed_request {
@@ -38,20 +39,20 @@ struct changefeed_request {
     uint16_t bucket;
     struct bytes prefix;
     struct bytes from; /* a position; empty: now */
-    /* changefeed_next() has said false, and now it would not; or it has failed. From the node's events: it must not be
-     * closed in this call. */
+    /* Called when changefeed_next() has returned false and now has an event, or when the feed has failed. It runs
+     * within the node's events, and must not close the feed. */
     void (*ready)(void *ctx);
     void *ctx;
 };
 
-/* NULL, and *failure_out says why; ANSWER_BAD_CONDITION: `from` is no position. Copies what it needs. */
+/* Copies what it needs. NULL: *failure_out says why; ANSWER_BAD_CONDITION means that `from` is not a valid position. */
 struct changefeed *changefeed_open(
     const struct changefeed_request *request, struct answer_failure *failure_out);
-/* Not NULL: it could not begin, and there will be no event. */
+/* Returns the error if the feed could not start, and so will have no event; else NULL. */
 const struct answer_failure *changefeed_failure(const struct changefeed *feed);
-/* False: none now; ready() follows. */
+/* False: there is no event now, and ready() will be called. */
 bool changefeed_next(struct changefeed *feed, struct changefeed_event *event_out);
-/* Its memory: one reply of a range at most, and some bytes for each range. */
+/* Returns the feed's memory: at most one reply of a range, and some bytes for each range. */
 size_t changefeed_bytes(const struct changefeed *feed);
 /* NULL is allowed. */
 void changefeed_close(struct changefeed *feed);
@@ -63,7 +64,7 @@ const char *change_name(const struct change *change);
 
 /* Ends the client's DURAMEN.WATCH, if it has one. */
 void changefeed_unwatch(struct op_client *client);
-/* The client's output has been sent, so there is room for more events. */
+/* Call when the client's output has been sent, so that there is space for more events. */
 void changefeed_on_sent(struct op_client *client);
 
 #endif

@@ -5,9 +5,10 @@
 #include "exec/call/host.h"
 #include "modules/changefeed/change.h"
 
-/* The changes of one range, where it has a replica: its committed entries, without what is hidden from clients. */
+/* The changes of one range, read at a replica: its committed entries, without what is hidden from clients. */
 
-/* Writes the reply to a request into an empty buffer: about so many bytes of changes, and at least one at hand. */
+/* Writes the reply to a request into an empty buffer. It has about so many bytes of changes, and at least one change if
+ * any is available. */
 enum { CHANGES_REPLY_BYTES = 256 << 10 };
 struct changes_reply changes_collect(struct op_host *host, uint16_t range,
     const struct changes_request *request, struct buffer *out);

@@ -7,16 +7,16 @@
 /* The keys of a command in a bucket without leaders: the records that were read for it before it runs, and what it has
  * put and deleted, which is written afterwards (modules/leaderless/leaderless.h). */
 
-/* A change that follows from the record of the replica that makes it. */
+/* A change that is computed from the record of the replica that makes it. */
 struct staged_change {
-    /* As leaderless_request.change, and sets `result`, which the command answers. */
+    /* Like leaderless_request.change. Also sets `result`, which is the command's reply. */
     enum err (*make)(struct staged_change *change, struct bytes stored, const struct stamp *stamp,
         struct buffer *out);
     int64_t amount;
     const struct bytes *members; /* among the call's arguments */
     uint32_t count;
-    size_t size_max; /* of a set that gets another member */
-    int64_t now_ms; /* filled in, as: */
+    size_t size_max; /* the limit for a set that gets another member */
+    int64_t now_ms; /* filled in for make(); the command does not set it */
     int64_t result;
 };
 
@@ -24,10 +24,10 @@ struct staged_key {
     struct leaderless_request request;
     struct table_link link; /* in staged_keys.found, if `first` */
     struct bytes key;
-    bool first; /* no key before it is the same */
+    bool first; /* this is the first occurrence of the key */
     bool deletes, puts; /* what the command has done last */
-    struct bytes value; /* that it has put: an argument, or in `room`; */
-    int64_t expires_ms; /* and until when */
+    struct bytes value; /* the value put: an argument, or in the buffer `room` */
+    int64_t expires_ms; /* its expiry */
     struct buffer room;
     struct staged_change change; /* make NULL: none */
     char number[24]; /* of a counter */
@@ -37,12 +37,12 @@ struct staged_keys {
     struct staged_key *at;
     uint32_t count;
     struct table found; /* by hash, if there are several */
-    struct bytes arguments; /* the memory of the command's, which lasts until all is written */
-    bool reads; /* the command has asked for what a key has */
-    size_t bytes; /* of memory */
+    struct bytes arguments; /* the memory of the command's arguments; valid until all is written */
+    bool reads; /* the command has read a key's value */
+    size_t bytes; /* allocated memory */
 };
 
-/* Adds a key, for which there is room in `at`; `only`: it is the command's only one. False: no memory. */
+/* Adds a key; `at` must have space for it. `only`: it is the command's only key. False: no memory. */
 bool staged_add(struct op_host *host, struct staged_keys *staged, struct bytes key, bool only);
 void staged_deinit(struct staged_keys *staged);
 
@@ -55,7 +55,7 @@ bool staged_delete(struct call *call, struct bytes key);
 
 /* ---- for commands of mode gossip ---- */
 
-/* The command makes this change, and nothing else, and is answered when it is done. */
+/* Makes this change the command's only effect. The reply follows when it is done. */
 void staged_change(struct call *call, struct bytes key, const struct staged_change *change);
 /* Returns the key's record. */
 struct bytes staged_record(struct call *call, struct bytes key);

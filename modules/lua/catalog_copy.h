@@ -4,26 +4,26 @@
 #include "exec/call/plan.h"
 #include "modules/lua/catalog.h"
 
-/* What a node knows of the catalog (modules/lua/catalog.h), in memory: all libraries, and the scripts that it has used.
+/* A node's in-memory cache of the catalog (modules/lua/catalog.h): all libraries, and the scripts that it has used.
  *
- * A command that has come at some time may go by what was true at any time since. So it finds a script or a function
- * here under a lease that lasted until then, and misses one only by the answer to a question that was asked since.
- * Leases are renewed while they are used, so a node that is busy with scripts does not wait for any.
+ * A command may use any state that was current at some time since its arrival. So a cache hit needs a lease that lasted
+ * until that arrival, and a miss needs the reply to an RPC that was sent after it. Leases are renewed while they are
+ * used, so a node that is busy with scripts does not wait for any.
  *
- * A SHA-1 always means the same text. So a script that is known here runs also when the catalog cannot be reached,
- * although it may have been flushed. A function does not. */
+ * A SHA-1 always means the same text. So a cached script also runs when the catalog cannot be reached, although it may
+ * have been flushed. A function does not. */
 
 struct catalog_copy;
 
-/* answered() is called after each reply: whoever waits asks the copy again. NULL: no memory. */
+/* answered() is called after each reply, so that waiting commands can check the cache again. NULL: no memory. */
 struct catalog_copy *copy_new(
     struct op_host *host, struct catalog_leases *leases, void (*answered)(struct op_host *host));
 /* Cancels its RPCs. */
 void copy_free(struct catalog_copy *copy);
 
-/* A command's need of the copy. */
+/* The times that decide whether the cache is fresh enough for a command. */
 struct copy_need {
-    uint64_t now_ns, since_ns; /* by op_clock_ns(); when the command has come */
+    uint64_t now_ns, since_ns; /* by op_clock_ns(): now, and the command's arrival */
 };
 #define COPY_PATIENCE_NS UINT64_C(500000000)
 
@@ -37,20 +37,21 @@ struct plan copy_need_function(struct catalog_copy *copy, struct bytes name, str
 struct plan copy_add(struct catalog_copy *copy, const struct sha *sha, struct bytes text,
     bool loaded, struct copy_need need);
 
-/* The text, which lasts until the copy is next asked or told anything. False: there is no such script. */
+/* Gets the text, which is valid until the next call on the cache. False: there is no such script. */
 bool copy_script(struct catalog_copy *copy, const struct sha *sha, struct bytes *text_out);
 struct copy_function {
-    struct bytes name, text; /* the latter of its library, as is */
+    struct bytes name, text; /* `text` is the source of its library, unchanged */
     struct sha sha;
     unsigned flags;
 };
-/* Likewise; NULL: there is no such function. */
+/* The result is valid as for copy_script(). NULL: there is no such function. */
 const struct copy_function *copy_function(const struct catalog_copy *copy, struct bytes name);
 
-/* The open transaction changes the catalog. Whether it commits or not, the copy is good for nothing until it asks. */
+/* Call when the open transaction changes the catalog. Whether it commits or not, the cache is invalid until its next
+ * RPC. */
 void copy_outdate(struct catalog_copy *copy);
-/* While it is so, commands in a transaction of CATALOG_RANGE must not ask. They read scripts from the catalog itself,
- * and have the libraries of the pending view read for copy_function(). */
+/* While the cache is invalid, commands in a transaction of CATALOG_RANGE must not use it. They read scripts from the
+ * catalog itself, and call copy_read_libraries() to load the pending view's libraries for copy_function(). */
 bool copy_is_outdated(const struct catalog_copy *copy);
 enum err copy_read_libraries(struct catalog_copy *copy) MUST_CHECK;
 void copy_forget_scripts(struct catalog_copy *copy);
@@ -58,7 +59,7 @@ void copy_forget_scripts(struct catalog_copy *copy);
 struct copy_figures {
     uint64_t scripts, script_bytes, libraries, functions;
     uint64_t library_version;
-    uint64_t questions; /* to other nodes, or this one's own range */
+    uint64_t questions; /* RPCs to other nodes, or to this node's own range */
 };
 const struct copy_figures *copy_figures(const struct catalog_copy *copy);
 

@@ -5,7 +5,7 @@
 
 #include "types/rdb/file.h"
 
-/* Converts a backup, which is of one moment, into an RDB file. The functions block, and use no node.
+/* Converts a backup, which is a consistent point, into an RDB file. The functions block, and use no node.
  *
  * A backup has the pages of a large collection far from its key. So the backup is first unpacked into a temporary file,
  * which takes about as much disk space as the data. */
@@ -28,11 +28,11 @@ struct rdb_export;
 /* NULL: no memory. */
 struct rdb_export *export_open(const struct export_config *config);
 void export_close(struct rdb_export *self);
-/* These return NULL, or a sentence that says what has failed and lasts as long as the export.
+/* These return NULL, or an error message that lasts as long as the export.
  *
  * Takes the next bytes of the backup. */
 const char *export_add(struct rdb_export *self, struct bytes backup);
-/* After the last ones: writes the file. Data that the target cannot load is refused before the first byte. */
+/* Call after the last bytes: writes the file. Data that the target cannot load is refused before the first byte. */
 const char *export_finish(struct rdb_export *self, uint64_t *keys_out);
 
 #endif

@@ -12,7 +12,7 @@
  * If the stored record has this stamp, stores the new one and runs the commands, all or nothing. If the new one is
  * stored already, replies OK. Else replies FENCED. */
 void migration_run_apply(struct call *call);
-/* Returns the row with which that runs a command of a replication stream; NULL: it does not. */
+/* Returns the row with which MIGRATION APPLY runs a command of a replication stream; NULL: it does not run it. */
 const struct command *migration_resolve(uint32_t argc, const struct bytes *argv);
 
 /* MIGRATION PIECE key token number piece [expires-ms]
@@ -21,7 +21,7 @@ const struct command *migration_resolve(uint32_t argc, const struct bytes *argv)
  * and makes the collection the key's value. A repeated piece does nothing. */
 void migration_run_piece(struct call *call);
 
-/* Writes a record of MIGRATION_BUCKET and frees its buffer. False: an error is answered. */
+/* Writes a record of MIGRATION_BUCKET and frees its buffer. False: an error reply was written. */
 bool migration_put(
     struct call *call, uint16_t range, struct bytes key, struct buffer *record, int64_t expires_ms);
 

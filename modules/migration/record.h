@@ -21,7 +21,7 @@ enum migration_phase {
 struct migration {
     struct bucket_set locked; /* databases, by number */
     uint8_t phase;
-    bool running; /* false: the command has ended in order */
+    bool running; /* false: the command has exited cleanly */
     uint64_t stamp; /* differs in each version of the record; 0: there is no record */
     int64_t updated_ms; /* set by the range's leader */
     uint64_t lag_bytes, lag_ms;
@@ -31,7 +31,7 @@ struct migration {
     struct bytes answer;
     /* A node of 0.8.0 drops the rest: */
     bool
-        owns_functions; /* all libraries have come from the source, or the user has given them up */
+        owns_functions; /* all libraries are from the source, or the user has agreed to drop them */
     bool has_skipped; /* some keys are left out, and only the running command knows which */
     bool is_cut_off; /* the follower cannot reach a master of the source */
     struct bytes
@@ -40,14 +40,14 @@ struct migration {
 
 void migration_encode(const struct migration *migration, struct buffer *out);
 bool migration_decode(struct bytes record, struct migration *migration_out);
-/* Decodes only the lock on a database, or on any for NODE_ALL_BUCKETS. Every command asks, so the first 16
+/* Decodes only the lock on a database, or on any for NODE_ALL_BUCKETS. Every command calls this, so the first 16
  * databases need only the start of the record. What cannot be decoded is locked. */
 enum node_lock migration_decode_lock(struct bytes record, uint16_t database);
 /* Reads the record from the local replica. Without a record it is all zero. */
 enum err migration_read(
     struct node *node, enum node_view view, struct migration *migration_out) MUST_CHECK;
-/* The same for reports: if the command has fallen silent, it is not `running` and the lag grows. False: this node knows
- * of no migration. */
+/* Like migration_read(), for reports: if the command has gone silent, `running` is false and the lag grows. False: this
+ * node knows of no migration. */
 bool migration_observe(struct node *node, struct migration *migration_out);
 /* Returns NODE_FOLLOWER_STOPPED, NODE_FOLLOWER_STALLED or 0. Only the leader of the record's range reports these. */
 uint32_t migration_troubles(struct node *node);

@@ -6,7 +6,7 @@
 #include "modules/quota/ledger/heat.h"
 #include "modules/quota/ledger/ledger.h"
 
-/* Which key of a bucket goes next, among those that this node leads; and its removal. */
+/* Chooses and evicts the next key of a bucket, among the ranges that this node leads. */
 
 struct evictor;
 
@@ -19,7 +19,8 @@ void evictor_free(struct evictor *evictor);
 /* A command has found a key, or written it. */
 void evictor_touch(struct evictor *evictor, struct bytes key, bool written);
 struct heat_use evictor_use_of(const struct evictor *evictor, struct bytes key);
-/* What other replicas should hear of uses here, which the caller empties; and taking that in. */
+/* evictor_news() returns the key accesses to send to other replicas; the caller empties that buffer. evictor_learn()
+ * applies those of another replica. */
 struct buffer *evictor_news(struct evictor *evictor);
 void evictor_learn(struct evictor *evictor, struct codec_reader *news);
 /* Looks at some more keys, and returns the rank of the coldest (modules/quota/ledger/heat.h); 0: none may be
@@ -27,7 +28,7 @@ void evictor_learn(struct evictor *evictor, struct codec_reader *news);
 uint64_t evictor_search(struct evictor *evictor);
 struct eviction {
     uint16_t range;
-    bool large; /* the key had a large collection, whose parts this chore removes: */
+    bool large; /* the key had a large collection, whose pages the GC task `chore` removes */
     uint8_t chore[DELETED_KEY_SIZE];
 };
 /* Evicts the key that the last search has found, in a transaction of its own. False: not now. */

@@ -5,12 +5,12 @@
 #include "exec/call/module.h"
 #include "modules/quota/ledger/heat.h"
 
-/* Holds commands to the quotas of buckets (docs/QUOTAS.md).
+/* Enforces the quotas of buckets (docs/QUOTAS.md).
  *
- * A command is judged when it has run, by what it has added: it stays, is taken back and refused, or is taken back and
- * runs again when other leaders have heard of this one's growth. Evictions follow its transaction.
+ * A command is checked after it has run, by what it has added. It is kept, or rolled back and refused, or rolled back
+ * and run again once other leaders know of this one's growth. Evictions follow its transaction.
  *
- * Functions that are not marked are for hosts whose `quotas` is not NULL. */
+ * Unless marked "any host", a function needs a host whose `quotas` is not NULL. */
 
 /* What the module keeps in any host, beside op_host.quotas. */
 struct quota_host {
@@ -32,17 +32,18 @@ struct quota_mark {
     bool frees; /* it wraps a command that is never refused */
 };
 
-/* Around a command's run and the closing of its collections. */
+/* Call before a command runs, and after its collections are closed. */
 void quota_before(struct call *call, struct quota_mark *mark_out);
 void quota_after(struct call *call, const struct quota_mark *mark);
 /* Calls run() between these two. */
 void quota_run(struct call *call, void (*run)(struct call *call));
-/* For a transaction, which cannot begin again: it need not wait for this command. If it has to, the host is woken. */
+/* For a transaction, which cannot restart: returns whether this queued command need not wait for its quota. If it must,
+ * the host is woken later. */
 bool quota_is_open(struct op_host *host, const struct queued_command *queued);
-/* Any host: the request was given up because a command has to wait for a quota, and is to come again. */
+/* Any host: returns whether the RPC's evaluation was abandoned to wait for a quota, and must be repeated. */
 bool quota_is_awaited(const struct node_execution *execution);
 void quota_tend_due(struct op_host *host);
-/* Any host, when a transaction of commands has ended: evicts, and tells other leaders. */
+/* Any host, when a transaction of commands has ended: evicts, and updates other leaders. */
 static inline void quota_tend(struct op_host *host)
 {
     if (host->quotas != NULL) quota_tend_due(host);
@@ -65,7 +66,7 @@ struct quota_figures {
 };
 /* Any host, any bucket. */
 struct quota_figures quota_figures(struct op_host *host, uint16_t bucket);
-/* Any host: how a key of the call was used, which this is no use of. False: its bucket does not evict. */
+/* Any host: gets the LRU/LFU data of a key of the call, without counting a use. False: its bucket does not evict. */
 bool quota_key_use(struct call *call, struct bytes key, struct heat_use *use_out);
 
 #endif

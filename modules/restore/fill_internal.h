@@ -15,7 +15,7 @@ static inline struct value fill_value_of(const struct forward_entry *entry)
 }
 
 enum fill_fate {
-    FILL_ELSEWHERE = 1, /* the right to the key of a directory bucket is not where it hashes to */
+    FILL_ELSEWHERE = 1, /* the key of a directory bucket is leased to another range than its own */
     FILL_EXPIRED, /* or evicted, or a large collection that was deleted: absent, and no error */
     FILL_MISSING,
     FILL_DIFFERENT,
@@ -23,11 +23,11 @@ enum fill_fate {
 
 struct fill_found {
     const struct node *node;
-    uint64_t keys; /* of clients, that are here */
+    uint64_t keys; /* client keys that are present */
     uint64_t wrong; /* entries that are missing or different */
     char first[160]; /* one of them, for people */
 };
-/* Counts an entry that is not here as it was put. */
+/* Counts an entry that is missing, or differs from what was restored. */
 void fill_note(struct fill_found *found, uint16_t bucket, struct bytes key, enum fill_fate fate);
 
 /* The entries that the coordinating node writes itself, as it writes a client's keys, because no range can put them in

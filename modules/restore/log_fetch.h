@@ -4,7 +4,7 @@
 #include "exec/call/module.h"
 
 /* Reads committed entries of all ranges for a continuous backup: from this node's replicas, and else from the leaders.
- * One fetch returns about `bytes`, and perhaps nothing while a WAL is searched. The caller asks again. */
+ * One fetch returns about `bytes`, and perhaps nothing while a WAL is searched. The caller then fetches again. */
 
 struct log_fetch;
 
@@ -13,12 +13,12 @@ enum { LOG_FETCH_MAX = 2 << 20 }; /* of `bytes`: more than a page of the WAL */
 /* Appends entries (storage/archive/piece.h) to `out`. `wanted` is from point_put_wanted().
  *
  * ERR_AGAIN: done() follows in a later turn, with one of the other results. ERR_GAP: there is nothing to give, since
- * entries have left the WAL. ERR_CLOSED: a range does not answer. ERR_INVALID, ERR_NOMEM. In any case *fetch_out is to
+ * entries have left the WAL. ERR_CLOSED: a range does not respond. ERR_INVALID, ERR_NOMEM. In any case *fetch_out is to
  * be freed. */
 enum err log_fetch_start(struct op_host *host, struct bytes wanted, size_t bytes,
     struct buffer *out, void (*done)(void *ctx, enum err err), void *ctx,
     struct log_fetch **fetch_out) MUST_CHECK;
-/* Also while it runs. NULL is fine. */
+/* Cancels a running fetch. NULL is fine. */
 void log_fetch_free(struct log_fetch *fetch);
 
 /* These effects of range 0 end a `restore --replace` of a quorum or gossip bucket. No log has that bucket's keys, and

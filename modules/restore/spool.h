@@ -14,14 +14,14 @@
 enum { SPOOL_WINDOWS_MAX = 32 };
 
 struct spool {
-    struct collection_store store; /* first; reads the pages for spool_open_collection() */
+    struct collection_store store; /* must be first; reads the pages for spool_open_collection() */
     const char *folder, *advice;
     const atomic_bool *stop;
     char failure[400];
     struct backup_check check;
     struct source source;
-    /* spool.c's own: */
-    uint64_t pages; /* the place of the open collection's */
+    /* private to spool.c: */
+    uint64_t pages; /* where the open collection's pages are */
     int fd;
     uint8_t *map;
     uint64_t size;
@@ -42,13 +42,13 @@ const char *spool_failure(struct spool *spool);
 
 /* Takes the next bytes of the backup. */
 void spool_add(struct spool *spool, struct bytes backup);
-/* After the last bytes: completes `source`, in which each bucket keeps its number, and allows the calls below. */
+/* After the last bytes: completes `source`, in which each bucket keeps its id, and allows the calls below. */
 void spool_seal(struct spool *spool);
 
 /* The entry borrows until spool_deinit(). */
 typedef void spool_visitor(struct spool *spool, struct backup_entry entry);
 /* Visits a range's entries whose stored_plain() number is from `first` to `last`. They come in the order of that
- * number, the staged ones behind the plain ones, and then in the order of their keys. */
+ * number, the staged ones after the plain ones, and then in the order of their keys. */
 void spool_visit(
     struct spool *spool, uint16_t range, uint16_t first, uint16_t last, spool_visitor *visit);
 void spool_visit_all(struct spool *spool, spool_visitor *visit);

@@ -6,12 +6,12 @@
 
 /* Users and what they may do, in the rules of Redis 7 (docs/USERS.md). Pure; for one thread.
  *
- * A user never changes: rules make a new one from an older one. All of it is in its `text`, which is what is stored
- * and what ACL LIST shows. The text names commands and categories in the order in which they were given, so it means
- * the same to a program that has more commands.
+ * A user never changes: rules make a new one from an older one. All of it is in its `text`, which is what is stored and
+ * what ACL LIST shows. The text names commands and categories in the order in which they were given, so it means the
+ * same to a program that has more commands.
  *
- * Rights are in selectors: the first holds the rules outside parentheses. A request is allowed if ONE selector allows
- * all of it: the command, the bucket, each key and each channel. */
+ * Permissions are in selectors: the first holds the rules outside parentheses. A request is allowed if ONE selector
+ * allows all of it: the command, the bucket, each key and each channel. */
 
 enum {
     ACL_COMMANDS_MAX = 512, /* rows of a table */
@@ -26,7 +26,7 @@ enum {
     ACL_CATEGORIES = 21,
 };
 
-/* The commands that rules can name. A command is known by its place here. */
+/* The commands that rules can name. A command is identified by its index (*place*) here. */
 struct acl_table {
     uint32_t count;
     struct acl_command {
@@ -35,16 +35,17 @@ struct acl_table {
     } at[ACL_COMMANDS_MAX];
 };
 
-/* Borrows `name` for good. `categories` is as "@read @string @fast". */
+/* Borrows `name` permanently. `categories` has the form "@read @string @fast". */
 void acl_table_add(struct acl_table *table, const char *name, const char *categories);
 /* Without the @. */
 const char *acl_category_name(uint32_t category);
 bool acl_category_find(struct bytes name, uint32_t *category_out);
 
-/* What a command does with a key. ACL_ANY: it neither shows nor changes the value, as EXISTS; either right will do. */
+/* What a command does with a key. ACL_ANY: it neither shows nor changes the value, as EXISTS; either permission will
+ * do. */
 enum acl_access { ACL_ANY = 0, ACL_READ = 1, ACL_WRITE = 2, ACL_READ_WRITE = 3 };
 
-/* The fields of these three are for modules/acl/rules alone. */
+/* The fields of these three structs are private to modules/acl/rules. */
 struct acl_pattern {
     struct bytes text;
     uint64_t probe, probe_mask; /* the last 8 of its literal bytes, or as many as there are */
@@ -61,7 +62,7 @@ struct acl_patterns {
 struct acl_selector {
     uint64_t commands[ACL_COMMANDS_MAX / 64];
     struct acl_patterns keys, channels, buckets;
-    bool buckets_named; /* else it has all */
+    bool buckets_named; /* false: all buckets are allowed */
     bool by_database; /* they were named by Valkey's db= or resetdbs, and are shown so */
     bool from_all; /* `rules` follow +@all; else -@all */
     ARRAY(struct bytes) rules;
@@ -82,8 +83,8 @@ struct acl_user {
     bool enabled; /* may log in */
     bool nopass; /* with any password */
     enum { ACL_SANITIZE_UNSAID, ACL_SANITIZE, ACL_SANITIZE_SKIP } sanitize; /* only shown */
-    uint32_t rate_max; /* requests a second; 0: any */
-    uint32_t connections_max; /* 0: any */
+    uint32_t rate_max; /* requests a second; 0: no limit */
+    uint32_t connections_max; /* 0: no limit */
     uint32_t script_ms_max; /* 0: only script-timeout limits its scripts */
     ARRAY(struct acl_selector) selectors; /* at least one */
     ARRAY(struct acl_digest) passwords;
@@ -103,13 +104,13 @@ struct acl_change {
     bool all_channels; /* a new user or selector, and `reset`, begin with all channels */
 };
 
-/* Makes the user that `older` (NULL: a new one, who may nothing) is after all of the change, with one reference.
- * ERR_INVALID, ERR_NOMEM: `error_out` has the sentence for the client, without "ERR". */
+/* Applies the change to `older` (NULL: a new user without permissions), and returns the result with one reference.
+ * ERR_INVALID, ERR_NOMEM: `error_out` has the message for the client, without "ERR". */
 enum err acl_user_change(const struct acl_table *table, const struct acl_user *older,
     const struct acl_change *change, struct acl_user **user_out,
     char error_out[ACL_ERROR_SIZE]) MUST_CHECK;
 /* Makes a user from its stored `text`, with one reference. Rules about commands that the table lacks are kept, and
- * allow nothing. ERR_INVALID: it is no such text. ERR_NOMEM. */
+ * allow nothing. ERR_INVALID: the text is malformed. ERR_NOMEM. */
 enum err acl_user_load(const struct acl_table *table, struct bytes name, struct bytes text,
     struct acl_user **user_out) MUST_CHECK;
 /* Both take NULL. The last release frees the user. */
@@ -117,22 +118,22 @@ struct acl_user *acl_user_hold(struct acl_user *user);
 void acl_user_release(struct acl_user *user);
 
 struct acl_digest acl_digest_of(struct bytes password);
-/* It is `nopass`, or this is one of its passwords; `enabled` is not looked at. The time does not depend on how much of
- * a password is right. */
+/* Returns whether the user is `nopass`, or this is one of its passwords; `enabled` is ignored. The time taken does not
+ * depend on how much of a password is correct. */
 bool acl_password_fits(const struct acl_user *user, struct bytes password);
 
-/* `first` is the argument behind the command's name, for rules such as +select|0; NULL: there is none. */
+/* `first` is the argument after the command's name, for rules such as +select|0; NULL: there is none. */
 bool acl_may_run(const struct acl_selector *selector, uint32_t place, const struct bytes *first);
 bool acl_may_use_key(const struct acl_selector *selector, struct bytes key, enum acl_access access);
-/* Both, without rules about first arguments. It begins with the pattern at *hint, which may be any number, and leaves
- * that of the one that fits there. */
+/* Checks both command and key, without rules about first arguments. It tries the pattern at *hint first, which may be
+ * any number, and sets *hint to the pattern that matches. */
 bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, struct bytes key,
     enum acl_access access, uint16_t *hint);
 /* A pattern, as PSUBSCRIBE takes it, must be one of the selector's, letter by letter. */
 bool acl_may_use_channel(const struct acl_selector *selector, struct bytes channel, bool pattern);
 /* The name of a numbered bucket is its number in decimal. */
 bool acl_may_use_bucket(const struct acl_selector *selector, struct bytes name);
-/* False: it may use no key behind this one, in the order of bytes. Else none of those is before *start_out, which is
+/* False: the selector allows no key after this one, in byte order. Otherwise no such key is before *start_out, which is
  * `key` or borrowed from the selector. */
 bool acl_keys_resume(const struct acl_selector *selector, struct bytes key, enum acl_access access,
     struct bytes *start_out);
@@ -143,8 +144,8 @@ struct acl_scope {
     struct bytes bucket; /* at == NULL: any bucket */
     struct bytes prefix;
 };
-/* Whether `user` may read every key in the scope that `other` may read. Patterns are compared one with one, so the
- * answer may be false although several patterns together, or one with wildcards in the middle, cover the keys. */
+/* Whether `user` may read every key in the scope that `other` may read. Patterns are compared pairwise, so the result
+ * may be false although several patterns together, or one with wildcards in the middle, cover the keys. */
 bool acl_reads_all_of(
     const struct acl_user *user, const struct acl_user *other, const struct acl_scope *scope);
 

@@ -24,7 +24,7 @@ enum acl_flaw {
 /* How rules are read. */
 struct acl_reading {
     const struct acl_table *table;
-    bool stored; /* they are a user's text, maybe written by a later version */
+    bool stored; /* the rules are a stored user's text, maybe from a later version */
     bool all_channels;
 };
 
@@ -34,21 +34,22 @@ enum acl_flaw acl_selector_apply(
 void acl_selector_deinit(struct acl_selector *selector);
 bool acl_selector_is_unrestricted(const struct acl_selector *selector);
 bool acl_selector_has_newer_rules(const struct acl_selector *selector);
-/* It has white space or a NUL, and so cannot be a word of a text. */
+/* Returns whether the text has white space or a NUL, and so cannot be one word of a user's text. */
 bool acl_has_blank(struct bytes text);
 
 /* match.c */
 struct acl_pattern acl_pattern_of(struct bytes text, enum acl_access access);
 
-/* table.c. Whatever the case. */
+/* table.c. Ignores case. */
 bool acl_table_find(const struct acl_table *table, struct bytes name, uint32_t *place_out);
-/* Redis, Valkey or one of their modules has this command or category, and the table lacks it. Rules may name it. */
+/* Return whether Redis, Valkey or one of their modules has this command or category, and the table lacks it. Rules may
+ * name it. */
 bool acl_is_foreign_command(const struct acl_table *table, struct bytes name);
 bool acl_is_foreign_category(struct bytes name);
-/* `name` is `whole`, or that and a bar and more. */
+/* Returns whether `name` is `whole`, or one of its subcommands ("whole|..."). */
 bool acl_name_is_within(struct bytes name, struct bytes whole);
 
-/* describe.c: appends its text. */
+/* describe.c: appends the user's text. */
 void acl_describe(const struct acl_user *user, struct buffer *out);
 
 #endif

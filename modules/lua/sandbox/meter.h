@@ -5,10 +5,10 @@
 
 #include "modules/lua/sandbox/script.h"
 
-/* Counts the steps, time and memory of one state of Lua, and ends a run that has used them up. For this folder only.
+/* Counts the steps, time and memory of one Lua state, and ends a run that has used them up. Private to this directory.
  *
- * The end is an error of Lua, so it passes through the callers of whatever "raises" here; and it is remembered, so that
- * whoever catches errors can raise it again. */
+ * The end is a Lua error, so it unwinds the callers of any function here that "raises". It is also remembered, so that
+ * code which catches errors can raise it again. */
 
 enum meter_end {
     METER_RUNNING,
@@ -20,8 +20,8 @@ enum meter_end {
 };
 
 enum {
-    METER_LOOK_STEPS = 1000, /* between two looks at the clock, at most */
-    METER_STEP_BYTES = 32, /* copying or comparing so many is a step */
+    METER_LOOK_STEPS = 1000, /* at most, between two reads of the clock */
+    METER_STEP_BYTES = 32, /* copying or comparing so many bytes is one step */
 };
 
 struct meter {
@@ -33,7 +33,7 @@ struct meter {
     uint32_t large[64]; /* how many large blocks there are, by the highest bit of their size */
     int interval; /* instructions between two hooks */
 
-    const struct script_limits *limits; /* NULL between runs, when the rest means nothing */
+    const struct script_limits *limits; /* NULL between runs; the fields below are then unused */
     enum meter_end end;
     bool refused; /* an allocation of Lua has failed */
     uint64_t began_ns;
@@ -50,7 +50,7 @@ enum meter_end meter_finish(struct meter *meter);
 void meter_switch(struct meter *meter, lua_State *thread, lua_State *resumer);
 uint64_t meter_elapsed_ns(const struct meter *meter);
 
-/* Raises the end; an earlier one counts. */
+/* Raises the error for `end`, or for an earlier end if there is one. */
 _Noreturn void meter_raise(struct meter *meter, enum meter_end end);
 /* Raises the end if a limit is passed. */
 void meter_look(struct meter *meter);
@@ -62,7 +62,7 @@ static inline struct meter *meter_of(lua_State *lua)
     return meter;
 }
 
-/* For whoever has caught an error. */
+/* Call after catching a Lua error. */
 static inline void meter_raise_again(struct meter *meter)
 {
     if (meter->end != METER_RUNNING) meter_raise(meter, meter->end);
@@ -75,7 +75,8 @@ static inline void meter_spend(struct meter *meter, size_t steps)
     if (meter->steps > meter->look_at) meter_look(meter);
 }
 
-/* The same for a call or a comparison whose cost only Lua knows: no more than that of the dearest instruction. */
+/* Like meter_spend(), for a call or a comparison whose cost only Lua knows: at most that of the costliest
+ * instruction. */
 static inline void meter_spend_call(struct meter *meter)
 {
     meter->look_at -= METER_LOOK_STEPS / meter->interval;

@@ -12,7 +12,7 @@
  * docs/decisions/0056-lua-in-a-sandbox.md says how.
  *
  * An interpreter keeps what it has compiled, by the SHA-1 of the text. That is only a cache: what was not used for long
- * is dropped, and whoever promises to know a script keeps its text. One thread, and one run at a time. */
+ * is dropped, so a caller that must keep a script has to store its text. One thread, and one run at a time. */
 
 struct interpreter;
 
@@ -32,9 +32,9 @@ enum script_flag {
     SCRIPT_NO_CLUSTER = 1 << 3,
     SCRIPT_ALLOW_CROSS_SLOT_KEYS = 1 << 4,
     SCRIPT_FLAG_LAST = SCRIPT_ALLOW_CROSS_SLOT_KEYS,
-    SCRIPT_DECLARED = 1 << 5, /* a function, or a script with such a line: its flags are meant */
+    SCRIPT_DECLARED = 1 << 5, /* a function, or a script with such a line: the flags are explicit */
 };
-/* As texts spell it; up to SCRIPT_FLAG_LAST. */
+/* Returns the flag's name in scripts; up to SCRIPT_FLAG_LAST. */
 const char *script_flag_name(enum script_flag flag);
 /* Returns the flags in the first line of a plain script; 0 if that line is wrong. */
 unsigned script_flags(struct bytes text);
@@ -60,12 +60,12 @@ struct script {
 
 enum script_kind { SCRIPT_PLAIN, SCRIPT_LIBRARY };
 
-/* Of one run, and of compiling one text. */
+/* The limits for one run, and for compiling one text. */
 struct script_limits {
     const struct clock *clock;
-    uint64_t time_ns; /* with that of the commands, which are not interrupted */
+    uint64_t time_ns; /* includes the time of commands, which are not interrupted */
     uint64_t steps; /* an instruction of Lua, or as much other work: 5 to 10 ns */
-    size_t memory; /* bytes more than before */
+    size_t memory; /* bytes in addition to those in use before */
     size_t answer_size;
     /* Is called about once a millisecond. False stops a run, as its host's command() can. May be NULL. */
     bool (*goes_on)(void *ctx);
@@ -74,7 +74,7 @@ struct script_limits {
 
 /* `version` is what scripts read as that of Redis, as "7.0.15". NULL: no memory. */
 struct interpreter *script_open(const char *version, uint64_t seed);
-/* The same, but as in Redis a library that is being loaded has no `server`. */
+/* Like script_open(), but as in Redis a library that is being loaded has no `server`. */
 struct interpreter *script_open_as_redis(const char *version);
 void script_close(struct interpreter *interpreter);
 /* Drops all of a kind that is compiled. */
@@ -85,15 +85,16 @@ size_t script_memory(const struct interpreter *interpreter);
 /* The SHA-1 may be any bytes, in either case. NULL: it is not compiled now. */
 const struct script *script_find(
     struct interpreter *interpreter, enum script_kind kind, struct bytes sha);
-/* Finds or compiles a text; a library is run too, so that it registers its functions. NULL: the error is answered. */
+/* Finds or compiles a text; a library is run too, so that it registers its functions. NULL: an error reply was
+ * written. */
 const struct script *script_compile(struct interpreter *interpreter, enum script_kind kind,
     struct bytes text, const struct script_limits *limits, struct answer *answer);
-/* In either case. NULL: the library has none of that name. */
+/* Ignores case. NULL: the library has no function of that name. */
 const struct script_function *script_function(const struct script *library, struct bytes name);
 
 /* What a script can do outside itself. None of these may call the interpreter. */
 struct script_host {
-    /* Runs a command (argc is at least 1) and writes one answer to `reply`, which is empty and in RESP 2, or in 3 after
+    /* Runs a command (argc is at least 1) and writes one reply to `reply`, which is empty and in RESP 2, or in 3 after
      * redis.setresp(3). An error there is one that the script may catch. False ends the run: SCRIPT_STOPPED. */
     bool (*command)(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply);
     /* For redis.acl_check_cmd(). ERR_NOT_FOUND: there is no such command. ERR_PERMISSION: the user may not run it. */
@@ -113,13 +114,13 @@ struct script_run {
 };
 
 enum script_outcome {
-    SCRIPT_RETURNED, /* its result is answered, which may be an error that it chose; what it did is to be kept */
-    SCRIPT_FAILED, /* an error that it did not catch is answered; nothing is to be kept */
-    SCRIPT_EXCEEDED, /* the same, for a limit */
-    SCRIPT_STOPPED, /* by the host; nothing is answered */
+    SCRIPT_RETURNED, /* the reply is its result, which may be an error of its own; keep its writes */
+    SCRIPT_FAILED, /* the reply is an uncaught error; discard its writes */
+    SCRIPT_EXCEEDED, /* like SCRIPT_FAILED, for a limit */
+    SCRIPT_STOPPED, /* by the host; no reply was written */
 };
 
-/* An error that is answered may begin with any word, as the script likes; answer->error is then ANSWER_WRONG. */
+/* A script's error reply may begin with any word; answer->error is then ANSWER_WRONG. */
 enum script_outcome script_run(
     struct interpreter *interpreter, const struct script_run *run, struct answer *answer);
 

@@ -6,36 +6,35 @@
 #include "exec/wire/wire.h"
 #include "modules/pubsub/core/pubsub.h"
 
-/* What this node has with another: a stream of records each way (modules/pubsub/core/link.c). */
+/* The link to another node: a stream of records in each direction (modules/pubsub/core/link.c). */
 struct link {
     uint16_t number;
     uint64_t own_id, peer_id; /* together they name the streams; each only grows */
     bool open; /* both sides have named the same streams */
-    bool reached; /* its subscribers count */
-    bool connected; /* PEER_REACHED, when that was last asked */
-    bool owes, asks, has_gap; /* for the next packet */
-    uint64_t heard_ns; /* its last packet, or when it was last connected */
-    uint64_t
-        waiting_ns; /* since when it owes something and has made no progress; 0: it owes nothing */
+    bool reached; /* the peer's subscribers count */
+    bool connected; /* the peer was PEER_REACHED at the last check */
+    bool owes, asks, has_gap; /* for the next packet: an ack is due; request one; report a gap */
+    uint64_t heard_ns; /* time of the peer's last packet, or of the last connect */
+    uint64_t waiting_ns; /* since when the peer owes a reply without progress; 0: it owes none */
     uint64_t asked_ns, rewound_ns;
     struct buffer out; /* from `acked` on */
-    uint64_t acked, sent; /* offsets in the stream to it */
-    size_t out_max; /* beyond it the streams are given up */
+    uint64_t acked, sent; /* offsets in the outgoing stream */
+    size_t out_max; /* beyond this size the streams are abandoned */
     struct buffer in; /* up to `received` */
-    uint64_t received, taken; /* offsets in the stream from it; `taken` is what it is told */
-    bool behind; /* whole records wait in `in` */
-    uint64_t marked, confirmed; /* pubsub_changes() that are in the stream, and that it has taken */
-    uint64_t peer_mark; /* the same of its changes; 0: not all of its interests are here */
-    uint64_t wants; /* the number of the last message that it wanted */
+    uint64_t received, taken; /* offsets in the incoming stream; `taken` is acknowledged */
+    bool behind; /* complete records wait in `in` */
+    uint64_t marked, confirmed; /* pubsub_changes() written to the stream, and acknowledged */
+    uint64_t peer_mark; /* the same for the peer's changes; 0: not all its interests are here */
+    uint64_t wants; /* the number of the last message that the peer wanted */
 };
 
-/* So many subscribers of a topic are on another node. */
+/* The number of a topic's subscribers on another node. */
 struct interest {
     struct link *link;
     uint32_t count;
 };
 
-/* It exists while it has subscriptions or interests. */
+/* A topic exists while it has subscriptions or interests. */
 struct topic {
     struct table_link by_name;
     struct list_link of_kind;
@@ -60,10 +59,10 @@ struct pubsub {
     ARRAY(struct link *) links; /* by number - 1 */
     uint64_t changes; /* from 1 */
     uint32_t setting;
-    uint64_t setting_version; /* time in ms << 16 | node; 0: nobody has set it */
+    uint64_t setting_version; /* time in ms << 16 | node; 0: never set */
     uint64_t began_ns, surveyed_ns, flushed_ns;
     uint64_t work; /* of deliveries in this turn */
-    bool refused; /* somebody waits until pubsub_is_ready() */
+    bool refused; /* a publisher waits for pubsub_is_ready() */
     struct pubsub_stats stats;
 };
 
@@ -76,7 +75,7 @@ static inline struct bytes topic_name(const struct topic *topic)
 
 /* NULL: there is none. */
 struct topic *topic_find(const struct pubsub *pubsub, enum topic_kind kind, struct bytes name);
-/* Subscriptions here, and on nodes that are reached. */
+/* Returns the number of subscriptions on this node and on reachable ones. */
 uint64_t topic_count(const struct topic *topic);
 /* Adds a subscription that is not there yet. NULL: no memory. */
 struct subscription *topics_add(
@@ -103,14 +102,14 @@ void record_put_message(
 void record_put_interest(struct link *link, const struct topic *topic, size_t count);
 void record_put_setting(struct link *link, const struct pubsub *pubsub);
 void record_put_mark(struct link *link, uint64_t changes);
-/* Does what a record from another node says. False: it makes no sense, or there is no memory. */
+/* Applies a record from another node. False: it is malformed, or there is no memory. */
 bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record);
 
 /* ---- modules/pubsub/core/link.c ---- */
 
-/* It is waited for: it is reached, and has not let this node wait for long. */
+/* Returns whether this node waits for the peer: it is reachable, and has not timed out. */
 bool link_is_awaited(const struct pubsub *pubsub, const struct link *link);
-/* Something was put into its stream. */
+/* Call after appending to the link's stream. */
 void link_wrote(struct pubsub *pubsub, struct link *link);
 void links_free(struct pubsub *pubsub);
 
