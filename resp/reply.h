@@ -6,7 +6,7 @@
 /* The parser of RESP2 and RESP3 replies. Pure. It has one grammar and two entry points: reply_take() decodes a reply
  * that is in memory whole, and reply_parse() finds the ends of replies in a stream that arrives in any pieces. */
 
-/* Whether the first byte is the type of a reply. Pushes and attributes are no replies. */
+/* Returns whether the first byte is the type of a reply. Pushes and attributes are not replies. */
 bool reply_begins(struct bytes bytes);
 
 /* Takes one element off the front of *rest; of an aggregate only the header, so its elements are taken next. Verbatim

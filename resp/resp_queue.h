@@ -24,7 +24,7 @@ struct resp_queue {
     struct buffer saved;
     struct resp_parser parser;
     struct resp_scanned scanned; /* of borrowed input; the caller may set it after a feed */
-    size_t skipped; /* bytes of an incomplete, refused command behind the queued ones */
+    size_t skipped; /* bytes of an incomplete, refused command after the queued ones */
     const char *error; /* the reply to a queued RESP_REFUSED or RESP_ERROR, which ends a batch */
     uint32_t next, end; /* commands[next .. end) are queued; a prefetcher may read them all */
     struct resp_command commands[RESP_QUEUE_MAX];
@@ -42,7 +42,7 @@ bool resp_queue_save(struct resp_queue *queue) MUST_CHECK;
 /* Parses the next batch into the empty queue. False: no command is complete. A batch has one command if `limits` are
  * those before authentication, because that command may lift them. */
 bool resp_queue_fill(struct resp_queue *queue, const struct resp_limits *limits);
-/* Undoes the parsing of all that is behind the first command, which has tightened the limits (RESET). */
+/* Undoes the parsing of everything after the first command, which has tightened the limits (RESET). */
 void resp_queue_rewind(struct resp_queue *queue);
 /* Refuses the next command with `error` (a constant) if it is incomplete: see resp_parser_refuse(). */
 bool resp_queue_refuse_incomplete(struct resp_queue *queue, const char *error);
