@@ -3,8 +3,8 @@
 
 #include "server/core/server.h"
 
-/* Reads again the files that may change while a node runs; for SIGHUP and `duramen config reload`. No connection ends.
- * Appends to `said` what came of it. False: some file is wrong, and what it was for stays as it was. */
+/* Reloads the files that may change while a node runs; for SIGHUP and `duramen config reload`. No connection is closed.
+ * Appends the result to `said`. False: some file is invalid, and its previous content stays in use. */
 bool server_reload(struct server *server, struct buffer *said);
 
 #endif

@@ -9,7 +9,7 @@
 
 /* Reads the file, once the data directory and the peer port are open. Returns an exit code. */
 int wal_ends_open(struct server *server);
-/* The node has a new peer address, and must ask the members before it connects. */
+/* Returns whether the node has a new peer address, and so must query the members before it connects. */
 bool wal_ends_has_moved(const struct server *server);
 /* Gives the file's content to the node that was just opened, and whose recovery has ended at `last`. */
 void wal_ends_restore(struct server *server, lsn_t last);

@@ -3,8 +3,8 @@
 
 #include <stdint.h>
 
-/* Bytes of memory that this process may use: the machine's, or less where a control group sets a limit. `root` stands
- * before the paths of /proc and /sys: "", but for tests. */
+/* Bytes of memory that this process may use: the machine's, or less where a control group sets a limit. `root` is a
+ * prefix for /proc and /sys: "", except in tests. */
 uint64_t machine_memory(const char *root);
 /* CPUs that this process may use, by its affinity and by the quota of a control group. */
 uint32_t machine_cpus(const char *root);

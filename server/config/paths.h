@@ -3,13 +3,13 @@
 
 #include "server/config/config.h"
 
-/* Paths as people give them: none is silently another file or folder than the one they mean. */
+/* Checks the paths in settings, so that none silently names another file or directory than the intended one. */
 
-/* What is there under that name is meant. Else nothing shall be made under one that nobody types on purpose:
- * ERR_INVALID after complaining. */
+/* Accepts any path that exists. A new path must not look like a typing mistake: ERR_INVALID, after printing an
+ * error. */
 enum err path_check(const char *place, const char *name, const char *path) MUST_CHECK;
-/* Decides what a path among the settings names. What releases up to 0.2 have made of `data = /d   # remark` is the
- * folder "/d   # remark", and stays it. ERR_INVALID after complaining. */
+/* Decides which path a setting names. Releases up to 0.2 read `data = /d   # remark` as the directory "/d   # remark",
+ * which stays in use if it exists. ERR_INVALID, after printing an error. */
 enum err path_settle(struct config *config, int index) MUST_CHECK;
 
 #endif

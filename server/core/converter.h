@@ -16,9 +16,9 @@ struct converter {
     void (*convert)(struct converter *converter); /* runs on the thread, and may set `failure` */
     char failure[400];
     struct thread thread;
-    bool has_input; /* the loop's: the backup has begun */
-    size_t in_given; /* the thread's */
-    /* Under the thread's lock. While one of the two has bytes, only its reader touches them. */
+    bool has_input; /* loop only: the backup has begun */
+    size_t in_given; /* converter thread only */
+    /* Under the thread's lock. While `in` or `out` has bytes, only its reader touches them. */
     size_t in_size;
     struct bytes out;
     bool in_ended, finished;

@@ -3,10 +3,11 @@
 
 #include "base/bytes.h"
 
-/* Which arguments of a command may be passwords: for the slow log, monitors, the audit and a prompt's history. Pure. */
+/* Finds the arguments of a command that may be passwords: for the slow log, MONITOR, the audit log and the prompt's
+ * history. Pure. */
 
-/* `command` is its name in the table, as "acl|setuser". `accepted`: it is only shown if the node has taken it, so no
- * password can have stood in it without its mark. */
+/* `command` is the name in the command table, such as "acl|setuser". `accepted`: the command is shown only if the node
+ * has accepted it, so every password in it has its marker. */
 bool redact_is_secret(
     const char *command, const struct bytes *argv, uint32_t position, bool accepted);
 /* The argument, or "(redacted)". */

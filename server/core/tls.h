@@ -5,7 +5,7 @@
 #include "server/core/server.h"
 #include "server/loop/gate.h"
 
-/* A node's ports of TLS, as the reports and the doors see them. server/tls_ports.c keeps this. */
+/* A node's TLS ports, as reports and front ends see them. server/tls_ports.c maintains this state. */
 
 struct tls_port {
     int fd; /* -1: none */
@@ -15,18 +15,18 @@ struct tls_port {
 };
 
 struct server_tls {
-    struct tls_context *context; /* of the files as they were last found good */
-    struct tls_rules rules; /* of that */
-    struct gate *gate; /* NULL while the node takes no connections */
+    struct tls_context *context; /* from the last valid version of the files */
+    struct tls_rules rules; /* those of `context` */
+    struct gate *gate; /* the TLS acceptor; NULL while the node takes no connections */
     struct tls_port resp, http;
-    uint64_t warned_ns; /* of the certificate's end */
+    uint64_t warned_ns; /* time of the last warning that the certificate expires */
 };
 
 enum { SERVER_TLS_DETAIL_MAX = 768 };
 
-/* Reads the node's files. With `use` they and the rules hold for the handshakes from now on. False: nothing has
- * changed, and `detail` says why. A certificate, CA or revocation list that is not valid now is refused only if the one
- * in use is valid: no date may keep a replica from starting. */
+/* Reads the node's TLS files. With `use`, they and the rules apply to all later handshakes. False: nothing has changed,
+ * and `detail` says why. A certificate, CA or revocation list outside its validity period is refused only if the one in
+ * use is valid: no date may keep a replica from starting. */
 bool server_tls_load(
     struct server *server, struct tls_rules rules, bool use, char detail[SERVER_TLS_DETAIL_MAX]);
 
@@ -34,12 +34,12 @@ bool server_tls_load(
 unsigned server_tls_untimely(const struct server_config *config, const struct clock *clock,
     const struct tls_context *context, unsigned parts, char detail[SERVER_TLS_DETAIL_MAX]);
 
-/* Adds the dates of this node's files to what it tells the other members. */
+/* Adds the dates of this node's TLS files to its report for the other members. */
 void server_tls_tell(const struct server *server, struct node_load *load);
 /* The name of a part in /status and the metrics: "certificate", "ca", "crl". */
 const char *server_tls_label(enum tls_part part);
 
-/* All zero if there is no gate. */
+/* All zero if there is no TLS acceptor. */
 static inline struct gate_stats server_gate_stats(const struct server *server)
 {
     bool open = server->tls != NULL && server->tls->gate != NULL;

@@ -3,12 +3,12 @@
 
 #include "base/json_writer.h"
 
-/* Answers of commands as JSON. Pure.
+/* Replies of commands as JSON. Pure.
  *
- * Bytes that are no text are {"base64": TEXT}, an error is {"error": TEXT}, infinite numbers are "inf" and "-inf".
- * A map is an object; if one of its names is no text, an array of [name, value]. */
+ * Bytes that are not text are {"base64": TEXT}, an error is {"error": TEXT}, infinite numbers are "inf" and "-inf". A
+ * map is an object or, if one of its names is not text, an array of [name, value]. */
 
-/* Takes one answer in RESP off the front of *rest, and writes it as one value. ERR_INVALID: there is none; ERR_NOMEM.
+/* Takes one reply in RESP off the front of *rest, and writes it as one value. ERR_INVALID: there is none; ERR_NOMEM.
  * After an error the document is incomplete, and the writer must not be used again. */
 enum err json_answer(struct json_writer *json, const char *name, struct bytes *rest) MUST_CHECK;
 

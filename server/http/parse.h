@@ -26,7 +26,7 @@ struct http_target {
 enum http_method { METHOD_GET, METHOD_HEAD, METHOD_PUT, METHOD_DELETE, METHOD_POST, METHOD_OTHER };
 extern const char *const http_method_names[];
 
-/* The head of a request, as far as the server heeds it. Borrows from the parser until its reset. */
+/* The head of a request, as far as the server uses it. Borrows from the parser until its reset. */
 struct http_head {
     enum http_method method;
     int minor; /* HTTP/1.minor */
@@ -38,7 +38,7 @@ struct http_head {
     bool repeated; /* a field that must be single came twice */
     bool partial; /* there is a Content-Range */
     bool encoded; /* Content-Encoding names something else than identity */
-    bool close; /* the connection ends behind the response */
+    bool close; /* the connection closes after the response */
     bool expects_continue;
 };
 
@@ -47,7 +47,7 @@ enum http_state {
     HTTP_FIELDS,
     HTTP_BODY, /* of Content-Length, or of a chunk */
     HTTP_CHUNK_SIZE,
-    HTTP_CHUNK_END, /* the CRLF behind a chunk's data */
+    HTTP_CHUNK_END, /* the CRLF after a chunk's data */
     HTTP_TRAILER,
     HTTP_DONE,
     HTTP_REFUSED,
@@ -79,8 +79,8 @@ struct http_parser {
     uint64_t left; /* of the body or of the chunk */
     uint64_t body; /* body bytes announced so far */
     uint64_t body_max;
-    unsigned status; /* HTTP_REFUSED: the status to answer with, */
-    const char *reason; /* and why */
+    unsigned status; /* HTTP_REFUSED: the response's status */
+    const char *reason; /* HTTP_REFUSED: the reason */
     struct buffer kept[HTTP_KEPT_COUNT]; /* last: outlives a reset */
 };
 
@@ -89,10 +89,10 @@ void http_parser_reset(struct http_parser *parser, uint64_t body_max);
 void http_parser_deinit(struct http_parser *parser);
 
 enum http_event {
-    HTTP_MORE, /* the rest of the input is part of a line: show it again, with more behind it */
+    HTTP_MORE, /* the rest of the input is part of a line: pass it again, with more bytes */
     HTTP_HEAD, /* parser->head is complete and well-formed */
     HTTP_DATA, /* *data_out is the next piece of the body, within the input */
-    HTTP_END, /* the request is whole; the rest of the input is the next one's */
+    HTTP_END, /* the request is complete; the rest of the input is the next request */
     HTTP_ERROR, /* status and reason are set; nothing that follows may be taken for a request */
 };
 /* Takes bytes off the front of *input up to the next event. */
@@ -100,7 +100,7 @@ enum http_event http_parse(struct http_parser *parser, struct bytes *input, stru
 
 /* ERR_INVALID for anything that is neither "/..." nor "http://authority/...". */
 enum err http_target_parse(struct bytes target, struct http_target *target_out) MUST_CHECK;
-/* A list that commas or blanks separate has this element, in any case. */
+/* Returns whether a list separated by commas or blanks has this element, ignoring case. */
 bool http_list_has(struct bytes list, struct bytes wanted);
 
 /* Decodes %XX, once. ERR_INVALID: a bad escape or a raw control byte; ERR_TOO_LARGE: over `capacity`.

@@ -5,17 +5,17 @@
 
 #include "server/loop/tls.h"
 
-/* The gate: a thread that accepts connections at the ports of TLS and makes their handshakes. The loop gets those
- * that are done, and sees nothing of the others, however many they are. All calls are the loop's. */
+/* The TLS acceptor (*gate*): a thread that accepts connections at the TLS ports and runs their handshakes. The loop
+ * gets only the completed ones, however many are pending. Only the loop's thread calls these functions. */
 
 struct gate;
 
 enum { GATE_DOORS = 2 };
 
 struct gate_door {
-    int fd; /* listening, non-blocking, and the caller's; -1: none */
-    bool plain_too; /* who does not begin with TLS is let in as he is */
-    const char *refusal; /* or else is told this, unless it is NULL */
+    int fd; /* listening, non-blocking, and owned by the caller; -1: none */
+    bool plain_too; /* plaintext clients are accepted too */
+    const char *refusal; /* otherwise they are sent this text, unless it is NULL */
     loop_accept_fn *take; /* called from gate_poll() */
     void *ctx;
 };
@@ -23,28 +23,29 @@ struct gate_door {
 struct gate_config {
     struct loop *loop; /* is woken when gate_poll() has something to do */
     struct gate_door doors[GATE_DOORS];
-    uint32_t (*source)(const struct sockaddr_storage *peer); /* who counts as one */
-    uint32_t visitors_max; /* connections that the loop does not have yet */
+    uint32_t (*source)(const struct sockaddr_storage *peer); /* groups peers that count as one */
+    uint32_t visitors_max; /* limit of pending handshakes */
     uint32_t deadline_ms; /* for the first byte, and for the handshake from its first turn on */
-    uint32_t patience_ms; /* when all places are taken, who is silent for so long loses his */
-    bool frugal; /* processors are few: the thread takes a quarter of one in the long run */
+    /* When all slots are taken, a connection that is silent so long loses its slot. */
+    uint32_t patience_ms;
+    bool frugal; /* there are few CPUs: the thread uses a quarter of one on average */
 };
 
 struct gate_stats {
-    uint64_t full, resumed; /* handshakes that were done */
+    uint64_t full, resumed; /* completed handshakes */
     uint64_t failed, timed_out, pushed_out;
-    uint32_t visitors; /* now */
-    uint64_t bytes; /* memory of these */
+    uint32_t visitors; /* pending handshakes */
+    uint64_t bytes; /* their memory */
 };
 
 /* Takes a reference to the context. */
 enum err gate_open(const struct gate_config *config, struct tls_context *context,
     struct gate **gate_out) MUST_CHECK;
-/* Ends the connections that the loop does not have. */
+/* Closes the connections that were not handed to the loop yet. */
 void gate_close(struct gate *gate);
 /* For handshakes that begin from now on. Takes a reference. */
 void gate_use(struct gate *gate, struct tls_context *context);
-/* Gives the doors their new connections; from on_wake. */
+/* Hands the new connections to their front ends. Call it from on_wake. */
 void gate_poll(struct gate *gate);
 struct gate_stats gate_stats(struct gate *gate);
 

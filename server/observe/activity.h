@@ -7,7 +7,8 @@
 /* What is busy and what is slow on this node in the last seconds: GET /activity.
  *
  * Ranges, keys and clients are counted where the client is, and the time of a command where it runs. So each is counted
- * once, and the figures of all nodes add up. Nothing is counted until somebody asks, and for ACTIVITY_LASTS_S after. */
+ * once, and the figures of all nodes add up. Counting begins with a request, and stops ACTIVITY_LASTS_S after the last
+ * one. */
 
 enum { ACTIVITY_SLICES = 5, ACTIVITY_LASTS_S = 120 };
 
@@ -15,7 +16,7 @@ struct command_time {
     uint64_t calls, ns, longest_ns;
 };
 
-/* About a second. */
+/* The counts of about one second. */
 struct activity_slice {
     uint64_t began_ns; /* 0: it is not in use, and empty */
     struct sampler sampler; /* of the commands that clients give */
@@ -32,15 +33,15 @@ struct activity {
     const struct command *table; /* command_table() */
     uint32_t command_count, range_count;
     uint64_t asked_ns;
-    struct buffer name; /* room to put one together */
+    struct buffer name; /* scratch space for building a name */
 };
 
-/* Somebody asks: counts from now on, if it does not yet, and forgets what is old. ERR_NOMEM. */
+/* Call for each request: starts counting if it is off, and drops old counts. ERR_NOMEM. */
 enum err activity_open(struct server *server) MUST_CHECK;
 void activity_close(struct server *server);
 /* Once a second. */
 void activity_tick(struct server *server);
-/* server->monitor_given has changed, which shares op_host.given with this. */
+/* Call when server->monitor_given has changed, because MONITOR and this module share op_host.given. */
 void activity_listen(struct server *server);
 
 static inline void activity_ran(

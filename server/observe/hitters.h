@@ -14,8 +14,8 @@ enum { SAMPLER_GRAIN = 512 };
 
 struct sampler {
     uint64_t left; /* events until the next pick, with that one */
-    uint64_t pick; /* its number, from 1 */
-    uint64_t block_start, block_size; /* its block has so many events behind the first so many */
+    uint64_t pick; /* the pick's number, from 1 */
+    uint64_t block_start, block_size; /* events before the pick's block, and in it */
     struct prng random;
 };
 
@@ -34,7 +34,7 @@ static inline uint64_t sampler_count(const struct sampler *sampler)
 }
 
 /* Space-Saving (Metwally, Agrawal and El Abbadi 2005) in each of some sets, among which names are shared out by their
- * hash, as in a processor's cache. A name with more than 1/HITTERS_WAYS of its set's weight is in the summary. */
+ * hash, as in a CPU cache. A name with more than 1/HITTERS_WAYS of its set's weight is in the summary. */
 enum { HITTERS_SETS = 32, HITTERS_WAYS = 8, HITTERS_MAX = HITTERS_SETS * HITTERS_WAYS };
 
 struct hits {
@@ -43,9 +43,8 @@ struct hits {
 
 struct hitter {
     uint64_t hash;
-    uint64_t
-        rank; /* its weight, and that of those whose place it has taken; 0: the place is free */
-    struct hits hits; /* since it has the place: never more than is true */
+    uint64_t rank; /* its weight plus that of the names it has replaced; 0: the slot is free */
+    struct hits hits; /* since it got the slot: never too high */
     struct buffer name;
 };
 
@@ -62,7 +61,7 @@ void hitters_add(
     struct hitters *hitters, uint64_t seed, struct bytes name, uint64_t weight, bool writes);
 
 struct hitter_sum {
-    struct bytes name; /* the summary's, until that changes */
+    struct bytes name; /* borrowed until the summary changes */
     struct hits hits;
 };
 

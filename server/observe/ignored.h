@@ -7,7 +7,7 @@
 
 /* Names each setting that is not in force, or that must be equal on all members and is not. */
 
-/* Once a second: logs what has newly come to differ, and returns what the other members need to know. */
+/* Call once a second. Logs new differences, and returns what the other members need to know. */
 struct node_settings ignored_check(struct server *server);
 /* Adds a note for each such setting of any member. */
 void ignored_add_notes(const struct server *server, const struct survey_member *members,

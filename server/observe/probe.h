@@ -1,8 +1,8 @@
 #ifndef SERVER_OBSERVE_PROBE_H
 #define SERVER_OBSERVE_PROBE_H
 
-/* What the program's commands send first on each connection, to learn which door they have reached, and that its node
- * lives (decision 70). Both doors refuse it, but neither counts that: it is no client's mistake.
+/* What the program's commands send first on each connection, to learn which front end they have reached, and that its
+ * node lives (decision 70). Both front ends refuse it, but neither counts that: it is not a client's mistake.
  *
  * It is a well-framed HTTP request with an unknown method, and for RESP, because of its quotes, an unknown command of
  * two words. So older nodes refuse it, too, and none takes it for a protocol error or a browser's attack. It is longer

@@ -3,18 +3,18 @@
 
 #include "base/option.h"
 
-/* The table of settings as a running node sees it, and their changes by CONFIG SET: these are of this node, and last
- * until it stops. The rows belong to the struct config of cli/serve.c. */
+/* A running node's table of settings, and their changes by CONFIG SET. A change applies to this node, until it stops.
+ * The rows belong to the struct config of cli/serve.c. */
 
 struct server;
 
 struct setting {
     /* Its field is one of struct server_config, if the offset is within that. */
     const struct option_spec *spec;
-    char *room; /* for the text that a change gives it; the table's owner frees it */
+    char *room; /* buffer for the text of a change; the table's owner frees it */
     const char *
         asked; /* what the operator gave at the start; NULL: nothing, or CONFIG SET has replaced it */
-    bool remembered; /* nobody gave it: the folder had it from the last start */
+    bool remembered; /* not given: taken from the data directory's last start */
     bool picked; /* a remembered address whose port the system chose: another one will do */
 };
 
@@ -23,8 +23,8 @@ enum { SETTINGS_MAX = 80, SETTING_ROOM = 192 };
 struct settings {
     struct setting *rows;
     uint32_t count;
-    uint32_t connections_most; /* that the limit of open files allows */
-    /* The node has all its addresses, and is about to say that it is ready. */
+    uint32_t connections_most; /* the most that the limit of open files allows */
+    /* Called when the node has all its addresses, just before it reports that it is ready. */
     void (*served)(void *ctx, const struct server *server);
     void *ctx;
 };
@@ -38,15 +38,15 @@ void settings_limit_sizes(struct server *server);
 /* Sets the limit of connections, which is not above connections_most, and how many of the rest are spare. */
 void settings_limit_connections(struct server *server, uint32_t wanted);
 
-/* Its value as a flag would take it, in its smallest unit; "" for none. NULL: it is not shown. */
+/* Returns the value as a flag would take it, in its smallest unit; "" for none. NULL: it is not shown. */
 const char *setting_text(
     const struct server *server, const struct setting *setting, char room[SETTING_ROOM]);
-/* The operator gave it, and another value is in force. */
+/* Returns whether the operator gave the setting, but another value is in force. */
 bool setting_is_ignored(const struct server *server, const struct setting *setting);
-/* Why it cannot become `value` now; NULL: it can, if only because it is that already. Changes no setting. */
+/* Returns why the setting cannot become `value` now; NULL if it can, or has that value already. Changes no setting. */
 const char *setting_refusal(
     struct server *server, struct setting *setting, struct bytes value, char room[SETTING_ROOM]);
-/* To a value that has met no refusal. Cannot fail. */
+/* Applies a value that setting_refusal() has accepted. Cannot fail. */
 void setting_change(struct server *server, struct setting *setting, struct bytes value);
 
 #endif

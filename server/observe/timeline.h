@@ -6,12 +6,12 @@
 #include "cluster/node/node.h"
 
 /* The last hour of the cluster as one node has seen it: figures every few seconds, and events, which are the
- * differences between one look and the next. It is kept in memory of a bounded size. Pure. */
+ * differences between one observation (*look*) and the next. It is kept in memory of a bounded size. Pure. */
 
 enum {
     TIMELINE_STEP_S = 5,
     TIMELINE_SAMPLES = 3600 / TIMELINE_STEP_S,
-    TIMELINE_MEMBERS = 16, /* that have figures of their own in a sample; the sums are of all */
+    TIMELINE_MEMBERS = 16, /* members with their own figures in a sample; the sums cover all */
     TIMELINE_EVENTS = 256,
 };
 
@@ -21,11 +21,11 @@ struct timeline_time {
     int64_t monotonic_ms, wall_ms;
 };
 
-/* How the cluster is now. */
+/* The current state of the cluster. */
 struct timeline_look {
     struct timeline_time time;
-    enum timeline_level level; /* of the verdict */
-    const char *state; /* its word, a constant */
+    enum timeline_level level; /* of the health status */
+    const char *state; /* the status as a word; a constant */
     const char *why;
     uint16_t self;
     const struct node_member *members;
@@ -39,9 +39,9 @@ struct timeline;
 
 enum err timeline_open(struct timeline **timeline_out) MUST_CHECK;
 void timeline_close(struct timeline *timeline);
-/* To be called about once a second. A look for which there is no memory is left out. */
+/* Call about once a second. An observation is dropped if memory runs out. */
 void timeline_note(struct timeline *timeline, const struct timeline_look *look);
-/* Adds an event at the time of the last look. */
+/* Adds an event at the time of the last observation. */
 void timeline_tell(struct timeline *timeline, enum timeline_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Appends, as JSON, what is later than `since_ms` of the wall clock. */

@@ -4,26 +4,28 @@
 #include "server/core/server.h"
 #include "server/observe/diagnosis.h"
 
-/* The one verdict on the cluster that /status, /metrics, INFO and events show: this node's facts, given to
+/* The cluster's health status (*verdict*) that /status, /metrics, INFO and events show. It passes this node's facts to
  * server/observe/diagnosis.h. */
 
-/* Judges now. */
+/* Evaluates the status now. */
 void verdict_take(struct server *server, struct verdict *verdict_out);
 
-/* The member with this name is being removed. True: those that stay survive no failure, and the sentence says so. */
+/* Call when the member with this name is being removed. True: the remaining members tolerate no failure, and
+ * `sentence_out` has the warning. */
 bool verdict_warn_removal(
     struct server *server, const char *name, char sentence_out[VERDICT_NOTE_MAX]);
 
-/* The rest is as of the last verdict_take(). */
+/* The functions below return the state as of the last verdict_take(). */
 
 struct verdict_member {
     bool reachable, leaving;
-    uint32_t leads, whole, missing; /* data ranges and their copies */
+    /* Data ranges that it leads; its complete and its missing replicas. */
+    uint32_t leads, whole, missing;
     int64_t
         state_s; /* for how long it has been reachable, or not; -1: since before this node started */
-    int64_t repair_in_s; /* until others get its copies; -1: they will not */
+    int64_t repair_in_s; /* until its replicas move to others; -1: they will not */
 };
-/* All zero and -1 for a number that is no member's. */
+/* All zero and -1 for a number that is not a member's. */
 struct verdict_member verdict_member(const struct server *server, uint16_t number);
 
 /* All that is still to be moved in the cluster, also what has not begun. */
@@ -34,10 +36,11 @@ struct verdict_moves {
 };
 struct verdict_moves verdict_moves(const struct server *server);
 
-/* Keys of all buckets in the whole cluster, each once, as of the last two seconds. False: not known of some range. */
+/* Gets the keys of all buckets in the whole cluster, each once, as of the last two seconds. False: some range's count
+ * is unknown. */
 bool verdict_cluster_keys(struct server *server, uint64_t *keys_out);
 
-/* Ten times a second: notes since when things are as they are, and counts keys for the other members. */
+/* Call ten times a second. Notes the times of state changes, and counts keys for the other members. */
 void verdict_tick(struct server *server);
 void verdict_close(struct server *server);
 

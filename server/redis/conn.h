@@ -43,9 +43,9 @@ void conn_start(
 void conn_deinit(struct conn *conn);
 /* Takes the first `size` bytes of `replies` and sends them; no send may be under way. False: out of memory. */
 bool conn_send(struct conn *conn, struct buffer *replies, size_t size) MUST_CHECK;
-/* Back-pressure: while the client `waits`, the socket is read only until more than `most` bytes are pending. */
+/* Back-pressure: while the client `waits`, reading stops once more than `most` bytes are pending. */
 void conn_throttle(struct conn *conn, bool waits, size_t most);
-/* For how long the peer has taken no byte of the current send, as far as periodic calls of this can tell. */
+/* Returns how long the peer has accepted no byte of the current send, as far as periodic calls can tell. */
 uint64_t conn_stalled_ns(struct conn *conn, uint64_t now_ns);
 /* Frees the buffers that are empty. */
 void conn_trim(struct conn *conn);

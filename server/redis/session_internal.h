@@ -14,9 +14,9 @@ static inline struct session *session_of(struct conn *conn)
 void session_count(struct session *session, uint64_t bytes);
 void session_account(struct session *session);
 void session_limit_strangers(const struct session *grown);
-/* So much output waits that the client is disconnected if it stops reading. */
+/* Returns whether so much output is pending that the client is disconnected if it stops reading. */
 bool session_output_over_limit(const struct session *session);
-/* So much output waits that the client's next command must wait too. */
+/* Returns whether so much output is pending that the client's next command must wait. */
 bool session_output_crowded(const struct session *session);
 /* Call in each turn. Sets server->input.is_paced while client memory is short. */
 void sessions_pace_input(struct server *server);
@@ -41,7 +41,7 @@ void session_abandon_wait(struct session *session);
 void session_continue(struct session *session);
 void session_on_input(struct conn *conn, size_t size, bool probed);
 void session_on_end(struct conn *conn);
-/* The session can be served from within the long command of another client. */
+/* Returns whether the session can be served from within the long command of another client. */
 bool session_may_nest(struct conn *conn);
 
 #endif

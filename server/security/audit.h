@@ -3,27 +3,27 @@
 
 #include "server/core/server.h"
 
-/* The audit: a line for each login, refusal and change (docs/operations/audit.md). What anybody can cause at will has a
- * budget, and beyond it is only counted. All functions do nothing where the audit is off. */
+/* The audit log: a line for each login, refusal and change (docs/operations/audit.md). Events that any client can cause
+ * at will have a budget, and beyond it are only counted. All functions do nothing if the audit log is off. */
 
 enum audit_kind {
     AUDIT_LOGIN,
     AUDIT_LOGIN_FAILED,
-    AUDIT_REFUSED, /* for lack of a right */
+    AUDIT_REFUSED, /* for lack of a permission */
     AUDIT_CHANGE, /* also a backup */
-    AUDIT_NODE, /* what no client has asked for: start, reload, stop, members that come and go */
+    AUDIT_NODE, /* not caused by a client: start, reload, stop, members that join or leave */
 };
 
-#define AUDIT_CUT "(cut)" /* ends a text that is not whole */
+#define AUDIT_CUT "(cut)" /* ends a truncated text */
 
 /* Texts are cut and quoted here. None has a value or a password in it. */
 struct audit_event {
     enum audit_kind kind;
-    struct bytes user; /* empty: nobody who is known */
+    struct bytes user; /* empty: unknown */
     const char *address; /* "host:port"; NULL: none */
     struct bytes request, result;
     bool
-        repeats; /* as the login of each HTTP request does: the same again is written once a minute */
+        repeats; /* a repeated event, such as each HTTP request's login, is written once a minute */
 };
 
 /* Opens what the setting names, if anything. The reason of an error is in errno. */
@@ -34,9 +34,9 @@ bool audit_reload(struct server *server, struct buffer *said);
 /* Once a second. */
 void audit_tick(struct server *server);
 void audit_note(struct server *server, const struct audit_event *event);
-/* Events get this as their request, until it is called with none. The text is not copied. */
+/* Attributes later events to this request, until a call with an empty one. The text is not copied. */
 void audit_blame(struct server *server, struct bytes request);
-/* Events that have got no line since the start. */
+/* Returns the number of events that were not written since the start. */
 uint64_t audit_omitted(const struct server *server);
 
 #endif

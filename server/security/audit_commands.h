@@ -4,17 +4,17 @@
 #include "modules/acl/rights.h"
 #include "server/security/audit.h"
 
-/* Which commands get a line in the audit, and what of them. Only while the audit is on. */
+/* Which commands the audit log records, and which of their arguments. Only while the audit log is on. */
 
-/* As op_host.admitted: keeps the words of a change, or of those that an EXEC runs, until the client is answered. */
+/* As op_host.admitted: keeps the words of a change, or of those that an EXEC runs, until the client has its reply. */
 struct plan audit_admitted(void *ctx, const struct call *call);
 /* As op_host.needs_admission: the command, or the one that it wraps, gets a line. */
 bool audit_concerns(const struct call *call);
-/* From a door: the client's answer begins at `before`. */
+/* Called by a front end when the client's reply is written; it begins at `before`. */
 void audit_answered(struct server *server, const struct op_client *client, size_t before);
-/* It will get none. */
+/* Called when the client's command will get no reply. */
 void audit_abandoned(struct server *server, const struct op_client *client);
-/* A script has run it here; its answer begins at `before`. */
+/* Called when a script has run the command on this node; its reply begins at `before`. */
 void audit_ran_in_script(struct server *server, const struct call *call, size_t before);
 void audit_refusal(
     struct server *server, const struct op_client *client, const struct refusal *refusal);

@@ -8,15 +8,15 @@
 
 enum { SECRET_WHY_SIZE = 200 };
 
-/* Others must not be able to read it. After a failure *out is of no use. */
+/* Other users must not be able to read the file. After a failure *out is undefined. */
 bool secret_file_read(const char *path, struct secrets *out, char why[SECRET_WHY_SIZE]) MUST_CHECK;
-/* Durably, and as a whole or not at all. A new file has mode 0600. One that is there is replaced only if that is
- * wanted; it keeps owner and mode as far as this user can, and a link to it stays one. */
+/* Writes the file durably and atomically. A new file has mode 0600. An existing one is replaced only with `replace`; it
+ * keeps its owner and mode as far as this user may set them, and a symlink to it stays a symlink. */
 bool secret_file_write(const char *path, const struct secrets *secrets, bool replace,
     char why[SECRET_WHY_SIZE]) MUST_CHECK;
-/* As far as can be told without trying, this process can replace it, and is meant to. */
+/* Returns whether this process can replace the file, and is meant to, as far as that is known without trying. */
 bool secret_file_is_writable(const char *path);
-/* Then it can be read only once: a second time it is empty, or waits for a writer. */
+/* A pipe can be read only once: a second read is empty, or waits for a writer. */
 bool secret_file_is_pipe(const char *path);
 
 #endif
