@@ -6,11 +6,11 @@
 #include "base/prng.h"
 #include "storage/effect.h"
 
-/* A model of some keys of any type that only one client uses: it draws commands about them, and knows their answers in
- * RESP2. A command is applied to the model when it is drawn, so the client sees to it that each is run exactly once.
+/* A model of some keys of any type that only one client uses. It generates random commands on them, and knows their
+ * replies in RESP2. A command is applied to the model when it is generated, so the client must run each exactly once.
  *
- * The model has no clock. What is to expire soon is *doomed*: it may be there or not until a read has missed it, and
- * never again from then on. Only such commands are drawn as leave the same state in both cases. Pure. */
+ * The model has no clock. What expires soon is *doomed*: it may or may not exist until a read has missed it, and never
+ * exists after that. Only commands that leave the same state in both cases are generated. Pure. */
 
 enum { SHELF_KEYS = 4, SHELF_KEY_BYTES = 24 };
 
@@ -23,10 +23,10 @@ struct shelf_element {
 struct shelf_key {
     char name[SHELF_KEY_BYTES];
     uint8_t
-        type; /* a string has an element for each write, with `member` as its place; an absent key none */
+        type; /* a string has an element for each write, with `member` as its position; an absent key has none */
     bool doomed;
     uint8_t id
-        [VALUE_ID_SIZE]; /* the client's to set; it moves with the collection, and is zeroed at its end */
+        [VALUE_ID_SIZE]; /* set by the client; it moves with the collection, and is zeroed when that is deleted */
     ARRAY(struct shelf_element) elements; /* in the order of the type; else by member */
 };
 
@@ -38,25 +38,25 @@ struct shelf {
     struct shelf_key keys[SHELF_KEYS]; /* the client names them, in one range */
 };
 
-/* A command without the number of its words in front. */
+/* A command in RESP, without its array header. */
 struct shelf_command {
     struct buffer words, answer;
     uint32_t word_count;
     bool writes;
-    bool unsure; /* the answer depends on what has expired */
+    bool unsure; /* the reply depends on what has expired */
 };
 
 void shelf_deinit(struct shelf *shelf);
 void shelf_command_deinit(struct shelf_command *command);
-/* Draws a command, and applies it. */
+/* Generates a random command, and applies it to the model. */
 void shelf_draw(struct shelf *shelf, struct prng *prng, struct shelf_command *command_out);
-/* All keys are absent. */
+/* Makes all keys absent. */
 void shelf_clear(struct shelf *shelf);
-/* The key or some field of it is doomed. */
+/* Returns whether the key or one of its fields is doomed. */
 bool shelf_is_doomed(const struct shelf_key *key);
-/* The command that reads all of a key. */
+/* Generates the command that reads all of a key. */
 void shelf_read(const struct shelf_key *key, struct shelf_command *command_out);
-/* Judges the answer to that, and forgets what has expired. NULL: it is right; else what is wrong. */
+/* Checks the reply to that command, and forgets what has expired. Returns NULL, or what is wrong. */
 const char *shelf_judge(struct shelf_key *key, struct bytes answer);
 
 #endif

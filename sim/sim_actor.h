@@ -52,7 +52,7 @@ struct connection *actor_connect(struct actor *actor);
 void actor_send(struct actor *actor, const char *const *words);
 /* Ends the connection, and picks a machine for the next. */
 void actor_move(struct actor *actor);
-/* A fault can cause this error. After any of them but ANSWER_UNKNOWN, nothing was changed. */
+/* Returns whether a fault can cause this error. After any such error but ANSWER_UNKNOWN, nothing was changed. */
 bool actor_may_get(enum answer_error error);
 /* Ends the run as unsafe. */
 void actor_violation(const struct actor *actor, struct bytes reply, const char *why);

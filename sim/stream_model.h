@@ -13,7 +13,7 @@ struct stream_model;
 
 /* Never NULL; free() frees it. The key is borrowed. */
 struct stream_model *stream_model_new(const char *key);
-/* The key is absent. */
+/* Makes the key absent. */
 void stream_model_clear(struct stream_model *model);
 void stream_model_draw(
     struct stream_model *model, struct prng *prng, struct shelf_command *command_out);
