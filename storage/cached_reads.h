@@ -7,7 +7,7 @@
 /* A thread that brings parts of the store's file into the page cache. Reads are numbered from 1, and end in that
  * order. */
 
-enum { CACHED_READS_MAX = 1024 }; /* that have not ended */
+enum { CACHED_READS_MAX = 1024 }; /* reads in flight */
 
 /* The owner sets the first four fields and zeroes the rest. It ends the thread with thread_stop(). */
 struct cached_reads {
@@ -17,8 +17,8 @@ struct cached_reads {
     void *wake_ctx;
     struct thread thread;
     struct kv_extent queue[CACHED_READS_MAX]; /* by number */
-    uint64_t added; /* the owner's */
-    uint64_t started; /* the thread's */
+    uint64_t added; /* owner only */
+    uint64_t started; /* reader thread only */
     _Atomic uint64_t submitted, ended;
 };
 

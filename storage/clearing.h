@@ -14,7 +14,7 @@ struct cleared_bucket {
     uint64_t keys; /* in the store */
 };
 
-/* How far it is. A step changes a copy, which counts once its transaction is committed. */
+/* The progress of the removal. A step changes a copy, which takes effect once its transaction is committed. */
 struct clearing_position {
     enum { CLEARING_NEW, CLEARING_SWEEPS, CLEARING_SWEPT, CLEARING_DIRECT } phase;
     size_t done; /* buckets */
@@ -35,7 +35,7 @@ struct clearing {
 /* `stored` has the store's numbers of keys. */
 void clearing_start(
     struct clearing *clearing, const struct memtable *memtable, const struct tally *stored);
-/* Returns the work that is done at this position, or with NULL all of it, in the cost of one put. */
+/* Returns the work that is done at this position, or with NULL the total work, in units of one put. */
 uint64_t clearing_work(const struct clearing *clearing, const struct clearing_position *at);
 /* The two halves of a step that changes about `weight` pages. */
 void clearing_read(

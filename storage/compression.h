@@ -18,7 +18,7 @@ enum { COMPRESSION_DICTIONARY_SIZE = 16 << 10 };
 enum err compression_open(const struct kv_ops *ops, struct kv *kv, size_t dictionary_size,
     struct compression **compression_out) MUST_CHECK;
 void compression_close(struct compression *compression);
-/* Any thread may call this. Programs before 0.9.0 take a compressed value for damage. */
+/* Any thread may call this. Programs before 0.9.0 report a compressed value as damaged. */
 void compression_enable(struct compression *compression);
 /* Returns the number of dictionaries of which compression_open() found a copy damaged. */
 uint32_t compression_damage(const struct compression *compression);
@@ -28,14 +28,15 @@ uint32_t compression_damage(const struct compression *compression);
 /* Returns the value to store. If it is compressed, its bytes were appended to `out`. */
 struct value compression_pack(
     struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
-/* The same for the event loop. It trains no dictionary, and leaves a value plain if that is large or another thread is
- * compressing. */
+/* Like compression_pack(), for the event loop. It trains no dictionary, and leaves a value plain if that is large or
+ * another thread is compressing. */
 struct value compression_try_pack(
     struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
-/* Adds new and repaired dictionaries to the transaction. Every commit needs this call, and the next if it succeeds. */
+/* Adds new and repaired dictionaries to the transaction. Call it before every commit, and compression_committed() after
+ * a successful one. */
 enum err compression_save(struct compression *compression, struct kv_write *write) MUST_CHECK;
 void compression_committed(struct compression *compression);
-/* Returns by how many bytes a sound stored value is smaller than the plain one. */
+/* Returns by how many bytes an undamaged stored value is smaller than the plain one. */
 int64_t compression_saving(const struct value *stored);
 
 /* ---- for readers ---- */

@@ -3,17 +3,18 @@
 
 #include <stdbool.h>
 
-/* A restore works in a folder of its own, beside its target or, if that is there already, in it, and holds it with
- * flock(). From there it moves db/, wal/ and at last the identity. One that was cut off leaves that folder behind. */
+/* Cleanup after an interrupted restore. A restore works in a temporary directory, which it locks with flock(). That is
+ * beside the target or, if the target exists, inside it. From there the restore moves db/, wal/ and finally the
+ * identity file. An interrupted restore leaves the temporary directory behind. */
 
-#define CUT_OFF_TEMPLATE "restore-XXXXXX" /* of the folder's name: for mkdtemp() */
+#define CUT_OFF_TEMPLATE "restore-XXXXXX" /* the directory's name, for mkdtemp() */
 
-/* `name` in the folder is one of those, behind `front`, and nobody works in it any more. *moving_out: it still has the
- * identity, so what stands beside it without one was moved out of it. */
+/* Returns whether `name` is such a temporary directory, with the prefix `front`, that no restore has locked.
+ * *moving_out: it still has the identity file, so data beside it without an identity was moved out of it. */
 bool cut_off_is_one(int folder_fd, const char *name, const char *front, bool *moving_out);
-/* Removes all of them, and what was moved out of them if `moved`. What cannot go is still there to see. */
+/* Removes all such directories, and with `moved` also what was moved out of them. What cannot be removed stays. */
 void cut_off_remove(int folder_fd, const char *front, bool moved);
-/* Removes the folder `name`, and folders in it down to this depth. */
+/* Removes the directory `name`, and its subdirectories down to this depth. */
 void cut_off_remove_folder(int parent_fd, const char *name, int depth);
 
 #endif

@@ -9,7 +9,7 @@
  * forbidden. A thread starts them, because that takes CPU time and may block. The kernel reports their ends straight to
  * the owner. */
 
-enum { DIRECT_READS_MAX = 1024 }; /* that are pending */
+enum { DIRECT_READS_MAX = 1024 }; /* reads in flight */
 
 enum direct_state { DIRECT_PENDING, DIRECT_DONE, DIRECT_FAILED };
 
@@ -27,10 +27,10 @@ struct direct_reads {
     void (*wake)(void *wake_ctx); /* from the thread: a read could not start. May be NULL. */
     void *wake_ctx;
     aio_context_t context;
-    bool is_refused; /* by the system */
+    bool is_refused; /* the system does not allow AIO */
     struct thread thread;
     struct direct_read *queue[DIRECT_READS_MAX];
-    uint64_t added; /* the owner's */
+    uint64_t added; /* owner only */
     uint64_t submitted, started; /* under the lock */
 };
 
@@ -38,7 +38,7 @@ struct direct_reads {
 bool direct_reads_open(struct direct_reads *reads);
 /* Waits for the reads that have started. */
 void direct_reads_close(struct direct_reads *reads);
-/* The read stays where it is while it is pending. */
+/* The struct must not move while the read is pending. */
 void direct_reads_add(struct direct_reads *reads, struct direct_read *read);
 /* Hands the reads that were added to the thread. */
 void direct_reads_submit(struct direct_reads *reads);

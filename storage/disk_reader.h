@@ -21,7 +21,7 @@ struct disk_read {
     uint64_t cached; /* its number among the cached reads; 0: it is direct */
     struct direct_read direct;
     uint64_t snapshot;
-    bool is_used; /* a search has come back for it */
+    bool is_used; /* a search has used the result */
 };
 
 /* Zeroed at first. */
@@ -30,9 +30,9 @@ struct disk_reader {
     struct cached_reads cached;
     struct direct_reads direct; /* disk_reader_poll() also has work when direct.event is readable */
     struct disk_read queue[DISK_READS_MAX]; /* by number */
-    uint8_t *copies; /* a page for each of them */
+    uint8_t *copies; /* a page for each queued read */
     uint64_t added, submitted;
-    uint64_t ended; /* all reads up to this one have */
+    uint64_t ended; /* all reads up to this number have completed */
     struct recent_page {
         uint64_t offset;
         uint64_t number; /* of the read that fetches it; 0: it was in memory at seen_ns */
@@ -50,7 +50,7 @@ enum err disk_reader_open(
     struct disk_reader *reader, struct disk_reader_config config, bool background) MUST_CHECK;
 void disk_reader_close(struct disk_reader *reader);
 /* Returns where the caller may read the page: page->at, or a copy that lasts until disk_reader_submit(). NULL: it must
- * wait for the read *number_out, and then ask again. It need not if the page was in memory a moment ago. */
+ * wait for the read *number_out, and then call again. A page that was in memory a moment ago needs no read. */
 const uint8_t *disk_reader_need(
     struct disk_reader *reader, const struct kv_page *page, uint64_t now_ns, uint64_t *number_out);
 /* Starts the reads that were added, if there are at least `least`. */

@@ -26,12 +26,12 @@ struct journal_place {
 struct expiry_journal {
     const struct kv_ops *ops;
     atomic_bool is_enabled; /* programs before 0.9.0 would ignore a journal */
-    atomic_bool is_recovered; /* a crash has left it, and it is not applied yet */
+    atomic_bool is_recovered; /* a crash has left a journal, which is not applied yet */
     struct journal_state {
         uint32_t pages;
-        size_t applied; /* of `sorted` */
+        size_t applied; /* entries of `sorted` that are applied */
     } committed, pending; /* before and after the open transaction */
-    struct buffer changes; /* that the open transaction appends or applies */
+    struct buffer changes; /* what the open transaction appends or applies */
     ARRAY(struct journal_place) sorted;
 };
 
@@ -42,7 +42,7 @@ bool expiry_journal_exists(const struct kv_ops *ops, struct kv_read *read);
 
 /* Writes the place in the expiry index to `at`, for kv_ops.probe(). */
 struct bytes expiry_index_place(uint8_t at[KV_KEY_HEAD], struct kv_expiry expiry);
-/* Adds a change to the buffer of kv_ops.defer_expiry(). The key is not long. */
+/* Adds a change to the buffer of kv_ops.defer_expiry(). The key must not be a long one. */
 void expiry_journal_note(struct buffer *changes, struct kv_expiry expiry, bool adds);
 /* Appends journal->changes, as the last step of a transaction. */
 enum err expiry_journal_append(struct expiry_journal *journal, struct kv_write *write) MUST_CHECK;
@@ -56,7 +56,7 @@ enum err expiry_journal_load(
 enum err expiry_journal_apply(
     struct expiry_journal *journal, struct kv_write *write, size_t most) MUST_CHECK;
 
-/* Follows every step of the checkpoint. */
+/* Call after every step of the checkpoint. */
 void expiry_journal_outcome(struct expiry_journal *journal, bool is_committed);
 
 #endif

@@ -4,14 +4,15 @@
 #include "base/buffer.h"
 #include "storage/folder.h"
 
-/* What is in the text files of a data folder (docs/formats/folder.md). Pure; the identity's is in folder.h. */
+/* The formats of the text files in a data directory (docs/formats/folder.md). Pure. The identity file is in
+ * folder.h. */
 
 /* one block: it can be written in place when the disk is full */
 enum { INCARNATION_MAX = 4096 };
 
 /* Returns the size. */
 size_t incarnation_encode(char at[INCARNATION_MAX], const struct start_history *history);
-/* ERR_CORRUPT, or ERR_MISMATCH: whole, and of a newer version. */
+/* ERR_CORRUPT, or ERR_MISMATCH: the text is undamaged, but of a newer version. */
 enum err incarnation_decode(struct bytes text, struct start_history *history_out) MUST_CHECK;
 
 /* Fills an empty buffer with the lines of the note in their frame. */

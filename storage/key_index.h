@@ -68,7 +68,7 @@ static inline uint64_t *key_probe_next(struct key_probe *probe)
     return NULL;
 }
 
-/* Asks the CPU for the slots at which a search begins. */
+/* Prefetches the slots at which a search begins into the CPU cache. */
 static inline void key_index_prefetch(const struct key_index *index, uint32_t hash)
 {
     struct key_probe probe = key_index_probe(index, hash);
@@ -89,8 +89,8 @@ static inline size_t key_index_bytes(const struct key_index *index)
     return index->segments * KEY_SEGMENT_SLOTS * sizeof(uint64_t);
 }
 
-/* Makes room for one more key with this hash. The slots of records below `oldest`, which is at least 1, may be dropped.
- * False: no memory. */
+/* Reserves space for one more key with this hash. The slots of records below `oldest`, which is at least 1, may be
+ * dropped. False: no memory. */
 bool key_index_reserve(struct key_index *index, uint32_t hash, uint32_t oldest) MUST_CHECK;
 /* Adds a record, which is not 0, after key_index_reserve(). */
 void key_index_add(struct key_index *index, uint32_t hash, uint32_t record);

@@ -14,7 +14,8 @@
 
 struct prepared_batch {
     uint64_t first; /* its first entry */
-    ARRAY(uint32_t) ends; /* of each entry's bytes in `packed`; it has none if it stays as it is */
+    /* The end of each entry's bytes in `packed`; it has none if it is unchanged. */
+    ARRAY(uint32_t) ends;
     struct buffer packed;
 };
 
@@ -28,12 +29,12 @@ struct preparer {
     struct prepared_batch current;
     struct thread thread;
     uint64_t weight; /* under the lock: of the batch that the thread is to prepare; 0: it is idle */
-    /* the thread's while it is not idle */
+    /* owned by the thread while it is not idle */
     struct prepared_batch next;
     struct memtable_cursor cursor; /* the first entry in neither batch */
 };
 
-/* Bounds a transaction: a large value takes pages of its own. */
+/* Returns an entry's weight, which bounds a transaction: a large value takes pages of its own. */
 static inline uint64_t entry_weight(const struct memtable_entry *entry)
 {
     return 1 + entry->value.bytes.size / KV_PAGE_SIZE;
@@ -43,7 +44,8 @@ static inline uint64_t entry_weight(const struct memtable_entry *entry)
 void preparer_start(struct preparer *preparer, const struct memtable *memtable, uint32_t ranges,
     struct undo_log *undo);
 void preparer_deinit(struct preparer *preparer);
-/* Makes the current batch have entry `number`, if there is one, and has the next batch prepared in the background. */
+/* Advances the current batch to entry `number`, if that exists, and starts to prepare the next one in the
+ * background. */
 enum err preparer_advance(struct preparer *preparer, uint64_t number, uint64_t weight) MUST_CHECK;
 /* Turns the entry's value into the one for kv_ops.put_packed(). False: the entry is beyond the current batch. */
 bool preparer_take(const struct preparer *preparer, uint64_t number, struct value *value);

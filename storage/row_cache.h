@@ -5,8 +5,8 @@
 #include "storage/key_index.h"
 #include "storage/memtable.h"
 
-/* Copies of values that were read from the bottom store and have passed their checksum. The cache takes the memory that
- * the memtables leave, and evicts its oldest rows first (docs/decisions/0081-prefetch-and-the-row-cache.md).
+/* Copies of values that were read from the storage back end and have passed their checksum. The cache takes the memory
+ * that the memtables leave, and evicts its oldest rows first (docs/decisions/0081-prefetch-and-the-row-cache.md).
  *
  * The owner keeps it from getting stale: it adds a row only if no memtable knows the key, and drops the row when it
  * applies an effect on the key. Every `hash` is key_index_hash() of range and key, with one seed. */
@@ -18,7 +18,7 @@ enum { ROW_CACHE_ROW_MAX = 8 << 10 };
 struct row_cache {
     struct key_index index;
     RING(uint8_t *) chunks; /* the rows in order of arrival */
-    uint8_t *spare; /* an evicted chunk, in the room that the limit leaves for the next; or NULL */
+    uint8_t *spare; /* an evicted chunk, kept for reuse within the limit; or NULL */
     unsigned chunk_bits; /* a chunk has 2^chunk_bits bytes */
     uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */
     size_t limit;
@@ -32,7 +32,7 @@ void row_cache_clear(struct row_cache *cache);
 void row_cache_fit(struct row_cache *cache, size_t limit);
 /* Memory in use, with the index. */
 size_t row_cache_bytes(const struct row_cache *cache);
-/* It cannot grow until row_cache_fit() has evicted rows. */
+/* Returns whether the cache cannot grow until row_cache_fit() has evicted rows. */
 bool row_cache_is_full(const struct row_cache *cache);
 
 /* False: the key is not cached. The value borrows until the next row_cache_fit() or row_cache_clear(). */
@@ -43,7 +43,7 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
     const struct value *value);
 /* Drops the rows of all keys with this hash. */
 void row_cache_drop(struct row_cache *cache, uint32_t hash);
-/* Asks the CPU for the row, after key_index_prefetch() of cache->index. False: the key is not cached. */
+/* Prefetches the row into the CPU cache, after key_index_prefetch() of cache->index. False: the key is not cached. */
 bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash);
 
 #endif

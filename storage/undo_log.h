@@ -18,7 +18,7 @@ struct undo_cursor;
 /* No checkpoint may be running. Without a `folder` the file is in memory. */
 enum err undo_log_open(const struct kv_ops *ops, struct kv *kv, uint32_t ranges, const char *folder,
     struct undo_log **log_out) MUST_CHECK;
-/* Nobody reads the log any more. It is freed when checkpoints have released it, too. */
+/* Call when the log has no more readers. It is freed once checkpoints have released it, too. */
 void undo_log_close(struct undo_log *log);
 /* A checkpoint borrows the log. Both accept NULL. */
 struct undo_log *undo_log_hold(struct undo_log *log);
@@ -45,7 +45,7 @@ enum err undo_cursor_next(
 void undo_cursor_close(struct undo_cursor *cursor);
 /* Ends the reader's snapshot until a cursor moves again. What the cursors have returned stays valid. */
 void undo_log_pause(struct undo_log *log);
-/* The reader has all that it needs, so checkpoints save no more values. */
+/* Call when the reader has all that it needs. Checkpoints then save no more values. */
 void undo_log_finish(struct undo_log *log);
 
 #endif

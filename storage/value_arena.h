@@ -7,14 +7,14 @@
  * than the node has memory, so all but the first 16 MiB are mapped from temporary files, which the kernel can evict. */
 
 struct value_arena {
-    const char *folder; /* for those files; NULL: there are none */
+    const char *folder; /* directory for those files; NULL: no files are used */
     ARRAY(uint8_t *) chunks;
     size_t used; /* of the last chunk */
 };
 
 /* Returns NULL without memory. `size` is at most 4 MiB. */
 uint8_t *value_arena_take(struct value_arena *arena, size_t size);
-/* Ends the life of all values, and keeps one chunk. */
+/* Invalidates all values, and keeps one chunk. */
 void value_arena_reset(struct value_arena *arena);
 void value_arena_deinit(struct value_arena *arena);
 

@@ -3,8 +3,9 @@
 
 #include "storage/archive/backup_format.h"
 
-/* The log of a continuous backup (docs/formats/backup.md#pieces-of-the-log). A *point* is one moment of all ranges:
- * that of a full backup, or a cut. A *piece* is a file with the committed entries between two points. Pure. */
+/* The log of a continuous backup (docs/formats/backup.md#pieces-of-the-log). A *point* is a consistent point across all
+ * ranges: that of a full backup, or a later one (a *cut*). A *piece* is a log segment: a file with the committed
+ * entries between two points. Pure. */
 
 struct log_entry {
     uint16_t range;
@@ -14,7 +15,7 @@ struct log_entry {
     struct bytes effects;
 };
 void log_entry_put(struct buffer *out, const struct log_entry *entry);
-/* Takes an entry, which borrows. ERR_NOT_FOUND at the end; ERR_CORRUPT. */
+/* Parses the next entry, which borrows from the input. ERR_NOT_FOUND at the end; ERR_CORRUPT. */
 enum err log_entry_next(struct bytes *rest, struct log_entry *entry_out) MUST_CHECK;
 
 /* Zeroed at first. The owner frees `ranges`. */
@@ -25,23 +26,23 @@ struct backup_point {
 /* ERR_NOMEM. */
 enum err point_set(struct backup_point *point, const struct backup_header *header,
     const struct backup_range *ranges) MUST_CHECK;
-/* Sets it from a whole file in memory. Errors as for backup_check_take(). */
+/* Sets the point from a complete file in memory. Errors as for backup_check_take(). */
 enum err point_parse(struct backup_point *point, struct bytes file) MUST_CHECK;
-/* The sum of all indexes. No index falls from one moment to the next, so this orders the points of a cluster. */
+/* Returns the sum of all indexes. Indexes never decrease, so this orders the points of a cluster. */
 uint64_t point_position(const struct backup_point *point);
-/* Returns whether the point is of a backup that was converted for an older command. No log continues that. */
+/* Returns whether the point is of a backup that was converted for an older release. No log continues that. */
 static inline bool point_is_converted(const struct backup_point *point)
 {
     return point->ranges[META_RANGE].hash == 0;
 }
-/* Both have one cluster id, and as many ranges. */
+/* Returns whether both have the same cluster id and number of ranges. */
 bool point_is_of(const struct backup_point *point, const struct backup_header *header);
-/* Appends the indexes of both for each range. False: no entry is between them. */
+/* Appends the indexes of both points for each range. False: there is no entry between them. */
 bool point_put_wanted(
     const struct backup_point *point, const struct backup_point *goal, struct buffer *out);
-/* Advances one range by an entry. ERR_EXISTS: it has passed that one. ERR_GAP. */
+/* Advances one range by an entry. ERR_EXISTS: the range is already past that entry. ERR_GAP. */
 enum err point_advance(struct backup_point *point, const struct log_entry *entry) MUST_CHECK;
-/* After all entries up to `goal`: becomes that. ERR_GAP: an index or rolling hash shows that they were not the same. */
+/* Call after all entries up to `goal`: sets the point to `goal`. ERR_GAP: an index or rolling hash does not match. */
 enum err point_arrive(struct backup_point *point, const struct backup_point *goal) MUST_CHECK;
 
 #endif
