@@ -22,10 +22,10 @@ struct certificate {
 
 /* These return NULL, or what is wrong, as the end of a sentence. */
 
-/* `ca` signs it; it is not looked at if a CA is ordered. */
+/* `ca` signs the new certificate. It is ignored when a CA is made. */
 const char *certificate_make(const struct certificate_order *order, const struct certificate *ca,
     struct certificate *made_out);
-/* Whether one that exists does what is ordered: signed by the CA, valid now, for that use and those hosts. */
+/* Checks that an existing certificate meets the order: signed by the CA, valid now, for that use and those hosts. */
 const char *certificate_check(const struct certificate_order *order, const struct certificate *ca,
     const struct certificate *found);
 

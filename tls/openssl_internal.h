@@ -11,8 +11,8 @@
 #include "tls/pem.h"
 #include "tls/tls.h"
 
-/* Where OpenSSL comes in for contexts and links. Every function of theirs leaves the thread's queue of errors empty:
- * OpenSSL would take what is left there for the failure of the next call. */
+/* The OpenSSL side of contexts and links. Each of their functions leaves the thread's error queue empty, because
+ * OpenSSL would report a leftover error as the failure of the next call. */
 
 /* In seconds since 1970. */
 struct tls_period {
@@ -32,7 +32,7 @@ struct tls_context {
 };
 
 struct tls_period tls_period_of(const X509 *certificate);
-/* The time that lies in both. */
+/* Returns the intersection of both periods. */
 struct tls_period tls_period_overlap(struct tls_period one, struct tls_period other);
 /* Makes the context check clients against its `authorities` and `lists`, and notes their dates. */
 void tls_trust_clients(struct tls_context *context);
