@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 
-/* Places on the earth as scores of a sorted set, and the geometry of searching them. Pure.
+/* Locations (*places*) on the earth as scores of a sorted set, and the geometry of searching them. Pure.
  *
  * The map is a grid of 2^26 by 2^26 cells, and a place's score is the two numbers of its cell with their bits
  * interleaved. So the places of any cell of a coarser grid are a range of scores. Grid, radius of the earth and
@@ -14,7 +14,7 @@ struct place {
     double longitude, latitude;
 };
 
-/* It is on the map, which ends some 5 degrees before the poles. */
+/* Returns whether the place is on the map, which ends some 5 degrees before the poles. */
 bool place_is_valid(struct place place);
 /* For a valid place. */
 double place_score(struct place place);
@@ -39,7 +39,7 @@ struct shape {
 
 /* The polygon of three or more valid corners, which are borrowed. Its edges are straight on the map. */
 struct shape shape_polygon(const struct place *corners, size_t count);
-/* True: the place is within the shape, so far from its centre. */
+/* Returns whether the place is within the shape, and if so its distance from the centre. */
 bool shape_has(const struct shape *shape, struct place place, double *distance_m_out);
 
 /* From `first` to before `end`. */

@@ -16,25 +16,26 @@
 enum {
     HLL_REGISTERS = 1 << 14,
     HLL_HEADER = 16,
-    HLL_SPARSE_MAX = 3000, /* bytes of a string that is written sparse */
+    HLL_SPARSE_MAX = 3000, /* the size limit of a sparse string */
     HLL_DENSE_SIZE = HLL_HEADER + HLL_REGISTERS * 6 / 8,
 };
 
 /* Zero-initialised it is empty. */
 struct hll {
     uint8_t registers[HLL_REGISTERS];
-    bool dense; /* is to be written so, however few registers are used */
+    bool dense; /* write the dense encoding, however few registers are used */
 };
 
-/* Whether the header is one; all other functions take only such strings. */
+/* Returns whether the string has a HyperLogLog header. All other functions take only such strings. */
 bool hll_is_one(struct bytes string);
 bool hll_is_dense(struct bytes string);
-/* False: it is stale. */
+/* False: the cached count is stale. */
 bool hll_cached_count(struct bytes string, int64_t *count_out);
 /* Stores the count in the header of such a string. */
 void hll_cache_count(uint8_t *string, int64_t count);
 
-/* Makes it the union with a string, and dense if that is. ERR_CORRUPT: the runs do not add up; `hll` is spoilt. */
+/* Merges a string into `hll`, which becomes dense if the string is. ERR_CORRUPT: the runs do not add up, and `hll` is
+ * invalid. */
 enum err hll_merge(struct hll *hll, struct bytes string) MUST_CHECK;
 /* True: a register has changed. */
 bool hll_add(struct hll *hll, struct bytes element);
@@ -48,7 +49,7 @@ struct hll_place hll_place_of(struct bytes element);
 bool hll_raise(struct hll_place place, uint8_t at[2]);
 void hll_outdate_count(uint8_t *string);
 int64_t hll_count(const struct hll *hll);
-/* Writes its string, whose cached count is stale. `old` is the one that it replaces, or has no bytes. */
+/* Encodes `hll` into `room`, with a stale cached count. `old` is the string that it replaces, or empty. */
 struct bytes hll_encode(const struct hll *hll, struct bytes old, uint8_t room[HLL_DENSE_SIZE]);
 
 #endif

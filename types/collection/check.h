@@ -4,12 +4,12 @@
 #include "storage/range_check.h"
 
 /* Checks the structure of the collections of one range: every value can be decoded, every page and string that a
- * collection refers to exists exactly once, the counts in headers and pages agree with the leaves, and every part
- * belongs to a collection or waits for garbage collection. Pure.
+ * collection refers to exists exactly once, the counts in headers and pages agree with the leaves, and every *part* (a
+ * page or long string) belongs to a collection or waits for garbage collection. Pure.
  *
- * The caller adds all keys, then all parts, then all chores, each sorted by bucket and key. The store and a backup have
- * this order, so the check needs one sequential pass and no lookups. Buckets with higher numbers may follow in the same
- * way, as the staged ones do. */
+ * The caller adds all keys, then all parts, then all GC tasks (*chores*), each sorted by bucket and key. The store and
+ * a backup have this order, so the check needs one sequential pass and no lookups. Buckets with higher numbers may
+ * follow in the same way, as the staged ones do. */
 
 struct collection_check_config {
     /* Bytes that the check may still take; several checks may share them. It needs about 100 for each large collection,

@@ -5,29 +5,29 @@
 #include "storage/memtable.h"
 #include "types/collection/hints.h"
 
-/* How hashes, sets, lists, sorted sets and streams lie in a store of keys. Pure: all that is read and written goes
- * through a struct collection_store. Why so: docs/decisions/0053-collections-are-trees-of-pages.md.
+/* How hashes, sets, lists, sorted sets and streams are laid out in a key-value store. Pure: all reads and writes go
+ * through a struct collection_store. The reasons are in docs/decisions/0053-collections-are-trees-of-pages.md.
  *
- * A small collection is one value. A large one has a header there, and its elements in *parts*: keys that begin with
- * its id. Nothing here shows which of the two it is.
+ * A small collection is one value. A large one has a header as its value, and its elements in *parts*: pages and long
+ * strings, under keys that begin with its id. This interface hides the difference.
  *
- * Collections are opened for a piece of *work*, such as a command. Changes stay in its memory until collection_save(),
- * so work that ends early has changed nothing. All bytes that are returned last as long as the work; those that are
- * given are copied.
+ * Collections are opened within a *work*: the memory and step budget of one operation, such as a command. Changes stay
+ * in its memory until collection_save(), so work that ends early has changed nothing. Returned bytes last as long as
+ * the work, and bytes that are passed in are copied.
  *
- * The first error ends the work: from then on all calls do and find nothing. So callers write straight on, and ask
- * work_error() once at the end. */
+ * The first error ends the work: from then on all calls do nothing and find nothing. So callers need no checks in
+ * between, and call work_error() once at the end. */
 
 /* Bytes of a member, a field, its value or an element of a list that 0.8.0 can handle. */
 enum { COLLECTION_STRING_SHORT = 8 << 20 };
-/* Where there are no parts a collection is small or nothing, and these are its limits. */
+/* In a store without parts a collection must be small, and these are its limits. */
 enum { COLLECTION_PLAIN_BYTES = 64 << 10, COLLECTION_PLAIN_COUNT = 1024 };
 
 /* Work is counted in steps of some 50 ns. Walking over an element is one, and this is what other things cost. */
 enum {
-    WORK_STEPS_MAX = 1 << 22, /* by default; like the next one */
+    WORK_STEPS_MAX = 1 << 22, /* the default, as is the next */
     WORK_BYTES_MAX = 256 << 20,
-    STEPS_TO_FIND = 6, /* or to put, or to sort, one element */
+    STEPS_TO_FIND = 6, /* also to put or to sort one element */
     STEPS_TO_READ = 12, /* a part */
     STEPS_TO_WRITE = 48,
     STEPS_TO_OPEN = 32,
@@ -37,18 +37,18 @@ enum {
 enum { PART_KEY_SIZE = VALUE_ID_SIZE + 8 };
 
 struct collection_store {
-    /* A part: ERR_NOT_FOUND, or why it cannot be read. The bytes must last as long as the work. */
+    /* Reads a part. ERR_NOT_FOUND, or why it cannot be read. The bytes must last as long as the work. */
     enum err (*get)(struct collection_store *store, struct bytes key, struct value *part_out);
-    /* Room for a part, which is filled at once. NULL and false: there is none. `old` is what get() has returned for the
-     * key in this work, or NULL. */
+    /* Returns a buffer for a part, which the caller fills at once. NULL, or false from the next two: no space. `old` is
+     * what get() has returned for the key in this work, or NULL. */
     uint8_t *(*put)(
         struct collection_store *store, struct bytes key, size_t size, const struct value *old);
     bool (*remove)(struct collection_store *store, struct bytes key);
-    /* Keeps `chore` under a new key that is like a part's, and has collection_sweep() called with it later. */
+    /* Stores the GC task `chore` under a new key of the same form as a part's, for a later collection_sweep(). */
     bool (*sweep_later)(struct collection_store *store, struct bytes key, struct bytes chore);
-    /* Writes an id that never comes again. NULL: this store has no parts. */
+    /* Writes an id that is never reused. NULL: this store has no parts. */
     void (*new_id)(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE]);
-    /* A number below `most`. */
+    /* Returns a random number below `most`. */
     uint64_t (*random)(struct collection_store *store, uint64_t most);
     /* collection_cut() leaves stale members where the work would exceed so many steps. 0: never. */
     uint64_t cut_steps;
@@ -66,13 +66,14 @@ struct collection_store {
 
 struct work;
 
-/* Fields that expire at `now_ms` or before are gone. *spare is NULL, or memory that work_end() has left there: it is
- * taken. NULL: no memory. */
+/* Fields that expire at `now_ms` or before count as absent. *spare is NULL, or memory that work_end() has left there:
+ * it is taken. NULL: no memory. */
 struct work *work_begin(int64_t now_ms, void **spare);
-/* Frees all of the work; if *spare is NULL, some stays there for the next one, or for free(). */
+/* Frees the work. If *spare is NULL, some memory is left there for the next work, or for free(). */
 void work_end(struct work *work, void **spare);
-/* OK; ERR_FULL: too many steps, or bytes; ERR_TOO_LARGE: a string is; ERR_UNSUPPORTED: a collection is too large for a
- * store without parts; ERR_AGAIN: the store had no room; ERR_NOMEM; ERR_CORRUPT, or why else a part cannot be read. */
+/* OK; ERR_FULL: too many steps or bytes; ERR_TOO_LARGE: a string is too long; ERR_UNSUPPORTED: a collection is too
+ * large for a store without parts; ERR_AGAIN: the store had no space; ERR_NOMEM; ERR_CORRUPT, or another error from
+ * reading a part. */
 enum err work_error(const struct work *work);
 uint64_t work_steps(const struct work *work);
 /* From now on the work judges expiry by this time. */
@@ -88,9 +89,9 @@ struct work_limits {
 void work_set_limits(struct work *work, const struct work_limits *limits);
 /* For work that runs outside of the event loop: it never ends with ERR_FULL. */
 void work_lift_limits(struct work *work);
-/* Some field was taken for expired. */
+/* Returns whether any field was treated as expired. */
 bool work_saw_expired(const struct work *work);
-/* For what the caller does with elements. False, NULL: the work has ended. */
+/* Charge steps and allocate memory for the caller's own processing. False or NULL: the work has ended. */
 bool work_spend(struct work *work, uint64_t steps);
 void *work_take(struct work *work, size_t size);
 
@@ -112,21 +113,22 @@ struct collection *collection_open(
     struct work *work, struct collection_store *store, const struct value *value);
 /* TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET, TYPE_STREAM (stream.h), or TYPE_STRING (paged_string.h). */
 uint8_t collection_type(const struct collection *collection);
-/* Without expired fields. */
+/* Returns the number of elements, without expired fields. */
 uint64_t collection_count(struct collection *collection);
-/* It has elements, or is a string, or a stream that was made and not cleared. */
+/* Returns whether the collection has elements, or is a string, or is a stream that was created and not cleared. */
 bool collection_exists(struct collection *collection);
 /* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
  * megabytes. */
 uint64_t collection_parts_size(struct collection *collection, uint64_t samples);
-/* It is one value. Then the fields of a hash, and the members of a set, are in the order of their arrival, unless all
- * members are integers, which are sorted; otherwise they are in the order of their bytes. */
+/* Returns whether the collection is stored as one value. Then the fields of a hash, and the members of a set, are in
+ * the order of their arrival, unless all members are integers, which are sorted; otherwise they are in the order of
+ * their bytes. */
 bool collection_is_small(const struct collection *collection);
 bool collection_is_changed(const struct collection *collection);
-/* Writes the parts that have changed, and sets bytes and flags of the value that the caller then stores. It is not
- * used afterwards. False: it does not exist, and its key is to be deleted; or the work has ended.
+/* Writes the parts that have changed, and sets bytes and flags of the value that the caller then stores. The collection
+ * must not be used afterwards. False: it does not exist, and its key must be deleted; or the work has ended.
  *
- * Who replaces or deletes a large value has it swept: collection_sweep(). */
+ * A caller that replaces or deletes a large value must have its parts collected by collection_sweep(). */
 bool collection_save(struct collection *collection, struct value *value_out);
 /* Removes all elements, at no cost. */
 void collection_clear(struct collection *collection);
@@ -152,30 +154,30 @@ bool collection_remove(struct collection *collection, struct bytes member);
 /* Fills a new sorted set with sequential writes. The caller gives each element twice: all in the order of members, then
  * all with `by_score` in the order of scores. The set may be saved and opened in between, but not used otherwise. */
 void collection_load(struct collection *zset, const struct element *element, bool by_score);
-/* Each is as likely as any other. False: it is empty. */
+/* Picks an element uniformly at random. False: the collection is empty. */
 bool collection_random(struct collection *collection, struct element *element_out);
 
 /* ---- by position: lists, sorted sets ---- */
 
-/* Removes elements that are there, at a cost that does not grow with their number. A sorted set may keep *stale*
- * members in its tree by member, until collection_purge() removes them. */
+/* Removes existing elements, at a cost that does not grow with their number. A sorted set may keep *stale* members in
+ * its tree by member, until collection_purge() removes them. */
 void collection_cut(struct collection *collection, uint64_t first, uint64_t count);
-/* In a list: adds before `position`, which may be its count; replaces. */
+/* For lists: insert before `position`, which may equal the count; replace the element at `position`. */
 void collection_insert(struct collection *collection, uint64_t position, struct bytes value);
 void collection_set(struct collection *collection, uint64_t position, struct bytes value);
-/* In a sorted set: how many elements are before this one, which need not be there, or have a lower score; with
- * `inclusive`, the equal ones as well. */
+/* For sorted sets: return how many elements sort before this one, which need not exist, or have a lower score. With
+ * `inclusive`, equal ones count too. */
 uint64_t collection_rank(
     struct collection *collection, double score, struct bytes member, bool inclusive);
 uint64_t collection_rank_of_score(struct collection *collection, double score, bool inclusive);
 
-/* ---- what is done later ---- */
+/* ---- deferred work ---- */
 
-/* When the first field expires, or has; 0: none does. */
+/* Returns the earliest expiry of a field, which may be in the past; 0: no field expires. */
 int64_t collection_next_expiry(struct collection *collection);
 /* Removes up to `most` fields that have expired, and returns how many. */
 uint32_t collection_expire(struct collection *collection, uint32_t most);
-/* A sorted set may have stale members. */
+/* Returns whether a sorted set may have stale members. */
 bool collection_has_stale(const struct collection *collection);
 /* One pass over the members of such a set. It begins zeroed. */
 struct purge_pass {
@@ -188,16 +190,17 @@ struct purge_pass {
 void collection_purge(struct collection *zset, struct purge_pass *pass, uint64_t steps);
 /* Writes the key of a root page of a large value. False: the value has no pages, or is not a valid header. */
 bool collection_root_key(struct bytes header, uint8_t key_out[PART_KEY_SIZE]);
-/* The roots of a large value: all that collection_copy_parts() has to copy, and a chore for collection_sweep(). */
+/* Returns the roots of a large value: all that collection_copy_parts() has to copy, and a GC task for
+ * collection_sweep(). */
 struct bytes collection_roots(struct work *work, const struct value *value);
 /* Copies about `most_bytes` of the parts that are `left`, unchanged, to another id. Returns what is left then: no bytes
  * if nothing. A sweep from the roots finds all that was copied so far. With `to` NULL the parts are only read. */
 struct bytes collection_copy_parts(struct work *work, struct collection_store *from,
     const uint8_t *from_id, struct collection_store *to, const uint8_t *to_id, struct bytes left,
     size_t most_bytes);
-/* Removes about `most` of the parts that nobody needs any more. `chore` is a large value that was replaced or deleted,
- * what sweep_later() was given, or what the call before has returned; `key` begins with the id. Returns what is left
- * to do: no bytes if nothing. What cannot be read is removed, but not what only it knows of. */
+/* Garbage collection: removes about `most` unreferenced parts. `chore` is a large value that was replaced or deleted,
+ * what sweep_later() was given, or the result of the previous call; `key` begins with the id. Returns the remaining
+ * work, which is empty at the end. An unreadable part is removed, but not the parts that only it refers to. */
 struct bytes collection_sweep(struct work *work, struct collection_store *store, struct bytes key,
     const struct value *chore, uint32_t most);
 

@@ -22,10 +22,10 @@ enum {
     BYTES_PER_COPY_STEP = 64,
 };
 
-/* An element in a leaf; in other pages a child, and the least key that it may have. The first child has no key. */
+/* In a leaf, an element. In other pages, a child and the least key that it may have; the first child has no key. */
 struct item {
     struct bytes
-        member; /* with its whole size, although without `whole` only PREFIX_SIZE bytes are there */
+        member; /* has the full size, but only PREFIX_SIZE bytes are present unless `whole` */
     double number; /* score, or expiry */
     uint64_t member_part; /* 0: it is in the page */
     union {
@@ -56,8 +56,8 @@ struct page {
     struct place *places;
     const uint8_t *encoded; /* the stored items; offsets of places count from here */
     uint32_t count, capacity;
-    uint32_t located; /* the first so many items have their places; */
-    struct bytes rest; /* these are the stored bytes of the others */
+    uint32_t located; /* the first so many items have their places */
+    struct bytes rest; /* the stored bytes of the other items */
     uint32_t
         intact; /* so many at the front are still encoded and where they were, whether located or not */
     uint64_t part; /* 0: the only page of a small collection */
@@ -66,9 +66,9 @@ struct page {
     bool dirty;
     uint64_t counted; /* of a guessed leaf: its count in its parent; 0: not known */
     struct value stored; /* the part as it was read; no bytes: it is new */
-    /* As of the last way down through it: */
-    bool first, last; /* of its height */
-    uint32_t index; /* where that went on */
+    /* As of the last descent through this page: */
+    bool first, last; /* it is the first, or last, page of its height */
+    uint32_t index; /* the child that the descent took */
     struct page *parent;
     struct page *next; /* in a list of those that are free, or cut off */
 };
@@ -83,24 +83,24 @@ struct work {
     uint64_t steps;
     uint64_t check_at; /* steps beyond which the limits are looked at again */
     size_t bytes; /* of all chunks */
-    struct chunk *chunks; /* the newest first; the work itself is in the oldest */
-    uint8_t *at; /* what is left of it */
+    struct chunk *chunks; /* newest first; the struct work itself is in the oldest */
+    uint8_t *at; /* the free space of the newest chunk */
     size_t left;
     struct page *free_pages;
 };
 
-/* Ends the work, if nothing has before. Returns false. */
+/* Ends the work with this error, unless it has ended before. Returns false. */
 bool work_fail(struct work *work, enum err err);
 /* A copy of a client's string; empty if the work has ended. */
 struct bytes work_copy(struct work *work, struct bytes string);
 
 /* ---- page.c ---- */
 
-/* An empty one. NULL: the work has ended. */
+/* Returns an empty page. NULL: the work has ended. */
 struct page *page_make(struct work *work, uint8_t height);
-/* Its memory is used for the next. */
+/* Keeps the page's memory for reuse. */
 void page_recycle(struct work *work, struct page *page);
-/* Reads only the height and the count. NULL: the work has ended, with ERR_CORRUPT if this is no page. A function
+/* Reads only the height and the count. NULL: the work has ended, with ERR_CORRUPT if this is not a page. A function
  * that meets a malformed item later ends the work with ERR_CORRUPT, and goes on with empty items. */
 struct page *page_open(struct work *work, struct bytes bytes);
 /* As page_open(), but checks and decodes all items. */
@@ -135,11 +135,12 @@ void page_search(struct work *work, struct page *page, struct page_search *searc
 /* Returns the child of an inner page that has the position, or the last one. *position becomes one within it. */
 uint32_t page_child_with(struct work *work, struct page *page, uint64_t *position);
 size_t page_size(const struct page *page);
-/* About the same, and cheap while a leaf only gets further items. Who changes items otherwise sets `size` to 0. */
+/* Estimates page_size(), cheaply while a leaf only gains items. Code that changes items otherwise must set `size` to
+ * 0. */
 size_t page_weight(struct page *page);
 /* Writes page_size() bytes. */
 void page_encode(const struct page *page, uint8_t *at);
-/* Elements in its first `count` items, or below them; in all. */
+/* Return the number of elements in or below the first `count` items, and in the whole page. */
 uint64_t page_sum(struct work *work, struct page *page, uint32_t count);
 uint64_t page_total(struct work *work, struct page *page);
 bool page_insert(struct work *work, struct page *page, uint32_t index, const struct item *item);
@@ -154,16 +155,16 @@ struct part_change;
 struct parts {
     struct work *work;
     struct collection_store *store;
-    bool large; /* else there are none, and no id */
+    bool large; /* false: the collection has no parts, and no id */
     uint8_t id[VALUE_ID_SIZE];
     uint64_t last; /* the highest number so far; none is used twice */
     struct part_change *changes, **changes_end; /* strings to be written, parts to be removed */
 };
 
 struct bytes parts_key(const struct parts *parts, uint64_t part, uint8_t at[PART_KEY_SIZE]);
-/* NULL, false: the work has ended. */
+/* NULL or false: the work has ended. */
 struct page *parts_read_page(struct parts *parts, uint64_t part);
-/* The same for a part that need not exist. NULL also if it cannot be read, and then the work goes on. */
+/* Like parts_read_page(), for a part that need not exist. NULL also if it cannot be read, and the work then goes on. */
 struct page *parts_try_page(struct parts *parts, uint64_t part);
 bool parts_read_member(struct parts *parts, struct item *item);
 bool parts_read_value(struct parts *parts, struct item *item);
@@ -189,7 +190,7 @@ void parts_write_changes(struct parts *parts);
 
 /* ---- hints.c ---- */
 
-/* The numbers of the leaf that has probably a member's place, and of the page above it; 0: unknown. */
+/* The numbers of the leaf in which a member probably belongs, and of the page above it; 0: unknown. */
 struct guess {
     uint64_t leaf, parent;
 };
@@ -226,46 +227,47 @@ struct tree {
     struct parts *parts;
     bool ranked; /* counts are exact, and the order is by number, then member; else by member */
     bool wide; /* inner pages have up to INNER_ITEMS_WIDE children */
-    uint32_t leaf_bytes; /* in the place of LEAF_BYTES, unless 0 */
+    uint32_t leaf_bytes; /* replaces LEAF_BYTES, unless 0 */
     uint32_t leaves_kept, leaves_read; /* see descend() */
     uint64_t root_part; /* 0: it is empty, or small */
     uint64_t count;
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
     struct page *root; /* NULL: not read yet, or empty */
     struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
-    struct known_leaf *known; /* room for KNOWN_MAX, from the first guess of tree_find() on */
+    struct known_leaf *known; /* space for KNOWN_MAX, from the first guess of tree_find() on */
     uint32_t known_count;
     /* If the cursor's leaf was guessed: a member that belongs to it, and its probable parent. */
     struct bytes guessed_for;
     uint64_t guessed_parent;
-    struct deferred *deferred; /* room for DEFERRED_MAX, from the first on; `count` includes them */
+    struct deferred *deferred; /* space for DEFERRED_MAX, once used; `count` includes them */
     uint32_t deferred_count;
     uint64_t searched; /* part of the leaf that a key was last searched in */
-    struct item *lent; /* has the leaf that was read last, which makes room for the next */
+    struct item *lent; /* holds the leaf that was read last, which is recycled for the next */
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
 };
 
-/* Gives an empty tree of a small collection its only leaf, if there are bytes. False: they are none. */
+/* Gives an empty tree of a small collection its only leaf, if there are bytes. False: they are not a valid leaf. */
 bool tree_decode_small(struct tree *tree, struct bytes leaf);
 
-/* These set the cursor. To the first item that is not below the key, or behind the last of its leaf; true: it is
- * equal. */
+/* The next five set the cursor. tree_seek() goes to the first item that is not below the key, or past the last item of
+ * its leaf. True: the item equals the key. */
 bool tree_seek(struct tree *tree, double number, struct bytes member);
-/* The same in a tree that is not ranked, for an item that is only read, updated, inserted or removed: the cursor must
- * not move, and the member must last until then. Often that reads only the leaf. */
+/* Like tree_seek() in a tree that is not ranked, for an item that is only read, updated, inserted or removed: the
+ * cursor must not move, and the member must last until then. Often that reads only the leaf. */
 bool tree_find(struct tree *tree, struct bytes member);
-/* The same in a tree without numbers; cheaper if the key belongs to the leaf that the cursor is in. */
+/* Like tree_seek() in a tree without numbers; cheaper if the key belongs to the leaf that the cursor is in. */
 bool tree_seek_near(struct tree *tree, struct bytes member);
-/* To a position up to the count; in a tree that is not ranked only to 0. */
+/* Goes to a position up to the count; in a tree that is not ranked only to 0. */
 void tree_seek_position(struct tree *tree, uint64_t position);
-/* To any item of a tree that has some. */
+/* Goes to a random item of a tree that is not empty. */
 void tree_seek_random(struct tree *tree);
 uint64_t tree_position(const struct tree *tree);
-/* Return the item at the cursor and move behind it; move before the one in front of it and return that. NULL: none. */
+/* tree_next() returns the item at the cursor and moves past it. tree_previous() moves back by one item and returns
+ * that. NULL: there is none. */
 struct item *tree_next(struct tree *tree);
 struct item *tree_previous(struct tree *tree);
 
-/* These act at the cursor, which is nowhere afterwards. */
+/* These act at the cursor, and invalidate it. */
 void tree_insert(struct tree *tree, struct item item);
 /* Gives the item there the value and number of this one; the order must stay. */
 void tree_update(struct tree *tree, const struct item *item);
@@ -302,13 +304,13 @@ struct collection {
     struct tree trees[TREES];
     struct tree *walked;
     uint32_t walk_flags;
-    bool walk_counts; /* it began at a position, so it knows: */
-    uint64_t walk_passed; /* how many elements are behind it */
+    bool walk_counts; /* the walk began at a position, so `walk_passed` is valid */
+    uint64_t walk_passed; /* elements that the walk has passed */
     struct stream_head stream; /* of TYPE_STREAM */
     struct string_head string; /* of TYPE_STRING */
 };
 
-/* Takes what all large values begin with off the front. False: it is not there. */
+/* Consumes the header that all large values begin with. False: it is malformed. */
 bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
 
 /* ---- paged_string.c ---- */
@@ -317,14 +319,14 @@ bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TR
 void paged_string_flush(struct collection *string);
 void paged_string_copy(struct collection *from, struct collection *to);
 
-/* ---- stream_form.c: what collection.c does otherwise for a stream ---- */
+/* ---- stream_form.c: the stream versions of functions in collection.c ---- */
 
 enum { STREAM_STATE_MAX = 8 * VARINT_MAX };
 
 void stream_make_empty(struct collection *stream);
-/* Reads a small value, or what follows the header in a large one. False: it is not that. */
+/* Reads a small value, or what follows the header in a large one. False: the bytes are malformed. */
 bool stream_decode(struct collection *stream, struct bytes rest);
-/* Writes the latter, and returns its size. */
+/* Writes what follows the header of a large value, and returns its size. */
 size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX]);
 struct bytes stream_encode_small(const struct collection *stream);
 void stream_copy(struct collection *from, struct collection *to);

@@ -9,7 +9,7 @@
 uint64_t paged_string_size(const struct collection *string);
 /* Pads it with zeros to at least `size` bytes, up to STRING_SIZE_MAX. It counts as changed in any case. */
 void paged_string_extend(struct collection *string, uint64_t size);
-/* The bytes of both must be within its size. After the end of the work, a read gives zeros. */
+/* For both read and write, the bytes must be within the string. After the work has ended, a read gives zeros. */
 void paged_string_read(struct collection *string, uint64_t offset, size_t size, uint8_t *out);
 /* Unlike other changes, this one may write to the store before collection_save(). */
 void paged_string_write(struct collection *string, uint64_t offset, struct bytes bytes);

@@ -7,9 +7,9 @@
  * and *pending* entries: those that one of them was given and has not acknowledged, whether the stream still has them
  * or not. A stream exists without any of these.
  *
- * What types/collection/collection.h says of work, memory and errors holds here, and so do its functions for any
- * type, but for walks; collection_count() is the number of entries. Each call here costs a logarithm unless it
- * says otherwise, and none disturbs another: there are no cursors. */
+ * What types/collection/collection.h says of work, memory and errors holds here, and so do its functions for any type,
+ * except walks; collection_count() is the number of entries. Each call here takes logarithmic time unless it says
+ * otherwise, and none disturbs another: there are no cursors. */
 
 struct stream_id {
     uint64_t ms, sequence;
@@ -30,7 +30,7 @@ static inline bool stream_id_is_zero(struct stream_id id)
     return id.ms == 0 && id.sequence == 0;
 }
 
-/* Make it the next one, and the one before. False: there is none, and it has wrapped around. */
+/* Step to the next id, or to the previous one. False: there is none, and the id has wrapped around. */
 static inline bool stream_id_increment(struct stream_id *id)
 {
     return ++id->sequence != 0 || ++id->ms != 0;
@@ -41,27 +41,27 @@ static inline bool stream_id_decrement(struct stream_id *id)
     return id->sequence-- != 0 || id->ms-- != 0;
 }
 
-/* Both ends belong to it. It is empty if `first` is above `last`. */
+/* Both ends are inclusive. The span is empty if `first` is above `last`. */
 struct stream_span {
     struct stream_id first, last;
 };
 
 #define STREAM_ALL ((struct stream_span){STREAM_ID_MIN, STREAM_ID_MAX})
 
-/* All ids above this one. */
+/* Returns the span of all ids above this one. */
 struct stream_span stream_span_behind(struct stream_id id);
 
 /* ---- the stream itself ---- */
 
 struct stream_state {
-    struct stream_id first; /* of the entries that it has; zero: none */
+    struct stream_id first; /* id of the first entry; zero: none */
     struct stream_id last; /* no entry has a higher one, and no new one a lower one */
     struct stream_id deleted; /* the highest that stream_remove() has taken as a deletion */
-    uint64_t added; /* entries, ever */
+    uint64_t added; /* entries ever added */
 };
 
 const struct stream_state *stream_state(const struct collection *stream);
-/* All but `first`. */
+/* Sets all fields but `first`. */
 void stream_set_state(struct collection *stream, const struct stream_state *state);
 
 /* ---- entries ---- */
@@ -75,7 +75,7 @@ struct stream_entry {
 /* Takes the next field or value. */
 struct bytes stream_entry_string(struct stream_entry *entry);
 
-/* The id is above the state's `last`; `strings` are fields and values by turns. */
+/* The id must be above the state's `last`; `strings` are alternating fields and values. */
 void stream_append(
     struct collection *stream, struct stream_id id, uint64_t count, const struct bytes *strings);
 /* Gives the first entry of the span, or with WALK_BACK the last, and narrows the span to what is beyond it. With
@@ -86,22 +86,23 @@ bool stream_take(struct collection *stream, struct stream_span *span, uint32_t f
 bool stream_find(struct collection *stream, struct stream_id id, struct stream_entry *entry_out);
 /* How many entries have a lower id. */
 uint64_t stream_rank(struct collection *stream, struct stream_id id);
-/* False: it is not there. Trimming is no `deletion`. */
+/* False: there is no such entry. Trimming does not count as a `deletion`. */
 bool stream_remove(struct collection *stream, struct stream_id id, bool deletion);
 /* Removes the first entries; the cost does not grow with their number. */
 void stream_cut(struct collection *stream, uint64_t count);
 
 /* ---- groups and consumers ----
  *
- * Each has a `number` that is not 0 and not given twice in its stream. Putting stores one that was found, or adds one
- * whose number is 0 and whose name is new. The next is by name, and that of one with the number 0 is the first. */
+ * Each has a `number` that is not 0 and is never reused in its stream. A put stores one that was found, or adds one
+ * whose number is 0 and whose name is new. The next functions iterate by name; a struct with number 0 gives the
+ * first. */
 
 enum { STREAM_READ_UNKNOWN = -1 };
 
 struct stream_group {
     struct bytes name;
     uint64_t number;
-    struct stream_id last; /* that was delivered */
+    struct stream_id last; /* the last id delivered */
     int64_t read; /* how many of all entries ever added come up to `last`; or STREAM_READ_UNKNOWN */
     /* The pending entries below this id were put into the claim queue. Zero: the group has no such queue. */
     struct stream_id queued_end;
@@ -110,40 +111,40 @@ struct stream_group {
 uint64_t stream_group_count(struct collection *stream);
 bool stream_group_find(
     struct collection *stream, struct bytes name, struct stream_group *group_out);
-/* Only that, which is cheaper; 0: there is no such group. */
+/* Returns only the group's number, which is cheaper; 0: there is no such group. */
 uint64_t stream_group_number(struct collection *stream, struct bytes name);
 bool stream_group_next(struct collection *stream, struct stream_group *group);
 void stream_group_put(struct collection *stream, struct stream_group *group);
-/* With all that it has; the cost does not grow with that. */
+/* Removes the group with its consumers and pending entries; the cost does not grow with their number. */
 void stream_group_remove(struct collection *stream, const struct stream_group *group);
-/* What `read` is for a group whose `last` is this, if the state tells. */
+/* Returns the `read` of a group whose `last` is this id, if the stream's state determines it. */
 int64_t stream_read_up_to(struct collection *stream, struct stream_id id);
 /* Moves the group forward to this id, past any number of entries. The group is not stored. */
 void stream_group_advance(
     struct collection *stream, struct stream_group *group, struct stream_id id);
-/* How many entries it has yet to be given. False: deletions have made that unknown. */
+/* Gets the number of entries not yet delivered to the group. False: deletions have made that unknown. */
 bool stream_group_lag(
     struct collection *stream, const struct stream_group *group, int64_t *lag_out);
 
 struct stream_consumer {
     struct bytes name;
     uint64_t number;
-    int64_t seen_ms; /* when it last asked for entries */
-    int64_t active_ms; /* and got some; -1: never */
+    int64_t seen_ms; /* when it last requested entries */
+    int64_t active_ms; /* when it last got entries; -1: never */
 };
 
 /* Here and below, `group` and `consumer` are numbers. */
 uint64_t stream_consumer_count(struct collection *stream, uint64_t group);
 bool stream_consumer_find(struct collection *stream, uint64_t group, struct bytes name,
     struct stream_consumer *consumer_out);
-/* One that is there. False: the work has ended. */
+/* Gets an existing consumer by its number. False: the work has ended. */
 bool stream_consumer_of(struct collection *stream, uint64_t group, uint64_t consumer,
     struct stream_consumer *consumer_out);
 bool stream_consumer_next(
     struct collection *stream, uint64_t group, struct stream_consumer *consumer);
 void stream_consumer_put(
     struct collection *stream, uint64_t group, struct stream_consumer *consumer);
-/* With its pending entries, each of which costs. */
+/* Removes the consumer and its pending entries; the cost grows with their number. */
 void stream_consumer_remove(
     struct collection *stream, uint64_t group, const struct stream_consumer *consumer);
 
@@ -161,7 +162,7 @@ struct stream_pending {
     int64_t delivered_ms; /* the last time; 0 if it is released */
     uint64_t deliveries;
     uint64_t release_number; /* rises with each stream_pending_release() */
-    bool queued; /* a new one must be, if its group has a claim queue */
+    bool queued; /* must be set in a new entry if its group has a claim queue */
 };
 
 /* These two are about those of one consumer, or of STREAM_ANY_CONSUMER. The second is like stream_take(). */
@@ -170,12 +171,12 @@ bool stream_pending_take(struct collection *stream, uint64_t group, uint64_t con
     struct stream_span *span, uint32_t flags, struct stream_pending *pending_out);
 bool stream_pending_find(struct collection *stream, uint64_t group, struct stream_id id,
     struct stream_pending *pending_out);
-/* Adds it, or replaces the one with its id. */
+/* Adds the pending entry, or replaces the one with its id. */
 void stream_pending_put(
     struct collection *stream, uint64_t group, const struct stream_pending *pending);
-/* False: it is not there. */
+/* False: there is no such pending entry. */
 bool stream_pending_remove(struct collection *stream, uint64_t group, struct stream_id id);
-/* Puts it as the group's last released entry. */
+/* Stores the entry as the group's last released one. */
 void stream_pending_release(
     struct collection *stream, uint64_t group, struct stream_pending *pending);
 uint64_t stream_released_count(struct collection *stream, uint64_t group);
@@ -200,7 +201,7 @@ enum {
 struct stream_dedup {
     uint64_t number; /* as a group's; 0: the stream has never used deduplication */
     uint64_t duration_s;
-    uint64_t iids_max; /* of each producer; the oldest makes room */
+    uint64_t iids_max; /* for each producer; the oldest is evicted */
     uint64_t added, duplicates; /* statistics */
 };
 

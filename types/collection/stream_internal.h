@@ -8,7 +8,7 @@
 
 enum { ENTRIES = BY_RANK, GROUPS = BY_MEMBER };
 
-/* A key of numbers, whose bytes are in the order of these: at most three and an id. */
+/* An order-preserving encoding of numbers as a key: at most three numbers and an id. */
 struct stream_key {
     size_t size;
     uint8_t at[5 * (1 + sizeof(uint64_t))];
@@ -24,7 +24,7 @@ static inline struct bytes stream_key_bytes(const struct stream_key *key)
     return bytes_of(key->at, key->size);
 }
 
-/* Whether the work goes on; if what was read is not `sound`, it ends with ERR_CORRUPT. */
+/* Returns whether the work goes on. If the data read is not valid (`sound`), the work ends with ERR_CORRUPT. */
 bool stream_expect(struct collection *stream, bool sound);
 /* Takes varints off the front. */
 bool stream_numbers_take(struct bytes *rest, size_t count, uint64_t *numbers_out);
@@ -36,21 +36,21 @@ struct bytes stream_numbers_pack(
 
 /* Sets the tree's cursor to the key, or to where it would be. */
 struct item *stream_record_find(struct collection *stream, int tree, struct bytes key);
-/* The first whose key is not below this one, or with `beyond` above it. */
+/* Returns the first record whose key is not below this one, or with `beyond` above it. */
 struct item *stream_record_from(struct collection *stream, int tree, struct bytes key, bool beyond);
 /* As stream_take(), among those whose keys are `prefix` and an id. */
 struct item *stream_record_take(struct collection *stream, int tree,
     const struct stream_key *prefix, struct stream_span *span, uint32_t flags,
     struct stream_id *id_out);
-/* How many have a lower key. */
+/* Returns how many records have a lower key. */
 uint64_t stream_record_rank(struct collection *stream, int tree, struct bytes key);
 
-/* These act where finding has set the cursor. The key is copied; the value must last as long as the work. */
+/* These act at the cursor of stream_record_find(). The key is copied; the value must last as long as the work. */
 void stream_record_insert(
     struct collection *stream, int tree, struct bytes key, struct bytes value);
 void stream_record_update(struct collection *stream, int tree, struct bytes value);
 void stream_record_remove(struct collection *stream, int tree);
-/* Removes those from one rank up to another. */
+/* Removes the records from rank `first` to before `end`. */
 void stream_record_cut(struct collection *stream, int tree, uint64_t first, uint64_t end);
 
 #endif

@@ -21,7 +21,7 @@ struct rdb_input {
 /* Reads until the buffer has `size` bytes. ERR_TRUNCATED at the end, ERR_NOMEM, or the error of read(). */
 enum err rdb_input_need(struct rdb_input *input, size_t size) MUST_CHECK;
 void rdb_input_consume(struct rdb_input *input, size_t size);
-/* Whether bytes begin as an RDB file does. It takes RDB_HEADER_SIZE to tell. */
+/* Returns whether the bytes begin as an RDB file does. That needs RDB_HEADER_SIZE bytes. */
 enum { RDB_HEADER_SIZE = 9 };
 bool rdb_is_file(struct bytes start);
 
@@ -41,13 +41,13 @@ struct rdb_item {
     bool
         begins_slot; /* Redis 7.4 and later mark the first key of each hash slot in a shard's file */
     uint64_t piece; /* counts from 0 for each key */
-    bool is_last; /* item of its key */
+    bool is_last; /* the last item of its key */
 };
 
 enum { RDB_DETAIL_SIZE = 160 };
 
-/* Gives each item to visit(), and leaves the input behind the file. The checksum is verified last. Memory is bounded by
- * a few times the limit of a value, whatever the file claims.
+/* Gives each item to visit(), and leaves the input at the end of the file. The checksum is verified last. Memory is
+ * bounded by a few times the limit of a value, whatever the file claims.
  *
  * ERR_CORRUPT, and ERR_UNSUPPORTED for a format that cannot even be skipped: `detail` says more. ERR_CLOSED: visit()
  * has returned false. Other errors are those of rdb_input_need(). */
@@ -57,7 +57,7 @@ enum err rdb_read_file(struct rdb_input *input,
 
 /* ---- writing ---- */
 
-/* What a collection has that not every server can load. */
+/* Features of a collection that not every server can load. */
 enum rdb_feature {
     RDB_FIELD_EXPIRY = 1,
     RDB_STREAM_CLAIMS = 2, /* entries that XNACK has released, or ids of XADD IDMP */

@@ -38,7 +38,7 @@ enum {
     FORM_LIBRARY = 245,
 };
 
-/* In a file, in the place of a form. */
+/* In a file, these may stand instead of a form. */
 enum {
     OPCODE_KEY_EXTRAS = 243, /* Redis: a module's data for a key. Valkey: a slot that is imported */
     OPCODE_SLOT_SIZES = 244,
@@ -81,7 +81,7 @@ enum {
 
 /* ---- reading bytes (types/rdb/reader.c) ---- */
 
-/* The first error stays, and leaves nothing to be read: from then on all is 0 or empty. */
+/* The first error is sticky and ends the input: all later reads return 0 or empty. */
 struct reader {
     struct bytes rest;
     enum err err;
@@ -93,7 +93,7 @@ struct rdb_string {
     char digits[24];
 };
 
-/* ERR_CORRUPT if it is not so. */
+/* Fails the reader with ERR_CORRUPT unless `so` is true. */
 void reader_expect(struct reader *reader, bool so);
 struct bytes reader_bytes(struct reader *reader, uint64_t size);
 /* A number of up to 8 bytes: little-endian; the same with a sign; big-endian. */
@@ -101,14 +101,14 @@ uint64_t reader_unsigned(struct reader *reader, size_t size);
 int64_t reader_signed(struct reader *reader, size_t size);
 uint64_t reader_big(struct reader *reader, size_t size);
 uint64_t reader_length(struct reader *reader);
-/* The same if its first byte is read already. */
+/* Like reader_length(), if the first byte was read already. */
 uint64_t reader_length_behind(struct reader *reader, uint64_t first);
 /* True: the result is exactly `size` bytes. */
 bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size);
 void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out);
 void rdb_string_of(int64_t number, struct rdb_string *string_out);
 
-/* ---- writing bytes (types/rdb/writer.c); the buffer remembers if there was no memory ---- */
+/* ---- writing bytes (types/rdb/writer.c); out of memory sets out->failed ---- */
 
 /* The lowest `size` bytes, little-endian. */
 void writer_number(struct buffer *out, uint64_t number, size_t size);
@@ -141,14 +141,14 @@ bool packed_next(struct packed *packed, struct rdb_string *entry_out);
 
 /* ---- forms (types/rdb/read.c) ---- */
 
-/* What an element has besides its strings. In a packed string that is one more entry, behind them. */
+/* What an element has besides its strings. In a packed string that is one more entry, after them. */
 enum number {
     NUMBER_NONE,
     SCORE_TEXT,
     SCORE_BINARY,
     EXPIRY, /* a length before the field; 0: never */
     EXPIRY_FROM_FIRST, /* the same, 1 for the time that the payload begins with; packed: as EXPIRY */
-    EXPIRY_VALKEY, /* i64 behind the value */
+    EXPIRY_VALKEY, /* i64 after the value */
 };
 
 struct rdb_form {
@@ -157,11 +157,7 @@ struct rdb_form {
     enum number number;
 };
 
-enum {
-    TEXT_NAN = 253,
-    TEXT_INFINITY = 254,
-    TEXT_MINUS_INFINITY = 255
-}; /* in the place of a size */
+enum { TEXT_NAN = 253, TEXT_INFINITY = 254, TEXT_MINUS_INFINITY = 255 }; /* instead of a size */
 #define REDIS_EXPIRY_MAX ((UINT64_C(1) << 48) - 1)
 
 /* NULL: there is no such form, or it is of a type that only Redis has. */
