@@ -96,7 +96,7 @@ Test(hints, a_search_reads_about_one_page_also_after_the_tree_has_grown)
 }
 
 /* Purging shrinks the tree of members to one leaf, while its count still includes those that were cut. */
-Test(hints, a_predicted_leaf_may_have_become_the_root)
+static void insert_by_predictions_into_the_root(uint32_t between)
 {
     struct shelf shelf;
     char at[NAME_MAX];
@@ -121,14 +121,27 @@ Test(hints, a_predicted_leaf_may_have_become_the_root)
     collection_purge(shelf_open(&shelf), &pass, UINT64_MAX);
     ASSERT(shelf_close(&shelf) == OK);
     zset = shelf_open(&shelf);
-    (void)collection_put(zset, &(struct element){.member = inner, .score = 1});
+    if (between == 0) (void)collection_put(zset, &(struct element){.member = inner, .score = 1});
     (void)collection_put(zset, &(struct element){.member = last, .score = 2});
+    for (uint32_t i = 0; i < between; i++)
+        (void)collection_put(zset, &(struct element){.member = name_of(at, 0, i), .score = 3});
+    if (between > 0) (void)collection_put(zset, &(struct element){.member = inner, .score = 1});
     ASSERT(shelf_close(&shelf) == OK);
     zset = shelf_open(&shelf);
     cr_expect(collection_find(zset, inner, NULL));
     cr_expect(collection_find(zset, last, NULL));
     ASSERT(shelf_close(&shelf) == OK);
     shelf_deinit(&shelf);
+}
+
+Test(hints, a_predicted_leaf_may_have_become_the_root)
+{
+    insert_by_predictions_into_the_root(0);
+}
+
+Test(hints, a_predicted_leaf_may_have_been_the_root_until_it_split)
+{
+    insert_by_predictions_into_the_root(50);
 }
 
 /* A search from the root would read three pages for each. */

@@ -84,22 +84,6 @@ static void shift_counts(const struct tree *tree, struct page *page, int64_t sig
 
 static void run_deferred(struct tree *tree);
 
-/* NULL, here and below: there is none, or the work has ended. */
-static struct page *root_of(struct tree *tree)
-{
-    if (tree->deferred_count > 0) run_deferred(tree);
-    tree->leaf = NULL;
-    if (work_of(tree)->err != OK) return NULL;
-    if (tree->root == NULL && tree->root_part != 0) {
-        struct page *root = parts_read_page(tree->parts, tree->root_part);
-        if (root == NULL) return NULL;
-        set_root(tree, root);
-        shift_counts(tree, root, 1);
-    }
-    if (tree->root != NULL) set_root(tree, tree->root);
-    return tree->root;
-}
-
 static struct known_leaf *find_known(const struct tree *tree, uint64_t part)
 {
     for (uint32_t i = 0; i < tree->known_count; i++) {
@@ -116,6 +100,24 @@ static struct page *adopt(struct tree *tree, uint64_t part)
     if (known == NULL && tree->known_count < KNOWN_MAX) known = &tree->known[tree->known_count++];
     if (known != NULL) *known = (struct known_leaf){.part = part};
     return guessed;
+}
+
+/* NULL, here and below: there is none, or the work has ended. */
+static struct page *root_of(struct tree *tree)
+{
+    if (tree->deferred_count > 0) run_deferred(tree);
+    tree->leaf = NULL;
+    if (work_of(tree)->err != OK) return NULL;
+    if (tree->root == NULL && tree->root_part != 0) {
+        struct page *root = parts_read_page(tree->parts, tree->root_part);
+        if (root == NULL) return NULL;
+        /* after a split, a guess must not read this leaf again */
+        if (tree->known != NULL && root->height == 0) (void)adopt(tree, root->part);
+        set_root(tree, root);
+        shift_counts(tree, root, 1);
+    }
+    if (tree->root != NULL) set_root(tree, tree->root);
+    return tree->root;
 }
 
 static struct page *child_at(struct tree *tree, struct page *page, uint32_t index)
