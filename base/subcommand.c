@@ -15,7 +15,7 @@
  * for all of it. The C library's parser is not used because it prints complaints itself, which say nothing of what to
  * do and cannot be had as JSON. */
 
-enum { ROWS_MAX = 64, SHOWN_MAX = 80 };
+enum { SHOWN_MAX = 80 };
 
 /* What every command has. */
 static const struct option_spec shared_rows[] = {
@@ -79,7 +79,7 @@ bool subcommand_given(const struct command_line *line, const char *name)
 {
     int index = option_find(line->command->options, name);
     ASSERT(index >= 0);
-    return (line->given >> index & 1) != 0;
+    return line->given[index];
 }
 
 static int own_rows(const struct subcommand *command)
@@ -87,7 +87,7 @@ static int own_rows(const struct subcommand *command)
     int count = 0;
     while (command->options != NULL && command->options[count].help != NULL)
         count++;
-    ASSERT(count <= ROWS_MAX);
+    ASSERT(count <= SUBCOMMAND_ROWS_MAX);
     return count;
 }
 
@@ -299,7 +299,7 @@ static void take_flag(struct parser *parser, const struct option_spec *spec, cha
         exit(EXIT_SUCCESS);
     }
     int index = (int)(spec - command->options);
-    line->given |= UINT64_C(1) << index;
+    line->given[index] = true;
     if (command->take != NULL) {
         command->take(line, index, text);
     } else {
@@ -343,7 +343,7 @@ static void take_defaults(const struct command_line *line)
 {
     for (int i = 0, count = own_rows(line->command); i < count; i++) {
         const struct option_spec *spec = &line->command->options[i];
-        if (spec->name == NULL || (line->given >> i & 1) != 0) continue;
+        if (spec->name == NULL || line->given[i]) continue;
         char *text = spec->variable != NULL ? secure_getenv(spec->variable) : NULL;
         if (text != NULL) text[text_without_end(bytes_of_text(text)).size] = '\0';
         if (text != NULL && text[0] != '\0') {
@@ -372,7 +372,7 @@ void subcommand_refuse_word(const struct command_line *line, const char *word)
 {
     const struct subcommand *command = line->command;
     for (int i = 0, count = own_rows(command); i < count; i++) {
-        if (command->options[i].kind != OPTION_SECRET || (line->given >> i & 1) == 0) continue;
+        if (command->options[i].kind != OPTION_SECRET || !line->given[i]) continue;
         subcommand_refuse(line,
             "unexpected argument, which may be a part of --%s; put quotes around anything that has "
             "spaces",

@@ -10,6 +10,8 @@
 
 enum { SUBCOMMAND_WRONG_USAGE = 2 }; /* the exit code */
 
+enum { SUBCOMMAND_ROWS_MAX = 96 };
+
 struct command_line {
     const struct subcommand *command;
     void *
@@ -18,7 +20,7 @@ struct command_line {
     size_t word_count;
     size_t quoted_count; /* how many of them come after -- */
     int action; /* index of the first word among the subcommand's actions */
-    uint64_t given; /* a bit for each row whose flag was there */
+    bool given[SUBCOMMAND_ROWS_MAX]; /* by row: its flag was there */
 };
 
 struct subcommand {

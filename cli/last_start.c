@@ -89,6 +89,11 @@ static bool is_given_to_tls(const struct config *config, const struct memory *me
     return plain != NULL && strcmp(port, ":0") != 0 && strcmp(port, plain) == 0;
 }
 
+static bool is_given_anew(const struct config *config, const char *name)
+{
+    return config_given(config, name) && config->values[config_find(name)].origin != CONFIG_FOLDER;
+}
+
 /* This start says otherwise, or has no use for it. The addresses of TLS stand behind the plain ones, and before its
  * files. */
 static bool is_overruled(const struct config *config, const struct memory *memory)
@@ -98,9 +103,9 @@ static bool is_overruled(const struct config *config, const struct memory *memor
     if (memory->from_file && config->file != NULL) return true;
     if (is_given_to_tls(config, memory)) return true;
     /* a node, or a copy of it, at a new address must not claim the old one */
-    if (is_among("advertise-peer", memory->index)) return config_given(config, "peer");
-    if (is_among("advertise-resp", memory->index)) return config_given(config, "listen");
-    if (is_among("advertise-http", memory->index)) return config_given(config, "http");
+    if (is_among("advertise-peer", memory->index)) return is_given_anew(config, "peer");
+    if (is_among("advertise-resp", memory->index)) return is_given_anew(config, "listen");
+    if (is_among("advertise-http", memory->index)) return is_given_anew(config, "http");
     if (is_among(passwords, memory->index)) {
         return config->password != NULL || config->password_file != NULL ||
             (server->rescue && memory->text == NULL);

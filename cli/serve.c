@@ -161,6 +161,7 @@ static int run_with_settings(struct config *config, struct process *process)
     _Static_assert(
         offsetof(struct config, server) == 0, "the table's fields are the server's, too");
     _Static_assert((int)CONFIG_SETTINGS <= SETTINGS_MAX, "CONFIG has room for all");
+    _Static_assert((int)CONFIG_SETTINGS <= SUBCOMMAND_ROWS_MAX, "each can be a flag");
     struct settings settings = {config->rows, CONFIG_SETTINGS, .served = last_start_note, config};
     for (int i = 0; i < CONFIG_SETTINGS; i++) {
         const struct config_value *value = &config->values[i];

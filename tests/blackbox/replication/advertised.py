@@ -109,13 +109,13 @@ def test_the_command_line_finds_the_other_port_from_inside_and_outside() -> None
         stack.enter_context(Node(args=["--listen", resp.target, "--http", http.target, "--requirepass", "secret",
                                        "--advertise-resp", resp.address, "--advertise-http", http.address]))
         for address in (resp.address, http.address, resp.target, http.target):
-            for command in (["status"], ["cli", "PING"]):
+            for command in (["member", "list"], ["cli", "PING"]):
                 done = run(*command, "--node", address, env={"DURAMEN_PASSWORD": "secret"})
                 check(done.code == 0, address, done)
 
 
 def test_no_password_goes_to_a_port_that_is_not_advertised() -> None:
-    for name, command in ("resp", ["status"]), ("http", ["cli", "PING"]):
+    for name, command in ("resp", ["member", "list"]), ("http", ["cli", "PING"]):
         with Forwarder() as port, Node(args=[FLAGS[name], port.target, "--advertise-" + name, port.address, "--requirepass", "secret"]) as node:
             other = node.http_port if name == "resp" else node.resp_port
             with socket.create_server((OUTSIDE, other)) as foreign:
