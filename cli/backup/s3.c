@@ -233,8 +233,8 @@ static void set_options(struct s3_request *request, const char *address, struct 
     curl_easy_setopt(curl, CURLOPT_URL, address);
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method);
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    if (s3_setting("AWS_CA_BUNDLE", NULL) != NULL)
-        curl_easy_setopt(curl, CURLOPT_CAINFO, s3_setting("AWS_CA_BUNDLE", NULL));
+    const char *bundle = s3_setting("AWS_CA_BUNDLE", s3_setting("SSL_CERT_FILE", NULL));
+    if (bundle != NULL) curl_easy_setopt(curl, CURLOPT_CAINFO, bundle);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);

@@ -8,6 +8,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdlib.h>
+#include <sys/auxv.h>
 #include <sys/random.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -34,7 +35,9 @@ static _Noreturn void keep(const char *password, uint64_t databases)
     snprintf(folder, sizeof folder, "%s/duramen-import-XXXXXX", cli_temporary_folder());
     snprintf(secret, sizeof secret, "DURAMEN_REQUIREPASS=%s", password);
     if (setsid() < 0 || mkdtemp(folder) == NULL) _exit(CLI_FAILED);
-    if (posix_spawn(&node, "/proc/self/exe", NULL, NULL, argv, variables) == 0) {
+    /* the tarball's launcher runs the dynamic loader itself, and gives its own path as argv[0] */
+    const char *self = getauxval(AT_BASE) == 0 ? program_invocation_name : "/proc/self/exe";
+    if (posix_spawn(&node, self, NULL, NULL, argv, variables) == 0) {
         close(STDOUT_FILENO);
         (void)!read(STDIN_FILENO, &byte, 1); /* a signal ends the node, too */
         (void)kill(node, SIGKILL);

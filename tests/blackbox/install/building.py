@@ -35,7 +35,7 @@ def test_an_absent_package_does_not_keep_the_others_out():
     output = call(SOURCE + "/scripts/install-deps", "docs", succeeds=False, PATH="%s:%s" % (tools, os.environ["PATH"]))
     installed = (tools / "apt-get.log").read_text().split()
     check(": lintian could not be installed" in output, output)
-    check("scdoc" in installed and "patchelf" in installed and "file" not in installed, installed)
+    check("scdoc" in installed and "fakeroot" in installed and "file" not in installed, installed)
 
 
 def test_cmake_names_every_library_that_is_too_old_or_missing():

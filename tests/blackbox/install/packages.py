@@ -15,8 +15,8 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
-from cluster import private  # noqa: E402
-from lib import SOURCE, Client, Node, check, labels, main, skip, skip_part, temp_folder  # noqa: E402
+from cluster import Cluster, private  # noqa: E402
+from lib import SOURCE, Client, Node, check, eventually, labels, main, skip, skip_part, temp_folder  # noqa: E402
 
 TEST_LABELS = ["docs"]
 
@@ -66,14 +66,18 @@ def build_manual():
         call("cmake", "--build", BUILD, "--target", "manual")
 
 
-def serves(program):
-    node = Node(args=["--ranges", "2"], start=False)
-    node.program = program
-    with node:
-        node.start()
-        address = ("--node", node.ready["resp"])
-        call(program, "set", "k", "v", *address)
-        check(call(program, "get", "k", *address) == "v\n")
+def serves(program, root=""):
+    """Three nodes, outside the checkout, survive the kill of one. With `root` they see only that directory."""
+    wrapper = ["chroot", root] if root else ["env", "--chdir=/"]
+    with Cluster(0, ranges=2, settle=False) as cluster:
+        for number in range(3):
+            node = cluster.add(start=False, data=root and "/n%d" % number, wrapper=wrapper)
+            node.program = program
+            node.start()
+        cluster.settle()
+        call(*wrapper, program, "set", "k", "v", "--node", cluster[1].ready["resp"])
+        cluster[0].kill9()
+        eventually(lambda: call(*wrapper, program, "get", "k", "--node", cluster[2].ready["resp"], code=None) == "v\n")
 
 
 def test_make_installs_and_uninstalls():
@@ -120,20 +124,22 @@ def test_systemd_accepts_the_units():
 # ---- the long run ----
 
 @labels("long", "serial")
-def test_the_program_runs_from_its_tarball():
-    if not has("patchelf"):
-        return
+def test_three_nodes_run_from_the_tarball_in_an_empty_root():
+    """It has no C library, no shell, no /dev and no /proc."""
+    if os.geteuid() != 0:
+        skip("chroot needs root")
     build_manual()
-    folder = temp_folder()
+    folder, root = temp_folder(), temp_folder()
     call("tar", "-C", folder, "-xf", call(SOURCE + "/scripts/package", "program", BUILD, folder).strip())
-    root = shutil.move(glob.glob(folder + "/*/")[0].rstrip("/"), folder + "/another name")
-    os.symlink(root + "/bin/duramen", folder + "/link")
-    serves(folder + "/link")
-    found = dict(re.findall(r"(\S+) => (.+) \(0x", call("ldd", root + "/bin/duramen")))
-    needed = call("patchelf", "--print-needed", root + "/bin/duramen").split()
-    listed = read(root + "/REQUIREMENTS").split()
-    check(all(name in listed or found[name].startswith(root) for name in needed), needed, listed, found)
-    check(any(name.startswith("liblmdb") and path.startswith(root) for name, path in found.items()), found)
+    shutil.move(glob.glob(folder + "/*/")[0].rstrip("/"), root + "/another name")
+    os.symlink("another name/bin/duramen", root + "/link")
+    serves("/link", root)
+
+    # this command starts the program once more
+    write(root + "/appendonly.aof", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n")
+    with Node() as node:
+        call(root + "/link", "import", "--merge", root + "/appendonly.aof", "--node", node.ready["resp"])
+        check(node.client().must("GET", "k") == b"v")
 
 
 @labels("long", "serial")
@@ -280,6 +286,7 @@ def test_the_package_is_installed_upgraded_removed_and_purged():
         check(machine.install(package()) == [] and not glob.glob(machine.root + "/etc/systemd/system/*/duramen*"))
         with machine.start_node():
             check(machine.run("duramen", "get", "written") == "before the upgrade\n")
+        serves("/usr/bin/duramen", machine.root)
         os.remove(machine.root + settings)
         machine.install(package())
     with contextlib.ExitStack() as stack:
