@@ -1,8 +1,10 @@
 # A continuous backup to S3 for the cluster of kubernetes.yaml, in place of its CronJob. Set your bucket below, then:
 #
-#     kubectl create secret generic duramen-s3 --from-literal=AWS_ACCESS_KEY_ID=... \
-#         --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
-#     kubectl apply -f kubernetes-backup.yaml
+#   kubectl create secret generic duramen-s3 --from-literal=AWS_ACCESS_KEY_ID=... \
+#     --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
+#   kubectl apply -f kubernetes-backup.yaml
+#
+# scripts/manifests generates this file from packaging/helm/duramen.
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -18,29 +20,34 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: continuous-backup}
     spec:
-      enableServiceLinks: false
+      enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: backup
           image: duramen:local
-          args: [backup, --continuous, --node, "duramen:7380", --dir, "s3://my-bucket/duramen", --keep, "8"]
-          envFrom:
-            - secretRef: {name: duramen-s3}
-          env:
-            - name: DURAMEN_PASSWORD
-              valueFrom: {secretKeyRef: {name: duramen, key: password}}
-          resources:
-            requests: {cpu: 200m, memory: 256Mi}
+          imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
+          args: [backup, --continuous, --node, "duramen:7380", --dir, "s3://my-bucket/duramen", --keep, "8"]
+          env:
+            - name: DURAMEN_PASSWORD
+              valueFrom: {secretKeyRef: {name: duramen, key: password}}
+          envFrom:
+            - secretRef: {name: duramen-s3}
+          resources:
+            requests:
+              cpu: 200m
+              memory: 256Mi
           volumeMounts:
             - {name: scratch, mountPath: /var/tmp}  # for a restore that is run in this pod
       volumes:

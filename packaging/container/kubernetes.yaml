@@ -4,6 +4,29 @@
 #
 #   kubectl create secret generic duramen \
 #     --from-literal=secret="$(openssl rand -hex 32)" --from-literal=password="$(openssl rand -hex 16)"
+#
+# scripts/manifests generates this file from packaging/helm/duramen.
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: duramen
+  labels: {app.kubernetes.io/name: duramen}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: duramen-backups
+  labels: {app.kubernetes.io/name: duramen}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 100Gi}
 ---
 # Gives each pod a name that outlives its address. A pod is ready only when it has found a majority,
 # so the names must be there before that.
@@ -33,16 +56,6 @@ spec:
     - {name: resp, port: 7379}
     - {name: http, port: 7380}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: duramen
-  labels: {app.kubernetes.io/name: duramen}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -62,6 +75,13 @@ spec:
     spec:
       enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
       automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       terminationGracePeriodSeconds: 120  # to hand over what it leads, and to write a checkpoint
       affinity:
         podAntiAffinity:
@@ -75,17 +95,17 @@ spec:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
                   matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: duramen
           image: duramen:local
-          args: [serve]
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          args:
+            - serve
           env:
             - name: DURAMEN_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -93,7 +113,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: NODES
               value: duramen-nodes.$(NAMESPACE).svc.cluster.local
-            - name: DURAMEN_PEER
+            - {name: DURAMEN_LISTEN, value: "0.0.0.0:7379"}
+            - {name: DURAMEN_HTTP, value: "0.0.0.0:7380"}
+            - {name: DURAMEN_PEER, value: "0.0.0.0:7381"}
+            - name: DURAMEN_ADVERTISE_PEER
               value: $(DURAMEN_NAME).$(NODES):7381
             # The same list in every pod, however many there are. A cluster is founded only if all of these have
             # empty volumes, so a pod that has lost its volume never founds a second one.
@@ -101,10 +124,10 @@ spec:
               value: duramen-0.$(NODES):7381,duramen-1.$(NODES):7381,duramen-2.$(NODES):7381
             - name: DURAMEN_JOIN_TIMEOUT
               value: 10min
-            # Names by which HTTP clients come. The pod's address and the name in DURAMEN_PEER need no entry.
+            # Names by which HTTP clients come. The pod's address and its advertised name need no entry.
             - name: DURAMEN_ALLOWED_HOSTS
-              value: "duramen,duramen.$(NAMESPACE),duramen.$(NAMESPACE).svc,duramen.$(NAMESPACE).svc.cluster.local,\
-                $(DURAMEN_NAME).duramen-nodes"
+              value: "duramen,duramen.$(NAMESPACE),duramen.$(NAMESPACE).svc,\
+                duramen.$(NAMESPACE).svc.cluster.local,$(DURAMEN_NAME).duramen-nodes"
             - name: DURAMEN_CLUSTER_SECRET_FILE
               value: /var/lib/duramen-secrets/secret
             - name: DURAMEN_PASSWORD_FILE
@@ -116,31 +139,29 @@ spec:
             - {name: resp, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: peer, containerPort: 7381}
-          # These paths need no password. HTTP is served when the node has joined and replayed its log.
+          # These paths need no password. HTTP is served when the node has joined and replayed its WAL.
           startupProbe:
-            httpGet: {path: /health/live, port: http}
+            httpGet: {path: /health/live, port: http, scheme: HTTP}
             periodSeconds: 2
             failureThreshold: 1800
           # Says nothing of other nodes: a restart does not bring a majority back.
           livenessProbe:
-            httpGet: {path: /health/live, port: http}
+            httpGet: {path: /health/live, port: http, scheme: HTTP}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           # With full disks the pods stay in the service, so that clients can read, and delete keys.
           readinessProbe:
-            httpGet: {path: "/health/ready?for=reads", port: http}
+            httpGet: {path: "/health/ready?for=reads", port: http, scheme: HTTP}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
           resources:
-            requests: {cpu: "1", memory: 2Gi}
-            limits: {memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          terminationMessagePolicy: FallbackToLogsOnError
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/duramen}
             - {name: secrets, mountPath: /var/lib/duramen-secrets, readOnly: true}
@@ -154,16 +175,6 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: duramen-backups
-  labels: {app.kubernetes.io/name: duramen}
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: {storage: 100Gi}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -183,7 +194,7 @@ spec:
           labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: backup}
         spec:
           restartPolicy: Never
-          enableServiceLinks: false
+          enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
           automountServiceAccountToken: false
           securityContext:
             runAsNonRoot: true
@@ -195,19 +206,24 @@ spec:
           containers:
             - name: backup
               image: duramen:local
-              args: [backup, --node, "duramen:7380", --dir, /var/backups/duramen, --keep, "24"]
-              env:
-                - name: DURAMEN_PASSWORD
-                  valueFrom: {secretKeyRef: {name: duramen, key: password}}
-              resources:
-                requests: {cpu: 100m, memory: 256Mi}
+              imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: {drop: [ALL]}
               terminationMessagePolicy: FallbackToLogsOnError
+              args: [backup, --node, "duramen:7380", --dir, "/var/backups/duramen", --keep, "24"]
+              env:
+                - name: DURAMEN_PASSWORD
+                  valueFrom: {secretKeyRef: {name: duramen, key: password}}
+              resources:
+                requests:
+                  cpu: 200m
+                  memory: 256Mi
               volumeMounts:
+                - {name: scratch, mountPath: /var/tmp}  # for a restore that is run in this pod
                 - {name: backups, mountPath: /var/backups/duramen}
           volumes:
+            - {name: scratch, emptyDir: {}}
             - name: backups
               persistentVolumeClaim: {claimName: duramen-backups}

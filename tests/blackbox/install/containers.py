@@ -11,13 +11,12 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 
 import yaml
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Client, answered, can_cut, check, eventually, main, private, temp_folder  # noqa: E402
-from lib import SOURCE, skip, skip_part  # noqa: E402
+from cluster import Client, answered, can_cut, check, eventually, main, temp_folder  # noqa: E402
+from lib import SOURCE, skip_part  # noqa: E402
 from runtime import FILES, Container, Image, Names  # noqa: E402
 
 TEST_LABELS = ["cluster", "long"]
@@ -135,13 +134,14 @@ class Compose(Deployment):
 class Kubernetes(Deployment):
     password = SECRET["password"]
 
-    def __init__(self):
+    def __init__(self, manifest=None):
         super().__init__()
-        self.objects = {(each["kind"], each["metadata"]["name"]): each["spec"] for each in read("kubernetes.yaml")}
+        self.secrets = {"duramen": SECRET}
+        self.objects = {(each["kind"], each["metadata"]["name"]): each["spec"] for each in manifest or read("kubernetes.yaml")}
         self.set = self.objects["StatefulSet", "duramen"]
         self.main = self.set["template"]["spec"]["containers"][0]
         self.claims = {}
-        self.nodes = [self.node(i) for i in range(self.set["replicas"])]
+        self.nodes = [] if manifest else [self.node(i) for i in range(self.set["replicas"])]
         service = ["duramen", "duramen." + NAMESPACE, "duramen.%s.svc.cluster.local" % NAMESPACE]
         self.http_names = lambda node: node.names + service
 
@@ -162,8 +162,7 @@ class Kubernetes(Deployment):
         os.chmod(folder, 0o2775)
         if claim:
             self.claims[claim] = folder
-            return folder
-        for key, text in SECRET.items():
+        for key, text in self.secrets[volume["secret"]["secretName"]].items() if "secret" in volume else ():
             with open(os.path.join(folder, key), "w", encoding="ascii") as file:
                 file.write(text)
                 os.fchmod(file.fileno(), volume["secret"].get("defaultMode", 0o644) | 0o440)
@@ -362,41 +361,10 @@ def by_tool(*command):
 
 
 def test_files_by_tools():
-    by_tool("yamllint", "--strict", "-d", "{extends: default, rules: {line-length: {max: 140}}}", "packaging")
+    by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}, indentation: disable}}",
+            "packaging")
     by_tool("docker-compose", "-f", os.path.join(FILES, "compose.yaml"), "config", "--quiet")
     by_tool("dockerfile-utils", "lint", os.path.join(FILES, "Dockerfile"))
-
-
-def test_an_api_server_takes_the_manifest():
-    """Strictly, and with the pod security standard "restricted". It has no kubelet, so no pod runs."""
-    missing = [tool for tool in ("etcd", "kube-apiserver", "kubectl") if not shutil.which(tool)]
-    if missing or not private():
-        skip("needs root, etcd, kube-apiserver and kubectl")
-    folder = temp_folder()
-    subprocess.run(["openssl", "genrsa", "-out", "key", "2048"], cwd=folder, check=True, capture_output=True)
-    with open(os.path.join(folder, "tokens"), "w", encoding="ascii") as file:
-        file.write("of-this-test,test,1,system:masters\n")
-
-    def kubectl(*words):
-        return subprocess.run(["kubectl", "--kubeconfig=/dev/null", "--cache-dir=cache", "--server=https://127.0.0.1:6443",
-                               "--certificate-authority=apiserver.crt", "--token=of-this-test", "--warnings-as-errors", *words],
-                              cwd=folder, capture_output=True, text=True, timeout=120, check=False)
-
-    with contextlib.ExitStack() as stack:
-        log = stack.enter_context(open(os.path.join(folder, "log"), "wb"))
-        for command in (["etcd", "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379"],
-                        ["kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1", "--cert-dir=.",
-                         "--advertise-address=10.99.0.254", "--service-cluster-ip-range=10.96.0.0/24", "--token-auth-file=tokens",
-                         "--service-account-key-file=key", "--service-account-signing-key-file=key",
-                         "--service-account-issuer=test"]):
-            server = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=log, stderr=log))
-            stack.callback(server.kill)
-        eventually(lambda: time.sleep(1) or kubectl("create", "namespace", NAMESPACE).returncode == 0, 180, "the API server answers")
-        for words in (["label", "namespace", NAMESPACE, "pod-security.kubernetes.io/warn=restricted"],
-                      ["apply", "--validate=strict", "-n", NAMESPACE, "-f", os.path.join(FILES, "kubernetes.yaml")]):
-            done = kubectl(*words)
-            check(done.returncode == 0, done.stdout, done.stderr)
-        check(done.stdout.count(" created") == len(read("kubernetes.yaml")), done.stdout)
 
 
 if __name__ == "__main__":

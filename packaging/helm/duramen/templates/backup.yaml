@@ -1,0 +1,88 @@
+{{- define "duramen.backupPod" -}}
+{{- $name := include "duramen.name" . -}}
+{{- $backup := .Values.backup -}}
+{{- $hasCa := and .Values.tls.existingSecret .Values.tls.caKey -}}
+{{ include "duramen.pod" . }}
+containers:
+  - name: backup
+    {{- include "duramen.container" . | nindent 4 }}
+    args: [backup, {{ if eq $backup.mode "continuous" }}--continuous, {{ end }}--node, "{{ $name }}:7380", --dir, {{ $backup.s3.url | default "/var/backups/duramen" | quote }}, --keep, "{{ $backup.keep }}"]
+    env:
+      {{- include "duramen.clientEnv" . | nindent 6 }}
+    {{- with $backup.s3.existingSecret }}
+    envFrom:
+      - secretRef: {name: {{ . }}}
+    {{- end }}
+    resources: {{- toYaml $backup.resources | nindent 6 }}
+    volumeMounts:
+      - {name: scratch, mountPath: /var/tmp}  # for a restore that is run in this pod
+      {{- if not $backup.s3.url }}
+      - {name: backups, mountPath: /var/backups/duramen}
+      {{- end }}
+      {{- if $hasCa }}
+      - {name: tls, mountPath: /var/lib/duramen-tls, readOnly: true}
+      {{- end }}
+volumes:
+  - {name: scratch, emptyDir: {}}
+  {{- if not $backup.s3.url }}
+  - name: backups
+    persistentVolumeClaim: {claimName: {{ $name }}-backups}
+  {{- end }}
+  {{- if $hasCa }}
+  - name: tls
+    secret: {secretName: {{ .Values.tls.existingSecret }}, items: [{key: {{ .Values.tls.caKey }}, path: {{ .Values.tls.caKey }}}]}
+  {{- end }}
+{{- end }}
+
+{{- $name := include "duramen.name" . }}
+{{- $label := include "duramen.label" . }}
+{{- if and (ne .Values.backup.mode "none") (not .Values.backup.s3.url) }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}-backups
+  labels: { {{- $label }}}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  {{- include "duramen.claim" .Values.backup.storage | nindent 2 }}
+{{- end }}
+{{- if eq .Values.backup.mode "scheduled" }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-backup
+  labels: { {{- $label }}}
+spec:
+  schedule: {{ .Values.backup.schedule | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      # Else one pod that stays pending would stop all later backups. Raise it if a backup takes longer.
+      activeDeadlineSeconds: 10800
+      template:
+        metadata:
+          labels: { {{- $label }}, app.kubernetes.io/component: backup}
+        spec:
+          restartPolicy: Never
+          {{- include "duramen.backupPod" . | nindent 10 }}
+{{- else if eq .Values.backup.mode "continuous" }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}-backup
+  labels: { {{- $label }}}
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: { {{- $label }}, app.kubernetes.io/component: continuous-backup}
+  template:
+    metadata:
+      labels: { {{- $label }}, app.kubernetes.io/component: continuous-backup}
+    spec:
+      {{- include "duramen.backupPod" . | nindent 6 }}
+{{- end }}

@@ -1,0 +1,180 @@
+#!/usr/bin/env python3
+"""The Helm chart: the files that are generated from it, its pods with TLS, and an API server that installs it.
+
+That server has no kubelet and no controllers, so it starts no pod."""
+
+import base64
+import contextlib
+import filecmp
+import json
+import os
+import shutil
+import ssl
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import private  # noqa: E402
+from containers import NAMESPACE, Kubernetes, possible, read  # noqa: E402
+from lib import SOURCE, check, eventually, labels, main, skip, temp_folder  # noqa: E402
+from pki import cert  # noqa: E402
+
+TEST_LABELS = ["long"]
+
+PACKAGING = os.path.join(SOURCE, "packaging")
+CHART = os.path.join(PACKAGING, "helm", "duramen")
+EVERYTHING = ("replicaCount=5,storage.size=1Ti,storage.className=fast,resources.limits.memory=8Gi,antiAffinity=preferred,"
+              "tls.existingSecret=certificate,backup.mode=continuous,backup.s3.url=s3://bucket/prefix,backup.s3.existingSecret=s3,"
+              "monitoring.enabled=true,monitoring.labels.release=prometheus,settings.replicas=5,nodeSelector.disk=ssd")
+
+
+def need(*tools: str) -> None:
+    missing = [tool for tool in tools if not shutil.which(tool)]
+    if missing:
+        skip("it needs " + ", ".join(missing))
+
+
+def call(*command: str, code: int = 0) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    check(done.returncode == code and "Warning" not in done.stderr, command, done.stdout, done.stderr)
+    return done.stdout if code == 0 else done.stderr
+
+
+def render(values: str, release: str = "duramen", namespace: str = NAMESPACE) -> list[Any]:
+    return [each for each in yaml.safe_load_all(call("helm", "template", release, CHART, "-n", namespace, "--set", values)) if each]
+
+
+def test_the_generated_files_are_current() -> None:
+    need("helm")
+    call("helm", "lint", "--strict", CHART, "--set", EVERYTHING)
+    folder = temp_folder()
+    call(os.path.join(SOURCE, "scripts", "manifests"), folder)
+    for path in ("container/kubernetes.yaml", "container/kubernetes-backup.yaml", "helm/duramen/files/alerts.yaml"):
+        check(filecmp.cmp(os.path.join(folder, path), os.path.join(PACKAGING, path), False), "run scripts/manifests for", path)
+
+
+def test_wrong_values_are_refused() -> None:
+    need("helm")
+    for values in ("replicaCount=0", "replicas=5", "backup.mode=hourly", "backup.s3.url=bucket", "storage.size=much"):
+        check("schema" in call("helm", "template", "duramen", CHART, "--set", values, code=1), values)
+
+
+def test_addresses_fit_with_the_longest_names() -> None:
+    need("helm")
+    (nodes,) = (each for each in render("replicaCount=99", "r" * 53, "n" * 63) if each["kind"] == "StatefulSet")
+    env = {each["name"]: each.get("value") for each in nodes["spec"]["template"]["spec"]["containers"][0]["env"]}
+    check(len(f"{nodes['metadata']['name']}-98.{env['NODES']}:7381") <= 79 and "$" not in env["NODES"], env)
+
+
+@labels("cluster")
+def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
+    need("helm")
+    if not possible():
+        return
+    values = "auth.existingSecret=duramen,tls.existingSecret=tls,backup.mode=continuous,"
+    values += "settings.ranges=4,settings.slowlog-us=20000000,settings.replace-after=false,settings.allowed-hosts=db.example"
+    with Kubernetes(render(values)) as deployment:
+        names = [f"duramen-{i}.duramen-nodes" for i in range(3)]  # the namespace is too long for the full names
+        folder = Path(temp_folder())
+        cert(str(folder), "--host", ",".join(["duramen", *names]))
+        deployment.secrets["tls"] = {"tls.crt": (folder / "server.crt").read_text(), "tls.key": (folder / "server.key").read_text(),
+                                     "ca.crt": (folder / "ca.crt").read_text()}
+        nodes = [deployment.node(i).start() for i in range(3)]
+        eventually(lambda: all("ready resp" in node.log() for node in nodes), what="the nodes are ready")
+        status = nodes[0].exec("duramen", "status", "--wait=100s")
+        check(status.out.startswith("OK - all 3"), status)
+        check(nodes[1].exec("duramen", "set", "k", "v").code == 0 and nodes[2].exec("duramen", "get", "k").out == "v\n")
+
+        probe = deployment.main["readinessProbe"]["httpGet"]
+        unverified = ssl._create_unverified_context()  # as a kubelet's
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=unverified))
+        check(opener.open(f"{probe['scheme']}://{nodes[0].address}:7380{probe['path']}").status == 200)
+
+        deployment.hosts.set(["duramen"], nodes[0].address)
+        backup = deployment.pod("backup", deployment.objects["Deployment", "duramen-backup"]["template"]["spec"]).start()
+        eventually(lambda: "backup_restorable_age_ms" in nodes[0].exec("duramen", "status", "--json").out or not backup.runs())
+        check(backup.runs(), backup.log())
+
+
+@contextlib.contextmanager
+def api_server() -> Iterator[None]:
+    """On loopback, in this test's own network namespace. KUBECONFIG names it."""
+    folder = temp_folder()
+    call("openssl", "genrsa", "-out", folder + "/key", "2048")
+    Path(folder, "tokens").write_text("of-this-test,test,1,system:masters\n")
+    Path(folder, "config").write_text(json.dumps({
+        "apiVersion": "v1", "kind": "Config", "current-context": "test",
+        "clusters": [{"name": "test", "cluster": {"server": "https://127.0.0.1:6443", "certificate-authority": "apiserver.crt"}}],
+        "users": [{"name": "test", "user": {"token": "of-this-test"}}],
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": NAMESPACE}}]}))
+    os.chmod(folder + "/config", 0o600)
+    os.environ.update(KUBECONFIG=folder + "/config", HOME=folder)
+    with contextlib.ExitStack() as stack:
+        log = stack.enter_context(open(os.path.join(folder, "log"), "wb"))
+        for command in (["etcd", "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379"],
+                        ["kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1", "--cert-dir=.",
+                         "--advertise-address=10.99.0.254", "--service-cluster-ip-range=10.96.0.0/24", "--token-auth-file=tokens",
+                         "--service-account-key-file=key", "--service-account-signing-key-file=key",
+                         "--service-account-issuer=test"]):
+            server = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=log, stderr=log))
+            stack.callback(server.kill)
+        create = ["kubectl", "create", "namespace", NAMESPACE]
+        eventually(lambda: time.sleep(1) or subprocess.run(create, capture_output=True).returncode == 0, 180, "the API server answers")
+        call("kubectl", "label", "namespace", NAMESPACE, "pod-security.kubernetes.io/warn=restricted")
+        yield
+
+
+def operator_resource(kind: str) -> str:
+    """Stands in for a resource of the Prometheus Operator, and takes any fields."""
+    path, group, plural = os.path.join(temp_folder(), "resource.json"), "monitoring.coreos.com", kind.lower() + "s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    Path(path).write_text(json.dumps({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": f"{plural}.{group}"},
+        "spec": {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+                 "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}}))
+    return path
+
+
+def test_an_api_server_takes_the_chart_and_the_manifests() -> None:
+    """Strictly, and with the pod security standard "restricted"."""
+    need("helm", "etcd", "kube-apiserver", "kubectl")
+    if not private():
+        skip("it needs root and namespaces")
+
+    def secret(name: str) -> dict[str, bytes]:
+        data = json.loads(call("kubectl", "get", "secret", name, "-o", "json"))["data"]
+        return {key: base64.b64decode(value) for key, value in data.items()}
+
+    with api_server():
+        for name in ("kubernetes.yaml", "kubernetes-backup.yaml"):
+            said = call("kubectl", "apply", "--validate=strict", "-f", os.path.join(PACKAGING, "container", name))
+            check(said.count(" created") == len(read(name)), said)
+
+        call("helm", "install", "plain", CHART)
+        first = secret("plain-duramen")
+        check(len(first["secret"]) >= 32 and len(first["password"]) >= 32)
+        call("helm", "upgrade", "plain", CHART, "--set", "replicaCount=5,image.tag=next")
+        call("helm", "uninstall", "plain")
+        call("helm", "install", "plain", CHART)
+        check(secret("plain-duramen") == first, "the volumes stay, and so must the secrets")
+
+        for kind in ("PodMonitor", "PrometheusRule"):
+            call("kubectl", "apply", "-f", operator_resource(kind))
+        call("kubectl", "wait", "--for=condition=Established", "customresourcedefinitions", "--all")
+        manifest = Path(temp_folder(), "all.yaml")
+        manifest.write_text(yaml.safe_dump_all(render(EVERYTHING, "all")))
+        call("kubectl", "apply", "--validate=strict", "--dry-run=server", "-f", str(manifest))
+        call("helm", "install", "all", CHART, "--set", EVERYTHING + ",auth.password=chosen")
+        check(secret("all-duramen")["password"] == b"chosen")
+        check("DuramenNoWrites" in call("kubectl", "get", "prometheusrule", "all-duramen", "-o", "yaml"))
+
+
+if __name__ == "__main__":
+    main()
