@@ -210,7 +210,8 @@ def test_every_setting_has_flag_variable_and_key():
     check(len(names) >= 27, names)
     for name in names:
         check("--%s" % name in text, "the flag of %s is in the help" % name)
-    samples = {"memory": "1GiB", "log-bytes": "1GiB", "output-limit": "1GiB", "client-memory": "1GiB",
+    samples = {"advertise-peer": "a:1", "advertise-resp": "a:2", "advertise-http": "a:3",
+               "memory": "1GiB", "log-bytes": "1GiB", "output-limit": "1GiB", "client-memory": "1GiB",
                "listen": "[::1]:1234", "http": "off", "peer": "127.0.0.1:9", "join": "a:1,b:2", "name": "n1", "zone": "z1",
                "replicas": "5", "weight": "2.5", "replace-after": "5s", "forget-after": "5s", "ranges": "128", "log-io": "posix", "io": "posix", "connections": "7",
                "idle-timeout": "5m", "notify-keyspace-events": "KEA", "slowlog-us": "off", "slowlog-len": "9", "enable-debug-command": "yes",

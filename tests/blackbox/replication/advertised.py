@@ -116,7 +116,8 @@ def test_the_command_line_finds_the_other_port_from_inside_and_outside() -> None
 
 def test_no_password_goes_to_a_port_that_is_not_advertised() -> None:
     for name, command in ("resp", ["member", "list"]), ("http", ["cli", "PING"]):
-        with Forwarder() as port, Node(args=[FLAGS[name], port.target, "--advertise-" + name, port.address, "--requirepass", "secret"]) as node:
+        with Forwarder() as port, Node(args=[FLAGS[name], port.target, "--advertise-" + name, port.address,
+                                             "--requirepass", "secret"]) as node:
             other = node.http_port if name == "resp" else node.resp_port
             with socket.create_server((OUTSIDE, other)) as foreign:
                 done = run(*command, "--node", port.address, env={"DURAMEN_PASSWORD": "secret"})

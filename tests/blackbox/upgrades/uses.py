@@ -36,7 +36,8 @@ REWORDED = {
 NEW_WORDS = {
     "this epoch does not have the right to the key (any more)": "this epoch does not hold the key's lease",
     "what this command writes depends on what the key has, and that": "this command reads the key before it writes, which",
-    "nothing is known of this client here; nothing was run: start anew": "this client id is unknown or has expired; nothing was run: start again",
+    "nothing is known of this client here; nothing was run: start anew":
+        "this client id is unknown or has expired; nothing was run: start again",
     "is not an empty folder": "is not an empty directory",
 }
 # Outputs that have moved behind a flag, where they have to be whole.
