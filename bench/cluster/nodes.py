@@ -34,9 +34,10 @@ class Node:
         self.folder = lab.path(name)
         self.resp, self.http, self.peer = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.process = None
+        self.wrapper = []
 
     def start(self, join=None):
-        command = [self.lab.program, "serve", "--data", self.folder, "--name", self.name, "--listen", self.resp,
+        command = [*self.wrapper, self.lab.program, "serve", "--data", self.folder, "--name", self.name, "--listen", self.resp,
                    "--http", self.http, "--peer", self.peer, *self.lab.settings, *self.settings]
         if join is not None:
             command += ["--join", join.peer]

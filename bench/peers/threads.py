@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from bench.peers.one_core import output_of
+from bench.runner.cgroup import memory_group, own_group, write_to
 
 MEMORY = 256 << 20  # of the node and its page cache, in the row `cold`
 VALUE = 500
@@ -44,32 +45,20 @@ def main_thread_times(lab: Any, port: int) -> Iterator[tuple[str, float, dict[st
         lab.stop(node[0])
 
 
-def write_to(path: str, number: int) -> None:
-    with open(path, "w", encoding="ascii") as file:
-        file.write(str(number))
-
-
 @contextlib.contextmanager
 def confined(lab: Any, memory: int, start: Callable[[], Any]) -> Iterator[str]:
-    """Starts a server in a new cgroup below our own, and gives its address. OSError: that is not allowed."""
-    with open("/proc/self/cgroup", encoding="ascii") as file:
-        groups = dict(line.strip().split(":", 2)[1:] for line in file)
-    parent, limit = ("/memory" + groups["memory"], "limit_in_bytes") if "memory" in groups else (groups[""], "max")
-    group = f"/sys/fs/cgroup{parent}/bench-peers.{os.getpid()}"
-    os.mkdir(group)
-    try:
-        write_to(f"{group}/memory.{limit}", memory)
+    """Starts a server in a new cgroup, and gives its address. OSError: that is not allowed."""
+    home = own_group()
+    with memory_group("server", memory) as group:
         write_to(f"{group}/cgroup.procs", os.getpid())
         try:
             process, address, *_ = start()
         finally:
-            write_to(f"{group}/../cgroup.procs", os.getpid())
+            write_to(f"{home}/cgroup.procs", os.getpid())
         try:
             yield address
         finally:
             lab.stop(process)
-    finally:
-        os.rmdir(group)
 
 
 def drop_from_page_cache(path: str) -> None:

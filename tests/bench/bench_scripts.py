@@ -8,9 +8,11 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "blackbox"))
-from lib import DURAMEN, SOURCE, check, main  # noqa: E402
+from lib import DURAMEN, SOURCE, check, main, skip  # noqa: E402
+from released import PREVIOUS, released  # noqa: E402
 
 TEST_LABELS = ["long", "serial", "disk"]
 
@@ -48,6 +50,18 @@ def test_versions() -> None:
 def test_eviction() -> None:
     check_measures("compare-eviction", r"three nodes +\d+\.\d% +\d+\.\d%", "--program", DURAMEN, "--peer", "redis-server",
                    "--requests", "20000", "allkeys-lru")
+
+
+def test_a_short_soak() -> None:
+    """Its verdict on growth is not judged: windows of ten seconds say nothing about that."""
+    if os.geteuid() != 0:
+        skip("memory limits need root")
+    with tempfile.TemporaryDirectory(dir=DISK) as folder:
+        done = subprocess.run([os.path.join(SOURCE, "scripts", "soak"), "--minutes", "1", "--gigabytes", "0.02", "--rate", "200",
+                               "--program", DURAMEN, "--previous", released(PREVIOUS), "--dir", folder, "--chart", folder + "/chart.svg"],
+                              capture_output=True, text=True, check=False)
+        check("are all there" in done.stdout and (done.returncode == 0 or "a measure grew" in done.stdout), done.stdout, done.stderr)
+        check(os.path.getsize(folder + "/chart.svg") > 0)
 
 
 if __name__ == "__main__":

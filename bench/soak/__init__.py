@@ -1,0 +1,1 @@
+"""A long run of three nodes at real size (docs/RELIABILITY.md)."""
