@@ -2,7 +2,7 @@
 
 A Container is a process with namespaces of its own. It is process 1, runs as the image's user on a read-only root, may
 not use io_uring, has an address that is new at every start, and finds names in a hosts file that the test writes. Its root
-has this machine's /usr and the program under test: the image itself is not built.
+has this machine's /usr and the program under test: image.py builds and runs the real image.
 
 Called as a program, this file enters the container that its argument describes.
 """
