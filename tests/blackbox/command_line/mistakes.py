@@ -77,7 +77,7 @@ MISTAKES = [
     ("config check --join 7381 --requirepass hunter2hunter2", 2, "usage", "set --cluster-secret-file"),
     ("config check --join 7381 --peer off", 2, "usage", "give --peer HOST:PORT"),
     ("config check --peer 192.0.2.1:7381", 2, "usage", "set --cluster-secret-file"),
-    ("config check --peer 0.0.0.0:7381", 2, "usage", "write that instead"),
+    ("config check --peer 0.0.0.0:7381", 2, "usage", "add --advertise-peer HOST:PORT"),
     ("config set memory 1GiB", 2, "usage", "CONFIG SET"),
     # ports and folders
     (NEW + " --listen {resp}", 1, "failed", "stop it or choose another"),
