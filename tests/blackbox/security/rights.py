@@ -13,7 +13,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import rights_table  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import KEEP_LEADER, Cluster  # noqa: E402
 from lib import (  # noqa: E402
     Client, ConnectionLost, Node, PushReply, RespError, check, eventually, expect_outage, labels, main, skip, temp_folder)
 from rights_table import ACCESS  # noqa: E402
@@ -667,7 +667,7 @@ def script_denials_are_logged_on(node, cluster):
 
 
 def test_through_a_node_that_sends_commands_on():
-    with Cluster(3, ranges=4, args=PATIENT) as cluster:
+    with Cluster(3, ranges=4, args=[*PATIENT, *KEEP_LEADER]) as cluster:
         node = elsewhere(cluster, "%7Bt%7D")
         with next(other for other in cluster if other is not node).client() as admin:
             for part in LASTING:
