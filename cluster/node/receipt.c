@@ -137,9 +137,10 @@ void receipt_write(struct node *node, struct node_execution *execution)
         txn_can_grow(node, reply.size))
         (void)put(node, execution, true, &reply);
     node->txn.spare = 0;
-    if (!put(node, execution, false, whole && !is_long ? &reply : NULL))
+    if (!put(node, execution, false, whole && !is_long ? &reply : NULL)) {
         host_fail(
             &node->host, "no memory for a deduplication record"); /* so nothing is committed */
+    }
     execution->remembered = true;
 }
 

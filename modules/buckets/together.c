@@ -141,9 +141,10 @@ static bool refuse(struct node_execution *execution, enum together_step step, en
         return execution_fail(
             execution, ANSWER_AGAIN, "it took too long to ask all ranges; nothing was changed");
     }
-    if (err == ERR_CORRUPT)
+    if (err == ERR_CORRUPT) {
         return execution_fail(
             execution, ANSWER_DAMAGED, "the stored state of the bucket is damaged");
+    }
     return execution_refuse(execution, err);
 }
 
