@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 #include <semaphore.h>
 #include <signal.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -459,10 +460,17 @@ Test(disk_real, chooses_by_probe_and_can_be_kept_from_the_ring)
     enum log_io mode;
     char inner[80];
     (void)snprintf(inner, sizeof inner, "%s/wal", rig.folder);
+    /* on two CPUs, `auto` prefers the log thread */
+    cpu_set_t one;
+    CPU_ZERO(&one);
+    CPU_SET((size_t)sched_getcpu(), &one);
+    cr_assert_eq(sched_setaffinity(0, sizeof one, &one), 0);
     cr_assert_eq(disk_open(inner, LOG_IO_AUTO, &disk, &mode), OK);
     cr_assert_str_eq(disk.name, mode == LOG_IO_DSYNC ? "posix" : "uring");
     disk_close(&disk);
-    cr_assert(mode == LOG_IO_DSYNC || mode == LOG_IO_RING_DSYNC || mode == LOG_IO_RING_LINK);
+    bool has_ring = disk_uring_open(inner, LOG_IO_RING_LINK, &disk) == OK;
+    if (has_ring) disk_close(&disk);
+    cr_assert_eq(mode == LOG_IO_RING_DSYNC || mode == LOG_IO_RING_LINK, has_ring);
     cr_assert_eq(disk_open(inner, LOG_IO_POSIX, &disk, &mode), OK);
     cr_assert_eq(mode, LOG_IO_POSIX);
     disk_close(&disk);

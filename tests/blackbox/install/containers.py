@@ -361,8 +361,7 @@ def by_tool(*command):
 
 
 def test_files_by_tools():
-    by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}, indentation: disable}}",
-            "packaging")
+    by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}}}", "packaging")
     by_tool("docker-compose", "-f", os.path.join(FILES, "compose.yaml"), "config", "--quiet")
     by_tool("dockerfile-utils", "lint", os.path.join(FILES, "Dockerfile"))
 
