@@ -320,7 +320,9 @@ class Cluster:
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, kind, *_):
+        for node in self.nodes if kind is not None else ():
+            node.print_log()
         self.close()
 
     def __getitem__(self, index):

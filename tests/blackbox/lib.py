@@ -379,7 +379,9 @@ class Node:
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, kind, *_):
+        if kind is not None:
+            self.print_log()
         self.close()
 
     def command(self):
@@ -452,6 +454,11 @@ class Node:
         with open(self.log_path, "rb") as log:
             log.seek(self.log_start)
             return log.read().decode("utf-8", "replace")
+
+    def print_log(self):
+        """Prints the end of the log, for a test that has failed."""
+        if self.process is not None and self in _nodes:
+            print("stderr of the node on %s:\n%s" % (self.data, self.stderr()[-2000:]), flush=True)
 
     def processor_seconds(self):
         """What the process has used: what others do on this machine is not in it."""
@@ -615,8 +622,8 @@ def _end_test(failed):
     """Closes the nodes that a test has left, so that each test answers for its own."""
     global _outage_expected
     for node in list(_nodes):
-        if failed and node.process is not None:
-            print("stderr of the node on %s:\n%s" % (node.data, node.stderr()[-2000:]), flush=True)
+        if failed:
+            node.print_log()
         node.close()
     _outage_expected = False
 
