@@ -20,7 +20,7 @@ void progress_copy_large(void *to, const void *from, size_t size)
 {
     for (size_t done = 0; done < size; done += PROGRESS_BYTES) {
         size_t left = size - done;
-        memcpy((char *)to + done, (const char *)from + done,
+        memmove((char *)to + done, (const char *)from + done,
             left < PROGRESS_BYTES ? left : PROGRESS_BYTES);
         progress_report();
     }

@@ -16,13 +16,13 @@ void progress_listen(void (*listener)(void *ctx), void *ctx);
 void progress_report(void);
 void progress_copy_large(void *to, const void *from, size_t size);
 
-/* As memcpy(), for a size that a client chooses. With size 0 the pointers may be NULL. */
+/* As memcpy(), for a size that a client chooses. With size 0 the pointers may be NULL. `from` may point into `to`. */
 static inline void progress_copy(void *to, const void *from, size_t size)
 {
     if (size > PROGRESS_BYTES) {
         progress_copy_large(to, from, size);
     } else if (size > 0) {
-        memcpy(to, from, size);
+        memmove(to, from, size);
     }
 }
 

@@ -7,6 +7,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/prefetch.h"
+#include "base/progress.h"
 #include "storage/huge_pages.h"
 #include "storage/key_index.h"
 #include "storage/random_descent.h"
@@ -582,7 +583,7 @@ static void record_fill(struct record *record, const struct value *value, bool t
     record->expires_ms = value->expires_ms;
     record->flags = value->flags;
     record->value_size = (uint32_t)value->bytes.size;
-    if (value->bytes.size > 0) memmove(record_value(record), value->bytes.at, value->bytes.size);
+    progress_copy(record_value(record), value->bytes.at, value->bytes.size);
     record->state = (uint8_t)((record->state & RECORD_BIG) | (tombstone ? RECORD_TOMBSTONE : 0) |
         (value->is_compressed ? RECORD_COMPRESSED : 0));
 }

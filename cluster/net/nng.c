@@ -21,6 +21,7 @@ enum {
     REDIAL_MS = 5000, /* an attempt to connect has come to nothing */
     HANDLED_MAX = 4096, /* packets of one poll */
     OUT_KEEP = 1 << 20,
+    QUEUE_SHORT = 4 << 20, /* bytes; a longer queue gets its full size at once */
     NODES = 1 << 16,
 };
 
@@ -276,6 +277,9 @@ static enum err transport_send(void *ctx, uint16_t node, enum net_lane kind, str
     if (lane_send_now(lane, frame)) return OK;
     size_t span = envelope_frame_span(frame.size);
     size_t live = buffer_view(&lane->queue).size;
+    /* a queue that grows step by step may be copied in one long pause */
+    if (live > QUEUE_SHORT && lane->queue.capacity < queue_max[kind])
+        (void)buffer_reserve(&lane->queue, queue_max[kind] - live);
     uint8_t *at = NULL;
     if (live == 0 || live + span <= queue_max[kind] + lane->excess)
         at = buffer_reserve(&lane->queue, span);

@@ -54,7 +54,7 @@ static uint8_t *copy_effects(struct txn_span span, uint16_t range, uint8_t *at)
 {
     for (struct txn_effect *effect = span.first; effect < span.end; effect++) {
         if (effect->range != range) continue;
-        memcpy(at, effect->at, effect->size);
+        progress_copy(at, effect->at, effect->size);
         repoint(effect, at);
         at += effect->size;
     }

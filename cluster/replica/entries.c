@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/progress.h"
 
 enum { SAMPLE_EVERY = 64 };
 
@@ -54,7 +55,7 @@ struct entry *entry_new(uint64_t index, uint64_t term, uint8_t kind, size_t size
 struct entry *entry_copy(uint64_t index, uint64_t term, uint8_t kind, struct bytes data)
 {
     struct entry *entry = entry_new(index, term, kind, data.size);
-    if (entry != NULL && data.size > 0) memcpy(entry->data, data.at, data.size);
+    if (entry != NULL) progress_copy(entry->data, data.at, data.size);
     return entry;
 }
 

@@ -767,7 +767,8 @@ static uint64_t message_limit(const struct raft_append *append)
 static uint8_t *encode_entry(uint8_t *at, const struct entry *entry)
 {
     uint8_t *data = entry_wire_encode(at, entry->term, entry->kind, entry->size);
-    if (entry->size > 0) memcpy(data, entry->data, entry->size);
+    _Static_assert(APPEND_BYTES + 8192 <= PROGRESS_BYTES, "no report while a frame is built");
+    progress_copy(data, entry->data, entry->size);
     return at + entry_wire_size(entry->size);
 }
 

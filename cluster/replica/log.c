@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/progress.h"
 #include "cluster/replica/replica.h"
 
 /* Writes the entries of Raft groups to the WAL. */
@@ -49,7 +50,7 @@ static struct entry_record record_of(const struct group *group, const struct ent
 uint8_t *group_put_part(const struct group *group, const struct entry *entry, uint8_t *at)
 {
     struct entry_record record = record_of(group, entry);
-    memcpy(entry_part_encode(at, group->id, &record), entry->data, entry->size);
+    progress_copy(entry_part_encode(at, group->id, &record), entry->data, entry->size);
     return at + entry_part_size(entry->size);
 }
 
@@ -61,7 +62,7 @@ static bool append_entry(const struct group *group, struct entry *entry)
     if (at == NULL) return false;
     struct entry_record record = record_of(group, entry);
     entry_record_encode(at, &record);
-    if (entry->size > 0) memcpy(at + ENTRY_RECORD_HEADER, entry->data, entry->size);
+    progress_copy(at + ENTRY_RECORD_HEADER, entry->data, entry->size);
     return true;
 }
 
