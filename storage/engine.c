@@ -45,7 +45,9 @@ enum err layer_open(struct engine *engine, struct layer *layer)
     engine->spare = NULL;
     if (layer->memtable == NULL)
         layer->memtable = memtable_new(engine->config.ranges + 1, engine->config.io->seed);
-    return layer->memtable == NULL ? ERR_NOMEM : OK;
+    if (layer->memtable == NULL) return ERR_NOMEM;
+    memtable_defer_order(layer->memtable);
+    return OK;
 }
 
 void layer_close(struct layer *layer)
@@ -122,6 +124,7 @@ static bool should_compress(struct engine *engine)
 enum err engine_seal(struct engine *engine)
 {
     ASSERT(engine->sealed.memtable == NULL);
+    TRY(memtable_order(engine->active.memtable));
     struct layer fresh;
     TRY(layer_open(engine, &fresh));
     engine->sealed = engine->active;

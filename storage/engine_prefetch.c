@@ -200,8 +200,7 @@ static void fetch_batch(struct engine *engine)
 {
     struct prefetch *batch = &engine->prefetch;
     const struct prefetch_key *stored[KV_BATCH_MAX];
-    struct memtable_place places[KV_BATCH_MAX];
-    size_t stored_count = 0, place_count = 0;
+    size_t stored_count = 0;
     size_t count = batch->count;
     batch->count = 0;
     if (count < 2 && !engine_is_cold(engine)) return; /* one key has nothing to overlap with */
@@ -210,15 +209,10 @@ static void fetch_batch(struct engine *engine)
         key->hash = key_index_hash(engine->config.io->seed, key->range, key->key);
     prefetch_slots(engine, count);
     for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
-        if (prefetch_layer(&engine->active, key)) continue;
-        if (!key->reads) {
-            places[place_count++] = (struct memtable_place){.key = key->key, .range = key->range};
-        } else if (!prefetch_layer(&engine->sealed, key) &&
-            !row_cache_prefetch(&engine->cache, key->hash)) {
+        if (prefetch_layer(&engine->active, key) || !key->reads) continue;
+        if (!prefetch_layer(&engine->sealed, key) && !row_cache_prefetch(&engine->cache, key->hash))
             stored[stored_count++] = key;
-        }
     }
-    memtable_prefetch_places(engine->active.memtable, places, place_count);
     load_rows(engine, stored, stored_count);
 }
 

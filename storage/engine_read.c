@@ -174,6 +174,7 @@ enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes 
     struct engine_cursor **cursor_out)
 {
     TRY(engine_reading(engine));
+    TRY(memtable_order(engine->active.memtable));
     struct engine_cursor *cursor = calloc(1, sizeof *cursor);
     if (cursor == NULL) return ERR_NOMEM;
     cursor->engine = engine;
@@ -443,6 +444,7 @@ struct bytes engine_random_key(
     memset(end, UINT8_MAX, sizeof end);
     store_u16_be(end, bucket);
     struct bytes low = bytes_of(end, 2), high = bytes_of(end, sizeof end), key = {0};
+    if (memtable_order(engine->active.memtable) != OK) return key;
     /* each layer gets the share of the keys that it adds */
     int64_t rank = (int64_t)(prng_double(prng) * (double)count_range(engine, range, bucket));
     const struct memtable *layers[] = {engine->active.memtable, engine->sealed.memtable};

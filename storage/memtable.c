@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/prefetch.h"
 #include "base/progress.h"
+#include "base/radix_sort.h"
 #include "storage/huge_pages.h"
 #include "storage/key_index.h"
 #include "storage/random_descent.h"
@@ -25,6 +26,8 @@
  *             one or two cache misses (key_index.h). It makes misses as fast as a Bloom filter in front
  *             of the trees would, and hits and overwrites, too;
  *             docs/decisions/0004-memtable.md has the measurements.
+ *
+ * With memtable_defer_order() a new record first waits in the list `unordered`, and is only in the index.
  *
  * The trees are used only by a put of a new key, by growth of a value beyond its place, and by
  * walks. Nothing is freed before the whole memtable is, except large values (BIG and up), which have a mapping of
@@ -47,11 +50,20 @@ enum {
     GROWTH_LEAST = 512, /* a half page of a collection gets room for the other half */
     UNSETTLED_LEAST = 64, /* the first capacities of these two arrays */
     CLEARED_LEAST = 8,
+    UNORDERED_MAX = 16384, /* records; ordering them takes about 2 ms */
+    SORT_LEAST = 128, /* fewer records go into the trees unsorted */
+    SORT_LEVELS = 3,
 };
 
 typedef uint32_t record_ref; /* 0: none */
 
-enum record_state { RECORD_TOMBSTONE = 1, RECORD_BIG = 2, RECORD_DEAD = 4, RECORD_COMPRESSED = 8 };
+enum record_state {
+    RECORD_TOMBSTONE = 1,
+    RECORD_BIG = 2,
+    RECORD_DEAD = 4,
+    RECORD_COMPRESSED = 8,
+    RECORD_UNORDERED = 16, /* it is in `unordered`, once, and in no leaf */
+};
 
 /* key[] is followed by `capacity` bytes for the value or, if BIG, by a pointer to its mapping */
 struct record {
@@ -118,6 +130,8 @@ struct memtable {
     ARRAY(struct cleared) cleared; /* ordered by bucket */
     struct tally keys;
     ARRAY(record_ref) unsettled; /* some of them may have been settled or dropped since */
+    bool defers_order;
+    ARRAY(record_ref) unordered; /* some of them may have been dropped since */
     struct key_index index;
     struct tree trees[];
 };
@@ -477,8 +491,6 @@ static enum err tree_insert(
         node = child;
     }
     node_insert(memtable, node, node_search(memtable, node, key, false), ref, key);
-    tree->count++;
-    memtable->count++;
     return OK;
 }
 
@@ -502,6 +514,83 @@ static void tree_replace(
     struct node *leaf = tree_find(memtable, tree, key, &index);
     ASSERT(index < leaf->count && leaf->refs[index] == old);
     leaf->refs[index] = ref;
+}
+
+/* ---- deferred order */
+
+/* Sorts records by their range and the 6 bytes after those that all their keys share, and equal ones again. The result
+ * only has to be near the order of the keys: it decides how fast they go into the trees. */
+static void sort_records(const struct memtable *memtable, struct radix_item *items,
+    struct radix_item *scratch, size_t count, unsigned levels)
+{
+    if (count < SORT_LEAST || levels == 0) return;
+    struct bytes shared = record_key(record_at(memtable, items[0].value));
+    for (size_t i = 1; i < count; i++)
+        shared.size = common_size(shared, record_key(record_at(memtable, items[i].value)));
+    for (size_t i = 0; i < count; i++) {
+        const struct record *record = record_at(memtable, items[i].value);
+        items[i].key =
+            (uint64_t)record->range << 48 | prefix_of(record_key(record), shared.size) >> 16;
+    }
+    radix_sort(items, scratch, count);
+    for (size_t begin = 0, end = 0; begin < count; begin = end) {
+        while (end < count && items[end].key == items[begin].key)
+            end++;
+        sort_records(memtable, items + begin, scratch, end - begin, levels - 1);
+    }
+}
+
+/* Without memory the list stays as it is. */
+static void sort_unordered(struct memtable *memtable)
+{
+    size_t count = memtable->unordered.count;
+    struct radix_item *items = count < SORT_LEAST ? NULL : malloc(2 * count * sizeof *items);
+    if (items == NULL) return;
+    for (size_t i = 0; i < count; i++)
+        items[i].value = memtable->unordered.at[i];
+    sort_records(memtable, items, items + count, count, SORT_LEVELS);
+    for (size_t i = 0; i < count; i++)
+        memtable->unordered.at[i] = items[i].value;
+    free(items);
+}
+
+void memtable_defer_order(struct memtable *memtable)
+{
+    memtable->defers_order = true;
+}
+
+enum err memtable_order(struct memtable *memtable)
+{
+    enum { AHEAD = 8 };
+    if (memtable->unordered.count == 0) return OK;
+    sort_unordered(memtable);
+    record_ref *refs = memtable->unordered.at;
+    size_t done = 0, count = memtable->unordered.count;
+    for (; done < count; done++) {
+        if (done + AHEAD < count) prefetch_line(record_at(memtable, refs[done + AHEAD])->key);
+        struct record *record = record_at(memtable, refs[done]);
+        ASSERT((record->state & RECORD_UNORDERED) != 0);
+        struct tree *tree = &memtable->trees[record->range];
+        if ((record->state & RECORD_DEAD) == 0 &&
+            tree_insert(memtable, tree, refs[done], record_key(record)) != OK)
+            break;
+        record->state &= (uint8_t)~RECORD_UNORDERED;
+    }
+    memmove(refs, refs + done, (count - done) * sizeof *refs);
+    memtable->unordered.count -= done;
+    return done == count ? OK : ERR_NOMEM;
+}
+
+/* Adds a record whose key is in no leaf to its tree, or to the list for later. */
+static enum err order_add(struct memtable *memtable, struct record *record, record_ref ref)
+{
+    if (!memtable->defers_order)
+        return tree_insert(memtable, &memtable->trees[record->range], ref, record_key(record));
+    if ((record->state & RECORD_UNORDERED) != 0) return OK;
+    if (!ARRAY_ROOM(&memtable->unordered, 1)) return ERR_NOMEM;
+    memtable->unordered.at[memtable->unordered.count++] = ref;
+    record->state |= RECORD_UNORDERED;
+    return OK;
 }
 
 /* ---- index */
@@ -547,6 +636,7 @@ static void drop_all(struct memtable *memtable, size_t keep)
     tally_deinit(&memtable->keys);
     free(memtable->unsettled.at);
     memset(&memtable->unsettled, 0, sizeof memtable->unsettled);
+    memtable->unordered.count = 0;
     memset(memtable->trees, 0, memtable->ranges * sizeof *memtable->trees);
     memtable->count = 0;
     memtable->bytes = sizeof *memtable + memtable->ranges * sizeof *memtable->trees +
@@ -574,6 +664,7 @@ void memtable_free(struct memtable *memtable)
     drop_all(memtable, 0);
     free(memtable->chunks.at);
     free(memtable->cleared.at);
+    free(memtable->unordered.at);
     free(memtable);
 }
 
@@ -584,8 +675,8 @@ static void record_fill(struct record *record, const struct value *value, bool t
     record->flags = value->flags;
     record->value_size = (uint32_t)value->bytes.size;
     progress_copy(record_value(record), value->bytes.at, value->bytes.size);
-    record->state = (uint8_t)((record->state & RECORD_BIG) | (tombstone ? RECORD_TOMBSTONE : 0) |
-        (value->is_compressed ? RECORD_COMPRESSED : 0));
+    record->state = (uint8_t)((record->state & (RECORD_BIG | RECORD_UNORDERED)) |
+        (tombstone ? RECORD_TOMBSTONE : 0) | (value->is_compressed ? RECORD_COMPRESSED : 0));
 }
 
 /* In place if it fits; but a large place is not kept for something small. */
@@ -614,6 +705,12 @@ static int64_t *counted_at(struct memtable *memtable, uint16_t range, struct byt
     return keys == NULL ? NULL : keys + range;
 }
 
+static void count_entry(struct memtable *memtable, struct tree *tree)
+{
+    tree->count++;
+    memtable->count++;
+}
+
 /* The record is a new entry, or has taken the place of one. */
 static void note_below(
     struct memtable *memtable, struct record *record, record_ref ref, enum below below)
@@ -627,6 +724,7 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
 {
     ASSERT(range < memtable->ranges);
     ASSERT(key.size <= UINT16_MAX);
+    if (memtable->unordered.count == UNORDERED_MAX) TRY(memtable_order(memtable));
     struct tree *tree = &memtable->trees[range];
     size_t size = value->bytes.size;
     uint32_t hash = key_index_hash(memtable->seed, range, key);
@@ -640,11 +738,12 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
         struct record *record = record_new(memtable, range, key, size, &ref);
         if (record == NULL) return ERR_NOMEM;
         record_fill(record, value, tombstone);
-        enum err err = tree_insert(memtable, tree, ref, key);
+        enum err err = order_add(memtable, record, ref);
         if (err != OK) {
             record_drop(memtable, record);
             return err;
         }
+        count_entry(memtable, tree);
         key_index_add(&memtable->index, hash, ref);
         note_below(memtable, record, ref, fresh);
         *keys += tombstone ? 0 : 1;
@@ -657,7 +756,8 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     int more = (tombstone ? 0 : 1) - ((old->state & (RECORD_TOMBSTONE | RECORD_DEAD)) == 0 ? 1 : 0);
     if (record_fits(old, size)) {
         if (dead) {
-            TRY(tree_insert(memtable, tree, old_ref, record_key(old)));
+            TRY(order_add(memtable, old, old_ref));
+            count_entry(memtable, tree);
             note_below(memtable, old, old_ref, fresh);
         }
         record_fill(old, value, tombstone);
@@ -672,12 +772,13 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     struct record *record = record_new(memtable, range, key, room, &ref);
     if (record == NULL) return ERR_NOMEM;
     record_fill(record, value, tombstone);
-    if (dead) {
-        enum err err = tree_insert(memtable, tree, ref, record_key(record));
+    if (dead || (old->state & RECORD_UNORDERED) != 0) {
+        enum err err = order_add(memtable, record, ref);
         if (err != OK) {
             record_drop(memtable, record);
             return err;
         }
+        if (dead) count_entry(memtable, tree);
     } else {
         tree_replace(memtable, tree, old_ref, ref, key);
     }
@@ -704,14 +805,18 @@ enum err memtable_delete(
 void memtable_forget(struct memtable *memtable, uint16_t range, struct bytes key)
 {
     struct tree *tree = &memtable->trees[range];
-    unsigned index;
-    struct node *leaf = tree_find(memtable, tree, key, &index);
-    ASSERT(index < leaf->count);
-    struct record *record = record_at(memtable, leaf->refs[index]);
-    ASSERT(bytes_equal(record_key(record), key) && (record->state & RECORD_TOMBSTONE) == 0);
+    uint64_t *slot = index_find(memtable, key_index_hash(memtable->seed, range, key), range, key);
+    ASSERT(slot != NULL);
+    struct record *record = record_at(memtable, (record_ref)*slot);
+    ASSERT((record->state & (RECORD_TOMBSTONE | RECORD_DEAD)) == 0);
     if (record->below != BELOW_YES) tally_find(&memtable->keys, bucket_of(key))[range]--;
     record_drop(memtable, record);
-    node_cut(leaf, index, index + 1);
+    if ((record->state & RECORD_UNORDERED) == 0) {
+        unsigned index;
+        struct node *leaf = tree_find(memtable, tree, key, &index);
+        ASSERT(index < leaf->count && leaf->refs[index] == (record_ref)*slot);
+        node_cut(leaf, index, index + 1);
+    }
     tree->count--;
     memtable->count--;
 }
@@ -769,6 +874,7 @@ static void tree_clear(struct memtable *memtable, struct tree *tree, struct byte
 enum err memtable_clear_bucket(struct memtable *memtable, uint16_t range, uint16_t bucket)
 {
     ASSERT(range < memtable->ranges);
+    TRY(memtable_order(memtable));
     TRY(cleared_add(memtable, range, bucket));
     uint8_t prefix[2];
     store_u16_be(prefix, bucket);
@@ -858,24 +964,6 @@ bool memtable_prefetch(const struct memtable *memtable, uint32_t hash)
     return true;
 }
 
-void memtable_prefetch_places(
-    const struct memtable *memtable, struct memtable_place *places, size_t count)
-{
-    for (size_t i = 0; i < count; i++)
-        places[i].node = memtable->trees[places[i].range].root;
-    for (bool deeper = true; deeper;) {
-        deeper = false;
-        for (size_t i = 0; i < count; i++) {
-            struct node *node = places[i].node;
-            if (node == NULL || node->leaf) continue;
-            node = children_of(node)[node_search(memtable, node, places[i].key, true)];
-            node_prefetch(node);
-            places[i].node = node;
-            deeper = true;
-        }
-    }
-}
-
 size_t memtable_bytes(const struct memtable *memtable)
 {
     return memtable->bytes + key_index_bytes(&memtable->index);
@@ -914,7 +1002,7 @@ static void cursor_settle(struct memtable_cursor *cursor)
 void memtable_seek(const struct memtable *memtable, uint16_t range, struct bytes from,
     struct memtable_cursor *cursor)
 {
-    ASSERT(range < memtable->ranges);
+    ASSERT(range < memtable->ranges && memtable->unordered.count == 0);
     *cursor = (struct memtable_cursor){.memtable = memtable, .range = range};
     const struct tree *tree = &memtable->trees[range];
     if (tree->root == NULL) return;
@@ -966,6 +1054,7 @@ void memtable_cursor_next(struct memtable_cursor *cursor)
 struct bytes memtable_random_key(const struct memtable *memtable, uint16_t range, struct bytes low,
     struct bytes high, struct prng *prng)
 {
+    ASSERT(memtable->unordered.count == 0);
     for (struct random_descent way = {.prng = prng}; random_descent_begin(&way);) {
         unsigned index;
         for (struct node *node = memtable->trees[range].root; node != NULL &&

@@ -46,6 +46,12 @@ void memtable_free(struct memtable *memtable);
  * rotates two memtables reuses the one whose checkpoint is done. */
 void memtable_reset(struct memtable *memtable, size_t keep);
 
+/* From now on new keys wait in a list, and go into the trees together, sorted, which misses the CPU's caches less. The
+ * owner must call memtable_order() before a walk or a random pick, and before another thread reads the memtable. */
+void memtable_defer_order(struct memtable *memtable);
+/* Puts the waiting keys into the trees. Values stay where they are. ERR_NOMEM: some keys still wait. */
+enum err memtable_order(struct memtable *memtable) MUST_CHECK;
+
 /* Inserts or replaces; copies key and value. `key` is bucket-prefixed as in memtable_entry.
  * ERR_NOMEM leaves it unchanged. */
 enum err memtable_put(struct memtable *memtable, uint16_t range, struct bytes key,
@@ -77,14 +83,6 @@ void memtable_each_cleared(const struct memtable *memtable,
 void memtable_prefetch_slot(const struct memtable *memtable, uint32_t hash);
 /* Asks for the key's record. False: the key has none. */
 bool memtable_prefetch(const struct memtable *memtable, uint32_t hash);
-/* Asks for the leaves into which these new keys will go. */
-struct memtable_place {
-    struct bytes key;
-    uint16_t range;
-    void *node; /* the memtable's own */
-};
-void memtable_prefetch_places(
-    const struct memtable *memtable, struct memtable_place *places, size_t count);
 
 /* Gives up to `most` bytes of the memory that memtable_reset() has kept back to the system. */
 void memtable_release(struct memtable *memtable, size_t most);

@@ -5,6 +5,7 @@
 #include <sys/resource.h>
 
 #include "base/prng.h"
+#include "base/radix_sort.h"
 #include "storage/memtable.h"
 
 static struct bytes key_make(uint8_t *at, uint16_t bucket, const char *text)
@@ -232,6 +233,7 @@ static void model_check_walk(struct model *model, uint16_t range, uint32_t from)
     uint8_t at[512];
     struct memtable_cursor cursor;
     struct memtable_entry entry;
+    cr_assert_eq(memtable_order(model->memtable), OK);
     memtable_seek(model->memtable, range,
         from == 0 ? bytes_of("", 0) : model_key(model->order[from], at), &cursor);
     uint64_t seen = 0;
@@ -264,6 +266,9 @@ static void model_step(struct model *model, uint64_t version)
         for (uint32_t i = 0; i < MODEL_KEYS; i++) {
             if (model_range(i) == range && i / 7 % 4 == bucket) model->entries[i].present = false;
         }
+    } else if (dice < 10000 && entry->present && !entry->tombstone) {
+        memtable_forget(model->memtable, model_range(id), key);
+        entry->present = false;
     } else if (dice < 20000) {
         cr_assert_eq(memtable_delete(model->memtable, model_range(id), key, version), OK);
         *entry = (struct model_entry){.present = true, .tombstone = true, .version = version};
@@ -286,10 +291,11 @@ static void model_step(struct model *model, uint64_t version)
 
 Test(memtable, behaves_like_a_sorted_list)
 {
-    for (uint64_t seed = 1; seed <= 3; seed++) {
+    for (uint64_t seed = 1; seed <= 4; seed++) {
         struct model *model = calloc(1, sizeof *model);
         prng_init(&model->prng, seed);
         model->memtable = memtable_new(3, seed);
+        if (seed % 2 == 0) memtable_defer_order(model->memtable);
         for (uint32_t i = 0; i < MODEL_KEYS; i++)
             model->order[i] = i;
         qsort(model->order, MODEL_KEYS, sizeof *model->order, model_compare);
@@ -549,6 +555,52 @@ Test(memtable, it_knows_how_many_keys_it_adds)
     cr_assert_eq(keys_of(memtable, 2, 0), 1, "another range");
     memtable_reset(memtable, 0);
     cr_assert_eq(keys_of(memtable, 2, 0), 0);
+    memtable_free(memtable);
+}
+
+Test(memtable, the_sort_of_deferred_keys_orders_every_byte)
+{
+    enum { COUNT = 1000 };
+    static const uint64_t masks[] = {0, 0xff00, 0xff000000000000ff, 0xffffff, UINT64_MAX};
+    struct radix_item items[COUNT], scratch[COUNT];
+    uint64_t keys[COUNT];
+    struct prng prng;
+    prng_init(&prng, 1);
+    for (size_t m = 0; m < sizeof masks / sizeof *masks; m++) {
+        for (uint32_t i = 0; i < COUNT; i++) {
+            keys[i] = prng_next(&prng) & masks[m];
+            items[i] = (struct radix_item){keys[i], i};
+        }
+        radix_sort(items, scratch, COUNT);
+        for (size_t i = 1; i < COUNT; i++) {
+            const struct radix_item *a = &items[i - 1], *b = &items[i];
+            cr_assert(a->key < b->key || (a->key == b->key && a->value < b->value));
+            cr_assert_eq(b->key, keys[b->value]);
+        }
+    }
+}
+
+Test(memtable, more_new_keys_than_may_wait_are_walked_in_order)
+{
+    enum { COUNT = 40000, STRIDE = 7919 };
+    struct memtable *memtable = memtable_new(2, 1);
+    memtable_defer_order(memtable);
+    char text[32];
+    for (unsigned i = 0; i < COUNT; i++) {
+        unsigned n = i * STRIDE % COUNT;
+        snprintf(text, sizeof text, "%s:%012u", n < COUNT / 2 ? "job" : "session", n);
+        put_text(memtable, 1, 0, text, text + strlen(text) - 5);
+    }
+    cr_assert_eq(memtable_order(memtable), OK);
+    struct memtable_cursor cursor;
+    struct memtable_entry entry;
+    unsigned seen = 0;
+    memtable_seek(memtable, 1, bytes_of("", 0), &cursor);
+    for (; memtable_cursor_get(&cursor, &entry); memtable_cursor_next(&cursor)) {
+        snprintf(text, sizeof text, "%05u", seen++);
+        cr_assert(bytes_equal(entry.value.bytes, bytes_of_text(text)));
+    }
+    cr_assert_eq(seen, COUNT);
     memtable_free(memtable);
 }
 
