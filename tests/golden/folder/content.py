@@ -295,6 +295,26 @@ def format_6(p, r):
         p.ask(("BUCKET", "INFO", name), [1], fields("together"))
 
 
+def format_7(p, r):
+    """Strings in pages, one of them with holes, and enough similar values for a compression dictionary."""
+    p.bucket = "0"
+    p.do(r, "SET", f"{r}:paged", WIDE * 2000)
+    p.do("b", "SETRANGE", f"{r}:paged", 5000, "edited")
+    p.do("b", "APPEND", f"{r}:paged", "tail")
+    p.key(f"{r}:paged", "string")
+    p.ask(("GET", f"{r}:paged"), (WIDE * 2000)[:5000] + b"edited" + (WIDE * 2000)[5006:] + b"tail")
+    p.do(r, "SETBIT", f"{r}:holes", 2**28 - 1, 1)
+    p.key(f"{r}:holes", "string")
+    p.ask(("STRLEN", f"{r}:holes"), 2**25)
+    p.ask(("BITPOS", f"{r}:holes", 1), 2**28 - 1)
+    sessions = {b(f"{r}:session:{i}"): b(f'{{"user":{i * 7919},"roles":["reader","writer"],"theme":"dark","seen":{i}}}' * 2)
+                for i in range(5000)}
+    for part in chunks(list(sessions.items()), 1000):
+        p.do(r, "MSET", *flat(part))
+    p.keys["0"].update(sessions)
+    p.ask(("MGET", *sessions), list(sessions.values()))
+
+
 def plan(version):
     """Users and quotas exist since 0.6.0."""
     release = tuple(map(int, version.split(".")))
@@ -319,6 +339,8 @@ def plan(version):
         own_things(p, r, with_users)
         if release >= (0, 8):
             format_6(p, r)
+        if release >= (0, 9):
+            format_7(p, r)
     p.bucket = "14"
     p.do("a", "SET", "flushed", "x")
     p.do("b", "FLUSHDB")
