@@ -81,7 +81,8 @@ endif()
 if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(way base/buffer base/bytes base/crc32c base/hash base/histogram base/list base/table wal/record wal/wal storage/effect
     storage/engine storage/engine_patch storage/engine_prefetch storage/engine_read storage/key_index storage/kv_lmdb
-    storage/kv_value storage/memtable storage/patch storage/row_cache types/collection/collection types/collection/hints
+    storage/kv_value storage/memtable storage/memtable_arena storage/memtable_tree storage/patch storage/row_cache
+    types/collection/collection types/collection/hints
     types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
     resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
     cluster/node/clock cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view

@@ -14,7 +14,7 @@ import tempfile
 
 LINES_MAX = 900
 # One idea each, and long: a tree in memory, the one on disk; and tests, which nobody reads from end to end.
-LINES_MORE = {"storage/memtable.c": 1100, "storage/kv_lmdb.c": 1100, "tests/": 1500}
+LINES_MORE = {"storage/kv_lmdb.c": 1100, "tests/": 1500}
 COLUMNS_MAX = 120
 
 # The layers, from the lowest up: a folder includes its own headers, those of `base`, and what is named here, a whole
