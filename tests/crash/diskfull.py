@@ -106,8 +106,8 @@ def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
     try:
         with Node(data=os.path.join(folder, "data")) as node:
             client = node.client()
-            replies = client.pipeline([("MULTI",), *(("SETRANGE", i, 5 << 20, "v") for i in range(4)), ("EXEC",)])
-            check(isinstance(replies[-1], RespError) and "no space" in str(replies[-1]), replies)
+            replies = client.pipeline([("MULTI",), *(("SET", i, os.urandom(5 << 20)) for i in range(4)), ("EXEC",)])
+            check(isinstance(replies[-1], RespError) and "OOM disk full" in str(replies[-1]), replies)
             for i in range(600):
                 eventually(lambda: client.cmd("SET", "key", b"%d" % i * 20000) == "OK", 20, "the small files are reused")
             node.kill9()
@@ -123,7 +123,7 @@ def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
     try:
         with Node(data=os.path.join(folder, "data"), args=["--memory", "16MiB"]) as node:
             client = node.client()
-            value = b"v" * 20000
+            value = os.urandom(20000)  # compression must not make it smaller
             stored = 0
             while client.cmd("SET", "k%d" % stored, value) == "OK":
                 stored += 1
@@ -204,9 +204,10 @@ def test_a_node_with_holes_in_its_file_lives_on_a_full_disk():
     try:
         with Node(data=os.path.join(folder, "data"), args=["--memory", "16MiB"]) as node:
             client = node.client()
+            value = os.urandom(20000)
             for size, count in ((20000, 4000), (300, 40000)):
                 for start in range(0, count, 500):
-                    client.must_all([("SET", "k%d:%d" % (size, i), b"v" * size) for i in range(start, start + 500)])
+                    client.must_all([("SET", "k%d:%d" % (size, i), value[:size]) for i in range(start, start + 500)])
             check(run("compact", "--node", node.http_address).code == 0)
             for start in range(0, 3600, 400):
                 client.must_all([("DEL", "k20000:%d" % i) for i in range(start, start + 400)])
@@ -217,12 +218,12 @@ def test_a_node_with_holes_in_its_file_lives_on_a_full_disk():
             fill(os.path.join(folder, "ballast"), 0)
             refused = 0
             for i in range(20000):
-                refused += isinstance(client.cmd("SET", "n%d" % i, b"n" * (20000 if i % 2 else 300)), RespError)
+                refused += isinstance(client.cmd("SET", "n%d" % i, os.urandom(20000 if i % 2 else 300)), RespError)
                 if refused > 20:
                     break
             check(refused > 20, "the disk did not fill")
             for i in range(3600, 4000):
-                check(client.cmd("GET", "k20000:%d" % i) == b"v" * 20000, "reads go on", i)
+                check(client.cmd("GET", "k20000:%d" % i) == value, "reads go on", i)
             for start in range(0, 40000, 500):
                 for reply in client.pipeline([("DEL", "k300:%d" % i) for i in range(start, start + 500)]):
                     check(reply == 1, "a removal was refused on a full disk", start, reply)

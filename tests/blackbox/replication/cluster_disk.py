@@ -64,7 +64,7 @@ def check_stored(node, stored, value):
 def test_full_disk():
     folder = small_disk(1000)
     ballast = os.path.join(folder, "ballast")
-    value = b"v" * 20000
+    value = os.urandom(20000)  # compression must not make it smaller
     with Cluster(1, ranges=RANGES, args=["--memory", "16MiB"]) as cluster:
         full = cluster.add(data=os.path.join(folder, "data"))
         cluster.add()
