@@ -460,7 +460,7 @@ def test_a_local_backup_does_not_mix_two_layouts() -> None:
             for node in (cluster[1], cluster[2]):
                 node.freeze()
             done = run("backup", "--local", "--out", file, "--node", cluster[0].http_address)
-            check(done.code == 0 or "regrouping" in done.err, done)
+            check(done.code == 0 or "layout change" in done.err, done)
             with ThreadPoolExecutor() as pool:
                 waiting = pool.submit(back_up, cluster[0], "--local")
                 time.sleep(5 if done.code != 0 else 0)

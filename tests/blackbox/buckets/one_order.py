@@ -251,7 +251,9 @@ def test_status_advises_spreading_while_there_is_room() -> None:
             return "will soon lack the space" in notes(fourth)
         eventually(warns, what="a warning")
         check(info(client)["together"] == 1)
+        eventually(lambda: "the disks" in notes(cluster[0]), what="a warning of another node")
         os.unlink(disk + "/ballast")
+        eventually(lambda: "the disks" not in notes(cluster[0]), what="the report of the free space")
         regroup(client, 0, "SPREAD")
         check("SPREAD" not in notes(cluster[0]) and client.must("DBSIZE") == 2000)
 

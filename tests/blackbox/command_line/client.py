@@ -247,7 +247,7 @@ def test_values_from_pipes_and_files():
     fails(2, "set KEY -- -", "set", "k", "-")
     fails(2, "cannot be read", "set", "k", "--file", path + ".absent")
     fails(2, "not both", "set", "k", "v", "--file", path)
-    fails(2, "16 MiB", "set", "k", "--file", "/dev/zero")
+    fails(2, "512 MiB", "set", "k", "--file", "/dev/zero")
     fails(2, "not hex", "set", "k", "--hex", "abc")
     fails(2, "only one of", "get", "k", "--raw", "--hex")
     fails(2, "0 to 15", "get", "k", "-b", "a/b")
@@ -376,7 +376,7 @@ def test_restore_and_the_environment():
 
 
 @labels("long")
-def test_one_door_alone_with_tls_and_the_largest_value():
+def test_one_door_alone_with_tls_and_large_values():
     pki, value = Pki(), os.urandom(16 << 20)
     for door, flag in (("resp", "--tls-listen"), ("http", "--tls-http")):
         with Node(args=pki.serve()[4:] + ["--listen", "off", "--http", "off", flag, "127.0.0.1:0", "--requirepass", "p"]) as node:
@@ -387,7 +387,8 @@ def test_one_door_alone_with_tls_and_the_largest_value():
             check(out("get", "k", "--raw", env=env) == value)
             check(out("scan", "--values", "--raw", env=env) == b"k\t" + value + b"\n")
             check(out("del", "k", env=env) == b"1\n")
-            check("16 MiB" in run("set", "k", stdin=value + b"x", env=env).err)
+            out("set", "k", stdin=value + b"x", env=env)  # more than one record holds
+            check(out("get", "k", "--raw", env=env) == value + b"x")
             check("DURAMEN_PASSWORD" in run("set", "k", stdin=value, env={**env, "DURAMEN_PASSWORD": ""}).err)
             if door == "resp":
                 fails(1, "start it with --tls-http", "member", "ls", env=env)
