@@ -43,7 +43,7 @@ enum {
     GROWTH_LEAST = 512, /* a half page of a collection gets room for the other half */
     UNSETTLED_LEAST = 64, /* the first capacities of these two arrays */
     CLEARED_LEAST = 8,
-    UNORDERED_MAX = 16384, /* records; ordering them takes about 2 ms */
+    UNORDERED_MAX = 16384, /* records; ordering them takes several milliseconds */
     SORT_LEAST = 128, /* fewer records go into the trees unsorted */
     SORT_LEVELS = 3,
 };
