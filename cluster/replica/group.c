@@ -15,6 +15,7 @@
 
 enum {
     APPEND_BYTES = 128 * 1024, /* of entries in one message, but always at least one */
+    APPEND_BODY_BYTES = APPEND_BYTES + 8192, /* with their heads; a larger body is sent in parts */
 };
 
 static void group_ready(struct group *group);
@@ -767,7 +768,7 @@ static uint64_t message_limit(const struct raft_append *append)
 static uint8_t *encode_entry(uint8_t *at, const struct entry *entry)
 {
     uint8_t *data = entry_wire_encode(at, entry->term, entry->kind, entry->size);
-    _Static_assert(APPEND_BYTES + 8192 <= PROGRESS_BYTES, "no report while a frame is built");
+    _Static_assert((size_t)APPEND_BODY_BYTES <= PROGRESS_BYTES, "no report while a frame is built");
     progress_copy(data, entry->data, entry->size);
     return at + entry_wire_size(entry->size);
 }
@@ -801,7 +802,7 @@ uint32_t group_send_run(struct group *group, const struct raft_append *append,
     uint8_t head[WIRE_RAFT_SIZE + 8];
     wire_encode_raft(head, &message);
     store_u64(head + WIRE_RAFT_SIZE, count);
-    bool fits = sizeof head + size <= APPEND_BYTES + 8192;
+    bool fits = sizeof head + size <= APPEND_BODY_BYTES;
     uint8_t *body = fits
         ? wire_reserve(host, append->to, NET_DATA, WIRE_APPEND, group->id, sizeof head + size)
         : malloc(sizeof head + size);
