@@ -116,6 +116,25 @@ def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
         subprocess.run(["umount", "-l", folder])
 
 
+def test_a_transaction_larger_than_the_free_space_is_refused_whole():
+    folder = temp_folder("duramen-full-")
+    if not mount_tmpfs(folder, 1200):
+        skip("cannot mount")
+    try:
+        ballast, value = os.path.join(folder, "ballast"), os.urandom(100 << 20)
+        with Node(data=os.path.join(folder, "data")) as node:
+            client = node.client()
+            client.must("SET", "k", value[:40 << 20])  # the WAL's files have their full size now
+            fill(ballast, 90 << 20)
+            reply = client.cmd("SET", "k", value)
+            check(isinstance(reply, RespError) and "no space" in str(reply), reply)
+            check(client.must_all([("SET", "small", 1), ("STRLEN", "k")]) == ["OK", 40 << 20])
+            os.unlink(ballast)
+            eventually(lambda: client.cmd("SET", "k", value) == "OK", what="the write after space is back")
+    finally:
+        subprocess.run(["umount", "-l", folder])
+
+
 def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 420):
