@@ -44,11 +44,11 @@ enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, 
     return engine_get(node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
 }
 
-void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
+void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
 {
     uint16_t range = node_range_of(node, bucket, key);
     const struct group *group = group_of(&node->host, range);
-    if (!node->membership.alone && (group == NULL || !group->leading)) return;
+    if (!is_certain && !node->membership.alone && (group == NULL || !group->leading)) return;
     bucket = node_stored_bucket(node, range, bucket);
     if (group != NULL) pending_prefetch(&group->pending, bucket, key);
     engine_prefetch_add(node->host.engine, range, bucket, key, true);

@@ -59,7 +59,7 @@ void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes ke
     if (!node_is_cold(node)) return;
     uint16_t range = node_range_of(node, bucket, key);
     if (node_serves(node, range) && reads_old_value(node, range, bucket))
-        node_prefetch_add(node, bucket, key);
+        node_prefetch_add(node, bucket, key, true);
 }
 
 /* Adds an effect on a key, and a chore for the large value that the key loses by it, expired or not. The parts of one

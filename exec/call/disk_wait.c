@@ -72,7 +72,7 @@ bool part_must_wait(struct part_store *parts, struct bytes key)
     if (++call->pages_read % WATCH_EVERY == 0) node_watch_faults(call->node);
     if (!node_is_cold(call->node) || (!call->may_start_over && call->pages_read < SEQUENTIAL_FROM))
         return false;
-    node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key);
+    node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key, true);
     uint64_t read = node_prefetch(call->node), ahead = 0;
     /* a command that goes on would ask for the same window with each page */
     if (read != 0 && (call->may_start_over || call->pages_read >= parts->next_ahead)) {

@@ -77,8 +77,8 @@ void leaf_hints_flush(struct op_host *host, struct leaf_batch *batch)
     uint8_t leaf[PART_KEY_SIZE];
     for (const struct leaf_search *at = batch->at; at < batch->at + batch->count; at++) {
         if (!hints_predict(*hints_in(host), at->scope, at->node, at->member, leaf)) continue;
-        node_prefetch_add(
-            host->node, (uint16_t)(NODE_PART_BUCKETS + at->bucket), bytes_of(leaf, sizeof leaf));
+        node_prefetch_add(host->node, (uint16_t)(NODE_PART_BUCKETS + at->bucket),
+            bytes_of(leaf, sizeof leaf), false);
     }
     batch->count = 0;
 }

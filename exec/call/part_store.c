@@ -115,9 +115,10 @@ static uint64_t random_below(struct collection_store *store, uint64_t most)
 static void prefetch(struct collection_store *store, const uint8_t *keys, size_t count)
 {
     const struct part_store *parts = (struct part_store *)store;
+    struct node *node = parts->host->node;
     for (; count > 0; count--, keys += PART_KEY_SIZE)
-        node_prefetch_add(parts->host->node, part_bucket(parts), bytes_of(keys, PART_KEY_SIZE));
-    node_prefetch(parts->host->node);
+        node_prefetch_add(node, part_bucket(parts), bytes_of(keys, PART_KEY_SIZE), true);
+    node_prefetch(node);
 }
 
 struct part_store part_store_of(

@@ -20,8 +20,18 @@ static bool reads_its_key(const struct command *command, uint32_t argc, const st
     return argc > first && !only_expires;
 }
 
-void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
-    uint32_t argc, const struct bytes *argv)
+static void add_key(
+    struct node *node, uint16_t bucket, struct bytes key, bool reads, bool is_certain)
+{
+    if (reads) {
+        node_prefetch_add(node, bucket, key, is_certain);
+    } else {
+        node_prefetch_overwrite(node, bucket, key);
+    }
+}
+
+static inline void add_keys(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
+    uint32_t argc, const struct bytes *argv, bool is_certain)
 {
     struct node *node = host->node;
     const struct command *command = command_find(argv[0]);
@@ -31,7 +41,7 @@ void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t b
         struct bytes key = argv[command->only_key];
         uint32_t member_at = command->member_at == MEMBER_LAST ? argc - 1 : command->member_at;
         if (member_at != 0 && leaf_hints_add(host, leaves, bucket, key, argv[member_at])) return;
-        (reads ? node_prefetch_add : node_prefetch_overwrite)(node, bucket, key);
+        add_key(node, bucket, key, reads, is_certain);
         return;
     }
     struct key_list keys;
@@ -39,8 +49,14 @@ void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t b
     uint32_t most = argc > MANY_ARGUMENTS ? MANY_ARGUMENTS : KEYS_MAX;
     for (uint32_t i = 0; i < keys.count && (i < most || node_is_cold(node)); i++) {
         bool reads = key_list_access(&keys, i) != ACCESS_OVERWRITE;
-        (reads ? node_prefetch_add : node_prefetch_overwrite)(node, bucket, key_list_at(&keys, i));
+        add_key(node, bucket, key_list_at(&keys, i), reads, is_certain);
     }
+}
+
+void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
+    uint32_t argc, const struct bytes *argv)
+{
+    add_keys(host, leaves, bucket, argc, argv, false);
 }
 
 bool prefetch_must_wait(struct call *call)
@@ -50,7 +66,7 @@ bool prefetch_must_wait(struct call *call)
     if (call->client->reruns.disk_waits >= KEY_WAITS_MAX) return false;
     struct leaf_batch leaves;
     leaves.count = 0;
-    op_prefetch_add(call->host, &leaves, call->bucket, call->argc, call->argv);
+    add_keys(call->host, &leaves, call->bucket, call->argc, call->argv, call->client->takes_stale);
     if (command_has(call->command, COMMAND_EXEC)) {
         QUEUE_EACH (call->client, queued) {
             if (queued->command != NULL)

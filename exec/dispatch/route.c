@@ -222,7 +222,8 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
     if (command_is_watch(call->command) && client->known)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
-    bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK;
+    bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK ||
+        plan.action == PLAN_RUN_STALE;
     if (runs_here && prefetch_must_wait(call)) return defer(call, RETRY_DISK);
     bool may_repeat = call->command->kind == KIND_EDIT || call->command->kind == KIND_LOOKUP;
     if (queue != NULL && plan.action == PLAN_RUN && may_repeat) {
@@ -234,6 +235,7 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
         if (carry_out(call, plan)) return 1;
         if (plan.action == PLAN_PIPELINE || !may_move || call->range == 0 || client->blocked)
             return 0;
+        if (call->retry == RETRY_DISK) return 0;
         /* a script has found its range, or has tried to write on a replica: it starts again at once */
         call->retry = RETRY_NONE;
         call->abort = false;

@@ -118,14 +118,14 @@ uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes ke
     return map_slot_range(node_slot_of(node, bucket, key), FAKE_RANGES);
 }
 
-void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key)
+void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
 {
-    (void)node, (void)bucket, (void)key;
+    (void)node, (void)bucket, (void)key, (void)is_certain;
 }
 
 void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key)
 {
-    node_prefetch_add(node, bucket, key);
+    node_prefetch_add(node, bucket, key, true);
 }
 
 uint64_t node_prefetch(struct node *node)

@@ -48,11 +48,18 @@ def page_out(node: Node) -> None:
         os.posix_fadvise(store.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def loop_faults(node: Node) -> int:
+    with open(f"/proc/{node.pid}/task/{node.pid}/stat", encoding="ascii") as stat:
+        return int(stat.read().rsplit(")", 1)[1].split()[9])
+
+
 def waits(node: Node) -> tuple[int, int]:
     """How often the loop has waited for the disk, and how often the reader thread."""
-    with open(f"/proc/{node.pid}/task/{node.pid}/stat", encoding="ascii") as stat:
-        faults = int(stat.read().rsplit(")", 1)[1].split()[9])
-    return faults, int(re.findall(rb"^duramen_disk_reads_total (\d+)", node.http("GET", "/metrics")[2], re.M)[0])
+    before, metrics = loop_faults(node), node.http("GET", "/metrics")[2]
+    faults, reads = (int(re.findall(rb"^duramen_%s_total (\d+)" % name, metrics, re.M)[0])
+                     for name in (b"loop_major_faults", b"disk_reads"))
+    check(before <= faults <= loop_faults(node), "the metric differs from the kernel's count", before, faults)
+    return faults, reads
 
 
 def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
@@ -191,6 +198,26 @@ def test_a_follower_reads_ahead_of_patches() -> None:
         fill(client)
         check_off_the_loop(next(node for node in cluster if node is not leader), "patches", lambda: all(
             client.must("HSET", "hash", i, b"!" + value(i + 1)[1:200]) == 0 for i in range(0, KEYS, 41)))
+
+
+@labels("long")
+def test_stale_reads_at_a_follower() -> None:
+    with Cluster(3, args=(*ARGS, "--follow-clients", "no")) as cluster:
+        leader = cluster.leader_of("hash")
+        fill(leader.client())
+        cluster.caught_up()
+        follower = next(node for node in cluster if node is not leader)
+        client = follower.client()
+        client.must("READONLY")
+        reads: dict[str, Callable[[], bool]] = {
+            "GET": lambda: all(client.must("GET", f"k{i}") == value(i) for i in range(0, KEYS, 41)),
+            "HTTP": lambda: all(follower.http("GET", f"/kv/k{i}?consistency=local")[2] == value(i) for i in range(1, KEYS, 41)),
+            "MGET": lambda: client.must("MGET", *(f"k{i}" for i in range(2, KEYS, 41))) == list(map(value, range(2, KEYS, 41))),
+            "HGET": lambda: all(client.must("HGET", "hash", i) == value(i + 1)[:200] for i in range(0, KEYS, 41)),
+            "HGETALL": lambda: len(client.must("HGETALL", "hash")) == 2 * KEYS,
+        }
+        for kind, read in reads.items():
+            check_off_the_loop(follower, kind, read)
 
 
 @labels("long")
