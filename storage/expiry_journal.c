@@ -27,12 +27,22 @@ static const char *name_of(uint32_t page, char name[NAME_SIZE])
     return name;
 }
 
+/* A lost change loses no data: commands check the expiry of each value, and so does active expiry. */
+static void log_lost(uint32_t page, enum err err)
+{
+    log_error("a page of the expiry journal cannot be read, so some expired keys may keep their "
+              "disk space; check the disk",
+        "page=%u error=%s", page, err_name(err));
+}
+
 static bool has_page(const struct kv_ops *ops, struct kv_read *read, uint32_t page)
 {
     char name[NAME_SIZE];
     struct bytes bytes;
     enum err err = ops->meta_get(read, name_of(page, name), &bytes);
-    return err == OK || err == ERR_CORRUPT;
+    if (err == OK || err == ERR_CORRUPT) return true;
+    if (err != ERR_NOT_FOUND) log_lost(page, err);
+    return false;
 }
 
 bool expiry_journal_exists(const struct kv_ops *ops, struct kv_read *read)
@@ -116,16 +126,13 @@ enum err expiry_journal_mark(struct expiry_journal *journal, struct kv_write *wr
 
 /* ---- applying ---- */
 
-/* A lost change loses no data: commands check the expiry of each value, and so does active expiry. */
 static struct bytes read_page(struct expiry_journal *journal, struct kv_read *read, uint32_t page)
 {
     char name[NAME_SIZE];
     struct bytes bytes;
     enum err err = journal->ops->meta_get(read, name_of(page, name), &bytes);
     if (err == OK) return bytes;
-    log_error("a page of the expiry journal cannot be read, so some expired keys may keep their "
-              "disk space; check the disk",
-        "page=%u error=%s", page, err_name(err));
+    log_lost(page, err);
     return bytes_of(NULL, 0);
 }
 
