@@ -515,6 +515,30 @@ CONTRACT(a_range_is_emptied_and_no_other_is)
 
 /* ---- clearing */
 
+Test(kv_lmdb, a_range_of_large_values_is_emptied_in_steps)
+{
+    struct store store;
+    store_setup(&store, &kv_lmdb);
+    static char large[5000];
+    memset(large, 'v', sizeof large - 1);
+    struct kv_write *write = begin(&store);
+    for (unsigned i = 0; i < 100; i++) {
+        put(&store, write, 1, numbered(1, i), large, 0);
+        put(&store, write, 2, numbered(1, i), large, 0);
+    }
+    cr_assert_eq(kv_lmdb.commit(write), OK);
+    unsigned steps = 0;
+    for (bool cleared = false, reset = false; !cleared || !reset; steps++) {
+        write = begin(&store);
+        cr_assert_eq(kv_lmdb.clear(write, 1, 1, 30, &cleared), OK);
+        cr_assert_eq(kv_lmdb.range_reset(write, 2, 30, &reset), OK);
+        cr_assert_eq(kv_lmdb.commit(write), OK);
+        cr_assert(steps < 4 && (steps > 0 || (!cleared && !reset)), "%u", steps);
+    }
+    cr_assert_eq(count(&store, 1), 0);
+    store_teardown(&store);
+}
+
 CONTRACT(clearing_takes_the_bucket_of_that_range_alone)
 {
     struct kv_write *write = begin(store);
