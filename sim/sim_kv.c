@@ -186,9 +186,9 @@ static void sim_read_end(struct kv_read *read)
     free(read);
 }
 
-static void sim_omit_compressed(struct kv_read *read, bool omits)
+static struct decompressor *sim_decompressor(struct kv_read *read)
 {
-    read->decompressor.is_off = omits;
+    return &read->decompressor;
 }
 
 static enum err decode_node(struct kv_read *read, const struct map_node *node,
@@ -844,7 +844,7 @@ const struct kv_ops sim_kv = {
     .read_reset = sim_read_reset,
     .read_renew = sim_read_renew,
     .read_end = sim_read_end,
-    .omit_compressed = sim_omit_compressed,
+    .decompressor = sim_decompressor,
     .get = sim_get,
     .get_batch = sim_get_batch,
     .probe = sim_probe,

@@ -43,7 +43,7 @@ int64_t compression_saving(const struct value *stored);
 
 /* Belongs to one reader, and is zeroed at first. */
 struct decompressor {
-    bool is_off; /* kv_ops.omit_compressed() */
+    bool is_off; /* compressed values are checked as usual, but are returned without bytes */
     ZSTD_DCtx *context;
     struct buffer frame;
     struct value_arena values;

@@ -93,7 +93,7 @@ struct engine {
     bool has_paced; /* writers, during this checkpoint */
     bool compresses; /* values as they enter the active memtable */
     struct buffer packed; /* the last of them */
-    struct decompressor decompressor; /* its values last as long as those of `read` */
+    struct decompressor *decompressor; /* of `read` */
     struct checkpoint checkpoint;
     struct expiry_journal journal;
     struct scrub scrub;

@@ -343,7 +343,6 @@ static void engine_free(struct engine *engine)
     if (engine->spare != NULL) memtable_free(engine->spare);
     row_cache_clear(&engine->cache);
     buffer_deinit(&engine->packed);
-    decompressor_deinit(&engine->decompressor);
     if (engine->read != NULL) engine->config.kv->read_end(engine->read);
     if (engine->kv != NULL) engine->config.kv->close(engine->kv);
     damage_free(engine->damage);
@@ -391,6 +390,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     tally_init(&engine->stored, config->ranges + 1);
     TRY(open_store(engine, report));
     TRY(ops->read_begin(engine->kv, &engine->read));
+    engine->decompressor = ops->decompressor(engine->read);
     bool fresh = false;
     TRY(meta_load(engine, report, &fresh));
     TRY(check_and_warm(engine, report));
@@ -450,7 +450,6 @@ enum err engine_open(
     if (engine == NULL) return ERR_NOMEM;
     engine->config = *config;
     engine->seal_bytes = seal_bytes_of(config->memory);
-    engine->decompressor.values.folder = config->background ? config->kv_folder : NULL;
     row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
     if (err != OK && engine->kv != NULL && engine_is_condemned(engine)) err = ERR_UNREADABLE;

@@ -174,6 +174,7 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
     for (size_t i = 0; i < count; i++)
         lookups[i] = (struct kv_lookup){.key = keys[i]->key, .range = keys[i]->range};
     if (is_cold) engine->prefetch.now_ns = engine_now_ns(engine);
+    size_t mark = engine_values(engine)->used;
     engine->config.kv->get_batch(
         engine->read, lookups, count, is_cold ? &(struct kv_gate){admit, engine} : NULL);
     for (size_t i = 0; i < count; i++) {
@@ -181,6 +182,7 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
         row_cache_put(
             &engine->cache, keys[i]->hash, keys[i]->range, keys[i]->key, &lookups[i].value);
     }
+    value_arena_release(engine_values(engine), mark);
     disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
 }
 

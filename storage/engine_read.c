@@ -32,8 +32,12 @@ void engine_read_done(struct engine *engine)
     if (!engine->reading) return;
     disk_reader_submit(&engine->disk_reader, 1);
     engine->config.kv->read_reset(engine->read);
-    value_arena_reset(&engine->decompressor.values);
     engine->reading = false;
+}
+
+struct value_arena *engine_values(struct engine *engine)
+{
+    return &engine->decompressor->values;
 }
 
 struct loading {
@@ -84,7 +88,7 @@ static enum err make_plain(struct engine *engine, struct buffer *scratch, struct
     if (!value->is_compressed) return value->flags == VALUE_LOST ? ERR_CORRUPT : OK;
     TRY(engine_reading(engine));
     return compression_unpack(
-        engine->config.kv->compression(engine->kv), &engine->decompressor, scratch, value);
+        engine->config.kv->compression(engine->kv), engine->decompressor, scratch, value);
 }
 
 enum err engine_look_up(

@@ -24,6 +24,7 @@ enum { KV_KEY_HEAD = 480 };
 
 struct buffer;
 struct compression;
+struct decompressor;
 struct kv;
 struct kv_read; /* a read transaction: one consistent snapshot */
 struct kv_write; /* the write transaction */
@@ -124,8 +125,7 @@ struct kv_ops {
     void (*read_reset)(struct kv_read *read);
     enum err (*read_renew)(struct kv_read *read);
     void (*read_end)(struct kv_read *read);
-    /* While this is on, compressed values are checked as usual, but are returned without bytes. */
-    void (*omit_compressed)(struct kv_read *read, bool omits);
+    struct decompressor *(*decompressor)(struct kv_read *read);
 
     /* ERR_NOT_FOUND, ERR_CORRUPT (checksum), or the value, which borrows until read_reset() or read_end(). */
     enum err (*get)(
@@ -217,7 +217,7 @@ struct kv_ops {
     /* Removes up to `limit` keys of a bucket in a range; *done_out: none is left. */
     enum err (*clear)(
         struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);
-    /* Removes all buckets of a range: at once if none of its keys expires or is long, else up to `limit`
+    /* Removes all buckets of a range: at once if that takes no visit to each key, else up to `limit`
      * keys; *done_out: nothing is left. */
     enum err (*range_reset)(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
     enum err (*meta_put)(struct kv_write *write, const char *name, struct bytes value);

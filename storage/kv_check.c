@@ -228,16 +228,17 @@ enum err kv_check(struct kv_check *check)
             "compression dictionaries with a damaged copy: %u; a node repairs those whose other "
             "copy is intact",
             dictionaries);
-    check->ops->omit_compressed(check->read, check->visit == NULL);
+    struct decompressor *decompressor = check->ops->decompressor(check->read);
+    decompressor->is_off = check->visit == NULL;
     for (uint32_t range = 0; range <= check->ranges && !walk.stopped; range++) {
         go_on(&walk, range);
         if (!walk.stopped) walk_range(&walk, (uint16_t)range);
     }
-    check->ops->omit_compressed(check->read, true);
+    decompressor->is_off = true;
     /* after a crash in a checkpoint, the index is exact only once a node has applied its journal */
     if (!walk.stopped && check->expiry && !expiry_journal_exists(check->ops, check->read))
         walk_expiry(&walk);
-    check->ops->omit_compressed(check->read, false);
+    decompressor->is_off = false;
     check->complete = !walk.stopped;
     if (check->findings > KV_CHECK_FINDINGS_MAX) {
         uint64_t more = check->findings - KV_CHECK_FINDINGS_MAX;

@@ -318,9 +318,9 @@ static void lmdb_read_end(struct kv_read *read)
     free(read);
 }
 
-static void lmdb_omit_compressed(struct kv_read *read, bool omits)
+static struct decompressor *lmdb_decompressor(struct kv_read *read)
 {
-    read->decompressor.is_off = omits;
+    return &read->decompressor;
 }
 
 /* The transaction has met a bad page: what is asked next is read in another. Without one (no room for readers) the
@@ -1010,7 +1010,7 @@ const struct kv_ops kv_lmdb = {
     .read_reset = lmdb_read_reset,
     .read_renew = lmdb_read_renew,
     .read_end = lmdb_read_end,
-    .omit_compressed = lmdb_omit_compressed,
+    .decompressor = lmdb_decompressor,
     .get = lmdb_get,
     .get_batch = lmdb_get_batch,
     .probe = lmdb_probe,

@@ -44,6 +44,11 @@ enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, 
     return engine_get(node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
 }
 
+struct value_arena *node_values(struct node *node)
+{
+    return engine_values(node->host.engine);
+}
+
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
 {
     uint16_t range = node_range_of(node, bucket, key);

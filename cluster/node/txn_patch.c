@@ -41,6 +41,7 @@ uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, str
         put->base_age = before->base_age + put->number - before->number;
     }
     node->txn.has_bases = true;
+    value_arena_keep(node_values(node)); /* the commit reads the base */
     return value;
 }
 

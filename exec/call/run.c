@@ -174,7 +174,8 @@ static inline bool passes_lock(struct call *call)
 /* Raises op_host.depth; call_run() lowers it again. */
 static inline void run_body(struct call *call)
 {
-    size_t before = answer_size(&call->answer);
+    struct value_arena *values = node_values(call->node);
+    size_t before = answer_size(&call->answer), mark = values->used;
     call->host->depth++;
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
@@ -182,6 +183,7 @@ static inline void run_body(struct call *call)
         call->command->run(call);
     }
     if (call->collections != NULL) call_close_collections(call, before);
+    value_arena_release(values, mark); /* or a script would hold all that it has read */
 }
 
 void call_count(const struct call *call, size_t before, uint64_t spent_ns)

@@ -146,6 +146,13 @@ uint64_t node_counting_read(const struct node *node)
     return 0;
 }
 
+struct value_arena *node_values(struct node *node)
+{
+    static struct value_arena empty;
+    (void)node;
+    return &empty;
+}
+
 void node_watch_faults(struct node *node)
 {
     (void)node;

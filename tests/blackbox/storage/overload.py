@@ -64,6 +64,23 @@ def test_the_largest_commands_fit_a_small_container() -> None:
             check(peak < 256, command[0], f"{peak} MiB")
 
 
+def test_a_transaction_frees_the_values_that_it_has_decompressed() -> None:
+    def peak(node: Node) -> int:
+        with open(f"/proc/{node.pid}/status", encoding="ascii") as file:
+            return int(re.findall(r"VmHWM:\s+(\d+)", file.read())[0]) >> 10
+
+    values = [b"".join(b'{"user":%d,"at":%d}' % (i, at) for at in range(4000))[:60000] for i in range(1000)]
+    script = "local sum = 0 for i = 0, 9999 do sum = sum + redis.call('STRLEN', i % 1000) end return sum"
+    with Node(args=["--memory", "16MiB"]) as node:
+        node.client().must_all([("SET", i, value) for i, value in enumerate(values)])
+        client = node.restart().client()
+        before = peak(node)
+        check(client.must("EVAL", script, 0) == 10000 * 60000)
+        client.must_all([("MULTI",), *(("SETNX", i % 1000, "") for i in range(5000)), ("EXEC",)])
+        check(peak(node) - before < 64, before, peak(node))
+        check(client.must("MGET", *range(0, 1000, 9)) == values[::9])
+
+
 def test_forwarded_commands_fit_small_containers() -> None:
     def read_late(_: int, client: Client) -> None:
         client.send("GET", "sparse")

@@ -108,6 +108,19 @@ def test_a_small_change_logs_few_bytes_and_survives_a_kill():
         check("damaged" not in node.stderr(), node.stderr())
 
 
+def test_a_transaction_patches_pages_that_it_has_decompressed():
+    fields = {b"%d" % i: b'{"user":%d,"plan":"team","at":%d}' % (i, i * 7) * 3 for i in range(40000)}
+    with Node() as node:
+        node.client().must("HSET", "hash", *(word for pair in fields.items() for word in pair))
+        client = node.restart().client()
+        check(b"\nduramen_store_compression_saved_bytes 0\n" not in node.http("GET", "/metrics")[2], "nothing is compressed")
+        changed = {field: b"!" + fields[field][1:] for field in list(fields)[::400]}
+        client.must_all([("MULTI",), *(("HSET", "hash", *pair) for pair in changed.items()), ("EXEC",)])
+        node.kill9()
+        stored = node.start().client().must("HGETALL", "hash")
+        check(dict(zip(stored[::2], stored[1::2])) == {**fields, **changed})
+
+
 @labels("long")
 def test_a_rolling_upgrade_under_load():
     model, stop, failures = Model(), threading.Event(), []
