@@ -3,8 +3,9 @@
 
 #include "base/array.h"
 
-/* Memory for the decompressed values of one snapshot, which stay valid until it ends or they are released. One command may read more
- * than the node has memory, so all but the first 16 MiB are mapped from temporary files, which the kernel can evict. */
+/* Memory for the decompressed values of one snapshot, valid until it ends or they are released. One command may read
+ * more than the node has memory, so all but the first 16 MiB are mapped from temporary files, which the kernel can
+ * evict. */
 
 struct value_arena {
     const char *folder; /* directory for those files; NULL: no files are used */
