@@ -183,7 +183,8 @@ def race(cluster, dice, bucket, victim):
         for key in written:
             check(answered(client, "GET", key) == b"1", "lost", key, reply)
         eventually(lambda: client.cmd("SET", "after", 1) == "OK", what="the bucket is open")
-        check(reply != "OK" or "together" in info(client, bucket))
+        # if a write came first, the keys move after the reply
+        eventually(lambda: reply != "OK" or "together" in info(client, bucket), what="the bucket is gathered")
     return reply == "OK"
 
 
