@@ -190,8 +190,9 @@ def test_long_reads_through_another_node() -> None:
         check_long_reads(next(node for node in cluster if node is not leader), leader)
 
 
-@labels("long")
+@labels("long", "serial")
 def test_a_follower_reads_ahead_of_patches() -> None:
+    """The follower does not wait for these reads, so its reader thread must get a CPU before the entry commits."""
     with Cluster(3, args=(*ARGS, "--follow-clients", "no")) as cluster:
         leader = cluster.leader_of("hash")
         client = leader.client()
