@@ -135,7 +135,8 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
 
 def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> None:
     """The tests of a build start while `builds` compiles the next. Tests of clusters wait for the last build, because a
-    member without CPU time looks dead to the others. Only repetitions start after the deadline."""
+    member without CPU time looks dead to the others. Searches under the sanitizers need a whole CPU to end in time, and
+    follow them. Only repetitions start after the deadline."""
     def start(job: Job) -> list[Test]:
         if time.monotonic() >= deadline:
             return []
@@ -144,15 +145,22 @@ def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> 
 
     # black-box tests mostly wait for their nodes, and the others compute
     with concurrent.futures.ThreadPoolExecutor(CPUS) as computing, concurrent.futures.ThreadPoolExecutor(2 * CPUS) as waiting:
-        serial, clusters, started = [], [], []
+        serial, clusters, searches, started = [], [], [], []
         for job in (job for tests in builds for job in jobs_of(tests)):
             if "serial" in job.first.labels:
                 serial.append(job)
+            elif job.first.part.build == "dev" and job.first.labels & {"search", "sim"}:
+                searches.append(job)
             elif "cluster" in job.first.labels:
                 clusters.append(job)
             else:
                 started.append((waiting if "blackbox" in job.first.labels else computing).submit(start, job))
-        started += [waiting.submit(start, job) for job in sorted(clusters, key=lambda job: "early" not in job.first.labels)]
+        # each thread of both pools goes on with the tests of clusters
+        queue = iter(sorted(clusters, key=lambda job: "early" not in job.first.labels))
+        for pool in (waiting, waiting, computing) * CPUS:
+            started.append(pool.submit(lambda: [test for job in queue for test in start(job)]))
+    with concurrent.futures.ThreadPoolExecutor(CPUS) as computing:
+        started += [computing.submit(start, job) for job in searches]
     slow = [test for future in started for test in future.result()] + [test for job in serial for test in start(job)]
     for job in jobs_of(slow):
         job.run()
