@@ -7,7 +7,7 @@
     tests/tidy/lint.py --slice K N    the Kth of N slices of the files
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
 
-Without --analyze or a PATH, clang-tidy leaves out the files that are as in the last release, whose long run has checked them.
+Without --analyze or a PATH, clang-tidy leaves out the files that are as in the commit LINTED, where they have passed.
 ESLint and TypeScript come from npm, into build/linters: Debian's ESLint cannot parse `?.` and `??`.
 """
 
@@ -21,10 +21,9 @@ import sys
 import tempfile
 from typing import Callable, NamedTuple
 
-sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import releases  # noqa: E402
-from tidy import listed  # noqa: E402
+from tidy import listed
 
+LINTED = "0f23c1fb98f5f62d0bac16ac55a3656a96fc1911"  # a commit whose CI run has passed; move it forward with each release
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")
@@ -126,13 +125,13 @@ def new_files(among):
             os.path.join(os.getcwd(), path, "").startswith(prefixes)]
 
 
-def released_files():
-    """Returns the files that are as in the last release; none if git lacks that commit."""
+def linted_files():
+    """Returns the files that are as in LINTED; none if git lacks that commit, or if the checks have changed since."""
     def names(*command):
-        return set(subprocess.run(["git", *command, "--name-only", releases.PREVIOUS], capture_output=True, text=True,
-                                  check=True).stdout.split("\n"))
+        return set(subprocess.run(["git", *command, "--name-only", LINTED], capture_output=True, text=True).stdout.split("\n"))
 
-    return set() if releases.obstacle(releases.PREVIOUS) else names("ls-tree", "-r") - names("diff", "--no-renames")
+    same = names("ls-tree", "-r") - names("diff", "--no-renames")
+    return same if ".clang-tidy" in same else set()
 
 
 # path: its text, the one linter that must object, and a part of that finding
@@ -182,8 +181,8 @@ def main():
         if not os.path.exists(path):
             parser.error("%s does not exist" % path)
     os.chdir(SOURCE)
-    released = set() if options.paths else released_files()
-    tidy = TIDY._replace(takes=lambda path: TIDY.takes(path) and path not in released)
+    linted = set() if options.paths else linted_files()
+    tidy = TIDY._replace(takes=lambda path: TIDY.takes(path) and path not in linted)
     linters = [ANALYZER] if options.analyze else [tidy if linter is TIDY else linter for linter in LINTERS]
     paths = [path for path in new_files(options.paths or [os.getcwd()]) if any(linter.takes(path) for linter in linters)]
     paths = paths[options.slice[0] - 1::options.slice[1]]
