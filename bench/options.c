@@ -18,27 +18,30 @@ static const struct {
     uint32_t parts[OPERATION_COUNT];
     const char *commands[2]; /* about collections */
 } workloads[] = {
-    [WORKLOAD_SET] = {"set", DISTRIBUTION_UNIFORM, {[OPERATION_SET] = 1}},
-    [WORKLOAD_GET] = {"get", DISTRIBUTION_UNIFORM, {[OPERATION_GET] = 1}},
-    [WORKLOAD_MIXED] = {"mixed", DISTRIBUTION_UNIFORM, {0}}, /* as --ratio says */
-    [WORKLOAD_A] = {"a", DISTRIBUTION_ZIPFIAN, {[OPERATION_GET] = 1, [OPERATION_SET] = 1}},
-    [WORKLOAD_B] = {"b", DISTRIBUTION_ZIPFIAN, {[OPERATION_GET] = 19, [OPERATION_SET] = 1}},
-    [WORKLOAD_C] = {"c", DISTRIBUTION_ZIPFIAN, {[OPERATION_GET] = 1}},
-    [WORKLOAD_D] = {"d", DISTRIBUTION_LATEST, {[OPERATION_GET] = 19, [OPERATION_INSERT] = 1}},
-    [WORKLOAD_E] = {"e", DISTRIBUTION_ZIPFIAN, {[OPERATION_SCAN] = 19, [OPERATION_INSERT] = 1}},
-    [WORKLOAD_F] = {"f", DISTRIBUTION_ZIPFIAN, {[OPERATION_GET] = 1, [OPERATION_RMW] = 1}},
-    [WORKLOAD_WATCH] = {"watch", DISTRIBUTION_UNIFORM, {[OPERATION_WATCH] = 1}},
-    [WORKLOAD_OWN] = {"own", DISTRIBUTION_UNIFORM, {[OPERATION_OWN] = 1}},
-    [WORKLOAD_OWN_INCR] = {"own-incr", DISTRIBUTION_UNIFORM, {[OPERATION_INCR] = 1}},
-    [WORKLOAD_JOBS] = {"jobs", DISTRIBUTION_UNIFORM, {[OPERATION_JOB] = 1}},
-    [WORKLOAD_TRIPS] = {"trips", DISTRIBUTION_UNIFORM, {[OPERATION_TRIPS] = 1}},
+    [WORKLOAD_SET] = {"set", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_SET] = 1}},
+    [WORKLOAD_GET] = {"get", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_GET] = 1}},
+    [WORKLOAD_MIXED] = {"mixed", DISTRIBUTION_UNIFORM, .parts = {0}}, /* as --ratio says */
+    [WORKLOAD_A] = {"a", DISTRIBUTION_ZIPFIAN, .parts = {[OPERATION_GET] = 1, [OPERATION_SET] = 1}},
+    [WORKLOAD_B] = {"b", DISTRIBUTION_ZIPFIAN,
+        .parts = {[OPERATION_GET] = 19, [OPERATION_SET] = 1}},
+    [WORKLOAD_C] = {"c", DISTRIBUTION_ZIPFIAN, .parts = {[OPERATION_GET] = 1}},
+    [WORKLOAD_D] = {"d", DISTRIBUTION_LATEST,
+        .parts = {[OPERATION_GET] = 19, [OPERATION_INSERT] = 1}},
+    [WORKLOAD_E] = {"e", DISTRIBUTION_ZIPFIAN,
+        .parts = {[OPERATION_SCAN] = 19, [OPERATION_INSERT] = 1}},
+    [WORKLOAD_F] = {"f", DISTRIBUTION_ZIPFIAN, .parts = {[OPERATION_GET] = 1, [OPERATION_RMW] = 1}},
+    [WORKLOAD_WATCH] = {"watch", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_WATCH] = 1}},
+    [WORKLOAD_OWN] = {"own", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_OWN] = 1}},
+    [WORKLOAD_OWN_INCR] = {"own-incr", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_INCR] = 1}},
+    [WORKLOAD_JOBS] = {"jobs", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_JOB] = 1}},
+    [WORKLOAD_TRIPS] = {"trips", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_TRIPS] = 1}},
     [WORKLOAD_HASH] = {"hash", .commands = {"hset", "hget"}},
     [WORKLOAD_LIST] = {"list", .commands = {"rpush", "lrange"}},
     [WORKLOAD_SETS] = {"sets", .commands = {"sadd", "sismember"}},
     [WORKLOAD_ZSET] = {"zset", .commands = {"zadd", "zscore"}},
     [WORKLOAD_QUEUE] = {"queue", .commands = {"zpopmin"}},
-    [WORKLOAD_SCAN] = {"scan", DISTRIBUTION_UNIFORM, {[OPERATION_SCAN] = 1}},
-    [WORKLOAD_APPLY] = {"apply", DISTRIBUTION_UNIFORM, {[OPERATION_SET] = 1}},
+    [WORKLOAD_SCAN] = {"scan", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_SCAN] = 1}},
+    [WORKLOAD_APPLY] = {"apply", DISTRIBUTION_UNIFORM, .parts = {[OPERATION_SET] = 1}},
 };
 
 static const char *take_workload(void *values, const char *text)

@@ -320,7 +320,7 @@ static int check_files(const struct config *config)
         !can_check(server->tls_key))
         return code;
     struct tls_config files = {server->tls_cert, server->tls_key,
-        can_check(server->tls_ca) ? server->tls_ca : NULL, {TLS_CLIENTS_UNASKED}};
+        can_check(server->tls_ca) ? server->tls_ca : NULL, {.clients = TLS_CLIENTS_UNASKED}};
     if (files.ca != NULL) files.rules.clients = TLS_CLIENTS_OPTIONAL;
     struct tls_context *context;
     if (tls_context_open(&files, &context, detail, sizeof detail) != OK)

@@ -46,7 +46,8 @@ struct combination {
 static struct collection *open_input(
     struct call *call, const struct combination *all, uint32_t index)
 {
-    return call_open_among(call, call->argv[index], 1 << TYPE_SET | !all->of_sets << TYPE_ZSET);
+    return call_open_among(
+        call, call->argv[index], 1u << TYPE_SET | (all->of_sets ? 0 : 1u << TYPE_ZSET));
 }
 
 static bool open_inputs(struct call *call, struct combination *all, uint32_t first, uint32_t count)

@@ -97,7 +97,7 @@ static bool print_costs(
     printf("\n");
     for (int i = 0; i < ROWS; i++) {
         printf("  %-12s %-8s", policy_of(&rows[i]), rows[i].tree);
-        for (int load = 0; load < LOADS; load++) {
+        for (unsigned load = 0; load < LOADS; load++) {
             struct sim_directory_cost *cost = &costs[i][load];
             if (!measure(&rows[i], options->seed, options->vertices, load, cost)) return false;
             printf("%16.2f %4.2f", cost->hops, cost->way);
@@ -120,7 +120,7 @@ static bool draw(const struct sim_directory_options *options, bool *written_out)
         for (int k = 0; k < SIM_PLOT_LOADS * SIM_PLOT_SIZES; k++) {
             int load = k / SIM_PLOT_SIZES, size = k % SIM_PLOT_SIZES;
             struct sim_directory_cost cost;
-            if (!measure(&rows[i], options->seed, 8u << size, load, &cost)) return false;
+            if (!measure(&rows[i], options->seed, 8u << size, (unsigned)load, &cost)) return false;
             curve->ways[load][size] = cost.way;
         }
     }

@@ -71,7 +71,7 @@ static void let_go(struct node *node, struct backup_share *share)
 static void refuse(struct node *node, uint16_t from, uint64_t id, uint32_t attempt, enum err err)
 {
     uint8_t content[8];
-    store_u64(content, err);
+    store_u64(content, (uint64_t)err);
     backup_tell(node, from, id, BACKUP_FAILED, attempt, bytes_of(content, sizeof content));
 }
 

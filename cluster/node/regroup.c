@@ -109,7 +109,7 @@ enum err node_regroup_wish(
     bool is_moving =
         layout->attempt != 0 && layout->source == 0 && together == (layout->to_slot == SLOT_SPREAD);
     bool is_news = layout->attempt != 0 || layout->wish != wish;
-    layout->wish = wish;
+    layout->wish = (uint8_t)wish;
     layout->source = 0; /* a replacement is cancelled */
     layout->limit = 0;
     layout->failure = REGROUP_NO_FAILURE;

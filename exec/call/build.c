@@ -128,8 +128,8 @@ static uint64_t stamp_of(struct node *node, enum node_view view, const struct bu
         if (!node_serves(node, range) || node_bucket_access(node, bucket) != NODE_ACCESS_OPEN)
             return 0;
         enum err err = node_get_in(node, view, range, bucket, key, &value);
-        const uint64_t facts[] = {err, err == OK ? value.version : 0, node_term(node, range),
-            node_bucket_layout(node, bucket)};
+        const uint64_t facts[] = {(uint64_t)err, err == OK ? value.version : 0,
+            node_term(node, range), node_bucket_layout(node, bucket)};
         stamp = hash64(stamp, bytes_of(facts, sizeof facts));
     }
     return stamp | 1;

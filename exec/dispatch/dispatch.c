@@ -331,7 +331,7 @@ static struct plan acquire_lease(struct call *call, const struct origin *origin)
     enum answer_error error = leases->acquire(call->host, &origin->lease, call->execution, &text);
     if (error != ANSWER_SOUND)
         return error == ANSWER_AGAIN ? plan_wait(RETRY_LEASE) : plan_refuse(error, text);
-    call->mode = origin->leased->id;
+    call->mode = (uint8_t)origin->leased->id;
     call->place = call->range;
     call->view = NODE_PENDING;
     return plan_of(PLAN_PASS);

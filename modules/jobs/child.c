@@ -96,7 +96,7 @@ struct start {
     volatile int error; /* an errno value */
 };
 
-static void limit(int resource, uint64_t max)
+static void limit(unsigned resource, uint64_t max)
 {
     struct rlimit both = {.rlim_cur = max, .rlim_max = max};
     (void)!setrlimit(resource, &both); /* fails only where there is a lower limit already */

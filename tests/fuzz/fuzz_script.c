@@ -13,8 +13,8 @@ static const char *const users[] = {
     "return cjson.decode(cjson.encode((cjson.decode(ARGV[1]))))",
     "return cmsgpack.unpack(cmsgpack.pack(cmsgpack.unpack(ARGV[1])))",
     "pcall(struct.size, KEYS[1]) return struct.pack(KEYS[1], struct.unpack(KEYS[1], ARGV[1]))",
-    "for _ in ARGV[1]:gmatch(KEYS[1]) do end return {ARGV[1]:gsub(KEYS[1], '%1'), "
-    "ARGV[1]:find(KEYS[1])}",
+    ("for _ in ARGV[1]:gmatch(KEYS[1]) do end return {ARGV[1]:gsub(KEYS[1], '%1'), "
+     "ARGV[1]:find(KEYS[1])}"),
 };
 enum { USERS = sizeof users / sizeof *users, AS_SCRIPT = USERS, AS_LIBRARY, CHOICES };
 
