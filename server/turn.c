@@ -232,7 +232,9 @@ int turn_open_loop(struct server *server)
         config.uring = false;
         err = loop_open(&config, &server->loop);
     }
-    if (err == OK) err = io_threads_start(server->loop, server->io_threads);
+    /* what the threads have received comes in even after sessions_pace_input() has paused the clients */
+    size_t receive_bytes = server->config.client_memory / 8;
+    if (err == OK) err = io_threads_start(server->loop, server->io_threads, receive_bytes);
     if (err == OK) err = loop_watch(server->loop, server->signal_fd, shutdown_on_signal, server);
     if (err == OK) return 0;
     return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));

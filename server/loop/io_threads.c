@@ -76,6 +76,7 @@ struct io_thread {
     struct thread thread;
     char name[IO_THREAD_NAME_SIZE];
     struct loop *main;
+    size_t receive_bytes;
     struct list orders[STAGES];
     /* under the lock */
     enum err opened; /* ERR_AGAIN: not yet */
@@ -247,8 +248,11 @@ static void run(void *ctx)
 {
     struct io_thread *io = ctx;
     struct loop *loop = NULL;
-    struct loop_config config = {
-        .uring = io->main->config.uring, .ctx = io, .on_wake = on_wake, .on_turn_end = on_turn_end};
+    struct loop_config config = {.uring = io->main->config.uring,
+        .receive_bytes = io->receive_bytes,
+        .ctx = io,
+        .on_wake = on_wake,
+        .on_turn_end = on_turn_end};
     enum err err = loop_open(&config, &loop);
     if (err == ERR_UNSUPPORTED) { /* the limit on locked memory may allow only some rings */
         config.uring = false;
@@ -420,7 +424,7 @@ static enum err start_thread(struct io_thread *io)
     return io->opened;
 }
 
-enum err io_threads_start(struct loop *loop, uint32_t count)
+enum err io_threads_start(struct loop *loop, uint32_t count, size_t receive_bytes)
 {
     ASSERT(loop->io_threads == NULL && count <= IO_THREADS_MAX);
     if (count == 0) return OK;
@@ -429,6 +433,7 @@ enum err io_threads_start(struct loop *loop, uint32_t count)
     for (; loop->io_thread_count < count; loop->io_thread_count++) {
         struct io_thread *io = &loop->io_threads[loop->io_thread_count];
         io->main = loop;
+        io->receive_bytes = receive_bytes / count;
         snprintf(io->name, sizeof io->name, "io-%u", loop->io_thread_count + 1);
         TRY(start_thread(io));
     }

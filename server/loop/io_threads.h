@@ -12,8 +12,9 @@ enum {
     IO_THREAD_NAME_SIZE = 16,
 };
 
-/* Starts the threads, which serve all streams that start later. loop_close() ends them, also after an error. */
-enum err io_threads_start(struct loop *loop, uint32_t count) MUST_CHECK;
+/* Starts the threads, which serve all streams that start later. loop_close() ends them, also after an error. They
+ * share `receive_bytes`, which is as in loop_config. */
+enum err io_threads_start(struct loop *loop, uint32_t count, size_t receive_bytes) MUST_CHECK;
 /* 0: the loop serves its streams itself. */
 uint32_t io_threads_count(const struct loop *loop);
 /* These two take the number of a thread: 0 is the loop's own, and the I/O threads count from 1. */

@@ -427,7 +427,8 @@ static bool register_buffers(struct loop_uring *self)
         .ring_addr = (uintptr_t)self->buffer_ring, .ring_entries = BUFFERS, .bgid = GROUP};
     if (io_uring_register_buf_ring(&self->ring, &registration, 0) != 0) return false;
     io_uring_buf_ring_init(self->buffer_ring);
-    for (uint32_t i = 0; i < BUFFERS; i++)
+    size_t bytes = self->loop.config.receive_bytes;
+    for (uint32_t i = 0; i < BUFFERS && (bytes == 0 || i * (size_t)BUFFER_SIZE < bytes); i++)
         give_buffer(self, i);
     return true;
 }

@@ -243,7 +243,7 @@ static void run_world(struct world *world, bool uring, uint32_t tick_ms)
     if (uring && err == ERR_UNSUPPORTED) cr_skip_test("io_uring is not allowed here");
     cr_assert_eq(err, OK);
     cr_assert_str_eq(loop_name(world->loop), uring ? "uring" : "posix");
-    cr_assert_eq(io_threads_start(world->loop, io_threads), OK);
+    cr_assert_eq(io_threads_start(world->loop, io_threads, 0), OK);
     listen_on_loopback(world);
     cr_assert_eq(loop_listen(world->loop, world->listen_fd, on_accept, world), OK);
     pthread_t thread;
