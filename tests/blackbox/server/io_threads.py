@@ -6,6 +6,8 @@ import glob
 import json
 import os
 import re
+import signal
+import socket
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -88,6 +90,19 @@ def test_the_load_of_each_thread_is_shown() -> None:
         check(sorted(row["name"] for row in frame["threads"]) == ["io-1", "io-2", "main"], frame)
         screen = run("top", "--node", node.http_address, "--once").out
         check(re.search(r"THREAD +BUSY", screen) and re.search(r" io-2 +\d+%", screen), screen)
+
+
+def test_large_writes_that_arrive_together_wait_for_memory() -> None:
+    command = encode(("SET", "k", bytes(1000000)))
+    with Node(args=("--client-memory", "32MiB", "--io-threads", "8")) as node, ThreadPoolExecutor(100) as pool:
+        clients = [node.client() for _ in range(100)]
+        for client in clients:
+            client.must("PING")
+        node.signal(signal.SIGSTOP)
+        sent = [client.socket.send(command[:-1], socket.MSG_DONTWAIT) for client in clients]
+        node.signal(signal.SIGCONT)
+        list(pool.map(lambda client, size: client.send_raw(command[size:]), clients, sent))
+        check([client.read() for client in clients] == ["OK"] * 100)
 
 
 if __name__ == "__main__":
