@@ -666,6 +666,7 @@ static enum err apply_patches(struct engine *engine, const struct effect *effect
 {
     uint8_t key[EFFECT_KEY_MAX], value[PATCH_VALUE_MAX];
     bool was_reading = engine->reading;
+    size_t mark = engine_values(engine)->used;
     struct bytes rest = effect->value;
     struct patch patch;
     enum err err;
@@ -676,6 +677,7 @@ static enum err apply_patches(struct engine *engine, const struct effect *effect
             .bucket = effect->bucket,
             .key = patch_key(effect, &patch, key)};
         err = engine_patched(engine, &patch, index, value, &put);
+        value_arena_release(engine_values(engine), mark);
         if (err == OK) err = apply_effect(engine, &put, index);
         if (err != OK && err != ERR_NOT_FOUND) break;
     }

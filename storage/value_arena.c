@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "storage/value_arena.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -21,7 +22,7 @@ static uint8_t *map_chunk(struct value_arena *arena)
     if (file >= 0 && fallocate(file, 0, 0, CHUNK) == 0) {
         chunk = mmap(NULL, CHUNK, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     } else if (arena->unspilled < UNSPILLED_MAX) {
-        arena->unspilled += spills;
+        arena->unspilled += spills && errno != EOPNOTSUPP;
         chunk = mmap(NULL, CHUNK, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     }
     if (file >= 0) close(file);
