@@ -217,7 +217,7 @@ struct kv_ops {
     /* Removes up to `limit` keys of a bucket in a range; *done_out: none is left. */
     enum err (*clear)(
         struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);
-    /* Removes all buckets of a range: at once if that takes no visit to each key, else up to `limit`
+    /* Removes all buckets of a range: at once if none of its keys expires or is long, else up to `limit`
      * keys; *done_out: nothing is left. */
     enum err (*range_reset)(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
     enum err (*meta_put)(struct kv_write *write, const char *name, struct bytes value);

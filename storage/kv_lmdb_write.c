@@ -657,13 +657,15 @@ static uint64_t expiring_now(struct kv_write *write, uint16_t range)
     return stored + (uint64_t)write->ranges[range]->expiring;
 }
 
-/* Returns whether drop_entries() reads at most `limit` entries. It reads all, if a value has pages of its own. */
-static bool is_quick_to_drop(struct kv_write *write, uint16_t range, uint32_t limit)
+/* If one value has pages of its own, drop_entries() reads every leaf, in one step. Removing the keys one by one reads
+ * all pages of their values too, which costs little more only if most values are small. */
+static bool clears_in_steps(struct kv_write *write, uint16_t range, uint32_t limit)
 {
+    enum { PAGES_PER_VALUE = 4 };
     MDB_stat stat;
-    return !write->ranges[range]->tree.has_overflow ||
-        (mdb_stat(write->txn, write->kv->ranges[range], &stat) == MDB_SUCCESS &&
-            stat.ms_entries <= limit);
+    return mdb_stat(write->txn, write->kv->ranges[range], &stat) == MDB_SUCCESS &&
+        stat.ms_entries > limit && stat.ms_overflow_pages > 0 &&
+        stat.ms_overflow_pages <= PAGES_PER_VALUE * stat.ms_entries;
 }
 
 /* LMDB frees the pages without looking at them. */
@@ -714,7 +716,7 @@ static enum err clear_bucket(
     struct bytes front = bytes_of(prefix, sizeof prefix);
     bool done = false;
     int code = MDB_SUCCESS;
-    if (is_quick_to_drop(write, range, limit)) code = clear_whole(write, range, state, front, &done);
+    if (!clears_in_steps(write, range, limit)) code = clear_whole(write, range, state, front, &done);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
 
     MDB_val name = val_of(front), stored;
@@ -779,9 +781,9 @@ static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t lim
     int code = look_before(write, range, &state->tree, bytes_of_val(name), true);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_FIRST);
     uint64_t expiring = expiring_now(write, range) - (uint64_t)state->expiring;
-    bool may_drop = !lmdb_has_long_keys(write, range) && is_quick_to_drop(write, range, limit);
+    bool long_keys = lmdb_has_long_keys(write, range);
     for (uint32_t removed = 0; code == MDB_SUCCESS; removed++) {
-        if (expiring + (uint64_t)state->expiring == 0 && may_drop) break;
+        if (expiring + (uint64_t)state->expiring == 0 && !long_keys) break;
         if (removed == limit) {
             *done_out = false;
             return OK;

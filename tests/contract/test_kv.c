@@ -522,18 +522,15 @@ Test(kv_lmdb, a_range_of_large_values_is_emptied_in_steps)
     static char large[5000];
     memset(large, 'v', sizeof large - 1);
     struct kv_write *write = begin(&store);
-    for (unsigned i = 0; i < 100; i++) {
+    for (unsigned i = 0; i < 100; i++)
         put(&store, write, 1, numbered(1, i), large, 0);
-        put(&store, write, 2, numbered(1, i), large, 0);
-    }
     cr_assert_eq(kv_lmdb.commit(write), OK);
     unsigned steps = 0;
-    for (bool cleared = false, reset = false; !cleared || !reset; steps++) {
+    for (bool done = false; !done; steps++) {
         write = begin(&store);
-        cr_assert_eq(kv_lmdb.clear(write, 1, 1, 30, &cleared), OK);
-        cr_assert_eq(kv_lmdb.range_reset(write, 2, 30, &reset), OK);
+        cr_assert_eq(kv_lmdb.clear(write, 1, 1, 30, &done), OK);
         cr_assert_eq(kv_lmdb.commit(write), OK);
-        cr_assert(steps < 4 && (steps > 0 || (!cleared && !reset)), "%u", steps);
+        cr_assert(steps < 4 && (steps > 0 || !done), "%u", steps);
     }
     cr_assert_eq(count(&store, 1), 0);
     store_teardown(&store);
