@@ -109,13 +109,14 @@ def test_a_small_change_logs_few_bytes_and_survives_a_kill():
 
 
 def test_a_transaction_patches_pages_that_it_has_decompressed():
-    fields = {b"%d" % i: b'{"user":%d,"plan":"team","at":%d}' % (i, i * 7) * 3 for i in range(40000)}
-    with Node() as node:
-        node.client().must("HSET", "hash", *(word for pair in fields.items() for word in pair))
+    fields = {b"%d" % i: b'{"user":%d,"plan":"team","at":%d}' % (i, i * 7) * 8 for i in range(80000)}
+    with Node(args=["--memory", "16MiB"]) as node:  # the row cache has no room for the pages
+        node.client().must_all([("HSET", "hash", *pair) for pair in sorted(fields.items())])
         client = node.restart().client()
         check(b"\nduramen_store_compression_saved_bytes 0\n" not in node.http("GET", "/metrics")[2], "nothing is compressed")
-        changed = {field: b"!" + fields[field][1:] for field in list(fields)[::400]}
-        client.must_all([("MULTI",), *(("HSET", "hash", *pair) for pair in changed.items()), ("EXEC",)])
+        changed = {field: b"!" + fields[field][1:] for field in list(fields)[::100]}
+        logged = logged_for(client, [("MULTI",), *(("HSET", "hash", *pair) for pair in changed.items()), ("EXEC",)])
+        check(logged < 650, "the patches have other bases", logged)  # 520 with the right ones, 870 without
         node.kill9()
         stored = node.start().client().must("HGETALL", "hash")
         check(dict(zip(stored[::2], stored[1::2])) == {**fields, **changed})
