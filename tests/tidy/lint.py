@@ -128,8 +128,11 @@ def new_files(among):
 def linted_files():
     """Returns the files that are as in LINTED; none if git lacks that commit, or if the checks have changed since."""
     def names(*command):
-        return set(subprocess.run(["git", *command, "--name-only", LINTED], capture_output=True, text=True).stdout.split("\n"))
+        return set(subprocess.run(["git", *command, "--name-only", LINTED], capture_output=True, text=True,
+                                  check=True).stdout.split("\n"))
 
+    if subprocess.run(["git", "cat-file", "-e", LINTED], capture_output=True).returncode != 0:
+        return set()
     same = names("ls-tree", "-r") - names("diff", "--no-renames")
     return same if ".clang-tidy" in same else set()
 
