@@ -183,7 +183,7 @@ bool engine_has_read(const struct engine *engine, uint64_t number);
 int engine_read_event(const struct engine *engine);
 /* Starts the disk reads that wait, and ends the read transaction, so that its pages can be reused. Once a turn. */
 void engine_read_done(struct engine *engine);
-/* Has the values that reads have decompressed. A reader may release its own before the turn ends. */
+/* Returns the arena of decompressed values. A reader may release its values before the turn ends. */
 struct value_arena *engine_values(struct engine *engine);
 
 /* The values of the bottom store that are known to fail their checksum: the one at `index`, in no order; false after

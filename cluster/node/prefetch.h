@@ -5,8 +5,8 @@
 
 /* Prefetching makes the next reads faster, and changes no result. */
 
-/* Notes a key that a command is about to read. Unless it `is_certain` that the command runs here, as a stale read
- * does at a follower, only the leader of the key's range takes note. */
+/* Notes a key that a command is about to read. A follower ignores the key unless `is_certain` says that the command
+ * runs here, as a stale read does. */
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain);
 /* Like node_prefetch_add(), for a key that is about to be overwritten. Such a write reads the key only if the bucket
  * has large collections. */

@@ -13,7 +13,7 @@ ticket_t node_read_ticket(struct node *node, uint16_t range, enum node_view view
 
 /* ERR_NOT_FOUND if absent or expired at node_expiry_ms(); ERR_CORRUPT if its stored bytes are damaged;
  * ERR_TOO_LARGE for a key over KEY_SIZE_MAX (no such key can exist: callers check first). The value
- * borrows until the turn ends, or the command that has read it (txn calls do not disturb it). */
+ * is valid until its command ends, or else until the turn ends (txn calls do not disturb it). */
 enum err node_get(struct node *node, enum node_view view, uint16_t bucket, struct bytes key,
     struct value *value_out) MUST_CHECK;
 /* As engine_values(). */

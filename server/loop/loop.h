@@ -64,7 +64,7 @@ struct loop_stream {
 struct loop_config {
     bool uring; /* false: epoll */
     uint32_t tick_ms; /* period of on_tick; 0: none */
-    /* What io_uring may receive ahead of on_data, and so after a pause. 0: the most, which is 8 MiB. */
+    /* The size of io_uring's receive buffers, whose data still arrives after a pause. 0: the maximum, 8 MiB. */
     size_t receive_bytes;
     void *ctx;
     /* Any of these may be NULL. */
