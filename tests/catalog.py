@@ -66,6 +66,10 @@ class Test(NamedTuple):
     def __str__(self) -> str:
         return " ".join(filter(None, (self.part.build, self.name, self.function, self.part.suffix)))
 
+    def needs_whole_cpu(self) -> bool:
+        """A search under the sanitizers would otherwise miss its timeout."""
+        return self.part.build == "dev" and not self.labels.isdisjoint({"search", "sim"})
+
     def is_named(self, names: Iterable[str]) -> bool:
         """By its build, its folder, its script or program, or its function."""
         return not {self.part.build, self.name, *self.name.split("/"), self.function}.isdisjoint(names)

@@ -135,8 +135,8 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
 
 def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> None:
     """The tests of a build start while `builds` compiles the next. Tests of clusters wait for the last build, because a
-    member without CPU time looks dead to the others. Searches under the sanitizers need a whole CPU to end in time, and
-    follow them. Only repetitions start after the deadline."""
+    member without CPU time looks dead to the others. Tests that need a whole CPU follow them. Only repetitions start
+    after the deadline."""
     def start(job: Job) -> list[Test]:
         if time.monotonic() >= deadline:
             return []
@@ -149,7 +149,7 @@ def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> 
         for job in (job for tests in builds for job in jobs_of(tests)):
             if "serial" in job.first.labels:
                 serial.append(job)
-            elif job.first.part.build == "dev" and job.first.labels & {"search", "sim"}:
+            elif job.first.needs_whole_cpu():
                 searches.append(job)
             elif "cluster" in job.first.labels:
                 clusters.append(job)
