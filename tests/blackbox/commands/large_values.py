@@ -118,6 +118,7 @@ def test_values_of_100_mb_go_through_a_follower():
     large_values_through_a_follower(100 * MB)
 
 
+@labels("long")
 def test_reads_of_a_million_keys_cause_no_election():
     keys = [b"%d" % random.getrandbits(40) for _ in range(100_000)]
     with Cluster(args=["--follow-clients", "no"]) as cluster:
