@@ -65,6 +65,7 @@ struct event {
     uint32_t size; /* received or sent */
     uint32_t scanned;
     uint32_t tls_bytes;
+    bool is_paced; /* the wire stays paused until the owner has seen this piece */
 };
 
 struct inbox {
@@ -164,7 +165,8 @@ static void on_data(struct loop_stream *wire, struct bytes bytes)
     struct event event = {
         .remote = remote_of(wire), .kind = EVENT_DATA, .size = (uint32_t)bytes.size};
     if (wire->ops->scan != NULL) event.scanned = (uint32_t)wire->ops->scan(bytes, scan, SCAN_MAX);
-    if (wire->ops->paced) loop_pause(wire); /* until the owner has seen this piece */
+    event.is_paced = wire->ops->paced || wire->loop->paced_size > 0;
+    if (event.is_paced) loop_pause(wire);
     post(event, event.scanned > 0 ? scan : NULL, bytes.at);
 }
 
@@ -330,7 +332,7 @@ static void deliver_data(struct loop_stream *stream, const struct event *event)
     stream->scanned = event->scanned;
     loop_deliver(stream, bytes_of(scan + event->scanned, event->size));
     stream->scanned = 0;
-    if (stream->ops->paced && (stream->flags & LOOP_CLOSING) == 0) order_flow(stream);
+    if (event->is_paced && (stream->flags & LOOP_CLOSING) == 0) order_flow(stream);
 }
 
 static void deliver_sent(struct loop_stream *stream, size_t size)

@@ -52,6 +52,7 @@ struct world {
     bool (*on_turn_end)(struct world *world);
     void (*client)(struct world *world);
     uint32_t streams_most;
+    uint32_t paced_size;
 };
 
 static void flush_echo(struct connection *connection)
@@ -244,6 +245,7 @@ static void run_world(struct world *world, bool uring, uint32_t tick_ms)
     cr_assert_eq(err, OK);
     cr_assert_str_eq(loop_name(world->loop), uring ? "uring" : "posix");
     cr_assert_eq(io_threads_start(world->loop, io_threads, 0), OK);
+    loop_set_paced(world->loop, world->paced_size);
     listen_on_loopback(world);
     cr_assert_eq(loop_listen(world->loop, world->listen_fd, on_accept, world), OK);
     pthread_t thread;
@@ -439,6 +441,40 @@ WITH_THREADS_TOO(a_paused_connection_pushes_back_and_loses_nothing)
 {
     struct world *world = new_world(pausing_client);
     world->on_data = pause_at_first;
+    world->on_wake = resume_first;
+    run_world(world, uring, 0);
+}
+
+/* An I/O thread has time to read on before it gets the pause. */
+static void pause_late(struct connection *connection, struct bytes bytes)
+{
+    if (connection->received == bytes.size) usleep(50000);
+    pause_at_first(connection, bytes);
+}
+
+static void paced_client(struct world *world)
+{
+    static const uint8_t sent[32 << 10];
+    int fd = dial(world);
+    send_all(fd, sent, sizeof sent);
+    shutdown(fd, SHUT_WR);
+    usleep(200000);
+    sync_with_loop(world);
+    cr_assert(world->accepted == 0 || world->connections[0]->received <= world->paced_size);
+    world->on_data = NULL;
+    sync_with_loop(world); /* resumes */
+    char none;
+    cr_assert_eq(recv(fd, &none, 1, 0), 0);
+    sync_with_loop(world);
+    cr_assert_eq(world->connections[0]->received, sizeof sent);
+    close(fd);
+}
+
+WITH_THREADS_TOO(a_paced_connection_delivers_nothing_after_a_pause)
+{
+    struct world *world = new_world(paced_client);
+    world->paced_size = 1 << 10;
+    world->on_data = pause_late;
     world->on_wake = resume_first;
     run_world(world, uring, 0);
 }
