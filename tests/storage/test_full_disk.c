@@ -400,10 +400,16 @@ Test(full_disk, a_snapshot_leaves_room_to_accepted_writes, .timeout = 600)
     expect_all();
 }
 
+#ifdef __SANITIZE_ADDRESS__
+enum { LONG_SEEDS = 3 }; /* each takes a minute */
+#else
+enum { LONG_SEEDS = 12 };
+#endif
+
 Test(full_disk, deleting_leads_back_to_writing, .timeout = 600)
 {
     /* more where there is time: each seed is another life */
-    unsigned seeds = getenv("DURAMEN_LONG") != NULL ? 12 : 1;
+    unsigned seeds = getenv("DURAMEN_LONG") != NULL ? LONG_SEEDS : 1;
     for (unsigned seed = 1; seed <= seeds; seed++) {
         live(seed, 3);
         clear();
