@@ -1,7 +1,7 @@
 """The results of the long run, kept in a file so that the run can go on after it was stopped.
 
-A build is identified by a hash of the source tree without its documents. A test is open until it has passed, or was
-skipped, on this build and with the present text of the documents that it has read.
+A build is identified by a hash of the source tree without its documents. A test is open until it has run on this build,
+with the present text of the documents that it has read.
 """
 
 import hashlib
@@ -11,12 +11,12 @@ import textwrap
 from typing import Iterable, NamedTuple
 
 DONE = ("passed", "skipped")
+FAILED = "failed on this build"  # final: a second try would draw other seeds
 # The states of an open test, in the order in which such tests run. New information comes first, so a tree that changes
-# between two parts still gets through all tests, and a test that keeps failing does not use up every part.
+# between two parts still gets through all tests.
 UNTRIED = "not passed yet"
 EARLIER = "passed on an earlier build"
-FAILED = "failed on this build"
-OPEN = (UNTRIED, EARLIER, FAILED)
+OPEN = (UNTRIED, EARLIER)
 
 
 class Result(NamedTuple):
@@ -53,6 +53,8 @@ class Results:
 
     def record(self, name: str, verdict: str, seconds: float, files_read: list[str] | None) -> None:
         """The file is replaced as a whole, so a run that is killed loses only the tests that were running."""
+        if self.state(name) == FAILED:
+            return
         documents = None if files_read is None else list(filter(is_document, files_read))
         self.last[name] = Result(self._build_with(documents), verdict, round(seconds, 1), documents)
         with open(self.path + ".new", "w", encoding="utf-8") as file:
@@ -60,7 +62,7 @@ class Results:
         os.replace(self.path + ".new", self.path)
 
     def state(self, name: str) -> str:
-        """One of DONE or OPEN."""
+        """FAILED, or one of DONE or OPEN."""
         result = self.last.get(name)
         if result is None:
             return UNTRIED
@@ -70,10 +72,10 @@ class Results:
 
     def summary(self, names: list[str]) -> list[str]:
         """Lines that count the tests that have not passed on this build, and name the first of each state."""
-        by_state = {state: [name for name in names if self.state(name) == state] for state in DONE + OPEN}
+        by_state = {state: [name for name in names if self.state(name) == state] for state in (*DONE, *OPEN, FAILED)}
         lines = [textwrap.fill("%s (%d): %s" % (state, len(tests), ", ".join(tests)), 120, break_on_hyphens=False, max_lines=20)
                  for state, tests in by_state.items() if tests and state != "passed"]
         still_open = sum(len(by_state[state]) for state in OPEN)
-        return lines + ["long run of build %s: %d of %d tests passed, %d skipped, %d still open%s" % (
-            self.build, len(by_state["passed"]), len(names), len(by_state["skipped"]), still_open,
+        return lines + ["long run of build %s: %d of %d tests passed, %d skipped, %d failed, %d still open%s" % (
+            self.build, len(by_state["passed"]), len(names), len(by_state["skipped"]), len(by_state[FAILED]), still_open,
             "; scripts/test --long goes on with them" if still_open else "")]

@@ -7,7 +7,7 @@
     tests/run.py long --minutes N         the next part of the long run: no test starts after N minutes
     tests/run.py long --again             the long run from its beginning
 
-The long run records each result in build/long-run.json (results.py), and leaves out what has passed on these sources.
+The long run records each result in build/long-run.json (results.py), and leaves out what has run on these sources.
 
 A failure is final, with one exception. A function that measures time and misses its bound (in_time() of
 blackbox/lib.py) is repeated once, alone, and the summary lists it.
@@ -128,8 +128,11 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
         return []
     print("== %s: built in %d s" % (build, time.monotonic() - began), flush=True)
     tests = catalog.all_tests(build)
-    for fault in catalog.never_run(build, tests):
+    faults = list(catalog.never_run(build, tests))
+    for fault in faults:
         report.fail("a test is in no run: " + fault)
+    if faults and report.recorded:
+        return []  # they stay open, so that the next part reports the faults again
     return catalog.selected(run, build, tests)
 
 

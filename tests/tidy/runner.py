@@ -129,6 +129,11 @@ def test_an_unexpected_error_reply_turns_the_run_red_at_once() -> None:
         def test_ignores_it():
             small_node().client().cmd(*failing("CLUSTERDOWN"))
 
+        def test_has_only_closed_an_unrelated_node():
+            node = small_node()
+            small_node().close()
+            node.client().cmd(*failing("UNKNOWN"))
+
         def test_would_pass_a_second_time():
             if runs("raised") == 1:
                 small_node().client().must(*failing("UNKNOWN"))
@@ -138,7 +143,7 @@ def test_an_unexpected_error_reply_turns_the_run_red_at_once() -> None:
             thread.start()
             thread.join()
         """)
-    project.run("quick", passed=1, failed=3)
+    project.run("quick", passed=1, failed=4)
     project.says("^failed: .*_ignores_it: .*-CLUSTERDOWN", "^failed: .*_second_time: .*-UNKNOWN", "^failed: .*_thread: .*TRYAGAIN")
     check(project.runs("raised") == 1)
 
@@ -222,16 +227,22 @@ def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
     total = 7 + 8  # with the slices of the bank
     project.run("long", passed=total - 1, failed=1)
     check([project.runs("sockets" + how) for how in ("", "1", "4")] == [1, 1, 1])
-    project.run("long", "--minutes", "0", red=True)
+    project.run("long", "test_fails_once", passed=1)
+    project.run("long", red=True)
     project.says(r"^failed on this build \(1\): release one test_fails_once")
-    project.run("long", passed=1)
+    project.run("long", "--again", "--minutes", "0")
+    project.says("0 failed, %d still open" % total)
+    project.run("long", passed=total)
     project.write("docs/OTHER.md", "new")
     project.run("long", passed=1)
     project.write("README.md", "two")
     project.run("long", passed=2)
-    project.says("^passed +release two", "%d of %d tests passed, 0 skipped, 0 still open" % (total, total))
+    project.says("^passed +release two", "%d of %d tests passed, 0 skipped, 0 failed, 0 still open" % (total, total))
     project.write("wal/wal.c", "new")
     project.run("long", passed=total)
+    project.write("tests/wal/test_forgotten.c", "")
+    project.run("long", passed=8, failed=1)
+    project.run("long", failed=1)
 
 
 main()
