@@ -205,6 +205,9 @@ class ClusterNode(Node):
                 command += ["--join", ",".join(self.join)]
         return command + [str(arg) for arg in self.args]
 
+    def has_peers(self):
+        return len(lib._nodes) > 1
+
     def start(self):
         super().start()
         self.member = True

@@ -478,6 +478,9 @@ class Node:
                 self.data, signal.Signals(-code).name if code < 0 else "exit code %d" % code,
                 log[crash.start():][:4000] if crash else log[-1500:]))
 
+    def has_peers(self):
+        return "--join" in self.args or any(":%s" % self.peer_port in " ".join(node.command()) for node in _nodes if node is not self)
+
     def signal(self, number):
         """Sends a signal, unless the process has ended."""
         if not self.alive():
@@ -486,7 +489,7 @@ class Node:
             self.expected_codes.add(EXIT_DONE)
         elif number == signal.SIGKILL or number in CRASH_SIGNALS:
             self.expected_codes.add(-number)
-        if number not in (signal.SIGHUP, signal.SIGCONT) and len(_nodes) > 1:  # a single node knows every outcome
+        if number not in (signal.SIGHUP, signal.SIGCONT) and self.has_peers():  # a single node knows every outcome
             expect_outage()
         self.process.send_signal(number)
 
