@@ -235,6 +235,7 @@ def test_an_older_job_shares_the_folder_of_a_continuous_backup() -> None:
                 node.client().must("SET", "key 1", "later")
             finally:
                 shipper.terminate()
+        check(shipper.returncode == 0, "the continuous backup has ended with", shipper.returncode)
         succeed("verify", folder)
         with Node(data=restored_folder(folder)) as copy:
             check(everything(copy) == everything(node))
@@ -256,6 +257,7 @@ def test_the_newest_converted_backup_is_restored_if_the_log_has_lost_its_base() 
                 client.must("SET", "only in the log", 1)
             finally:
                 shipper.terminate()
+        check(shipper.returncode == 0, "the continuous backup has ended with", shipper.returncode)
         os.unlink(os.path.join(folder, base))  # as the older command's --keep does
         check(run("restore", "--in", folder, "--dry-run").code == 1)
         succeed("restore", "--in", folder, "--data", folder + "/data", "--allow-older")
