@@ -126,7 +126,7 @@ def new_files(among):
 
 
 def linted_files():
-    """Returns the files that are as in LINTED; none if git lacks that commit, or if the checks have changed since."""
+    """Returns the files that are as in LINTED; none if git lacks that commit, or if the checks or exemptions have changed."""
     def names(*command):
         return set(subprocess.run(["git", *command, "--name-only", LINTED], capture_output=True, text=True,
                                   check=True).stdout.split("\n"))
@@ -134,7 +134,7 @@ def linted_files():
     if subprocess.run(["git", "cat-file", "-e", LINTED], capture_output=True).returncode != 0:
         return set()
     same = names("ls-tree", "-r") - names("diff", "--no-renames")
-    return same if ".clang-tidy" in same else set()
+    return same if {".clang-tidy", "tests/tidy/older_files.txt"} <= same else set()
 
 
 # path: its text, the one linter that must object, and a part of that finding
