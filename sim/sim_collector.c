@@ -230,7 +230,7 @@ static uint32_t write_step(const struct collector *collector, struct buffer *out
 {
     const struct shelf_key *keys = collector->shelf.keys;
     char client[24], number[24];
-    snprintf(client, sizeof client, "collector%u", collector->which);
+    snprintf(client, sizeof client, "collector%u", collector->which + COLLECTORS * collector->moves);
     snprintf(number, sizeof number, "%" PRIu64,
         collector->step == COLLECTOR_COMMITS ? collector->transaction : collector->sequence);
     const char *const once[] = {"DURAMEN.ONCE", client, number, NULL};
@@ -450,6 +450,7 @@ static void fail(struct collector *collector)
     if (collector->step == COLLECTOR_COMMITS) collector->step = COLLECTOR_WATCHES;
     if (collector->step == COLLECTOR_FLUSHES) {
         collector->moves++;
+        collector->sequence = 0; /* with a new id, because that bucket may be in another range */
         clear_models(collector);
         collector->step = COLLECTOR_RESTS;
     }
