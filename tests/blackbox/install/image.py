@@ -17,7 +17,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Place, can_cut  # noqa: E402
 from lib import SOURCE, Client, check, eventually, expect_outage, main, skip, temp_folder  # noqa: E402
 
-TEST_LABELS = ["long", "serial"]
+TEST_LABELS = ["long", "serial", "disk"]  # files in tmpfs would count as the containers' memory
 
 MEMORY = 256 << 20
 VALUE_SIZE = 4096
