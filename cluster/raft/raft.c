@@ -274,8 +274,19 @@ static void on_prevote(struct raft *raft, const struct raft_message *message)
     if (grant) reply->term = message->term;
 }
 
+/* If the third voter is dead, neither of two candidates learns that it has lost. The one with the lower number tries
+ * again soon. It may: a request that is not forced gets here only after the last leader's lease has run out. */
+static void break_tie(struct raft *raft, const struct raft_message *rival)
+{
+    if (!raft->settings.pre_vote || rival->forced || rival->from < raft->self) return;
+    ASSERT(!has_live_leader(raft));
+    uint64_t at_ms = raft->now_ms + raft->settings.hint_spread_ms;
+    if (at_ms < raft->election_at_ms) raft->election_at_ms = at_ms;
+}
+
 static void on_vote(struct raft *raft, const struct raft_message *message)
 {
+    if (raft->role == RAFT_CANDIDATE) break_tie(raft, message);
     bool is_free = raft->vote == 0 && raft->leader == 0;
     bool grant = (is_free || raft->vote == message->from) && is_up_to_date(raft, message);
     struct raft_message *reply = raft_emit(raft, RAFT_VOTE_REPLY, message->from);
