@@ -69,7 +69,7 @@ def build_manual():
 def serves(program, root=""):
     """Three nodes, outside the checkout, survive the kill of one. With `root` they see only that directory."""
     wrapper = ["chroot", root] if root else ["env", "--chdir=/"]
-    with Cluster(0, ranges=2, settle=False) as cluster:
+    with Cluster(0, ranges=2, settle=False, env={"CONFINE_NODES": ""} if root else None) as cluster:  # it needs the checkout
         for number in range(3):
             node = cluster.add(start=False, data=root and "/n%d" % number, wrapper=wrapper)
             node.program = program
