@@ -230,7 +230,8 @@ static uint32_t write_step(const struct collector *collector, struct buffer *out
 {
     const struct shelf_key *keys = collector->shelf.keys;
     char client[24], number[24];
-    snprintf(client, sizeof client, "collector%u", collector->which + COLLECTORS * collector->moves);
+    snprintf(
+        client, sizeof client, "collector%u", collector->which + COLLECTORS * collector->moves);
     snprintf(number, sizeof number, "%" PRIu64,
         collector->step == COLLECTOR_COMMITS ? collector->transaction : collector->sequence);
     const char *const once[] = {"DURAMEN.ONCE", client, number, NULL};
