@@ -386,11 +386,11 @@ static bool serve_all(struct reading *reading)
     return true;
 }
 
-/* As call_wait(). "$" is what is last now, not when the command is run again. */
+/* As call_wait(). "$" is what is last now, not when the command is run again. A held command has opened no source. */
 static bool wait_for_entries(const struct reading *reading)
 {
     struct call *call = reading->call;
-    for (uint32_t i = 0; i < reading->count; i++) {
+    for (uint32_t i = 0; i < reading->count && reading->sources != NULL; i++) {
         uint32_t index = reading->first + reading->count + i;
         char room[ID_TEXT_MAX];
         if (argument_is(call->argv[index], "$"))
