@@ -1,5 +1,7 @@
 #include "base/stored.h"
 
+#include "base/check.h"
+
 /* The macros here name every column, so a row that lacks one, or has an unknown word, does not compile. */
 
 #define CHECK_SHARED(name, number, backup, offline, online, regroup, flush, export, format)        \
@@ -53,6 +55,7 @@ struct stored_meta stored_decode_meta(struct bytes key)
     for (size_t i = 0; i < IS_META_UNKNOWN && key.size >= sizeof(uint16_t); i++) {
         struct bytes text = bytes_of_text(rows[i].text), rest = bytes_skip(key, sizeof(uint16_t));
         if (load_u16_be(key.at) != rows[i].bucket || !bytes_have_prefix(rest, text)) continue;
+        ASSERT(text.size > 0);
         struct stored_meta meta = rows[i].meta;
         meta.name = bytes_skip(rest, text.size);
         if (meta.name.size == 0 || text.at[text.size - 1] == '/') return meta;

@@ -37,10 +37,10 @@ struct loader {
     bool lists; /* prints what Duramen cannot take, and continues */
     bool skips; /* leaves out what Duramen cannot take */
     bool may_evict; /* --allow-eviction */
-    struct overlap *overlap; /* NULL without --merge, or without a cluster */
     bool follows; /* the input is a running server */
-    uint64_t databases; /* number of databases in the cluster */
     bool keeps_expired; /* commands follow the RDB file, and may renew its keys */
+    struct overlap *overlap; /* NULL without --merge, or without a cluster */
+    uint64_t databases; /* number of databases in the cluster */
     /* Called before each write, also for a library, with DATABASES_MAX. */
     bool (*prepare)(struct loader *loader, uint64_t bucket);
     /* What has been read: */

@@ -163,6 +163,7 @@ static void session_release(struct session *session)
             session_close(session);
             return;
         }
+        ASSERT(session->held.count > 0);
         session->out_released = RING_FIRST(&session->held)->end;
         RING_DROP(&session->held);
         session->client.awaits_own = session->held.count > 0;
