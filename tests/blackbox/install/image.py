@@ -9,6 +9,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Place, can_cut  # noqa: E402
 from lib import SOURCE, Client, check, eventually, expect_outage, main, skip, temp_folder  # noqa: E402
 
-TEST_LABELS = ["long", "serial", "disk"]  # files in tmpfs would count as the containers' memory
+TEST_LABELS = ["long", "serial"]
 
 MEMORY = 256 << 20
 VALUE_SIZE = 4096
@@ -113,6 +114,7 @@ def test_three_containers_of_the_image_survive_a_kill() -> None:
             return
         if os.path.ismount("/sys/fs/cgroup/unified"):  # crun refuses both versions of cgroups at once; the mounts are this test's own
             call("umount", "/sys/fs/cgroup/unified")
+        tempfile.tempdir = "/var/tmp"  # volumes in tmpfs would count as the containers' memory
         first, second, third = nodes = [Container(root, settings, f"n{i}") for i in (1, 2, 3)]
         for node in nodes:
             stack.callback(node.close)
