@@ -479,7 +479,7 @@ class Node:
                 log[crash.start():][:4000] if crash else log[-1500:]))
 
     def has_peers(self):
-        return "--join" in self.args or any(":%s" % self.peer_port in " ".join(node.command()) for node in _nodes if node is not self)
+        return "--join" in self.args or any(":%s" % self.peer_port in str(node.command()) for node in _nodes if node is not self)
 
     def signal(self, number):
         """Sends a signal, unless the process has ended."""
