@@ -451,7 +451,7 @@ static void fail(struct collector *collector)
     if (collector->step == COLLECTOR_COMMITS) collector->step = COLLECTOR_WATCHES;
     if (collector->step == COLLECTOR_FLUSHES) {
         collector->moves++;
-        collector->sequence = 0; /* with a new id, because that bucket may be in another range */
+        collector->sequence = 0; /* the client id is new too: the bucket may be in another range */
         clear_models(collector);
         collector->step = COLLECTOR_RESTS;
     }

@@ -132,7 +132,7 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
     for fault in faults:
         report.fail("a test is in no run: " + fault)
     if faults and report.recorded:
-        return []  # they stay open, so that the next part reports the faults again
+        return []  # the tests stay open, so that the next part reports the faults again
     return catalog.selected(run, build, tests)
 
 

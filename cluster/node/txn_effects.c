@@ -24,7 +24,7 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
 /* The range may have parts or chores of the bucket, which is one of clients. Cheap: all writes ask. */
 static bool has_hidden(const struct node *node, uint16_t range, uint16_t bucket, uint16_t first)
 {
-    /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): it infers a NULL node from bucket_known() */
+    /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): the analyzer infers a NULL node from bucket_known() */
     if (bucket >= NODE_BUCKETS_MAX || range == META_RANGE || range > node->config.ranges)
         return false;
     const struct group *group = group_of(&node->host, range);

@@ -275,7 +275,7 @@ static void on_prevote(struct raft *raft, const struct raft_message *message)
 }
 
 /* If the third voter is dead, neither of two candidates learns that it has lost. The one with the lower number tries
- * again soon. It may: a request that is not forced gets here only after the last leader's lease has run out. */
+ * again soon. Leases stay safe: a vote request that is not forced gets here only after the last lease has expired. */
 static void break_tie(struct raft *raft, const struct raft_message *rival)
 {
     if (!raft->settings.pre_vote || rival->forced || rival->from < raft->self) return;

@@ -65,7 +65,7 @@ struct event {
     uint32_t size; /* received or sent */
     uint32_t scanned;
     uint32_t tls_bytes;
-    bool is_paced; /* the wire stays paused until the owner has seen this piece */
+    bool is_paced; /* the I/O thread receives no more until the main thread has handled this data */
 };
 
 struct inbox {

@@ -401,7 +401,7 @@ Test(full_disk, a_snapshot_leaves_room_to_accepted_writes, .timeout = 600)
 }
 
 #ifdef __SANITIZE_ADDRESS__
-enum { LONG_SEEDS = 3 }; /* each takes a minute */
+enum { LONG_SEEDS = 3 }; /* each seed takes a minute */
 #else
 enum { LONG_SEEDS = 12 };
 #endif

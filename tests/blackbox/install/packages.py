@@ -69,7 +69,8 @@ def build_manual():
 def serves(program, root=""):
     """Three nodes, outside the checkout, survive the kill of one. With `root` they see only that directory."""
     wrapper = ["chroot", root] if root else ["env", "--chdir=/"]
-    with Cluster(0, ranges=2, settle=False, env={"CONFINE_NODES": ""} if root else None) as cluster:  # it needs the checkout
+    # the script that confines nodes is in the checkout, which `root` does not have
+    with Cluster(0, ranges=2, settle=False, env={"CONFINE_NODES": ""} if root else None) as cluster:
         for number in range(3):
             node = cluster.add(start=False, data=root and "/n%d" % number, wrapper=wrapper)
             node.program = program
