@@ -5,6 +5,7 @@ import concurrent.futures
 import os
 import random
 import re
+import socket
 import sys
 import time
 from collections.abc import Callable
@@ -51,6 +52,22 @@ def test_default_settings_fit_a_small_container() -> None:
         for name, load in loads.items():
             peak = peak_mib(node, 100, load)
             check(peak < 256, name, f"{peak} MiB")
+
+
+@labels("io")
+def test_slow_senders_of_large_values_wait_for_memory() -> None:
+    """Their incomplete commands together are twice the memory for clients."""
+    command = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000000\r\n%b\r\n" % os.urandom(1000000)
+
+    def send_slowly(_: int, client: Client) -> None:
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16 << 10)
+        for start in range(0, len(command), 32 << 10):
+            client.socket.sendall(command[start:start + (32 << 10)])
+            time.sleep(0.005)
+        check((reply := client.read()) == "OK", reply)
+
+    with Node(wrapper=container(256)) as node:
+        check((peak := peak_mib(node, 100, send_slowly)) < 256, f"{peak} MiB")
 
 
 def test_the_largest_commands_fit_a_small_container() -> None:
