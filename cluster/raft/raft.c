@@ -27,6 +27,12 @@ static void election_timer_reset(struct raft *raft)
     raft->election_at_ms = raft->now_ms + election_ms + random_below(raft, election_ms);
 }
 
+static void election_timer_shorten(struct raft *raft, uint64_t most_ms)
+{
+    uint64_t at_ms = raft->now_ms + most_ms;
+    if (at_ms < raft->election_at_ms) raft->election_at_ms = at_ms;
+}
+
 static void check_peer(const struct raft *raft, const struct raft_progress *peer)
 {
     ASSERT(peer->node != raft->self);
@@ -280,8 +286,7 @@ static void break_tie(struct raft *raft, const struct raft_message *rival)
 {
     if (!raft->settings.pre_vote || rival->forced || rival->from < raft->self) return;
     ASSERT(!has_live_leader(raft));
-    uint64_t at_ms = raft->now_ms + raft->settings.hint_spread_ms;
-    if (at_ms < raft->election_at_ms) raft->election_at_ms = at_ms;
+    election_timer_shorten(raft, raft->settings.hint_spread_ms);
 }
 
 static void on_vote(struct raft *raft, const struct raft_message *message)
@@ -314,8 +319,7 @@ static void on_vote_reply(struct raft *raft, const struct raft_message *message,
          * keep one that cannot win from disturbing the others. */
         if (!pre && raft->settings.pre_vote && !raft->settings.leases) {
             uint64_t spread_ms = raft->settings.hint_spread_ms;
-            uint64_t at_ms = raft->now_ms + spread_ms / 2 + random_below(raft, 2 * spread_ms + 1);
-            if (at_ms < raft->election_at_ms) raft->election_at_ms = at_ms;
+            election_timer_shorten(raft, spread_ms / 2 + random_below(raft, 2 * spread_ms + 1));
         }
     } else if (raft_config_majority(&raft->config, granted, raft)) {
         if (pre) {
@@ -631,8 +635,7 @@ void raft_hint_down(struct raft *raft, raft_node node)
     if (raft->role != RAFT_FOLLOWER || raft->leader != node || node == 0) return;
     if (raft->settings.leases) return; /* they rely on the time in which votes are refused */
     raft->leader = 0;
-    uint64_t at_ms = raft->now_ms + hint_delay(raft, node);
-    if (at_ms < raft->election_at_ms) raft->election_at_ms = at_ms;
+    election_timer_shorten(raft, hint_delay(raft, node));
 }
 
 uint64_t raft_propose(struct raft *raft)
