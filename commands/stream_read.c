@@ -386,17 +386,22 @@ static bool serve_all(struct reading *reading)
     return true;
 }
 
-/* As call_wait(). "$" is what is last now, not when the command is run again. A held command has opened no source. */
-static bool wait_for_entries(const struct reading *reading)
+/* "$" is what is last now, not when the command is run again. */
+static void pin_last_ids(const struct reading *reading)
 {
     struct call *call = reading->call;
-    for (uint32_t i = 0; i < reading->count && reading->sources != NULL; i++) {
+    for (uint32_t i = 0; i < reading->count; i++) {
         uint32_t index = reading->first + reading->count + i;
         char room[ID_TEXT_MAX];
         if (argument_is(call->argv[index], "$"))
             call_pin(call, index, id_text(reading->sources[i].behind, room));
     }
-    return call_wait(call,
+}
+
+/* As call_wait(). */
+static bool wait_for_entries(const struct reading *reading)
+{
+    return call_wait(reading->call,
         &(struct wait_terms){.first = reading->first,
             .count = reading->count,
             .type = TYPE_STREAM,
@@ -417,8 +422,9 @@ static void run_xread(struct call *call)
     /* what cannot be read is no reason to wait */
     if (work_error(call_work(call)) != OK) return;
     /* nor are claim queues that are not up to date: the client's next command goes on with them */
-    if (!reading.blocks || reading.upkeep >= UPKEEP_MAX || !wait_for_entries(&reading))
-        answer_null_array(&call->answer);
+    bool waits = reading.blocks && reading.upkeep < UPKEEP_MAX;
+    if (waits) pin_last_ids(&reading);
+    if (!waits || !wait_for_entries(&reading)) answer_null_array(&call->answer);
 }
 
 /* The keys are the first half of what follows STREAMS. */

@@ -90,7 +90,8 @@ def test_a_member_of_a_cluster_does_not_stay_small():
 def test_a_short_command_may_write_more_than_a_small_slot_takes():
     with Node() as node:
         client = node.client()
-        replies = client.pipeline([("MULTI",), *(("SETRANGE", i, 10 * MIB, "v") for i in range(2)), ("EXEC",)])
+        script = "return redis.call('APPEND', KEYS[1], string.rep('v', ARGV[1]))"
+        replies = client.pipeline([("MULTI",), *(("EVAL", script, 1, i, 10 * MIB + 1) for i in range(2)), ("EXEC",)])
         check(replies[-1] == [10 * MIB + 1] * 2, replies)
         node.kill9()
         check(node.start().client().cmd("STRLEN", 1) == 10 * MIB + 1)
