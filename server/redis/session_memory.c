@@ -91,11 +91,11 @@ void sessions_pace_input(struct server *server)
 }
 
 /* Large commands that all arrive together would use up the budget before any of them is complete. A client that sends
- * fast keeps its turn until its command is complete. Each turn that ends earlier leaves an incomplete command in memory,
- * so turns are longer when little of the budget is left. */
+ * fast keeps its turn until its command is complete. A turn that ends earlier leaves an incomplete command in memory,
+ * so a slower client keeps its turn when little of the budget is left. */
 bool session_may_receive(struct session *session)
 {
-    enum { TURN_NS = 50000000, LONG_TURN_NS = 1000000000, FAST_BYTES = 512 << 10 };
+    enum { TURN_NS = 50000000, FAST_BYTES = 512 << 10, PATIENCE = 5 };
     struct server *server = session->server;
     size_t size = session->conn.queue.input.size;
     bool has_turn = server->input.receiver == session->client.id;
@@ -106,7 +106,8 @@ bool session_may_receive(struct session *session)
     if (!session->client.known || (session->flags & SESSION_ENDED) != 0 ||
         clients_over_budget(server))
         return true;
-    if (!has_turn || size < server->input.turn_bytes + FAST_BYTES) {
+    uint64_t patience = server->client_bytes > server->config.client_memory / 3 * 2 ? PATIENCE : 1;
+    if (!has_turn || size < server->input.turn_bytes + FAST_BYTES / patience) {
         if (server->now_ns < server->input.until_ns) return has_turn;
         if (has_turn ||
             (size > CLIENT_LITTLE &&
@@ -117,8 +118,7 @@ bool session_may_receive(struct session *session)
     }
     server->input.turn_bytes = size;
     server->input.receiver = session->client.id;
-    bool is_tight = server->client_bytes > server->config.client_memory / 3 * 2;
-    server->input.until_ns = server->now_ns + (is_tight ? LONG_TURN_NS : TURN_NS);
+    server->input.until_ns = server->now_ns + TURN_NS * patience;
     return true;
 }
 
