@@ -88,13 +88,14 @@ def test_a_member_of_a_cluster_does_not_stay_small():
 
 
 def test_a_short_command_may_write_more_than_a_small_slot_takes():
-    with Node() as node:
-        client = node.client()
-        script = "return redis.call('APPEND', KEYS[1], string.rep('v', ARGV[1]))"
-        replies = client.pipeline([("MULTI",), *(("EVAL", script, 1, i, 10 * MIB + 1) for i in range(2)), ("EXEC",)])
-        check(replies[-1] == [10 * MIB + 1] * 2, replies)
-        node.kill9()
-        check(node.start().client().cmd("STRLEN", 1) == 10 * MIB + 1)
+    """A transaction that fits one WAL record finds its room on the disk in another way than a larger one."""
+    script = "return redis.call('APPEND', KEYS[1], string.rep('v', ARGV[1]))"
+    for size in 3 * MIB, 10 * MIB:
+        with Node() as node:
+            replies = node.client().pipeline([("MULTI",), *(("EVAL", script, 1, i, size) for i in range(2)), ("EXEC",)])
+            check(replies[-1] == [size] * 2, replies)
+            node.kill9()
+            check(node.start().client().cmd("STRLEN", 1) == size)
 
 
 def expect_prompt(what, limit_ms, lateness, delays_ms=(1000, 1080, 1160)):
