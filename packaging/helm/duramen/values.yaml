@@ -22,6 +22,7 @@ resources:
 auth:
   # A Secret with the keys `password` (of the clients) and `secret` (of the nodes). Empty: the chart generates one, and keeps it
   # over upgrades and uninstalls. Set this for tools that only render the chart, such as Argo CD, or each render has new values.
+  # After a change to your own Secret, restart the nodes and the continuous backup with `kubectl rollout restart`.
   existingSecret: ""
   password: ""  # for the generated Secret; empty: a random one
 

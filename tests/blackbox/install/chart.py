@@ -66,6 +66,21 @@ def test_wrong_values_are_refused() -> None:
         check("schema" in call("helm", "template", "duramen", CHART, "--set", values, code=1), values)
 
 
+def test_a_new_password_restarts_the_nodes_and_the_backup() -> None:
+    need("helm")
+    old, new = ({each["kind"]: each["spec"]["template"] for each in render("backup.mode=continuous,auth.password=" + password)
+                 if each["kind"] in ("StatefulSet", "Deployment")} for password in ("old", "new"))
+    check(len(old) == 2 and all(old[kind] != new[kind] for kind in old), old)
+
+
+def test_a_list_in_the_settings_is_joined_with_commas() -> None:
+    need("helm")
+    (nodes,) = (each for each in render("settings.sentinel-names={a,b},settings.allowed-hosts={c,d}") if each["kind"] == "StatefulSet")
+    node = nodes["spec"]["template"]["spec"]["containers"][0]
+    check("--sentinel-names=a,b" in node["args"], node["args"])
+    check(any(each.get("value", "").endswith("-nodes,c,d") for each in node["env"]), node["env"])
+
+
 def test_addresses_fit_with_the_longest_names() -> None:
     need("helm")
     (nodes,) = (each for each in render("replicaCount=99", "r" * 53, "n" * 63) if each["kind"] == "StatefulSet")

@@ -20,6 +20,13 @@ app.kubernetes.io/name: {{ include "duramen.name" . }}
 {{- .Values.auth.existingSecret | default (include "duramen.name" .) -}}
 {{- end -}}
 
+{{/* A new password restarts the pods. The hash is a slow one, because anybody who may list pods sees it. */}}
+{{- define "duramen.passwordChecksum" -}}
+{{- with .Values.auth.password -}}
+{checksum/password: {{ derivePassword 1 "maximum" . (include "duramen.name" $) "duramen" | sha256sum }}}
+{{- end -}}
+{{- end -}}
+
 {{/* The domain of the pods' names. An address has at most 79 characters; the short form works within the namespace. */}}
 {{- define "duramen.domain" -}}
 {{- $name := include "duramen.name" . -}}

@@ -83,6 +83,9 @@ spec:
   template:
     metadata:
       labels: { {{- $label }}, app.kubernetes.io/component: continuous-backup}
+      {{- with include "duramen.passwordChecksum" . }}
+      annotations: {{ . }}
+      {{- end }}
     spec:
       {{- include "duramen.backupPod" . | nindent 6 }}
 {{- end }}

@@ -28,9 +28,8 @@ spec:
   template:
     metadata:
       labels: {{ $labels }}
-      {{- with .Values.auth.password }}
-      # A new password restarts the pods. The hash is a slow one, because anybody who may list pods sees it.
-      annotations: {checksum/password: {{ derivePassword 1 "maximum" . $name "duramen" | sha256sum }}}
+      {{- with include "duramen.passwordChecksum" . }}
+      annotations: {{ . }}
       {{- end }}
     spec:
       {{- include "duramen.pod" . | nindent 6 }}
@@ -58,7 +57,7 @@ spec:
             - serve
             {{- range $flag, $value := omit .Values.settings "allowed-hosts" }}
             {{- /* YAML reads off, no and yes as Booleans, and toString would print a large number with an exponent */}}
-            {{- $text := ternary (toString $value) (toJson $value) (kindIs "string" $value) }}
+            {{- $text := ternary (join "," $value) (toJson $value) (has (kindOf $value) (list "string" "slice")) }}
             {{- $no := ternary "no" "off" (has $flag (list "redis-cluster" "seccomp")) }}
             - {{ printf "--%s=%s" $flag (get (dict "true" "yes" "false" $no) $text | default $text) | quote }}
             {{- end }}
@@ -86,7 +85,7 @@ spec:
             - name: DURAMEN_ALLOWED_HOSTS
               value: "{{ $name }},{{ $name }}.$(NAMESPACE),{{ $name }}.$(NAMESPACE).svc,\
                 {{ $name }}.$(NAMESPACE).svc.{{ .Values.clusterDomain }},$(DURAMEN_NAME).{{ $name }}-nodes
-                {{- with get .Values.settings "allowed-hosts" }},{{ . }}{{ end }}"
+                {{- with get .Values.settings "allowed-hosts" }},{{ join "," . }}{{ end }}"
             - name: DURAMEN_CLUSTER_SECRET_FILE
               value: /var/lib/duramen-secrets/secret
             - name: DURAMEN_PASSWORD_FILE
