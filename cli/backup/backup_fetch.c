@@ -86,6 +86,11 @@ static enum fetched transfer(struct operator_input *input, struct download *down
     }
     if (download->wrong == ERR_CLOSED) {
         cli_complain("%s could not finish the backup: %s", operator_node(input), why);
+    } else if (download->wrong == ERR_MISMATCH) {
+        cli_complain(
+            "%s sent a backup in a newer format; upgrade this program to the node's version",
+            operator_node(input));
+        return FETCH_FAILED;
     } else if (download->wrong != OK) {
         cli_complain("the backup arrived damaged or incomplete (%s); run it again",
             why[0] != '\0' ? why : err_text(download->wrong));

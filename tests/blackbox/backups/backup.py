@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Backup under load, restore, verify: what an operator does, through the program alone."""
 
+import http.server
 import json
 import os
 import random
@@ -11,6 +12,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib
+from backup_tools import crc32c
 from lib import Client, Node, check, dump, eventually, labels, main, run, temp_folder
 
 TEST_LABELS = ["disk", "confined"]
@@ -158,6 +160,25 @@ def small_backup(folder):
         file = os.path.join(folder, "backup")
         check(run("backup", "--node", node.http_address, "--out", file).code == 0)
     return file
+
+
+def test_a_newer_format_is_not_reported_as_damage():
+    folder = temp_folder()
+    with open(small_backup(folder), "rb") as source:
+        newer = bytearray(source.read())
+    newer[8] = 99
+    newer[252:256] = crc32c(0, newer[:252]).to_bytes(4, "little")
+
+    class NewerNode(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(newer), newer))
+
+    with http.server.HTTPServer(("127.0.0.1", 0), NewerNode) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        result = run("backup", "--node", server.server_port, "--out", os.path.join(folder, "newer"))
+        server.shutdown()
+    check(result.code == 1 and "upgrade this program" in result.err and "damaged" not in result.err, result)
+    check(os.listdir(folder) == ["backup"], os.listdir(folder))
 
 
 @labels("quick")
