@@ -357,9 +357,8 @@ static bool identity_fits(const struct members *members, uint16_t number,
     }
     if (member == NULL || member->state == MEMBER_REMOVED) {
         return refuse(decision,
-            "member %u was removed from the cluster; start with an empty data directory to join "
-            "again",
-            (unsigned)number);
+            "%s was removed from the cluster; start with an empty data directory to join again",
+            member != NULL ? member->name : "this node");
     }
     if (memcmp(member->store_id, identity->store_id, MEMBERS_STORE_ID) != 0) {
         return refuse(decision,
@@ -378,8 +377,8 @@ bool members_decide_restart(const struct members *members, uint16_t number,
     const struct member *member = members_by_number(members, number);
     if (member->successor != 0) {
         return refuse(decision_out,
-            "member %u took the place of %s; start with an empty data directory to join again",
-            (unsigned)member->successor, member->name);
+            "another node took the place of %s; start with an empty data directory to join again",
+            member->name);
     }
     if (!details_legal(members, identity, decision_out)) return false;
     note_start(member, identity, true, decision_out);
@@ -396,15 +395,13 @@ bool members_decide_rejoin(const struct members *members, uint16_t number,
     /* who did not hear the answer asks again, and the old number may have been removed meanwhile */
     if (heir != NULL) {
         if (member == NULL || member->successor != heir->number)
-            return refuse(decision_out, "the new data directory belongs to member %u",
-                (unsigned)heir->number);
+            return refuse(decision_out, "the new data directory belongs to %s", heir->name);
         return accept(
             decision_out, heir->number, "%s is member %u", heir->name, (unsigned)heir->number);
     }
     if (!identity_fits(members, number, identity, decision_out)) return false;
     if (member->successor != 0) {
-        return refuse(decision_out, "member %u took the place of %s already",
-            (unsigned)member->successor, member->name);
+        return refuse(decision_out, "another node took the place of %s already", member->name);
     }
     if (member->state == MEMBER_LEAVING)
         return refuse(decision_out, "%s is being removed", member->name);

@@ -343,9 +343,10 @@ static bool runs_elsewhere(struct node *node, uint16_t number, struct members_de
         swim_state(&node->membership.swim, number) == SWIM_ALIVE || (peer != NULL && peer->up);
     if (!runs) return false;
     *decision = (struct members_decision){0};
+    const char *name = node_member_name(node, number);
     snprintf(decision->detail, sizeof decision->detail,
-        "member %u is running; a damaged copy of its data directory must not take its place",
-        (unsigned)number);
+        "%s is running; a damaged copy of its data directory must not take its place",
+        name != NULL ? name : "that member");
     return true;
 }
 
