@@ -36,6 +36,7 @@ from bench.soak.clients import (BATCH, CLIENTS, COMMANDS_A_STEP, QUEUE, SCORES, 
 
 GROWTH_MAX = 1.5
 STALL_SECONDS = 5
+RECONNECT_SECONDS = 15  # for the queue, after its node has stopped
 SAMPLE_SECONDS = 10
 COMMANDS_A_JOB = 40
 MODULES = os.path.join(ROOT, "build", "release", "apps")
@@ -137,12 +138,12 @@ class Soak:
         self.state.down.add(node.name)
         node.signal(number)
         require(node.process.wait(120) == (0 if number == signal.SIGTERM else -number), f"{node.name} did not stop cleanly")
+        self.outages.append((began, time.time() + RECONNECT_SECONDS))
         yield
         node.start(next(other for other in self.nodes if other is not node))
         node.wait_ready()
         self.operate("status", "--wait=1h")
         self.state.down.remove(node.name)
-        self.outages.append((began, time.time()))
 
     def upgrade(self) -> None:
         self.begin("upgrade")
@@ -211,7 +212,7 @@ class Soak:
             require(not lines, f"{node.name} has logged {lines[:3]}")
 
     def verify_queue(self, queue: Any) -> None:
-        """The queue's own node may be the stopped one, so an error that is no reply is allowed during an outage."""
+        """The queue's own node may be the stopped one, so a stall or a connection error is allowed until it has reconnected."""
         due = (time.monotonic() - self.load_began) * self.options.rate / COMMANDS_A_JOB
         output = queue.communicate(timeout=300)[0]
         require(queue.returncode == 0, "the queue's program has failed")
@@ -244,7 +245,7 @@ class Soak:
         self.say(f"the previous release has {self.state.sessions:,} sessions")
         ports = [node.resp.split(":")[1] for node in self.nodes]
         queue = self.spawn(["node", os.path.join(ROOT, "bench", "soak", "queue.js"), str(self.options.rate / COMMANDS_A_JOB),
-                            str(QUEUE), *ports], "queue",
+                            str(STALL_SECONDS), str(QUEUE), *ports], "queue",
                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=dict(os.environ, NODE_PATH=MODULES + "/node_modules"))
         self.load_began = time.monotonic()
         for thread in [*self.shoppers, threading.Thread(target=self.sample, daemon=True)]:
