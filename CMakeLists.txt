@@ -18,6 +18,7 @@ set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
+set(CMAKE_C_ARCHIVE_FINISH "") # ar has written the index already
 
 include(cmake/dependencies.cmake)
 
