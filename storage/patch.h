@@ -3,7 +3,7 @@
 
 #include "storage/effect.h"
 
-/* Patches: a shorter encoding, in the log, for puts that change a few bytes of a page. A patch names the version of
+/* Patches: a shorter encoding, in the WAL, for puts that change a few bytes of a page. A patch names the version of
  * the value that it applies to, its *base*, and has a checksum of its result. Pure codec; the layout is in
  * docs/formats/collections.md, and the reasons are in docs/decisions/0080-the-log-has-patches-of-pages.md.
  *

@@ -37,8 +37,8 @@ uint8_t *node_put(
 /* Like node_put(), into a range that need not be the key's own: for records that belong to other keys. */
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms);
-/* As node_put_in(), without expiry, for a page that changes little: the log may get a patch. `old` is the page as the
- * transaction has read it in the pending view. Only for buckets of pages, because readers of the log expect patches
+/* As node_put_in(), without expiry, for a page that changes little: the WAL may get a patch. `old` is the page as the
+ * transaction has read it in the pending view. Only for buckets of pages, because readers of the WAL expect patches
  * nowhere else. */
 uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, const struct value *old);

@@ -44,9 +44,9 @@ bool throttle_may_snapshot(struct group *group, uint64_t index);
 /* Leader: tracks the peer from the start of its snapshot, the end of its move or its fall behind the entry cache, until
  * it has caught up. */
 void throttle_follow(struct group *group, uint16_t peer);
-/* Returns whether the peer is tracked, so that the log will bring it up to date however many entries it lacks. */
+/* Returns whether the peer is tracked, so that Raft's log will bring it up to date however many entries it lacks. */
 bool throttle_follows(const struct group *group, uint16_t peer);
-/* Leader: holds the range's writers for a moment, unless the log's reader has stalled since `progress_ns`. */
+/* Leader: holds the range's writers for a moment, unless the WAL's reader has stalled since `progress_ns`. */
 void throttle_hold_range(struct group *group, uint64_t progress_ns);
 /* Sends the holds that are due; at the end of each turn. */
 void throttle_turn(struct replica_host *host);
