@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include <criterion/criterion.h>
+#include <limits.h>
 #include <pthread.h>
 #include <time.h>
 
@@ -80,5 +81,41 @@ Test(checkpoint_room, a_request_that_is_not_answered_yet_is_no_full_disk, .timeo
     cr_expect_not(checkpoint_lacks_room(&checkpoint, MUCH));
     allow(2);
     await(&ended, 2);
+    checkpoint_deinit(&checkpoint);
+}
+
+static pthread_t owner;
+
+/* Only the checkpoint's thread is held up. */
+static uint64_t reserve_at_once_for_owner(struct kv *kv, uint64_t wanted)
+{
+    return pthread_equal(pthread_self(), owner) ? wanted : reserve(kv, wanted);
+}
+
+static void empty_stats(struct kv *kv, struct kv_stats *stats)
+{
+    (void)kv;
+    *stats = (struct kv_stats){0};
+}
+
+static uint64_t growth(const struct kv *kv, uint64_t entries, uint64_t bytes)
+{
+    (void)kv;
+    return entries + bytes;
+}
+
+Test(checkpoint_room, a_write_does_not_wait_for_a_reserve_that_started_small, .timeout = 60)
+{
+    struct kv_ops ops = {
+        .reserve = reserve_at_once_for_owner, .stats = empty_stats, .growth = growth};
+    struct clock clock = clock_real();
+    struct checkpoint_config config = {
+        .ops = &ops, .clock = &clock, .chunk_puts = 1, .background = true, .starts_small = true};
+    struct checkpoint checkpoint;
+    owner = pthread_self();
+    allow(0);
+    cr_assert_eq(checkpoint_init(&checkpoint, &config), OK);
+    cr_expect_eq(checkpoint_room(&checkpoint, 3 << 20), OK);
+    allow(INT_MAX);
     checkpoint_deinit(&checkpoint);
 }
