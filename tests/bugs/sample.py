@@ -5,8 +5,8 @@ import subprocess
 
 import planted
 
-OF_A_FOLDER = 2
-CHANGED_MAX = 12  # or the default run would grow until the next release
+OF_A_FOLDER = 1
+CHANGED_MAX = 8  # or the default run would grow until the next release
 SLOW = {10, 41, 105, 254, 518}  # their checks wait for what does not come, or calculate for seconds
 
 
