@@ -85,6 +85,24 @@ Test(background, a_slow_walk_of_expired_keys_starts_over_only_at_its_end)
     replica_destroy(&replica);
 }
 
+Test(background, an_idle_engine_does_not_sleep_past_an_expiry_in_the_store)
+{
+    struct replica replica = {0};
+    replica_create(&replica);
+    put_numbered(&replica, 0, 500);
+    replica_close(&replica, true);
+    replica_open(&replica);
+    for (int seconds = 0; !engine_may_sleep(replica.engine, 1, 400); seconds++) {
+        cr_assert_lt(seconds, 100, "the WAL becomes quiet");
+        sim_clock_advance(&replica.clock, UINT64_C(1000000000));
+        engine_tick(replica.engine);
+        replica_poll(&replica);
+    }
+    cr_expect_not(engine_may_sleep(replica.engine, 1, 600));
+    engine_read_done(replica.engine);
+    replica_destroy(&replica);
+}
+
 Test(background, what_an_unreadable_value_left_in_the_index_removes_nothing)
 {
     struct replica replica = {0};

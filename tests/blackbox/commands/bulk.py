@@ -94,6 +94,11 @@ def test_removed_members_are_gone_at_once_and_purged_later():
 
 
 def test_a_build_notices_a_new_source_and_holds_writers():
+    def begin_union():
+        client.send("SUNIONSTORE", "u", "b", "a", "a")
+        for _ in range(10):  # the union reads b at once, and takes hundreds of turns
+            other.must("PING")
+
     count = 250000
     with Node() as node, node.client() as client, node.client() as other:
         fill(client, "sadd", "a", end=count)
@@ -103,12 +108,13 @@ def test_a_build_notices_a_new_source_and_holds_writers():
             check(replies[-1] == [1, count + 1], replies)
         other.must("SELECT", 1)
         other.must("SADD", "b", "x", "y")
-        client.send("SUNIONSTORE", "u", "a", "a", "b")
-        for _ in range(10):  # the union takes hundreds of turns
-            other.must("PING")
+        begin_union()
         other.must("COPY", "b", "b", "DB", 0, "REPLACE")  # this write is not held: it names a key of another bucket
         in_time(other.pipeline([("SELECT", 0), ("SISMEMBER", "u", 2)])[1] == 1, "the union has ended early")
         check(client.read() == count + 2 and client.must("SMISMEMBER", "u", 2, "x") == [0, 1])
+        begin_union()
+        other.must("SADD", "b", "z")
+        check(client.read() == count + 2, "a write to a source did not wait for the union")
 
 
 @labels("long", "serial")
