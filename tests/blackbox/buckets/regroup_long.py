@@ -40,18 +40,20 @@ def test_writers_do_not_outrun_it() -> None:
     replies: set[str] = set()
 
     def write(client: Client, name: int) -> None:
-        batch = [("SET", f"{name} {i}", b"x" * 100_000) for i in range(20)]
+        # the node makes the values, so the speed of this program does not limit the writes
+        batch = [("EVAL", "return redis.call('SET', KEYS[1], string.rep(ARGV[1], 15))", 1, f"{name} {i}", os.urandom(1000))
+                 for i in range(100)]
         while not stop.is_set():
             replies.update(str(reply) for reply in client.pipeline(batch))
 
-    with Cluster(1, args=("--memory", "64MiB", "--log-bytes", "256MiB")) as cluster:
+    with Cluster(1, args=("--log-bytes", "256MiB")) as cluster:
         client = cluster.client(0)
         eventually(lambda: client.cmd("BUCKET", "SET", 0, "TOGETHER") == "OK", what="the level")
-        writers = [threading.Thread(target=write, args=(cluster.client(0), i), daemon=True) for i in range(8)]
+        writers = [threading.Thread(target=write, args=(cluster.client(0), i), daemon=True) for i in range(32)]
         for writer in writers:
             writer.start()
         try:
-            eventually(lambda: client.must("DBSIZE") == 160, what="the first writes")
+            eventually(lambda: client.must("DBSIZE") == 3200, what="the first writes")
             client.must("BUCKET", "SET", 0, "SPREAD")
             check_one_attempt(cluster)
         finally:
