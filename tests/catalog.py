@@ -36,7 +36,7 @@ LABELS = {
 }
 KINDS = {"blackbox", "unit", "stress", "fuzz", "libfuzzer", "bank", "sample"}  # labels that tests/CMakeLists.txt and this file add
 TIMEOUT = 600  # seconds for one test, as in tests/CMakeLists.txt
-BANK_SLICES = 8
+BANK_SLICES = 16
 
 
 class Part(NamedTuple):
