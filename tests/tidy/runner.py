@@ -10,6 +10,8 @@ import sys
 import textwrap
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
+sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from catalog import BANK_SLICES  # noqa: E402
 from lib import DURAMEN, SOURCE, check, main, temp_folder  # noqa: E402
 
 TEST_LABELS = ["quick"]
@@ -224,7 +226,7 @@ def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
     project.write("tests/blackbox/two.py", HEAD + "def test_reads(): open(SOURCE + '/README.md')\nmain()")
     project.add_program("links", "", labels="blackbox docs")
     project.write("README.md", "one")
-    total = 7 + 8  # with the slices of the bank
+    total = 7 + BANK_SLICES
     project.run("long", passed=total - 1, failed=1)
     check([project.runs("sockets" + how) for how in ("", "1", "4")] == [1, 1, 1])
     project.run("long", "test_fails_once", passed=1)
@@ -241,7 +243,7 @@ def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
     project.write("wal/wal.c", "new")
     project.run("long", passed=total)
     project.write("tests/wal/test_forgotten.c", "")
-    project.run("long", passed=8, failed=1)
+    project.run("long", passed=BANK_SLICES, failed=1)
     project.run("long", failed=1)
 
 
