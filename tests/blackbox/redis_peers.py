@@ -2,6 +2,7 @@
 
 The servers are Debian's redis-server, valkey-server if there is one, and the programs that PEERS names (separated by spaces)."""
 
+import collections
 import contextlib
 import json
 import os
@@ -18,11 +19,17 @@ from lib import DURAMEN, SOURCE, Client, ConnectionLost, Node, RespError, Result
 PEERS = ["redis-server"] + ["valkey-server"] * bool(shutil.which("valkey-server")) + os.environ.get("PEERS", "").split()
 GOLDEN = [os.path.join(SOURCE, "tests", "golden", "redis", name) for name in ("redis-7.0", "redis-8.8", "valkey-9.1")]
 SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
+RECENT_PORTS: collections.deque[int] = collections.deque(maxlen=100)
 
 
 def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return int(free.getsockname()[1])
+    """The kernel may offer a port again that an earlier caller has not bound yet."""
+    while True:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = int(free.getsockname()[1])
+        if port not in RECENT_PORTS:
+            RECENT_PORTS.append(port)
+            return port
 
 
 class Peer:
