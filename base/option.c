@@ -48,6 +48,16 @@ enum err option_size(const char *text, uint64_t *bytes_out)
     return parse_scaled(text, units, bytes_out);
 }
 
+enum err option_redis_size(const char *text, uint64_t *bytes_out)
+{
+    static const struct unit units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1ull << 10},
+        {"ki", 1ull << 10}, {"kib", 1ull << 10}, {"m", 1000000}, {"mb", 1ull << 20},
+        {"mi", 1ull << 20}, {"mib", 1ull << 20}, {"g", 1000000000}, {"gb", 1ull << 30},
+        {"gi", 1ull << 30}, {"gib", 1ull << 30}, {"ti", 1ull << 40}, {"tib", 1ull << 40},
+        {NULL, 0}};
+    return parse_scaled(text, units, bytes_out);
+}
+
 static enum err parse_amount(const char *text, uint64_t *value_out)
 {
     static const struct unit units[] = {{"", 1}, {"k", 1000}, {"kb", 1000}, {"ki", 1u << 10},

@@ -79,6 +79,8 @@ int option_word(const char *words, const char *text);
 
 /* Read one value of the kind. ERR_INVALID. */
 enum err option_size(const char *text, uint64_t *bytes_out) MUST_CHECK;
+/* With the units of redis.conf: 1mb is 2^20 bytes, and 1m a million. */
+enum err option_redis_size(const char *text, uint64_t *bytes_out) MUST_CHECK;
 /* A plain number counts units of `unit_us` microseconds. */
 enum err option_duration(const char *text, uint64_t unit_us, uint64_t *us_out) MUST_CHECK;
 /* host:port, port, [::1]:port or off, with or without blanks around it, into "host:port" or "off". */

@@ -14,26 +14,10 @@ const char *quota_policy_name(enum quota_policy policy)
 
 bool quota_number(struct bytes text, uint64_t *number_out)
 {
-    static const struct {
-        const char *word;
-        uint64_t times;
-    } units[] = {{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"m", 1000000}, {"mb", 1 << 20},
-        {"g", 1000000000}, {"gb", 1 << 30}};
-    size_t digits = 0;
-    uint64_t number;
-    while (digits < text.size && text.at[digits] >= '0' && text.at[digits] <= '9')
-        digits++;
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
-        if (!bytes_is_word(bytes_skip(text, digits), units[i].word)) continue;
-        if (!bytes_decimal(bytes_of(text.at, digits), INT64_MAX / units[i].times, &number)) break;
-        *number_out = number * units[i].times;
-        return true;
-    }
-    /* Redis has no binary units such as Gi and GiB, so these mean what they mean in a flag */
     char typed[32];
+    uint64_t number;
     text_copy(typed, sizeof typed, text);
-    if (strlen(typed) != text.size || strpbrk(typed, "iI") == NULL ||
-        option_size(typed, &number) != OK || number > INT64_MAX)
+    if (strlen(typed) != text.size || option_redis_size(typed, &number) != OK || number > INT64_MAX)
         return false;
     *number_out = number;
     return true;

@@ -71,6 +71,16 @@ def together(clients, work):
     return results
 
 
+def test_sizes_have_the_units_of_redis_and_may_have_decimals():
+    sizes = {"7": 7, "32m": 32_000_000, "32MB": 32 << 20, "1.5gb": 3 << 29, "1.5g": 1_500_000_000, "512Mi": 1 << 29, "1.5GiB": 3 << 29}
+    with Node() as node, node.client() as client:
+        for text, size in sizes.items():
+            client.must("BUCKET", "SET", 0, "MAXBYTES", text)
+            check(info(client, 0)["max_bytes"] == size, text)
+        for text in ("", "1.5", "-1", "gb", "1gb\0", "1" * 40, "9000000000gb"):
+            check("a quota is a number" in str(client.cmd("BUCKET", "SET", 0, "MAXBYTES", text)), text)
+
+
 @labels("quick")
 def test_keys_and_bytes_on_one_node():
     with Node() as node, node.client() as client:
