@@ -95,7 +95,10 @@ void sessions_pace_input(struct server *server)
  * so a slower client keeps its turn when little of the budget is left. */
 bool session_may_receive(struct session *session)
 {
-    enum { TURN_NS = 50000000, FAST_BYTES = 512 << 10, PATIENCE = 5 };
+    /* A client that sends `bytes` within `ns` starts another turn. */
+    static const struct turn {
+        uint64_t ns, bytes;
+    } fast = {50000000, 512 << 10}, slow = {250000000, 100 << 10};
     struct server *server = session->server;
     size_t size = session->conn.queue.input.size;
     bool has_turn = server->input.receiver == session->client.id;
@@ -106,8 +109,8 @@ bool session_may_receive(struct session *session)
     if (!session->client.known || (session->flags & SESSION_ENDED) != 0 ||
         clients_over_budget(server))
         return true;
-    uint64_t patience = server->client_bytes > server->config.client_memory / 3 * 2 ? PATIENCE : 1;
-    if (!has_turn || size < server->input.turn_bytes + FAST_BYTES / patience) {
+    struct turn turn = server->client_bytes > server->config.client_memory / 3 * 2 ? slow : fast;
+    if (!has_turn || size < server->input.turn_bytes + turn.bytes) {
         if (server->now_ns < server->input.until_ns) return has_turn;
         if (has_turn ||
             (size > CLIENT_LITTLE &&
@@ -118,7 +121,7 @@ bool session_may_receive(struct session *session)
     }
     server->input.turn_bytes = size;
     server->input.receiver = session->client.id;
-    server->input.until_ns = server->now_ns + TURN_NS * patience;
+    server->input.until_ns = server->now_ns + turn.ns;
     return true;
 }
 

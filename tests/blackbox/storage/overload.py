@@ -56,7 +56,7 @@ def test_default_settings_fit_a_small_container() -> None:
 
 @labels("io")
 def test_slow_senders_of_large_values_wait_for_memory() -> None:
-    """Their incomplete commands together are twice the memory for clients."""
+    """The senders' incomplete commands would take twice the memory for clients."""
     command = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000000\r\n%b\r\n" % os.urandom(1000000)
 
     def send_slowly(_: int, client: Client) -> None:
