@@ -316,7 +316,8 @@ static void watcher_turn(struct watcher *watcher, struct machine *machine)
         return;
     }
     while (all->cluster->now_ns >= watcher->next_ns && changefeed_next(watcher->feed, &event)) {
-        /* the change may be of the next layout; that takes so many faults that few seeds show the harm */
+        /* A closed bucket's change may belong to the next layout. Few seeds have enough faults to make a
+         * watcher lose an event that way, so the simulator checks the rule itself. */
         if (event.kind == EVENT_CHANGE && node_bucket_closing(machine->node, BUCKET) != 0)
             sim_cluster_violation(all->cluster, "a watcher gets a change of a closed bucket");
         /* the event is lost with the connection */
