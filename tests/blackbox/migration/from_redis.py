@@ -7,13 +7,13 @@ import fnmatch
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Client, RespError, answered, check, eventually, main, temp_folder  # noqa: E402
 from lib import SOURCE, Node, labels, skip_part  # noqa: E402
+from redis_peers import free_port  # noqa: E402
 
 PEERS = [program for program in ("redis-server", "valkey-server") if shutil.which(program)] + os.environ.get("PEERS", "").split()
 SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
@@ -31,11 +31,6 @@ def rows(section):
 
 def first_column(section):
     return [word.lower() for words, _ in rows(section) for word in words]
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return free.getsockname()[1]
 
 
 @contextlib.contextmanager

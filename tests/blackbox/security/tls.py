@@ -17,6 +17,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import (  # noqa: E402
     EXIT_FAILED, EXIT_USAGE, PATIENCE, Client, ConnectionLost, Node, RespError, check, encode, eventually, labels, main, run,
     temp_folder)
+from redis_peers import free_port  # noqa: E402
 
 TEST_LABELS = ["io"]
 
@@ -125,11 +126,6 @@ def refused(*args, says):
     result = run("serve", "--data", path("never"), "--peer", "off", *args, timeout=max(PATIENCE, 5))
     lines = [line for line in result.err.splitlines() if not line.startswith("time=")]
     check(result.code == EXIT_USAGE and len(lines) == 1 and says in lines[0], args, result)
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as sock:
-        return sock.getsockname()[1]
 
 
 def test_both_doors_work_as_without_tls():

@@ -12,6 +12,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from backups.backup_tools import crc32c  # noqa: E402
 from cluster import Cluster, can_cut  # noqa: E402
 from released import V0_7, released  # noqa: E402
 from lib import (  # noqa: E402
@@ -170,15 +171,6 @@ def test_users_are_in_backups():
         check(once(node, "GET k", "AUTH ann one", "GET k", "ACL LIST") == ["NOAUTH", "OK", b"v", users])
 
 
-def crc32c(data, crc):
-    crc ^= 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
-    return crc ^ 0xFFFFFFFF
-
-
 def replace_in_backup(path, old, new):
     """With checksums that fit: docs/formats/backup.md."""
     zstd = ctypes.CDLL("libzstd.so.1")
@@ -194,7 +186,7 @@ def replace_in_backup(path, old, new):
                 content = room.raw
             content = content[:16] + struct.pack("<Q", len(made)) if head[4] == 3 else content.replace(old, new)
             head = head[:5] + b"\0" + head[6:16] + struct.pack("<I", size) + head[20:28]
-            crc = crc32c(head + content, crc)
+            crc = crc32c(crc, head + content)
             made += head + struct.pack("<I", crc) + content
     with open(path, "wb") as file:
         file.write(made)
