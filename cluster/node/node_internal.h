@@ -245,6 +245,7 @@ struct node_requests {
     bool woken; /* some were, in this turn */
     uint64_t reads_ended; /* the last disk read whose waiting RPCs were woken */
     const struct execution_item *evaluating; /* NULL: none is, right now */
+    bool lacks_counts; /* node_counted() has returned false in this evaluation */
     bool vouched; /* of the one being evaluated: reads in its range need no round */
 };
 

@@ -445,6 +445,7 @@ bool node_counted(struct node *node)
     if (engine_settle(node->host.engine)) return true;
     if (node_counting_read(node) == 0 && node->config.wake != NULL)
         node->config.wake(node->config.ctx);
+    node->requests.lacks_counts = true;
     return false;
 }
 
@@ -452,8 +453,11 @@ bool node_counted_roughly(struct node *node)
 {
     enum { READS_MAX = 1024 };
     uint64_t keys;
-    return node_counted(node) ||
-        (engine_settle_read(node->host.engine, &keys) != 0 && keys > READS_MAX);
+    if (!node_counted(node) &&
+        (engine_settle_read(node->host.engine, &keys) == 0 || keys <= READS_MAX))
+        return false;
+    node->requests.lacks_counts = false;
+    return true;
 }
 
 uint64_t node_counting_read(const struct node *node)

@@ -420,7 +420,7 @@ void node_wake(struct node *node, uint64_t awaits)
     free(found.at);
 }
 
-uint64_t node_awaits_count(struct node *node)
+static uint64_t awaits_count(struct node *node)
 {
     uint64_t read = node_counting_read(node);
     return read != 0 ? node_awaits_read(read) : NODE_AWAITS_TURN;
@@ -462,7 +462,12 @@ void requests_peer_down(struct node *node, uint16_t number)
 /* NOTE_MOVED is a reply like any other, so that a resent write leaves a receipt for it. */
 static bool evaluate(struct node *node, struct node_execution *execution)
 {
-    if (node->config.execute(node->config.ctx, execution)) return true;
+    node->requests.lacks_counts = false;
+    bool done = node->config.execute(node->config.ctx, execution);
+    bool lacks_counts = node->requests.lacks_counts;
+    node->requests.lacks_counts = false; /* a write evaluates the parked RPCs that it serves */
+    if (done) return true;
+    if (lacks_counts && execution->awaits == 0) execution->awaits = awaits_count(node);
     bool has_waited = execution->late && execution->awaits == NODE_AWAITS_OPENING;
     if (!(execution->moved || has_waited) || node_level(node) < LEVEL_REGROUP) return false;
     buffer_reset(execution->reply, 0);
@@ -573,7 +578,7 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
-        if (item->reruns.disk_waits > disk_waits || awaits == node_awaits_count(node))
+        if (item->reruns.disk_waits > disk_waits || awaits == awaits_count(node))
             extend_deadline(node, item, READING_MS_MAX);
         return awaits != 0 && await(node, item, awaits);
     }

@@ -119,8 +119,6 @@ void node_request_cancel(struct node *node, struct node_request *request);
 void node_remember(struct node *node, struct node_execution *execution);
 /* Evaluates again the RPCs that wait for this event, in order of arrival. */
 void node_wake(struct node *node, uint64_t awaits);
-/* Returns the event that an RPC awaits while node_counted() is false. Its deadline is extended meanwhile. */
-uint64_t node_awaits_count(struct node *node);
 /* Returns whether any RPC waits for this event, including RPCs already woken. */
 bool node_awaited(const struct node *node, uint64_t awaits);
 /* Reports an RPC of a kind that only newer programs know. */

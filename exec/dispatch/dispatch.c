@@ -363,7 +363,6 @@ static struct plan check_counted(const struct call *call, const struct needs *ne
 {
     bool is_report = (needs->flags & COMMAND_READ) == 0;
     if ((is_report ? node_counted_roughly : node_counted)(call->node)) return plan_of(PLAN_PASS);
-    if (call->execution != NULL) call->execution->awaits = node_awaits_count(call->node);
     return plan_wait(RETRY_TIME);
 }
 

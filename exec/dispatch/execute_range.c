@@ -396,10 +396,7 @@ bool op_execute_range(struct op_host *host, enum forward_kind kind, struct codec
         if (plan.action == PLAN_WAIT) return false;
         if (plan.action == PLAN_REFUSE) return execution_fail(execution, plan.error, plan.text);
     }
-    if (!has_counts(node, kind, bucket)) {
-        execution->awaits = node_awaits_count(node);
-        return false;
-    }
+    if (!has_counts(node, kind, bucket)) return false;
     if (kind == FORWARD_CLEAR) return clear_range(host, bucket, reader, execution);
     const struct mode *mode = mode_of(node, bucket);
     bool merges = mode_has(mode, MODE_MERGES);

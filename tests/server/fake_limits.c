@@ -32,12 +32,6 @@ const char *node_txn_refusal(const struct node *node)
     return "the write is too large";
 }
 
-uint64_t node_awaits_count(struct node *node)
-{
-    (void)node;
-    return NODE_AWAITS_TURN;
-}
-
 size_t node_request_max(const struct node *node)
 {
     (void)node;

@@ -2,6 +2,7 @@
 """Commands whose pages are not in memory give the same replies, and another thread than the loop waits for the disk."""
 
 import collections
+import concurrent.futures
 import ctypes
 import itertools
 import os
@@ -233,8 +234,8 @@ def test_set_with_an_expiry_reads_nothing() -> None:
         check(sum(waits(node)) - before < 400, before, waits(node))  # /metrics looks up some of the new keys
 
 
-@labels("long", "serial")
-def test_a_count_may_take_longer_than_the_deadline() -> None:
+def while_the_leader_counts(operate: Callable[[Node], bool]) -> None:
+    """The leader needs longer than the deadline to count its keys. The follower's other clients must not notice."""
     with Cluster(2, args=("--follow-clients", "no")) as cluster:
         load = [("MSET", *(word for i in range(first, first + 1000) for word in (i * 7919 % 10**6, 1))) for first in range(0, 10**6, 1000)]
         cluster.client().must_all(load)
@@ -244,10 +245,26 @@ def test_a_count_may_take_longer_than_the_deadline() -> None:
             node.args += ["--deadline-ms", "400"]
             node.start()
         cluster.settle()
-        client = cluster.client()
+        leader = cluster.status()["ranges"][0]["leader"]
+        follower = next(node for node in cluster if node.name != leader)
+        client = follower.client()
         for command in load:
             client.must(*command)
-        check(client.must("DBSIZE") == 10**6)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            done = pool.submit(operate, follower)
+            while not done.done():
+                client.must("SET", 0, 1)
+            check(done.result())
+
+
+@labels("long", "serial")
+def test_a_count_may_take_longer_than_the_deadline() -> None:
+    while_the_leader_counts(lambda node: node.client().must("DBSIZE") == 10**6)
+
+
+@labels("long", "serial")
+def test_a_restore_that_waits_for_a_count_blocks_no_client() -> None:
+    while_the_leader_counts(lambda node: node.http("POST", "/restore/bucket-1-1-any?step=look")[0] == 200)
 
 
 def test_randomkey_is_uniform() -> None:
