@@ -21,10 +21,12 @@ struct node_receipt {
     uint16_t number; /* 0: the RPC is not deduplicated */
 };
 
-/* What a command remembers while it starts over after disk reads. */
+/* What a command remembers while it starts over after a wait. */
 struct node_reruns {
     uint32_t disk_waits;
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
+    bool
+        has_fetched; /* of a leaderless bucket: it has waited for the records of the other replicas */
 };
 
 /* An RPC as the node that evaluates it sees it. The sender may be this node. */

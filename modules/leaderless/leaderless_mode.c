@@ -79,12 +79,14 @@ static bool sync_records(
         *done_out = execution_fail(execution, ANSWER_FAILED, "out of memory");
         return false;
     }
-    if (execution->late ? !majority : execution->again) return true;
+    if (execution->late ? !majority : execution->again && execution->reruns.has_fetched)
+        return true;
     *done_out = execution->late &&
         execution_fail(
             execution, ANSWER_UNAVAILABLE, "no majority of this range's replicas can be reached");
     if (!execution->late)
         execution->awaits = leaderless_gather(op_leaderless(host), execution->range, majority);
+    execution->reruns.has_fetched = execution->awaits != 0;
     return false;
 }
 

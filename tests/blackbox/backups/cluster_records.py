@@ -260,26 +260,43 @@ def test_damaged_records_come_back_from_other_replicas():
         check(done.code == 0, done)
 
 
+def write_past_a_leader(cluster):
+    """Each mode gets 200 keys that the first node lacks."""
+    one, _, three = cluster
+    for mode in MODES:
+        one.client().must("BUCKET", "CREATE", mode, "MODE", mode)
+    clients = {mode: three.enter(mode) for mode in MODES}
+    check(one.run("move", "pause").code == 0)
+    cluster.caught_up()  # who lacks a change of voters, and is cut off from their leader, has no say
+    cluster.cut(one, three)
+    cluster.cut(three, one)
+    check(cluster.leaders(1)[one.name] > 0, "a leader that hears nothing of the third node")
+    for mode, client in clients.items():
+        for reply in client.pipeline([("SET", "%s %d" % (mode, n), n) for n in range(200)]):
+            check(reply == "OK", reply)
+
+
+# the last ones: what they do to this process's network stays
+def test_dbsize_has_what_a_leader_lacks_that_is_busy_counting():
+    if not can_cut():
+        lib.skip("links cannot be cut here")
+    with Cluster(3, links=True, ranges=RANGES) as cluster:
+        write_past_a_leader(cluster)
+        loader, reader, writer = cluster[1].client(), cluster[1].enter("quorum"), cluster[2].enter("quorum")
+        for size in range(201, 209):  # the replicas may exchange the key first
+            writer.must("SET", size, 1)
+            loader.must("MSET", *(word for n in range(30000) for word in (f"{size} {n}", n)))
+            check((counted := reader.must("DBSIZE")) == size, counted, size)
+
+
 def test_a_backup_has_what_the_leaders_lack():
-    # the last one: what it does to this process's network stays
     if not can_cut():
         print("links cannot be cut here", flush=True)
         return
     file, target = (os.path.join(temp_folder(), name) for name in ("backup", "restored"))
     with Cluster(3, links=True, ranges=RANGES) as cluster:
-        one, two, three = cluster
-        for mode in MODES:
-            one.client().must("BUCKET", "CREATE", mode, "MODE", mode)
-        clients = {mode: three.enter(mode) for mode in MODES}
-        check(one.run("move", "pause").code == 0)
-        cluster.caught_up()  # who lacks a change of voters, and is cut off from their leader, has no say
-        cluster.cut(one, three)
-        cluster.cut(three, one)
-        check(cluster.leaders(1)[one.name] > 0, "a leader that hears nothing of the third node")
-        for mode, client in clients.items():
-            for reply in client.pipeline([("SET", "%s %d" % (mode, n), n) for n in range(200)]):
-                check(reply == "OK", reply)
-        done = two.run("backup", "--out", file)
+        write_past_a_leader(cluster)
+        done = cluster[1].run("backup", "--out", file)
         check(done.code == 0, done)
     done = lib.run("restore", "--in", file, "--data", target)
     check(done.code == 0, done)
