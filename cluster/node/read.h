@@ -58,8 +58,8 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
     struct bytes after, uint64_t limit, bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
 /* Returns whether node_count() is exact in this turn. If not, the count has made some progress and the loop is woken:
- * call again in the next turn. An RPC whose evaluation then returns false waits for the count, however long that takes,
- * and does not block the later RPCs of its origin. */
+ * call again in the next turn. An RPC whose evaluation then returns false waits for the count with an extended
+ * deadline. Until that deadline is near, it does not block the later RPCs of its origin. */
 bool node_counted(struct node *node);
 /* For reports: also true if an exact count needs many disk reads. Overwritten keys then count twice. */
 bool node_counted_roughly(struct node *node);

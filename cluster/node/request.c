@@ -465,7 +465,7 @@ static bool evaluate(struct node *node, struct node_execution *execution)
     node->requests.lacks_counts = false;
     bool done = node->config.execute(node->config.ctx, execution);
     bool lacks_counts = node->requests.lacks_counts;
-    node->requests.lacks_counts = false; /* a write evaluates the parked RPCs that it serves */
+    node->requests.lacks_counts = false; /* this evaluation may be nested in another one */
     if (done) return true;
     if (lacks_counts && execution->awaits == 0) execution->awaits = awaits_count(node);
     bool has_waited = execution->late && execution->awaits == NODE_AWAITS_OPENING;

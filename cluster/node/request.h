@@ -25,8 +25,8 @@ struct node_receipt {
 struct node_reruns {
     uint32_t disk_waits;
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
-    bool
-        has_fetched; /* of a leaderless bucket: it has waited for the records of the other replicas */
+    /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
+    bool has_fetched;
 };
 
 /* An RPC as the node that evaluates it sees it. The sender may be this node. */
