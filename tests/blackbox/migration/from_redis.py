@@ -1,22 +1,16 @@
 #!/usr/bin/env python3
-"""docs/FROM-REDIS.md is true, and MIGRATE brings data over: against Debian's redis-server, valkey-server if there is
-one, and the programs that PEERS names (separated by spaces)."""
+"""docs/FROM-REDIS.md is true, and MIGRATE brings data over, against each server of redis_peers.py."""
 
-import contextlib
 import fnmatch
 import os
 import re
-import shutil
-import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Client, RespError, answered, check, eventually, main, temp_folder  # noqa: E402
+from cluster import RespError, answered, check, main  # noqa: E402
 from lib import SOURCE, Node, labels, skip_part  # noqa: E402
-from redis_peers import free_port  # noqa: E402
+from redis_peers import PEERS, SMALL, Peer  # noqa: E402
 
-PEERS = [program for program in ("redis-server", "valkey-server") if shutil.which(program)] + os.environ.get("PEERS", "").split()
-SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
 PASSWORD = "correct-horse"
 DAY_MS = 86400 * 1000
 
@@ -33,34 +27,14 @@ def first_column(section):
     return [word.lower() for words, _ in rows(section) for word in words]
 
 
-@contextlib.contextmanager
-def peer(program, *flags):
-    """A connection to it, which knows its `port` and its `version`, as "Valkey 9.1"."""
-    port = free_port()
-    command = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--dir", temp_folder(), "--requirepass", PASSWORD, *flags]
-
-    def connect():
-        with contextlib.suppress(OSError):
-            return Client(port)
-
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-        try:
-            client = eventually(connect, 60, program + " listens")
-            client.must("AUTH", PASSWORD)
-            name, number = re.findall(r"(redis|valkey)_version:(\d+\.\d+)", client.must("INFO", "server").decode())[-1]
-            client.port, client.version = port, "%s %s" % (name.title(), number)
-            yield client
-        finally:
-            process.kill()
-
-
 def peers():
-    if not PEERS:
-        skip_part("redis-server is not installed")
+    """A connection to each, which knows its `version`, as "Valkey 9.1"."""
     for program in PEERS:
-        with peer(program) as client:
-            print("against", client.version)
-            yield client
+        with Peer(program=program) as peer:
+            name, number = re.findall(r"(redis|valkey)_version:(\d+\.\d+)", peer.client.must("INFO", "server").decode())[-1]
+            peer.client.version = "%s %s" % (name.title(), number)
+            print("against", peer.client.version)
+            yield peer.client
 
 
 def commands_of(client):
