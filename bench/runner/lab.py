@@ -28,10 +28,16 @@ class Failure(Exception):
     """A program that did not do what it was asked."""
 
 
+GIVEN_PORTS = set()  # a caller may not have bound its port yet, or its server may be restarting
+
+
 def free_port():
     """Below those that the system gives to connections: one that is free now is so a moment later, too."""
     while True:
         port = random.randrange(10000, 32000)
+        if port in GIVEN_PORTS:
+            continue
+        GIVEN_PORTS.add(port)
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port
