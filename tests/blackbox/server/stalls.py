@@ -1,10 +1,8 @@
 #!/usr/bin/env python3
 """A single node that stands still replies late, but with the real results. A connection that hangs cannot keep it from stopping."""
 
-import ctypes
 import itertools
 import os
-import pathlib
 import signal
 import sys
 import threading
@@ -12,7 +10,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import EXIT_FAILED, Node, check, eventually, labels, main, skip  # noqa: E402
+from lib import EXIT_FAILED, Node, check, eventually, labels, main  # noqa: E402
+from stopped_thread import find_thread, stopped  # noqa: E402
 
 STALL_SECONDS = 2.2  # longer than the deadline
 PIPELINES = [  # a bucket, and commands in which # is a new number each time
@@ -89,24 +88,13 @@ def test_a_count_that_begins_right_before_a_long_command():
 
 @labels("long")
 def test_a_node_stops_although_a_connection_never_closes():
-    seize, interrupt, any_thread = 0x4206, 0x4207, 0x40000000
-    ptrace = ctypes.CDLL(None).ptrace
     with Node(args=["--io-threads", 1]) as node, node.client() as client:
         client.must("SET", "k", "v")
-        tasks = pathlib.Path(f"/proc/{node.pid}/task").iterdir()
-        thread = next(task for task in tasks if "io-1" in (task / "comm").read_text())
+        thread = find_thread(node, "io-1")
         eventually(lambda: "sleeping" in (thread / "status").read_text(), what="the I/O thread holds no lock")
-        number = int(thread.name)
-        if ptrace(seize, number, None, None) != 0:
-            skip("ptrace cannot stop a thread here")
-        ptrace(interrupt, number, None, None)
-        os.waitpid(number, any_thread)
-        node.signal(signal.SIGTERM)
-        try:
+        with stopped(thread):
+            node.signal(signal.SIGTERM)
             eventually(lambda: "zombie" in (thread / "status").read_text(), 30, "the node exits")
-        finally:
-            node.signal(signal.SIGKILL)
-            os.waitpid(number, any_thread)
         check(node.wait() == EXIT_FAILED and "did not close in time" in node.stderr(), node.stderr())
         node.start()
         check(node.client().must("GET", "k") == b"v")

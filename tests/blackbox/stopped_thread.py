@@ -1,0 +1,31 @@
+"""Stops one thread of a node with ptrace, while its other threads go on."""
+
+import contextlib
+import ctypes
+import os
+import pathlib
+from collections.abc import Iterator
+
+from lib import Node, skip
+
+DETACH, SEIZE, INTERRUPT = 17, 0x4206, 0x4207
+ANY_THREAD = 0x40000000
+
+
+def find_thread(node: Node, name: str) -> pathlib.Path:
+    """Returns its directory in /proc."""
+    return next(task for task in pathlib.Path(f"/proc/{node.pid}/task").iterdir() if name in (task / "comm").read_text())
+
+
+@contextlib.contextmanager
+def stopped(thread: pathlib.Path) -> Iterator[None]:
+    ptrace, number = ctypes.CDLL(None).ptrace, int(thread.name)
+    if ptrace(SEIZE, number, None, None) != 0:
+        skip("ptrace cannot stop a thread here")
+    ptrace(INTERRUPT, number, None, None)
+    os.waitpid(number, ANY_THREAD)
+    try:
+        yield
+    finally:
+        if ptrace(DETACH, number, None, None) != 0:  # the thread has exited, and its tracer must reap it
+            os.waitpid(number, ANY_THREAD)
