@@ -58,7 +58,7 @@ struct install {
     size_t queued; /* bytes; the next ones come while the worker writes others */
     bool finishing;
     bool busy; /* the worker is at it */
-    bool closing; /* the owner waits for the worker, which must not begin another transaction */
+    bool closing; /* the worker must not begin another transaction */
     enum err result;
     struct range_meta meta; /* the last one, once finishing */
 };
@@ -473,6 +473,15 @@ void install_finish(struct install *install, const struct range_meta *meta)
     }
     thread_wake(&sinks->thread);
     thread_unlock(&sinks->thread);
+}
+
+bool install_stop(struct install *install)
+{
+    thread_lock(&install->sinks->thread);
+    install->closing = true;
+    bool is_idle = !install->busy;
+    thread_unlock(&install->sinks->thread);
+    return is_idle;
 }
 
 void install_close(struct install *install)

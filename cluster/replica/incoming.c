@@ -20,6 +20,7 @@ struct incoming {
     uint64_t total; /* of all; 0: not known yet */
     uint64_t whole_from;
     bool finishing;
+    bool abandoned; /* it is given up as soon as the store's transaction has ended */
     struct chunk queued[WINDOW]; /* came, and the install has no room yet */
     uint64_t heard_ns;
     uint64_t term; /* this replica's, when the snapshot began */
@@ -59,6 +60,15 @@ static void incoming_give_up(struct group *group)
     bool begun = group->incoming->install != NULL;
     incoming_free(group);
     if (begun) group_set_health(group, HEALTH_EMPTIED);
+}
+
+/* As incoming_give_up(), but never blocks the loop on a transaction, which can take seconds. */
+static void incoming_abandon(struct group *group)
+{
+    struct incoming *in = group->incoming;
+    ASSERT(!in->finishing);
+    in->abandoned = true;
+    if (install_stop(in->install)) incoming_give_up(group);
 }
 
 static bool is_silent_for(const struct group *group, uint64_t ms)
@@ -301,8 +311,8 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
         send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
-    if (in != NULL) incoming_give_up(group);
-    if (!has_place(host) || !pause_for_install(group, meta.index)) {
+    if (in != NULL) incoming_abandon(group);
+    if (group->incoming != NULL || !has_place(host) || !pause_for_install(group, meta.index)) {
         send_ack(host, from, group->id, id, 0, ACK_BUSY);
         return;
     }
@@ -343,7 +353,7 @@ static struct incoming *incoming_of(
     uint64_t id = load_u64(message->body.at);
     const struct group *group = host->groups[message->group];
     struct incoming *in = group == NULL ? NULL : group->incoming;
-    if (in != NULL && in->from == from && in->id == id) {
+    if (in != NULL && in->from == from && in->id == id && !in->abandoned) {
         in->heard_ns = host->now_ns;
         return in;
     }
@@ -357,12 +367,14 @@ void incoming_on_chunk(struct replica_host *host, uint16_t from, const struct me
     if (in == NULL) return;
     struct group *group = host->groups[message->group];
     uint64_t number = load_u64(message->body.at + 8);
-    if (number <= in->taken) {
+    struct chunk *chunk = &in->queued[number % WINDOW];
+    /* without a reply, the sender would take a slow store for a dead node, and start again */
+    bool awaits_store = number == in->taken + 1 && chunk->number == number;
+    if (number <= in->taken || awaits_store) {
         send_ack(host, from, group->id, in->id, in->taken, ACK_GOING);
         return;
     }
     if (number > in->taken + WINDOW) return;
-    struct chunk *chunk = &in->queued[number % WINDOW];
     struct bytes bytes = bytes_of(message->body.at + 16, message->body.size - 16);
     uint64_t before = in->taken;
     if (chunk->number != number) {
@@ -477,8 +489,12 @@ void incoming_turn(struct replica_host *host)
 {
     for (uint32_t i = 0; i < host->group_slots && host->catchup.incoming_count > 0; i++) {
         struct group *group = host->groups[i];
-        if (group != NULL && group->incoming != NULL && group->incoming->install != NULL)
+        if (group == NULL || group->incoming == NULL || group->incoming->install == NULL) continue;
+        if (group->incoming->abandoned) {
+            incoming_abandon(group);
+        } else {
             incoming_pump(group, group->incoming->taken);
+        }
     }
 }
 
@@ -496,7 +512,7 @@ void incoming_tick(struct group *group)
     }
     /* A new leader may find this replica's log long enough, and then offers no snapshot of its own. */
     if (!idle && is_silent_for(group, has_new_leader(group) ? SILENT_MS : GIVE_UP_MS))
-        incoming_give_up(group);
+        incoming_abandon(group);
     bool waits = idle && !health_trusts_data(group->health);
     if (waits && group->raft.leader != 0) incoming_ask(group);
     incoming_refill(group);

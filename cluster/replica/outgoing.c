@@ -8,6 +8,8 @@
  * peer has taken the last chunk, the place is free for the next one, while the peer still writes this one. */
 
 enum { OUTGOING_MAX = 4, RESEND_MS = 1000, BUSY_MS = 200, MUCH_LOG = 4000 };
+/* A peer that answers but takes no chunk may be waiting for its disk, or removing its old replica. */
+enum { NO_PROGRESS_MS = 300000 };
 
 /* One that cannot be taken now gives its place to others and is only remembered, until it is time to try anew: a peer
  * whose disk is full does not hold all places. */
@@ -240,7 +242,8 @@ static void outgoing_look(struct replica_host *host, struct outgoing *out)
         group_snapshot_ended(group, to, false, 0);
         return;
     }
-    if (host->now_ns - out->moved_ns > (uint64_t)GIVE_UP_MS * 1000000) {
+    if (host->now_ns - out->moved_ns > (uint64_t)GIVE_UP_MS * 1000000 ||
+        (out->accepted && host->now_ns - out->progress_ns > (uint64_t)NO_PROGRESS_MS * 1000000)) {
         outgoing_failed(host, out, ERR_CLOSED);
         return;
     }

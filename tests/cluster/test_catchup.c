@@ -221,6 +221,7 @@ enum { VALUE = 10000, KEYS = 300, LIMIT = 200000, WRITES_PER_TICK = 2, RANGES_MA
 /* Node 2, as a learner of every range. */
 static struct receiver {
     bool dead, stalled; /* it answers nothing; it answers only heartbeats */
+    bool full; /* it answers chunks, but takes none */
     uint32_t replay_per_s; /* entries; 0: no limit */
     uint32_t offers[RANGES_MAX + 1];
     uint64_t id[RANGES_MAX + 1], index[RANGES_MAX + 1], has[RANGES_MAX + 1];
@@ -284,7 +285,7 @@ static void receive_snapshot(uint16_t range, const struct message *message)
         say_three(range, 2, WIRE_SNAPSHOT_ACK, id, 0, ACK_GOING);
     } else if (message->type == WIRE_SNAPSHOT_CHUNK && load_u64(at + 8) > 0) {
         receiver.chunk_bytes += message->body.size;
-        say_three(range, 2, WIRE_SNAPSHOT_ACK, id, load_u64(at + 8), ACK_GOING);
+        say_three(range, 2, WIRE_SNAPSHOT_ACK, id, receiver.full ? 0 : load_u64(at + 8), ACK_GOING);
     } else if (message->type == WIRE_SNAPSHOT_END) {
         receiver.has[range] = receiver.acked[range] = receiver.index[range];
         say_three(range, 2, WIRE_SNAPSHOT_DONE, id, receiver.index[range], 1);
@@ -514,6 +515,21 @@ Test(catchup, a_stalled_receiver_holds_no_writer)
     receiver.stalled = true;
     tick_for(1500);
     assert_writers_are_free();
+}
+
+/* It would hold one of the leader's few places for ever. */
+Test(catchup, a_receiver_that_takes_no_chunk_is_given_up_after_five_minutes)
+{
+    begin_busy(1, 1);
+    writers.per_tick = 0;
+    receiver.full = true;
+    while (receiver.offers[1] == 0)
+        tick();
+    struct outgoing_state state;
+    tick_for(295000);
+    cr_assert(outgoing_state(&world.node->host, 1, 2, &state) && receiver.offers[1] == 1);
+    tick_for(15000);
+    cr_assert_not(outgoing_state(&world.node->host, 1, 2, &state));
 }
 
 Test(catchup, a_paused_move_holds_no_writer_and_ends_later)
