@@ -8,7 +8,7 @@
 enum {
     INCOMING_MAX = 4,
     HOLD_MS = 20000,
-    SILENT_MS = 3000, /* a sender that still leads repeats itself every second */
+    SILENT_MS = 3000, /* a sender that still leads repeats itself within two seconds */
 };
 
 struct incoming {
@@ -75,6 +75,11 @@ static bool is_silent_for(const struct group *group, uint64_t ms)
 {
     const struct incoming *in = group->incoming;
     return !in->finishing && group->host->now_ns - in->heard_ns > ms * 1000000;
+}
+
+static bool is_current(const struct incoming *in, uint16_t from, uint64_t id)
+{
+    return in != NULL && !in->abandoned && from == in->from && id == in->id;
 }
 
 /* A sender has one snapshot of a range for each peer, and its ids grow. */
@@ -299,7 +304,7 @@ void incoming_on_begin(struct replica_host *host, uint16_t from, const struct me
     }
     if (group->raft.role == RAFT_LEADER) return;
     struct incoming *in = group->incoming;
-    if (in != NULL && in->id == id && in->from == from) {
+    if (is_current(in, from, id)) {
         send_ack(host, from, group->id, id, in->taken, ACK_GOING);
         return;
     }
@@ -353,7 +358,7 @@ static struct incoming *incoming_of(
     uint64_t id = load_u64(message->body.at);
     const struct group *group = host->groups[message->group];
     struct incoming *in = group == NULL ? NULL : group->incoming;
-    if (in != NULL && in->from == from && in->id == id && !in->abandoned) {
+    if (is_current(in, from, id)) {
         in->heard_ns = host->now_ns;
         return in;
     }

@@ -34,7 +34,7 @@ def hanging_install() -> Iterator[tuple[Any, Any, Any]]:
         client = cluster.client()
         for i in range(KEYS):
             client.must("SET", i, VALUE)
-        check(cluster[0].run("move", "limit", "16MiB").code == 0)
+        check(cluster[0].run("move", "limit", "4MiB").code == 0)
         leader = cluster.node(cluster.status()["ranges"][0]["leader"])
         other = next(node for node in cluster if node is not leader)
         receiver = cluster.add()
@@ -44,6 +44,7 @@ def hanging_install() -> Iterator[tuple[Any, Any, Any]]:
             check(leader.metric("duramen_snapshot_bytes_total") < KEYS * len(VALUE) / 2, "the thread was not caught in a write")
             with stopped(thread):
                 if is_writing(thread):
+                    check(leader.run("move", "limit", "64MiB").code == 0)
                     yield leader, other, receiver
                     break
         cluster.settle(120)
@@ -64,9 +65,8 @@ def test_the_receiver_serves_clients_when_the_leader_changes() -> None:
     with hanging_install() as (_, other, receiver):
         client = receiver.client(timeout=5)
         check(other.run("leader", "transfer", other.name, "--range", 1).code == 0)
-        while other.metric("duramen_snapshots_sent_total") < 25:  # it offers one every 200 ms, and the first 3 s are refused anyway
-            client.must("SET", "other", 1)
-            time.sleep(0.05)
+        # the new leader offers a snapshot every 200 ms, and the receiver gives the old one up after 3 s
+        eventually(lambda: client.must("SET", "other", 1) and other.metric("duramen_snapshots_sent_total") >= 25, 60, "25 offers are made")
 
 
 main()
