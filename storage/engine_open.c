@@ -362,6 +362,7 @@ static struct streams_config streams_config_of(const struct engine *engine)
         .damage = engine->damage,
         .promised = &engine->promised_room,
         .reserved = &engine->checkpoint.room_wanted,
+        .chunk_puts = engine->checkpoint.config.chunk_puts,
         .background = engine->config.background,
         .wake_ctx = engine->config.wake_ctx,
         .wake = engine->config.wake,

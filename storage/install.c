@@ -14,6 +14,9 @@
  * incomplete. Every transaction takes along all installs that are ready, for its syncs cost the same: while it is
  * committed, others become ready. So a small range that was empty costs a part of one transaction.
  *
+ * Each key that expires changes a page at a random place in the expiry index, and LMDB never frees the memory that its
+ * largest transaction needed. So a transaction adds or removes only a limited number of such keys.
+ *
  * The owner's thread checks every chunk when it arrives (checksum, order of keys) and puts parts of large values
  * together. The worker takes chunks from the queue, and holds the store's write transaction only while there
  * are some, so that the checkpoint can write in between. */
@@ -21,7 +24,6 @@
 enum {
     BATCH_BYTES = 1 << 20, /* worth a transaction */
     QUEUE_BYTES = 32 << 20, /* of all installs together */
-    RESET_KEYS = 50000,
     LOADS_MAX = 16, /* installs in a transaction */
 };
 
@@ -31,6 +33,7 @@ struct item {
     struct item *next;
     size_t size;
     struct bytes entries; /* of a chunk, which was checked when it came */
+    uint32_t expiring; /* how many of those */
     bool big; /* one entry, whole: key and value are set */
     struct bytes key;
     struct value value;
@@ -94,7 +97,7 @@ static enum err fill_reset(void *ctx, struct kv_write *write)
     struct reset *reset = ctx;
     const struct kv_ops *ops = reset->config->ops;
     struct range_table *table = reset->config->table;
-    TRY(ops->range_reset(write, reset->range, RESET_KEYS, &reset->done));
+    TRY(ops->range_reset(write, reset->range, reset->config->chunk_puts, &reset->done));
     struct range_meta meta = range_table_wanted(table, reset->range);
     meta.flags |= RANGE_META_INSTALLING;
     return range_table_write_as(table, ops, write, reset->range, &meta);
@@ -218,14 +221,22 @@ static void step_reset(struct sinks *sinks, struct install *install)
     }
 }
 
-/* lock held: takes what the install has for the next transaction */
-static void load_take(struct load *load, struct install *install)
+/* Lock held. Takes chunks for the next transaction, and subtracts their expiring keys from *room. */
+static void load_take(struct load *load, struct install *install, int64_t *room)
 {
-    *load = (struct load){.install = install, .items = install->first, .last = install->finishing};
-    install->first = install->newest = NULL;
-    ASSERT(install->sinks->queued >= install->queued);
-    install->sinks->queued -= install->queued;
-    install->queued = 0;
+    ASSERT(*room > 0 && install->sinks->queued >= install->queued);
+    *load = (struct load){.install = install};
+    for (struct item **tail = &load->items; install->first != NULL && *room > 0;) {
+        struct item *item = *tail = install->first;
+        install->first = item->next;
+        item->next = NULL;
+        tail = &item->next;
+        *room -= item->expiring;
+        install->queued -= item->size;
+        install->sinks->queued -= item->size;
+    }
+    if (install->first == NULL) install->newest = NULL;
+    load->last = install->finishing && install->first == NULL;
     install->busy = true;
 }
 
@@ -261,12 +272,13 @@ static void step_load(struct sinks *sinks, struct install *first)
 {
     struct load loads[LOADS_MAX];
     uint32_t count = 0;
-    load_take(&loads[count++], first);
+    int64_t room = sinks->config.chunk_puts;
+    load_take(&loads[count++], first, &room);
     LIST_EACH (&sinks->open, struct install, link, install) {
-        if (count == LOADS_MAX) break;
+        if (count == LOADS_MAX || room <= 0) break;
         if (install->busy || install->phase != PHASE_LOAD || !ready(install)) continue;
         loads[count - 1].next = &loads[count];
-        load_take(&loads[count++], install);
+        load_take(&loads[count++], install, &room);
     }
     thread_unlock(&sinks->thread);
     if (sinks->config.wake != NULL) sinks->config.wake(sinks->config.wake_ctx); /* there is room */
@@ -341,7 +353,8 @@ static enum err follows(struct install *install, struct bytes key)
     return OK;
 }
 
-static enum err check_entries(struct install *install, struct bytes entries, uint32_t count)
+static enum err check_entries(
+    struct install *install, struct bytes entries, uint32_t count, uint32_t *expiring_out)
 {
     struct bytes key, previous = bytes_of(install->last, install->last_size);
     struct value value;
@@ -350,6 +363,7 @@ static enum err check_entries(struct install *install, struct bytes entries, uin
         if (bytes_compare(key, previous) <= 0) return ERR_INVALID;
         previous = key;
         count--;
+        *expiring_out += value.expires_ms != 0;
     }
     if (err != ERR_NOT_FOUND || count != 0) return ERR_INVALID;
     return follows(install, previous);
@@ -413,7 +427,7 @@ static enum err take_chunk(struct install *install, struct bytes chunk, struct i
     if (install->part != NULL) return ERR_INVALID;
     struct item *item = item_new(chunk.size);
     if (item == NULL) return ERR_NOMEM;
-    enum err err = check_entries(install, entries, front.entries);
+    enum err err = check_entries(install, entries, front.entries, &item->expiring);
     if (err != OK) {
         free(item);
         return err;

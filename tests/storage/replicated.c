@@ -237,6 +237,7 @@ void replica_commit(struct replica *replica, lsn_t lsn)
 
 void replica_poll(struct replica *replica)
 {
+    replica->polls++;
     cr_assert_eq(engine_poll(replica->engine), OK);
 }
 

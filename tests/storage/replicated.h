@@ -35,7 +35,7 @@ struct replica {
     uint64_t slot_size, log_bytes_max;
     uint32_t chunk_puts;
     size_t memory;
-    uint32_t replayed;
+    uint32_t replayed, polls;
     bool power_cut; /* an open failed because of it */
     const struct kv_ops *kv; /* sim_kv unless set */
     const char *kv_folder;

@@ -603,6 +603,31 @@ Test(replicated, the_first_entries_of_a_range_that_was_empty_come_with_the_mark)
     replica_destroy(&source);
 }
 
+/* The target's worker makes one transaction in each poll. */
+Test(replicated, a_transaction_of_a_snapshot_changes_few_keys_that_expire)
+{
+    enum { KEYS = 3000, KEYS_A_CHUNK = 300, CHUNK_PUTS = 100 };
+    struct replica source = big_log, target = big_log;
+    target.chunk_puts = CHUNK_PUTS;
+    replica_create(&source);
+    replica_create(&target);
+    for (unsigned i = 0; i < KEYS; i++) {
+        struct bytes value = random_bytes(SNAPSHOT_CHUNK_MAX / KEYS_A_CHUNK, i);
+        replica_put_value(&source, 2, numbered("key", i), value, INT64_MAX / 2 - i);
+    }
+    replica_checkpoint(&source);
+    target.polls = 0;
+    transfer(&source, &target, 2, -1);
+    cr_assert_geq(target.polls, KEYS / KEYS_A_CHUNK);
+    target.polls = 0;
+    transfer(&source, &target, 2, -1); /* removes them first */
+    cr_assert_geq(target.polls, KEYS / CHUNK_PUTS + KEYS / KEYS_A_CHUNK);
+    cr_assert_eq(replica_hash(&target, 2), replica_hash(&source, 2));
+    replica_check_store(&target);
+    replica_destroy(&target);
+    replica_destroy(&source);
+}
+
 /* The checkpoint was cut short, and the log that would tell how it goes on is not known to be committed. */
 Test(replicated, a_part_of_a_range_that_was_never_whole_goes_before_a_snapshot)
 {
