@@ -352,8 +352,20 @@ static void refuse_ungathered(struct request *request, uint16_t bucket, bool is_
         request->message);
 }
 
+/* A restore is throttled like any writer. Otherwise it would fill the memtable, and all clients would wait for the
+ * checkpoint. After the deadline a batch goes on anyway, so that a busy cluster does not fail the restore. */
+static bool is_throttled(const struct request *request, enum fill_step step)
+{
+    return step == FILL_PUT && node_holds_writes(request->http->server->node, 0) &&
+        !(request->throttled && request_is_older(request, ADMISSION_MS));
+}
+
 static void start(struct request *request, enum fill_step step, const struct parameter *parameters)
 {
+    if (is_throttled(request, step)) {
+        request_wait_for_room(request);
+        return;
+    }
     struct fill_request wanted = {.host = &request->http->server->op,
         .id = bytes_of(request->key, request->key_size),
         .level = parameters[AT_COLLECTIONS].found ? LEVEL_COLLECTIONS : 0,

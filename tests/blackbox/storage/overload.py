@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, labels, main, run, skip  # noqa: E402
+from lib import Client, Node, check, labels, main, run, skip, temp_folder  # noqa: E402
 
 TEST_LABELS = ["long"]
 
@@ -138,6 +138,20 @@ def test_a_slow_checkpoint_slows_writers_and_says_so() -> None:
         for writer in writers:
             writer.result()
         check(len(seen) == 3, seen)
+
+
+@labels("disk")
+def test_a_restore_is_slowed_like_a_client() -> None:
+    """Only the node that the restore connects to can throttle it, and that node has no replica whose memtable could be full."""
+    backup = os.path.join(temp_folder(), "backup")
+    with Node() as source:
+        source.client().must_all([("SET", i, random.randbytes(10000)) for i in range(10000)])
+        check(run("backup", "--out", backup, "--node", source.http_address).code == 0)
+    with Cluster(2, args=("--memory", "16MiB", "--replicas", "1", "--follow-clients", "no"), settle=False) as cluster:
+        cluster.settle(replicas=1)
+        entry = next(node for node in cluster if node.name != cluster.leader_of("k").name)
+        check((result := entry.run("restore", "--in", backup, timeout=300)).code == 0, result)
+        check(entry.client().must("DBSIZE") == 10000 and entry.metric("duramen_throttled_total") > 0)
 
 
 if __name__ == "__main__":
