@@ -15,7 +15,8 @@
  * committed, others become ready. So a small range that was empty costs a part of one transaction.
  *
  * Each key that expires changes a page at a random place in the expiry index, and LMDB never frees the memory that its
- * largest transaction needed. So a transaction adds or removes only a limited number of such keys.
+ * largest transaction needed. So a transaction removes at most config.chunk_puts such keys, and takes no further chunk
+ * once it has added that many.
  *
  * The owner's thread checks every chunk when it arrives (checksum, order of keys) and puts parts of large values
  * together. The worker takes chunks from the queue, and holds the store's write transaction only while there
@@ -33,7 +34,7 @@ struct item {
     struct item *next;
     size_t size;
     struct bytes entries; /* of a chunk, which was checked when it came */
-    uint32_t expiring; /* how many of those */
+    uint32_t expiring; /* the number of entries that expire */
     bool big; /* one entry, whole: key and value are set */
     struct bytes key;
     struct value value;

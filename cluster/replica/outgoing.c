@@ -259,7 +259,8 @@ static void outgoing_look(struct replica_host *host, struct outgoing *out)
     } else if (!out->accepted) {
         send_begin(host, out);
     } else if (stalled && out->acked < out->made && out->moved_ns > out->progress_ns) {
-        /* The peer answers, but has no room. Charging this to the rate limit would delay all other moves. */
+        /* The peer has answered without progress, so it probably has no room. Charging this to the rate limit would
+         * delay all other moves. */
         const struct chunk *next = &out->window[(out->acked + 1) % WINDOW];
         wire_send_frame(host, out->to, NET_BULK, buffer_view(&next->bytes));
     } else if (stalled) {

@@ -352,8 +352,8 @@ static void refuse_ungathered(struct request *request, uint16_t bucket, bool is_
         request->message);
 }
 
-/* A restore is throttled like any writer. Otherwise it would fill the memtable, and all clients would wait for the
- * checkpoint. After the deadline a batch goes on anyway, so that a busy cluster does not fail the restore. */
+/* A batch waits while the writers of any range are throttled. Otherwise the restore would fill the memtable, and all
+ * clients would wait for the checkpoint. At its deadline a batch goes on, so that a busy cluster fails no restore. */
 static bool is_throttled(const struct request *request, enum fill_step step)
 {
     return step == FILL_PUT && node_holds_writes(request->http->server->node, 0) &&
