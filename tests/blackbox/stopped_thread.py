@@ -4,11 +4,11 @@ import contextlib
 import ctypes
 import os
 import pathlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from lib import Node, skip
 
-DETACH, SEIZE, INTERRUPT = 17, 0x4206, 0x4207
+DETACH, SYSCALL, SEIZE, INTERRUPT = 17, 24, 0x4206, 0x4207
 ANY_THREAD = 0x40000000
 
 
@@ -18,13 +18,17 @@ def find_thread(node: Node, name: str) -> pathlib.Path:
 
 
 @contextlib.contextmanager
-def stopped(thread: pathlib.Path) -> Iterator[None]:
+def stopped(thread: pathlib.Path, where: Callable[[pathlib.Path], bool] = lambda _: True) -> Iterator[None]:
+    """The thread runs from one system call to the next until `where` holds for it."""
     ptrace, number = ctypes.CDLL(None).ptrace, int(thread.name)
     if ptrace(SEIZE, number, None, None) != 0:
         skip("ptrace cannot stop a thread here")
     ptrace(INTERRUPT, number, None, None)
     os.waitpid(number, ANY_THREAD)
     try:
+        while not where(thread):
+            ptrace(SYSCALL, number, None, None)
+            os.waitpid(number, ANY_THREAD)
         yield
     finally:
         if ptrace(DETACH, number, None, None) != 0:  # the thread has exited, and its tracer must reap it

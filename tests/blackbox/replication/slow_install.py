@@ -21,7 +21,7 @@ SILENCE_SECONDS = 15  # after which a sender gives up
 
 
 def is_writing(thread: pathlib.Path) -> bool:
-    """Whether the stopped thread was in a system call on the store's file."""
+    """Whether the stopped thread is in a system call on the store's file."""
     call, first_argument = (thread / "syscall").read_text().split()[:2]
     descriptor = thread / "fd" / str(int(first_argument, 16))
     return call != "-1" and descriptor.resolve().name == "data.mdb"
@@ -39,14 +39,12 @@ def hanging_install() -> Iterator[tuple[Any, Any, Any]]:
         other = next(node for node in cluster if node is not leader)
         receiver = cluster.add()
         eventually(lambda: leader.metric("duramen_snapshot_bytes_total") > 1 << 20, what="the snapshot is being sent")
-        thread = find_thread(receiver, "snapshot in")
-        while True:
-            check(leader.metric("duramen_snapshot_bytes_total") < KEYS * len(VALUE) / 2, "the thread was not caught in a write")
-            with stopped(thread):
-                if is_writing(thread):
-                    check(leader.run("move", "limit", "64MiB").code == 0)
-                    yield leader, other, receiver
-                    break
+        # the same thread installs the metadata range, and must not be stopped in that transaction
+        eventually(lambda: receiver.metric("duramen_snapshots_received_total") == 1, what="the metadata range has arrived")
+        with stopped(find_thread(receiver, "snapshot in"), is_writing):
+            check(leader.metric("duramen_snapshot_bytes_total") < KEYS * len(VALUE) / 2, "most of the snapshot is still to be sent")
+            check(leader.run("move", "limit", "64MiB").code == 0)
+            yield leader, other, receiver
         cluster.settle(120)
         cluster.caught_up()
         copy = receiver.client()
