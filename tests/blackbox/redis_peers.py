@@ -43,7 +43,11 @@ class Peer:
         self.process = subprocess.Popen(
             [program, "--bind", "127.0.0.1", "--port", str(self.port), "--save", "", "--dir", self.folder, "--logfile", "log",
              "--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes", "--sanitize-dump-payload", "yes", *map(str, flags)])
-        self.client: Client = eventually(self._connect, 120, program + " serves")
+        try:
+            self.client: Client = eventually(self._connect, 120, program + " serves")
+        except BaseException:
+            self.__exit__()
+            raise
 
     def _connect(self) -> Client | None:
         if self.process.poll() is not None:
