@@ -281,8 +281,8 @@ enum err install_add(struct install *install, struct bytes chunk) MUST_CHECK;
 /* No more chunks: writes `meta`, without RANGE_META_INSTALLING, in the last transaction. A newer term or vote that
  * config.range_meta() gave meanwhile is kept. Without any chunk the range is empty then: so a node removes its data. */
 void install_finish(struct install *install, const struct range_meta *meta);
-/* Lets no further transaction begin, so the install cannot finish. False: one is still running, and install_close()
- * would wait for it; call this again later. */
+/* The install starts no further transaction, so it cannot finish. Returns false while a transaction is still running:
+ * install_close() would block, so call this again later. */
 bool install_stop(struct install *install);
 /* At any time, also from done(). Without install_finish() the range keeps RANGE_META_INSTALLING until an install
  * succeeds. */

@@ -20,7 +20,7 @@ struct incoming {
     uint64_t total; /* of all; 0: not known yet */
     uint64_t whole_from;
     bool finishing;
-    bool abandoned; /* it is given up as soon as the store's transaction has ended */
+    bool abandoned; /* the snapshot is dropped once the store's transaction has ended */
     struct chunk queued[WINDOW]; /* came, and the install has no room yet */
     uint64_t heard_ns;
     uint64_t term; /* this replica's, when the snapshot began */

@@ -221,7 +221,7 @@ enum { VALUE = 10000, KEYS = 300, LIMIT = 200000, WRITES_PER_TICK = 2, RANGES_MA
 /* Node 2, as a learner of every range. */
 static struct receiver {
     bool dead, stalled; /* it answers nothing; it answers only heartbeats */
-    bool full; /* it answers chunks, but takes none */
+    bool full; /* the node acknowledges chunks, but stores none */
     uint32_t replay_per_s; /* entries; 0: no limit */
     uint32_t offers[RANGES_MAX + 1];
     uint64_t id[RANGES_MAX + 1], index[RANGES_MAX + 1], has[RANGES_MAX + 1];
@@ -517,7 +517,7 @@ Test(catchup, a_stalled_receiver_holds_no_writer)
     assert_writers_are_free();
 }
 
-/* It would hold one of the leader's few places for ever. */
+/* Otherwise that receiver would use one of the leader's four snapshot slots for ever. */
 Test(catchup, a_receiver_that_takes_no_chunk_is_given_up_after_five_minutes)
 {
     begin_busy(1, 1);
