@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/units.h"
 #include "storage/engine_meta.h"
 
 enum {
@@ -16,6 +17,10 @@ enum {
     REPEATS =
         4, /* of a whole step, for which room is found a little at a time; then it is made smaller */
     SMALLER = 4,
+    /* A checkpoint that is not urgent divides its steps, and pauses for a multiple of each one's time. */
+    THROTTLED_DIVISOR = 8,
+    PAUSE_FACTOR = 3,
+    PAUSE_MS_MAX = 200,
 };
 
 static bool work(void *ctx);
@@ -161,10 +166,19 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     checkpoint->entries = 0;
     preparer_start(
         &checkpoint->preparer, job->memtable, checkpoint->config.table->ranges, job->undo);
-    checkpoint->started_ns = now_ns(checkpoint);
-    atomic_store(&checkpoint->progress_ns, checkpoint->started_ns);
+    atomic_store(&checkpoint->started_ns, now_ns(checkpoint));
+    atomic_store(&checkpoint->progress_ns, atomic_load(&checkpoint->started_ns));
     atomic_store(&checkpoint->state, CHECKPOINT_RUNNING);
     thread_wake(&checkpoint->thread);
+    thread_unlock(&checkpoint->thread);
+}
+
+void checkpoint_set_urgent(struct checkpoint *checkpoint, bool is_urgent)
+{
+    if (atomic_load(&checkpoint->is_urgent) == is_urgent) return;
+    thread_lock(&checkpoint->thread);
+    atomic_store(&checkpoint->is_urgent, is_urgent);
+    if (is_urgent) thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
 }
 
@@ -195,8 +209,8 @@ double checkpoint_remaining_ns(const struct checkpoint *checkpoint)
 {
     const double least = 0.01;
     double done = checkpoint_progress(checkpoint);
-    return (double)(now_ns(checkpoint) - checkpoint->started_ns) * (1 - done) /
-        (done > least ? done : least);
+    uint64_t started_ns = atomic_load(&checkpoint->started_ns); /* first, so the clock is later */
+    return (double)(now_ns(checkpoint) - started_ns) * (1 - done) / (done > least ? done : least);
 }
 
 /* where a step got to; becomes the checkpoint's position once its transaction is committed */
@@ -284,7 +298,7 @@ static bool applies_journal(const struct checkpoint *checkpoint)
         (journal->is_recovered || checkpoint->position.range == checkpoint->config.table->ranges);
 }
 
-/* A job of one step gains nothing by a journal, and a full disk has no room for one. */
+/* A job that fits one full step gains nothing by a journal, and a full disk has no room for one. */
 static bool defers_expiry(const struct checkpoint *checkpoint)
 {
     return checkpoint->config.journal->is_enabled && !checkpoint->tight &&
@@ -353,7 +367,7 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     atomic_store(&checkpoint->merged, merged);
     atomic_store(&checkpoint->progress_ns, now);
     if (step->finished) {
-        atomic_store(&checkpoint->last_ns, now - checkpoint->started_ns);
+        atomic_store(&checkpoint->last_ns, now - atomic_load(&checkpoint->started_ns));
         atomic_store(&checkpoint->ended_ns, now);
         atomic_fetch_add(&checkpoint->checkpoints, 1);
         atomic_store(&checkpoint->state, CHECKPOINT_DONE);
@@ -362,11 +376,20 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     thread_unlock(&checkpoint->thread);
 }
 
+static bool is_throttled(const struct checkpoint *checkpoint)
+{
+    return checkpoint->config.background && !atomic_load(&checkpoint->is_urgent);
+}
+
 /* How much the next transaction may have: what found room the last time, and a little more. */
 static uint64_t step_weight(struct checkpoint *checkpoint)
 {
     uint64_t most = checkpoint->config.chunk_puts;
-    if (is_short_of_room(checkpoint)) most = 1 + most / SHORT_OF_ROOM;
+    if (is_short_of_room(checkpoint)) {
+        most = 1 + most / SHORT_OF_ROOM;
+    } else if (is_throttled(checkpoint)) {
+        most = 1 + most / THROTTLED_DIVISOR;
+    }
     if (checkpoint->weight > most) checkpoint->weight = most;
     return checkpoint->weight;
 }
@@ -427,6 +450,7 @@ enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts, uint6
     }
     uint64_t failures = atomic_load(&checkpoint->failures);
     enum err err = OK;
+    checkpoint_set_urgent(checkpoint, true);
     thread_lock(&checkpoint->thread);
     while (atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING) {
         if (atomic_load(&checkpoint->failures) - failures >= attempts) {
@@ -443,12 +467,26 @@ enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts, uint6
     return err;
 }
 
+/* Lock held. At full speed, the random I/O of a large store fills the disk's queue, and every fsync of the WAL waits
+ * behind it. The pause is not working time: writers are paced by the speed that the checkpoint can reach. */
+static void pause_after_step(struct checkpoint *checkpoint, uint64_t began_ns)
+{
+    if (!is_throttled(checkpoint) || atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING ||
+        atomic_load(&checkpoint->room_asked) || checkpoint->thread.stop)
+        return;
+    uint64_t ended_ns = now_ns(checkpoint), most_ns = PAUSE_MS_MAX * MILLISECOND;
+    uint64_t pause_ns = (ended_ns - began_ns) * PAUSE_FACTOR;
+    thread_wait_for(&checkpoint->thread, pause_ns < most_ns ? pause_ns : most_ns);
+    atomic_fetch_add(&checkpoint->started_ns, now_ns(checkpoint) - ended_ns);
+}
+
 static bool work(void *ctx)
 {
     struct checkpoint *checkpoint = ctx;
     bool room_asked = atomic_load(&checkpoint->room_asked);
     if (!room_asked && atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) return false;
     enum err err = OK;
+    uint64_t began_ns = now_ns(checkpoint);
     thread_unlock(&checkpoint->thread);
     if (room_asked) {
         room_look(checkpoint);
@@ -457,11 +495,11 @@ static bool work(void *ctx)
     }
     if (checkpoint->config.wake != NULL) checkpoint->config.wake(checkpoint->config.wake_ctx);
     thread_lock(&checkpoint->thread);
-    uint64_t pause_us = room_asked ? 0 : atomic_load(&checkpoint->pause_us);
     if (err != OK) {
         thread_wake(&checkpoint->thread);
-        pause_us = (uint64_t)RETRY_MS * 1000;
+        (void)thread_rest(&checkpoint->thread, RETRY_MS * MILLISECOND);
+    } else if (!room_asked) {
+        pause_after_step(checkpoint, began_ns);
     }
-    if (pause_us > 0) (void)thread_rest(&checkpoint->thread, pause_us * 1000);
     return true;
 }

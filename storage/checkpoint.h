@@ -85,14 +85,14 @@ struct checkpoint {
         merged; /* work done, in entries: those with an expiry count again for the index */
     _Atomic uint64_t total;
     _Atomic uint64_t progress_ns; /* when the job began, or its last step was committed */
-    _Atomic uint32_t pause_us;
+    _Atomic bool is_urgent;
     _Atomic uint64_t failures;
     _Atomic bool failing; /* the last step failed */
     _Atomic uint64_t puts;
     _Atomic uint64_t checkpoints;
     _Atomic uint64_t last_ns;
     _Atomic uint64_t ended_ns;
-    uint64_t started_ns;
+    _Atomic uint64_t started_ns; /* each pause moves it forward */
 };
 
 /* State IDLE; starts the thread if config->background. ERR_NOMEM. */
@@ -102,6 +102,8 @@ enum err checkpoint_init(
 void checkpoint_deinit(struct checkpoint *checkpoint);
 /* State must be IDLE. The memtable is borrowed and must not change until checkpoint_collect() has said true. */
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job);
+/* While the job is not urgent, the thread makes small steps and pauses between them. */
+void checkpoint_set_urgent(struct checkpoint *checkpoint, bool is_urgent);
 /* True once for each finished job; the state is IDLE again. */
 bool checkpoint_collect(struct checkpoint *checkpoint);
 /* One step in the caller's thread (only if there is no thread). OK: there was progress, or nothing

@@ -13,7 +13,6 @@
  * sealed layer already; that does no harm, as the sealed layer is asked first and says the same. */
 
 enum {
-    CHECKPOINT_PAUSE_US = 5000,
     SEAL_AGE_MS = 60000,
     SEAL_AGE_MS_MAX = 300000,
     SEAL_AGE_PER_CHECKPOINT = 30, /* times the duration of the last one */
@@ -286,12 +285,17 @@ static bool active_is_due(struct engine *engine)
         (age >= FULL_AGE_MS && (engine->full || lacks_room(engine, SMALL_WRITE)));
 }
 
+static double active_fill(const struct engine *engine)
+{
+    return (double)layer_bytes(&engine->active) / (double)engine->seal_bytes;
+}
+
 /* share of the active layer that is filled beyond what the checkpoint's progress allows */
 static double overfill(const struct engine *engine)
 {
     if (engine->sealed.memtable == NULL) return 0;
-    double fill = (double)layer_bytes(&engine->active) / (double)engine->seal_bytes;
-    return fill - checkpoint_progress(&engine->checkpoint) - THROTTLE_SLACK_PERCENT / 100.0;
+    return active_fill(engine) - checkpoint_progress(&engine->checkpoint) -
+        THROTTLE_SLACK_PERCENT / 100.0;
 }
 
 bool engine_is_behind(const struct engine *engine)
@@ -311,6 +315,16 @@ void engine_fit_cache(struct engine *engine)
     row_cache_fit(&engine->cache, used + least < memory ? memory - used : least);
 }
 
+/* The running checkpoint must end before the active memtable is half full, so that throttling it slows no writer.
+ * It also runs at full speed while anything waits for it or for the next one. */
+static bool needs_full_speed(struct engine *engine)
+{
+    if (engine->sealed.memtable == NULL) return false;
+    return 2 * active_fill(engine) > checkpoint_progress(&engine->checkpoint) ||
+        engine->has_paced || engine->waiting_since_ns != 0 || engine->waiter_count > 0 ||
+        engine->full || active_is_due(engine);
+}
+
 static void maintain(struct engine *engine)
 {
     if (checkpoint_collect(&engine->checkpoint)) {
@@ -325,10 +339,7 @@ static void maintain(struct engine *engine)
                 "error=%s", err_name(err));
     }
     engine_fit_cache(engine);
-    /* the pause between steps leaves the disk to the log, unless writers are ahead */
-    bool behind = overfill(engine) > -THROTTLE_SLACK_PERCENT / 200.0 || engine->waiter_count > 0 ||
-        engine->has_paced;
-    atomic_store(&engine->checkpoint.pause_us, behind ? 0 : CHECKPOINT_PAUSE_US);
+    checkpoint_set_urgent(&engine->checkpoint, needs_full_speed(engine));
 }
 
 /* ---- writes ---- */

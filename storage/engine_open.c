@@ -474,7 +474,6 @@ static enum err drain(struct engine *engine, uint64_t until_ns)
             TRY(engine_seal(engine));
             metas = false;
         }
-        atomic_store(&engine->checkpoint.pause_us, 0);
         TRY(checkpoint_wait(&engine->checkpoint, CLOSE_ATTEMPTS, until_ns));
         if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
     }

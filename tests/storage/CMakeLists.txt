@@ -18,6 +18,7 @@ unit_test(test_brief SOURCES test_brief.c harness.c USES storage_archive SUITES 
 unit_test(test_direct_reads SOURCES test_direct_reads.c harness.c USES storage_archive SUITES direct_reads)
 unit_test(test_row_cache SOURCES test_row_cache.c harness.c USES storage_archive SUITES row_cache)
 unit_test(test_parts SOURCES test_parts.c harness.c USES storage_archive SUITES parts)
+unit_test(test_checkpoint_speed SOURCES test_checkpoint_speed.c harness.c USES storage_archive SUITES checkpoint_speed)
 unit_test(test_checkpoint_room USES storage SUITES checkpoint_room)
 unit_test(test_full_disk SOURCES test_full_disk.c harness.c USES storage_archive SUITES full_disk LABELS search)
 unit_test(test_large_store SOURCES test_large_store.c harness.c USES storage_archive SUITES large_store LABELS search)

@@ -90,6 +90,7 @@ enum err harness_try_open(struct harness *harness, const char *path, struct engi
         .map_size = UINT64_C(1) << 30,
         .chunk_puts = 100,
         .compression = true,
+        .background = harness->background,
         .create = harness->folder.new,
         .ctx = harness,
         .on_durable = on_durable,
