@@ -2,6 +2,7 @@
 #include "base/logger.h"
 #include "base/prefetch.h"
 #include "base/progress.h"
+#include "base/units.h"
 #include "storage/engine_internal.h"
 
 /* Two layers in memory over the bottom store. `active` takes what is applied; when it is big enough it
@@ -13,6 +14,7 @@
  * sealed layer already; that does no harm, as the sealed layer is asked first and says the same. */
 
 enum {
+    LIGHT_LOAD_MS = 30000, /* writes that fill a memtable sooner are a heavy load */
     SEAL_AGE_MS = 60000,
     SEAL_AGE_MS_MAX = 300000,
     SEAL_AGE_PER_CHECKPOINT = 30, /* times the duration of the last one */
@@ -315,11 +317,12 @@ void engine_fit_cache(struct engine *engine)
     row_cache_fit(&engine->cache, used + least < memory ? memory - used : least);
 }
 
-/* The running checkpoint must end before the active memtable is half full, so that throttling it slows no writer.
+/* A checkpoint is throttled only under a light load, and must still end before the active memtable is half full.
  * It also runs at full speed while anything waits for it or for the next one. */
 static bool needs_full_speed(struct engine *engine)
 {
     if (engine->sealed.memtable == NULL) return false;
+    if (engine_now_ns(engine) - engine->sealed.first_ns < LIGHT_LOAD_MS * MILLISECOND) return true;
     return 2 * active_fill(engine) > checkpoint_progress(&engine->checkpoint) ||
         engine->has_paced || engine->waiting_since_ns != 0 || engine->waiter_count > 0 ||
         engine->full || active_is_due(engine);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/units.h"
+#include "storage/engine_internal.h"
 #include "tests/storage/harness.h"
 #include "tests/temp_folder.h"
 
@@ -55,7 +56,6 @@ static void put_keys(unsigned count, size_t size)
     }
 }
 
-/* Starts a checkpoint for the memtable's age, and holds its first commit. */
 static void setup(void)
 {
     char root[sizeof store.root];
@@ -69,6 +69,11 @@ static void setup(void)
     cr_assert_not(stats().checkpoint_running);
     commits = 0;
     commits_allowed = 0;
+}
+
+/* The checkpoint begins, and its first commit is held. */
+static void seal_by_age(void)
+{
     skipped_ns = 3600 * SECOND;
     began_ns = now_ns(NULL);
     cr_assert_eq(engine_poll(store.engine), OK);
@@ -95,6 +100,7 @@ static void finish(void)
 
 Test(checkpoint_speed, without_hurry_it_makes_small_steps_and_pauses)
 {
+    seal_by_age();
     finish();
     uint64_t paused_ns = now_ns(NULL) - began_ns - stats().checkpoint_ns;
     cr_assert_gt(commits, 2 * FULL_STEPS_MAX);
@@ -103,7 +109,15 @@ Test(checkpoint_speed, without_hurry_it_makes_small_steps_and_pauses)
 
 Test(checkpoint_speed, writers_that_fill_half_of_the_memtable_get_full_speed)
 {
+    seal_by_age();
     put_keys(MEMORY / 4 / (64 << 10), 64 << 10);
+    finish();
+    cr_assert_leq(commits, FULL_STEPS_MAX);
+}
+
+Test(checkpoint_speed, a_memtable_that_filled_quickly_gets_full_speed)
+{
+    cr_assert_eq(engine_seal(store.engine), OK);
     finish();
     cr_assert_leq(commits, FULL_STEPS_MAX);
 }
@@ -116,6 +130,7 @@ static void on_checkpoint(void *ctx, enum err err)
 
 Test(checkpoint_speed, a_caller_that_waits_gets_full_speed)
 {
+    seal_by_age();
     engine_checkpoint(store.engine, on_checkpoint, NULL);
     finish();
     cr_assert_leq(commits, FULL_STEPS_MAX);
