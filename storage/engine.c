@@ -14,7 +14,7 @@
  * sealed layer already; that does no harm, as the sealed layer is asked first and says the same. */
 
 enum {
-    LIGHT_LOAD_MS = 30000, /* writes that fill a memtable sooner are a heavy load */
+    LIGHT_LOAD_MS = 30000, /* no throttling until the sealed memtable is this old */
     SEAL_AGE_MS = 60000,
     SEAL_AGE_MS_MAX = 300000,
     SEAL_AGE_PER_CHECKPOINT = 30, /* times the duration of the last one */

@@ -10,7 +10,7 @@
 #include "tests/storage/harness.h"
 #include "tests/temp_folder.h"
 
-/* When the checkpoint's thread runs at full speed. Times are only compared with sleeps, which never end early. */
+/* These tests check when the engine throttles a checkpoint. A slow machine only lengthens the pauses. */
 
 enum { KEYS = 1000, CHUNK_PUTS = 100 /* of the harness */, COMMIT_US = 2000, MEMORY = 16 << 20 };
 /* A checkpoint at full speed needs a few steps to double their size. */
@@ -88,7 +88,7 @@ static void teardown(void)
 
 TestSuite(checkpoint_speed, .init = setup, .fini = teardown, .timeout = 120);
 
-/* The engine is polled between two commits, however the threads are scheduled. */
+/* Each poll lets the thread make at most one more commit, however the threads are scheduled. */
 static void finish(void)
 {
     while (stats().checkpoint_running) {
