@@ -100,7 +100,6 @@ void replica_open(struct replica *replica)
         .log_bytes_max = replica->log_bytes_max,
         .chunk_puts = replica->chunk_puts,
         .map_size = replica->kv == NULL ? 0 : UINT64_C(1) << 30,
-        .background = replica->background,
         .create = true,
         .ctx = replica,
         .on_durable = on_durable,
@@ -252,7 +251,7 @@ void replica_checkpoint(struct replica *replica)
     bool done = false;
     engine_checkpoint(replica->engine, on_checkpoint, &done);
     while (!done) {
-        if (!replica->background) engine_checkpoint_step(replica->engine);
+        engine_checkpoint_step(replica->engine);
         replica_poll(replica);
     }
 }

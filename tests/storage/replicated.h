@@ -40,7 +40,6 @@ struct replica {
     const struct kv_ops *kv; /* sim_kv unless set */
     const char *kv_folder;
     uint8_t store_id[16];
-    bool background;
 };
 
 void replica_create(struct replica *replica);
