@@ -17,7 +17,7 @@ enum {
     REPEATS =
         4, /* of a whole step, for which room is found a little at a time; then it is made smaller */
     SMALLER = 4,
-    /* A checkpoint that is not urgent divides its steps, and pauses for a multiple of each one's time. */
+    /* A throttled checkpoint divides its steps, and pauses for a multiple of each one's time. */
     THROTTLED_DIVISOR = 8,
     PAUSE_FACTOR = 3,
     PAUSE_MS_MAX = 200,
@@ -173,12 +173,13 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     thread_unlock(&checkpoint->thread);
 }
 
-void checkpoint_set_urgent(struct checkpoint *checkpoint, bool is_urgent)
+void checkpoint_set_throttled(struct checkpoint *checkpoint, bool is_throttled)
 {
-    if (atomic_load(&checkpoint->is_urgent) == is_urgent) return;
+    if (!checkpoint->config.background) return;
+    if (atomic_load(&checkpoint->is_throttled) == is_throttled) return;
     thread_lock(&checkpoint->thread);
-    atomic_store(&checkpoint->is_urgent, is_urgent);
-    if (is_urgent) thread_wake(&checkpoint->thread);
+    atomic_store(&checkpoint->is_throttled, is_throttled);
+    if (!is_throttled) thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
 }
 
@@ -376,18 +377,13 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     thread_unlock(&checkpoint->thread);
 }
 
-static bool is_throttled(const struct checkpoint *checkpoint)
-{
-    return checkpoint->config.background && !atomic_load(&checkpoint->is_urgent);
-}
-
 /* How much the next transaction may have: what found room the last time, and a little more. */
 static uint64_t step_weight(struct checkpoint *checkpoint)
 {
     uint64_t most = checkpoint->config.chunk_puts;
     if (is_short_of_room(checkpoint)) {
         most = 1 + most / SHORT_OF_ROOM;
-    } else if (is_throttled(checkpoint)) {
+    } else if (atomic_load(&checkpoint->is_throttled)) {
         most = 1 + most / THROTTLED_DIVISOR;
     }
     if (checkpoint->weight > most) checkpoint->weight = most;
@@ -450,7 +446,7 @@ enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts, uint6
     }
     uint64_t failures = atomic_load(&checkpoint->failures);
     enum err err = OK;
-    checkpoint_set_urgent(checkpoint, true);
+    checkpoint_set_throttled(checkpoint, false);
     thread_lock(&checkpoint->thread);
     while (atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING) {
         if (atomic_load(&checkpoint->failures) - failures >= attempts) {
@@ -471,7 +467,8 @@ enum err checkpoint_wait(struct checkpoint *checkpoint, uint32_t attempts, uint6
  * behind it. The pause is not working time: writers are paced by the speed that the checkpoint can reach. */
 static void pause_after_step(struct checkpoint *checkpoint, uint64_t began_ns)
 {
-    if (!is_throttled(checkpoint) || atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING ||
+    if (!atomic_load(&checkpoint->is_throttled) ||
+        atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING ||
         atomic_load(&checkpoint->room_asked) || checkpoint->thread.stop)
         return;
     uint64_t ended_ns = now_ns(checkpoint), most_ns = PAUSE_MS_MAX * MILLISECOND;

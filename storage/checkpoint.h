@@ -85,7 +85,7 @@ struct checkpoint {
         merged; /* work done, in entries: those with an expiry count again for the index */
     _Atomic uint64_t total;
     _Atomic uint64_t progress_ns; /* when the job began, or its last step was committed */
-    _Atomic bool is_urgent;
+    _Atomic bool is_throttled;
     _Atomic uint64_t failures;
     _Atomic bool failing; /* the last step failed */
     _Atomic uint64_t puts;
@@ -102,8 +102,8 @@ enum err checkpoint_init(
 void checkpoint_deinit(struct checkpoint *checkpoint);
 /* State must be IDLE. The memtable is borrowed and must not change until checkpoint_collect() has said true. */
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job);
-/* While the job is not urgent, the thread makes small steps and pauses between them. */
-void checkpoint_set_urgent(struct checkpoint *checkpoint, bool is_urgent);
+/* A throttled thread makes small steps and pauses between them. It is not throttled until this is called. */
+void checkpoint_set_throttled(struct checkpoint *checkpoint, bool is_throttled);
 /* True once for each finished job; the state is IDLE again. */
 bool checkpoint_collect(struct checkpoint *checkpoint);
 /* One step in the caller's thread (only if there is no thread). OK: there was progress, or nothing

@@ -317,7 +317,7 @@ void engine_fit_cache(struct engine *engine)
     row_cache_fit(&engine->cache, used + least < memory ? memory - used : least);
 }
 
-/* A checkpoint is throttled only under a light load, and must still end before the active memtable is half full.
+/* A checkpoint is throttled only under a light load, and while it proceeds twice as fast as the active memtable fills.
  * It also runs at full speed while anything waits for it or for the next one. */
 static bool needs_full_speed(struct engine *engine)
 {
@@ -342,7 +342,7 @@ static void maintain(struct engine *engine)
                 "error=%s", err_name(err));
     }
     engine_fit_cache(engine);
-    checkpoint_set_urgent(&engine->checkpoint, needs_full_speed(engine));
+    checkpoint_set_throttled(&engine->checkpoint, !needs_full_speed(engine));
 }
 
 /* ---- writes ---- */

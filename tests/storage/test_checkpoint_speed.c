@@ -122,6 +122,21 @@ Test(checkpoint_speed, a_memtable_that_filled_quickly_gets_full_speed)
     cr_assert_leq(commits, FULL_STEPS_MAX);
 }
 
+/* Nothing polls the engine while it replays the WAL. */
+Test(checkpoint_speed, a_checkpoint_before_the_first_poll_gets_full_speed)
+{
+    char path[sizeof store.root + 8];
+    (void)snprintf(path, sizeof path, "%s/data", store.root);
+    commits_allowed = UINT_MAX;
+    harness_close(&store, false);
+    harness_open(&store, path);
+    commits = 0;
+    cr_assert_eq(engine_seal(store.engine), OK);
+    while (store.engine->checkpoint.state == CHECKPOINT_RUNNING) usleep(200);
+    cr_assert_geq(commits, KEYS / CHUNK_PUTS);
+    cr_assert_leq(commits, FULL_STEPS_MAX);
+}
+
 static void on_checkpoint(void *ctx, enum err err)
 {
     (void)ctx;
@@ -130,8 +145,9 @@ static void on_checkpoint(void *ctx, enum err err)
 
 Test(checkpoint_speed, a_caller_that_waits_gets_full_speed)
 {
-    seal_by_age();
+    skipped_ns = 3600 * SECOND;
     engine_checkpoint(store.engine, on_checkpoint, NULL);
+    cr_assert(stats().checkpoint_running);
     finish();
     cr_assert_leq(commits, FULL_STEPS_MAX);
 }
