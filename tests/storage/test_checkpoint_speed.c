@@ -132,7 +132,8 @@ Test(checkpoint_speed, a_checkpoint_before_the_first_poll_gets_full_speed)
     harness_open(&store, path);
     commits = 0;
     cr_assert_eq(engine_seal(store.engine), OK);
-    while (store.engine->checkpoint.state == CHECKPOINT_RUNNING) usleep(200);
+    while (store.engine->checkpoint.state == CHECKPOINT_RUNNING)
+        usleep(200);
     cr_assert_geq(commits, KEYS / CHUNK_PUTS);
     cr_assert_leq(commits, FULL_STEPS_MAX);
 }
