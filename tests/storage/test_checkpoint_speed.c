@@ -152,3 +152,11 @@ Test(checkpoint_speed, a_caller_that_waits_gets_full_speed)
     finish();
     cr_assert_leq(commits, FULL_STEPS_MAX);
 }
+
+Test(checkpoint_speed, a_caller_that_waits_for_the_next_checkpoint_gets_full_speed)
+{
+    seal_by_age();
+    engine_checkpoint(store.engine, on_checkpoint, NULL);
+    finish();
+    cr_assert_leq(commits, FULL_STEPS_MAX);
+}
