@@ -302,6 +302,12 @@ static enum err check_fit(struct promotion *self)
     return OK;
 }
 
+static enum err compare_totals(struct promotion *self, uint64_t *keys_out)
+{
+    TRY(check_fit(self));
+    return compare_counts(self, keys_out);
+}
+
 /* The masters of a Redis Cluster have their own libraries, and the target has them all. */
 static enum err diff_libraries(struct promotion *self, struct key_set *here, struct key_set *there)
 {
@@ -423,10 +429,25 @@ static enum err pause_for_a_day(struct promotion *self)
     return self->follower->lengthens_pauses ? pause_all(self) : OK;
 }
 
+/* To count its keys, a node must look up every key that was written since the last count or checkpoint, which can take
+ * seconds. So the keys are counted several times before the pause, and the count in the pause has few to look up. */
+static enum err count_before_pause(struct promotion *self)
+{
+    enum { COUNTS = 3 };
+    uint64_t keys;
+    for (int i = 0; i < COUNTS; i++) {
+        TRY(reach_barrier(self));
+        TRY(compare_totals(self, &keys));
+        TRY(step(self, false));
+    }
+    return OK;
+}
+
 static enum err stop_writes(struct promotion *self, double began_s)
 {
     if (self->pauses) {
         TRY(clear_suspects(self, false));
+        TRY(count_before_pause(self));
         TRY(reach_barrier(self));
         TRY(pause_masters(self->follower, false));
     }
@@ -447,15 +468,13 @@ static enum err promote(struct promotion *self)
     uint64_t evictions = self->barrier.evictions;
     self->is_quiet = !self->pauses;
     if (!self->pauses) follower->target.inspect = compare_count_expiries;
-    TRY(check_fit(self));
-    TRY(compare_counts(self, &keys));
+    TRY(compare_totals(self, &keys));
     if (self->pauses) TRY(pause_replicas(follower, true));
     for (size_t list = 0; list < follower->count * DATABASES_MAX; list++) {
         if (self->barrier.keys[list % DATABASES_MAX] > 0) TRY(scan(self, list));
     }
     TRY(stop_writes(self, began_s));
-    TRY(check_fit(self));
-    TRY(compare_counts(self, &keys));
+    TRY(compare_totals(self, &keys));
     TRY(clear_suspects(self, true));
     for (struct feed *feed = follower->feeds; feed < follower->feeds + follower->count; feed++) {
         enum err err = follower_check_slots(follower, feed);

@@ -161,6 +161,20 @@ def test_a_failed_switch_ends_only_its_own_pause() -> None:
 
 
 @labels("long")
+def test_the_keys_are_counted_again_before_writes_are_paused() -> None:
+    """A count can take seconds, and writers must not wait for it. A wrong count shows whether it came before the pause."""
+    with Peer() as peer, Node(args=SMALL) as node:
+        peer.client.must("DEBUG", "POPULATE", 200000)
+        with Background(node, "follow", peer.url) as follower:
+            follower.catch_up(peer)
+            with Background(node, "follow", "--promote", "--pause") as switch:
+                eventually(lambda: b"cmdstat_scan:" in peer.client.must("INFO", "commandstats"), what="the comparison begins")
+                unreplicated(peer, "SET", "extra", 1)
+                switch.ends(1, "200002 keys at the source and 200001 here")
+        check(b"client|pause" not in peer.client.must("INFO", "commandstats"), "the source was paused")
+
+
+@labels("long")
 def test_only_a_successful_switch_lengthens_a_pause_to_a_day() -> None:
     def longest_pause_ms() -> int:
         return max(int(entry[3][2]) for entry in master.client.must("SLOWLOG", "GET", -1) if entry[3][:2] == [b"CLIENT", b"PAUSE"])
