@@ -237,6 +237,7 @@ def test_promote_without_a_follower_while_keys_expire() -> None:
 
 @labels("long")
 def test_large_transactions_and_a_switch_while_fields_expire() -> None:
+    has_hsetex = False
     for program in PEERS:
         with Peer("--repl-backlog-size", "256mb", program=program) as peer, Node(args=SMALL) as node:
             with Background(node, "follow", peer.url) as follower:
@@ -248,11 +249,12 @@ def test_large_transactions_and_a_switch_while_fields_expire() -> None:
                 follower.start()
                 follower.catch_up(peer)
                 check(client.must("GET", "n") == b"200000" and peer.info("sync_full") == "1")
-                if peer.client.must("COMMAND", "INFO", "HSETEX") == [None]:
-                    skip_part(program + " has no HSETEX")
-                else:
+                if peer.client.must("COMMAND", "INFO", "HSETEX") != [None]:
                     peer.client.must_all([("HSETEX", i % 20, "PX", i + 1, "FIELDS", 1, i, 1) for i in range(6000)])
+                    has_hsetex = True
                 duramen(node, "follow", "--promote", "--pause", says="promoted")
+    if not has_hsetex:
+        skip_part("PEERS names no server with HSETEX")
 
 
 def test_refusals_of_the_source_and_tls() -> None:
