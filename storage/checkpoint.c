@@ -17,7 +17,7 @@ enum {
     REPEATS =
         4, /* of a whole step, for which room is found a little at a time; then it is made smaller */
     SMALLER = 4,
-    /* A throttled checkpoint divides its steps, and pauses for a multiple of each one's time. */
+    /* A throttled checkpoint makes smaller steps. After each, it pauses for a multiple of the step's duration. */
     THROTTLED_DIVISOR = 8,
     PAUSE_FACTOR = 3,
     PAUSE_MS_MAX = 200,
@@ -210,7 +210,8 @@ double checkpoint_remaining_ns(const struct checkpoint *checkpoint)
 {
     const double least = 0.01;
     double done = checkpoint_progress(checkpoint);
-    uint64_t started_ns = atomic_load(&checkpoint->started_ns); /* first, so the clock is later */
+    /* The thread may advance started_ns at any time. Reading it before the clock keeps the difference positive. */
+    uint64_t started_ns = atomic_load(&checkpoint->started_ns);
     return (double)(now_ns(checkpoint) - started_ns) * (1 - done) / (done > least ? done : least);
 }
 

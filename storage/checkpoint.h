@@ -92,7 +92,7 @@ struct checkpoint {
     _Atomic uint64_t checkpoints;
     _Atomic uint64_t last_ns;
     _Atomic uint64_t ended_ns;
-    _Atomic uint64_t started_ns; /* each pause moves it forward */
+    _Atomic uint64_t started_ns; /* when the job began, plus the time spent in pauses */
 };
 
 /* State IDLE; starts the thread if config->background. ERR_NOMEM. */

@@ -318,7 +318,8 @@ void engine_fit_cache(struct engine *engine)
 }
 
 /* A checkpoint is throttled only under a light load, and while it proceeds twice as fast as the active memtable fills.
- * It also runs at full speed while anything waits for it or for the next one. */
+ * It also runs at full speed while anything waits for it or for the next one. Between checkpoints this returns false,
+ * so the next one starts throttled. */
 static bool needs_full_speed(struct engine *engine)
 {
     if (engine->sealed.memtable == NULL) return false;

@@ -98,7 +98,7 @@ static void finish(void)
     }
 }
 
-Test(checkpoint_speed, without_hurry_it_makes_small_steps_and_pauses)
+Test(checkpoint_speed, under_a_light_load_it_makes_small_steps_and_pauses)
 {
     seal_by_age();
     finish();
