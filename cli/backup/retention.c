@@ -136,6 +136,13 @@ static bool remove_files(struct chain *chain, const struct backup_name *names, s
     return true;
 }
 
+/* Whether the piece is older than backup `index`, and has no later entry. No restore from that backup reads it. */
+static bool precedes(const struct retention *self, const struct backup_name *piece, size_t index)
+{
+    return piece->time_ms < self->chain.own.names.at[index].time_ms &&
+        piece->to <= self->fates[index].position;
+}
+
 /* Whether the piece has the moment of a backup that is removed, or of one that stays. */
 static bool has_moment(const struct retention *self, const struct backup_name *piece,
     int64_t after_ms, bool of_removed)
@@ -143,7 +150,7 @@ static bool has_moment(const struct retention *self, const struct backup_name *p
     for (size_t i = 0; i < self->chain.own.names.count; i++) {
         const struct backup_name *name = &self->chain.own.names.at[i];
         const struct fate *fate = &self->fates[i];
-        if (fate->is_removed != of_removed) continue;
+        if (fate->is_removed != of_removed || precedes(self, piece, i)) continue;
         if (fate->position != 0 ? piece->from <= fate->position && fate->position <= piece->to
                                 : after_ms < name->time_ms && name->time_ms <= piece->time_ms)
             return true;
@@ -173,8 +180,7 @@ static bool remove_log(struct retention *self)
     bool is_needed = false, stays = false;
     size_t due = 0, markers_due = 0;
     for (size_t i = 0, k = 0;; i++) {
-        bool is_old = i < pieces->count && pieces->at[i].time_ms < oldest_ms &&
-            pieces->at[i].to < self->fates[self->oldest].position;
+        bool is_old = i < pieces->count && precedes(self, &pieces->at[i], self->oldest);
         for (; k < markers->count &&
             markers->at[k].time_ms < (is_old ? pieces->at[i].time_ms : oldest_ms);
             k++) {

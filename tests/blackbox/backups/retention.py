@@ -6,6 +6,7 @@ import os
 import struct
 import subprocess
 import sys
+import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -35,6 +36,43 @@ def test_retain_keeps_its_span_and_no_more() -> None:
     with restored(place, "--at", stamp(moment)) as copy:
         check(int(copy.must("GET", "n")) == number)
     must("verify", place)
+
+
+def kill_before_the_report(node: Node, s3: s3_servers.Mock) -> None:
+    """Kills a continuous backup after its last upload, and before it reports that upload to the cluster.
+
+    The report would be a write. Without it, the next full backup has exactly the position at which the log ends."""
+    def hold_log(method: str, target: str, _: object) -> None:
+        if method == "PUT" and target.endswith(".log"):
+            is_held.set()
+            is_killed.wait()
+
+    is_held, is_killed = threading.Event(), threading.Event()
+    with Background(node, "backup", "--continuous", "--dir", PLACE) as backup:
+        shipped(backup, node)
+        s3.before, stored = hold_log, set(s3.objects)
+        node.client().must("SET", "k", 1)
+        backup.until(is_held.is_set, "the log is sent")
+    is_killed.set()
+    eventually(lambda: any(key.endswith(".log") for key in set(s3.objects) - stored), what="the log is stored")
+
+
+def test_a_segment_that_ends_exactly_at_the_oldest_backup_is_removed() -> None:
+    """`verify` would call that segment damaged, because its own full backup is gone."""
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        kill_before_the_report(node, s3)
+        duramen(node, "backup", "--dir", PLACE, "--keep", 1)
+        must("verify", PLACE, says="1 full backups, 0 log segments")
+
+
+@labels("long")
+def test_a_segment_that_ends_exactly_at_the_backup_before_a_drop_is_removed() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        kill_before_the_report(node, s3)
+        duramen(node, "backup", "--dir", PLACE)
+        node.client().must("FLUSHALL")
+        duramen(node, "backup", "--dir", PLACE, "--keep", 1)
+        must("verify", PLACE, says="2 full backups, 0 log segments")
 
 
 def test_unplanned_backups_do_not_count() -> None:
