@@ -363,7 +363,8 @@ def by_tool(*command):
 def test_files_by_tools():
     by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}}}", "packaging")
     by_tool("docker-compose", "-f", os.path.join(FILES, "compose.yaml"), "config", "--quiet")
-    by_tool("dockerfile-utils", "lint", os.path.join(FILES, "Dockerfile"))
+    subprocess.run([SOURCE + "/tests/lib/npm-install", SOURCE + "/tests/tidy", SOURCE + "/build/linters", "18"], check=False)
+    by_tool(SOURCE + "/build/linters/node_modules/.bin/dockerfile-utils", "lint", os.path.join(FILES, "Dockerfile"))
 
 
 if __name__ == "__main__":
