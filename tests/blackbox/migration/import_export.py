@@ -252,7 +252,7 @@ def test_an_export_is_of_one_moment() -> None:
         check(counts[0] > 0)
 
 
-@labels("long")
+@labels("long", "serial")
 def test_five_million_members_and_a_long_stream_go_in_and_out() -> None:
     with Peer() as source, Node() as node:
         for first in range(0, 5_000_000, 100_000):
