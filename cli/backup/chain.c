@@ -80,6 +80,35 @@ static enum err read_file(
         chain, ERR_CORRUPT, "%s is of another cluster, %s", chain->path, info.cluster_id);
 }
 
+/* Whether the log segment ends after the chain's point. A higher position alone does not prove that, because positions
+ * go back if the nodes' disks are rolled back. An unreadable segment counts as later, so a restore reports it. */
+static bool ends_after_point(const struct chain *chain, const struct backup_name *piece)
+{
+    if (piece->to <= point_position(&chain->point)) return false;
+    struct backup_point end = {0};
+    struct backup_info info;
+    char detail[sizeof chain->detail];
+    enum err err = place_read(backup_path(chain->place, piece).text, chain->key, NULL,
+        (struct backup_observer){.point = &end, .only_point = true, .is_piece = true}, &info,
+        detail, sizeof detail);
+    bool is_later =
+        err != OK || end.ranges[META_RANGE].wall_ms >= chain->point.ranges[META_RANGE].wall_ms;
+    free(end.ranges);
+    return is_later;
+}
+
+/* Whether the log segment before the one at `index` has entries that the chain's point lacks. */
+static bool needs_previous(const struct chain *chain, size_t index)
+{
+    const struct backup_name *at = chain->own.pieces.at;
+    if (index == 0 || point_is_converted(&chain->point)) return false;
+    if (index < chain->own.pieces.count) {
+        if (at[index].from <= point_position(&chain->point)) return false;
+        if (at[index].from == at[index - 1].to) return true;
+    }
+    return ends_after_point(chain, &at[index - 1]);
+}
+
 /* The file has the cluster's time, which may be far ahead. Names have that of the command. */
 enum err chain_read_base(
     struct chain *chain, const struct backup_name *name, struct chain_base *base_out)
@@ -96,11 +125,11 @@ enum err chain_read_base(
         first++;
     if (first < pieces->count && pieces->at[first].time_ms < time_ms)
         time_ms = pieces->at[first].time_ms;
-    /* another machine may have made the backup, with a clock that is ahead */
-    while (first > 0 && first < pieces->count && pieces->at[first].from > position &&
-        pieces->at[first - 1].to == pieces->at[first].from)
-        first--;
-    chain->time_ms = chain->base_ms = time_ms > name->time_ms ? time_ms : name->time_ms;
+    if (time_ms < name->time_ms) time_ms = name->time_ms;
+    /* another machine may have made the backup, with a clock that is ahead; then the log dates the backup */
+    while (needs_previous(chain, first))
+        time_ms = pieces->at[--first].time_ms - 1;
+    chain->time_ms = chain->base_ms = time_ms;
     *base_out = (struct chain_base){name, position, chain->time_ms, first};
     return OK;
 }

@@ -18,7 +18,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
-from backup_tools import listed, must, restored, stamp  # noqa: E402
+from backup_tools import files, listed, must, restored, stamp  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
 from lib import (  # noqa: E402
     SOURCE, Client, ConnectionLost, Node, check, eventually, in_time, labels, main, skip, temp_folder)
@@ -334,6 +334,56 @@ def test_a_new_key_a_lost_folder_and_swapped_backups() -> None:
     for old, new in ((older, folder + "/third"), (newer, older), (folder + "/third", newer)):
         os.rename(old, new)
     must("verify", place, *key, code=3, says="swapped")
+
+
+def back_up_with_a_clock_ahead(node: Node, place: str) -> None:
+    """The name of this backup is later than those of all log segments."""
+    duramen(node, "backup", "--dir", elsewhere := temp_folder())
+    (path,) = files(elsewhere, "backup")
+    shutil.copy(path, os.path.join(place, re.sub(r"-\d{4}", "-2100", os.path.basename(path), count=1)))
+
+
+def test_the_log_continues_a_backup_from_a_machine_whose_clock_is_ahead() -> None:
+    place, moments = temp_folder(), []
+    with Node(args=SMALL) as node, Background(node, "backup", "--continuous", "--dir", place) as backup:
+        shipped(backup, node)
+        back_up_with_a_clock_ahead(node, place)
+        for key in KEYS[:2]:
+            node.client().must("SET", key, 1)
+            moments.append(shipped(backup, node))
+    must("restore", "--in", place, "--dry-run", says=" 2 keys")
+    os.remove(files(place, "backup")[0])
+    must("restore", "--in", place, "--dry-run", says=" 2 keys")
+    must("restore", "--in", place, "--dry-run", "--at", stamp(moments[0]), says=" 1 keys")
+
+
+@labels("long")
+def test_a_gap_after_a_backup_from_a_machine_whose_clock_is_ahead_is_reported() -> None:
+    place, later = temp_folder(), temp_folder()
+    with Node(args=SMALL) as node:
+        back_up_with_a_clock_ahead(node, place)
+        node.client().must("SET", "k", 1)
+        with Background(node, "backup", "--continuous", "--dir", later) as backup:
+            shipped(backup, node)
+    shutil.copy(files(later, "log")[0], place)
+    must("restore", "--in", place, "--dry-run", code=1, says="--allow-older")
+
+
+@labels("long")
+def test_a_log_from_before_a_disk_rollback_does_not_continue_a_later_backup() -> None:
+    """The cluster keeps its id, and that log ends at a higher position than the backup."""
+    place, data = temp_folder(), temp_folder() + "/data"
+    with Node(data=data, args=SMALL) as node:
+        node.client().must("SET", "k", 1)
+    disk_snapshot = shutil.copytree(data, temp_folder() + "/data")
+    with Node(data=data, args=SMALL) as node, Background(node, "backup", "--continuous", "--dir", place) as backup:
+        shipped(backup, node)
+        for number in range(200):
+            node.client().must("SET", number, 1)
+        shipped(backup, node)
+    with Node(data=disk_snapshot, args=SMALL) as node:
+        duramen(node, "backup", "--dir", place)
+    must("restore", "--in", place, "--dry-run", says=" 1 keys")
 
 
 @labels("long")
