@@ -19,6 +19,9 @@ from cluster import Client, answered, can_cut, check, eventually, main, temp_fol
 from lib import SOURCE, skip_part  # noqa: E402
 from runtime import FILES, Container, Image, Names  # noqa: E402
 
+sys.path.insert(0, os.path.join(SOURCE, "tests", "tidy"))
+import lint  # noqa: E402
+
 TEST_LABELS = ["cluster", "long"]
 
 KEYS = ["key:%d" % i for i in range(200)]  # in most ranges
@@ -363,8 +366,11 @@ def by_tool(*command):
 def test_files_by_tools():
     by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}}}", "packaging")
     by_tool("docker-compose", "-f", os.path.join(FILES, "compose.yaml"), "config", "--quiet")
-    subprocess.run([SOURCE + "/tests/lib/npm-install", SOURCE + "/tests/tidy", SOURCE + "/build/linters", "18"], check=False)
-    by_tool(SOURCE + "/build/linters/node_modules/.bin/dockerfile-utils", "lint", os.path.join(FILES, "Dockerfile"))
+    linter = lint.NPM_PROGRAMS + "dockerfile-utils"
+    if reason := lint.why_missing(linter):
+        skip_part(reason)
+    else:
+        by_tool(linter, "lint", os.path.join(FILES, "Dockerfile"))
 
 
 if __name__ == "__main__":
