@@ -136,7 +136,7 @@ static bool remove_files(struct chain *chain, const struct backup_name *names, s
     return true;
 }
 
-/* Whether the piece is older than backup `index`, and has no later entry. No restore from that backup reads it. */
+/* Whether the piece was cut before backup `index`, which has all its entries. No restore from that backup reads it. */
 static bool precedes(const struct retention *self, const struct backup_name *piece, size_t index)
 {
     return piece->time_ms < self->chain.own.names.at[index].time_ms &&

@@ -430,7 +430,7 @@ static enum err pause_for_a_day(struct promotion *self)
 }
 
 /* To count its keys, a node must look up every key that was written since the last count or checkpoint, which can take
- * seconds. So the keys are counted several times before the pause, and the count in the pause has few to look up. */
+ * seconds. Counting several times before the pause leaves only the newest keys for the count in the pause. */
 static enum err count_before_pause(struct promotion *self)
 {
     enum { COUNTS = 3 };
