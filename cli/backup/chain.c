@@ -80,8 +80,9 @@ static enum err read_file(
         chain, ERR_CORRUPT, "%s is of another cluster, %s", chain->path, info.cluster_id);
 }
 
-/* Whether the log segment ends after the chain's point. A higher position alone does not prove that, because positions
- * go back if the nodes' disks are rolled back. An unreadable segment counts as later, so a restore reports it. */
+/* Whether the log segment ends after `chain->point`. A higher position alone does not prove that, because positions
+ * go back if the nodes' disks are rolled back. An unreadable segment counts as later, so a restore reports it.
+ * read_file() would take from the prefetch queue and change `chain->path`. */
 static bool ends_after_point(const struct chain *chain, const struct backup_name *piece)
 {
     if (piece->to <= point_position(&chain->point)) return false;
@@ -97,7 +98,7 @@ static bool ends_after_point(const struct chain *chain, const struct backup_name
     return is_later;
 }
 
-/* Whether the log segment before the one at `index` has entries that the chain's point lacks. */
+/* Whether the log segment before the one at `index` has entries that `chain->point` lacks. */
 static bool needs_previous(const struct chain *chain, size_t index)
 {
     const struct backup_name *at = chain->own.pieces.at;
@@ -126,7 +127,8 @@ enum err chain_read_base(
     if (first < pieces->count && pieces->at[first].time_ms < time_ms)
         time_ms = pieces->at[first].time_ms;
     if (time_ms < name->time_ms) time_ms = name->time_ms;
-    /* another machine may have made the backup, with a clock that is ahead; then the log dates the backup */
+    /* Another machine may have made the backup, with a clock that is ahead. The backup's time is then just before
+     * that of the next segment, since the check for skipped log sees only later names. */
     while (needs_previous(chain, first))
         time_ms = pieces->at[--first].time_ms - 1;
     chain->time_ms = chain->base_ms = time_ms;
