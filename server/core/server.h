@@ -279,6 +279,7 @@ struct server {
     uint64_t active_session; /* id of the last one that sent something */
     uint64_t other_active_ns; /* when the active session last changed */
     uint64_t modest_until_ns; /* until then clients who ask for little count as at work */
+    uint64_t modest_runs; /* how often such a client has run commands */
     uint64_t rest_ends_ns; /* of the first connection that rests; 0: none does */
     struct list waiters; /* for tickets, newest first */
     struct peers *peers; /* server/peer.c's */

@@ -10,13 +10,19 @@
  * throttled (*rests*) afterwards, but only while light clients are active.
  *
  *     if (share_rests(server, share)) ...retry in a later turn
- *     share_begin(server, share); ...run... share_end(server, share, spent_ns, certain_ns); */
+ *     share_begin(server, share); ...share_add_command() for each... share_end(server, share, spent_ns);
+ *     ...when those commands have their replies: share_note_reply(server, share); */
 
 struct server;
 
 /* Embedded in a connection; zero at first. */
 struct share {
     uint64_t rests_until_ns;
+    uint64_t must_rest_until_ns; /* until then it rests even if no light client is active */
+    uint64_t weight_ns; /* estimated cost of the arguments since share_begin() */
+    uint64_t large_began_ns; /* start of the large command in progress; 0: there is none */
+    uint64_t large_weight_ns; /* of that command */
+    uint64_t modest_runs; /* server->modest_runs at the last heavy run */
     uint64_t began_ns; /* CPU time at share_begin(), while `measured` is not 0 */
     uint32_t measured; /* runs left that are timed by CPU time; 0: wall-clock time is used */
 };
@@ -25,7 +31,15 @@ struct share {
 uint64_t share_slice_ns(const struct server *server, uint64_t session_id);
 bool share_rests(struct server *server, const struct share *share);
 void share_begin(const struct server *server, struct share *share);
-/* `spent_ns` is the caller's measurement or estimate. `certain_ns` is the part of it that follows from sizes alone. */
-void share_end(struct server *server, struct share *share, uint64_t spent_ns, uint64_t certain_ns);
+/* Adds the estimated cost of a command's arguments, on this node or on others, to `weight_ns`. */
+static inline void share_add_command(struct share *share, uint32_t argc)
+{
+    enum { ARGUMENT_NS = 200 };
+    share->weight_ns += (argc + 1) * (uint64_t)ARGUMENT_NS;
+}
+/* `spent_ns` is the caller's measurement, without `weight_ns`. */
+void share_end(struct server *server, struct share *share, uint64_t spent_ns);
+/* Starts the rest that is due after a large command, if any. */
+void share_note_reply(const struct server *server, struct share *share);
 
 #endif

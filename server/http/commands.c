@@ -68,6 +68,7 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
     commands->writes = writes;
     commands->answered = false;
     commands->submitted = commands->submitting = true; /* the reply may come at once */
+    share_add_command(&connection_of(request)->share, argc);
     commands->submitted = op_submit(client, argc, argv, arguments_size(argc, argv));
     if (commands->submitted) {
         request->http->server->counters.asked++;

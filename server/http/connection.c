@@ -151,6 +151,7 @@ static void end_response(struct connection *connection)
         uint64_t spent_ns = server_clock_ns(http->server) - request->began_ns;
         histogram_record(&http->stats->latency_ns, spent_ns);
     }
+    share_note_reply(http->server, &connection->share);
     request_end(request);
     http_parser_reset(&connection->parser, clients_value_max(http->server));
     buffer_reset(&connection->out, BUFFER_KEEP);
@@ -233,7 +234,7 @@ static void run_in_turn(struct connection *connection)
     share_begin(http->server, &connection->share);
     request_run(&connection->request);
     uint64_t spent_ns = server_clock_ns(http->server) - began_ns;
-    share_end(http->server, &connection->share, spent_ns, 0);
+    share_end(http->server, &connection->share, spent_ns);
     http->ran_ns += spent_ns;
 }
 

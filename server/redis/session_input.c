@@ -13,7 +13,6 @@
  * cannot run yet stays first in the queue. A paused or blocked session throttles its connection. */
 
 enum {
-    ARGUMENT_NS = 200, /* what one costs beside the run of its command, here or on other nodes */
     RETRIES_NS = 1000000, /* of a turn, for all that were paused */
     /* A slice does not end within a transaction with so few replies: they would leave without that of EXEC. */
     SHORT_MULTI_BYTES = 1 << 10,
@@ -83,8 +82,8 @@ static uint32_t submit(struct session *session, const struct resp_command *comma
                    : op_submit_queued(&session->client, &session->conn.queue);
 }
 
-/* Runs queued commands for about `most_ns`, and adds the estimated cost of their arguments to *weight_ns. */
-static void run_commands(struct session *session, uint64_t most_ns, uint64_t *weight_ns)
+/* Runs queued commands for about `most_ns`, which includes the estimated cost of their arguments. */
+static void run_commands(struct session *session, uint64_t most_ns)
 {
     struct server *server = session->server;
     struct resp_queue *queue = &session->conn.queue;
@@ -94,7 +93,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
             break;
         }
         bool finishes_multi = session->open_bytes > 0 && session->open_bytes < SHORT_MULTI_BYTES;
-        if (session->client.ran_ns + *weight_ns >= most_ns && !finishes_multi) {
+        if (session->client.ran_ns + session->share.weight_ns >= most_ns && !finishes_multi) {
             session_wait_for_retry(session);
             loop_wake(server->loop); /* on with it when others have had their turn */
             break;
@@ -112,7 +111,7 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
         if (parses && !server->op.busy.is_serving) batch_prefetch_own(session);
         switch (command->result) {
         case RESP_COMMAND:
-            *weight_ns += (command->argc + 1) * (uint64_t)ARGUMENT_NS;
+            share_add_command(&session->share, command->argc);
             if (command->argc == 0) break;
             uint32_t taken = submit(session, command);
             if (taken == 0) {
@@ -145,25 +144,35 @@ static void run_commands(struct session *session, uint64_t most_ns, uint64_t *we
     }
 }
 
+bool session_awaits_large_command(struct session *session)
+{
+    const struct op_client *client = &session->client;
+    if (session->share.large_began_ns == 0) return false;
+    if (session->held.count > 0 || client->in_flight || client->blocked) return true;
+    /* a queued command does its work in EXEC */
+    if (!client->multi.is_open) share_note_reply(session->server, &session->share);
+    return false;
+}
+
 /* Runs queued commands within the session's fair share: all deliveries of one turn have one slice together. */
 static void run_slice(struct session *session)
 {
     struct server *server = session->server;
-    if (share_rests(server, &session->share)) {
+    if (session_awaits_large_command(session) || share_rests(server, &session->share)) {
         session_wait_for_retry(session);
         return;
     }
     if (session->turn != server->op.turn) session->turn_ns = 0;
     session->turn = server->op.turn;
-    uint64_t slice_ns = share_slice_ns(server, session->client.id), weight_ns = 0;
+    uint64_t slice_ns = share_slice_ns(server, session->client.id);
     uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
     session->client.ran_ns = 0;
     share_begin(server, &session->share);
     server->op.lap_ns = op_clock_ns(&server->op);
-    run_commands(session, left_ns, &weight_ns);
+    run_commands(session, left_ns);
     server->op.lap_ns = 0;
-    share_end(server, &session->share, session->client.ran_ns + weight_ns, weight_ns);
-    session->turn_ns += session->client.ran_ns + weight_ns;
+    share_end(server, &session->share, session->client.ran_ns);
+    session->turn_ns += session->client.ran_ns + session->share.weight_ns;
 }
 
 bool session_save_input(struct session *session)

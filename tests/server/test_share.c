@@ -48,7 +48,7 @@ static void run(struct share *share, uint64_t took_ns, uint64_t used_ns)
     share_begin(server, share);
     wall += took_ns;
     processor += used_ns;
-    share_end(server, share, took_ns, 0);
+    share_end(server, share, took_ns);
     server->now_ns = wall;
 }
 
@@ -93,6 +93,48 @@ Test(share, time_off_the_processor_is_not_the_clients)
     for (int i = 0; i < 3; i++) {
         run(&modest, 1000, 1000);
         run(&heavy, 20 * MILLISECOND, 1000);
+        cr_assert_not(share_rests(server, &heavy));
+    }
+}
+
+/* A command of 50,000 arguments, so with a weight of 10 ms. Its reply comes after `reply_ms`. */
+static void run_large(uint64_t reply_ms)
+{
+    share_begin(server, &heavy);
+    share_add_command(&heavy, 49999);
+    share_end(server, &heavy, 0);
+    server->now_ns = wall += reply_ms * MILLISECOND;
+    share_note_reply(server, &heavy);
+}
+
+Test(share, the_rest_after_a_large_command_starts_with_the_reply)
+{
+    run_large(30);
+    run(&modest, 1000, 1000);
+    run_large(30);
+    cr_assert_eq(rest_ms(), 90);
+    run_large(500);
+    cr_assert_eq(rest_ms(), 120, "a slow disk counts for at most four times the weight");
+}
+
+Test(share, clients_that_a_large_command_blocks_are_not_idle)
+{
+    run_large(30);
+    run(&modest, 1000, 1000);
+    server->now_ns = wall += 100 * MILLISECOND;
+    run_large(30);
+    server->now_ns = wall += 29 * MILLISECOND;
+    cr_assert(share_rests(server, &heavy), "the followers may still be applying it");
+    server->now_ns = wall += MILLISECOND;
+    cr_assert_not(share_rests(server, &heavy), "the light client has not come back");
+}
+
+Test(share, large_commands_run_at_full_speed_without_other_clients)
+{
+    run(&modest, 1000, 1000);
+    run(&heavy, 1000, 1000);
+    for (int i = 0; i < 3; i++) {
+        run_large(30);
         cr_assert_not(share_rests(server, &heavy));
     }
 }

@@ -324,6 +324,11 @@ def mset_and_del(target):
 
 
 @listed(HEAVY)
+def mset_and_del_in_transactions(target):
+    return target.repeat(["MULTI"], mset(target), ["EXEC"], ["MULTI"], ["DEL", *target.keys()], ["EXEC"])
+
+
+@listed(HEAVY)
 def long_transaction(target):
     return target.repeat(["MULTI"], *(["SET", key, "v"] for key in target.keys()), ["EXEC"])
 

@@ -968,6 +968,76 @@ static void say_many(int fd, const char *name, const char *word, uint32_t count,
     buffer_deinit(&text);
 }
 
+static uint64_t no_cpu_time(void)
+{
+    return 0;
+}
+
+/* Sends a large MSET twice, with a command of another client between. The WAL stalls before the second. */
+static void start_throttled_write(int fd, const char *before, const char *replies)
+{
+    struct server *server = &fixture->server;
+    int other = dial();
+    server->op.processor_ns = no_cpu_time;
+    fixture->stopped_ns = fake_monotonic_ns(NULL);
+    say_many(fd, "MSET", "k", 16000, true);
+    expect(fd, "+OK\r\n");
+    say(other, "PING\r\n");
+    expect(other, "+PONG\r\n");
+    close(other);
+    shut_gate();
+    say(fd, before);
+    expect(fd, replies);
+    uint64_t asked = server->counters.asked;
+    say_many(fd, "MSET", "v", 16000, true);
+    while (server->counters.asked == asked)
+        turn();
+    fixture->stopped_ns += 100000000;
+}
+
+Test(session, a_throttled_client_waits_for_its_large_command_and_then_rests)
+{
+    int fd = dial();
+    start_throttled_write(fd, "", "");
+    uint64_t asked = fixture->server.counters.asked;
+    say(fd, "PING\r\n");
+    cr_assert_str_eq(seen_by(fd), "");
+    cr_assert_eq(fixture->server.counters.asked, asked);
+    open_gate();
+    expect(fd, "+OK\r\n");
+    fixture->stopped_ns += 100000000;
+    expect(fd, "+PONG\r\n");
+    close(fd);
+}
+
+Test(session, the_rest_after_a_large_transaction_starts_with_the_reply_to_exec)
+{
+    int fd = dial();
+    start_throttled_write(fd, "MULTI\r\n", "+OK\r\n");
+    expect(fd, "+QUEUED\r\n");
+    fixture->stopped_ns += 100000000;
+    open_gate();
+    say(fd, "EXEC\r\n");
+    expect(fd, "*1\r\n+OK\r\n");
+    say(fd, "PING\r\n");
+    cr_assert_str_eq(seen_by(fd), "");
+    fixture->stopped_ns += 100000000;
+    expect(fd, "+PONG\r\n");
+    close(fd);
+}
+
+Test(session, a_client_that_is_idle_after_its_large_command_has_rested)
+{
+    int fd = dial();
+    start_throttled_write(fd, "", "");
+    open_gate();
+    expect(fd, "+OK\r\n");
+    fixture->stopped_ns += 100000000;
+    say(fd, "PING\r\n");
+    cr_assert_str_eq(seen_by(fd), "+PONG\r\n");
+    close(fd);
+}
+
 Test(session, watched_keys_count_against_the_memory_of_clients)
 {
     int fd = dial();
