@@ -129,8 +129,13 @@ enum err chain_read_base(
     if (time_ms < name->time_ms) time_ms = name->time_ms;
     /* Another machine may have made the backup, with a clock that is ahead. The backup's time is then just before
      * that of the next segment, since the check for skipped log sees only later names. */
-    while (needs_previous(chain, first))
-        time_ms = pieces->at[--first].time_ms - 1;
+    while (needs_previous(chain, first)) {
+        const struct backup_name *next = &pieces->at[--first];
+        time_ms = next->time_ms - 1;
+        /* after a gap in the log, the next segment may be days later */
+        if (next->from > position && chain->point.header.wall_ms < time_ms)
+            time_ms = chain->point.header.wall_ms;
+    }
     chain->time_ms = chain->base_ms = time_ms;
     *base_out = (struct chain_base){name, position, chain->time_ms, first};
     return OK;

@@ -363,10 +363,13 @@ def test_a_gap_after_a_backup_from_a_machine_whose_clock_is_ahead_is_reported() 
     with Node(args=SMALL) as node:
         back_up_with_a_clock_ahead(node, place)
         node.client().must("SET", "k", 1)
+        written = time.time()
         with Background(node, "backup", "--continuous", "--dir", later) as backup:
             shipped(backup, node)
     shutil.copy(files(later, "log")[0], place)
     must("restore", "--in", place, "--dry-run", code=1, says="--allow-older")
+    restored_to = json.loads(must("restore", "--in", place, "--dry-run", "--allow-older", "--json").out)["at"]
+    check(datetime.datetime.fromisoformat(restored_to).timestamp() <= written, "it claims the missing write", restored_to)
 
 
 @labels("long")
