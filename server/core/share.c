@@ -4,8 +4,8 @@
  *
  * Most of a large command's work comes after its run here: the leader evaluates it, and each replica applies it. So
  * the time until the reply is its cost, and its rest starts with the reply. That work also blocks the light clients,
- * which then seem idle. So one light command since the previous heavy run is reason enough to rest, and the rest cannot
- * end early while the followers may still be applying the command. */
+ * which then seem idle. So one recent light command since the previous heavy run is reason enough to rest, and the
+ * rest cannot end early while the followers may still be applying the command. */
 
 #include "server/core/share.h"
 
@@ -17,11 +17,12 @@ enum {
     SLICE_US = 250, /* if another client was active within: */
     COMPANY_US = 100000,
     HEAVY_US = 1000, /* beyond the slice */
-    LARGE_US = SLICE_ALONE_US + HEAVY_US, /* a weight that no slice of small commands reaches */
+    LARGE_US = SLICE_ALONE_US + HEAVY_US, /* a weight that a pipeline's slice does not reach */
     LARGE_COST_MAX = 4, /* times the weight; a later reply has waited for a disk or the network */
     MEASURED_RUNS = 64,
     REST_FACTOR = 3, /* it gets a quarter of the loop */
     REST_MAX_US = 1000000,
+    RECENT_US = 1000000, /* a large command may block a light client for so long */
     QUIET_US = 20000, /* nobody has asked for so long: a rest is of no use */
 };
 
@@ -69,6 +70,7 @@ void share_end(struct server *server, struct share *share, uint64_t spent_ns)
 {
     const uint64_t heavy_ns = (SLICE_US + HEAVY_US) * MICROSECOND;
     spent_ns += share->weight_ns;
+    if (share->weight_ns > 0) share->submitted_ns = server->now_ns;
     if (share->measured == 0) {
         if (spent_ns > 0 && spent_ns <= SLICE_US * MICROSECOND) note_modest(server);
         if (spent_ns > heavy_ns && server->op.processor_ns != NULL) share->measured = MEASURED_RUNS;
@@ -88,21 +90,21 @@ void share_end(struct server *server, struct share *share, uint64_t spent_ns)
     /* the others were not heard meanwhile, which is not to be quiet */
     if (server->modest_until_ns > server->now_ns)
         server->modest_until_ns = now_ns + QUIET_US * MICROSECOND;
-    if (share->weight_ns > LARGE_US * MICROSECOND && share->modest_runs != server->modest_runs) {
-        share->large_began_ns = server->now_ns;
-        share->large_weight_ns = share->weight_ns;
-    }
+    bool hurts_others = share->modest_runs != server->modest_runs &&
+        server->now_ns < server->modest_until_ns + RECENT_US * MICROSECOND;
+    if (hurts_others && share->weight_ns > LARGE_US * MICROSECOND)
+        share->large_weight_ns += share->weight_ns;
     share->modest_runs = server->modest_runs;
 }
 
 void share_note_reply(const struct server *server, struct share *share)
 {
-    if (share->large_began_ns == 0) return;
-    uint64_t now_ns = op_clock_ns(&server->op), cost_ns = now_ns - share->large_began_ns;
+    if (share->large_weight_ns == 0) return;
+    uint64_t now_ns = op_clock_ns(&server->op), cost_ns = now_ns - share->submitted_ns;
     if (cost_ns > share->large_weight_ns * LARGE_COST_MAX)
         cost_ns = share->large_weight_ns * LARGE_COST_MAX;
     uint64_t rest_ns = rest_for(cost_ns);
     if (share->rests_until_ns < now_ns + rest_ns) share->rests_until_ns = now_ns + rest_ns;
     share->must_rest_until_ns = now_ns + rest_ns / REST_FACTOR;
-    share->large_began_ns = 0;
+    share->large_weight_ns = 0;
 }

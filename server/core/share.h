@@ -20,8 +20,8 @@ struct share {
     uint64_t rests_until_ns;
     uint64_t must_rest_until_ns; /* until then it rests even if no light client is active */
     uint64_t weight_ns; /* estimated cost of the arguments since share_begin() */
-    uint64_t large_began_ns; /* start of the large command in progress; 0: there is none */
-    uint64_t large_weight_ns; /* of that command */
+    uint64_t large_weight_ns; /* of the large commands in progress; 0: there are none */
+    uint64_t submitted_ns; /* start of the last turn in which it submitted a command */
     uint64_t modest_runs; /* server->modest_runs at the last heavy run */
     uint64_t began_ns; /* CPU time at share_begin(), while `measured` is not 0 */
     uint32_t measured; /* runs left that are timed by CPU time; 0: wall-clock time is used */

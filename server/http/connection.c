@@ -225,7 +225,8 @@ static void run_in_turn(struct connection *connection)
         connection_wake(connection);
         return;
     }
-    if (share_rests(http->server, &connection->share)) {
+    /* a rest does not delay a reply: that time would count as the command's cost */
+    if (!connection->request.commands.submitted && share_rests(http->server, &connection->share)) {
         request_defer(&connection->request);
         return;
     }

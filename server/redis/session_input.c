@@ -147,10 +147,10 @@ static void run_commands(struct session *session, uint64_t most_ns)
 bool session_awaits_large_command(struct session *session)
 {
     const struct op_client *client = &session->client;
-    if (session->share.large_began_ns == 0) return false;
+    if (session->share.large_weight_ns == 0) return false;
     if (session->held.count > 0 || client->in_flight || client->blocked) return true;
-    /* a queued command does its work in EXEC */
-    if (!client->multi.is_open) share_note_reply(session->server, &session->share);
+    bool has_run = !client->multi.is_open && client->retry == RETRY_NONE;
+    if (has_run) share_note_reply(session->server, &session->share);
     return false;
 }
 

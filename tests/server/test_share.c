@@ -137,4 +137,8 @@ Test(share, large_commands_run_at_full_speed_without_other_clients)
         run_large(30);
         cr_assert_not(share_rests(server, &heavy));
     }
+    run(&modest, 1000, 1000);
+    server->now_ns = wall += 2000 * MILLISECOND;
+    run_large(30);
+    cr_assert_not(share_rests(server, &heavy), "the other client has been idle for seconds");
 }

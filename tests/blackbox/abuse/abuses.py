@@ -389,5 +389,11 @@ def metrics(target):
 
 
 @listed(HEAVY)
+def mset_as_json(target):
+    command = mset(target)[:1 + 2 * 30000]  # a request may have 65,536 arguments
+    return target.request("POST", "/txn", json.dumps({"then": [command]}))
+
+
+@listed(HEAVY)
 def transaction_as_json(target):
     return target.request("POST", "/txn", json.dumps({"then": [["SET", key, "v"] for key in target.keys()[:20000:2]]}))

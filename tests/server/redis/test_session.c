@@ -1005,6 +1005,7 @@ Test(session, a_throttled_client_waits_for_its_large_command_and_then_rests)
     cr_assert_eq(fixture->server.counters.asked, asked);
     open_gate();
     expect(fd, "+OK\r\n");
+    cr_assert_eq(fixture->server.counters.asked, asked, "it does not rest");
     fixture->stopped_ns += 100000000;
     expect(fd, "+PONG\r\n");
     close(fd);
@@ -1016,13 +1017,15 @@ Test(session, the_rest_after_a_large_transaction_starts_with_the_reply_to_exec)
     start_throttled_write(fd, "MULTI\r\n", "+OK\r\n");
     expect(fd, "+QUEUED\r\n");
     fixture->stopped_ns += 100000000;
-    open_gate();
     say(fd, "EXEC\r\n");
+    cr_assert_str_eq(seen_by(fd), "");
+    fixture->stopped_ns += 5000000;
+    open_gate();
     expect(fd, "*1\r\n+OK\r\n");
     say(fd, "PING\r\n");
     cr_assert_str_eq(seen_by(fd), "");
-    fixture->stopped_ns += 100000000;
-    expect(fd, "+PONG\r\n");
+    fixture->stopped_ns += 5000000; /* the time before EXEC is no cost */
+    cr_assert_str_eq(seen_by(fd), "+PONG\r\n");
     close(fd);
 }
 
