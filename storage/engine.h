@@ -161,8 +161,9 @@ void engine_prefetch_add(
  * than ENGINE_READ_AHEAD bytes, since a few such entries push each other out of the CPU's caches. */
 enum { ENGINE_READ_AHEAD = 12 << 10 };
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
-/* Starts the disk reads for the pages that these effects will patch once they are committed. */
-void engine_prefetch_patches(struct engine *engine, struct bytes effects);
+/* Starts the disk reads for the pages that these effects will patch once they are committed. Returns 0, or the
+ * highest number of these reads. */
+uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects);
 /* Returns 0, or the highest number of the disk reads that the keys wait for. */
 uint64_t engine_prefetch(struct engine *engine);
 /* The same for about `count` stored keys from `from` on, which a cursor will read. `tree` as in kv_ops.probe(). */

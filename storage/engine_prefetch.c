@@ -151,17 +151,21 @@ struct bytes engine_random_stored_key(
         engine_is_cold(engine) ? &(struct kv_gate){admit, engine} : NULL);
 }
 
-void engine_prefetch_patches(struct engine *engine, struct bytes effects)
+uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects)
 {
     struct effect effect;
+    uint64_t highest = 0;
     while (engine_is_cold(engine) && effect_next(&effects, &effect) == OK) {
         struct patch patch;
         if (effect.kind != EFFECT_PATCH || effect.range > engine->config.ranges) continue;
         for (struct bytes rest = effect.value; patch_next(&rest, &patch) == OK;) {
             uint8_t key[EFFECT_KEY_MAX];
-            (void)probe_key(engine, effect.range, effect.bucket, patch_key(&effect, &patch, key));
+            uint64_t read =
+                probe_key(engine, effect.range, effect.bucket, patch_key(&effect, &patch, key));
+            if (read > highest) highest = read;
         }
     }
+    return highest;
 }
 
 /* Copies the values of keys that only the bottom store can have into the row cache. */

@@ -154,11 +154,21 @@ void host_send_dirty(struct replica_host *host)
     if (to_all) host->turn.batch_bytes = 0;
 }
 
+/* A follower that no commit needs gets entries that are already committed. If it applied them at once, the loop would
+ * wait for the pages that they patch. So such a group stays in the list until the reader has those pages. */
 void host_apply_committed(struct replica_host *host)
 {
-    while (host->turn.applying_count > 0 && !host->failed) {
-        struct group *group = host->groups[host->turn.applying[--host->turn.applying_count]];
+    uint32_t kept = 0;
+    while (host->turn.applying_count > kept && !host->failed) {
+        uint16_t *last = &host->turn.applying[host->turn.applying_count - 1];
+        struct group *group = host->groups[*last];
         ASSERT(group != NULL && group->applying);
+        if (!engine_has_read(host->engine, group->patch_read)) {
+            *last = host->turn.applying[kept];
+            host->turn.applying[kept++] = group->id;
+            continue;
+        }
+        host->turn.applying_count--;
         group->applying = false;
         group_apply(group);
     }

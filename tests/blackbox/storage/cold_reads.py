@@ -193,13 +193,19 @@ def test_long_reads_through_another_node() -> None:
 
 @labels("long", "serial")
 def test_a_follower_reads_ahead_of_patches() -> None:
-    """The follower does not wait for these reads, so its reader thread must get a CPU before the entry commits."""
+    """One of the two followers gets its entries late, when they are already committed."""
     with Cluster(3, args=(*ARGS, "--follow-clients", "no")) as cluster:
         leader = cluster.leader_of("hash")
         client = leader.client()
         fill(client)
-        check_off_the_loop(next(node for node in cluster if node is not leader), "patches", lambda: all(
-            client.must("HSET", "hash", i, b"!" + value(i + 1)[1:200]) == 0 for i in range(0, KEYS, 41)))
+        marks = iter((b"!", b"?"))
+
+        def patch() -> bool:
+            mark = next(marks)
+            return all(client.must("HSET", "hash", i, mark + value(i + 1)[1:200]) == 0 for i in range(0, KEYS, 41))
+
+        for follower in (node for node in cluster if node is not leader):
+            check_off_the_loop(follower, "patches", patch)
 
 
 @labels("long")
