@@ -706,7 +706,7 @@ static void log_accepted(struct group *group, const struct raft_accept *accept, 
         uint64_t read = engine_prefetch_patches(
             group->host->engine, entry_effects(run->kinds[i], run->data[i]));
         /* later appends do not extend a wait, or a steady stream of them would never be applied */
-        if (!group->applying && read > group->patch_read) group->patch_read = read;
+        if (!group->awaits_patch_read && read > group->patch_read) group->patch_read = read;
     }
 }
 

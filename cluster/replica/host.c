@@ -163,7 +163,8 @@ void host_apply_committed(struct replica_host *host)
         uint16_t *last = &host->turn.applying[host->turn.applying_count - 1];
         struct group *group = host->groups[*last];
         ASSERT(group != NULL && group->applying);
-        if (!engine_has_read(host->engine, group->patch_read)) {
+        group->awaits_patch_read = !engine_has_read(host->engine, group->patch_read);
+        if (group->awaits_patch_read) {
             *last = host->turn.applying[kept];
             host->turn.applying[kept++] = group->id;
             continue;
