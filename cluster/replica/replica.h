@@ -95,7 +95,7 @@ struct group {
     struct repair repair;
     /* What it had acknowledged is not all in its log: no vote before `whole_from` is applied. */
     bool vote_suspended;
-    uint64_t patch_read; /* host_apply_committed() waits for this disk read; 0: for none */
+    uint64_t patch_read; /* host_apply_committed() waits until this disk read has ended */
     bool awaits_patch_read; /* that wait began in an earlier turn */
     bool apply_paused; /* a snapshot is about to be installed */
     uint64_t paused_ns, paused_for; /* since when; the index of that snapshot */

@@ -1,11 +1,11 @@
-/* The wall's clock costs nothing, but it also runs while the process is off its processor. So it only raises the
- * suspicion, and the next runs are measured in processor time, which takes system calls. What other nodes do for a
- * command shows on neither: there its size counts.
+/* Wall-clock time is cheap to read, but includes the time for which the process was descheduled. So a slow run only
+ * makes a connection suspect, and its next runs are measured in CPU time, which takes system calls. Neither clock shows
+ * the work of other nodes, which is estimated from the number of arguments.
  *
  * Most of a large command's work comes after its run here: the leader evaluates it, and each replica applies it. So
- * the time until the reply is its cost, and its rest starts with the reply. That work also blocks the light clients,
- * which then seem idle. So one recent light command since the previous heavy run is reason enough to rest, and the
- * rest cannot end early while the followers may still be applying the command. */
+ * the time until the reply is its cost, and the pause starts with the reply. That work also blocks the light clients,
+ * which then seem idle. So one recent light command since the previous heavy run is reason enough to pause, and the
+ * pause cannot end early while the followers may still be applying the command. */
 
 #include "server/core/share.h"
 
@@ -20,10 +20,10 @@ enum {
     LARGE_US = SLICE_ALONE_US + HEAVY_US, /* a weight that a pipeline's slice does not reach */
     LARGE_COST_MAX = 4, /* times the weight; a later reply has waited for a disk or the network */
     MEASURED_RUNS = 64,
-    REST_FACTOR = 3, /* it gets a quarter of the loop */
+    REST_FACTOR = 3, /* a heavy client gets a quarter of the loop */
     REST_MAX_US = 1000000,
     RECENT_US = 1000000, /* a large command may block a light client for so long */
-    QUIET_US = 20000, /* nobody has asked for so long: a rest is of no use */
+    QUIET_US = 20000, /* a pause ends when the light clients have been idle for so long */
 };
 
 uint64_t share_slice_ns(const struct server *server, uint64_t session_id)
@@ -44,7 +44,7 @@ bool share_rests(struct server *server, const struct share *share)
     return true;
 }
 
-/* A rest lasts only while these come, so they are its clock; the loop's ticks are too far apart. */
+/* The commands of light clients also end the pauses that are due, because the loop's ticks are too far apart. */
 static void note_modest(struct server *server)
 {
     server->modest_runs++;
@@ -87,7 +87,7 @@ void share_end(struct server *server, struct share *share, uint64_t spent_ns)
     uint64_t now_ns = op_clock_ns(&server->op);
     share->measured = MEASURED_RUNS;
     share->rests_until_ns = now_ns + rest_for(used_ns);
-    /* the others were not heard meanwhile, which is not to be quiet */
+    /* this run has blocked the light clients, so its time does not count as their idle time */
     if (server->modest_until_ns > server->now_ns)
         server->modest_until_ns = now_ns + QUIET_US * MICROSECOND;
     bool hurts_others = share->modest_runs != server->modest_runs &&

@@ -7,7 +7,8 @@
 /* A connection's share of the loop (docs/decisions/0023-who-pays-for-what.md).
  *
  * Atomic work cannot be cut into slices. So a connection that repeatedly occupies the loop for milliseconds is
- * throttled (*rests*) afterwards, but only while light clients are active.
+ * paused (*rests*) afterwards, in favour of light (*modest*) clients. The pause ends early when they go idle, but after
+ * a large command it lasts for at least a third of its length.
  *
  *     if (share_rests(server, share)) ...retry in a later turn
  *     share_begin(server, share); ...share_add_command() for each... share_end(server, share, spent_ns);
@@ -18,10 +19,10 @@ struct server;
 /* Embedded in a connection; zero at first. */
 struct share {
     uint64_t rests_until_ns;
-    uint64_t must_rest_until_ns; /* until then it rests even if no light client is active */
+    uint64_t must_rest_until_ns; /* the pause lasts until then even without light clients */
     uint64_t weight_ns; /* estimated cost of the arguments since share_begin() */
     uint64_t large_weight_ns; /* of the large commands in progress; 0: there are none */
-    uint64_t submitted_ns; /* start of the last turn in which it submitted a command */
+    uint64_t submitted_ns; /* start of the last turn with a command of the connection */
     uint64_t modest_runs; /* server->modest_runs at the last heavy run */
     uint64_t began_ns; /* CPU time at share_begin(), while `measured` is not 0 */
     uint32_t measured; /* runs left that are timed by CPU time; 0: wall-clock time is used */
@@ -39,7 +40,7 @@ static inline void share_add_command(struct share *share, uint32_t argc)
 }
 /* `spent_ns` is the caller's measurement, without `weight_ns`. */
 void share_end(struct server *server, struct share *share, uint64_t spent_ns);
-/* Starts the rest that is due after a large command, if any. */
+/* Starts the pause that is due after a large command, if any. */
 void share_note_reply(const struct server *server, struct share *share);
 
 #endif

@@ -225,7 +225,7 @@ static void run_in_turn(struct connection *connection)
         connection_wake(connection);
         return;
     }
-    /* a rest does not delay a reply: that time would count as the command's cost */
+    /* throttling does not delay a reply: that time would count as the command's cost */
     if (!connection->request.commands.submitted && share_rests(http->server, &connection->share)) {
         request_defer(&connection->request);
         return;

@@ -144,21 +144,27 @@ static void run_commands(struct session *session, uint64_t most_ns)
     }
 }
 
-bool session_awaits_large_command(struct session *session)
+static bool awaits_large_command(const struct session *session)
 {
     const struct op_client *client = &session->client;
-    if (session->share.large_weight_ns == 0) return false;
-    if (session->held.count > 0 || client->in_flight || client->blocked) return true;
+    return session->share.large_weight_ns != 0 &&
+        (client->awaits_own || client->in_flight || client->blocked);
+}
+
+void session_throttle_after_reply(struct session *session)
+{
+    const struct op_client *client = &session->client;
+    if (session->share.large_weight_ns == 0 || awaits_large_command(session)) return;
     bool has_run = !client->multi.is_open && client->retry == RETRY_NONE;
     if (has_run) share_note_reply(session->server, &session->share);
-    return false;
 }
 
 /* Runs queued commands within the session's fair share: all deliveries of one turn have one slice together. */
 static void run_slice(struct session *session)
 {
     struct server *server = session->server;
-    if (session_awaits_large_command(session) || share_rests(server, &session->share)) {
+    session_throttle_after_reply(session);
+    if (awaits_large_command(session) || share_rests(server, &session->share)) {
         session_wait_for_retry(session);
         return;
     }

@@ -36,8 +36,8 @@ void session_on_sent(struct conn *conn);
 
 /* session_input.c */
 void session_wait_for_retry(struct session *session);
-/* Returns whether a throttled client's large command is still in progress. If it has ended, starts the rest. */
-bool session_awaits_large_command(struct session *session);
+/* Starts the client's pause if its large command has been answered (server/core/share.h). */
+void session_throttle_after_reply(struct session *session);
 void session_settle(struct session *session);
 void session_abandon_wait(struct session *session);
 void session_continue(struct session *session);

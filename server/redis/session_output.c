@@ -261,7 +261,7 @@ void session_flush(struct session *session, uint64_t now_ns)
     if ((session->flags & SESSION_CLOSING) != 0) return;
     give_output(session);
     note_answered(session, now_ns);
-    (void)session_awaits_large_command(session);
+    session_throttle_after_reply(session);
     if (finished(session)) session_close(session);
     session_account(session);
 }
