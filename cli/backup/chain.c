@@ -316,6 +316,22 @@ static int64_t log_end_ms(
     return end_ms;
 }
 
+/* Returns how many of the newest full backups a restore to `time_ms` skips, and moves the point. After a clock was
+ * ahead, names are too late but still in order. So a backup with a later name is used if both the log and the cluster's
+ * clock date it early enough. If it cannot be read, the log must lead to `time_ms` from an older backup. */
+static size_t count_later_backups(struct chain *chain, int64_t time_ms)
+{
+    const backup_names *names = &chain->own.names;
+    struct chain_base base;
+    size_t count = 0;
+    while (count < names->count && names->at[count].time_ms > time_ms)
+        count++;
+    while (count > 0 && chain_read_base(chain, &names->at[count - 1], &base) == OK &&
+        base.time_ms <= time_ms && chain->point.header.wall_ms <= time_ms)
+        count--;
+    return count;
+}
+
 /* No log continues a converted backup, so an older backup is better if its log leads past that one. */
 static enum err find_base(
     struct chain *chain, int64_t time_ms, uint64_t position, struct chain_base *base)
@@ -326,8 +342,9 @@ static enum err find_base(
             chain->place);
     }
     struct chain_base converted = {0};
-    for (size_t i = 0; i < names->count; i++) {
-        if (names->at[i].time_ms > time_ms && i + 1 < names->count) continue;
+    size_t later = count_later_backups(chain, time_ms);
+    /* the oldest backup is always read, since the error names its time */
+    for (size_t i = later < names->count ? later : later - 1; i < names->count; i++) {
         TRY(hold_base(chain, &names->at[i], base));
         if (base->time_ms > time_ms || base->position > position) continue;
         if (!point_is_converted(&chain->point)) {
@@ -449,11 +466,10 @@ enum err chain_seek_within(struct chain *chain, const struct backup_name *piece)
 {
     log_replay_free(chain->replay);
     chain->replay = NULL;
-    for (size_t i = 0; i < chain->own.names.count; i++) {
+    for (size_t i = count_later_backups(chain, piece->time_ms); i < chain->own.names.count; i++) {
         const struct backup_name *name = &chain->own.names.at[i];
         struct chain_base base;
         bool is_before = false;
-        if (name->time_ms > piece->time_ms) continue;
         TRY(chain_read_base(chain, name, &base));
         if (base.position <= piece->from) break;
         if (base.position < piece->to) TRY(precedes_events(chain, piece, &is_before));

@@ -358,6 +358,30 @@ def test_the_log_continues_a_backup_from_a_machine_whose_clock_is_ahead() -> Non
 
 
 @labels("long")
+def test_a_restore_to_a_time_finds_a_backup_whose_name_is_in_the_future() -> None:
+    """Each later backup gets such a name too. No log continues the one backup that has a correct name."""
+    place, earlier = temp_folder(), temp_folder()
+    with Node(args=SMALL) as node:
+        duramen(node, "backup", "--dir", earlier)
+        node.client().must("SET", "in the gap", 1)
+        with Background(node, "backup", "--continuous", "--dir", place) as backup:
+            shipped(backup, node)
+            back_up_with_a_clock_ahead(node, place)
+            node.client().must("SET", "in the log", 1)
+            moment = shipped(backup, node)
+            node.client().must("FLUSHALL")
+            duramen(node, "backup", "--dir", place)
+            node.client().must("SET", "after the flush", 1)
+            shipped(backup, node)
+    os.remove(files(place, "backup")[0])
+    shutil.copy(files(earlier, "backup")[0], place)
+    must("restore", "--in", place, "--dry-run", "--at", stamp(moment), says=" 2 keys")
+    must("restore", "--in", place, "--dry-run", "--before", listed(place)["events"][0]["id"], says=" 2 keys")
+    os.truncate(files(place, "backup")[-1], 10)
+    must("restore", "--in", place, "--dry-run", "--at", stamp(moment), says=" 2 keys")
+
+
+@labels("long")
 def test_a_gap_after_a_backup_from_a_machine_whose_clock_is_ahead_is_reported() -> None:
     place, later = temp_folder(), temp_folder()
     with Node(args=SMALL) as node:
