@@ -23,7 +23,7 @@ RUN groupadd --gid 10001 duramen \
     && install -d -o duramen -g duramen -m 0700 /var/lib/duramen /var/lib/duramen-secrets /var/backups/duramen
 
 # Others can reach these addresses, so a new node needs a password: DURAMEN_PASSWORD_FILE or DURAMEN_REQUIREPASS.
-# The data is in a folder below the volume's root, whose owner and mode belong to the container runtime.
+# The data is in a directory below the volume's root, whose owner and mode belong to the container runtime.
 ENV DURAMEN_DATA=/var/lib/duramen/data \
     DURAMEN_LISTEN=0.0.0.0:7379 \
     DURAMEN_HTTP=0.0.0.0:7380

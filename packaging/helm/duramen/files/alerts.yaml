@@ -40,14 +40,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A member of cluster {{ $labels.job }} does not answer the others.
-          description: Run `duramen status` to see which. Start it, or replace it if its folder is lost.
+          description: Run `duramen status` to see which. Start it, or replace it if its data directory is lost.
       - alert: DuramenCopiesMissing
         expr: max by (job) (duramen_copies_missing) > 0
         for: 30m
         labels: {severity: critical}
         annotations:
-          summary: Cluster {{ $labels.job }} has lacked copies for half an hour; one more failure can stop it.
-          description: Run `duramen status`, and start or replace the node whose copies are missing.
+          summary: Cluster {{ $labels.job }} has lacked replicas for half an hour; one more failure can stop it.
+          description: Run `duramen status`, and start or replace the node whose replicas are missing.
       - alert: DuramenLeadersUnstable
         expr: max by (job) (increase(duramen_leader_changes_total[10m]) / duramen_ranges) > 5
         for: 10m
@@ -92,7 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.instance }} is full, or nearly so.
-          description: Enlarge the disk or delete keys. Do not delete files in the data folder.
+          description: Enlarge the disk or delete keys. Do not delete files in the data directory.
       - alert: DuramenCheckpointsFail
         expr: increase(duramen_checkpoint_failures_total[10m]) > 0
         labels: {severity: critical}
