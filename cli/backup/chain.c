@@ -318,7 +318,7 @@ static int64_t log_end_ms(
 
 /* Returns how many of the newest full backups a restore to `time_ms` skips, and moves the point. After a clock was
  * ahead, names are too late but still in order. So a backup with a later name is used if both the log and the cluster's
- * clock date it early enough. If it cannot be read, the log must lead to `time_ms` from an older backup. */
+ * clock date it early enough. If its header is unreadable, the restore needs an older backup and its log. */
 static size_t count_later_backups(struct chain *chain, int64_t time_ms)
 {
     const backup_names *names = &chain->own.names;
