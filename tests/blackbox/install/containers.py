@@ -199,6 +199,25 @@ class Kubernetes(Deployment):
         return node.exec("duramen", *words)
 
 
+def by_tool(*command):
+    if not shutil.which(command[0]):
+        skip_part("%s is not installed" % command[0])
+        return
+    done = subprocess.run(command, cwd=SOURCE, capture_output=True, text=True, timeout=120, check=False)
+    check(done.returncode == 0, command, done.stdout, done.stderr)
+
+
+def test_files_by_tools():
+    """Runs first: the other tests move this process into a network namespace, where npm cannot install the linter."""
+    by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}}}", "packaging")
+    by_tool("docker-compose", "-f", os.path.join(FILES, "compose.yaml"), "config", "--quiet")
+    linter = lint.NPM_PROGRAMS + "dockerfile-utils"
+    if reason := lint.why_missing(linter):
+        skip_part(reason)
+    else:
+        by_tool(linter, "lint", os.path.join(FILES, "Dockerfile"))
+
+
 def possible():
     if not can_cut():
         skip_part("containers need root, namespaces and nftables")
@@ -353,24 +372,6 @@ def test_what_only_kubernetes_would_notice():
                      apart["labelSelector"]["matchLabels"]):
         check(selector.items() <= nodes["template"]["metadata"]["labels"].items(), "it means the nodes", selector)
         check(not selector.items() <= job["metadata"]["labels"].items(), "and not a backup's pod", selector)
-
-
-def by_tool(*command):
-    if not shutil.which(command[0]):
-        skip_part("%s is not installed" % command[0])
-        return
-    done = subprocess.run(command, cwd=SOURCE, capture_output=True, text=True, timeout=120, check=False)
-    check(done.returncode == 0, command, done.stdout, done.stderr)
-
-
-def test_files_by_tools():
-    by_tool("yamllint", "--strict", "-d", "{extends: default, ignore: templates/, rules: {line-length: {max: 140}}}", "packaging")
-    by_tool("docker-compose", "-f", os.path.join(FILES, "compose.yaml"), "config", "--quiet")
-    linter = lint.NPM_PROGRAMS + "dockerfile-utils"
-    if reason := lint.why_missing(linter):
-        skip_part(reason)
-    else:
-        by_tool(linter, "lint", os.path.join(FILES, "Dockerfile"))
 
 
 if __name__ == "__main__":
