@@ -15,6 +15,7 @@ enum {
     CHUNK_BITS_LEAST = 12,
     CHUNK_BITS_MOST = 21, /* one huge page */
     CHUNKS_LEAST = 256, /* in the whole budget, so that a small share of it has several */
+    CHUNKS_SMALL = 16, /* a cache may grow to so many even if most of its rows are dropped */
     DROPPED = 1, /* a position before every tail */
 };
 /* Positions have 32 bits. When the head gets here, the cache starts empty again. */
@@ -41,9 +42,19 @@ static uint64_t chunks_end(const struct row_cache *cache)
     return cache->tail + (cache->chunks.count << cache->chunk_bits);
 }
 
+static struct row_chunk *chunk_at(const struct row_cache *cache, uint64_t position)
+{
+    return RING_AT(&cache->chunks, (position - cache->tail) >> cache->chunk_bits);
+}
+
+static uint64_t position_of(uint64_t slot)
+{
+    return (uint64_t)(uint32_t)slot * UNIT;
+}
+
 static struct row *row_at(const struct row_cache *cache, uint64_t position)
 {
-    uint8_t *chunk = *RING_AT(&cache->chunks, (position - cache->tail) >> cache->chunk_bits);
+    uint8_t *chunk = chunk_at(cache, position)->at;
     return (struct row *)(void *)(chunk + (position & (chunk_size(cache) - 1)));
 }
 
@@ -51,7 +62,7 @@ static struct row *row_at(const struct row_cache *cache, uint64_t position)
 static const struct row *next_row(const struct row_cache *cache, struct key_probe *probe)
 {
     for (const uint64_t *slot; (slot = key_probe_next(probe)) != NULL;) {
-        uint64_t position = (uint64_t)(uint32_t)*slot * UNIT;
+        uint64_t position = position_of(*slot);
         if (position >= cache->tail) return row_at(cache, position);
     }
     return NULL;
@@ -66,7 +77,11 @@ static void set_spare(struct row_cache *cache, uint8_t *chunk)
 static void evict_chunk(struct row_cache *cache)
 {
     ASSERT(cache->chunks.count > 0);
-    set_spare(cache, *RING_FIRST(&cache->chunks));
+    const struct row_chunk *chunk = RING_FIRST(&cache->chunks);
+    ASSERT(chunk->dropped <= chunk->rows && chunk->rows <= cache->rows);
+    cache->rows -= chunk->rows;
+    cache->dropped -= chunk->dropped;
+    set_spare(cache, chunk->at);
     RING_DROP(&cache->chunks);
     cache->tail += chunk_size(cache);
 }
@@ -82,7 +97,7 @@ static bool add_chunk(struct row_cache *cache, uint64_t position)
     if (chunk == NULL) chunk = huge_pages_map(size, row_cache_bytes(cache));
     if (chunk == NULL) return false;
     cache->spare = NULL;
-    *RING_ADD(&cache->chunks) = chunk;
+    *RING_ADD(&cache->chunks) = (struct row_chunk){.at = chunk};
     cache->head = position;
     return true;
 }
@@ -106,11 +121,19 @@ void row_cache_clear(struct row_cache *cache)
     cache->tail = cache->head = chunk_size(cache);
 }
 
+/* Clients that overwrite what they read would fill the cache with dropped rows, at the expense of the page cache. */
+static bool is_mostly_dropped(const struct row_cache *cache)
+{
+    return cache->chunks.count > CHUNKS_SMALL && cache->dropped > cache->rows / 4 * 3;
+}
+
 void row_cache_fit(struct row_cache *cache, size_t limit)
 {
     cache->limit = limit;
     while (cache->chunks.count > 1 && row_cache_is_full(cache))
         evict_chunk(cache);
+    /* the next chunk reuses the oldest one */
+    if (cache->spare == NULL && is_mostly_dropped(cache)) evict_chunk(cache);
     if (row_cache_is_full(cache) || cache->head + 2 * chunk_size(cache) > POSITION_END)
         row_cache_clear(cache);
     ASSERT(cache->tail > (uint64_t)DROPPED * UNIT && cache->tail <= cache->head);
@@ -165,14 +188,20 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
     memcpy(row->key, key.at, key.size);
     if (value->bytes.size > 0) memcpy(row->key + key.size, value->bytes.at, value->bytes.size);
     key_index_add(&cache->index, hash, (uint32_t)(cache->head / UNIT));
+    chunk_at(cache, cache->head)->rows++;
+    cache->rows++;
     cache->head += size;
 }
 
 void row_cache_drop(struct row_cache *cache, uint32_t hash)
 {
     struct key_probe probe = key_index_probe(&cache->index, hash);
-    for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;)
+    for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;) {
+        if (position_of(*slot) < cache->tail) continue;
+        chunk_at(cache, position_of(*slot))->dropped++;
+        cache->dropped++;
         key_slot_set(slot, DROPPED);
+    }
 }
 
 bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash)

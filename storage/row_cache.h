@@ -15,9 +15,15 @@
  * not hold for a compressed value, which is cached up to 64 KiB. */
 enum { ROW_CACHE_ROW_MAX = 8 << 10 };
 
+struct row_chunk {
+    uint8_t *at;
+    uint32_t rows, dropped; /* `rows` includes the dropped ones */
+};
+
 struct row_cache {
     struct key_index index;
-    RING(uint8_t *) chunks; /* the rows in order of arrival */
+    RING(struct row_chunk) chunks; /* the rows in order of arrival */
+    size_t rows, dropped; /* the sums over all chunks */
     uint8_t *spare; /* an evicted chunk, kept for reuse within the limit; or NULL */
     unsigned chunk_bits; /* a chunk has 2^chunk_bits bytes */
     uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */
@@ -28,7 +34,7 @@ struct row_cache {
 void row_cache_init(struct row_cache *cache, size_t memory);
 /* Drops all rows and frees all memory. The cache stays usable. */
 void row_cache_clear(struct row_cache *cache);
-/* Sets the limit, and evicts rows until a new chunk fits in it. */
+/* Sets the limit, and evicts rows until a new chunk fits in it. A cache of mostly dropped rows stops growing earlier. */
 void row_cache_fit(struct row_cache *cache, size_t limit);
 /* Memory in use, with the index. */
 size_t row_cache_bytes(const struct row_cache *cache);

@@ -57,6 +57,27 @@ Test(row_cache, keeps_the_newest_rows_within_its_limit)
     row_cache_clear(&cache);
 }
 
+Test(row_cache, does_not_grow_for_rows_that_are_overwritten_after_their_read)
+{
+    enum { LIMIT = 8 << 20, ROWS = 200000, READ_ONLY = 60000 };
+    struct row_cache cache;
+    char at[TEXT];
+    row_cache_init(&cache, LIMIT);
+    for (unsigned i = 0; i < ROWS; i++) {
+        row_cache_fit(&cache, LIMIT);
+        put(&cache, i);
+        if (i % 10 != 0) row_cache_drop(&cache, key_index_hash(0, 1, key_of(i, at)));
+    }
+    cr_expect_lt(row_cache_bytes(&cache), LIMIT / 4);
+    cr_expect(has(&cache, ROWS - 1000));
+    for (unsigned i = ROWS; i < ROWS + READ_ONLY; i++) {
+        row_cache_fit(&cache, LIMIT);
+        put(&cache, i);
+    }
+    cr_expect(has(&cache, ROWS), "the cache grows again for rows that stay valid");
+    row_cache_clear(&cache);
+}
+
 Test(row_cache, tells_apart_keys_with_one_hash_and_drops_every_copy)
 {
     struct row_cache cache;
