@@ -1,7 +1,10 @@
 #include "server/turn.h"
 
+#include <malloc.h>
+
 #include "base/logger.h"
 #include "base/output.h"
+#include "base/units.h"
 #include "cluster/net/nng.h"
 #include "modules/acl/users_news.h"
 #include "modules/jobs/errand.h"
@@ -172,6 +175,17 @@ static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t perio
     return true;
 }
 
+/* free() only shrinks the heap from its end, so one small block can keep all the memory of a burst resident. Both
+ * calls walk the free lists; after a slow walk, the next one comes later. */
+static void trim_heap(struct server *server)
+{
+    enum { FREE_MAX = 32 << 20, PERIOD_SECONDS = 10, TIME_SHARE = 1000 };
+    uint64_t began_ns = server_clock_ns(server);
+    if (mallinfo2().fordblks > FREE_MAX) (void)malloc_trim(0);
+    uint64_t took_ns = server_clock_ns(server) - began_ns;
+    server->trim_ns = began_ns + PERIOD_SECONDS * SECOND + TIME_SHARE * took_ns;
+}
+
 static void on_tick(void *ctx)
 {
     struct server *server = ctx;
@@ -191,6 +205,7 @@ static void on_tick(void *ctx)
         report_note_timeline(server);
         activity_tick(server);
         audit_tick(server);
+        if (server->now_ns >= server->trim_ns) trim_heap(server);
     }
     /* often: a member may be damaged in its first second, and needs them then */
     if (is_due(server, &server->round_ns, ROUND_MS)) {

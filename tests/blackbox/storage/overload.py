@@ -12,9 +12,14 @@ from collections.abc import Callable
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, labels, main, run, skip, temp_folder  # noqa: E402
+from lib import Client, Node, check, eventually, labels, main, run, skip, temp_folder  # noqa: E402
 
 TEST_LABELS = ["long"]
+
+
+def anonymous_mib(node: Node) -> int:
+    with open(f"/proc/{node.pid}/status", encoding="ascii") as file:
+        return int(re.findall(r"RssAnon:\s+(\d+)", file.read())[0]) >> 10
 
 
 def peak_mib(node: Node, clients: int, work: Callable[[int, Client], object]) -> int:
@@ -23,8 +28,7 @@ def peak_mib(node: Node, clients: int, work: Callable[[int, Client], object]) ->
     with concurrent.futures.ThreadPoolExecutor(clients) as pool:
         started = [pool.submit(work, number, node.client()) for number in range(clients)]
         while concurrent.futures.wait(started, 0.02).not_done:
-            with open(f"/proc/{node.pid}/status", encoding="ascii") as file:
-                peak = max(peak, int(re.findall(r"RssAnon:\s+(\d+)", file.read())[0]) >> 10)
+            peak = max(peak, anonymous_mib(node))
     for one in started:
         one.result()
     return peak
@@ -152,6 +156,18 @@ def test_a_restore_is_slowed_like_a_client() -> None:
         entry = next(node for node in cluster if node.name != cluster.leader_of("k").name)
         check((result := entry.run("restore", "--in", backup, timeout=300)).code == 0, result)
         check(entry.client().must("DBSIZE") == 10000 and entry.metric("duramen_throttled_total") > 0)
+
+
+def test_the_memory_of_a_burst_goes_back_to_the_kernel() -> None:
+    """The cached scripts lie between the clients' buffers, so the heap cannot shrink from its end."""
+    with Node() as node:
+        before, clients = anonymous_mib(node), [node.client() for _ in range(800)]
+        for number, client in enumerate(clients):
+            client.must_all([("SCRIPT", "LOAD", f"return {number}" + " " * 2000), ("MULTI",), ("ECHO", b"x" * 100000)])
+        check(anonymous_mib(node) > before + 64, "the burst is too small")
+        for client in clients:
+            client.close()
+        eventually(lambda: anonymous_mib(node) < before + 32, what="the node returns the memory")
 
 
 if __name__ == "__main__":
