@@ -31,6 +31,11 @@ struct row {
     uint8_t key[]; /* and then the value */
 };
 
+static size_t row_size(size_t key_size, size_t value_size)
+{
+    return round_up(offsetof(struct row, key) + key_size + value_size, UNIT);
+}
+
 static size_t chunk_size(const struct row_cache *cache)
 {
     return (size_t)1 << cache->chunk_bits;
@@ -78,9 +83,8 @@ static void evict_chunk(struct row_cache *cache)
 {
     ASSERT(cache->chunks.count > 0);
     const struct row_chunk *chunk = RING_FIRST(&cache->chunks);
-    ASSERT(chunk->dropped <= chunk->rows && chunk->rows <= cache->rows);
-    cache->rows -= chunk->rows;
-    cache->dropped -= chunk->dropped;
+    ASSERT(chunk->dropped_bytes <= cache->dropped_bytes);
+    cache->dropped_bytes -= chunk->dropped_bytes;
     set_spare(cache, chunk->at);
     RING_DROP(&cache->chunks);
     cache->tail += chunk_size(cache);
@@ -124,7 +128,8 @@ void row_cache_clear(struct row_cache *cache)
 /* Clients that overwrite what they read would fill the cache with dropped rows, at the expense of the page cache. */
 static bool is_mostly_dropped(const struct row_cache *cache)
 {
-    return cache->chunks.count > CHUNKS_SMALL && cache->dropped > cache->rows / 4 * 3;
+    return cache->chunks.count > CHUNKS_SMALL &&
+        cache->dropped_bytes > (cache->head - cache->tail) / 4 * 3;
 }
 
 void row_cache_fit(struct row_cache *cache, size_t limit)
@@ -168,7 +173,7 @@ bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range,
 void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     const struct value *value)
 {
-    size_t size = round_up(offsetof(struct row, key) + key.size + value->bytes.size, UNIT);
+    size_t size = row_size(key.size, value->bytes.size);
     uint64_t end = chunks_end(cache);
     size_t most = value->was_compressed ? UINT16_MAX : ROW_CACHE_ROW_MAX;
     if (size > most || size > chunk_size(cache)) return;
@@ -188,8 +193,6 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
     memcpy(row->key, key.at, key.size);
     if (value->bytes.size > 0) memcpy(row->key + key.size, value->bytes.at, value->bytes.size);
     key_index_add(&cache->index, hash, (uint32_t)(cache->head / UNIT));
-    chunk_at(cache, cache->head)->rows++;
-    cache->rows++;
     cache->head += size;
 }
 
@@ -197,9 +200,12 @@ void row_cache_drop(struct row_cache *cache, uint32_t hash)
 {
     struct key_probe probe = key_index_probe(&cache->index, hash);
     for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;) {
-        if (position_of(*slot) < cache->tail) continue;
-        chunk_at(cache, position_of(*slot))->dropped++;
-        cache->dropped++;
+        uint64_t position = position_of(*slot);
+        if (position < cache->tail) continue;
+        const struct row *row = row_at(cache, position);
+        size_t size = row_size(row->key_size, row->value_size);
+        chunk_at(cache, position)->dropped_bytes += size;
+        cache->dropped_bytes += size;
         key_slot_set(slot, DROPPED);
     }
 }

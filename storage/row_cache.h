@@ -17,13 +17,13 @@ enum { ROW_CACHE_ROW_MAX = 8 << 10 };
 
 struct row_chunk {
     uint8_t *at;
-    uint32_t rows, dropped; /* `rows` includes the dropped ones */
+    size_t dropped_bytes;
 };
 
 struct row_cache {
     struct key_index index;
     RING(struct row_chunk) chunks; /* the rows in order of arrival */
-    size_t rows, dropped; /* the sums over all chunks */
+    size_t dropped_bytes; /* the sum over all chunks */
     uint8_t *spare; /* an evicted chunk, kept for reuse within the limit; or NULL */
     unsigned chunk_bits; /* a chunk has 2^chunk_bits bytes */
     uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */

@@ -78,6 +78,25 @@ Test(row_cache, does_not_grow_for_rows_that_are_overwritten_after_their_read)
     row_cache_clear(&cache);
 }
 
+Test(row_cache, many_small_dropped_rows_do_not_evict_large_valid_ones)
+{
+    enum { LIMIT = 8 << 20, ROWS = 10000 };
+    static const uint8_t large[4000];
+    struct row_cache cache;
+    char at[TEXT];
+    row_cache_init(&cache, LIMIT);
+    for (unsigned i = 0; i < ROWS; i++) {
+        struct bytes key = key_of(i, at);
+        struct value value = {.bytes = bytes_of(large, i % 10 == 0 ? sizeof large : 1)};
+        row_cache_fit(&cache, LIMIT);
+        row_cache_put(&cache, key_index_hash(0, 1, key), 1, key, &value);
+        if (i % 10 != 0) row_cache_drop(&cache, key_index_hash(0, 1, key));
+    }
+    struct bytes oldest = key_of(0, at);
+    cr_expect(row_cache_get(&cache, key_index_hash(0, 1, oldest), 1, oldest, &(struct value){0}));
+    row_cache_clear(&cache);
+}
+
 Test(row_cache, tells_apart_keys_with_one_hash_and_drops_every_copy)
 {
     struct row_cache cache;
