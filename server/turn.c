@@ -180,10 +180,10 @@ static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t perio
 static void trim_heap(struct server *server)
 {
     enum { FREE_MAX = 32 << 20, PERIOD_SECONDS = 10, TIME_SHARE = 1000 };
-    uint64_t began_ns = server_clock_ns(server);
+    uint64_t began_ns = server->op.processor_ns();
     if (mallinfo2().fordblks > FREE_MAX) (void)malloc_trim(0);
-    uint64_t took_ns = server_clock_ns(server) - began_ns;
-    server->trim_ns = began_ns + PERIOD_SECONDS * SECOND + TIME_SHARE * took_ns;
+    uint64_t took_ns = server->op.processor_ns() - began_ns;
+    server->trim_ns = server->now_ns + PERIOD_SECONDS * SECOND + TIME_SHARE * took_ns;
 }
 
 static void on_tick(void *ctx)
