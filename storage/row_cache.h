@@ -34,7 +34,7 @@ struct row_cache {
 void row_cache_init(struct row_cache *cache, size_t memory);
 /* Drops all rows and frees all memory. The cache stays usable. */
 void row_cache_clear(struct row_cache *cache);
-/* Sets the limit, and evicts rows until a new chunk fits in it. A cache of mostly dropped rows stops growing earlier. */
+/* Sets the limit, and evicts rows until a new chunk fits in it. A cache of mostly dropped rows stops growing. */
 void row_cache_fit(struct row_cache *cache, size_t limit);
 /* Memory in use, with the index. */
 size_t row_cache_bytes(const struct row_cache *cache);
