@@ -12,6 +12,7 @@
 #include "cli/common/cli.h"
 #include "cli/common/result.h"
 #include "cli/last_start.h"
+#include "cluster/map/release.h"
 #include "server/config/config.h"
 #include "server/config/machine.h"
 #include "server/config/paths.h"
@@ -175,7 +176,9 @@ static int run_with_settings(struct config *config, struct process *process)
     return server_run(&server, process);
 }
 
-static int run_server(struct config *config)
+/* Checks the settings. The hashes are the storage of the passwords in `config`. Returns an exit code. */
+static int prepare_start(struct config *config, struct process *process_out,
+    char hash[CLI_HASH_SIZE], char older_hash[CLI_HASH_SIZE])
 {
     int code = complete_config(config);
     if (code != CLI_DONE) return code;
@@ -185,20 +188,46 @@ static int run_server(struct config *config)
             "the data directory is missing; give --data DIR, which is created if it does not "
             "exist");
     }
-    char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
-    struct process process;
     hide_secret_variables();
-    code = process_begin(&process, &config->server);
+    code = process_begin(process_out, &config->server);
     if (code == CLI_DONE) code = cli_hash_password(config, hash);
-    if (code == CLI_DONE) code = process_act_as_user(&process, true);
+    if (code == CLI_DONE) code = process_act_as_user(process_out, true);
     if (code == CLI_DONE) code = settle_folder(config);
-    if (code == CLI_DONE) code = process_act_as_user(&process, false);
+    if (code == CLI_DONE) code = process_act_as_user(process_out, false);
     if (code != CLI_DONE) return code;
     if (hash[0] != '\0') config->server.password_hash = hash;
     if (cli_hash_older_password(config, older_hash))
         config->server.older_password_hash = older_hash;
-    enum log_level level = (enum log_level)option_word(LOG_LEVELS, config->server.log_level);
-    logger_setup(level, config->server.log_json);
+    return CLI_DONE;
+}
+
+/* The log's format is a setting, so the warnings about settings have waited for it. */
+static void start_log(const struct server_config *config, struct bytes warnings)
+{
+    logger_setup((enum log_level)option_word(LOG_LEVELS, config->log_level), config->log_json);
+    logger_announce(release_own.version);
+    for (struct bytes line; text_line(&warnings, &line);) {
+        (void)text_take_prefix(&line, "duramen: ");
+        log_warn("check the settings", "warning=\"%.*s\"", (int)line.size, (const char *)line.at);
+    }
+}
+
+static int run_server(struct config *config)
+{
+    char hash[CLI_HASH_SIZE], older_hash[CLI_HASH_SIZE];
+    struct process process;
+    struct buffer complaints = {0};
+    output_collect_complaints(&complaints);
+    int code = prepare_start(config, &process, hash, older_hash);
+    output_collect_complaints(NULL);
+    struct bytes lines = buffer_view(&complaints);
+    if (code == CLI_DONE) {
+        start_log(&config->server, lines);
+    } else if (lines.size > 0) {
+        fwrite(lines.at, 1, lines.size, stderr);
+    }
+    buffer_deinit(&complaints);
+    if (code != CLI_DONE) return code;
     signal(SIGPIPE, SIG_IGN);
     /* a daemon may have no standard output: nobody waits for its one line then */
     if (write(STDOUT_FILENO, "", 0) != 0 && freopen("/dev/null", "w", stdout) == NULL)

@@ -288,7 +288,7 @@ static int ask_to_join(struct server *server, struct join *join)
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
         if (join->put_off_ns > began_ns) {
             if (strcmp(said, join->result.detail) != 0)
-                output_complain(NULL, NULL, "waiting to join: %s", join->result.detail);
+                log_info("waiting to join", "reason=\"%s\"", join->result.detail);
             memcpy(said, join->result.detail, sizeof said);
             began_ns = join->put_off_ns;
         }
@@ -305,7 +305,7 @@ static int ask_to_join(struct server *server, struct join *join)
                 return EXIT_FAILED;
             }
             if (limit_ms > 2 * JOIN_SAY_MS)
-                output_complain(NULL, NULL, "still trying to join, for up to %u seconds: %s%s",
+                log_warn("still trying to join", "timeout_s=%u reason=\"%s%s\"",
                     config->join_timeout_s, why, founding);
         }
         if (interrupted(server))

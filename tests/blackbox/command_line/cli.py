@@ -327,6 +327,14 @@ def test_settings_reach_the_server():
             json.loads(line)
 
 
+def test_the_log_begins_with_the_version_despite_warnings():
+    with Node(args=["--log-format", "json", "--memory", "4096GiB"], env={"DURAMEN_MEMROY": "1"}) as node:
+        lines = [json.loads(line) for line in node.stderr().splitlines()]
+        check("version=" + run("--version").out.split()[1] in lines[0]["details"], lines)
+        warnings = " ".join(line["details"] for line in lines if line["level"] == "warn")
+        check("did you mean DURAMEN_MEMORY" in warnings and "has memory for only" in warnings, lines)
+
+
 def test_off_serves_nothing():
     with Node(args=["--http", "off"]) as node:
         check(node.ready["http"] == "off" and node.client().cmd("PING") == "PONG")

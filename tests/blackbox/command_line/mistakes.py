@@ -304,7 +304,8 @@ def test_a_join_that_waits_says_why_and_goes_on():
         with subprocess.Popen([DURAMEN, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                               env=own_environment()) as joiner:
             try:
-                said = joiner.stderr.readline()
+                check("version=" in joiner.stderr.readline(), "the log begins with the version")
+                said = next(line for line in joiner.stderr if "level=warn" in line)
                 check("still trying to join" in said and "start that node" in said, said)
                 with Node(args=["--peer", address, *SMALL.split()]):
                     check(joiner.stdout.readline().startswith("ready "))
