@@ -188,9 +188,11 @@ static enum client_outcome cross(
         char address[2 * OPTION_ADDRESS_SIZE];
         snprintf(address, sizeof address, "%.*s%s", (int)(port_of(named) - named), named,
             port_of(other));
+        /* a load balancer keeps the ports, but may choose another member for each connection */
         if (client_resp_open(resp, login, address, LAST_S) == wanted &&
             identify(input, resp, wanted, &there) == CLIENT_DONE &&
-            strcmp(here.cluster, there.cluster) == 0 && strcmp(here.name, there.name) == 0)
+            strcmp(here.cluster, there.cluster) == 0 &&
+            (!mapped || strcmp(here.name, there.name) == 0))
             return CLIENT_DONE;
     }
     const char *flag = remote_encrypts(&login->access) ? (http ? "--tls-http" : "--tls-listen")

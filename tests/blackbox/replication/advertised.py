@@ -24,11 +24,11 @@ FLAGS = {"resp": "--listen", "http": "--http", "peer": "--peer"}
 class Forwarder(contextlib.AbstractContextManager["Forwarder"]):
     """Forwards a port of OUTSIDE to one of 127.0.0.1, as NAT does, and counts the bytes."""
 
-    def __init__(self) -> None:
-        self.listener = socket.create_server((OUTSIDE, 0))
+    def __init__(self, port: int = 0, target: int = 0) -> None:
+        self.listener = socket.create_server((OUTSIDE, port))
         self.port: int = self.listener.getsockname()[1]
         self.address = f"{OUTSIDE}:{self.port}"
-        self.target = free_port()
+        self.target = target or free_port()
         self.carried = 0
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -114,6 +114,15 @@ def test_the_command_line_finds_the_other_port_from_inside_and_outside() -> None
                 check(done.code == 0, address, done)
 
 
+def test_the_command_line_finds_the_other_port_behind_a_load_balancer() -> None:
+    """As a Kubernetes service may do, it sends RESP and HTTP connections to different nodes."""
+    with Cluster(2, ranges=4) as cluster:
+        first, second = cluster
+        with Forwarder(first.resp_port, first.resp_port) as resp, Forwarder(first.http_port, second.http_port):
+            done = run("member", "list", "--node", resp.address)
+            check(done.code == 0 and "n1" in done.out and "n2" in done.out, done)
+
+
 def test_no_password_goes_to_a_port_that_is_not_advertised() -> None:
     for name, command in ("resp", ["member", "list"]), ("http", ["cli", "PING"]):
         with Forwarder() as port, Node(args=[FLAGS[name], port.target, "--advertise-" + name, port.address,
@@ -132,6 +141,7 @@ def test_a_restart_keeps_an_advertised_address_unless_the_bound_one_is_given() -
     with Node(args=["--advertise-resp", "db.example:1", "--advertise-http", "db.example:2"]) as node:
         check(node.http("GET", "/status", headers={"Host": "db.example:2"})[0] == 200)
         check(node.client().must("CONFIG", "GET", "advertise-resp") == [b"advertise-resp", b"db.example:1"])
+        check("resp=db.example:1 http=db.example:2" in node.stderr(), node.stderr())
         check(node.term() == 0)
         node.command = lambda: [node.program, "serve", "--data", node.data, "--listen", "127.0.0.1:0"]
         node.start()
