@@ -84,7 +84,13 @@ static void print_buckets(const json_t *answer)
         with_layout |= has_layout(each);
     printf("%-24s %-10s %-10s %-14s %s\n", "BUCKET", "MODE", "PROTOCOL", "POLICY",
         with_layout ? "TREE       LAYOUT" : "TREE");
-    if (buckets == NULL) print_bucket(answer, with_layout);
+    if (buckets == NULL) {
+        print_bucket(answer, with_layout);
+        /* a quota counts in the whole cluster, and one on keys has printed the count */
+        if (number_of(answer, "max_keys") == 0)
+            printf("%-24s keys: %lld%s\n", "", number_of(answer, "keys"),
+                number_of(answer, "max_bytes") == 0 ? " on this node" : "");
+    }
     JSON_EACH (buckets, each)
         print_bucket(each, with_layout);
 }

@@ -9,6 +9,7 @@
 #include "base/dial.h"
 #include "base/text.h"
 #include "cli/common/result.h"
+#include "cluster/map/bucket_record.h"
 
 /* The nodes that a command may ask, and requests to them. */
 
@@ -68,12 +69,12 @@ const char *operator_take_bucket(void *values, const char *text)
     while (isalnum((unsigned char)text[size]) || (text[size] != '\0' && strchr("_.-", text[size])))
         size++;
     ((struct operator_input *)values)->bucket = text;
-    bool valid = isalpha((unsigned char)text[0]) ? text[size] == '\0' && size <= 64
-                                                 : bytes_decimal(bytes_of_text(text), 15, &number);
+    bool valid = isalpha((unsigned char)text[0])
+        ? text[size] == '\0' && size <= 64
+        : bytes_decimal(bytes_of_text(text), DATABASES_MAX - 1, &number);
     return valid
         ? NULL
-        : "write a number from 0 to 15, or a letter and up to 63 letters, digits, '_', '.' "
-          "and '-'";
+        : "write a database number, or a letter and up to 63 letters, digits, '_', '.' and '-'";
 }
 
 const char *operator_take_password(void *values, const char *text)

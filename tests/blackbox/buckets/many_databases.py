@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Client, Node, check, labels, main, run, temp_folder  # noqa: E402
+from lib import Client, Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 
 MANY = ["--databases", 300]
 
@@ -41,6 +41,17 @@ def use_for_the_first_time(node: Node, first: int) -> None:
             client.cmd(*(command % name).split())
             node.http("PUT", f"/buckets/{name}", b'{"max_keys":1}')
             check("out of range" in str(client.cmd("SELECT", 700)), "it got past the setting", command % name)
+
+
+def test_the_command_line_selects_and_shows_any_database() -> None:
+    with Node(args=MANY) as node:
+        for database, address in (299, node.resp_port), (298, node.http_address):
+            must("set", "k", database, "-b", database, "--node", address)
+            check(must("get", "k", "-b", database, "--node", address) == f"{database}\n")
+            done = run("get", "k", "-b", 300, "--node", address)
+            check(done.code == 1, "a database that the node lacks is an error, not an absent key", done)
+        check(keyspace(node.client()) == {298: 1, 299: 1})
+        eventually(lambda: "keys: 1 on this node" in must("bucket", "info", 299, "--node", node.http_address), what="the count")
 
 
 def test_any_command_can_be_the_first_of_a_database() -> None:

@@ -135,7 +135,7 @@ def test_layouts_over_http_and_the_command_line() -> None:
         rows = {row.split()[0]: row for row in node.run("bucket", "list").out.splitlines()}
         check(rows["c"].endswith(" spread") and rows["g"].endswith(" -"), rows)
         check("together in range" in rows["a"] and rows["a"].endswith("(auto)") and "(" not in rows["t"], rows)
-        check(node.run("bucket", "info", "c").out.endswith(" spread\n"))
+        check(node.run("bucket", "info", "c").out.splitlines()[1].endswith(" spread"))
 
 
 def fill_up(folder: str) -> None:

@@ -250,7 +250,7 @@ def test_values_from_pipes_and_files():
     fails(2, "512 MiB", "set", "k", "--file", "/dev/zero")
     fails(2, "not hex", "set", "k", "--hex", "abc")
     fails(2, "only one of", "get", "k", "--raw", "--hex")
-    fails(2, "0 to 15", "get", "k", "-b", "a/b")
+    fails(2, "a database number", "get", "k", "-b", "a/b")
 
 
 @labels("long")
