@@ -82,8 +82,8 @@ class State:
 class Shopper(threading.Thread):
     """Makes steps at a fixed rate: it reads and renews a session, stores one for a minute, adds a score and sets a bit.
 
-    An error reply fails the soak, and so does a broken connection to a node that was not stopped. A step whose node was
-    stopped is repeated at another one; its writes are idempotent."""
+    An error reply or a broken connection fails the soak, unless the operator is stopping that node. The step is then
+    repeated at another node; its writes are idempotent."""
 
     def __init__(self, state: State, number: int, steps_a_second: float) -> None:
         super().__init__(daemon=True)

@@ -4,8 +4,9 @@ The nodes hold sessions that expire, a BullMQ queue, a large sorted set and a bi
 continuous backup. They begin on the previous release with a 25th of the data, are upgraded under load, and then grow. Then a node
 is killed, one is replaced, and a bucket is restored to a time under another name.
 
-No acknowledged write may be lost, no replica may differ, and no client of a running node may get an error or wait for 5 s. In the
-last sixth of the run, memory, disk and p99 must stay within 1.5 times those of the same span just after the filling.
+No acknowledged write may be lost, no replica may differ, and no client of a running node may get an error or wait for 5 s. Clients
+return to a restarted or replaced node as soon as its /health/ready succeeds. In the last sixth of the run, memory, disk and p99 must
+stay within 1.5 times those of the same span just after the filling.
 
 It needs root for the memory limits, Node.js 20, and six times the data's size on the disk.
 """
@@ -23,6 +24,8 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.error
+import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
@@ -46,6 +49,14 @@ PREVIOUS = "import releases as r, os; os.path.exists(p := r.program(r.PREVIOUS))
 def require(condition: object, failure: str) -> None:
     if not condition:
         raise Failure(failure)
+
+
+def is_ready(node: Any) -> bool:
+    try:
+        with urllib.request.urlopen(f"http://{node.http}/health/ready", timeout=10):
+            return True
+    except urllib.error.HTTPError:
+        return False
 
 
 def p99_ms(latencies: list[float]) -> float:
@@ -142,8 +153,9 @@ class Soak:
         yield
         node.start(next(other for other in self.nodes if other is not node))
         node.wait_ready()
+        wait_for(lambda: is_ready(node), 600, f"{node.name} passes its readiness probe", pause=0.5)
+        self.state.down.remove(node.name)  # as a load balancer would, while the node still catches up
         self.operate("status", "--wait=1h")
-        self.state.down.remove(node.name)
 
     def upgrade(self) -> None:
         self.begin("upgrade")
@@ -293,6 +305,10 @@ def parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if not os.access(options.program, os.X_OK):
         parser.error(f"{options.program} is not a program; scripts/run builds one")
+    if os.geteuid() != 0:
+        parser.error("the memory limits need root; run it with sudo")
+    if not os.access(os.path.dirname(os.path.abspath(options.chart)), os.W_OK):
+        parser.error(f"{options.chart} cannot be written; give --chart a file in a writable directory")
     return options
 
 
