@@ -161,7 +161,6 @@ spec:
               memory: 2Gi
             requests:
               cpu: "1"
-              memory: 2Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/duramen}
             - {name: secrets, mountPath: /var/lib/duramen-secrets, readOnly: true}

@@ -14,9 +14,9 @@ storage:
   size: 20Gi  # of each node's volume
   className: ""  # empty: the default class
 
-# A node fits its memory settings to the limit (docs/operations/sizing.md).
+# A node fits its memory settings to the limit (docs/operations/sizing.md). The memory request defaults to the limit.
 resources:
-  requests: {cpu: "1", memory: 2Gi}
+  requests: {cpu: "1"}
   limits: {memory: 2Gi}
 
 auth:
@@ -35,6 +35,7 @@ backup:
   # scheduled: full backups by a CronJob. continuous: a Deployment, for restores to any second. none: no backup.
   mode: scheduled
   schedule: "17 * * * *"
+  timeoutSeconds: 10800  # of a scheduled backup, so that a pod that stays pending does not block all later ones
   keep: 24  # full backups
   s3:
     url: ""  # s3://BUCKET/PREFIX; empty: backups go to a volume
@@ -42,6 +43,9 @@ backup:
   storage:
     size: 100Gi
     className: ""
+    # Most storage classes bind a volume only when a pod uses it, and `helm install --wait` waits for that.
+    # So a short Job mounts the volume before the first scheduled backup.
+    bindAtInstall: true
   resources:
     requests: {cpu: 200m, memory: 256Mi}
 
@@ -53,6 +57,9 @@ monitoring:
 
 # Further flags of `duramen serve`, as in {replicas: 5, log-format: json}.
 settings: {}
+
+# How long an update lets a ready pod catch up before it stops the next one.
+minReadySeconds: 30
 
 # required: each node needs a machine of its own. preferred: nodes may share one.
 antiAffinity: required

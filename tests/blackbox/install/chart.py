@@ -81,6 +81,17 @@ def test_a_list_in_the_settings_is_joined_with_commas() -> None:
     check(any(each.get("value", "").endswith("-nodes,c,d") for each in node["env"]), node["env"])
 
 
+def test_a_pod_mounts_the_backup_volume_at_once() -> None:
+    """Otherwise the claim stays pending until the CronJob runs, and `helm install --wait` times out."""
+    need("helm")
+    for mode in "scheduled", "continuous":
+        objects = render("backup.mode=" + mode)
+        (claim,) = (each["metadata"]["name"] for each in objects if each["kind"] == "PersistentVolumeClaim")
+        (pod,) = (each["spec"]["template"]["spec"] for each in objects if each["kind"] in ("Job", "Deployment"))
+        (volume,) = (each["name"] for each in pod["volumes"] if each.get("persistentVolumeClaim") == {"claimName": claim})
+        check(any(each["name"] == volume for each in pod["containers"][0]["volumeMounts"]), mode, pod)
+
+
 def test_addresses_fit_with_the_longest_names() -> None:
     need("helm")
     (nodes,) = (each for each in render("replicaCount=99", "r" * 53, "n" * 63) if each["kind"] == "StatefulSet")
@@ -175,7 +186,9 @@ def test_an_api_server_takes_the_chart_and_the_manifests() -> None:
         call("helm", "install", "plain", CHART)
         first = secret("plain-duramen")
         check(len(first["secret"]) >= 32 and len(first["password"]) >= 32)
-        call("helm", "upgrade", "plain", CHART, "--set", "replicaCount=5,image.tag=next")
+        call("helm", "upgrade", "plain", CHART, "--set", "replicaCount=5,image.tag=next,resources.limits.memory=1Gi")
+        template = json.loads(call("kubectl", "get", "statefulset", "plain-duramen", "-o", "json"))["spec"]["template"]["spec"]
+        check(template["containers"][0]["resources"] == {"limits": {"memory": "1Gi"}, "requests": {"cpu": "1"}}, template)
         call("helm", "uninstall", "plain")
         call("helm", "install", "plain", CHART)
         check(secret("plain-duramen") == first, "the volumes stay, and so must the secrets")

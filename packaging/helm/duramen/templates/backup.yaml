@@ -34,6 +34,21 @@ volumes:
   {{- end }}
 {{- end }}
 
+{{- define "duramen.bindPod" -}}
+restartPolicy: Never
+{{ include "duramen.pod" . }}
+containers:
+  - name: bind
+    {{- include "duramen.container" . | nindent 4 }}
+    args: [version]
+    resources: {{- toYaml .Values.backup.resources | nindent 6 }}
+    volumeMounts:
+      - {name: backups, mountPath: /var/backups/duramen}
+volumes:
+  - name: backups
+    persistentVolumeClaim: {claimName: {{ include "duramen.name" . }}-backups}
+{{- end }}
+
 {{- $name := include "duramen.name" . }}
 {{- $label := include "duramen.label" . }}
 {{- if and (ne .Values.backup.mode "none") (not .Values.backup.s3.url) }}
@@ -46,6 +61,21 @@ metadata:
   annotations: {helm.sh/resource-policy: keep}
 spec:
   {{- include "duramen.claim" .Values.backup.storage | nindent 2 }}
+{{- if and (eq .Values.backup.mode "scheduled") .Values.backup.storage.bindAtInstall }}
+{{- $pod := include "duramen.bindPod" . }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-bind-{{ sha256sum $pod | trunc 8 }}  # the pod of a Job cannot be changed, so an upgrade makes a new Job
+  labels: { {{- $label }}}
+spec:
+  template:
+    metadata:
+      labels: { {{- $label }}, app.kubernetes.io/component: bind}
+    spec:
+      {{- $pod | nindent 6 }}
+{{- end }}
 {{- end }}
 {{- if eq .Values.backup.mode "scheduled" }}
 ---
@@ -61,7 +91,7 @@ spec:
     spec:
       backoffLimit: 3
       # Else one pod that stays pending would stop all later backups. Raise it if a backup takes longer.
-      activeDeadlineSeconds: 10800
+      activeDeadlineSeconds: {{ int .Values.backup.timeoutSeconds }}
       template:
         metadata:
           labels: { {{- $label }}, app.kubernetes.io/component: backup}

@@ -22,7 +22,7 @@ spec:
   replicas: {{ .Values.replicaCount }}
   # One pod alone never gets ready, so none may wait for another. Updates still go one pod at a time.
   podManagementPolicy: Parallel
-  minReadySeconds: 30  # for a pod to catch up, before an update stops the next
+  minReadySeconds: {{ int .Values.minReadySeconds }}  # for a pod to catch up, before an update stops the next
   selector:
     matchLabels: {{ $labels }}
   template:
