@@ -9,7 +9,7 @@ struct radix_item {
     uint32_t value;
 };
 
-/* Sorts by key, with one pass for each byte in which the keys differ. `scratch` has room for `count` items. */
+/* Sorts by key, with one pass for each byte in which the keys differ. `scratch` has space for `count` items. */
 void radix_sort(struct radix_item *items, struct radix_item *scratch, size_t count);
 
 #endif

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A lock with a fence, in a bucket of mode `directory`: one worker at a time has the right to a key, and whoever has lost
+"""A lock with a fence, in a bucket of mode `directory`: one worker at a time holds the lease of a key, and whoever has lost
 it while it was asleep cannot spoil anything.
 
     examples/lock.py report 5          five workers, each of which adds a line; the third one falls asleep
@@ -22,7 +22,7 @@ def work(key, worker, sleeps):
             epoch = json.loads(jobs.ask("POST", "/own/%s?ttl_ms=%d&wait_ms=60000" % (key, LEASE_MS), wait=60)[2])["epoch"]
             lines = jobs.get(key, fence=epoch)[0] or ""
             if sleeps:
-                time.sleep(2 * LEASE_MS / 1000)  # a pause of which it knows nothing: meanwhile others have the right
+                time.sleep(2 * LEASE_MS / 1000)  # a pause of which it knows nothing: meanwhile others hold the lease
             jobs.put(key, lines + "worker %d\n" % worker, fence=epoch)
             jobs.ask("DELETE", "/own/%s?epoch=%d" % (key, epoch))
             return

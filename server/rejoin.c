@@ -177,7 +177,7 @@ bool rejoin_folder(struct server *server, struct folder *folder, const char *why
         output_complain(NULL, NULL, "%s: the damaged files cannot be set aside: %m", folder->path);
         return false;
     }
-    log_warn("rebuilding from the peers", "data=%s name=%s number=%u was=%u", folder->path,
-        identity.name, result.number, old);
+    log_warn("rebuilding this node's data from the other members",
+        "data=%s name=%s number=%u was=%u", folder->path, identity.name, result.number, old);
     return true;
 }

@@ -783,7 +783,7 @@ static enum err env_open(struct kv *kv, const struct kv_config *config)
         kv->env = NULL;
         /* the address space may be limited (ulimit -v, containers) */
         if (code != ENOMEM || config->map_size > 0 || map_size <= (64 << 20)) {
-            log_error("cannot open the store", "folder=%s reason=\"%s\"", config->folder,
+            log_error("cannot open the store", "path=%s reason=\"%s\"", config->folder,
                 mdb_strerror(code));
             return lmdb_err(code);
         }

@@ -40,7 +40,7 @@ enum {
     BIG = 128 << 10, /* values from here on have a mapping of their own */
     /* regrow a node's skip at a split only if that many bytes are won: it reads all its records */
     REGROW_LEAST = 4,
-    GROWTH_LEAST = 512, /* a half page of a collection gets room for the other half */
+    GROWTH_LEAST = 512, /* a half page of a collection gets space for the other half */
     UNSETTLED_LEAST = 64, /* the first capacities of these two arrays */
     CLEARED_LEAST = 8,
     UNORDERED_MAX = 16384, /* records; ordering them takes several milliseconds */

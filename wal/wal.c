@@ -368,7 +368,7 @@ enum err wal_admit(struct wal *wal, size_t size)
         if (!fits && wal_is_starved(wal)) {
             log_warn("the WAL is full; writes are refused until there is space: free disk space or "
                      "delete keys",
-                "slots=%u bytes=%llu", slot_count(wal),
+                "files=%u bytes=%llu", slot_count(wal),
                 (unsigned long long)counter_get(&wal->bytes));
         }
     }

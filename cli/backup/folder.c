@@ -328,7 +328,7 @@ static int verify_folder(const char *path)
             json_pack("{ss so s{sI sI}}", "result", "sound", "place", result_text(path), "folder",
                 "values", (json_int_t)values, "log_records", (json_int_t)records));
     }
-    printf("%s: sound, %llu values and %llu log records checked\n", path,
+    printf("%s: sound, %llu values and %llu WAL records checked\n", path,
         (unsigned long long)values, (unsigned long long)records);
     return CLI_DONE;
 }

@@ -23,8 +23,8 @@ void salvage_warn(const struct backup_losses *losses)
             stderr);
     }
     if (losses->has_old_meta) {
-        fputs("warning: range 0 has the users and buckets; check those that were created, changed "
-              "or regrouped last\n",
+        fputs("warning: range 0 has the users and buckets; check those that were created, changed, "
+              "gathered or spread last\n",
             stderr);
     }
     warn_of(&losses->gone, losses->gone.count == 1 ? "is gone" : "are gone");

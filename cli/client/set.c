@@ -156,8 +156,8 @@ static const struct option_spec options[] = {CLIENT_OPTIONS,
     HEX_KEY_OPTION("KEY"), {0}};
 
 #define DOC(name)                                                                                  \
-    "Stores a value of up to 16 MiB under a key, and prints OK once it is durable. Without "       \
-    "VALUE, or if that is -, it stores all of standard input.\v"                                   \
+    "Stores a value under a key, and prints OK once it is durable. Without VALUE, or if that is "  \
+    "-, it stores all of standard input. The limit is 512 MiB, if client-memory allows that.\v"    \
     "A write whose outcome is not known is not sent to another node: the exit code is 1, and the " \
     "message says so. After --, keys and values are taken as they are, even if they begin with "   \
     "-.\n\n"                                                                                       \

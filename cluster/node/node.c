@@ -222,8 +222,7 @@ enum err node_open(
         if (err == OK) err = level_open(node, report->detail, sizeof report->detail);
         if (err == ERR_CORRUPT)
             snprintf(report->detail, sizeof report->detail,
-                "a record of the system range (members, names of buckets) is damaged; run "
-                "duramen verify");
+                "a record of range 0 (members, names of buckets) is damaged; run duramen verify");
         if (err != OK) engine_close(node->host.engine, false);
     }
     if (err != OK) {

@@ -31,7 +31,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	as such. *-b* names a bucket, which must exist. A key that begins with \- and is no number must follow \-\-.
 
 *set* KEY [VALUE | --file _FILE_] [--ttl _TIME_] [--raw | --hex] [--hex-key] [-b _BUCKET_], *put*
-	Stores a value of up to 16 MiB and prints _OK_. Without VALUE, or if that is \-, it stores standard input; after \-\- or
+	Stores a value and prints _OK_. Without VALUE, or if that is \-, it stores standard input; after \-\- or
 	with *--raw* a dash is a dash. With *--hex* the value is in hex digits. A bucket that does not exist is made. A write whose
 	outcome is not known is not sent again; the command says so and fails.
 

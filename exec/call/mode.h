@@ -70,7 +70,7 @@ struct mode_coordinator {
         struct op_host *host, struct node_execution *execution, bool majority, bool *done_out);
     /* At the range's leader: deletes the keys of all buckets without leaders from `first` to `last`. False as for
      * sync(), or the reply says that the work continues: then the requester retries with the same `id`, and with
-     * `begun` once it was told FORWARD_CLEAR_BEGUN. */
+     * `begun` once it has received FORWARD_CLEAR_BEGUN. */
     bool (*clear)(struct op_host *host, struct node_execution *execution, uint64_t id, bool begun,
         uint16_t first, uint16_t last, bool *done_out);
     /* The clear request has its last reply. Until then it may be evaluated again, and clear() says true at once. */

@@ -55,7 +55,7 @@ static void on_step(struct bucket_op *op, const struct answer_failure *failure)
         op->done(op, &op->failure);
     } else if (failure != NULL && step == TOGETHER_END && failure->error == ANSWER_UNAVAILABLE) {
         bucket_op_fail(
-            op, ANSWER_UNKNOWN, "the bucket may or may not be together now; repeat the command");
+            op, ANSWER_UNKNOWN, "the bucket may or may not be gathered now; repeat the command");
     } else if (failure != NULL) {
         op->failure = *failure;
         /* without TOGETHER_GIVE_UP range 0 opens the bucket a little later */

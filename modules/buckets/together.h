@@ -3,15 +3,15 @@
 
 #include "modules/buckets/bucket.h"
 
-/* Putting the keys of an empty bucket into one range: the steps of cluster/node/together.c, asked of the ranges by any
- * node, and what their leaders do. Any number of nodes may do it at once, and any may stop half way. */
+/* Gathers an empty bucket in one range. Any node sends the steps of cluster/node/together.c to the ranges' leaders,
+ * which run them. Several nodes may do that at once, and any of them may stop half way. */
 
 /* Texts of ANSWER_WRONG. */
 #define TOGETHER_NOT_EMPTY                                                                         \
-    "the bucket has keys, and only an empty one is put together in one range; nothing was changed"
-#define TOGETHER_NEEDS_LEADER "only a bucket of mode leader can be together in one range"
+    "the bucket has keys, and only an empty one is gathered in one range; nothing was changed"
+#define TOGETHER_NEEDS_LEADER "only a bucket of mode leader can be gathered in one range"
 #define TOGETHER_NEEDS_LEVEL                                                                       \
-    "no bucket can be put together in one range until all nodes run the new version"
+    "no bucket can be gathered in one range until all nodes run the new version"
 
 /* Explains the cost of a colocated bucket to the user. */
 #define TOGETHER_COST                                                                              \
@@ -21,11 +21,11 @@ enum together_step {
     TOGETHER_LOOK = 1, /* each range: is it empty? So a bucket that is in use is not closed */
     TOGETHER_CLOSE, /* range 0 */
     TOGETHER_VOUCH, /* each range */
-    TOGETHER_END, /* range 0: it is together */
-    TOGETHER_GIVE_UP, /* range 0: it is as before */
+    TOGETHER_END, /* range 0: the bucket is gathered */
+    TOGETHER_GIVE_UP, /* range 0: the bucket keeps its layout */
 };
 
-/* Starts an operation that puts the keys of an empty bucket together. It also succeeds if they are together already.
+/* Starts an operation that gathers an empty bucket. It also succeeds if the bucket is gathered already.
  * NULL: no memory. */
 struct bucket_op *bucket_put_together(
     struct op_client *client, struct bytes name, bucket_callback *done);

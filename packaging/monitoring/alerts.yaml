@@ -10,7 +10,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Writes through {{ $labels.instance }} are refused.
-          description: Run `duramen status --node {{ $labels.instance }}`; its first line says why, and what to do.
+          description: Run `duramen status` against that node; its first line says why, and what to do.
       - alert: DuramenDegraded
         expr: max by (job) (duramen_verdict{state="degraded"}) == 1
         for: 10m
@@ -97,7 +97,7 @@ groups:
         expr: increase(duramen_checkpoint_failures_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} cannot write its store, so its log will fill up.
+          summary: Node {{ $labels.instance }} cannot write its store, so its WAL will fill up.
           description: Read the node's log, and check its disk.
       - alert: DuramenDamage
         expr: increase(duramen_damaged_values_total[1d]) > 0 or increase(duramen_divergences_total[1d]) > 0

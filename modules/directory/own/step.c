@@ -528,7 +528,7 @@ static bool is_expected(
     if (!expected)
         log_error(
             "an invalid message about a key's ownership was ignored; please report this as a bug",
-            "range=%u from=%u type=%u", step->range, message->from, message->type);
+            "range=%u from_vertex=%u type=%u", step->range, message->from, message->type);
     return expected;
 }
 

@@ -39,6 +39,7 @@ NEW_WORDS = {
     "nothing is known of this client here; nothing was run: start anew":
         "this client id is unknown or has expired; nothing was run: start again",
     "is not an empty folder": "is not an empty directory",
+    "log records checked": "WAL records checked",
 }
 # Outputs that have moved behind a flag, where they have to be whole.
 MOVED = {
