@@ -176,7 +176,7 @@ static int run_with_settings(struct config *config, struct process *process)
     return server_run(&server, process);
 }
 
-/* Checks the settings. The hashes are the storage of the passwords in `config`. Returns an exit code. */
+/* Checks the settings, and returns an exit code. Afterwards `config` points into the two hashes. */
 static int prepare_start(struct config *config, struct process *process_out,
     char hash[CLI_HASH_SIZE], char older_hash[CLI_HASH_SIZE])
 {

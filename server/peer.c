@@ -288,7 +288,7 @@ static int ask_to_join(struct server *server, struct join *join)
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
         if (join->put_off_ns > began_ns) {
             if (strcmp(said, join->result.detail) != 0)
-                log_info("waiting to join", "reason=\"%s\"", join->result.detail);
+                log_warn("waiting to join", "reason=\"%s\"", join->result.detail);
             memcpy(said, join->result.detail, sizeof said);
             began_ns = join->put_off_ns;
         }

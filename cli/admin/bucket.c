@@ -54,6 +54,13 @@ static void print_quota(const json_t *bucket)
     printf(" %s\n", text_of(bucket, "eviction"));
 }
 
+/* With a quota, the count covers the whole cluster. */
+static void print_key_count(const json_t *bucket)
+{
+    bool has_quota = number_of(bucket, "max_keys") != 0 || number_of(bucket, "max_bytes") != 0;
+    printf("%-24s keys: %lld%s\n", "", number_of(bucket, "keys"), has_quota ? "" : " on this node");
+}
+
 static bool has_layout(const json_t *bucket)
 {
     return number_of(bucket, "range") != 0 || text_is(bucket, "layout", "spread") ||
@@ -86,10 +93,7 @@ static void print_buckets(const json_t *answer)
         with_layout ? "TREE       LAYOUT" : "TREE");
     if (buckets == NULL) {
         print_bucket(answer, with_layout);
-        /* a quota counts in the whole cluster, and one on keys has printed the count */
-        if (number_of(answer, "max_keys") == 0)
-            printf("%-24s keys: %lld%s\n", "", number_of(answer, "keys"),
-                number_of(answer, "max_bytes") == 0 ? " on this node" : "");
+        print_key_count(answer);
     }
     JSON_EACH (buckets, each)
         print_bucket(each, with_layout);

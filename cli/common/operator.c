@@ -72,9 +72,11 @@ const char *operator_take_bucket(void *values, const char *text)
     bool valid = isalpha((unsigned char)text[0])
         ? text[size] == '\0' && size <= 64
         : bytes_decimal(bytes_of_text(text), DATABASES_MAX - 1, &number);
+    _Static_assert(DATABASES_MAX == 1024, "the message names the limit");
     return valid
         ? NULL
-        : "write a database number, or a letter and up to 63 letters, digits, '_', '.' and '-'";
+        : "write a number from 0 to 1023, or a letter and up to 63 letters, digits, '_', '.' "
+          "and '-'";
 }
 
 const char *operator_take_password(void *values, const char *text)

@@ -250,7 +250,7 @@ def test_values_from_pipes_and_files():
     fails(2, "512 MiB", "set", "k", "--file", "/dev/zero")
     fails(2, "not hex", "set", "k", "--hex", "abc")
     fails(2, "only one of", "get", "k", "--raw", "--hex")
-    fails(2, "a database number", "get", "k", "-b", "a/b")
+    fails(2, "0 to 1023", "get", "k", "-b", "a/b")
 
 
 @labels("long")
@@ -344,9 +344,10 @@ def test_any_address_of_a_node_will_do():
             fails(1, "is %s on its own machine" % node.http_address, "member", "ls", "--node", mapped, env=env)
         out("bench", "--no-progress", "--clients", 1, "--requests", 5, env={"DURAMEN_NODE": node.http_address, **env})
     with Node() as node:
-        info = b"node_name:another\r\ncluster_id:0\r\nhttp_address:%s\r\n" % node.http_address.encode()
-        with impostor([RESP_REFUSAL, b"$%d\r\n%s\r\n" % (len(info), info)]) as other:
-            fails(1, "on its own machine", "move", "pause", "--node", other)
+        for cluster_id in "0", json.loads(node.http("GET", "/status")[2])["cluster_id"]:
+            info = f"node_name:another\r\ncluster_id:{cluster_id}\r\nhttp_address:{node.http_address}\r\n".encode()
+            with impostor([RESP_REFUSAL, b"$%d\r\n%s\r\n" % (len(info), info)]) as other:
+                fails(1, "on its own machine", "move", "pause", "--node", other)
         check(not json.loads(node.http("GET", "/status")[2])["move_settings"]["paused"], "it was sent to another node")
         # a cluster behind a tunnel, whose members' addresses are those of another cluster here
         far = json.loads(node.http("GET", "/status")[2])
