@@ -538,7 +538,10 @@ void collectors_tend(struct sim_cluster *cluster)
 void collectors_process_ends(struct machine *machine)
 {
     struct collectors *all = machine->cluster->collectors;
-    for (unsigned i = 0; all != NULL && i < COLLECTORS; i++) {
+    if (all == NULL) return;
+    /* a leader may apply a write, reply, and lose power before its turn ends */
+    if (machine->node != NULL) note_applied(all, machine);
+    for (unsigned i = 0; i < COLLECTORS; i++) {
         if (all->at[i].machine == machine->index) fail(&all->at[i]);
     }
 }
