@@ -133,15 +133,15 @@ static void write_fields(struct details *details, char target[DETAILS_MAX])
     target[used] = '\0';
 }
 
-void logger_line(enum log_level level, const char *message, const char *format, ...)
+void logger_line(enum log_level level, bool always, const char *message, const char *format, ...)
 {
-    if ((int)level < atomic_load_explicit(&least_level, memory_order_relaxed)) return;
+    if (!always && (int)level < atomic_load_explicit(&least_level, memory_order_relaxed)) return;
     const char *version = atomic_exchange(&unannounced, NULL);
     if (version != NULL)
         log_info("Duramen is starting", "version=%s pid=%ld", version, (long)getpid());
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    if (too_often(message, now.tv_sec)) return;
+    if (!always && too_often(message, now.tv_sec)) return;
 
     bool json = atomic_load(&as_json);
     struct details details = {.format = format};

@@ -16,13 +16,14 @@ void logger_setup(enum log_level least, bool json);
 /* The next line is preceded by one that names this version of the program. So a start that is refused before it logs
  * anything prints only its error. */
 void logger_announce(const char *version);
-/* Writes one line. `message` is a constant sentence; `format` gives the key=value details, "" for none. */
-void logger_line(enum log_level level, const char *message, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+/* Writes one line. `message` is a constant sentence; `format` gives the key=value details, "" for none. `always`:
+ * neither the log level nor the limit on repeats drops the line. */
+void logger_line(enum log_level level, bool always, const char *message, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
 
-#define log_debug(...) logger_line(LOG_DEBUG, __VA_ARGS__)
-#define log_info(...) logger_line(LOG_INFO, __VA_ARGS__)
-#define log_warn(...) logger_line(LOG_WARN, __VA_ARGS__)
-#define log_error(...) logger_line(LOG_ERROR, __VA_ARGS__)
+#define log_debug(...) logger_line(LOG_DEBUG, false, __VA_ARGS__)
+#define log_info(...) logger_line(LOG_INFO, false, __VA_ARGS__)
+#define log_warn(...) logger_line(LOG_WARN, false, __VA_ARGS__)
+#define log_error(...) logger_line(LOG_ERROR, false, __VA_ARGS__)
 
 #endif

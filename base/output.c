@@ -19,7 +19,7 @@ static struct {
     bool json, stream;
     FILE *diverted; /* what was standard output */
     pid_t process; /* that has asked for JSON: its children are not to write the error, too */
-    struct buffer *collected; /* gets the lines for standard error; or NULL */
+    struct buffer *collected; /* gets the sentences instead of standard error; or NULL */
     char code[CODE_SIZE];
     char message[ESCAPE_SIZE * SENTENCE_MAX]; /* UTF-8 without control characters */
 } output;
@@ -176,11 +176,10 @@ void output_vcomplain(const char *command, const char *code, const char *format,
     flockfile(stderr);
     snprintf(output.code, sizeof output.code, "%s", code);
     escape(bytes_of_text(sentence), output.message);
-    char line[sizeof output.message + 64];
-    snprintf(line, sizeof line, "duramen%s%s: %s\n", command != NULL ? " " : "",
-        command != NULL ? command : "", output.message);
-    if (output.collected == NULL || buffer_append(output.collected, line, strlen(line)) != OK)
-        fputs(line, stderr);
+    if (output.collected == NULL || buffer_printf(output.collected, "%s\n", output.message) != OK) {
+        fprintf(stderr, "duramen%s%s: %s\n", command != NULL ? " " : "",
+            command != NULL ? command : "", output.message);
+    }
     funlockfile(stderr);
 }
 

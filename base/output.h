@@ -51,7 +51,7 @@ void output_complain(const char *command, const char *code, const char *format, 
     __attribute__((format(printf, 3, 4)));
 void output_vcomplain(const char *command, const char *code, const char *format, va_list arguments)
     __attribute__((format(printf, 3, 0)));
-/* Appends the lines of output_complain() to `lines` instead of printing them, until it is called with NULL. */
+/* Makes output_complain() append each sentence as a line to `lines` instead of printing it. NULL ends that. */
 void output_collect_complaints(struct buffer *lines);
 
 #endif

@@ -201,14 +201,15 @@ static int prepare_start(struct config *config, struct process *process_out,
     return CLI_DONE;
 }
 
-/* The log's format is a setting, so the warnings about settings have waited for it. */
+/* The log's format is a setting, so the warnings about settings have waited for it. No log level hides them, because
+ * one may say that the node has no password. */
 static void start_log(const struct server_config *config, struct bytes warnings)
 {
     logger_setup((enum log_level)option_word(LOG_LEVELS, config->log_level), config->log_json);
     logger_announce(release_own.version);
     for (struct bytes line; text_line(&warnings, &line);) {
-        (void)text_take_prefix(&line, "duramen: ");
-        log_warn("check the settings", "warning=\"%.*s\"", (int)line.size, (const char *)line.at);
+        logger_line(LOG_WARN, true, "check the settings", "warning=\"%.*s\"", (int)line.size,
+            (const char *)line.at);
     }
 }
 
@@ -223,8 +224,9 @@ static int run_server(struct config *config)
     struct bytes lines = buffer_view(&complaints);
     if (code == CLI_DONE) {
         start_log(&config->server, lines);
-    } else if (lines.size > 0) {
-        fwrite(lines.at, 1, lines.size, stderr);
+    } else {
+        for (struct bytes line; text_line(&lines, &line);)
+            cli_complain("%.*s", (int)line.size, (const char *)line.at);
     }
     buffer_deinit(&complaints);
     if (code != CLI_DONE) return code;

@@ -22,7 +22,7 @@ bool server_reload(struct server *server, struct buffer *said)
         if (sentence.size > 0) {
             int size = (int)sentence.size;
             const char *text = (const char *)sentence.at;
-            logger_line(done ? LOG_INFO : LOG_ERROR, done ? "reloaded" : "a reload failed",
+            logger_line(done ? LOG_INFO : LOG_ERROR, false, done ? "reloaded" : "a reload failed",
                 "what=\"%.*s\"", size, text);
             buffer_printf(said, "%s%.*s", said->size > 0 ? "; " : "", size, text);
         }

@@ -249,7 +249,8 @@ static void on_log(void *ctx, int level, struct bytes text)
     if (((const struct run *)ctx)->origin.probes) return;
     for (size_t i = 0; i < size; i++)
         line[i] = (char)(text.at[i] == '\0' ? ' ' : text.at[i]); /* the logger escapes the rest */
-    logger_line(levels[level], "a script called redis.log", "text=\"%.*s\"", (int)size, line);
+    logger_line(
+        levels[level], false, "a script called redis.log", "text=\"%.*s\"", (int)size, line);
 }
 
 /* ---- compiling ---- */

@@ -335,6 +335,13 @@ def test_the_log_begins_with_the_version_despite_warnings():
         check("did you mean DURAMEN_MEMORY" in warnings and "has memory for only" in warnings, lines)
 
 
+def test_a_quiet_log_has_every_warning_about_settings():
+    unknown = {f"DURAMEN_MEMORY{i}": "1" for i in range(12)}
+    with Node(args=["--log-level", "error"], env=unknown) as node:
+        check(all(f"{name}: is unknown" in node.stderr() for name in unknown), node.stderr())
+        check("level=info" not in node.stderr(), node.stderr())
+
+
 def test_off_serves_nothing():
     with Node(args=["--http", "off"]) as node:
         check(node.ready["http"] == "off" and node.client().cmd("PING") == "PONG")
