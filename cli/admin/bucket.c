@@ -54,10 +54,11 @@ static void print_quota(const json_t *bucket)
     printf(" %s\n", text_of(bucket, "eviction"));
 }
 
-/* With a quota, the count covers the whole cluster. */
+/* With a quota, the count covers the whole cluster. print_quota() shows it beside a limit on keys. */
 static void print_key_count(const json_t *bucket)
 {
-    bool has_quota = number_of(bucket, "max_keys") != 0 || number_of(bucket, "max_bytes") != 0;
+    if (number_of(bucket, "max_keys") != 0) return;
+    bool has_quota = number_of(bucket, "max_bytes") != 0;
     printf("%-24s keys: %lld%s\n", "", number_of(bucket, "keys"), has_quota ? "" : " on this node");
 }
 

@@ -52,6 +52,9 @@ def test_the_command_line_selects_and_shows_any_database() -> None:
             check(done.code == 1, "a database that the node lacks is an error, not an absent key", done)
         check(keyspace(node.client()) == {298: 1, 299: 1})
         eventually(lambda: "keys: 1 on this node" in must("bucket", "info", 299, "--node", node.http_address), what="the count")
+        node.client().must("BUCKET", "SET", 299, "MAXKEYS", 5)
+        shown = must("bucket", "info", 299, "--node", node.http_address)
+        check("of 5 keys" in shown and "keys:" not in shown, "the quota's line has the count", shown)
 
 
 def test_any_command_can_be_the_first_of_a_database() -> None:
