@@ -246,6 +246,18 @@ const struct peer_addresses *peer_addresses(const struct server *server)
     return &server->peers->announced;
 }
 
+void peer_log_advertised(const struct server *server)
+{
+    const struct server_config *config = &server->config;
+    const struct peer_addresses *own = peer_addresses(server);
+    if (config->advertise_peer == NULL && config->advertise_resp == NULL &&
+        config->advertise_http == NULL)
+        return;
+    log_info("other nodes and clients must reach this node at its advertised addresses",
+        "peer=%s resp=%s http=%s", own->peer, address_is_off(own->resp) ? own->tls_resp : own->resp,
+        address_is_off(own->http) ? own->tls_http : own->http);
+}
+
 /* What --join names, NULL-terminated; NULL: nothing. */
 static const char *const *peer_seeds(struct server *server)
 {

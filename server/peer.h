@@ -36,5 +36,7 @@ struct peer_addresses {
 /* Fills in these addresses. Call it after all ports are bound. */
 void peer_name_addresses(struct server *server);
 const struct peer_addresses *peer_addresses(const struct server *server);
+/* Logs these addresses if an advertise-* setting is given. The ready line has only the bound ones. */
+void peer_log_advertised(const struct server *server);
 
 #endif

@@ -423,19 +423,6 @@ static void print_ready(const struct server *server)
     output_save("-", &line);
 }
 
-/* The ready line has only the bound addresses. */
-static void log_advertised(const struct server *server)
-{
-    const struct server_config *config = &server->config;
-    const struct peer_addresses *own = peer_addresses(server);
-    if (config->advertise_peer == NULL && config->advertise_resp == NULL &&
-        config->advertise_http == NULL)
-        return;
-    log_info("other nodes and clients must reach this node at its advertised addresses",
-        "peer=%s resp=%s http=%s", own->peer, address_is_off(own->resp) ? own->tls_resp : own->resp,
-        address_is_off(own->http) ? own->tls_http : own->http);
-}
-
 static int serve(struct server *server)
 {
     uint32_t count;
@@ -460,7 +447,7 @@ static int serve(struct server *server)
     server->started_ns = server_clock_ns(server);
     server->started_wall_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     server->now_ns = server->started_ns;
-    log_advertised(server);
+    peer_log_advertised(server);
     print_ready(server);
     notify("READY=1\n");
     busy_run_loop(server);
