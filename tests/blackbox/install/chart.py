@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The Helm chart: the files that are generated from it, its pods with TLS, and an API server that installs it.
 
-That server has no kubelet and no controllers, so it starts no pod."""
+That server has no kubelet, so it starts no pod."""
 
 import base64
 import contextlib
@@ -202,6 +202,36 @@ def test_an_api_server_takes_the_chart_and_the_manifests() -> None:
         call("helm", "install", "all", CHART, "--set", EVERYTHING + ",auth.password=chosen")
         check(secret("all-duramen")["password"] == b"chosen")
         check("DuramenNoWrites" in call("kubectl", "get", "prometheusrule", "all-duramen", "-o", "yaml"))
+
+
+def test_a_new_storage_size_keeps_the_pods() -> None:
+    """The steps are those of containers.md. The controllers create pods and claims, which stay pending."""
+    need("helm", "etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
+    if not private():
+        skip("it needs root and namespaces")
+
+    def items(kind: str) -> list[Any]:
+        return list(json.loads(call("kubectl", "get", kind, "-o", "json"))["items"])
+
+    def pods_of_the_set() -> set[str]:
+        """Their ids, if an update would not restart them."""
+        (nodes,) = items("statefulsets")
+        return {pod["uid"] for pod in (each["metadata"] for each in items("pods"))
+                if [owner["uid"] for owner in pod.get("ownerReferences", [])] == [nodes["metadata"]["uid"]]
+                and pod["labels"]["controller-revision-hash"] == nodes["status"].get("updateRevision")}
+
+    with api_server(), contextlib.ExitStack() as stack:
+        command = ["kube-controller-manager", "--kubeconfig", os.environ["KUBECONFIG"], "--secure-port=0", "--leader-elect=false",
+                   "--controllers=statefulset,garbagecollector,serviceaccount"]
+        stack.callback(stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL)).kill)
+        call("helm", "install", "duramen", CHART, "--set", "storage.size=1Gi")
+        eventually(lambda: len(pods_of_the_set()) == 3, what="three pods")
+        before = pods_of_the_set()
+        call("kubectl", "delete", "statefulset", "duramen", "--cascade=orphan")
+        call("helm", "upgrade", "duramen", CHART, "--set", "storage.size=2Gi,replicaCount=4")
+        eventually(lambda: pods_of_the_set() > before, what="the old pods and a new one")
+        sizes = {each["metadata"]["name"]: each["spec"]["resources"]["requests"]["storage"] for each in items("persistentvolumeclaims")}
+        check(sizes["data-duramen-3"] == "2Gi", sizes)
 
 
 if __name__ == "__main__":
