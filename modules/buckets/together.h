@@ -6,7 +6,7 @@
 /* Gathers an empty bucket in one range. Any node sends the steps of cluster/node/together.c to the ranges' leaders,
  * which run them. Several nodes may do that at once, and any of them may stop half way. */
 
-/* Texts of ANSWER_WRONG. Nodes compare the first with the replies of older versions, so it must not change. */
+/* Texts of ANSWER_WRONG. TOGETHER_NOT_EMPTY must not change: nodes compare it with the replies of older versions. */
 #define TOGETHER_NOT_EMPTY                                                                         \
     "the bucket has keys, and only an empty one is put together in one range; nothing was changed"
 #define TOGETHER_NEEDS_LEADER "only a bucket of mode leader can be gathered in one range"

@@ -115,7 +115,7 @@ def test_the_command_line_finds_the_other_port_from_inside_and_outside() -> None
 
 
 def test_the_command_line_finds_the_other_port_behind_a_load_balancer() -> None:
-    """As a Kubernetes service may do, it sends RESP and HTTP connections to different nodes."""
+    """The load balancer, like a Kubernetes service, may send RESP and HTTP connections to different nodes."""
     with Cluster(2, ranges=4) as cluster:
         first, second = cluster
         with Forwarder(first.resp_port, first.resp_port) as resp, Forwarder(first.http_port, second.http_port):
