@@ -58,9 +58,18 @@ static bool may_pack(struct replica_host *host)
     return node_level(node_of(host)) >= LEVEL_PACKING;
 }
 
-static const char *member_name(struct replica_host *host, uint16_t number)
+static struct member_label label_member(struct replica_host *host, uint16_t number)
 {
-    return node_member_name(node_of(host), number);
+    const struct member *member = members_by_number(&node_of(host)->membership.table, number);
+    const char *name = node_member_name(node_of(host), number);
+    const char *prefix = member != NULL && member->successor != 0 ? "the previous " : "";
+    struct member_label label;
+    if (name != NULL) {
+        (void)snprintf(label.text, sizeof label.text, "%s%s", prefix, name);
+    } else {
+        (void)snprintf(label.text, sizeof label.text, "#%u", number);
+    }
+    return label;
 }
 
 static const struct replica_hooks hooks = {.created = on_created,
@@ -74,7 +83,7 @@ static const struct replica_hooks hooks = {.created = on_created,
     .count_keys = count_keys,
     .hold = moving_send_hold,
     .may_pack = may_pack,
-    .member_name = member_name};
+    .label = label_member};
 
 /* ---- called by the engine; ctx is the host ---- */
 

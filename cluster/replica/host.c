@@ -1,4 +1,3 @@
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "cluster/replica/replica.h"
@@ -177,14 +176,7 @@ void host_apply_committed(struct replica_host *host)
 
 struct member_label host_label(struct replica_host *host, uint16_t number)
 {
-    struct member_label label;
-    const char *name = host->config.hooks->member_name(host, number);
-    if (name != NULL) {
-        (void)snprintf(label.text, sizeof label.text, "%s", name);
-    } else {
-        (void)snprintf(label.text, sizeof label.text, "#%u", number);
-    }
-    return label;
+    return host->config.hooks->label(host, number);
 }
 
 uint64_t host_log_stalled_ms(const struct replica_host *host)

@@ -166,6 +166,12 @@ struct awaiting_log {
     struct raft_message message;
 };
 
+/* A member as the log calls it: "n3", "the previous n3" once a replacement has taken the name, or "#7" while this node
+ * knows only the number. */
+struct member_label {
+    char text[80];
+};
+
 /* The calls from replicas to their owner. */
 struct replica_hooks {
     void (*created)(struct group *group); /* also in the place of one whose data was given up */
@@ -182,7 +188,7 @@ struct replica_hooks {
     /* Sends a WIRE_HOLD to all other members. False: some are too old to obey it, and nothing was sent. */
     bool (*hold)(struct replica_host *host, struct bytes body);
     bool (*may_pack)(struct replica_host *host); /* all members know WIRE_PACKED */
-    const char *(*member_name)(struct replica_host *host, uint16_t number); /* NULL: not known */
+    struct member_label (*label)(struct replica_host *host, uint16_t number);
 };
 
 struct replica_config {
@@ -311,10 +317,7 @@ void host_deinit(struct replica_host *host);
 void host_tick(struct replica_host *host);
 /* How long the log's oldest record that is not durable has waited. All ranges share the log. */
 uint64_t host_log_stalled_ms(const struct replica_host *host);
-/* A member as the log calls it: by its name, or as "#7" while this node knows only its number. */
-struct member_label {
-    char text[64];
-};
+/* Returns the name of a member for a log line. */
 struct member_label host_label(struct replica_host *host, uint16_t number);
 /* At the end of a turn: starts the rounds that its reads wait for; sends followers what they lack. */
 void host_start_reads(struct replica_host *host);

@@ -42,5 +42,16 @@ def test_the_log_names_a_member_that_dies() -> None:
             check(all(line["member"].startswith("n") for line in lines_of(node) if "member" in line), node.stderr())
 
 
+@labels("cluster")
+def test_a_replacement_does_not_log_its_own_death() -> None:
+    with Cluster(3, ranges=2) as cluster:
+        cluster[2].kill9()
+        eventually(lambda: any(line.get("state") == "dead" for line in lines_of(cluster[0])))
+        check(cluster[0].run("member", "replace", "n3").code == 0)
+        new = cluster.add("n3")
+        dead = eventually(lambda: {line["member"] for line in lines_of(new) if line.get("state") == "dead"})
+        check(dead == {"the previous n3"}, new.stderr())
+
+
 if __name__ == "__main__":
     main()
