@@ -246,6 +246,11 @@ const struct peer_addresses *peer_addresses(const struct server *server)
     return &server->peers->announced;
 }
 
+static const char *plain_or_tls(const char *plain, const char *tls)
+{
+    return address_is_off(plain) && tls[0] != '\0' ? tls : plain;
+}
+
 void peer_log_advertised(const struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -254,8 +259,8 @@ void peer_log_advertised(const struct server *server)
         config->advertise_http == NULL)
         return;
     log_info("other nodes and clients must reach this node at its advertised addresses",
-        "peer=%s resp=%s http=%s", own->peer, address_is_off(own->resp) ? own->tls_resp : own->resp,
-        address_is_off(own->http) ? own->tls_http : own->http);
+        "peer=%s resp=%s http=%s", own->peer, plain_or_tls(own->resp, own->tls_resp),
+        plain_or_tls(own->http, own->tls_http));
 }
 
 /* What --join names, NULL-terminated; NULL: nothing. */
