@@ -1,9 +1,24 @@
 # Runs during `cmake --install`, for the files that depend on the prefix, which may be given only then.
-# cmake/package.cmake sets `source`, `bindir` and `datadir`.
+# cmake/package.cmake sets `source`, `bindir`, `datadir` and `docdir`.
 cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX NORMALIZE OUTPUT_VARIABLE prefix)
 string(REGEX REPLACE "/$" "" prefix "${prefix}")
 cmake_path(ABSOLUTE_PATH bindir BASE_DIRECTORY "${prefix}/")
 cmake_path(ABSOLUTE_PATH datadir BASE_DIRECTORY "${prefix}/")
+cmake_path(ABSOLUTE_PATH docdir BASE_DIRECTORY "${prefix}/")
+
+# Installs a file of the source tree, with `old` replaced by `new`.
+function(install_edited path destination old new)
+  file(INSTALL "${source}/${path}" DESTINATION "${destination}")
+  file(READ "${source}/${path}" text)
+  string(REPLACE "${old}" "${new}" text "${text}")
+  cmake_path(GET path FILENAME name)
+  file(WRITE "$ENV{DESTDIR}${destination}/${name}" "${text}")
+endfunction()
+
+# The pages of docs/ are installed beside these two.
+foreach(page README.md CHANGELOG.md)
+  install_edited(${page} "${docdir}" "docs/" "")
+endforeach()
 
 set(units "${prefix}/lib/systemd/system")
 set(program "${bindir}/duramen")
@@ -11,10 +26,7 @@ if(program MATCHES " ")
   set(program "\"${program}\"")
 endif()
 foreach(unit duramen.service duramen-backup.service duramen-backup.timer duramen-backup-continuous.service)
-  file(INSTALL "${source}/packaging/${unit}" DESTINATION "${units}")
-  file(READ "${source}/packaging/${unit}" text)
-  string(REPLACE "=/usr/bin/duramen " "=${program} " text "${text}")
-  file(WRITE "$ENV{DESTDIR}${units}/${unit}" "${text}")
+  install_edited(packaging/${unit} "${units}" "=/usr/bin/duramen " "=${program} ")
 endforeach()
 
 set(functions site-functions)

@@ -8,7 +8,6 @@ set(CMAKE_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
 set(packaging ${PROJECT_SOURCE_DIR}/packaging)
 
 install(TARGETS duramen RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
-install(FILES README.md CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} PATTERN man EXCLUDE)
 install(FILES scripts/completion/duramen.bash
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME duramen)
@@ -18,6 +17,7 @@ install(CODE "
   set(source [[${PROJECT_SOURCE_DIR}]])
   set(bindir [[${CMAKE_INSTALL_BINDIR}]])
   set(datadir [[${CMAKE_INSTALL_DATADIR}]])
+  set(docdir [[${CMAKE_INSTALL_DOCDIR}]])
   include([[${CMAKE_CURRENT_LIST_DIR}/install.cmake]])")
 # all that is installed, and nothing else
 add_custom_target(installed)

@@ -93,6 +93,9 @@ def test_make_installs_and_uninstalls():
               "share/doc/duramen/operations/backup.md", "share/zsh/site-functions/_duramen",
               *("lib/systemd/system/" + unit for unit in UNITS)}
     check(wanted <= files_in(root) and os.listdir(stage) == ["opt"], wanted - files_in(root), os.listdir(stage))
+    manual = root + "/share/doc/duramen/"
+    pages = set(re.findall(r"\(([\w/-]+\.md)", read(manual + "README.md") + read(manual + "CHANGELOG.md"))) - {"CONTRIBUTING.md"}
+    check(pages and pages <= files_in(manual), "links lead nowhere", pages - files_in(manual))
     for unit in UNITS[:2]:
         check('ExecStart="/opt/my duramen/bin/duramen" ' in read(root + "/lib/systemd/system/" + unit), unit)
     serves(root + "/bin/duramen")
