@@ -401,9 +401,9 @@ def test_without_disk_space_nothing_is_gathered_and_nobody_joins() -> None:
         eventually(lambda: first.status()["wal"]["bytes"] > 128 << 20, what="the log has grown")
         with open(f"{folder}/ballast", "wb") as ballast:
             def leave_two_mib() -> bool:
-                """Fails if the node allocates a WAL file between the two calls."""
+                """The node may allocate a WAL file after the free space is measured."""
                 with contextlib.suppress(OSError):
-                    os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(folder).free - (2 << 20))
+                    os.posix_fallocate(ballast.fileno(), os.path.getsize(ballast.name), shutil.disk_usage(folder).free - (2 << 20))
                 return shutil.disk_usage(folder).free <= 2 << 20
             eventually(leave_two_mib, what="the disk is nearly full")
         eventually(lambda: first.status()["members"][0].get("load", {}).get("disk_free", 1 << 30) < 4 << 20, what="the report of the disk")

@@ -94,6 +94,7 @@ def test_make_installs_and_uninstalls():
               *("lib/systemd/system/" + unit for unit in UNITS)}
     check(wanted <= files_in(root) and os.listdir(stage) == ["opt"], wanted - files_in(root), os.listdir(stage))
     manual = root + "/share/doc/duramen/"
+    # only the manual's pages are checked: the examples and the files for contributors are not installed
     pages = set(re.findall(r"\(([\w/-]+\.md)", read(manual + "README.md") + read(manual + "CHANGELOG.md"))) - {"CONTRIBUTING.md"}
     check(pages and pages <= files_in(manual), "links lead nowhere", pages - files_in(manual))
     for unit in UNITS[:2]:
