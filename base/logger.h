@@ -13,8 +13,8 @@ enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR, LOG_NONE };
 
 /* From now on lines below the level `least` are dropped; json: lines are JSON objects. */
 void logger_setup(enum log_level least, bool json);
-/* The next line is preceded by an info line with this version of the program. So a start that is refused before it logs
- * anything prints only its error. */
+/* Logs this version of the program at level info, just before the next line. The delay lets a start that fails before
+ * it logs anything print only its error. */
 void logger_announce(const char *version);
 /* Writes one line. `message` is a constant sentence; `format` gives the key=value details, "" for none. `always`:
  * neither the log level nor the limit on repeats drops the line. */

@@ -1,4 +1,4 @@
-# Runs during `cmake --install`, for the files that depend on the prefix, which may be given only then.
+# Runs during `cmake --install`, for the files that are edited, or depend on the prefix, which may be given only then.
 # cmake/package.cmake sets `source`, `bindir`, `datadir` and `docdir`.
 cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX NORMALIZE OUTPUT_VARIABLE prefix)
 string(REGEX REPLACE "/$" "" prefix "${prefix}")
@@ -15,7 +15,7 @@ function(install_edited path destination old new)
   file(WRITE "$ENV{DESTDIR}${destination}/${name}" "${text}")
 endfunction()
 
-# The pages of docs/ are installed beside these two.
+# The pages of docs/ are installed beside the README and the changelog, so their links lose "docs/".
 foreach(page README.md CHANGELOG.md)
   install_edited(${page} "${docdir}" "docs/" "")
 endforeach()

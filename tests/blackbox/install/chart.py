@@ -214,7 +214,7 @@ def test_a_new_storage_size_keeps_the_pods() -> None:
         return list(json.loads(call("kubectl", "get", kind, "-o", "json"))["items"])
 
     def pods_of_the_set() -> set[str]:
-        """Their ids, if an update would not restart them."""
+        """Returns the ids of the pods that the StatefulSet owns, and that an update would not restart."""
         (nodes,) = items("statefulsets")
         return {pod["uid"] for pod in (each["metadata"] for each in items("pods"))
                 if [owner["uid"] for owner in pod.get("ownerReferences", [])] == [nodes["metadata"]["uid"]]
