@@ -17,7 +17,8 @@
 enum { MILLIS_AT = sizeof "duramen-20261226T104833." - 1, CLUSTER_AT = MILLIS_AT + 5, DIGITS = 8 };
 enum { YEAR_MAX = 9000 }; /* so that there is always a next name of the same length */
 
-static const char *const marker_names[MARKERS] = {"", "idle", "extra", "reading", "sent"};
+static const char *const marker_names[MARKERS] = {
+    "", "idle", "extra", "reading", "sent", "removing"};
 
 void backup_name_print(struct backup_name *name)
 {
@@ -100,9 +101,10 @@ static enum err add_name(void *ctx, const char *text, uint64_t size)
     struct backup_name name;
     if (!backup_name_parse(text, &name)) return OK;
     name.size = size;
-    backup_names *names = name.is_piece ? &folder->pieces
-        : name.marker != MARKER_NONE    ? &folder->markers
-                                        : &folder->names;
+    backup_names *names = name.is_piece  ? &folder->pieces
+        : name.marker == MARKER_REMOVING ? &folder->removals
+        : name.marker != MARKER_NONE     ? &folder->markers
+                                         : &folder->names;
     if (!ARRAY_ROOM(names, 1)) return ERR_NOMEM;
     names->at[names->count++] = name;
     return OK;
@@ -158,6 +160,7 @@ void backup_folder_deinit(struct backup_folder *folder)
     free(folder->names.at);
     free(folder->pieces.at);
     free(folder->markers.at);
+    free(folder->removals.at);
 }
 
 struct backup_name backup_folder_next(
@@ -170,6 +173,23 @@ struct backup_name backup_folder_next(
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id)
 {
     return strncmp(name->text + CLUSTER_AT, cluster_id, DIGITS) == 0;
+}
+
+bool backup_names_have_time(const backup_names *names, int64_t from_ms, int64_t to_ms)
+{
+    for (size_t i = 0; i < names->count; i++) {
+        if (from_ms <= names->at[i].time_ms && names->at[i].time_ms <= to_ms) return true;
+    }
+    return false;
+}
+
+bool backup_folder_is_removing(const struct backup_folder *folder, const struct backup_name *name)
+{
+    for (size_t i = 0; i < folder->removals.count; i++) {
+        const struct backup_name *marker = &folder->removals.at[i];
+        if (marker->time_ms <= name->time_ms && name->time_ms < (int64_t)marker->to) return true;
+    }
+    return false;
 }
 
 bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name)

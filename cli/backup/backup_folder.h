@@ -21,6 +21,7 @@ enum marker {
     MARKER_EXTRA, /* the full backup of its time was not planned, so --keep does not count it */
     MARKER_READING, /* a restore reads the full backup of its time, until the time NUMBER */
     MARKER_SENT, /* --after has processed all files up to its time */
+    MARKER_REMOVING, /* retention is removing files from its time up to the time NUMBER */
     MARKERS
 };
 
@@ -38,6 +39,7 @@ typedef ARRAY(struct backup_name) backup_names;
 struct backup_folder {
     backup_names names; /* of full backups that are regular files, the newest first */
     backup_names pieces, markers; /* the oldest first */
+    backup_names removals; /* MARKER_REMOVING, in any order; `markers` has the other kinds */
 };
 
 /* Sets the text from the other members. */
@@ -62,6 +64,10 @@ void backup_folder_deinit(struct backup_folder *folder);
 struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id);
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id);
+/* Whether one of the names has a time from `from_ms` to `to_ms`, both included. */
+bool backup_names_have_time(const backup_names *names, int64_t from_ms, int64_t to_ms);
+/* Whether a MARKER_REMOVING covers the time of this file. */
+bool backup_folder_is_removing(const struct backup_folder *folder, const struct backup_name *name);
 bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name);
 /* Returns the cluster's newest full backup that was planned; its time is 0 if there is none. */
 struct backup_name backup_folder_planned(

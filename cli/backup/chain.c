@@ -57,6 +57,7 @@ enum err chain_select(struct chain *chain, const char *cluster_id)
 {
     return select_names(&chain->all.names, cluster_id, &chain->own.names) &&
             select_names(&chain->all.markers, cluster_id, &chain->own.markers) &&
+            select_names(&chain->all.removals, cluster_id, &chain->own.removals) &&
             select_names(&chain->all.pieces, cluster_id, &chain->own.pieces)
         ? OK
         : EXPLAIN(chain, ERR_NOMEM, "out of memory");
@@ -291,15 +292,6 @@ static void pass_idle_time(struct chain *chain, int64_t time_ms)
     }
 }
 
-static bool has_piece_between(const struct chain *chain, int64_t from_ms, int64_t to_ms)
-{
-    const backup_names *pieces = &chain->own.pieces;
-    for (size_t i = 0; i < pieces->count; i++) {
-        if (pieces->at[i].time_ms >= from_ms) return pieces->at[i].time_ms <= to_ms;
-    }
-    return false;
-}
-
 /* Returns the time that the log reaches from this backup without a gap, within the two limits. */
 static int64_t log_end_ms(
     const struct chain *chain, const struct chain_base *base, int64_t time_ms, uint64_t position)
@@ -354,7 +346,7 @@ static enum err find_base(
             break;
         }
         if (converted.name == NULL) converted = *base;
-        if (!has_piece_between(chain, converted.time_ms, time_ms)) return OK;
+        if (!backup_names_have_time(&chain->own.pieces, converted.time_ms, time_ms)) return OK;
     }
     if (converted.name != NULL) return hold_base(chain, converted.name, base);
     return EXPLAIN(chain, ERR_NOT_FOUND,

@@ -188,7 +188,9 @@ static bool has_lost_base(const struct survey *survey)
 {
     const struct chain *chain = survey->chain;
     const struct backup_name *piece = survey->piece, *base = &chain->link.base;
-    if (!chain->link.had_base || survey->has_changed) return false;
+    if (!chain->link.had_base || survey->has_changed ||
+        backup_folder_is_removing(&chain->own, piece))
+        return false;
     if (base->text[0] == '\0') {
         for (size_t i = 0; i < survey->bases.count; i++) {
             const struct chain_base *each = &survey->bases.at[i];
@@ -197,12 +199,8 @@ static bool has_lost_base(const struct survey *survey)
         }
         return !survey->is_anchored && !survey->has_skipped && survey->code == CLI_DONE;
     }
-    for (size_t i = 0; i < chain->own.names.count; i++) {
-        int64_t time_ms = chain->own.names.at[i].time_ms;
-        if (time_ms == base->time_ms || (time_ms > base->time_ms && time_ms <= piece->time_ms))
-            return false;
-    }
-    return true;
+    int64_t until_ms = piece->time_ms > base->time_ms ? piece->time_ms : base->time_ms;
+    return !backup_names_have_time(&chain->own.names, base->time_ms, until_ms);
 }
 
 static void report_lost_base(struct survey *survey)
@@ -225,7 +223,7 @@ static void report_lost_base(struct survey *survey)
     survey->orphan = NULL;
 }
 
-/* Pieces are removed after their full backup, and the newest first. So those before a gap may be on their way out. */
+/* Segments before a gap need no full backup: 0.8.0 writes no marker, and removes the newest segment first. */
 static void check_base(struct survey *survey, bool is_behind_gap)
 {
     const struct chain_link *link = &survey->chain->link;
@@ -262,11 +260,26 @@ static void take_piece(struct survey *survey, size_t index)
     if (err != OK) {
         report(survey, err);
         survey->is_anchored = false;
-    } else if (is_missed(survey, index, previous)) {
+    } else if (is_missed(survey, index, previous) &&
+        !backup_folder_is_removing(&chain->own, piece)) {
         report(survey, chain_explain_missing(chain, previous, survey->reached));
     }
     survey->reached = piece->to;
     if (survey->is_anchored) add_point(survey, piece->time_ms, piece->to);
+}
+
+/* Whether retention has left this segment without a full backup before it: it is being removed, or it was cut while a
+ * backup was made that has all its entries. Positions go back if the nodes' disks are rolled back, so that backup must
+ * also be recent. A segment may be cut up to CHAIN_GAP_MS after its last entry. */
+static bool is_leftover(const struct survey *survey, const struct backup_name *piece)
+{
+    for (size_t i = 0; i < survey->bases.count; i++) {
+        const struct chain_base *base = &survey->bases.at[i];
+        if (base->position >= piece->to && base->name->time_ms <= piece->time_ms &&
+            piece->time_ms <= base->time_ms + CHAIN_GAP_MS)
+            return true;
+    }
+    return backup_folder_is_removing(&survey->chain->own, piece);
 }
 
 static void walk(struct survey *survey)
@@ -294,7 +307,8 @@ static void walk(struct survey *survey)
     if (survey->has_skipped && survey->verify != NULL && survey->code == CLI_DONE)
         survey->code = CLI_FAILED;
     if (survey->has_skipped || survey->code != CLI_DONE) return;
-    if (pieces->count > 0 && !survey->is_anchored) {
+    if (pieces->count > 0 && !survey->is_anchored &&
+        !is_leftover(survey, &pieces->at[pieces->count - 1])) {
         report(survey,
             err_explain(ERR_GAP, chain->detail, sizeof chain->detail,
                 "%s continues no full backup of its cluster: that is missing, or is still being "

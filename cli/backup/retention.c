@@ -21,6 +21,8 @@ struct retention {
     struct fate *fates; /* for each of chain.own.names */
     size_t oldest; /* all stays from this one on */
     bool has_enough; /* these satisfy --keep and --retain */
+    backup_names
+        due_log; /* segments that are due and not yet removed; reuses the array of chain.own.pieces */
 };
 
 static bool is_good(struct retention *self, const char *path, struct fate *fate)
@@ -98,6 +100,38 @@ static bool explain_stay(const char *path, enum err err)
     return true;
 }
 
+/* Tells `verify` that the files from `first` up to the oldest kept backup are being removed, so that it does not take
+ * the removed ones for lost. A store that refuses the marker may be full, so retention goes on without it. */
+static void mark_removal(struct retention *self, const struct backup_name *first)
+{
+    struct backup_folder *own = &self->chain.own;
+    if (own->pieces.count == 0 || backup_folder_is_removing(own, first)) return;
+    int64_t end_ms = own->names.at[self->oldest].time_ms;
+    struct backup_name marker = backup_marker(*first, MARKER_REMOVING, (uint64_t)end_ms);
+    if (ARRAY_ROOM(&own->removals, 1) && place_mark(self->chain.place, marker, NULL) == OK)
+        own->removals.at[own->removals.count++] = marker;
+}
+
+/* Whether the marker's removal is complete, or never began because its first backup stays. */
+static bool is_settled(const struct retention *self, const struct backup_name *marker)
+{
+    const backup_names *backups = &self->chain.own.names;
+    int64_t oldest_ms = backups->at[self->oldest].time_ms, end_ms = (int64_t)marker->to;
+    if (marker->time_ms >= oldest_ms)
+        return backup_names_have_time(backups, marker->time_ms, marker->time_ms);
+    return self->has_enough && end_ms <= oldest_ms &&
+        !backup_names_have_time(&self->due_log, marker->time_ms, end_ms - 1);
+}
+
+/* A marker's object lock may outlast the log; a later round then removes the marker. */
+static void unmark_removals(struct retention *self)
+{
+    for (size_t i = 0; i < self->chain.own.removals.count; i++) {
+        const struct backup_name *marker = &self->chain.own.removals.at[i];
+        if (is_settled(self, marker)) (void)!place_remove(chain_path(&self->chain, marker));
+    }
+}
+
 /* The oldest go first, and the first that must stay keeps all later ones. */
 static bool remove_backups(struct retention *self, json_t *removed)
 {
@@ -105,6 +139,7 @@ static bool remove_backups(struct retention *self, json_t *removed)
         const struct backup_name *name = &self->chain.own.names.at[i];
         const char *path = chain_path(&self->chain, name);
         if (!self->fates[i].is_due) continue;
+        mark_removal(self, name);
         enum err err = hold_check(self->chain.place, name);
         if (err == OK) err = place_remove(path);
         if (err != OK) {
@@ -118,22 +153,47 @@ static bool remove_backups(struct retention *self, json_t *removed)
     return true;
 }
 
-/* The newest go first: a gap that does not end at a full backup would count as damage. */
-static bool remove_files(struct chain *chain, const struct backup_name *names, size_t count)
+/* Whether one request has removed all these files. */
+static bool remove_batch(const struct chain *chain, const struct backup_name *names, size_t count)
 {
-    while (count > 1 && s3_is_url(chain->place)) {
-        const char *batch[S3_BATCH_MAX];
-        size_t size = 0;
-        for (; size < count && size < S3_BATCH_MAX; size++)
-            batch[size] = names[count - 1 - size].text;
-        if (s3_remove_batch(chain->place, batch, size) != OK) break;
-        count -= size;
+    const char *batch[S3_BATCH_MAX];
+    ASSERT(count <= S3_BATCH_MAX);
+    for (size_t i = 0; i < count; i++)
+        batch[i] = names[i].text;
+    return count > 1 && s3_is_url(chain->place) &&
+        s3_remove_batch(chain->place, batch, count) == OK;
+}
+
+/* Removes the files, oldest first, because their object locks end first. Each refusal in a row skips twice as many
+ * files: a day of locked log costs few requests, and a legal hold on one file keeps no other. Afterwards `due` has
+ * only the files that stay. */
+static bool remove_files(struct chain *chain, backup_names *due)
+{
+    enum { FAILURES_MAX = 3 }; /* after that many, the store is probably down */
+    size_t left = 0, skip = 1, batch_end = 0, failures = 0;
+    for (size_t next = 0; next < due->count;) {
+        if (next >= batch_end) {
+            batch_end = due->count - next < S3_BATCH_MAX ? due->count : next + S3_BATCH_MAX;
+            if (remove_batch(chain, &due->at[next], batch_end - next)) {
+                next = batch_end;
+                continue;
+            }
+        }
+        enum err err = place_remove(chain_path(chain, &due->at[next]));
+        if (err == OK) {
+            next++;
+            skip = 1;
+            continue;
+        }
+        bool is_explained = left > 0 && err == ERR_UNSUPPORTED;
+        if (!is_explained && !explain_stay(chain->path, err)) failures++;
+        if (failures == FAILURES_MAX) skip = due->count;
+        for (size_t i = 0; i < skip && next < due->count; i++)
+            due->at[left++] = due->at[next++];
+        skip *= 2;
     }
-    while (count-- > 0) {
-        enum err err = place_remove(chain_path(chain, &names[count]));
-        if (err != OK) return explain_stay(chain->path, err);
-    }
-    return true;
+    due->count = left;
+    return failures == 0;
 }
 
 /* Whether the piece was cut before backup `index`, which has all its entries. No restore from that backup reads it. */
@@ -195,8 +255,13 @@ static bool remove_log(struct retention *self)
         before = *piece;
         if (!stays) pieces->at[due++] = before;
     }
-    return remove_files(&self->chain, pieces->at, due) &&
-        remove_files(&self->chain, markers->at, markers_due);
+    self->due_log = (backup_names){.at = pieces->at, .count = due};
+    size_t unmarked = 0;
+    while (unmarked < due && backup_folder_is_removing(&self->chain.own, &pieces->at[unmarked]))
+        unmarked++;
+    if (unmarked < due) mark_removal(self, &pieces->at[unmarked]);
+    return remove_files(&self->chain, &self->due_log) &&
+        remove_files(&self->chain, &(backup_names){.at = markers->at, .count = markers_due});
 }
 
 bool backup_remove_old(const struct series *series, const char *dir,
@@ -214,12 +279,15 @@ bool backup_remove_old(const struct series *series, const char *dir,
         done = self.drops != NULL && self.fates != NULL ? find_due(&self, fresh, kept)
                                                         : cli_complain("out of memory");
     }
+    bool log_done = true;
     if (done && self.has_enough) {
         done = remove_backups(&self, removed);
-        done = remove_log(&self) && done;
+        log_done = remove_log(&self);
     }
+    /* after a failed removal the backup may be gone all the same, so its marker stays */
+    if (done && self.fates != NULL) unmark_removals(&self);
     chain_close(chain);
     free(self.drops);
     free(self.fates);
-    return done;
+    return done && log_done;
 }

@@ -52,6 +52,7 @@ class Mock(http.server.ThreadingHTTPServer):
         self.metadata: dict[str, dict[str, str]] = {}
         self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
         self.fault: Callable[[str, str], Any] = lambda method, target: None
+        self.is_locked: Callable[[str], bool] = lambda key: False  # Object Lock
         self.lock = threading.Lock()
         self.before: Callable[[str, str, Any], Any] = lambda method, target, fields: None  # may block this one request
         self.tokens = {"token": float("inf")}  # session tokens, and when they expire
@@ -89,9 +90,15 @@ class Mock(http.server.ThreadingHTTPServer):
         if method[0] == "P" and fields["Content-MD5"] != base64.b64encode(hashlib.md5(body).digest()).decode():
             return error(400, "InvalidRequest")  # as with Object Lock
         if "delete" in query:
+            refusals = ""
             for each in re.findall("<Key>(.*?)</Key>", body.decode()):
-                self.objects.pop(each, None)
-            return 200, b"<DeleteResult/>", {}
+                if self.is_locked(each):
+                    refusals += f"<Error><Key>{each}</Key><Code>ObjectLocked</Code></Error>"
+                else:
+                    self.objects.pop(each, None)
+            return 200, f"<DeleteResult>{refusals}</DeleteResult>".encode(), {}
+        if method == "DELETE" and self.is_locked(key):
+            return error(403, "ObjectLocked")
         if key not in self.objects and method[0] == "P" and "uploadId" not in query:
             self.metadata[key] = {name: value for name, value in fields.items() if name.startswith("x-amz-meta-")}
         if query:
