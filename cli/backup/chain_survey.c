@@ -268,9 +268,9 @@ static void take_piece(struct survey *survey, size_t index)
     if (survey->is_anchored) add_point(survey, piece->time_ms, piece->to);
 }
 
-/* Whether retention has left this segment without a full backup before it: it is being removed, or it was cut while a
- * backup was made that has all its entries. Positions go back if the nodes' disks are rolled back, so that backup must
- * also be recent. A segment may be cut up to CHAIN_GAP_MS after its last entry. */
+/* Whether retention explains why no full backup precedes this segment: retention is still removing the segment, or a
+ * backup that began before the segment was cut has all its entries. That backup must also be recent, because positions
+ * go back when the nodes' disks are rolled back. A segment may be cut up to CHAIN_GAP_MS after its last entry. */
 static bool is_leftover(const struct survey *survey, const struct backup_name *piece)
 {
     for (size_t i = 0; i < survey->bases.count; i++) {

@@ -21,8 +21,8 @@ struct retention {
     struct fate *fates; /* for each of chain.own.names */
     size_t oldest; /* all stays from this one on */
     bool has_enough; /* these satisfy --keep and --retain */
-    backup_names
-        due_log; /* segments that are due and not yet removed; reuses the array of chain.own.pieces */
+    /* The log segments that are due but not yet removed. This list reuses the array of chain.own.pieces. */
+    backup_names due_log;
 };
 
 static bool is_good(struct retention *self, const char *path, struct fate *fate)
@@ -112,7 +112,7 @@ static void mark_removal(struct retention *self, const struct backup_name *first
         own->removals.at[own->removals.count++] = marker;
 }
 
-/* Whether the marker's removal is complete, or never began because its first backup stays. */
+/* Whether the marker is obsolete: retention has removed all due files in its span, or has removed none of them. */
 static bool is_settled(const struct retention *self, const struct backup_name *marker)
 {
     const backup_names *backups = &self->chain.own.names;
@@ -164,9 +164,9 @@ static bool remove_batch(const struct chain *chain, const struct backup_name *na
         s3_remove_batch(chain->place, batch, count) == OK;
 }
 
-/* Removes the files, oldest first, because their object locks end first. Each refusal in a row skips twice as many
- * files: a day of locked log costs few requests, and a legal hold on one file keeps no other. Afterwards `due` has
- * only the files that stay. */
+/* Removes the files, oldest first, because their object locks end first. After each refusal in a row, the loop skips
+ * twice as many files. So a day of locked log costs few requests, and a legal hold on one file keeps no other file.
+ * On return, `due` lists the files that remain. */
 static bool remove_files(struct chain *chain, backup_names *due)
 {
     enum { FAILURES_MAX = 3 }; /* after that many, the store is probably down */
@@ -284,7 +284,7 @@ bool backup_remove_old(const struct series *series, const char *dir,
         done = remove_backups(&self, removed);
         log_done = remove_log(&self);
     }
-    /* after a failed removal the backup may be gone all the same, so its marker stays */
+    /* a DELETE that failed may still have removed the backup, so the marker must stay */
     if (done && self.fates != NULL) unmark_removals(&self);
     chain_close(chain);
     free(self.drops);

@@ -52,14 +52,18 @@ def must_miss(s3: s3_servers.Mock, state: dict[str, bytes], lost: str) -> None:
     must("verify", PLACE, code=3, says="is missing")
 
 
+def must_leave_one_backup(node: Node, s3: s3_servers.Mock) -> None:
+    duramen(node, "backup", "--dir", PLACE, "--keep", 1)
+    check(len(s3.objects) == 1, list(s3.objects))
+
+
 def test_a_kill_before_any_removal_leaves_a_sound_store() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         make_chain(node, s3, 2)
         for state in states_of_a_round(node, s3):
             s3.objects = state
             must("verify", PLACE, says="sound")
-            duramen(node, "backup", "--dir", PLACE, "--keep", 1)
-            check(len(s3.objects) == 1, list(s3.objects))
+            must_leave_one_backup(node, s3)
 
 
 def make_chain_with_drop(node: Node, s3: s3_servers.Mock) -> list[str]:
@@ -116,8 +120,7 @@ def test_a_kill_leaves_a_sound_store_when_the_backup_from_before_a_drop_goes() -
         for state in states_of_a_round(node, s3):
             s3.objects = state
             must("verify", PLACE, says="sound")
-        duramen(node, "backup", "--dir", PLACE, "--keep", 1)
-        check(len(s3.objects) == 1, list(s3.objects))
+        must_leave_one_backup(node, s3)
 
 
 @labels("long")
@@ -145,8 +148,7 @@ def test_a_legal_hold_keeps_only_its_segment() -> None:
             must("verify", PLACE, says="sound")
             check(stored(s3, "log") == [held], list(s3.objects))
             s3.is_locked = lambda _: False
-            duramen(node, "backup", "--dir", PLACE, "--keep", 1)
-            check(len(s3.objects) == 1, list(s3.objects))
+            must_leave_one_backup(node, s3)
 
 
 @labels("long")
@@ -172,8 +174,7 @@ def test_a_locked_marker_is_no_obstacle() -> None:
             check("stays" not in duramen(node, "backup", "--dir", PLACE, "--keep", 1).err)
             must("verify", PLACE, says="1 full backups, 0 log segments")
         s3.is_locked = lambda _: False
-        duramen(node, "backup", "--dir", PLACE, "--keep", 1)
-        check(len(s3.objects) == 1, list(s3.objects))
+        must_leave_one_backup(node, s3)
 
 
 def test_a_locked_marker_hides_no_loss_of_a_later_backup() -> None:
