@@ -24,7 +24,8 @@ enum {
     FOLDER_FORMAT_STRINGS = 3,
     FOLDER_FORMAT_COLLECTIONS = 4,
     FOLDER_FORMAT_USERS = 5, /* it may have users, whose rights older programs would not heed */
-    FOLDER_FORMAT = 7, /* 6: it may have records of protocol 6; 7: and compressed values */
+    FOLDER_FORMAT_COMPRESSION = 7, /* it may have compressed values */
+    FOLDER_FORMAT = 8, /* from 6 on, it may have the records of the protocol with that number */
 };
 
 struct folder_identity {

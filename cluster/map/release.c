@@ -9,13 +9,14 @@
  *   5  0.6.0: users with rights; quotas of buckets
  *   6  0.8.0: the features with level 6 in cluster/node/level.h
  *   7  0.9.0: those with level 7
+ *   8  0.10.0: those with level 8
  * A program with another table is linked in place of this file: tests/next. */
 
-const struct release release_own = {.lowest = 1, .highest = 7, .version = DURAMEN_VERSION};
+const struct release release_own = {.lowest = 1, .highest = 8, .version = DURAMEN_VERSION};
 
 const char *release_with(uint16_t protocol)
 {
     static const char *const versions[] = {
-        "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.8.0", "0.9.0"};
-    return versions[protocol < 7 ? protocol : 7];
+        "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.8.0", "0.9.0", "0.10.0"};
+    return versions[protocol < 8 ? protocol : 8];
 }

@@ -44,6 +44,7 @@ enum {
     LEVEL_COMPRESSION = 7, /* a store may have compressed values, and an expiry journal */
     /* multi-entry transactions, paged strings, long elements, large RPCs, keepalives */
     LEVEL_LARGE = 7,
+    LEVEL_FEED_VALUES = 8, /* strings under the prefix of a changefeed are logged whole */
 };
 
 /* Returns whether the cluster's continuous backup runs the program of 0.8.0, which cannot read paged strings. */

@@ -628,7 +628,8 @@ static enum err fill_folder(struct reader *reader, const char *path)
     if (err == OK) err = count_entries(&target, reader);
     struct kv_stats stats = {0};
     if (err == OK) target.ops->stats(target.kv, &stats);
-    if (stats.saved_bytes > 0) identity.format = FOLDER_FORMAT;
+    if (stats.saved_bytes > 0 && identity.format < FOLDER_FORMAT_COMPRESSION)
+        identity.format = FOLDER_FORMAT_COMPRESSION;
     if (target.kv != NULL) target.ops->close(target.kv);
     buffer_deinit(&target.batch);
     identity.restored_lsn = header->lsn;

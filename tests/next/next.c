@@ -12,7 +12,7 @@
  * functions in front of the program's own (--wrap). */
 
 enum {
-    NEXT_LEVEL = 8,
+    NEXT_LEVEL = 9,
     NEXT_KIND = FORWARD_KIND_LAST + 1,
     NEXT_BUCKET = NODE_BUCKETS_MAX + 96, /* hidden; nobody else uses it */
     NEXT_MS = 300, /* between two requests */

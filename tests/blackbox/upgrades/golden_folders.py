@@ -47,7 +47,7 @@ def format_of(folder):
 
 
 def is_raised(folder):
-    return format_of(folder) == "format 7"
+    return format_of(folder) == "format 8"
 
 
 def ask_twice(folder, questions):
