@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/cpus.h"
 #include "base/hash.h"
 #include "base/json_writer.h"
 #include "base/logger.h"
@@ -520,7 +521,7 @@ static int open_disks(struct server *server, const struct folder *folder)
         return SERVER_FAIL(EXIT_FAILED,
             "%s: the WAL directory cannot be used with --log-io %s: %s; try --log-io posix",
             folder->wal, log_io_name(server->config.log_io), err_text(err));
-    if (sysconf(_SC_NPROCESSORS_ONLN) <= FEW_PROCESSORS) disk_follow(&disk);
+    if (cpus_assumed((uint32_t)sysconf(_SC_NPROCESSORS_ONLN)) <= FEW_PROCESSORS) disk_follow(&disk);
     server->io.disk = disk;
     return 0;
 }

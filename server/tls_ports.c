@@ -1,11 +1,11 @@
 #define _GNU_SOURCE
 #include "server/tls_ports.h"
 
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/cpus.h"
 #include "base/logger.h"
 #include "server/address.h"
 #include "server/http/http.h"
@@ -79,13 +79,6 @@ uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descrip
     return most < VISITORS_LEAST ? VISITORS_LEAST : (uint32_t)most;
 }
 
-static bool has_few_processors(void)
-{
-    cpu_set_t allowed;
-    return sched_getaffinity(0, sizeof allowed, &allowed) == 0 &&
-        CPU_COUNT(&allowed) <= FEW_PROCESSORS;
-}
-
 int tls_ports_listen(struct server *server)
 {
     static const char http_refusal[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
@@ -112,7 +105,7 @@ int tls_ports_listen(struct server *server)
         .visitors_max = server->handshakes_max,
         .deadline_ms = HANDSHAKE_MS,
         .patience_ms = PATIENCE_MS,
-        .frugal = has_few_processors(),
+        .frugal = cpus_allowed() <= FEW_PROCESSORS,
     };
     tls_ports_tick(server);
     enum err err = gate_open(&config, tls->context, &tls->gate);

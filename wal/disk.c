@@ -1,5 +1,4 @@
 #define _GNU_SOURCE
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +7,7 @@
 #include <time.h>
 
 #include "base/check.h"
+#include "base/cpus.h"
 #include "wal/disk_files.h"
 #include "wal/wal.h"
 
@@ -50,8 +50,7 @@ static bool device_has_fua(const char *folder)
 /* The log thread then shares the loop's CPU, and the ring is a tenth slower for clients without pipelines. */
 static bool has_two_cpus(void)
 {
-    cpu_set_t allowed;
-    return sched_getaffinity(0, sizeof allowed, &allowed) == 0 && CPU_COUNT(&allowed) == 2;
+    return cpus_allowed() == 2;
 }
 
 struct probe {

@@ -2,10 +2,11 @@
 #include "server/config/machine.h"
 
 #include <inttypes.h>
-#include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "base/cpus.h"
 
 enum { PATH_SIZE = 4200 };
 
@@ -93,10 +94,8 @@ uint64_t machine_memory(const char *root)
 
 uint32_t machine_cpus(const char *root)
 {
-    cpu_set_t allowed;
-    long cpus = sched_getaffinity(0, sizeof allowed, &allowed) == 0 ? CPU_COUNT(&allowed)
-                                                                    : sysconf(_SC_NPROCESSORS_ONLN);
-    uint64_t least = within_groups(root, (struct limit){"", "cpu.max", NULL}, (uint64_t)cpus);
-    return (uint32_t)within_groups(
-        root, (struct limit){"cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us"}, least);
+    uint64_t least = within_groups(root, (struct limit){"", "cpu.max", NULL}, cpus_allowed());
+    least =
+        within_groups(root, (struct limit){"cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us"}, least);
+    return cpus_assumed((uint32_t)least);
 }

@@ -167,7 +167,7 @@ BANNED.update(("raft_" + step, "cluster/replica/group.c steps the core, and brin
               for step in STEPS.split())
 STEPS_ALLOWED = r"cluster/(raft/.*|replica/group\.c)|sim/.*|tests/.*"
 BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswith("raft_")) + (
-    ("getenv", r"base/(logger|check)\.c|server/(loop/loop|server)\.c|wal/disk_uring\.c|(tests|examples)/.*"),
+    ("getenv", r"base/(logger|check|cpus)\.c|server/(loop/loop|server)\.c|wal/disk_uring\.c|(tests|examples)/.*"),
     # verify reads damaged pages in a child that may die of it; so may a run of the simulator, which has no LMDB;
     # and posix_spawn cannot tie a command to its parent's life
     # a continuous backup has no LMDB either, and makes its full backups in a child
