@@ -20,11 +20,12 @@ V0_2 = "53c43fb76fa84d0fe86ca41478323ca69fa4a9fa"
 V0_5 = "ec1fe72e534a827fc0b9f0c534d268747c180183"  # the last version without session keys and without `top`
 V0_7 = "09fd409bcd35b44cfa2c789c239aa0c0779aba46"
 V0_8 = "e0e6b2232e3467314cf881dbfd466898bccd3172"
-PREVIOUS = V0_8
+V0_9 = "05108da43a4fcedc198421963573c3d8356c487e"
+PREVIOUS = V0_9
 
 # For each release, the libraries that today's program no longer needs: pkg-config's names, and Debian's.
 FORMER_LIBRARIES = {"libmicrohttpd": "libmicrohttpd-dev", "inih": "libinih-dev"}
-RELEASES = {V0_8: {}, V0_7: {}, V0_5: {}, V0_2: FORMER_LIBRARIES, V0_1: FORMER_LIBRARIES}
+RELEASES = {V0_9: {}, V0_8: {}, V0_7: {}, V0_5: {}, V0_2: FORMER_LIBRARIES, V0_1: FORMER_LIBRARIES}
 
 
 def program(commit: str) -> str:

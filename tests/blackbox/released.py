@@ -6,7 +6,7 @@ import sys
 from verdict import skip
 
 sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from releases import PREVIOUS, V0_1, V0_2, V0_5, V0_7, V0_8, obstacle, program  # noqa: E402, F401
+from releases import PREVIOUS, V0_1, V0_2, V0_5, V0_7, V0_8, V0_9, obstacle, program  # noqa: E402, F401
 
 
 def released(commit: str) -> str:

@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, NodeExited, check, eventually, main, number  # noqa: E402
 from lib import DURAMEN, Node, labels, skip  # noqa: E402
 from upgrade_load import UpgradeLoad  # noqa: E402
-from released import PREVIOUS, V0_7, released  # noqa: E402
+from released import PREVIOUS, V0_7, V0_8, released  # noqa: E402
 
 BUILD = os.environ.get("BUILD") or os.path.dirname(DURAMEN)
 NEXT = os.path.join(BUILD, "tests", "next", "duramen_next")
@@ -127,7 +127,12 @@ def test_from_the_previous_release():
 
 
 @labels("long")
-def test_from_the_previous_protocol():
+def test_from_release_0_8():
+    upgraded(released(V0_8), DURAMEN, 1)
+
+
+@labels("long")
+def test_from_release_0_7():
     upgraded(released(V0_7), DURAMEN, 1)
 
 
