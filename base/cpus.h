@@ -3,8 +3,9 @@
 
 #include <stdint.h>
 
-/* Several defaults depend on the number of CPUs: how the WAL is written, the I/O threads, and the pace of TLS handshakes.
- * The environment variable DURAMEN_CPUS replaces that number, so that tests get any machine's defaults on any other. */
+/* Several defaults depend on the number of CPUs: how the WAL is written, the I/O threads, and the pace of TLS
+ * handshakes. The environment variable DURAMEN_CPUS replaces that number, so that tests get a large machine's defaults
+ * on a small one, and the reverse. */
 
 /* Returns DURAMEN_CPUS if it is a positive number, else `found`. */
 uint32_t cpus_assumed(uint32_t found);

@@ -23,10 +23,10 @@ LABELS = {
     "serial": "runs alone",
     "early": "takes a minute or more, so it starts before the other tests of clusters",
     "disk": "in the long run its files are on a disk, not in memory",
-    "io": "tests sockets, WAL, memory or failover: the long run repeats it without io_uring, and with I/O threads",
+    "io": "tests sockets, WAL, memory or failover: the long run repeats it without io_uring, and as on two CPUs",
     "epoll": "every run but the quick one repeats it without io_uring",
-    "threads": "every run but the quick one repeats it with I/O threads",
-    "races": "the long run repeats it under ThreadSanitizer, with I/O threads",
+    "two_cpus": "every run but the quick one repeats it with the defaults of two CPUs: a WAL thread, and no I/O threads",
+    "races": "the long run repeats it under ThreadSanitizer",
     "confined": "the long run repeats it with nodes and commands under the packaged service's system call filter",
     "spread": "tests sharding: its nodes get --initial-layout spread",
     "docs": "a program that it starts may read any document",
@@ -75,8 +75,10 @@ class Test(NamedTuple):
         return not {self.part.build, self.name, *self.name.split("/"), self.function}.isdisjoint(names)
 
 
+# Black-box tests run with this unless their part says otherwise: the ring WAL and three I/O threads (base/cpus.h).
+LARGE_MACHINE = {"DURAMEN_CPUS": "8"}
 EPOLL = {"DURAMEN_NO_URING": "1"}, "without io_uring"
-THREADS = {"DURAMEN_IO_THREADS": "4"}, "with I/O threads"
+TWO_CPUS = {"DURAMEN_CPUS": "2"}, "as on two CPUs"
 LONG = {"DURAMEN_LONG": "1"}  # larger sizes and fresh seeds
 PRODUCTION = {**LONG, "CONFINE_NODES": "1"}  # nodes run under the packaged service's filter
 RUNS = {
@@ -84,7 +86,7 @@ RUNS = {
     "default": [
         Part("release", "blackbox", "long"),
         Part("release", "epoll", "long", *EPOLL),
-        Part("release", "threads", "long", *THREADS),
+        Part("release", "two_cpus", "long", *TWO_CPUS),
         Part("sample", "search sim sample", "long"),
         Part("dev", "unit fuzz", "long search"),
         Part("stress", "stress", "long search"),
@@ -93,9 +95,10 @@ RUNS = {
         Part("release", "unit stress disk", "", PRODUCTION, on_disk=True),
         Part("release", "blackbox fuzz", "disk", PRODUCTION),
         Part("release", "io epoll", "", *EPOLL),
-        Part("release", "io threads", "", *THREADS),
+        Part("release", "io two_cpus", "", *TWO_CPUS),
+        Part("release", "epoll", "", {**EPOLL[0], **TWO_CPUS[0]}, TWO_CPUS[1] + " " + EPOLL[1]),
         Part("release", "confined", "", {**LONG, "DURAMEN": os.path.join(SOURCE, "tests", "lib", "confined")}, "confined"),
-        Part("stress", "races", "", {**THREADS[0], "TSAN_OPTIONS": "halt_on_error=1"}, THREADS[1]),
+        Part("stress", "races", "", {"TSAN_OPTIONS": "halt_on_error=1"}),
         Part("stress", "stress"),
         Part("dev", "unit fuzz sim", "", LONG),
         Part("bugs", "bank"),

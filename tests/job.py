@@ -12,7 +12,7 @@ import tempfile
 import time
 from typing import Iterable, NamedTuple
 
-from catalog import SOURCE, Test, build_folder
+from catalog import LARGE_MACHINE, SOURCE, Test, build_folder
 
 EXIT_SLOW, EXIT_SKIPPED = 75, 77
 OUTPUT_MAX = 200000
@@ -77,7 +77,8 @@ class Job:
 
     def settings(self) -> dict[str, str]:
         part = self.first.part
-        return {"DURAMEN": os.path.join(build_folder(part.build), "duramen"), **part.environment,
+        return {"DURAMEN": os.path.join(build_folder(part.build), "duramen"),
+                **(LARGE_MACHINE if "blackbox" in self.first.labels else {}), **part.environment,
                 **({} if part.on_disk else files_in_memory())}
 
     def run(self) -> None:

@@ -167,6 +167,7 @@ class Soak:
         newest = max(member["protocol"] for member in self.nodes[0].status()["members"])
         wait_for(lambda: all(node.status()["level"] == newest for node in self.nodes), 60, "the cluster uses the new protocol")
         self.state.is_upgraded = True
+        self.say(f"the nodes have the defaults of {self.options.cpus} CPUs, and the WAL mode {self.nodes[0].status()['log_io']}")
 
     def leader(self) -> Any:
         name = self.nodes[0].status()["ranges"][0]["leader"]
@@ -297,6 +298,8 @@ def parse_options() -> argparse.Namespace:
     add("--gigabytes", type=float, default=5, help="size of the sessions (default %(default)s)")
     add("--memory", type=int, default=1024, metavar="MIB", help="limit of each node with its page cache (default %(default)s)")
     add("--rate", type=float, default=1000, help="commands a second, beside a job for every 40 (default %(default)s)")
+    add("--cpus", type=int, default=os.environ.get("DURAMEN_CPUS", 8), metavar="N",
+        help="nodes take the defaults of a machine with so many CPUs; 2 has no ring WAL and no I/O threads (default %(default)s)")
     add("--program", default=os.path.join(ROOT, "build", "release", "duramen"), help="the duramen to test")
     add("--previous", metavar="PROGRAM", help="the release to begin with (default: the previous one, built from git)")
     add("--dir", default=os.environ.get("TMPDIR", "/var/tmp"), help="where data goes; must be on a disk (default %(default)s)")
@@ -315,6 +318,7 @@ def parse_options() -> argparse.Namespace:
 def run() -> int:
     options = parse_options()
     os.environ.pop("DURAMEN_FOLLOW_CLIENTS")  # the benchmarks set it, and the soak has default settings
+    os.environ["DURAMEN_CPUS"] = str(options.cpus)
     tests = os.path.join(ROOT, "tests")
     if subprocess.run([tests + "/lib/npm-install", tests + "/apps", MODULES, "20"], check=False).returncode != 0:
         return 1

@@ -35,20 +35,20 @@ def check_all(nodes, db, meanwhile=None):
     print("%d programs passed" % len(RUNNABLE))
 
 
-@labels("long", "threads")
+@labels("long", "two_cpus")
 def test_on_one_node():
     with Node() as node:
         check_all([node], 0)
 
 
-@labels("long", "threads")
+@labels("long", "two_cpus")
 def test_through_each_of_three_nodes():
     with Cluster(3, ranges=4, args=KEEP_LEADER) as cluster:
         for db, node in enumerate(cluster):
             check_all([node], db)
 
 
-@labels("long", "threads", "spread")
+@labels("long", "two_cpus", "spread")
 def test_each_is_the_first_to_use_its_bucket():
     """Each has to gather it, as in an older cluster."""
     for first in range(0, len(RUNNABLE), BUCKETS):
@@ -75,7 +75,7 @@ def test_while_the_leader_is_killed_and_comes_back():
         in_time(cluster.ranges in kills, "the node never led all ranges when it was killed", kills)
 
 
-@labels("long", "threads")
+@labels("long", "two_cpus")
 def test_clients_of_sentinel_take_the_next_node():
     """Each counts in a key of its own, says with which node it speaks, and does both again when it is told to."""
     names = programs.runnable(sorted(os.listdir(os.path.join(programs.HERE, "sentinel"))))

@@ -10,14 +10,13 @@ import fcntl
 import filecmp
 import functools
 import os
-import re
 import shutil
 import signal
 import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
-from lib import check, in_time, skip_part  # noqa: E402
+from lib import check, skip_part  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
@@ -26,8 +25,6 @@ FOLDER = os.path.join(os.environ.get("BUILD") or os.path.join(SOURCE, "build", "
 NAMES = sorted(os.listdir(os.path.join(HERE, "programs")))
 SECONDS = 90  # after which a program gives up
 NODE_LEAST = 20
-ERROR_REPLY = re.compile(r"\b(ERR|UNKNOWN|CLUSTERDOWN|TRYAGAIN|CROSSSLOT|MOVED|OOM|BUSY|EXECABORT|WRONGTYPE|NO[A-Z]{4,})\b"
-                         r"|no majority|outcome is not known|hash to the same slot")  # some libraries drop the first word
 
 # Debian's packages, by library. All others are for Node.js, and in package.json.
 PACKAGES = {
@@ -116,10 +113,8 @@ def run(name, port, db, environment=()):
 
 
 def check_failures(lines):
-    """Takes the closing lines of failed programs. The programs measure time, in locks, rate windows and expiries, so the
-    test may be repeated, but never after an error reply."""
-    check(not any(map(ERROR_REPLY.search, lines.values())), "programs got error replies:", lines)
-    in_time(not lines, "programs have failed:", lines)
+    """Takes the closing lines of failed programs."""
+    check(not lines, "programs have failed:", lines)
 
 
 def main():

@@ -231,7 +231,7 @@ class ClusterNode(Node):
     def enter(self, bucket, timeout=30.0):
         """A connection that uses the bucket, as soon as the node knows it."""
         client = self.client(timeout)
-        eventually(lambda: client.cmd("SELECT", bucket) == "OK", 10, "%s knows the bucket" % self.name)
+        eventually(lambda: client.cmd("SELECT", bucket) == "OK", what="%s knows the bucket" % self.name)
         return client
 
     def http(self, method, path, body=None, headers=None, timeout=30.0):
@@ -418,19 +418,21 @@ class Cluster:
         joined = self.add("n6")
         eventually(lambda: self.carries(joined.name), 60, "the new one has its share")
 
-    def settle(self, seconds=30.0, replicas=3, nodes=None):
+    def settle(self, seconds=None, replicas=3, nodes=None):
         """Waits until every running node sees the others alive and every range has its voters and a leader."""
-        seconds = max(seconds, lib.PATIENCE)
-        end = time.monotonic() + seconds
-        while True:
-            why = self.unsettled(replicas, nodes)
-            if why is None:
-                return
-            if time.monotonic() > end:
-                raise lib.WaitRanOut("not settled within %d s: %s" % (seconds, why))
-            time.sleep(0.05)
+        why = None
 
-    def caught_up(self, seconds=30.0):
+        def settled():
+            nonlocal why
+            why = self.unsettled(replicas, nodes)
+            return why is None
+
+        try:
+            eventually(settled, seconds, "the cluster settles")
+        except lib.WaitRanOut as error:
+            raise lib.WaitRanOut("%s; %s" % (error, why)) from None
+
+    def caught_up(self, seconds=None):
         """Waits until all replicas of every range have the same applied index."""
 
         def same():
@@ -461,7 +463,7 @@ class Cluster:
         counts = self.leaders(self.nodes.index(self.running()[0]))
         return max(self.running(), key=lambda node: counts.get(node.name, 0))
 
-    def wait_writable(self, node, seconds=10.0):
+    def wait_writable(self, node, seconds=None):
         """Waits until every range takes writes through `node` (into bucket 9, out of the way)."""
         for part in range(1, self.ranges + 1):
             client = node.client()
@@ -658,7 +660,7 @@ class Prober:
         for client in busy:
             client.close()
 
-    def wait_all(self, since, seconds=20.0):
+    def wait_all(self, since):
         """When, after `since`, the last range first acknowledged a write that was sent after it."""
 
         def firsts():
@@ -667,4 +669,4 @@ class Prober:
             found = [next((done for sent, done in list(acks) if sent > since), None) for acks in self.acknowledged.values()]
             return None if None in found else max(found)
 
-        return eventually(firsts, seconds, "writes to every range")
+        return eventually(firsts, what="writes to every range")

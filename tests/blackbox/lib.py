@@ -42,7 +42,7 @@ import tempfile
 import threading
 import time
 
-from verdict import CheckFailed, TooSlow, fail_later, has_label, labels, run_functions, skip, skip_part  # noqa: F401
+from verdict import CheckFailed, fail_later, has_label, in_time, labels, run_functions, skip, skip_part  # noqa: F401
 
 SOURCE = os.environ.get("SOURCE") or os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 DURAMEN = os.environ.get("DURAMEN") or os.path.join(SOURCE, "build", "release", "duramen")
@@ -52,8 +52,8 @@ EXIT_DONE, EXIT_FAILED, EXIT_USAGE, EXIT_DAMAGED, EXIT_DURABILITY = 0, 1, 2, 3, 
 
 CRASH_SIGNALS = (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGSYS)
 CRASH_LINE = re.compile(r"duramen: bug: .*|\w+Sanitizer: .*|\S+ runtime error: .*")
-# The least timeout of a wait for an event, in seconds. The bank of planted bugs sets DURAMEN_BUG with and without a bug.
-PATIENCE = 15 if "DURAMEN_BUG" in os.environ else 60
+PATIENCE = 60  # seconds that a test waits for an event without a deadline
+os.environ.setdefault("DURAMEN_CPUS", "8")  # nodes take the defaults of a large machine: the ring WAL and I/O threads
 
 _nodes = []
 _folders = []
@@ -125,24 +125,22 @@ def check(condition, message="", *details):
         raise CheckFailed(" ".join([str(message)] + [repr(detail) for detail in details]).strip() or "check failed")
 
 
-def in_time(condition, message, *details):
-    """check() of a measured time or rate, which a busy machine may spoil: the test is repeated once, alone. Never use it
-    for a reply or a value."""
-    if not condition:
-        raise TooSlow(" ".join([str(message)] + [repr(detail) for detail in details]))
+def eventually(predicate, seconds=None, what="condition"):
+    """Calls predicate() until it returns something true, which is returned.
 
-
-def eventually(predicate, seconds=60.0, what="condition"):
-    """Calls predicate() until it returns something true, which is returned."""
-    seconds = max(seconds, PATIENCE)
+    `seconds` is a deadline that must hold. State one only if the product promises it, or if a fallback would bring the
+    same result later. The test fails if the result is still false at the deadline. A true result that a slow call
+    returns after it counts as a missed in_time()."""
+    deadline = PATIENCE if seconds is None else seconds
     began = time.monotonic()
     while True:
         result = predicate()
-        if result:
-            return result
         waited = time.monotonic() - began
-        if waited > seconds:
-            raise WaitRanOut("not within %.1f s: %s" % (seconds, what))
+        if result:
+            in_time(seconds is None or waited <= seconds, "only after %.1f s: %s" % (waited, what))
+            return result
+        if waited >= deadline:
+            raise WaitRanOut("not within %.1f s: %s" % (deadline, what))
         time.sleep(min(max(0.005, waited / 10), 0.05))  # polling takes CPU time from the nodes
 
 
@@ -163,7 +161,7 @@ def take_seed(name="SEED"):
 
 def own_environment():
     """Without the settings of the caller's node."""
-    meant = ("DURAMEN_BUG", "DURAMEN_NO_URING", "DURAMEN_IO_THREADS")
+    meant = ("DURAMEN_BUG", "DURAMEN_CPUS", "DURAMEN_NO_URING", "DURAMEN_IO_THREADS")
     return {name: value for name, value in os.environ.items() if name in meant or not name.startswith("DURAMEN_")}
 
 

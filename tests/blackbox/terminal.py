@@ -198,7 +198,7 @@ class Terminal:
         """A full-screen program has drawn only part of a frame, so rows of the last frame may still show."""
         return 1049 in self.screen.modes and self.screen.row < self.screen.rows - 1 and not self.raw.endswith(b"\033[J")
 
-    def wait_for(self, *patterns, seconds=60.0):
+    def wait_for(self, *patterns, seconds=None):
         """Returns the screen's text when it has all these regular expressions at once; ^ and $ are about lines."""
         def shown():
             text = self.text()

@@ -1,7 +1,7 @@
 """Runs a script's test functions, and decides whether each has passed, failed, was skipped or was slow.
 
 A function fails if it raises, if one of its threads raises, or if fail_later() was called, which no `except` of the test
-can undo. Tests import these names from lib.
+can undo. It is slow if in_time() has noted a missed bound and nothing else is wrong. Tests import these names from lib.
 """
 
 import json
@@ -17,6 +17,7 @@ EXIT_SLOW, EXIT_SKIPPED = 75, 77
 _REPORT = os.environ.pop("TEST_REPORT", None)
 
 _failures: list[str] = []
+_missed_bounds: list[str] = []
 _skips: list[str] = []
 _labels: dict[Callable | None, tuple[str, ...]] = {}
 _running: Callable | None = None
@@ -24,10 +25,6 @@ _running: Callable | None = None
 
 class CheckFailed(Exception):
     pass
-
-
-class TooSlow(CheckFailed):
-    """A measured time or rate has missed its bound. This is the only failure after which a test is repeated."""
 
 
 def labels(*names: str) -> Callable:
@@ -61,11 +58,19 @@ def fail_later(reason: str) -> None:
     _failures.append(reason)
 
 
+def in_time(condition: object, message: object, *details: object) -> None:
+    """Checks a measured time or rate, or that a fault came at the intended moment. A busy machine may spoil either, so a
+    test that misses only such a bound is repeated once, alone. The test goes on after a miss: a wrong value that it
+    finds later in the same try is final. Never use this for a reply or a value."""
+    if not condition:
+        _missed_bounds.append(" ".join([str(message), *map(repr, details)]))
+
+
 def _run_one(function: Callable, clean_up: Callable[[bool], None]) -> tuple[str, list[str]]:
     """Returns the verdict and its reasons."""
     global _running
     _running = function
-    slow, script_skips = [], len(_skips)
+    script_skips = len(_skips)
     try:
         function()
     except SystemExit as end:
@@ -73,10 +78,10 @@ def _run_one(function: Callable, clean_up: Callable[[bool], None]) -> tuple[str,
             raise
     except Exception as error:
         traceback.print_exc()
-        (slow if isinstance(error, TooSlow) else _failures).append("%s: %s" % (type(error).__name__, error))
-    clean_up(bool(_failures or slow))
-    found = (("failed", _failures[:3]), ("slow", slow), ("skipped", _skips[:]))
-    del _failures[:], _skips[script_skips:]
+        _failures.append("%s: %s" % (type(error).__name__, error))
+    clean_up(bool(_failures or _missed_bounds))
+    found = (("failed", _failures[:3]), ("slow", _missed_bounds[:3]), ("skipped", _skips[:]))
+    del _failures[:], _missed_bounds[:], _skips[script_skips:]
     return next((pair for pair in found if pair[1]), ("passed", []))
 
 

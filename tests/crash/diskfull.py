@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from lib import Node, RespError, check, eventually, main, run, skip, temp_folder  # noqa: E402
 
-TEST_LABELS = ["long", "disk"]
+TEST_LABELS = ["long", "disk", "two_cpus"]
 
 
 def mount_tmpfs(folder, megabytes):
@@ -86,8 +86,8 @@ def test_full_disk_refuses_and_recovers():
                 check(client.cmd("GET", "k%d" % i) == value, "a node starts on a full disk, and reads go on", i)
             os.unlink(os.path.join(folder, "rest"))
             os.unlink(ballast)
-            eventually(lambda: not told(node), 20, "everybody is told, though nobody writes")
-            eventually(lambda: client.cmd("SET", "again", "1") == "OK", 20, "writes after space is back")
+            eventually(lambda: not told(node), what="everybody is told, though nobody writes")
+            eventually(lambda: client.cmd("SET", "again", "1") == "OK", what="writes after space is back")
             node.kill9()
             node.start()
             client = node.client()
@@ -109,7 +109,7 @@ def test_a_write_too_large_for_the_first_log_files_blocks_nothing():
             replies = client.pipeline([("MULTI",), *(("SET", i, os.urandom(5 << 20)) for i in range(4)), ("EXEC",)])
             check(isinstance(replies[-1], RespError) and "OOM disk full" in str(replies[-1]), replies)
             for i in range(600):
-                eventually(lambda: client.cmd("SET", "key", b"%d" % i * 20000) == "OK", 20, "the small files are reused")
+                eventually(lambda: client.cmd("SET", "key", b"%d" % i * 20000) == "OK", what="the small files are reused")
             node.kill9()
             check(node.start().client().cmd("GET", "key") == b"599" * 20000)
     finally:
@@ -169,7 +169,7 @@ def test_a_node_on_a_full_disk_restarts_reads_and_deletes():
                 check(client.cmd("EXEC") == [1], "a transaction that only deletes is taken")
                 check(node.http("DELETE", "/kv/k%d" % gone[-1])[0] == 204, "and so is that of HTTP")
                 left -= set(gone)
-            eventually(lambda: client.cmd("SET", "again", value) == "OK", 20, "writes after keys were deleted")
+            eventually(lambda: client.cmd("SET", "again", value) == "OK", what="writes after keys were deleted")
             check(os.statvfs(folder).f_bavail == 0, "nobody has made room on the disk")
             node.kill9()
             node.start()
@@ -194,7 +194,7 @@ def test_buckets_without_leaders_refuse_and_delete():
                 client.must("BUCKET", "CREATE", mode, "MODE", mode)
             for mode in ("quorum", "gossip"):
                 client.must("SELECT", mode)
-                eventually(lambda: client.cmd("SET", "k0", value) == "OK", 20, "room for a first key")
+                eventually(lambda: client.cmd("SET", "k0", value) == "OK", what="room for a first key")
                 refused = 0
                 for i in range(1, 2000):
                     reply = client.cmd("SET", "k%d" % i, value)
@@ -211,7 +211,7 @@ def test_buckets_without_leaders_refuse_and_delete():
                 reply = client.cmd("DEL", "k0")
                 check(reply == 1, "a key can be deleted", mode, reply)
                 check(client.cmd("FLUSHDB") == "OK", mode)
-                eventually(lambda: client.cmd("SET", "again", value) == "OK", 20, "writes after keys were deleted")
+                eventually(lambda: client.cmd("SET", "again", value) == "OK", what="writes after keys were deleted")
     finally:
         subprocess.run(["umount", "-l", folder])
 
@@ -251,7 +251,7 @@ def test_a_node_with_holes_in_its_file_lives_on_a_full_disk():
             client = node.client()
             check(client.must("EXISTS", "k300:1", "k300:39999") == 0)
             os.unlink(os.path.join(folder, "ballast"))
-            eventually(lambda: client.cmd("SET", "again", "1") == "OK", 30, "writes come back")
+            eventually(lambda: client.cmd("SET", "again", "1") == "OK", what="writes come back")
             check(node.term() == 0)
             check(run("verify", node.data).code == 0)
     finally:

@@ -17,7 +17,7 @@ ROUNDS = int(os.environ.get("ROUNDS") or (150 if os.environ.get("DURAMEN_LONG") 
 WRITERS = int(os.environ.get("WRITERS") or 4)
 
 
-@labels("disk")
+@labels("disk", "io", "two_cpus")
 def test_kill9_loses_nothing():
     seed = take_seed()
     print("%d rounds, %d writers" % (ROUNDS, WRITERS), flush=True)

@@ -22,7 +22,7 @@ TEST_LABELS = ["spread"]
 CUTS = int(os.environ.get("CUTS") or (60 if os.environ.get("DURAMEN_LONG") else 12))
 
 
-@labels("disk")
+@labels("disk", "io")
 def test_power_cuts_lose_nothing():
     seed = take_seed()
     chance = random.Random(seed)

@@ -14,7 +14,7 @@ sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder)
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from lib import ConnectionLost, Node, RespError, check, encode, eventually, in_time, labels, main, skip, take_seed  # noqa: E402
 
-TEST_LABELS = ["disk", "spread"]
+TEST_LABELS = ["disk", "io", "spread"]
 
 ROUNDS = int(os.environ.get("ROUNDS") or 10)
 ELEMENTS = int(os.environ.get("ELEMENTS") or 4000)
@@ -116,7 +116,7 @@ def crash_often(node, crash, rounds=ROUNDS, count=ELEMENTS):
     chance = random.Random(take_seed())
     undone = sum(one_round(node, chance, crash, i, count) for i in range(rounds))
     node.client().must("DEL", *KEYS)
-    eventually(lambda: gauge(node, "parts") + gauge(node, "chores") == 0, 10, "no part is left")
+    eventually(lambda: gauge(node, "parts") + gauge(node, "chores") == 0, what="no part is left")
     in_time(undone > 0 or rounds == 1, "no crash came during a sweep")
     print("%d rounds, %d of them during a sweep" % (rounds, undone), flush=True)
 

@@ -1,1 +1,1 @@
-script_test(nemesis.py ARGS --seconds 120 LABELS "cluster;long;threads;races;disk")
+script_test(nemesis.py ARGS --seconds 120 LABELS "cluster;long;two_cpus;races;disk")

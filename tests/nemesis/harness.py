@@ -10,6 +10,8 @@ import subprocess
 import time
 import urllib.request
 
+os.environ.setdefault("DURAMEN_CPUS", "8")  # nodes take the defaults of a large machine: the ring WAL and I/O threads
+
 
 def binary():
     return os.path.abspath(os.environ.get("DURAMEN") or os.path.join(os.path.dirname(__file__), "../../build/release/duramen"))

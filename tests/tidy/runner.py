@@ -18,8 +18,7 @@ TEST_LABELS = ["quick"]
 
 RUNNER = ("run.py", "catalog.py", "job.py", "results.py", "tidy/tidy.py", "blackbox/lib.py", "blackbox/verdict.py")
 HEAD = """#!/usr/bin/env python3
-import os, signal, sys, threading
-import lib
+import os, signal, sys, threading, time
 from lib import *
 TEST_LABELS = ["quick"]
 
@@ -184,15 +183,25 @@ def test_only_a_measured_time_is_repeated() -> None:
 
         def test_waits_in_vain():
             take_seed()
-            lib.PATIENCE = 0
-            eventually(lambda: runs("waits") > 1, -1)
+            eventually(lambda: runs("waits") > 1, 0)
+
+        def test_is_slow_and_then_wrong():
+            in_time(False, "late")
+            check(runs("wrong") > 1)
+
+        def test_comes_after_its_deadline():
+            began = time.monotonic()
+            eventually(lambda: time.monotonic() > began + 3, 0.1)
+
+        def test_answers_after_its_deadline():
+            eventually(lambda: runs("answers") > 1 or not time.sleep(1.1), 1)
         """)
     project.add_program("claims_to_be_slow", "printf x >>build/claims; exit 75")
     project.add_program("hangs", "exec sleep 60", timeout=0.2)
-    project.run("quick", passed=2, failed=4)
-    check([project.runs(name) for name in ("fine", "once", "always", "waits", "claims")] == [1, 2, 2, 1, 1])
+    project.run("quick", passed=3, failed=6)
+    check([project.runs(name) for name in ("fine", "once", "always", "waits", "wrong", "answers", "claims")] == [1, 2, 2, 1, 1, 2, 1])
     project.says("^repeated alone: release one test_slow_once: .*late", "^ +SEED=1 .*one.py test_waits_in_vain$",
-                 "^failed: release hangs: .*no progress")
+                 "^failed: release hangs: .*no progress", "^failed: .*_comes_after_its_deadline: .*not within 0.1 s")
 
 
 def test_what_cannot_run_counts_as_skipped() -> None:
@@ -220,7 +229,7 @@ def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
     project = Project("""
         def test_plain(): pass
         @labels("long", "io")
-        def test_sockets(): runs("sockets" + os.environ.get("DURAMEN_NO_URING", "") + os.environ.get("DURAMEN_IO_THREADS", ""))
+        def test_sockets(): runs("sockets" + os.environ.get("DURAMEN_NO_URING", "") + os.environ["DURAMEN_CPUS"])
         def test_fails_once(): check(runs("fails") > 1)
         """)
     project.write("tests/blackbox/two.py", HEAD + "def test_reads(): open(SOURCE + '/README.md')\nmain()")
@@ -228,7 +237,7 @@ def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
     project.write("README.md", "one")
     total = 7 + BANK_SLICES
     project.run("long", passed=total - 1, failed=1)
-    check([project.runs("sockets" + how) for how in ("", "1", "4")] == [1, 1, 1])
+    check([project.runs("sockets" + how) for how in ("8", "18", "2")] == [1, 1, 1])
     project.run("long", "test_fails_once", passed=1)
     project.run("long", red=True)
     project.says(r"^failed on this build \(1\): release one test_fails_once")

@@ -28,7 +28,7 @@ FLOOR_MS = 1.5
 SECONDS = float(os.environ.get("SECONDS_EACH", 2))
 ONLY = [name for name in os.environ.get("ONLY", "").split(",") if name]
 PROCESSORS = sorted(os.sched_getaffinity(0))
-PINNED = ["taskset", "-c", str(PROCESSORS[0])]
+PINNED = ["env", "-u", "DURAMEN_CPUS", "taskset", "-c", str(PROCESSORS[0])]
 MEMTABLES = 64 << 20
 ARGS = ["--memory", MEMTABLES]
 
@@ -99,15 +99,15 @@ def table(title, node, catalogue, locked=False, ceiling_ms=10):
         client.must("SET", "good", "value")
         before = info(client, "mem_clients_normal")
         for abuse in (one for one in catalogue if not ONLY or one.__name__ in ONLY):
-            for _ in range(2):  # a miss is measured again
+            for _ in range(2):  # only a missed time is measured again
                 quiet, size = measure(node, client, locked)[0], resident(node)
                 p99, worst, most, rounds = beside(abuse, node, client, locked)
                 grown = resident(node) - size
                 abuses.all_is_given_back(client, before)
                 prompt = p99 <= max(2 * quiet, FLOOR_MS)
-                if prompt:
+                bounded = most <= CLIENT_MEMORY * 3 // 2 and grown <= 2 * (CLIENT_MEMORY + MEMTABLES)
+                if prompt or not bounded:
                     break
-            bounded = most <= CLIENT_MEMORY * 3 // 2 and grown <= 2 * (CLIENT_MEMORY + MEMTABLES)
             known = abuse in abuses.HEAVY and p99 <= ceiling_ms
             verdict = "  MEMORY" if not bounded else "" if prompt else "  OVER" if known else "  SLOW"
             print("%-34s %9.2f %9.2f %7.1f %10.1f %11.1f %9d %7d%s" % (

@@ -121,7 +121,7 @@ def test_a_backup_under_load_is_the_state_of_one_moment():
         writers = [Writer(node.resp_port, number) for number in range(4)]
         for writer in writers:
             writer.start()
-        eventually(lambda: all(writer.done > 60 or writer.error for writer in writers), 30, "writers at work")
+        eventually(lambda: all(writer.done > 60 or writer.error for writer in writers), what="writers at work")
         folder = temp_folder()
         for attempt in range(3):
             file = os.path.join(folder, "backup-%d" % attempt)

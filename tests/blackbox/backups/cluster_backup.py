@@ -66,7 +66,7 @@ def test_backup_under_load_and_restore():
         writers = [Writer(cluster[i % 3], i) for i in range(6)]
         for writer in writers:
             writer.start()
-        eventually(lambda: all(writer.done > 60 or writer.error for writer in writers), 30, "writers at work")
+        eventually(lambda: all(writer.done > 60 or writer.error for writer in writers), what="writers at work")
         for i, node in enumerate(cluster):
             file = os.path.join(folder, "backup-%d" % i)
             began = [writer.done for writer in writers]
@@ -113,7 +113,7 @@ def grow(old, target, expected, writers, began, ended, nodes):
         check(client.must("GET", "new") == b"1")
         check(old.client(0).must("GET", "new") is None, "the old cluster knows nothing of it")
         first.start()
-        cluster.settle(30)
+        cluster.settle()
 
 
 main()

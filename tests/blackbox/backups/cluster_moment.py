@@ -78,7 +78,7 @@ def test_five_nodes_under_load_become_one_and_three():
         chains = [Chain(cluster, i) for i in range(8)]
         for chain in chains:
             chain.start()
-        eventually(lambda: all(chain.acknowledged > 30 or chain.error for chain in chains), 30, "writers at work")
+        eventually(lambda: all(chain.acknowledged > 30 or chain.error for chain in chains), what="writers at work")
         taken = backup_under_load(cluster, folder, chains)
         for chain in chains:
             chain.stopping = True
@@ -163,7 +163,7 @@ def test_a_leader_that_dies_while_it_sends_ends_the_backup_with_a_reason():
         response = connection.getresponse()
         check(response.status == 200, response.status)
         got = response.read(1 << 20)
-        eventually(lambda: leads(cluster, victim, full), 1, "it has kept the lead")
+        check(leads(cluster, victim, full), "it has kept the lead")
         victim.kill9()
         whole = True
         try:

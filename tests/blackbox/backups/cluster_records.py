@@ -152,7 +152,7 @@ def test_a_folder_has_all_and_grows():
         first.kill9()
         cluster.wait_writable(cluster[1])
         client = cluster[2].enter("gossip")
-        eventually(lambda: client.must("GET", "counter") == b"3303", 20, "counters of old and new nodes")
+        eventually(lambda: client.must("GET", "counter") == b"3303", what="counters of old and new nodes")
         check(client.must("SREM", "names", "new") == 1)
         client.must("INCRBY", "counter", -3000)
         check_all(client, expected)
@@ -170,7 +170,7 @@ def test_a_running_cluster_gets_all():
         check(done.code == 0 and "restored" in done.out, done)
         for node in cluster:
             client = node.enter("gossip")
-            eventually(lambda: client.must("GET", "counter") == b"303", 20, "what one node has taken comes to all")
+            eventually(lambda: client.must("GET", "counter") == b"303", what="what one node has taken comes to all")
         cluster.caught_up()
         check_all(cluster[2].enter("gossip"), expected)
         judge(cluster[0].enter("gossip"))
@@ -231,7 +231,7 @@ def test_damaged_records_come_back_from_other_replicas():
             for reply in clients[mode].pipeline([("SET", key, value_of(key)) for key in keys[mode]]):
                 check(reply == "OK", reply)
         # what was written without a leader is at other nodes a moment later
-        eventually(lambda: not wrong(two, "gossip", keys["gossip"]), 10, "both have all keys")
+        eventually(lambda: not wrong(two, "gossip", keys["gossip"]), what="both have all keys")
         two.term()
         one.term()
         damaged = [key for mode in MODES for key in keys[mode][::20]]
@@ -250,7 +250,7 @@ def test_damaged_records_come_back_from_other_replicas():
         for mode in MODES:
             for node in cluster:
                 what = "every key is right at %s in mode %s" % (node.name, mode)
-                eventually(lambda: not wrong(node, mode, keys[mode][::10]), 30, what)
+                eventually(lambda: not wrong(node, mode, keys[mode][::10]), what=what)
         for mode in MODES:
             for node in cluster:
                 check(not wrong(node, mode, keys[mode]), "all keys", node.name, mode)

@@ -81,7 +81,7 @@ def test_the_page_about_flushall() -> None:
         check_same({"keys": [key for key in snapshot(client, 1)["keys"] if key["key"] not in KEYS], "libraries": []},
                    {"keys": wanted, "libraries": []})
         check(cluster[2].enter(1).must("GET", "other") == b"1" and "restore" not in str(client.must("BUCKET", "LIST")))
-        in_time(times[-1] - times[last_write(client)] <= 2, "too many writes are lost")
+        check(times[-1] - times[last_write(client)] <= 2, "too many writes are lost")
 
 
 def test_each_time_has_its_state() -> None:
@@ -451,7 +451,7 @@ def test_kills_a_failover_and_moves_leave_no_gap() -> None:
         with restored(place, "--at", stamp(moment)) as copy:
             last = last_write(copy)
             check(times[last - 1] <= moment, "the state is too new")
-            in_time(times[min(last + 1, len(times) - 1)] >= moment - 2, "the state is too old")
+            check(times[min(last + 1, len(times) - 1)] >= moment - 2, "the state is too old")
 
 
 @labels("long")

@@ -52,7 +52,7 @@ def test_every_command_is_counted_once():
             found = [counted(cluster, mode, what) for what in ("reads", "writes", "errors")]
             check(found[0] >= 32 and found[1] >= 31 and found[2] == 1, mode, found)
             check(mode == "directory" or found[:2] == [32, 32], mode, found)
-            eventually(lambda name=mode: told(cluster[0], name)["keys"] == 31, 10, "all keys of " + mode)
+            eventually(lambda name=mode: told(cluster[0], name)["keys"] == 31, what="all keys of " + mode)
 
 
 def test_rates_are_those_of_all_nodes():
@@ -70,11 +70,11 @@ def test_rates_are_those_of_all_nodes():
                 most[node.name] = max(most.get(node.name, 0), seen["writes_per_second"])
         mean = done / (time.monotonic() - since)
         check(min(most.values()) > 0.7 * mean, "each node knows of all clients", most, mean)
-        eventually(lambda: all(told(node, "quorum")["replicas"] == 3 for node in cluster), 10)
+        eventually(lambda: all(told(node, "quorum")["replicas"] == 3 for node in cluster))
         answer = clients[0].must("BUCKET", "INFO", "quorum")
         names = [name.decode() for name in answer[::2]]
         check(names == list(told(cluster[0], "quorum")), "RESP tells the same as HTTP", names)
-        eventually(lambda: told(cluster[1], "quorum")["writes_per_second"] == 0, 10, "nobody writes any more")
+        eventually(lambda: told(cluster[1], "quorum")["writes_per_second"] == 0, what="nobody writes any more")
 
 
 def test_replicas_that_differ():
@@ -85,7 +85,7 @@ def test_replicas_that_differ():
         cluster[2].kill9()
         for i in range(50):
             client.must("SET", "k%d" % i, "v")
-        eventually(lambda: told(cluster[1], "gossip")["hints"] == 50, 10, "any node says what n3 lacks")
+        eventually(lambda: told(cluster[1], "gossip")["hints"] == 50, what="any node says what n3 lacks")
         check(told(cluster[1], "gossip")["replicas_differ"] is True)
         check("hints" not in told(cluster[1], "quorum"))
         cluster[2].start()
@@ -139,7 +139,7 @@ def test_no_majority_is_an_error_of_the_bucket():
         check(isinstance(client.cmd("SET", "a", "2"), RespError))
         check(counted([cluster[0]], "quorum", "errors") == before + 1)
         check(isinstance(client.cmd("GET", "a"), RespError))
-        eventually(lambda: told(cluster[0], "quorum")["errors_per_second"] > 0, 10, "it is told in the second after it")
+        eventually(lambda: told(cluster[0], "quorum")["errors_per_second"] > 0, what="it is told in the second after it")
 
 
 def test_a_node_alone():
@@ -153,7 +153,7 @@ def test_a_node_alone():
             for _ in range(100):
                 client.must("SET", "a", "1")
             return told(node, "0")["writes_per_second"] >= 100
-        eventually(busy, 10)
+        eventually(busy)
 
 
 if __name__ == "__main__":

@@ -104,7 +104,7 @@ def test_field_expiries_count_and_go_with_their_hash():
         return [("HSET", key, *(word for i in range(fields) for word in (i, "v"))), ("HEXPIRE", key, 100000, "FIELDS", 1, 0)]
 
     def wait_for_chores(count, what):
-        eventually(lambda: chores(node) == count, 20, what)
+        eventually(lambda: chores(node) == count, what=what)
 
     ends = REMOVALS + [
         [("HPERSIST", "{k}", "FIELDS", 1, 0)], [("HDEL", "{k}", 0)], [("HSET", "{k}", 0, "w")], [("PEXPIRE", "{k}", 1)],

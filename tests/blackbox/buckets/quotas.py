@@ -380,7 +380,7 @@ def test_what_is_written_while_a_bucket_is_counted():
         together([node.client() for _ in range(4)], write)
         keys = dump(client)
         size = sum(len(key) + len(value) for key, (value, _) in keys.items())
-        eventually(lambda: info(client, "0")["bytes"] == size, 20, "the count is exact")
+        eventually(lambda: info(client, "0")["bytes"] == size, what="the count is exact")
         check(info(client, "0")["keys"] == len(keys))
 
 

@@ -383,7 +383,7 @@ def test_a_joining_node_is_told_of_paused_moves() -> None:
         second = cluster.add(start=False)
         started = pool.submit(second.start)
         try:
-            eventually(lambda: second.process and "duramen move resume" in second.stderr(), 5, "the reason")
+            eventually(lambda: second.process and "duramen move resume" in second.stderr(), what="the reason")
         finally:
             check(cluster[0].run("move", "resume").code == 0)
         started.result()

@@ -96,7 +96,7 @@ def test_crossslot_is_noted_on_every_node() -> None:
             check(result.code == 0 and "`BUCKET SET 3 TOGETHER`" in result.out, result)
         cluster.client(2).must("BUCKET", "SET", 3, "TOGETHER")
         for node in cluster:
-            eventually(lambda node=node: not notes(node, "CROSSSLOT"), 10, "the end of the note")
+            eventually(lambda node=node: not notes(node, "CROSSSLOT"), 10, "the note ends before it would expire")
 
 
 def test_writes_over_several_ranges_are_counted() -> None:

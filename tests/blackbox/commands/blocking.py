@@ -114,12 +114,12 @@ def nothing_is_popped_for_who_has_gone(nodes):
     eventually(lambda: blocked(nodes[-1]) == 1)
     verbose = nodes[-1].client()
     verbose.send_raw(encode(("BLPOP", "{q}", 0)) + encode(("SET", "{q}behind", "v" * 1000)) * 1000)
-    eventually(lambda: blocked(nodes[-1]) == 2, 5)
+    eventually(lambda: blocked(nodes[-1]) == 2)
     verbose.close()
     halved.send("SET", "{q}behind", 1)
     halved.socket.shutdown(socket.SHUT_WR)
     check(halved.closed_by_server())
-    eventually(lambda: blocked(nodes[-1]) == 0, 5)
+    eventually(lambda: blocked(nodes[-1]) == 0)
     expect(client.pipeline([("RPUSH", "{q}", "x"), ("LPOP", "{q}"), ("EXISTS", "{q}behind")]), [1, b"x", 0])
 
 
@@ -153,7 +153,7 @@ def test_who_waits_leaves_room():
     with Node(args=("--connections", "20")) as node:
         def is_refused(count):
             late = node.client()
-            eventually(lambda: b"rejected_connections:%d" % count in watcher.cmd("INFO", "stats"), 5)
+            eventually(lambda: b"rejected_connections:%d" % count in watcher.cmd("INFO", "stats"))
             is_error(late.read(), "max number of clients")
 
         watcher = node.client()

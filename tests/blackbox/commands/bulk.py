@@ -88,7 +88,7 @@ def test_removed_members_are_gone_at_once_and_purged_later():
             ("ZSCAN", "z", 0, "COUNT", 3000), ("RENAME", "z", "{z}2"), ("EXEC",)])[-1]
         check(replies[:6] == [count - 999, None, 0, 1, 0, 1001], replies[:6])
         check(all(int(score) >= count - 1000 or int(score) == 7 for score in replies[6][1][1::2]), "ZSCAN")
-        eventually(lambda: stored(node)[1] == 0 and stored(node)[0] < parts / 10, 30, "the pages are freed")
+        eventually(lambda: stored(node)[1] == 0 and stored(node)[0] < parts / 10, what="the pages are freed")
         check(client.pipeline([("ZCARD", "{z}2"), ("ZSCORE", "{z}2", member(7))]) == [1001, b"7"])
         verify(node)
 
@@ -110,7 +110,7 @@ def test_a_build_notices_a_new_source_and_holds_writers():
         other.must("SADD", "b", "x", "y")
         begin_union()
         other.must("COPY", "b", "b", "DB", 0, "REPLACE")  # this write is not held: it names a key of another bucket
-        in_time(other.pipeline([("SELECT", 0), ("SISMEMBER", "u", 2)])[1] == 1, "the union has ended early")
+        in_time(other.must_all([("SELECT", 0), ("SISMEMBER", "u", 2)])[1] == 1, "the union has ended early")
         check(client.read() == count + 2 and client.must("SMISMEMBER", "u", 2, "x") == [0, 1])
         begin_union()
         other.must("SADD", "b", "z")
@@ -127,9 +127,7 @@ def test_a_result_without_room_stops_counting_at_once():
         for _ in range(40):
             client.must("RPUSH", "a", "x" * (1 << 20))
         check(isinstance(client.cmd("COPY", "a", "b"), RespError) and client.must("EXISTS", "b") == 0)
-        refused_at = time.monotonic()
-        eventually(lambda: used() == 40, 10, "only the source counts")
-        in_time(time.monotonic() - refused_at < 10, "the result has counted until its chore was due")
+        eventually(lambda: used() == 40, 10, "only the source counts, before the result's chore is due after 15 s")
 
 
 def use_sorted_sets(client, beside):
@@ -232,6 +230,7 @@ def test_the_leader_dies_during_a_union():
         time.sleep(seconds / 2)
         kind = first.client().must("TYPE", "{t}s")
         leader.kill9()
+        check(kind in ("string", "zset"), kind)
         in_time(kind == "string", "the kill did not meet the union")
         check(answered(first.client(), "TYPE", "{t}s") in ("string", "zset"))
         check(client.read() == COUNT == client.must("ZCARD", "{t}s"))

@@ -88,7 +88,7 @@ def test_a_quota_counts_the_renamed_collection_once():
         client.must("SET", "cold", 1)
         fill(client, "list", "a", 4, MIB)
         client.must("RENAME", "a", "b")
-        eventually(lambda: 4 * MIB < used() < 5 * MIB, 10, "only the new name counts")
+        eventually(lambda: 4 * MIB < used() < 5 * MIB, 10, "only the new name counts")  # a chore is due only after 15 s
         fill(client, "list", "b", 4, MIB)
         client.must("RENAME", "b", "c")  # there is no room for a second copy in the background
         eventually(lambda: 8 * MIB < used() < 9 * MIB, 10, "the abandoned copy does not count")
@@ -107,11 +107,12 @@ def test_a_crash_during_the_copy_leaves_nothing_behind():
             node.kill9()
         node.start()
         lengths = node.client().pipeline([("LLEN", "a"), ("LLEN", "b")])
-        check(lengths in ([100, 0], [0, 100]), lengths)
-        in_time(lengths[0] == 100 and stored(node)[1] == 1, "the kill did not meet the copy", lengths, stored(node))
+        chores = stored(node)[1]
+        check(lengths in ([100, 0], [0, 100]) and chores <= 1, lengths, chores)
+        in_time(lengths[0] == 100 and chores == 1, "the kill did not meet the copy", lengths, chores)
         node.term()
         check(run("verify", node.data).code == 0)
-        node.start().client().must("DEL", "a")
+        node.start().client().must("DEL", "a", "b")
         eventually(lambda: stored(node) == [0, 0], 90, "the unfinished copy is removed")
 
 

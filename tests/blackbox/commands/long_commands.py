@@ -37,7 +37,7 @@ def rounds_for(client, seconds):
     return int(rounds * seconds / (time.monotonic() - began))
 
 
-@labels("epoll", "threads")
+@labels("epoll", "two_cpus")
 def test_others_get_busy_and_can_kill_the_script():
     with Node(args=["--busy-reply-threshold", "700"]) as node, node.client() as runner, node.client() as early:
         early.must_all([("SET", "k", "old"), ("CLIENT", "TRACKING", "ON")])
@@ -57,7 +57,7 @@ def test_others_get_busy_and_can_kill_the_script():
         check(early.must("MGET", "k", "other") == [b"old", None])
 
 
-@labels("epoll", "threads")
+@labels("epoll", "two_cpus")
 def test_commands_wait_in_order_until_the_threshold():
     with Node() as node, node.client() as runner, node.client() as other, node.client() as killer:
         other.must("CONFIG", "SET", "lua-time-limit", 0)

@@ -31,7 +31,7 @@ def make_unsure_of_users(cluster):
     first.freeze()
     time.sleep(0.8)  # the fault itself: a node that has stood still for 0.5 s asks for the users again
     first.thaw()
-    eventually(lambda: "TRYAGAIN" in str(admin.cmd("PING")), 20, "the first node refuses commands")
+    eventually(lambda: "TRYAGAIN" in str(admin.cmd("PING")), what="the first node refuses commands")
 
 
 def test_a_node_that_is_unsure_of_its_users():

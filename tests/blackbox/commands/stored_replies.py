@@ -41,7 +41,7 @@ def copies_get_one_reply(nodes):
             with block(nodes[-1], *command) as first, block(nodes[len(nodes) // 2], *command) as copy:
                 producer.must(*push.split())
                 reply = first.read()
-                eventually(lambda: not any(map(blocked_clients, nodes)), 20, f"the copy of {pop} is answered")
+                eventually(lambda: not any(map(blocked_clients, nodes)), what=f"the copy of {pop} is answered")
                 check("job" in repr(reply) and copy.read() == reply, pop, reply)
         # the first copy has timed out: that is the reply, and the second copy must not take a later element
         command = ("DURAMEN.ONCE", "worker", len(BLOCKING) + 1, "BLPOP", "{k}")

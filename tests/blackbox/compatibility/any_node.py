@@ -130,7 +130,7 @@ def test_info_keyspace_covers_the_cluster():
         writer, clients = cluster.client(), [node.client() for node in cluster]
         writer.must("SELECT", 2)
         eventually(lambda: writer.pipeline([("SET", i, 1) for i in range(100)]) == ["OK"] * 100)
-        eventually(lambda: keyspace(clients[1]) == ["db2:keys=100,expires=0"], 20, "the level rises")
+        eventually(lambda: keyspace(clients[1]) == ["db2:keys=100,expires=0"], what="the level rises")
         for i, section in enumerate(("keyspace", "default", "all")):
             writer.must("EXPIRE", i, 999)
             for client in clients:

@@ -29,7 +29,7 @@ def spread(cluster, turn=0):
     for index in range(1, cluster.ranges + 1):
         name = names[((index - 1) * len(names) // cluster.ranges + turn) % len(names)]
         if name != now[index]:
-            eventually(lambda: via.run("leader", "transfer", name, "--range", index).code == 0, 20, "range %d moves" % index)
+            eventually(lambda: via.run("leader", "transfer", name, "--range", index).code == 0, what="range %d moves" % index)
 
 
 def leaders(node):
@@ -43,7 +43,7 @@ def known(cluster):
         all_ = [leaders(node) for node in cluster.running()]
         return all_[0] if all(one == all_[0] for one in all_) and None not in all_[0][1:] else None
 
-    return eventually(agreed, 10, "all know the leaders")
+    return eventually(agreed, what="all know the leaders")
 
 
 # ---- what the commands say ----
@@ -148,7 +148,7 @@ def test_who_asks_for_the_slots_is_told_where_to_go_and_nobody_else():
                 asked = (cluster, node, direct, key, b"%d" % i)
                 at_once = leader_by_answer(*asked)
                 late += at_once is None
-                told += (at_once or eventually(lambda: leader_by_answer(*asked), 10, "the leader is named")) != node.name
+                told += (at_once or eventually(lambda: leader_by_answer(*asked), what="the leader is named")) != node.name
             check(told > 20 and late <= 3, told, late)
             # what concerns several nodes still works, and so does the rest of the connection
             check(direct.must("MGET", *["key%d" % i for i in range(60)]) == [b"%d" % i for i in range(60)])
@@ -198,7 +198,7 @@ def test_a_readonly_connection_reads_from_the_replica():
             if node is not leader:
                 check(client.cmd("GET", "k").word == "MOVED")
             check(client.must("READONLY") == "OK")
-            eventually(lambda: client.must("GET", "k") == b"v", 5, "the replica has it")
+            eventually(lambda: client.must("GET", "k") == b"v", what="the replica has it")
             if node is not leader:
                 check(client.cmd("SET", "k", "w").word == "MOVED")
                 check(client.must("READWRITE") == "OK" and client.cmd("GET", "k").word == "MOVED")

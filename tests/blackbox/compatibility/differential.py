@@ -263,7 +263,7 @@ def same_transaction(queued, ours, theirs):
     return len(ours) == len(theirs) == len(queued) and all(same(*each) for each in zip(queued, ours, theirs))
 
 
-@labels("quick")
+@labels("quick", "two_cpus")
 def test_random_commands_are_answered_as_redis_7_0_answers_them():
     rng = random.Random(SEED)
     with Redis() as redis, Node(args=["--http", "off"]) as node:

@@ -155,12 +155,13 @@ def compare(path, node):
         wrong = []
         began = time.monotonic()
         replies = run(entries, "127.0.0.1", node.resp_port, version)
+        seconds = round(time.monotonic() - began)  # by which a TTL may have fallen
         for number, ((line, expected), reply) in enumerate(zip(entries, replies)):
             if reply is None or matches(expected, version, reply):
                 continue
-            # seconds are rounded: after half of one there is one less
-            passed = line.startswith("TTL ") and time.monotonic() - began > 0.4
-            lib.in_time(not passed, "TTL is asked for at once", line, shown(reply))
+            if line.startswith("TTL ") and isinstance(reply, int) and reply >= 0 and \
+                    any(matches(expected, version, reply + passed) for passed in range(seconds + 1)):
+                continue
             wrong.append("%d: %s\n  expected %s\n  got      %s" % (number, line, expected, shown(reply)))
         lib.check(not wrong, "RESP%d, %s:\n%s\n" % (version, os.path.basename(path), "\n".join(wrong)))
 

@@ -215,7 +215,7 @@ def test_saves_succeed():
             # INFO follows at once, because the node's own records count as changes
             _, saved, info = client.pipeline([("SET", "k", command), (command,), ("INFO", "persistence")])
             check(saved == reply and {b"rdb_changes_since_last_save:0", b"rdb_last_bgsave_status:ok"} <= set(info.split()), info)
-            eventually(lambda: client.must("LASTSAVE") > before, 10)
+            eventually(lambda: client.must("LASTSAVE") > before, 10, "this checkpoint, not a later one of the timer")
             check(client.must("LASTSAVE") <= time.time() + 0.1)
         check(is_in_info(client, "rdb_saves:2") and client.cmd("BGSAVE", "NOW") == RespError("ERR syntax error"))
 
@@ -249,7 +249,7 @@ def test_every_node_is_sentinel_and_master():
         eventually(lambda: flags() == ["s_down,sentinel,disconnected", "sentinel"], what="the dead one is down")
         check(master_port(first) == ports[0])
         cluster[1].kill9()
-        eventually(lambda: {master_port(first) for _ in range(40)} == set(ports[1:]), 10, "who is cut off names the others")
+        eventually(lambda: {master_port(first) for _ in range(40)} == set(ports[1:]), what="who is cut off names the others")
         check(first.cmd("SENTINEL", "ckquorum", "x").word == "NOQUORUM")
 
 

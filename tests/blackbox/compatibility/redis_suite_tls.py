@@ -21,7 +21,7 @@ NOT_OURS = {
     "TLS: switch between tcp and tls ports": "ports are set at the start",
     "TLS: Working with an encrypted keyfile": "no path is taken from a client, and keys have no passphrase",
 }
-if os.environ.get("DURAMEN_IO_THREADS"):
+if os.environ.get("DURAMEN_IO_THREADS") or int(os.environ["DURAMEN_CPUS"]) > 2:
     for kind in ("", "P"):
         NOT_OURS[f"PUBLISH/{kind}SUBSCRIBE after {kind}UNSUBSCRIBE without arguments"] = \
             "it publishes on a second connection without waiting for the reply on the first"

@@ -167,7 +167,7 @@ def agreed_report(situation, others=lambda status: None):
         return None if last[0] else status
 
     try:
-        status = eventually(agreed, 30, "the reports agree in the situation " + situation.name)
+        status = eventually(agreed, what="the reports agree in the situation " + situation.name)
     except Exception:
         print("what differed last:", json.dumps(last, default=repr))
         raise

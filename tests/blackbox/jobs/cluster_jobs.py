@@ -136,7 +136,7 @@ def test_a_program_without_keys_computes_anywhere():
         for node in cluster:
             client = node.client()
             for bucket in 0, "directory", "quorum":
-                eventually(lambda: client.cmd("SELECT", bucket) == "OK", 10)
+                eventually(lambda: client.cmd("SELECT", bucket) == "OK")
                 check(run(client, "add", [], 2, 3) == [5, 0] == run(client, "add", [], 2, 3, how="READ"), bucket)
             client.must("SELECT", 0)
             check(refused(client.cmd("JOB", "RUN", "write", "KEYS", 0), "line 1"))
@@ -173,14 +173,14 @@ def test_jobs_go_through_every_door():
             for _ in range(2):
                 there.must("DURAMEN.ONCE", node.name, 1, "JOB", "RUN", "add", "KEYS", 1, "once", "ARGS", 1)
             check(isinstance(http(node, "JOB", "RUN", "add", "KEYS", 1, "http", "ARGS", 1), int))
-            eventually(lambda: there.cmd("SELECT", "rights") == "OK", 10)
+            eventually(lambda: there.cmd("SELECT", "rights") == "OK")
             check(isinstance(run(there, "add", ["owned"], 1), int))
             check(there.must("JOB", "SHOW", "add").startswith(b"set"), "names are in no bucket")
             submitted = http(node, "JOB", "SUBMIT", "add", "KEYS", 1, "later", "ARGS", 1)
             check(http(node, "JOB", "WAIT", submitted, 5000)[0] == "finished")
         check(client.must("MGET", "once", "http", "later") == [b"3"] * 3)
         client.must("BUCKET", "CREATE", "quorum", "MODE", "quorum")
-        eventually(lambda: client.cmd("SELECT", "quorum") == "OK", 10)
+        eventually(lambda: client.cmd("SELECT", "quorum") == "OK")
         for how in "RUN", "SUBMIT":
             check(refused(run(client, "add", ["k"], 1, how=how), "NOTINMODE"))
 
@@ -294,7 +294,7 @@ def happen_once(cluster, fault, turn, goes_on):
     taken.update(late)
     client = others[0].client()
     # nobody asks for them: their new leader finds them by itself
-    eventually(lambda: set(noted(client, key)) >= set(taken), 40, "acknowledged jobs are done")
+    eventually(lambda: set(noted(client, key)) >= set(taken), 20, "acknowledged jobs are found within about 10 s, and done")
     mend()
     for label, job in taken.items():
         answer = others[1].client().must("JOB", "WAIT", job, 5000) if int(label) % 100 == 0 else None

@@ -132,7 +132,7 @@ def test_what_does_not_end_well_has_written_nothing():
                 check(client.must("MGET", *keys) == [b"right", None], "a job that failed has written", name)
                 check(refused(client.cmd("JOB", "SUBMIT", name, "KEYS", 1, "a"), "no job", "only in JOB RUN"), name)
             client.must("BUCKET", "CREATE", "rights", "MODE", "directory")
-            eventually(lambda: client.cmd("SELECT", "rights") == "OK", 10)
+            eventually(lambda: client.cmd("SELECT", "rights") == "OK")
             check(refused(run(client, "tell", ["a"]), "NOTINMODE"))
 
 
@@ -174,7 +174,7 @@ class Started:
         path = os.path.join(temp_folder(), "number")
         self.client = node.client()
         self.client.send("JOB", "RUN", "slow", "KEYS", 1, key, "ARGS", path)
-        eventually(lambda: os.path.exists(path) and os.path.getsize(path) > 0, 10, "the job runs")
+        eventually(lambda: os.path.exists(path) and os.path.getsize(path) > 0, what="the job runs")
         with open(path) as file:
             self.number = int(file.read())
 

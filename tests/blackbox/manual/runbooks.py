@@ -29,7 +29,6 @@ from lib import (  # noqa: E402
 
 PAGES = os.path.join(SOURCE, "docs", "operations")
 MACHINES = "abcdefg"
-WAIT_SECONDS = 40
 
 PRELUDE = r"""
 set -e -o pipefail
@@ -151,7 +150,7 @@ class Story:
                 return conditions[what]()
             except (OSError, urllib.error.URLError):
                 return False
-        eventually(holds, WAIT_SECONDS, "%s %s" % (what, name))
+        eventually(holds, what="%s %s" % (what, name))
 
     def act(self, what, name):
         {"kill": Machine.kill, "start": Machine.start}[what](self.machines[name])

@@ -28,7 +28,7 @@ def arrives(follower: Background, master: Peer, node: Node) -> None:
 def check_paused(peer: Peer, key: str) -> None:
     writer = Client(peer.port)
     writer.socket.sendall(encode(["SET", key, "late"]))
-    eventually(lambda: b"flags=b" in peer.client.must("CLIENT", "LIST"), 10, "the write waits")
+    eventually(lambda: b"flags=b" in peer.client.must("CLIENT", "LIST"), what="the write waits")
 
 
 def replica_of(master: Peer, program: str = PEERS[0]) -> Peer:
@@ -264,7 +264,7 @@ def test_a_redis_cluster_stays_paused_after_a_failover() -> None:
             follower = stack.enter_context(Background(node, "follow", first.url))
             arrives(follower, first, node)
             second = add(first)
-            eventually(lambda: b"cmd=cluster|nodes" in second.client.must("CLIENT", "LIST"), 10, "the follower finds the new replica")
+            eventually(lambda: b"cmd=cluster|nodes" in second.client.must("CLIENT", "LIST"), what="the follower finds the new replica")
             replace(first, second)
             arrives(follower, second, node)
             third = add(second)

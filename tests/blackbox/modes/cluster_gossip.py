@@ -148,10 +148,10 @@ def at_once(work, items):
         raise failures[0]
 
 
-def wait_same(nodes, seconds=30):
+def wait_same(nodes):
     """Until no node has anything that another one lacks; returns how long that took."""
     began = time.monotonic()
-    eventually(lambda: all(node.metric("duramen_hints") == 0 for node in nodes), seconds, "all have heard of everything")
+    eventually(lambda: all(node.metric("duramen_hints") == 0 for node in nodes), what="all have heard of everything")
     return time.monotonic() - began
 
 
@@ -304,8 +304,8 @@ def test_one_node_goes_on_alone():
         began = time.monotonic()
         for node in cluster[1:]:
             client = node.enter(BUCKET)
-            eventually(lambda: client.must("GET", "count") == b"%d" % count and client.must("GET", keys[-1]), 20, "it hears of all")
-            eventually(lambda: all(together(client, [("GET", key) for key in keys])), 20, "it hears of all")
+            eventually(lambda: client.must("GET", "count") == b"%d" % count and client.must("GET", keys[-1]), what="it hears of all")
+            eventually(lambda: all(together(client, [("GET", key) for key in keys])), what="it hears of all")
             check(check_stored(node) == count, node.name)
         print("  %d writes of a node alone; the others have them after %.1f s" % (len(keys), time.monotonic() - began), flush=True)
 
@@ -324,13 +324,13 @@ def test_a_flush_deletes_what_only_a_dead_node_has():
         for node in others:
             node.start()
         client = others[0].enter(BUCKET)
-        eventually(lambda: client.cmd("FLUSHDB") == "OK", 20, "two of three nodes flush")
+        eventually(lambda: client.cmd("FLUSHDB") == "OK", what="two of three nodes flush")
         together(client, [("INCR", "count"), ("SADD", "set", "new")])
         absent.start()
         reads = [("EXISTS", "shared", *("key%d" % i for i in range(50))), ("GET", "count"), ("SMEMBERS", "set")]
         for node in cluster:
             client = node.enter(BUCKET)
-            eventually(lambda: together(client, reads) == [0, b"1", [b"new"]], 20, "only the later writes are left")
+            eventually(lambda: together(client, reads) == [0, b"1", [b"new"]], what="only the later writes are left")
         check(sorted(client.must("KEYS", "*")) == [b"count", b"set"])
 
 
@@ -361,7 +361,7 @@ def test_a_clock_an_hour_ahead():
         overwrite("before")
         clock.set("+1h")
         overwrite("at once")
-        eventually(lambda: abs(correction(ahead) + 3600) < 2, 10, "it goes by the others' time")
+        eventually(lambda: abs(correction(ahead) + 3600) < 2, what="it goes by the others' time")
         check(correction(cluster[0]) == correction(cluster[1]) == 0)
         # now even one that has not heard of it wins
         ahead.freeze()
@@ -393,7 +393,7 @@ def test_what_was_deleted_stays_deleted():
             away.start()
             cluster.settle()
             reader = away.enter(BUCKET)
-            eventually(lambda: not any(reader.must("MGET", *gone)), 10, "it hears of deletions")
+            eventually(lambda: not any(reader.must("MGET", *gone)), what="it hears of deletions")
             time.sleep(3)  # now they can be forgotten
             left = keys[keys.index(gone[-1]) + 1 :]
             for node in cluster:

@@ -62,7 +62,7 @@ def lead_where_used(cluster, nodes, key, bucket):
     """Each vertex of the key is led by the node that uses it from now on: they have come in the order of `nodes`."""
     for node, vertex in zip(nodes, seen(cluster[0], key, bucket)["vertices"]):
         transfer = ("leader", "transfer", node.name, "--range", vertex["group"])
-        eventually(lambda: cluster[0].run(*transfer).code == 0, 20, "a transfer")
+        eventually(lambda: cluster[0].run(*transfer).code == 0, what="a transfer")
 
 
 # ---- in turn ----
@@ -92,7 +92,7 @@ def goes_from_node_to_node(cluster, bucket):
         check(client.must("OWN.RELEASE", "k", epoch) == "OK")
         newest = epoch
         for node in cluster:
-            eventually(lambda: leads_to_one_end(seen(node, "k", bucket), min(turn + 1, 3)), 10, "links lead to one end")
+            eventually(lambda: leads_to_one_end(seen(node, "k", bucket), min(turn + 1, 3)), what="links lead to one end")
         if turn == 2:
             lead_where_used(cluster, cluster, "k", bucket)
 
@@ -104,7 +104,7 @@ def waits_in_line(cluster, bucket, count):
         began = time.monotonic()
         waiters.append(enter(cluster[i % 3], bucket))
         waiters[i].send("OWN", "q", "TTL", LONG_MS, "WAIT", LONG_MS)
-        eventually(lambda: len(seen(cluster[0], "q", bucket)["queue"]) == i + 1, 10, "number %d is in the queue" % i)
+        eventually(lambda: len(seen(cluster[0], "q", bucket)["queue"]) == i + 1, what="number %d is in the queue" % i)
         time.sleep(max(0, began + 0.03 - time.monotonic()))
     return waiters
 
@@ -114,7 +114,7 @@ def is_served_in_order(cluster, bucket):
     newest = own(holder, "q")
     waiters = waits_in_line(cluster, bucket, 20)
     lead_where_used(cluster, (cluster[2], cluster[0], cluster[1]), "q", bucket)
-    line = eventually(lambda: seen(cluster[0], "q", bucket)["queue"], 10)
+    line = eventually(lambda: seen(cluster[0], "q", bucket)["queue"])
     check(line == [cluster[i % 3].name for i in range(20)], line)
     for turn, waiter in enumerate(waiters):
         check(not select.select([one.socket for one in waiters[turn:]], [], [], 0)[0], "two have the right", turn)
@@ -167,12 +167,12 @@ def is_succeeded(cluster, fault, lost, ttl_ms=3000):
     key, others = fault.__name__, [node for node in cluster if node is not lost]
     # all vertices are where it hurts most
     check(others[0].run("leader", "transfer", lost.name).code == 0)
-    eventually(lambda: cluster.leaders()[lost.name] == RANGES, 20, "it leads everything")
+    eventually(lambda: cluster.leaders()[lost.name] == RANGES, what="it leads everything")
     old, late, waiter = enter(lost), enter(others[0]), enter(others[1])
     epoch = own(old, key, ttl_ms)
     check(old.must("SET", key, "acknowledged") == "OK")
     waiter.send("OWN", key, "TTL", LONG_MS, "WAIT", LONG_MS)
-    eventually(lambda: seen(others[0], key)["queue"], 10, "it waits")
+    eventually(lambda: seen(others[0], key)["queue"], what="it waits")
     check(old.must("OWN.RENEW", key, epoch, "TTL", ttl_ms) == "OK")
     began = time.monotonic()
     mend = fault(cluster, lost)
@@ -190,7 +190,7 @@ def is_succeeded(cluster, fault, lost, ttl_ms=3000):
     if was_frozen:
         check(old.read().word == "FENCED", "a write of before")
     if not was_frozen and fault is not killed:
-        eventually(lambda: old.cmd("SET", key, "late").word == "FENCED", 10, "the old owner hears of it")
+        eventually(lambda: old.cmd("SET", key, "late").word == "FENCED", what="the old owner hears of it")
     check(waiter.must("FENCE", successor, "GET", key) == b"acknowledged")
     check(waiter.must("OWN.RELEASE", key, successor) == "OK")
     cluster.settle()
@@ -247,7 +247,7 @@ def test_it_says_who_must_come_back():
         key, names = key_that_two_take_away(cluster)
         for name in names:
             cluster.node(name).kill9()
-        eventually(lambda: seen(cluster[0], key)["state"] == "unavailable", 20, "the right is out of reach")
+        eventually(lambda: seen(cluster[0], key)["state"] == "unavailable", what="the right is out of reach")
         view = seen(cluster[0], key)
         check(view["missing"] == names, view)
         check(names[0] in cluster[0].run("directory", key, "--bucket", "jobs").out)
@@ -267,7 +267,7 @@ def test_a_waiter_that_is_gone():
         epoch = own(holder, "k")
         for place, waiter in enumerate((lost, behind)):
             waiter.send("OWN", "k", "TTL", LONG_MS, "WAIT", LONG_MS)
-            eventually(lambda: len(seen(cluster[0], "k")["queue"]) == place + 1, 10, "it waits")
+            eventually(lambda: len(seen(cluster[0], "k")["queue"]) == place + 1, what="it waits")
         cluster[1].kill9()
         check(holder.must("OWN.RELEASE", "k", epoch) == "OK")
         began = time.monotonic()
@@ -286,7 +286,7 @@ def test_a_key_without_a_value_is_forgotten_however_old_it_was():
         client.must("SET", "a", "1")
         time.sleep(12)  # it has been looked at, and is needed
         client.must("DEL", "a")
-        eventually(lambda: client.must("OWN.INFO", "a")[1] == b"unused", 20, "it is forgotten")
+        eventually(lambda: client.must("OWN.INFO", "a")[1] == b"unused", 20, "it is forgotten after 10 s without use")
 
 
 # ---- exclusive sections ----

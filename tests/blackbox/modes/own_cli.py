@@ -91,7 +91,7 @@ def test_a_command_that_has_the_right():
         has_begun(first)
         ends(own(node, "true", flags=("--wait", "200ms")), 1, "was not granted within 0.2 s")
         second = own(node, "true")
-        eventually(lambda: len(seen(node)["queue"]) == 1, 10, "it waits")
+        eventually(lambda: len(seen(node)["queue"]) == 1, what="it waits")
         with open(pipe, "w", encoding="ascii") as go:
             go.write("\n")
         ends(first, 0)
@@ -111,7 +111,7 @@ def test_signals_reach_the_command():
         process = own(node, "sh", "-c", STAYS)
         pid = has_begun(process)
         process.kill()
-        eventually(lambda: not lives(pid), 5, "the command ends")
+        eventually(lambda: not lives(pid), what="the command ends")
 
 
 def test_a_right_that_is_lost_ends_the_command():
@@ -128,7 +128,7 @@ def test_a_right_that_is_lost_ends_the_command():
         time.sleep(1)
         node.kill9()
         killed = time.monotonic()
-        eventually(lambda: not lives(pid), 5, "the command ends")
+        eventually(lambda: not lives(pid), what="the command ends")
         in_time(time.monotonic() - killed < 1.7, "it has outlived its right")
         ends(process, 1, "was lost")
 
@@ -177,7 +177,7 @@ def test_members_that_listen_on_all_addresses():
             node.start()
         # on another machine; there 0.0.0.0 is that machine
         flags = ("--password-file", password, "--node", cluster[0].place.address + ":7380")
-        eventually(lambda: run("bucket", "create", "jobs", "--mode", "directory", *flags).code == 0, 30, "they serve")
+        eventually(lambda: run("bucket", "create", "jobs", "--mode", "directory", *flags).code == 0, what="they serve")
 
         def all_are_known():
             status = run("status", "--json", *flags)

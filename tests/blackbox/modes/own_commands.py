@@ -99,9 +99,9 @@ def test_who_goes_away_gives_its_place_up():
         client.must("OWN", "a", "TTL", "60000")
         waiter = node_client(node)
         waiter.send("OWN", "a", "WAIT", "60000", "TTL", "60000")
-        eventually(lambda: client.must("OWN.INFO", "a")[11] == 1, 10, "it waits")
+        eventually(lambda: client.must("OWN.INFO", "a")[11] == 1, what="it waits")
         waiter.close()
-        eventually(lambda: client.must("OWN.INFO", "a")[11] == 0, 3, "it does no longer")
+        eventually(lambda: client.must("OWN.INFO", "a")[11] == 0, 3, "it leaves the queue before silent waiters do, after 5 s")
 
 
 def node_client(node):

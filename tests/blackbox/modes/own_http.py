@@ -118,7 +118,7 @@ def test_a_right_has_an_epoch():
         refused(node, "POST", of_first, 409, "fenced")
         second = ask(node, "POST", "/buckets/jobs/own/a?ttl_ms=1")[1]
         check(second["epoch"] > first["epoch"], first, second)
-        eventually(lambda: not ask(node, "GET", "/buckets/jobs/own/a?epoch=%d" % second["epoch"])[1]["held"], 5)
+        eventually(lambda: not ask(node, "GET", "/buckets/jobs/own/a?epoch=%d" % second["epoch"])[1]["held"])
 
 
 def test_a_request_for_a_right_that_makes_no_sense():
@@ -155,7 +155,7 @@ def test_who_waits_gets_it_when_it_is_free():
         waiters = []
         for count in (1, 2):
             waiters.append(Waiter(node, own + "?wait_ms=30000&ttl_ms=60000"))
-            eventually(lambda: len(queue_of(node)) == count, 10, "it waits")
+            eventually(lambda: len(queue_of(node)) == count, what="it waits")
         check(ask(node, "DELETE", own + "?epoch=%d" % first)[0] == 204)
         status, answer = waiters[0].result()
         check(status == 200 and answer["epoch"] > first, answer)
@@ -171,11 +171,11 @@ def test_who_goes_away_gives_its_place_up():
         first = ask(node, "POST", own + "?ttl_ms=60000")[1]["epoch"]
         leaver = node.http_connection()
         leaver.request("POST", own + "?wait_ms=60000&ttl_ms=60000")
-        eventually(lambda: len(queue_of(node)) == 1, 10, "it waits")
+        eventually(lambda: len(queue_of(node)) == 1, what="it waits")
         stayer = Waiter(node, own + "?wait_ms=60000")
-        eventually(lambda: len(queue_of(node)) == 2, 10, "another one waits")
+        eventually(lambda: len(queue_of(node)) == 2, what="another one waits")
         leaver.close()
-        eventually(lambda: len(queue_of(node)) == 1, 10, "its place is given up")
+        eventually(lambda: len(queue_of(node)) == 1, 3, "it leaves the queue before silent waiters do, after 5 s")
         check(ask(node, "DELETE", own + "?epoch=%d" % first)[0] == 204)
         check(stayer.result(10)[0] == 200)
 
@@ -191,11 +191,11 @@ def test_what_is_sent_behind_a_wait_takes_little_memory_and_hides_no_end():
             leaver.connect()
             leaver.sock.setblocking(False)
             leaver.sock.send(wait + put + b"x" * (40000 if number == 0 else 4000000))
-        eventually(lambda: len(queue_of(node)) == 20, 10, "they wait")
+        eventually(lambda: len(queue_of(node)) == 20, what="they wait")
         held = int(re.search(rb"client_memory:(\d+)", node.client().must("INFO", "everything"))[1])
         check(held < 20 * (256 << 10), held)
         leavers[0].close()
-        eventually(lambda: len(queue_of(node)) == 19, 10, "its place is given up")
+        eventually(lambda: len(queue_of(node)) == 19, 3, "it leaves the queue before silent waiters do, after 5 s")
 
 
 def test_who_waits_when_the_node_stops_is_told():
@@ -203,7 +203,7 @@ def test_who_waits_when_the_node_stops_is_told():
         make_directory(node)
         ask(node, "POST", "/buckets/jobs/own/a?ttl_ms=60000")
         waiter = Waiter(node, "/buckets/jobs/own/a?wait_ms=60000")
-        eventually(lambda: len(queue_of(node)) == 1, 10, "it waits")
+        eventually(lambda: len(queue_of(node)) == 1, what="it waits")
         check(node.term(20) == 0)
         status, answer = waiter.result(5)
         check((status, answer["error"]["code"]) == (503, "stopping"), status, answer)
@@ -326,12 +326,12 @@ def test_a_right_goes_from_node_to_node():
         check(epochs == sorted(set(epochs)), epochs)
         # each node uses a vertex of its own, which it is to lead; they have come in this order
         for node, vertex in zip(cluster, ask(cluster[0], "GET", "/directory/jobs/a")[1]["vertices"]):
-            eventually(lambda: node.run("leader", "transfer", node.name, "--range", vertex["group"]).code == 0, 20)
+            eventually(lambda: node.run("leader", "transfer", node.name, "--range", vertex["group"]).code == 0)
         held = ask(cluster[0], "POST", own + "?ttl_ms=60000")[1]["epoch"]
         waiters = []
         for node in (cluster[2], cluster[1]):
             waiters.append(Waiter(node, own + "?wait_ms=60000&ttl_ms=60000"))
-            eventually(lambda: len(queue_of(cluster[0])) == len(waiters), 10, "it waits")
+            eventually(lambda: len(queue_of(cluster[0])) == len(waiters), what="it waits")
         seen = ask(cluster[1], "GET", "/directory/jobs/a")[1]
         check(seen["owner"] == cluster[0].name and seen["queue"] == [cluster[2].name, cluster[1].name], seen)
         check(len(seen["vertices"]) == 3 and len(seen["history"]["moves"]) > 0, seen)
@@ -344,7 +344,7 @@ def test_a_right_goes_from_node_to_node():
         status, answer = waiters[1].result()
         check(ask(cluster[0], "DELETE", own + "?epoch=%d" % answer["epoch"])[0] == 204)
         check(ask(cluster[2], "DELETE", "/buckets/jobs") == (204, None))
-        eventually(lambda: ask(cluster[0], "GET", "/buckets") == (200, {"buckets": []}), 10)
+        eventually(lambda: ask(cluster[0], "GET", "/buckets") == (200, {"buckets": []}))
 
 
 main()

@@ -24,7 +24,7 @@ def verdict(node):
     return node.status()["verdict"]
 
 
-def comes(node, state, words="", seconds=30):
+def comes(node, state, words="", seconds=None):
     """Waits for the verdict, and sees that the command, /metrics and INFO show it. Returns what the command prints."""
     def shown():
         told, result = verdict(node), node.run("status")
@@ -169,10 +169,10 @@ def test_a_node_that_is_cut_off():
         check(refused(cluster[0], 4) == 4 and refused(cluster[1], 4) == 0)
         cluster.heal()
         for node in cluster:
-            comes(node, "OK", seconds=60)
+            comes(node, "OK")
 
 
-@labels("long", "spread")
+@labels("long", "serial", "spread")
 def test_hand_overs_and_a_rolling_restart_refuse_nothing():
     with Cluster(3, ranges=16) as cluster:
         comes(cluster[0], "OK")
@@ -183,7 +183,7 @@ def test_hand_overs_and_a_rolling_restart_refuse_nothing():
                 check(cluster[1].run("leader", "transfer", name).code == 0)
                 for _ in range(12):
                     told = json.loads(watch.stdout.readline())["verdict"]
-                    in_time(told["state"] == "OK", "a hand-over does not show", told)
+                    check(told["state"] == "OK", "a hand-over does not show", told)
         finally:
             watch.kill()
             watch.wait()
@@ -297,7 +297,7 @@ def test_five_nodes_count_each_key_once_and_repair():
         check(cluster.status()["cluster_keys"] is None)
 
 
-@labels("long")
+@labels("long", "serial")
 def test_followers_count_keys_while_clients_write():
     with Cluster(3, ranges=64) as cluster:
         client = cluster[0].client()
@@ -307,7 +307,7 @@ def test_followers_count_keys_while_clients_write():
         while time.monotonic() < end:
             client.must_all([("SET", "k%d" % i, i) for i in range(200)])
             unknown += cluster[2].status()["cluster_keys"] is None
-        in_time(unknown == 0, "times that the keys were not known", unknown)
+        check(unknown == 0, "times that the keys were not known", unknown)
 
 
 @labels("long", "spread")
@@ -330,7 +330,7 @@ def test_a_node_that_only_forwards_has_a_load():
             eventually(lambda: loads()[other.name]["commands_per_second"] == 0, what="nothing")
 
 
-@labels("long")
+@labels("long", "serial")
 def test_estimates_of_moves_come_true():
     with Cluster(3, ranges=16) as cluster:
         cluster[0].client().must_all([("SET", "k%d" % i, os.urandom(1000)) for i in range(8000)])
@@ -345,7 +345,7 @@ def test_estimates_of_moves_come_true():
             time.sleep(0.5)
             status = cluster.status(1)
             total = status["moves_total"]
-            in_time(status["verdict"]["state"] == "OK", status["verdict"])
+            check(status["verdict"]["state"] == "OK", status["verdict"])
             if total["eta_seconds"] is not None:
                 ends.append(time.monotonic() + total["eta_seconds"])
         errors = sorted(abs(end - time.monotonic()) for end in ends)

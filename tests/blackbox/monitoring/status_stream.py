@@ -68,7 +68,7 @@ def test_the_stream_tells_what_changes():
         def told():
             return [part["id"] for part in first.next()[1].get("ranges", [])]
 
-        check(eventually(told, 10, "the write is told") == [7])
+        check(eventually(told, what="the write is told") == [7])
         second = Stream(node)
         check(second.next()[0] == "status")
         while second.status["uptime_seconds"] < first.status["uptime_seconds"] + 2:
@@ -111,8 +111,8 @@ def test_listeners_cost_little():
             one.connect(("127.0.0.1", node.http_port))
             one.sendall(b"GET /status/stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
             deaf.append(one)
-        eventually(lambda: connections() > 128, 20, "all are there")
-        eventually(lambda: Stream(node).response.status == 503, 20, "no more than 128")
+        eventually(lambda: connections() > 128, what="all are there")
+        eventually(lambda: Stream(node).response.status == 503, what="no more than 128")
         client, most = node.client(), 0
         for turn in range(5):
             client.must_all([("SET", "k%d" % random.randrange(100000), turn) for _ in range(3000)])

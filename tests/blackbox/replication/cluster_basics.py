@@ -19,8 +19,8 @@ TEST_LABELS = ["long", "confined", "spread"]
 GOOD_ROLES = ("voter", "learner")
 
 
-def writable(node, key="probe", seconds=5.0):
-    eventually(lambda: node.client().cmd("SET", key, "1") == "OK", seconds, "writes through %s" % node.name)
+def writable(node, key="probe"):
+    eventually(lambda: node.client().cmd("SET", key, "1") == "OK", what="writes through %s" % node.name)
 
 
 def other_than(cluster, *nodes):
@@ -114,7 +114,8 @@ def test_any_node_answers():
         check(one.must("GET", "n") == b"60")
         check(one.must("SET", "short", "1", "PX", 60000) == "OK" and 0 < two.must("PTTL", "short") <= 60000)
         check(one.must("SET", "gone", "1", "PX", 80) == "OK")
-        eventually(lambda: three.must("GET", "gone") is None, 5, "a key expires on every node")
+        time.sleep(0.1)  # the key's lifetime
+        check(three.must("GET", "gone") is None, "a key expires on every node")
 
         # keys of two ranges in one command that is all or nothing
         left, right = slots_apart(16)
@@ -151,14 +152,14 @@ def test_any_node_answers():
         # local reads are there after a moment, and only where they were asked for
         one.must("SET", "local", "1")
         check(three.must("READONLY") == "OK")
-        eventually(lambda: three.must("GET", "local") == b"1", 5, "the local replica has it")
+        eventually(lambda: three.must("GET", "local") == b"1", what="the local replica has it")
         check(three.must("READWRITE") == "OK" and three.must("GET", "local") == b"1")
 
         # buckets are the cluster's
         check(one.must("SELECT", 3) == "OK" and one.must("SET", "k", "in three") == "OK")
         check(two.must("GET", "k") is None and two.must("SELECT", 3) == "OK" and two.must("GET", "k") == b"in three")
         check(one.must("SELECT", "named") == "OK" and one.must("SET", "k", "in named") == "OK")
-        eventually(lambda: three.cmd("SELECT", "named") == "OK", 5, "a bucket is known everywhere")
+        check(three.cmd("SELECT", "named") == "OK", "a bucket is known everywhere")
         check(three.must("GET", "k") == b"in named" and three.must("SELECT", 0) == "OK")
 
         check(two.must("SELECT", 3) == "OK" and two.must("FLUSHDB") == "OK" and two.must("DBSIZE") == 0)
@@ -187,7 +188,7 @@ def test_http_on_every_node():
                 check(others[0].http("PUT", path, b"four", {"If-None-Match": "*"})[0] == 412)
                 check(node.http("GET", path)[2] == b"two")
                 check(node.http("GET", path + "?consistency=linearizable")[2] == b"two")
-                eventually(lambda: others[1].http("GET", path + "?consistency=local")[2] == b"two", 5, "local read")
+                eventually(lambda: others[1].http("GET", path + "?consistency=local")[2] == b"two", what="local read")
                 check(others[0].client().must("GET", key) == b"two")
             code, _, body = node.http("GET", "/kv?prefix=http&limit=4")
             check(code == 200 and json.loads(body), code, body)
@@ -223,6 +224,7 @@ def test_without_a_majority():
             took = time.monotonic() - began
             check(isinstance(reply, RespError) and reply.word in ("CLUSTERDOWN", "UNKNOWN"), command, reply)
             in_time(took < 3.0, "an answer within the deadline of 2 s", command, took)
+        # a leader steps down within the request deadline of 2 s, and one more request may take as long
         eventually(lambda: client.cmd("SET", "k", "w").word == "CLUSTERDOWN", 5, "CLUSTERDOWN once nobody leads")
         check(survivor.http("GET", "/kv/k")[0] in (503, 504), survivor.http("GET", "/kv/k"))
         check_status_shape(survivor.status(), survivor.name, [node.name for node in cluster], 16)
@@ -232,7 +234,7 @@ def test_without_a_majority():
         check(client.cmd("GET", "k") == b"v", "local reads go on", client.cmd("GET", "k"))
         began = time.monotonic()
         cluster[0].start()
-        writable(survivor, "back", 10)
+        writable(survivor, "back")
         print("writes %.2f s after a second node was started" % (time.monotonic() - began))
         cluster[2].start()
         cluster.settle()
@@ -304,7 +306,7 @@ def test_grow_with_data():
                 watch.start()
                 began = time.monotonic()
                 node = cluster.add(name)
-                eventually(lambda: carries(node, name) > 0, 30, "the new node carries ranges")
+                eventually(lambda: carries(node, name) > 0, what="the new node carries ranges")
                 cluster.settle(60)
                 stop.set()
                 watch.join()
@@ -330,7 +332,7 @@ def test_grow_with_data():
         # two of five are gone: ranges that had both lost their majority say so, the others go on
         cluster[3].kill9()
         cluster[4].kill9()
-        eventually(lambda: cluster.members(0)["n4"] == cluster.members(0)["n5"] == "dead", 20, "both are seen dead")
+        eventually(lambda: cluster.members(0)["n4"] == cluster.members(0)["n5"] == "dead", what="both are seen dead")
         samples = {range_of("key%d" % i, 16): "key%d" % i for i in range(500)}
         asking = {part: (cluster.client(part % 3), key) for part, key in samples.items()}
         for client, key in asking.values():
@@ -361,10 +363,10 @@ def test_members_and_leaders():
         target = cluster[2]
         done = cluster[0].run("leader", "transfer", target.name)
         check(done.code == 0, done)
-        eventually(lambda: cluster.leaders(1)[target.name] >= 10, 10, "the ranges it carries move to n3")
+        eventually(lambda: cluster.leaders(1)[target.name] >= 10, what="the ranges it carries move to n3")
         done = cluster[3].run("leader", "transfer", cluster[1].name, "--range", "0")
         check(done.code == 0, done)
-        eventually(lambda: cluster.status(0)["meta"]["leader"] == cluster[1].name, 10, "the meta range moves to n2")
+        eventually(lambda: cluster.status(0)["meta"]["leader"] == cluster[1].name, what="the meta range moves to n2")
         check(cluster[0].run("leader", "transfer", "nobody").code == 1)
         check(cluster[0].run("member", "remove", "nobody").code == 1)
 
@@ -373,10 +375,10 @@ def test_members_and_leaders():
         with Writing(cluster[0]) as writing:
             done = cluster[1].run("member", "remove", leaving.name)
             check(done.code == 0, done)
-            eventually(lambda: cluster.members(0).get(leaving.name) in (None, "left"), 20, "it is gone from the table")
+            eventually(lambda: cluster.members(0).get(leaving.name) in (None, "left"), what="it is gone from the table")
         check(not writing.errors, "writes failed during a removal", writing.errors[:3])
         rest = cluster.nodes[:3]
-        cluster.settle(30, nodes=rest)
+        cluster.settle(nodes=rest)
         for part in rest[0].status()["ranges"]:
             check(leaving.name not in [replica["name"] for replica in part["replicas"]], part)
         leaving.kill9()
@@ -397,7 +399,7 @@ def test_members_and_leaders():
         leaving.close()
         cluster[2].kill9()
         # whichever of the two decides
-        eventually(lambda: {cluster.members(i)[cluster[2].name] for i in (0, 1)} == {"dead"}, 15, "n3 is seen dead")
+        eventually(lambda: {cluster.members(i)[cluster[2].name] for i in (0, 1)} == {"dead"}, what="n3 is seen dead")
         refused = cluster[0].run("member", "remove", cluster[1].name)
         check(refused.code == 1 and refused.err.strip(), "removing a second node would lose the quorum", refused)
         writable(cluster[0])
@@ -409,7 +411,7 @@ def test_members_and_leaders():
         cluster[2].member = False
         cluster[2].join = [cluster[0].peer]
         cluster[2].start()
-        cluster.settle(30)
+        cluster.settle()
         check(cluster[2].client().must("GET", "key7") == b"7")
         cluster[0].kill9()
         writable(cluster[2])

@@ -69,7 +69,7 @@ def test_a_node_goes_and_another_comes_under_load():
         replies = first.client().pipeline([("SET", key, value) for key, value in expected.items()])
         check(set(replies) == {"OK"}, set(replies))
         writers = [Writer(cluster[i % 4], "writer%d" % i) for i in range(4)]
-        eventually(lambda: holds(first, leaving.name), 30, "it has something to give up")
+        eventually(lambda: holds(first, leaving.name), what="it has something to give up")
         check(first.run("member", "remove", leaving.name).code == 0)
         eventually(lambda: leaving.name not in cluster.members(), 60, "the node has gone")
         leaving.kill9()
@@ -86,7 +86,7 @@ def test_a_large_value_arrives_whole_while_its_range_moves():
     seed = take_seed()
     with Cluster(4, ranges=4) as cluster:
         first, leaving = cluster[0], cluster[3]
-        key = key_of_range(eventually(lambda: holds(first, leaving.name), 30)[0], 4, "large")
+        key = key_of_range(eventually(lambda: holds(first, leaving.name))[0], 4, "large")
         client, written = first.client(timeout=120), {}
         check(first.run("member", "remove", leaving.name).code == 0)
         while not written or leaving.name in cluster.members():

@@ -23,7 +23,7 @@ def route(node, key, bucket=None):
 def whole_ring(cluster, key="probe"):
     """Every node has an answer of the ring."""
     for node in cluster.running():
-        eventually(lambda: route(node, key)["chord_hops"] is not None, 20, "%s asks the ring" % node.name)
+        eventually(lambda: route(node, key)["chord_hops"] is not None, what="%s asks the ring" % node.name)
 
 
 def leader_of(cluster, key):
@@ -100,8 +100,8 @@ def test_five_nodes_that_ask_their_way():
         for index in range(1, cluster.ranges + 1):
             part = cluster[0].status()["ranges"][index - 1]
             other = next(each["name"] for each in part["replicas"] if each["name"] != part["leader"])
-            eventually(lambda: cluster[0].run("leader", "transfer", other, "--range", index).code == 0, 20,
-                       "range %d moves to %s" % (index, other))
+            eventually(lambda: cluster[0].run("leader", "transfer", other, "--range", index).code == 0,
+                       what="range %d moves to %s" % (index, other))
         write_and_read(cluster, "moved")
         victim = cluster.node(leader_of(cluster, "k"))
         victim.kill9()
@@ -109,7 +109,7 @@ def test_five_nodes_that_ask_their_way():
             client = node.client()
             for index in range(1, cluster.ranges + 1):
                 key = key_of_range(index, cluster.ranges, "after")
-                eventually(lambda: client.cmd("SET", key, node.name) == "OK", 10, "%s writes %s" % (node.name, key))
+                eventually(lambda: client.cmd("SET", key, node.name) == "OK", what="%s writes %s" % (node.name, key))
         write_and_read(cluster, "without")
         victim.start()
         cluster.settle()
@@ -141,7 +141,7 @@ def test_a_leader_that_hangs_is_passed_over():
             eventually(lambda: client.cmd("SET", "k", node.name) == "OK", 10, "%s writes" % node.name)
             check(client.cmd("GET", "k") == node.name.encode())
         victim.thaw()
-        eventually(lambda: victim.client().cmd("SET", "k", "v") == "OK", 10, "it is back")
+        eventually(lambda: victim.client().cmd("SET", "k", "v") == "OK", what="it is back")
 
 
 def test_nodes_that_route_differently():
@@ -161,7 +161,7 @@ def test_the_first_commands_keep_their_order():
         for node in cluster.nodes:
             node.term()
             node.start()
-            eventually(lambda: node.client().cmd("SET", "up", "1") == "OK", 20, "%s is back" % node.name)
+            eventually(lambda: node.client().cmd("SET", "up", "1") == "OK", what="%s is back" % node.name)
             client = node.client()
             keys = [key_of_range(index, cluster.ranges, "order") for index in range(1, cluster.ranges + 1)]
             commands = [("SET", key, i) for i in range(20) for key in keys] + [("GET", key) for key in keys]

@@ -133,8 +133,8 @@ def replace(cluster, node):
     """What an operator does with a node that does not start."""
     node.wipe()
     other = next(n for n in cluster if n is not node)
-    done = eventually(lambda: (lambda r: r if r.code == 0 else None)(other.run("member", "replace", node.name)), 20,
-                      "member replace")
+    done = eventually(lambda: (lambda r: r if r.code == 0 else None)(other.run("member", "replace", node.name)),
+                      what="member replace")
     node.member, node.join = False, [other.peer]
     node.start()
     return done
@@ -175,8 +175,8 @@ def one_trial(cluster, contents, dice, trial, tally):
             replace(cluster, victim)
             outcome += ", replaced"
     try:
-        cluster.settle(40)
-        eventually(lambda: contents.check_local(victim) == 0, 20, "the node has all of it again")
+        cluster.settle()
+        eventually(lambda: contents.check_local(victim) == 0, what="the node has all of it again")
         contents.check_all(victim, what)
     except Exception:
         print("%s: %s, %s\n%s" % (victim.name, what, outcome, victim.stderr()[-3000:]), flush=True)

@@ -12,7 +12,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Clock, Cluster, RespError, check, eventually, in_time, main, private, small_disk, temp_folder  # noqa: E402
-from lib import skip, skip_part  # noqa: E402
+from lib import labels, skip, skip_part  # noqa: E402
 
 TEST_LABELS = ["long", "disk", "io", "spread"]
 
@@ -74,7 +74,7 @@ def test_full_disk():
             target = full if role == "leader" else cluster[0]
             check(cluster[2].run("leader", "transfer", target.name).code == 0)
             eventually(lambda: cluster.leaders(2)[full.name] * 2 > RANGES if role == "leader" else
-                       cluster.leaders(2)[full.name] == 0, 10, "leaders where they should be")
+                       cluster.leaders(2)[full.name] == 0, what="leaders where they should be")
             words, worst, times_full = collections.Counter(), 0.0, 0
             for count in range(len(stored) + 250, 25001, 250):  # the node may free a WAL file meanwhile
                 fill(ballast, 8 << 20)
@@ -93,15 +93,15 @@ def test_full_disk():
             check_stored(full, stored, value)
             os.unlink(ballast)
             began = time.monotonic()
-            cluster.settle(40)
-            cluster.caught_up(40)
+            cluster.settle()
+            cluster.caught_up()
             cluster.wait_writable(full)
             print("everything as before %.1f s after there was space again" % (time.monotonic() - began), flush=True)
             write_on(full, stored, count + 250, value, 8)
             check(len(stored) == count + 250, "writes go on once there is space again", len(stored))
         full.kill9()
         full.start()
-        cluster.settle(30)
+        cluster.settle()
         check_stored(full, stored, value)
     subprocess.run(["umount", "-l", folder])
 
@@ -134,8 +134,8 @@ def test_a_right_without_space_for_it():
             check(status in (201, 507), status, body)
             return status == 507
 
-        eventually(refused, 30, "a write without space")
-        eventually(refused_by_http, 30, "a write without space")
+        eventually(refused, what="a write without space")
+        eventually(refused_by_http, what="a write without space")
     subprocess.run(["umount", "-l", folder])
 
 
@@ -242,7 +242,7 @@ def test_slow_disk():
             cluster.add()
             cluster.settle()
             check(cluster[2].run("leader", "transfer", slow.name).code == 0)
-            eventually(lambda: cluster.leaders(2)[slow.name] * 2 > RANGES, 10, "the slow node leads")
+            eventually(lambda: cluster.leaders(2)[slow.name] * 2 > RANGES, what="the slow node leads")
             with Timing(cluster[0]) as before:
                 time.sleep(2)
             device = subprocess.run(["findmnt", "-no", "SOURCE", mount], stdout=subprocess.PIPE, text=True).stdout.strip()
@@ -267,8 +267,8 @@ def test_slow_disk():
             with open(os.path.join(group, "blkio.throttle.write_iops_device"), "w") as file:
                 number_ = os.stat(device).st_rdev
                 file.write("%d:%d 0" % (os.major(number_), os.minor(number_)))
-            cluster.settle(40)
-            cluster.caught_up(40)
+            cluster.settle()
+            cluster.caught_up()
     finally:
         subprocess.run(["umount", "-l", mount])
         if group is not None:
@@ -279,6 +279,7 @@ def test_slow_disk():
             os.rmdir(group)
 
 
+@labels("serial")
 def test_clock_jumps():
     clock = Clock()
     if not clock.installed:
@@ -292,7 +293,7 @@ def test_clock_jumps():
 
         def lead(node):
             check(cluster[1].run("leader", "transfer", node.name).code == 0)
-            eventually(lambda: cluster.leaders(1)[node.name] == RANGES, 10, "%s leads" % node.name)
+            eventually(lambda: cluster.leaders(1)[node.name] == RANGES, what="%s leads" % node.name)
 
         lead(jumpy)
         client.must("SET", "hour", "1", "EX", 3600)
@@ -305,8 +306,7 @@ def test_clock_jumps():
                 check(client.must("GET", "forever") == b"1")
         check(not timing.errors, "a clock that jumps disturbs nobody", timing.errors[:3])
         in_time(max(timing.latencies) < 1.5, "a clock that jumps disturbs nobody", max(timing.latencies))
-        # a processor that was not there for a second brings one, too
-        in_time(sum(part["term"] for part in cluster.status(0)["ranges"]) == before, "no elections because of a clock")
+        check(sum(part["term"] for part in cluster.status(0)["ranges"]) == before, "no elections because of a clock")
         # it has expired by the leader's clock, and does not come back with another leader or another clock
         seen = client.must("GET", "hour")
         lead(cluster[1])
@@ -322,7 +322,7 @@ def test_clock_jumps():
             lead(leader)
             began = time.monotonic()
             client.must("SET", "moment", "1", "PX", 1500)
-            eventually(lambda: client.must("GET", "moment") is None, 20, "a key expires though the clock went back")
+            eventually(lambda: client.must("GET", "moment") is None, 3, "a key expires though the clock went back")
             check(time.monotonic() - began > 1.4, "it lives as long as it should")
             seconds = int(client.must("TIME")[0])
             client.must("SET", "moment", "1", "EXAT", seconds + 100)

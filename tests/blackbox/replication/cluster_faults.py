@@ -56,7 +56,7 @@ def bring_back(cluster, node):
     named = re.search(HOW_TO_GO_ON, told)
     check(named is not None and named.group(1) in ("NAME", node.name), "it says how to go on", told[-1000:])
     other = next(n for n in cluster.running() if n is not node)
-    eventually(lambda: other.run("member", "replace", node.name).code == 0, 20, "member replace")
+    eventually(lambda: other.run("member", "replace", node.name).code == 0, what="member replace")
     shutil.rmtree(node.data, ignore_errors=True)
     node.member, node.join = False, [other.peer]
     node.start()
@@ -165,7 +165,7 @@ def test_rollback():
             shutil.copytree(node.data, copy)
             node.start()
         else:
-            eventually(lambda: copied(node.data, copy), 20, "a copy of a folder in use")
+            eventually(lambda: copied(node.data, copy), what="a copy of a folder in use")
         time.sleep(dice.uniform(0.5, 1.5))
         node.kill9()
         shutil.rmtree(node.data)

@@ -50,7 +50,7 @@ def outages(cluster, rounds, go, back):
         words = {str(error).split(" ", 1)[0] for _, _, error in prober.errors}
         check(words <= {"UNKNOWN", "CLUSTERDOWN"}, "errors of no documented kind", words)
         back(victim)
-        cluster.settle(30)
+        cluster.settle()
     return times
 
 
@@ -127,7 +127,7 @@ def test_planned_stop():
             check(not errors, "a request failed", errors[:5])
             check(all("closed" in error for error in its_own), its_own)
             victim.start()
-            cluster.settle(30)
+            cluster.settle()
 
 
 def test_restart_one_after_the_other():
@@ -139,7 +139,7 @@ def test_restart_one_after_the_other():
             clients = [Careful(rest[c % 2], c) for c in range(6)]
             check(victim.term() == 0)
             victim.start()
-            cluster.settle(30)
+            cluster.settle()
             for client in clients:
                 client.stopping = True
             for client in clients:

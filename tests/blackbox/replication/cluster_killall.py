@@ -41,7 +41,7 @@ def test_all_killed_at_once():
             began = time.monotonic()
             for node in cluster:
                 node.start()
-            cluster.settle(30)
+            cluster.settle()
             slowest = max(slowest, time.monotonic() - began)
             load.read_all([node.client() for node in cluster])
             told = load.judge()

@@ -97,7 +97,7 @@ def begin(nodes, turn):
     """Clients of each kind at each of the nodes; with another turn, of other keys."""
     failures = Failures()
     workers = [Worker(node, kind, turn, failures) for node in nodes for kind in ("count", "pipeline", "transaction", "http") + MODES]
-    eventually(lambda: all(worker.done > 20 or not worker.is_alive() for worker in workers), 30, "all clients work")
+    eventually(lambda: all(worker.done > 20 or not worker.is_alive() for worker in workers), what="all clients work")
     return workers
 
 
@@ -119,7 +119,7 @@ def remove(cluster, leaving, via):
     done = via.run("member", "remove", leaving.name)
     check(done.code == 0, done)
     check(leaving.wait(120) == 2, "who has left ends", leaving.stderr()[-2000:])
-    eventually(lambda: leaving.name not in cluster.members(cluster.nodes.index(stay[0])), 30, "it is gone from the table")
+    eventually(lambda: leaving.name not in cluster.members(cluster.nodes.index(stay[0])), what="it is gone from the table")
     end(workers, leaving, stay[0])
 
 

@@ -57,7 +57,7 @@ def test_nine_nodes():
         # one that comes back has nothing in memory, and asks
         maker.kill9()
         maker.start()
-        eventually(lambda: knows_all(maker, names, 32), 30, "it knows the cluster again")
+        eventually(lambda: knows_all(maker, names, 32), what="it knows the cluster again")
         client = maker.client()
         client.must("SELECT", "orders")
         check(client.cmd("GET", "first") == b"1")

@@ -61,15 +61,15 @@ def test_moves_are_seen_limited_paused_and_resumed():
         data = Data(cluster, 6000, 4000)
         size = data.count * data.size
         names = [node.name for node in cluster]
-        eventually(lambda: "nothing is being moved" in run_ok(cluster[0], "list"), 3, "the last moves are over")
+        eventually(lambda: "nothing is being moved" in run_ok(cluster[0], "list"), what="the last moves are over")
         run_ok(cluster[1], "limit", "256KiB", "--at-once", "2")
-        eventually(lambda: all(n.status()["move_settings"]["limit"] == 256 << 10 for n in cluster), 5, "a limit holds everywhere")
+        eventually(lambda: all(n.status()["move_settings"]["limit"] == 256 << 10 for n in cluster), what="a limit holds everywhere")
         leaving = cluster[4]
         check(cluster[0].run("member", "remove", leaving.name).code == 0)
 
         # every node tells of them, also one that sends nothing itself
         for node in cluster:
-            eventually(lambda: sending(node), 20, "moves are seen through %s" % node.name)
+            eventually(lambda: sending(node), what="moves are seen through %s" % node.name)
             for move in node.status()["moves"]:
                 check(1 <= move["range"] <= RANGES and move["from"] in names and move["to"] in names, move)
                 check(move["from"] != move["to"] and move["to"] != leaving.name, move)
@@ -77,7 +77,7 @@ def test_moves_are_seen_limited_paused_and_resumed():
         # once some seconds are measured, what it says adds up
         share = size / RANGES
         eventually(lambda: any(m["rate"] > 0 and share / 3 < m["bytes_done"] + m["bytes_left"] < share * 3
-                               for m in sending(cluster[0])), 20, "done and left are about a range's share")
+                               for m in sending(cluster[0])), what="done and left are about a range's share")
         table = run_ok(cluster[2], "list")
         check("256 KiB a second" in table and "RANGE" in table, table)
         shown = json.loads(run_ok(cluster[3], "list", "--json"))
@@ -89,27 +89,27 @@ def test_moves_are_seen_limited_paused_and_resumed():
         check(rate < 5 * (256 << 10) * 1.5 + 5 * (256 << 10) / 3, "the limit is kept", rate)
 
         run_ok(cluster[3], "pause")
-        eventually(lambda: all(n.status()["move_settings"]["paused"] for n in cluster), 5, "a pause holds everywhere")
+        eventually(lambda: all(n.status()["move_settings"]["paused"] for n in cluster), what="a pause holds everywhere")
         time.sleep(0.5)  # what was in flight
         before, left = total(cluster), carries(cluster[0], leaving.name)
         check(left > 0, "it was paused in the middle")
         time.sleep(3)
         check(total(cluster) == before, "nothing is sent during a pause", total(cluster) - before)
-        eventually(lambda: all(m["paused"] for m in cluster[1].status()["moves"]), 5, "they are shown as paused")
+        eventually(lambda: all(m["paused"] for m in cluster[1].status()["moves"]), what="they are shown as paused")
         check("paused" in run_ok(cluster[0], "list"))
 
         # it outlives whoever has committed it, and a restart
         cluster.busiest().kill9()
         dead = next(node for node in cluster if not node.alive())
         dead.start()
-        eventually(lambda: dead.status()["move_settings"]["paused"], 10, "a restarted node knows of the pause")
+        eventually(lambda: dead.status()["move_settings"]["paused"], what="a restarted node knows of the pause")
         check(dead.status()["move_settings"]["limit"] == 256 << 10)
 
         run_ok(dead, "limit", "off")
         run_ok(dead, "resume")
         staying = [node for node in cluster if node is not leaving]
         eventually(lambda: carries(cluster[0], leaving.name) == 0, 60, "the node is drained")
-        eventually(lambda: not any(n.status()["moves"] for n in staying), 10, "what has ended is not shown any more")
+        eventually(lambda: not any(n.status()["moves"] for n in staying), what="what has ended is not shown any more")
         check("nothing is being moved" in run_ok(cluster[0], "list"))
         data.verify(staying)
 
@@ -155,18 +155,18 @@ def test_a_pause_keeps_no_range_in_danger():
             cluster.add()
         cluster.settle()  # three copies of everything are wanted
         cluster.add()
-        eventually(lambda: cluster.members(0).get("n4") == "alive", 10, "the fourth is a member")
+        eventually(lambda: cluster.members(0).get("n4") == "alive", what="the fourth is a member")
         time.sleep(3)
         check(carries(cluster[0], "n4") == 0, "it would only be tidier")
         run_ok(cluster[3], "resume")
-        eventually(lambda: carries(cluster[0], "n4") > 0, 20, "it gets its share")
+        eventually(lambda: carries(cluster[0], "n4") > 0, what="it gets its share")
         cluster.settle()
         data.verify(cluster)
 
 
-def moving(cluster, seconds=20):
+def moving(cluster):
     """Waits for a move in the middle; returns (its sender, its receiver)."""
-    found = eventually(lambda: next((m for m in sending(cluster[0]) if m["bytes_left"] > 0), None), seconds, "a move is under way")
+    found = eventually(lambda: next((m for m in sending(cluster[0]) if m["bytes_left"] > 0), None), what="a move is under way")
     return cluster.node(found["from"]), cluster.node(found["to"])
 
 
@@ -180,7 +180,7 @@ def drains(ranges, keys, value_size, by_snapshot, *args):
         for end in (0, 1):
             victim = moving(cluster)[end]
             if by_snapshot and end == 0:
-                eventually(lambda: victim.status()["replication"]["snapshots_sent"] > 0, 10, "it is sent as a snapshot")
+                eventually(lambda: victim.status()["replication"]["snapshots_sent"] > 0, what="it is sent as a snapshot")
             victim.kill9()
             time.sleep(0.5)
             victim.start()

@@ -57,7 +57,7 @@ def test_leaders_spread_by_themselves_and_no_client_notices():
         time.sleep(max(0, polls[0][0] + 11 - time.monotonic()))
         target = cluster[2]
         eventually(lambda: cluster[0].run("leader", "transfer", target.name).code == 0 and
-                   cluster.leaders()[target.name] == ranges, 20, "n3 leads all")
+                   cluster.leaders()[target.name] == ranges, what="n3 leads all")
         time.sleep(8)
         check(cluster.leaders()[target.name] == ranges, "nothing moves back", cluster.leaders())
         # until the others start anew, as after maintenance
@@ -100,7 +100,7 @@ def test_copies_follow_the_weights():
         cluster[4].term()
         cluster[4].args[-1] = "1"
         cluster[4].start()
-        eventually(lambda: cluster.status()["members"][-1]["weight"] == 1, 20, "the others know it")
+        eventually(lambda: cluster.status()["members"][-1]["weight"] == 1, what="the others know it")
         eventually(lambda: placed(cluster) and even(copies(cluster)), 90, "38 or 39 copies each")
 
 
@@ -133,7 +133,7 @@ def test_a_dead_node_is_replaced_and_gets_work_again():
 def test_nobody_replaces_a_node_that_only_restarts_or_whose_copies_fit_nowhere():
     with Cluster(3, ranges=8, args=["--replace-after", "1s"]) as cluster:
         cluster[2].kill9()
-        eventually(lambda: cluster.members()["n3"] == "dead", 30, "n3 looks dead")
+        eventually(lambda: cluster.members()["n3"] == "dead", what="n3 looks dead")
         time.sleep(4)
         check(copies(cluster) == {"n1": 8, "n2": 8, "n3": 8}, "nobody else could have them", copies(cluster))
         cluster[2].start()

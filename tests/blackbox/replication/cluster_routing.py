@@ -29,7 +29,7 @@ def spread(cluster):
     names = [node.name for node in cluster.nodes]
     for index in range(1, cluster.ranges + 1):
         eventually(lambda: run("leader", "transfer", names[index % 3], "--range", index, "--node",
-                               cluster.nodes[0].http_address).code == 0, 20, "range %d moves" % index)
+                               cluster.nodes[0].http_address).code == 0, what="range %d moves" % index)
 
 
 @labels("quick")
@@ -380,7 +380,7 @@ def test_a_readonly_connection_may_see_what_is_old_and_others_never():
                 value = client.must("GET", "k")
                 check(value is None or int(value) <= i)
         for client in stale:
-            eventually(lambda: client.cmd("GET", "k") == b"49", 5, "a replica catches up")
+            eventually(lambda: client.cmd("GET", "k") == b"49", what="a replica catches up")
 
 
 @labels("long")
@@ -393,7 +393,7 @@ def test_leaders_move_where_they_are_told_and_commands_follow():
             return {range_["leader"] for range_ in cluster.status()["ranges"]}
 
         # a node hears of a new leader a moment after the command that made it
-        eventually(lambda: leaders() == {node.name for node in cluster.nodes}, 20, "leaders are everywhere")
+        eventually(lambda: leaders() == {node.name for node in cluster.nodes}, what="leaders are everywhere")
         name = cluster.nodes[1].name
         moved = run("leader", "transfer", name, "--node", cluster.nodes[2].http_address)
         check(moved.code == 0 and name in moved.out, moved)
@@ -410,7 +410,7 @@ def test_without_a_majority_everything_says_so_in_time():
         client, stale = left.client(), left.client()
         check(client.cmd("SET", "k", "v") == "OK")
         check(stale.cmd("READONLY") == "OK")
-        eventually(lambda: stale.cmd("GET", "k") == b"v", 5, "the replica has it")
+        eventually(lambda: stale.cmd("GET", "k") == b"v", what="the replica has it")
         for node in cluster.nodes[:2]:
             node.kill9()
 
@@ -439,7 +439,7 @@ def test_without_a_majority_everything_says_so_in_time():
         check(left.http("GET", "/kv/k?consistency=local")[2] == b"v")
         for node in cluster.nodes[:2]:
             node.start()
-        eventually(lambda: client.cmd("SET", "k", "x") == "OK", 20, "it serves again")
+        eventually(lambda: client.cmd("SET", "k", "x") == "OK", what="it serves again")
         check(cluster.nodes[0].client().cmd("GET", "k") == b"x")
 
 

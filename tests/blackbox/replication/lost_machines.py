@@ -241,7 +241,7 @@ def test_replicas_change_under_load() -> None:
             check(changed.code == 0 and ("warning" in changed.err) == (replicas < 3), "change", changed)
             has_voters(cluster, replicas)
             for node in cluster.nodes if replicas == 5 else []:
-                eventually(lambda node=node: stored_keys(node, "votes") == len(KEYS), 10, "each new replica has the quorum keys")
+                eventually(lambda node=node: stored_keys(node, "votes") == len(KEYS), what="each new replica has the quorum keys")
         cluster.client().must("SET", "stop", 1)
         check(counted.result() > 0)
         cluster.settle(replicas=5)
@@ -264,7 +264,7 @@ def test_lowering_keeps_the_majority_if_a_member_has_just_gone_silent() -> None:
         cluster[0].run("member", "replicas", 2)
         time.sleep(2)
         cluster[2].kill9()
-        eventually(lambda: cluster[0].run("member", "remove", "n3").code == 0, 30, "the dead member can be removed")
+        eventually(lambda: cluster[0].run("member", "remove", "n3").code == 0, what="the dead member can be removed")
         eventually(lambda: voters(cluster[0]) == [{"n1", "n2"}] * (RANGES + 1), what="the others have all ranges")
 
 
@@ -306,7 +306,7 @@ def test_single_node_names_settings_that_are_not_in_force() -> None:
         check("notify" not in notes(node))
         node.client().must("CONFIG", "SET", "notify-keyspace-events", "Ex")
         for name, value in given.items():
-            eventually(lambda name=name: f"the setting {name} of n1" in notes(node), 10, "the note of " + name)
+            eventually(lambda name=name: f"the setting {name} of n1" in notes(node), what="the note of " + name)
             check(f"the setting {name} is not" in node.stderr() and in_force(node, name) != str(value), name)
 
 

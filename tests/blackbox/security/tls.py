@@ -258,7 +258,7 @@ def test_a_reload_loses_no_connection():
 
         put("renewed")
         node.signal(signal.SIGHUP)
-        eventually(lambda: shown_name(node) == "renewed", seconds=10, what="the new certificate")
+        eventually(lambda: shown_name(node) == "renewed", what="the new certificate")
         shutil.copy(path("server.key"), path("live.key"))
         result = run("config", "reload", "--node", node.http_address)
         check(result.code == EXIT_FAILED and "old certificate stays" in result.err and "does not belong" in result.err, result)
@@ -434,7 +434,7 @@ def test_a_pool_may_connect_before_it_logs_in():
         pool = [connect(node, using) for _ in range(100)]
         check(all(client.cmd("AUTH", "secret") == "OK" for client in pool))
         pool += [connect(node, using, door="http") for _ in range(50)]
-        eventually(lambda: counted() > 150 * (14 << 10), seconds=5, what="the memory of all is counted")
+        eventually(lambda: counted() > 150 * (14 << 10), what="the memory of all is counted")
         for client in pool:
             client.close()
         eventually(lambda: counted() < 100 << 10, what="it is given back")

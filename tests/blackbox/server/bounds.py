@@ -12,7 +12,7 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, encode, eventually, labels, main  # noqa: E402
 
-TEST_LABELS = ["quick", "io", "epoll", "threads"]
+TEST_LABELS = ["quick", "io", "epoll", "two_cpus"]
 
 VALUE = 16 << 20
 PATIENT = ["--deadline-ms", "60000"]  # a write of 16 MiB may take a busy machine long

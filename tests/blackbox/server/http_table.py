@@ -10,7 +10,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, check, in_time, main  # noqa: E402
 
-TEST_LABELS = ["quick", "io", "epoll", "threads", "races"]
+TEST_LABELS = ["quick", "io", "epoll", "two_cpus", "races"]
 
 OPEN, CLOSED = False, True
 HOST = b"Host: localhost\r\n"

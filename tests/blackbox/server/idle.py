@@ -45,7 +45,7 @@ def expect_quiet(node, what):
         before, began = sleeps(node), time.monotonic()
         time.sleep(0.6)
         return sleeps(node) - before <= 10 * (time.monotonic() - began)
-    eventually(is_quiet, 30, "at most 10 wake-ups a second " + what)
+    eventually(is_quiet, what="at most 10 wake-ups a second " + what)
 
 
 def test_an_empty_node_takes_little_disk_space():

@@ -41,7 +41,7 @@ def test_the_setting() -> None:
     for wrong in ("-1", "65", "many"):
         result = run("serve", "--io-threads", wrong)
         check(result.code == 2 and "io-threads" in result.err, result)
-    one_cpu = ("taskset", "-c", str(min(os.sched_getaffinity(0))))
+    one_cpu = ("env", "-u", "DURAMEN_CPUS", "taskset", "-c", str(min(os.sched_getaffinity(0))))
     with Node(args=("--io-threads", "auto"), wrapper=one_cpu) as node:
         check(node.client().must("CONFIG", "GET", "io-threads") == [b"io-threads", b"auto"])
         check(threads_of(node) == {})

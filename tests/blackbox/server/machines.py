@@ -52,7 +52,7 @@ def test_process_1_collects_what_others_leave() -> None:
             subprocess.run(["nsenter", "-t", str(first), "-p", "-m", "sh", "-c", "sleep 0.1 &"], check=True)
             check(client.cmd("JOB", "RUN", "tell", "KEYS", 0) == b"told\n", "its own it collects itself")
         time.sleep(0.3)
-        eventually(lambda: zombies_of(first) == 0, 10, "they are collected")
+        eventually(lambda: zombies_of(first) == 0, what="they are collected")
         os.kill(first, signal.SIGTERM)
         check(node.wait() == 0)
 
@@ -118,7 +118,7 @@ def add_up(host: str, others: str) -> None:
                 check(Client(resp, host=at.decode()).cmd("PING") == "PONG", "where CLUSTER SLOTS says")
             # what one has to say reaches two by a connection of its own
             two.restart()
-            eventually(lambda: client(two).cmd("GET", "a") == b"b", 30, "they find each other again")
+            eventually(lambda: client(two).cmd("GET", "a") == b"b", what="they find each other again")
 
 
 def test_loopback_of_either_kind() -> None:

@@ -94,7 +94,7 @@ def test_a_node_stops_although_a_connection_never_closes():
         eventually(lambda: "sleeping" in (thread / "status").read_text(), what="the I/O thread holds no lock")
         with stopped(thread):
             node.signal(signal.SIGTERM)
-            eventually(lambda: "zombie" in (thread / "status").read_text(), 30, "the node exits")
+            eventually(lambda: "zombie" in (thread / "status").read_text(), 15, "the node exits, having waited 7 s")
         check(node.wait() == EXIT_FAILED and "did not close in time" in node.stderr(), node.stderr())
         node.start()
         check(node.client().must("GET", "k") == b"v")

@@ -52,7 +52,7 @@ def test_each_mode_keeps_acknowledged_writes_through_a_kill() -> None:
 def test_the_default_is_the_ring_unless_the_node_has_two_cpus() -> None:
     cpus = sorted(os.sched_getaffinity(0))
     for count in range(1, min(len(cpus), 3) + 1):
-        with Node(wrapper=["taskset", "-c", ",".join(map(str, cpus[:count]))]) as node:
+        with Node(wrapper=["env", "-u", "DURAMEN_CPUS", "taskset", "-c", ",".join(map(str, cpus[:count]))]) as node:
             status = status_of(node)
         without_fua = "dsync" if count == 2 else "ring-link"
         expected = [without_fua, "ring-dsync"] if status["io"] == "uring" else ["dsync"]
