@@ -54,6 +54,7 @@ struct peer {
     /* keepalive.c */
     struct long_command command;
     uint64_t working_ns; /* when it told of that */
+    uint64_t busy_ns; /* when it last said that it runs a long command */
     /* starts.c */
     bool confirms; /* it knows nothing against this start of our folder */
     uint64_t started, started_boot; /* its newest start that is in the log or was taken here */
@@ -264,6 +265,8 @@ struct node_keepalive {
     uint64_t transfer_ns; /* of the last keepalive_note_transfer() */
     uint16_t victim; /* the member that was last asked to kill a script, */
     uint64_t victim_command; /* and which one */
+    bool is_interrupted; /* the last kill was for a shutdown */
+    uint8_t drain_steps; /* calls of keepalive_drain_step() until commands run again */
     /* receive.c */
     bool postpones; /* node_poll_while_busy() runs */
     struct buffer postponed; /* messages and events, for the next node_poll() */
@@ -391,6 +394,7 @@ struct node {
     struct node_membership membership;
     struct node_moved moved;
     struct node_use use;
+    struct range_marks *marks; /* whole_values.c; by range; NULL: none were loaded yet */
 };
 
 static inline struct node *node_of(const struct replica_host *host)
@@ -459,6 +463,8 @@ void receive_poll(struct node *node);
 /* A large transaction or message has advanced, so those who wait behind it get more time. */
 void keepalive_note_transfer(struct replica_host *host);
 bool keepalive_on_message(struct node *node, struct peer *peer, const struct message *message);
+/* Call before and after the RPCs at the end of each turn. */
+void keepalive_drain_step(struct node *node);
 
 /* txn.c, txn_admit.c, txn_effects.c, txn_commit.c, expiry.c, read.c, bucket.c */
 /* The open transaction, which was admitted, may take `size` more bytes. It is committed either way, so unlike
@@ -613,6 +619,9 @@ bool starts_on_confirmed(struct node *node, struct peer *peer, struct bytes body
 /* request.c and its neighbours */
 bool requests_on_message(struct node *node, uint16_t from, const struct message *message);
 bool stays_on_message(struct node *node, uint16_t from, const struct message *message);
+bool stay_message_is_keepalive(const struct message *message);
+/* Sends a keepalive for each RPC of this node that is parked on another one. */
+void stays_send_keepalives(struct node *node);
 void requests_turn(struct node *node);
 /* The end of the turn has made something durable, in this thread: no event will follow. */
 void requests_flushed(struct node *node);
@@ -674,6 +683,11 @@ lsn_t backup_keep_after(struct node *node);
 /* Looks which of the values known as damaged still are, and tells the leaders of ranges that no replica has whole. */
 void mend_tick(struct node *node);
 bool mend_on_message(struct group *group, uint16_t from, const struct message *message);
+
+/* whole_values.c */
+/* Stores new marks and removes expired ones; some times a second. */
+void whole_values_tend(struct node *node);
+void whole_values_free(struct node *node);
 
 /* past.c: replica_hooks.awaited */
 void past_on_awaited(struct group *group);
