@@ -1,6 +1,7 @@
 #ifndef BASE_PROGRESS_H
 #define BASE_PROGRESS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 
@@ -14,6 +15,15 @@ enum { PROGRESS_BYTES = 4 << 20 }; /* bytes copied between two reports */
 void progress_listen(void (*listener)(void *ctx), void *ctx);
 /* Costs about one read of the clock. */
 void progress_report(void);
+
+/* Code that cannot report, such as a library's, leaves it to a watchdog thread: that thread calls the listener as long
+ * as the owner uses CPU time and has delegated. So between (true) and (false) the owner must touch nothing that the
+ * listener does, except through progress_report(). This costs nearly nothing while there is no watchdog. */
+void progress_delegate(bool delegates);
+/* The calling thread must have a listener, and must not have delegated. Without a free thread nothing is watched. */
+void progress_start_watchdog(void);
+void progress_stop_watchdog(void);
+
 void progress_copy_large(void *to, const void *from, size_t size);
 
 /* As memcpy(), for a size that a client chooses. With size 0 the pointers may be NULL. `from` may point into `to`. */

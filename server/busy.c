@@ -34,9 +34,10 @@ static void watch_command(struct server *server)
 {
     const struct long_command *command = node_long_command(server->node, node_number(server->node));
     uint32_t threshold_ms = server->config.busy_threshold_ms;
-    if (command->is_script && command->ms >= SHUTDOWN_GRACE_MS && is_stopping(server) &&
-        node_kill_script(server->node, false) == OK)
+    if (command->is_script && command->ms >= SHUTDOWN_GRACE_MS && is_stopping(server)) {
+        node_interrupt_script(server->node);
         log_info("a script is rolled back for the shutdown", "command=%s", command->name);
+    }
     if (server->long_command.refuses || threshold_ms == 0 || command->ms < threshold_ms) return;
     server->long_command.refuses = true;
     log_warn("a command has run for longer than busy-reply-threshold, so other clients get -BUSY; "
@@ -50,8 +51,11 @@ static void serve(void *ctx)
     uint64_t now_ns = server_clock_ns(server);
     if (now_ns - server->now_ns < SERVE_MS * MILLISECOND) return;
     server->now_ns = now_ns;
-    /* with fast bins, malloc() would merge the millions of blocks that a script frees in one pause */
-    if (!server->long_command.is_served) (void)mallopt(M_MXFAST, 0);
+    if (!server->long_command.is_served) {
+        /* with fast bins, malloc() would merge the millions of blocks that a script frees in one pause */
+        (void)mallopt(M_MXFAST, 0);
+        progress_start_watchdog();
+    }
     server->long_command.is_served = true;
     watch_command(server);
     sessions_serve_while_busy(server);
@@ -69,6 +73,7 @@ static void on_ended(void *ctx)
     struct server *server = ctx;
     server->now_ns = server_clock_ns(server);
     if (server->long_command.is_served) (void)mallopt(M_MXFAST, FAST_BLOCK_MAX);
+    progress_stop_watchdog();
     server->long_command.is_served = server->long_command.refuses = false;
     server->long_command.turn = server->op.turn;
     users_turn_begins(&server->op);

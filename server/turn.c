@@ -6,6 +6,7 @@
 #include "base/output.h"
 #include "base/units.h"
 #include "cluster/net/nng.h"
+#include "cluster/node/keepalive.h"
 #include "modules/acl/users_news.h"
 #include "modules/jobs/errand.h"
 #include "server/http/http.h"
@@ -137,6 +138,7 @@ static bool on_turn_end(void *ctx)
 {
     struct server *server = ctx;
     if (loop_turn_streams(server->loop) > 0) server->busy_ns = server->now_ns;
+    if (node_is_draining(server->node)) sessions_find_closed(server);
     peer_streams_turn(server);
     batch_run(server);
     http_turn(server);

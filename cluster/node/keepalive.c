@@ -12,6 +12,9 @@ enum {
     GAP_MS_MAX =
         1000, /* between two keepalives; of a longer gap the rest was no work, but a stall */
     REPORT_MS = 1000,
+    /* Each turn has two steps. An odd count lets local clients and forwarded RPCs take turns to run first, so that
+     * long commands of one kind cannot starve the other. */
+    DRAIN_STEPS = 3,
     TRANSFER_NS_PER_BYTE = 500, /* on the slowest link that postpones timeouts in full */
 };
 
@@ -71,6 +74,8 @@ bool node_command_goes_on(struct node *node, const char *name, bool is_script)
         if (ran_ns < NODE_KEEPALIVE_MS * MILLISECOND) return false;
         command->number++;
         command->ms = 0;
+        node->keepalive.is_interrupted = false;
+        node->keepalive.drain_steps = DRAIN_STEPS;
     }
     text_copy(command->name, sizeof command->name, bytes_of_text(name));
     command->is_script = is_script;
@@ -90,6 +95,27 @@ void node_command_ended(struct node *node)
     node->keepalive.command.is_script = false;
     tell_peers(node, take_work(node));
     node_turn_begin(node);
+}
+
+bool node_is_draining(const struct node *node)
+{
+    return node->keepalive.drain_steps > 0;
+}
+
+bool node_is_delayed(const struct node *node)
+{
+    PEER_EACH (node, peer) {
+        if (node_long_command(node, peer->number) != NULL) return true;
+    }
+    return node_is_draining(node);
+}
+
+void keepalive_drain_step(struct node *node)
+{
+    struct node_keepalive *self = &node->keepalive;
+    if (self->drain_steps == 0) return;
+    if (self->command.name[0] == '\0' && --self->drain_steps == 0) stays_send_keepalives(node);
+    if (node->config.wake != NULL) node->config.wake(node->config.ctx);
 }
 
 void keepalive_note_transfer(struct replica_host *host)
@@ -133,6 +159,7 @@ bool keepalive_on_message(struct node *node, struct peer *peer, const struct mes
     if (in.failed) return false;
     peer->command = told;
     peer->working_ns = node->host.now_ns;
+    if (told.name[0] != '\0') peer->busy_ns = node->host.now_ns;
     stalls_add_work(node, number, peer->number);
     swim_heard(&node->membership.swim, peer->number);
     return true;
@@ -168,8 +195,21 @@ enum err node_kill_script(struct node *node, bool again)
     return ERR_NOT_FOUND;
 }
 
+void node_interrupt_script(struct node *node)
+{
+    ASSERT(node->keepalive.command.is_script);
+    if (node_script_is_killed(node)) return;
+    node->keepalive.command.killed = node->keepalive.command.number;
+    node->keepalive.is_interrupted = true;
+}
+
 bool node_script_is_killed(const struct node *node)
 {
     const struct long_command *command = &node->keepalive.command;
     return command->name[0] != '\0' && command->killed == command->number;
+}
+
+bool node_script_is_interrupted(const struct node *node)
+{
+    return node_script_is_killed(node) && node->keepalive.is_interrupted;
 }

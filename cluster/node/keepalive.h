@@ -21,8 +21,14 @@ struct long_command {
 void node_keep_alive(struct node *node);
 /* Like node_keep_alive(), from a running command. False: the command does not count as long yet. */
 bool node_command_goes_on(struct node *node, const char *name, bool is_script);
-/* Call after a long command, outside of its transaction. Advances the node's time. */
+/* Call after a long command, outside of its transaction. Advances the node's time, and begins the drain. */
 void node_command_ended(struct node *node);
+/* The rule for long commands: what the node knows of its clients and peers is out of date until it has *drained* its
+ * input. From a long command until the end of the next turn's input, no other command runs, no RPC is evaluated and no
+ * blocked client is served. The owner must report closed connections in that turn, before node_turn_end(). */
+bool node_is_draining(const struct node *node);
+/* Returns whether a long command may be delaying replies: this node drains, or another member runs such a command. */
+bool node_is_delayed(const struct node *node);
 /* Returns the long command of this or another member; NULL: the member is not busy. */
 const struct long_command *node_long_command(const struct node *node, uint16_t number);
 
@@ -36,6 +42,9 @@ void node_refuse_queued(struct node *node, bool (*refuse)(struct bytes body, str
 /* Kills the script that runs on this member, or else on another one. ERR_NOT_FOUND: there is none, or it has ended by
  * itself. ERR_AGAIN: another member has been asked; call it with `again` in a later turn. */
 enum err node_kill_script(struct node *node, bool again) MUST_CHECK;
+/* Kills this member's script for a shutdown. The next leader can run a forwarded one again. */
+void node_interrupt_script(struct node *node);
 bool node_script_is_killed(const struct node *node);
+bool node_script_is_interrupted(const struct node *node);
 
 #endif

@@ -300,7 +300,9 @@ static void end_turn(struct node *node, bool flushes, bool alone)
     if (!node->host.failed) {
         if (node->buckets.has_news) regroup_announce(node);
         backup_turn(node);
+        keepalive_drain_step(node);
         requests_turn(node);
+        keepalive_drain_step(node);
         host_start_reads(&node->host);
         catchup_turn(&node->host);
         host_send_dirty(&node->host);

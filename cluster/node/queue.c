@@ -235,3 +235,10 @@ void queue_pass(struct queue_place *place)
     bool alike = place->queue->group_size > 0 && !place->queue->mixed;
     place->queue->next = alike ? NULL : place->link.next;
 }
+
+void queue_postpone(struct key_queues *queues, const struct queue_place *place, uint64_t due_ms)
+{
+    ASSERT(place->queue->next == &place->link);
+    place->queue->next = NULL;
+    queue_wake_at(queues, place, due_ms);
+}

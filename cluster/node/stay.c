@@ -191,10 +191,26 @@ void stays_tell(struct node *node)
 
 /* ---- serving ---- */
 
+/* Returns when the RPC's origin last said that it runs a long command; 0: never, or the origin is this node. */
+static uint64_t origin_busy_ns(const struct node *node, const struct stay *stay)
+{
+    const struct peer *peer = peer_find(node, stay->item->origin);
+    return peer != NULL ? peer->busy_ns : 0;
+}
+
 static bool has_origin(const struct node *node, const struct stay *stay)
 {
-    uint16_t origin = stay->item->origin;
-    return origin == 0 || node->host.now_ns - stay->named_ns < (uint64_t)LEASE_MS * 1000000;
+    uint64_t busy_ns = origin_busy_ns(node, stay);
+    uint64_t heard_ns = busy_ns > stay->named_ns ? busy_ns : stay->named_ns;
+    return stay->item->origin == 0 || node->host.now_ns - heard_ns < (uint64_t)LEASE_MS * 1000000;
+}
+
+/* A busy origin can neither deliver an element nor notice that its client has left. So its pop keeps its place, and
+ * waits for the keepalive that follows the long command. */
+static bool awaits_origin(const struct node *node, const struct stay *stay)
+{
+    return (stay->item->flags & REQUEST_READ_ONLY) == 0 &&
+        origin_busy_ns(node, stay) > stay->named_ns;
 }
 
 /* False: there is no room. */
@@ -204,6 +220,10 @@ static bool serve(struct node *node, struct queue_place *place)
     struct execution_item *item = stay->item;
     if (!is_in_term(node, stay) || !has_origin(node, stay)) {
         dismiss(node, stay);
+        return true;
+    }
+    if (awaits_origin(node, stay)) {
+        queue_postpone(&node->stays.queues, place, (uint64_t)node->now_ms);
         return true;
     }
     uint64_t awaits;
@@ -230,7 +250,8 @@ void node_serve_stays(struct node *node)
 {
     struct node_stays *stays = &node->stays;
     if (node->requests.evaluating != NULL) return;
-    while (stays->queues.ready.count > 0 && stays->tries < STAY_TRIES_MAX && !node->host.failed) {
+    while (stays->queues.ready.count > 0 && stays->tries < STAY_TRIES_MAX && !node->host.failed &&
+        !node_is_draining(node)) {
         struct queue_place *place = queues_next(&stays->queues, node);
         if (place == NULL || !serve(node, place)) return;
         stays->tries++;

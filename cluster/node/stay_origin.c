@@ -78,7 +78,7 @@ void request_rest(struct node *node, struct node_request *request, struct bytes 
 
 void node_request_end(struct node *node, struct node_request *request)
 {
-    ASSERT(request->has_stayed && !request->over);
+    ASSERT(request->stays != NULL && !request->over);
     request_rouse(node, request);
     request->over = true;
     request->deadline_ns = request_deadline_ns(node);
@@ -102,12 +102,20 @@ static void call_roll(struct node *node, uint16_t id, struct stay_range *range)
         codec_put_u64(&ids, request->id);
     if (!ids.failed) say(node, range->leader, id, STAY_ROLL, buffer_view(&ids));
     buffer_deinit(&ids);
-    if (range->unanswered++ > 0) routing_doubt(node, id);
     range->roll_ns = node->host.now_ns + (uint64_t)ROLL_MS * 1000000;
+}
+
+void stays_send_keepalives(struct node *node)
+{
+    for (uint16_t id = 0; node->stays.ranges != NULL && id < node->host.group_slots; id++) {
+        struct stay_range *range = &node->stays.ranges[id];
+        if (range->away.count > 0 && range->leader != 0) call_roll(node, id, range);
+    }
 }
 
 void resting_tick(struct node *node)
 {
+    if (node_is_draining(node)) return; /* a keepalive would vouch for clients that have left */
     for (uint16_t id = 0; node->stays.ranges != NULL && id < node->host.group_slots; id++) {
         struct stay_range *range = &node->stays.ranges[id];
         if (range->away.count == 0 || range->leader == 0) continue;
@@ -116,6 +124,8 @@ void resting_tick(struct node *node)
             lose_all(node, range);
         } else if (due) {
             call_roll(node, id, range);
+            bool is_busy = node_long_command(node, range->leader) != NULL;
+            if (!is_busy && range->unanswered++ > 0) routing_doubt(node, id);
         }
     }
 }
@@ -133,6 +143,11 @@ static void take_missing(struct node *node, uint16_t from, uint64_t id)
 {
     struct node_request *request = request_find(node, id);
     if (request != NULL && request->rests && request->sent_to == from) request_lose(node, request);
+}
+
+bool stay_message_is_keepalive(const struct message *message)
+{
+    return message->body.size >= STAY_HEAD && load_u32(message->body.at) == STAY_ROLL;
 }
 
 bool stays_on_message(struct node *node, uint16_t from, const struct message *message)

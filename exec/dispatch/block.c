@@ -1,6 +1,7 @@
 #include "exec/dispatch/block.h"
 
 #include "base/check.h"
+#include "cluster/node/keepalive.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
@@ -308,9 +309,15 @@ bool block_waits(const struct op_client *client)
     return block != NULL && block->waits;
 }
 
+bool block_is_delayed(const struct op_client *client)
+{
+    const struct block *block = waiter_find(client, &waits);
+    return block != NULL && !block->ended && node_is_delayed(client->host->node);
+}
+
 bool block_end(struct op_client *client, enum block_end how)
 {
-    if (!block_waits(client))
+    if (!block_waits(client) && !block_is_delayed(client))
         return how == BLOCK_ABANDONED && waiter_find(client, &awaits_layout) != NULL;
     struct block *block = waiter_find(client, &waits);
     stop_waiting(block);

@@ -27,6 +27,9 @@ enum block_end {
  * reply. False: the client is not blocked on keys. */
 bool block_end(struct op_client *client, enum block_end how);
 bool block_waits(const struct op_client *client);
+/* Returns whether the client's blocking command may be waiting for a long command. block_end() can then end it even
+ * before the leader has looked at its keys. */
+bool block_is_delayed(const struct op_client *client);
 /* Returns the number of this node's clients that are blocked on keys. */
 uint64_t block_count(const struct op_host *host);
 

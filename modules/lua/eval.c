@@ -1,6 +1,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/progress.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
@@ -59,17 +60,21 @@ static bool stop_at_limit(struct run *run, const struct answer *reply)
     return false;
 }
 
-static bool on_progress(void *ctx)
-{
-    struct run *run = ctx;
-    return call_goes_on(run->call) || stop(run, ANSWER_WRONG, KILLED_TEXT);
-}
-
 static bool stop_for_now(struct run *run, enum retry_reason reason)
 {
     ASSERT(reason != RETRY_NONE);
     run->retry = reason;
     return false;
+}
+
+static bool check_progress(struct run *run)
+{
+    struct call *call = run->call;
+    if (call_goes_on(call)) return true;
+    /* this node is about to hand its ranges over, and the RPC then goes to the next leader */
+    if (call->execution != NULL && node_script_is_interrupted(call->node))
+        return stop_for_now(run, RETRY_TIME);
+    return stop(run, ANSWER_WRONG, KILLED_TEXT);
 }
 
 /* ---- its commands ---- */
@@ -200,7 +205,7 @@ static bool run_command(
     perform(run, &one);
     *reply = one.answer;
     if (one.retry != RETRY_NONE) return stop_for_now(run, one.retry);
-    if (error_is_own_limit(reply->error)) return on_progress(run) && stop_at_limit(run, reply);
+    if (error_is_own_limit(reply->error)) return check_progress(run) && stop_at_limit(run, reply);
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->origin.bytes += writes ? one.size : 0;
     if (run->origin.bytes > ADMITTED_MAX) run->origin.bytes = ADMITTED_MAX;
@@ -221,10 +226,23 @@ static uint64_t error_bit(const struct answer *answer, size_t mark)
     return UINT64_C(1) << answer_error_in(written, &text);
 }
 
+/* Lua cannot report progress from within its garbage collector or the resize of a table. So progress is delegated while
+ * the sandbox runs, and each callback that uses the node takes it back. */
+
+static bool on_progress(void *ctx)
+{
+    progress_delegate(false);
+    bool goes_on = check_progress(ctx);
+    progress_delegate(true);
+    return goes_on;
+}
+
 static bool on_command(void *ctx, uint32_t argc, const struct bytes *argv, struct answer *reply)
 {
     struct run *run = ctx;
+    progress_delegate(false);
     bool goes_on = run_command(run, argc, argv, reply);
+    progress_delegate(true);
     if (reply->error != ANSWER_SOUND) run->command_errors |= error_bit(reply, 0);
     return goes_on;
 }
@@ -234,10 +252,12 @@ static enum err may_run(void *ctx, uint32_t argc, const struct bytes *argv)
     const struct run *run = ctx;
     struct refusal refusal;
     if (command_find(argv[0]) == NULL) return ERR_NOT_FOUND;
+    progress_delegate(false);
     struct call one = client_call(run->call->client, command_resolve(argc, argv, NULL), argc, argv);
     one.bucket = run->bucket;
     one.in_script = true;
     bool allowed = one.command != NULL ? rights_allow(&one, &refusal) : client_may_all(one.client);
+    progress_delegate(true);
     return allowed ? OK : ERR_PERMISSION;
 }
 
@@ -444,8 +464,10 @@ static enum script_outcome attempt(struct run *run)
     what.limits.ctx = run;
     run->what = &what;
     call->host->busy.script = call->command;
+    progress_delegate(true);
     enum script_outcome outcome =
         script_run(scripts_of(call->host)->interpreter, &what, &call->answer);
+    progress_delegate(false);
     call->host->busy.script = NULL;
     run->what = NULL;
     /* a command's error that the script has not caught means what it says: the script is rolled back */

@@ -2,6 +2,7 @@
 #include "server/loop/internal.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
@@ -363,6 +364,12 @@ bool loop_send(struct loop_stream *stream, const void *at, size_t size)
 bool loop_sending(const struct loop_stream *stream)
 {
     return (stream->flags & LOOP_SENDING) != 0;
+}
+
+bool loop_peer_has_closed(const struct loop_stream *stream)
+{
+    struct pollfd watched = {.fd = stream->fd, .events = POLLRDHUP};
+    return poll(&watched, 1, 0) > 0;
 }
 
 void loop_end_sending(struct loop_stream *stream)

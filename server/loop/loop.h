@@ -115,6 +115,8 @@ void loop_set_paced(struct loop *loop, uint32_t size);
  * stay where they are until on_sent or on_closed. */
 bool loop_send(struct loop_stream *stream, const void *at, size_t size);
 bool loop_sending(const struct loop_stream *stream);
+/* Asks the kernel whether the peer has closed or reset its side, even behind input that was not delivered yet. */
+bool loop_peer_has_closed(const struct loop_stream *stream);
 /* Tells the peer that nothing more is sent; receiving goes on. No send may be under way. */
 void loop_end_sending(struct loop_stream *stream);
 /* Asks for the end; on_closed comes later, from the loop. Idempotent. Unsent bytes are dropped. */

@@ -25,6 +25,8 @@ enum session_flags {
     SESSION_NO_TOUCH = 1 << 18,
     SESSION_TAKES_REDIRECT = 1 << 19,
     SESSION_RDB_ONLY = 1 << 20, /* REPLCONF rdb-only: it expects no replication stream */
+    SESSION_GAVE_UP =
+        1 << 21, /* the peer has closed during a long command: nothing is popped for it */
 };
 
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when
@@ -112,6 +114,8 @@ bool session_save_input(struct session *session);
 void sessions_retry(struct server *server);
 /* From within a long command: refuses the commands that have waited too long, and sends replies. */
 void sessions_serve_while_busy(struct server *server);
+/* After a long command: ends the waits of clients that have disconnected meanwhile. */
+void sessions_find_closed(struct server *server);
 /* Some ticket is done, or came to nothing. */
 void sessions_on_tickets(struct server *server);
 /* Call in each turn. Turns the lines of MONITOR on while any node has a monitor (server/redis/command_monitor.c). */

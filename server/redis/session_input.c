@@ -1,5 +1,6 @@
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/busy.h"
 #include "exec/dispatch/block.h"
@@ -62,6 +63,13 @@ static bool submit_while_busy(struct session *session, uint32_t argc, const stru
     return true;
 }
 
+static bool would_block(const struct session *session, uint32_t argc, const struct bytes *argv)
+{
+    const struct command *command = command_resolve(argc, argv, NULL);
+    return command != NULL && !session->client.multi.is_open &&
+        command_may_block(command, argc, argv);
+}
+
 /* Submits the first command of the queue. Returns how many commands were taken. */
 static uint32_t submit(struct session *session, const struct resp_command *command)
 {
@@ -69,6 +77,10 @@ static uint32_t submit(struct session *session, const struct resp_command *comma
     uint32_t argc = command->argc;
     if (session->server->op.users_unsure && !op_sets_state(&session->client, argc, argv)) {
         session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
+        return 1;
+    }
+    if ((session->flags & SESSION_GAVE_UP) != 0 && would_block(session, argc, argv)) {
+        session->flags |= SESSION_CLOSE_AFTER;
         return 1;
     }
     if (session->server->op.busy.is_serving) return submit_while_busy(session, argc, argv);
@@ -240,6 +252,17 @@ void session_take_input(struct session *session)
         session->asked_ns = 0; /* a part of a command: the rest is awaited */
 }
 
+/* A client that sends QUIT because a long command delays its reply is about to disconnect. */
+static void end_wait_on_quit(struct session *session)
+{
+    struct resp_queue *queue = &session->conn.queue;
+    if (!block_is_delayed(&session->client)) return;
+    const struct resp_command *next = resp_queue_first(queue, &session->server->limits[true]);
+    if (next != NULL && next->result == RESP_COMMAND && next->argc > 0 &&
+        bytes_is_word(resp_queue_argv(queue, next)[0], "quit"))
+        (void)block_end(&session->client, BLOCK_TIMES_OUT);
+}
+
 void session_on_input(struct conn *conn, size_t size, bool probed)
 {
     struct session *session = session_of(conn);
@@ -261,6 +284,7 @@ void session_on_input(struct conn *conn, size_t size, bool probed)
         conn->queue.parser.scanned + conn->queue.parser.total > SHORT_COMMAND_BYTES &&
         resp_queue_refuse_incomplete(&conn->queue, "OOM " OVER_BUDGET))
         server->op.throttled++;
+    if (session->client.blocked) end_wait_on_quit(session);
     if (!stopped(session) && !server->op.busy.is_serving && batch_join(session)) return;
     batch_run(server); /* those came first */
     session_take_input(session);
@@ -281,6 +305,7 @@ void session_on_end(struct conn *conn)
     struct session *session = session_of(conn);
     batch_run(session->server);
     session->flags |= SESSION_ENDED;
+    if (node_is_delayed(session->server->node)) session->flags |= SESSION_GAVE_UP;
     auth_hurry(session->server, &session->auth);
     session_abandon_wait(session);
     session_mark_dirty(session);
@@ -342,5 +367,15 @@ void sessions_serve_while_busy(struct server *server)
     }
     LIST_EACH (&server->dirty, struct session, in_dirty, session) {
         if (session_may_nest(&session->conn)) session_flush(session, server->now_ns);
+    }
+}
+
+/* The end of a connection may still be behind unread input, or with an I/O thread. */
+void sessions_find_closed(struct server *server)
+{
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (!stopped(session) || !loop_peer_has_closed(&session->conn.stream)) continue;
+        session->flags |= SESSION_GAVE_UP;
+        session_abandon_wait(session);
     }
 }

@@ -65,6 +65,24 @@ enum err node_kill_script(struct node *node, bool again)
     return ERR_NOT_FOUND;
 }
 
+bool node_is_draining(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+bool node_is_delayed(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+bool node_script_is_interrupted(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
 bool node_script_is_killed(const struct node *node)
 {
     (void)node;
