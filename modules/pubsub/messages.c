@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/logger.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
 #include "exec/call/slices.h"
@@ -41,8 +43,10 @@ static uint16_t on_peers(void *ctx)
 static enum peer_state on_peer_state(void *ctx, uint16_t number)
 {
     const struct op_host *host = ctx;
-    if (node_reaches(host->node, number)) return PEER_REACHED;
-    return node_member_name(host->node, number) != NULL ? PEER_AWAY : PEER_NONE;
+    if (!node_reaches(host->node, number))
+        return node_member_name(host->node, number) != NULL ? PEER_AWAY : PEER_NONE;
+    bool is_busy = node_is_draining(host->node) || node_long_command(host->node, number) != NULL;
+    return is_busy ? PEER_BUSY : PEER_REACHED;
 }
 
 static void on_tell(void *ctx, uint16_t to, struct bytes head, struct bytes body)
@@ -86,6 +90,17 @@ static void on_deliver(
     client_disconnect(client);
 }
 
+/* The protocol has no other way to tell a subscriber that it has missed a message. */
+static void on_gap(void *ctx, struct subscriber *subscriber)
+{
+    if (subscriber == &messages_of(ctx)->monitor) return;
+    struct op_client *client = CONTAINER_OF(subscriber, struct listener, subscriber)->waiter.client;
+    if (client == NULL || client->closing) return;
+    log_warn("a subscriber was disconnected, because another node had to drop messages for it",
+        "client=%s", client->address);
+    client_disconnect(client);
+}
+
 static void on_setting(void *ctx, uint32_t setting)
 {
     messages_take_classes(ctx, setting);
@@ -114,7 +129,8 @@ struct messages *op_messages(struct op_host *host)
         .tell = on_tell,
         .deliver = on_deliver,
         .on_setting = on_setting,
-        .wake = on_wake});
+        .wake = on_wake,
+        .on_gap = on_gap});
     if (messages->pubsub != NULL)
         return MODULE_STATE(host, pubsub_module, struct messages *) = messages;
     free(messages);

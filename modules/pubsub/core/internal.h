@@ -16,9 +16,12 @@ struct link {
     bool owes, asks, has_gap; /* for the next packet: an ack is due; request one; report a gap */
     uint64_t heard_ns; /* time of the peer's last packet, or of the last connect */
     uint64_t waiting_ns; /* since when the peer owes a reply without progress; 0: it owes none */
+    uint64_t busy_ns; /* when the peer last was PEER_BUSY; 0: never */
     uint64_t asked_ns, rewound_ns;
     struct buffer out; /* from `acked` on */
     uint64_t acked, sent; /* offsets in the outgoing stream */
+    uint64_t messages_end; /* the offset behind the last message or notice of a gap */
+    bool has_dropped; /* earlier streams ended with messages that the peer had not confirmed */
     size_t out_max; /* beyond this size the streams are abandoned */
     struct buffer in; /* up to `received` */
     uint64_t received, taken; /* offsets in the incoming stream; `taken` is acknowledged */
@@ -26,12 +29,14 @@ struct link {
     uint64_t marked, confirmed; /* pubsub_changes() written to the stream, and acknowledged */
     uint64_t peer_mark; /* the same for the peer's changes; 0: not all its interests are here */
     uint64_t wants; /* the number of the last message that the peer wanted */
+    bool drops; /* that message was dropped */
 };
 
 /* The number of a topic's subscribers on another node. */
 struct interest {
     struct link *link;
     uint32_t count;
+    bool has_gap; /* these subscribers are being told that a message was dropped */
 };
 
 /* A topic exists while it has subscriptions or interests. */
@@ -91,6 +96,8 @@ void topics_forget(struct pubsub *pubsub, struct link *link);
 /* Visits the topics that a message to this channel goes through. */
 void topics_match(struct pubsub *pubsub, enum topic_kind kind, struct bytes channel,
     void (*each)(struct pubsub *pubsub, struct topic *topic, void *ctx), void *ctx);
+/* Calls on_gap() for the topic's subscribers on this node. */
+void topic_report_gap(struct pubsub *pubsub, const struct topic *topic);
 /* Gives a message, a struct pubsub_message, to the subscribers of the topic on this node. */
 void topic_deliver(struct pubsub *pubsub, struct topic *topic, void *message);
 
@@ -102,6 +109,8 @@ void record_put_message(
 void record_put_interest(struct link *link, const struct topic *topic, size_t count);
 void record_put_setting(struct link *link, const struct pubsub *pubsub);
 void record_put_mark(struct link *link, uint64_t changes);
+/* `topic` NULL: any topic may have lost a message. */
+void record_put_gap(struct link *link, const struct topic *topic);
 /* Applies a record from another node. False: it is malformed, or there is no memory. */
 bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record);
 
@@ -109,6 +118,8 @@ bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record);
 
 /* Returns whether this node waits for the peer: it is reachable, and has not timed out. */
 bool link_is_awaited(const struct pubsub *pubsub, const struct link *link);
+/* Like link_is_awaited(), for publishers, which also wait as long as the peer is busy. */
+bool link_holds_publishers(const struct pubsub *pubsub, const struct link *link);
 /* Call after appending to the link's stream. */
 void link_wrote(struct pubsub *pubsub, struct link *link);
 void links_free(struct pubsub *pubsub);

@@ -59,6 +59,12 @@ bool link_is_awaited(const struct pubsub *pubsub, const struct link *link)
         (link->waiting_ns == 0 || now_ns(pubsub) - link->waiting_ns < PATIENCE_NS);
 }
 
+bool link_holds_publishers(const struct pubsub *pubsub, const struct link *link)
+{
+    bool was_busy = link->busy_ns != 0 && now_ns(pubsub) - link->busy_ns < PATIENCE_NS;
+    return link_is_awaited(pubsub, link) || (link->reached && was_busy);
+}
+
 void link_wrote(struct pubsub *pubsub, struct link *link)
 {
     uint64_t now = now_ns(pubsub);
@@ -81,6 +87,7 @@ static void forget(struct pubsub *pubsub, struct link *link)
         .reached = link->reached,
         .connected = link->connected,
         .heard_ns = link->heard_ns,
+        .has_dropped = link->has_dropped || link->messages_end > link->acked,
         .asks = true};
     link->waiting_ns = link->asked_ns = now_ns(pubsub);
 }
@@ -95,6 +102,8 @@ static void open_streams(struct pubsub *pubsub, struct link *link)
 {
     ASSERT(!link->open && queued(link) == 0);
     link->open = true;
+    if (link->has_dropped) record_put_gap(link, NULL);
+    link->has_dropped = false;
     for (int kind = 0; kind < TOPIC_KINDS; kind++) {
         LIST_EACH (&pubsub->topics[kind], struct topic, of_kind, topic) {
             size_t count = topic->subscriptions.count;
@@ -147,8 +156,10 @@ static void reach(struct pubsub *pubsub, struct link *link)
 /* A packet may come before the member counts as alive; but that it is gone is believed at once. */
 static void survey(struct pubsub *pubsub, struct link *link)
 {
-    bool connected = pubsub->config.peer_state(pubsub->config.ctx, link->number) == PEER_REACHED;
+    enum peer_state state = pubsub->config.peer_state(pubsub->config.ctx, link->number);
+    bool connected = state == PEER_REACHED || state == PEER_BUSY;
     uint64_t silent_ns = now_ns(pubsub) - link->heard_ns;
+    if (state == PEER_BUSY) link->busy_ns = now_ns(pubsub);
     if (connected) {
         link->asks = link->asks || (!link->connected && link->waiting_ns != 0);
         reach(pubsub, link);
@@ -232,8 +243,10 @@ void pubsub_told(struct pubsub *pubsub, uint16_t from, struct bytes packet)
     if (link == NULL) return;
     reach(pubsub, link);
     if (peer_id > link->peer_id) {
+        bool has_restarted = peer_id >> 32 != link->peer_id >> 32;
         link->peer_id = peer_id;
         forget(pubsub, link);
+        if (has_restarted) link->has_dropped = false; /* its subscribers are new */
     }
     if (own_id > link->own_id) { /* this node runs on a folder that is older than one it had */
         link->own_id = own_id;

@@ -131,7 +131,7 @@ bool pubsub_is_ready(struct pubsub *pubsub)
     for (size_t i = 0; i < pubsub->links.count; i++) {
         const struct link *link = pubsub->links.at[i];
         if (link->peer_mark != 0 && buffer_view(&link->out).size <= BACKLOG_READY) continue;
-        if (!link_is_awaited(pubsub, link)) continue;
+        if (!link_holds_publishers(pubsub, link)) continue;
         pubsub->refused = true;
         return false;
     }
@@ -144,18 +144,19 @@ struct publication {
     uint64_t count;
 };
 
-/* A node gets a message once, however many of its topics match. */
-static void send_message(struct pubsub *pubsub, struct link *link, const struct publication *one)
+/* A node gets a message once, however many of its topics match. False: the message is dropped. */
+static bool send_message(struct pubsub *pubsub, struct link *link, const struct publication *one)
 {
     size_t backlog = buffer_view(&link->out).size;
-    if (link->wants == pubsub->stats.published) return;
+    if (link->wants == pubsub->stats.published) return !link->drops;
     link->wants = pubsub->stats.published;
-    if (backlog > BACKLOG_SILENT && (backlog > BACKLOG_MAX || !link_is_awaited(pubsub, link))) {
-        pubsub->stats.dropped++;
-        return;
-    }
+    link->drops =
+        backlog > BACKLOG_SILENT && (backlog > BACKLOG_MAX || !link_holds_publishers(pubsub, link));
+    pubsub->stats.dropped += link->drops;
+    if (link->drops) return false;
     record_put_message(link, one->kind, one->message.channel, one->message.payload);
     link_wrote(pubsub, link);
+    return true;
 }
 
 static void publish_through(struct pubsub *pubsub, struct topic *topic, void *ctx)
@@ -163,8 +164,13 @@ static void publish_through(struct pubsub *pubsub, struct topic *topic, void *ct
     struct publication *publication = ctx;
     publication->count += topic_count(topic);
     topic_deliver(pubsub, topic, &publication->message);
-    for (size_t i = 0; i < topic->interests.count; i++)
-        send_message(pubsub, topic->interests.at[i].link, publication);
+    for (size_t i = 0; i < topic->interests.count; i++) {
+        struct interest *interest = &topic->interests.at[i];
+        /* one notice is enough until the topic's subscribers change, which makes a new interest */
+        if (send_message(pubsub, interest->link, publication) || interest->has_gap) continue;
+        interest->has_gap = true;
+        record_put_gap(interest->link, topic);
+    }
 }
 
 uint64_t pubsub_publish(

@@ -9,7 +9,8 @@
  *
  * Each node sends all others its number of subscribers for each topic. So it can count those of the whole cluster
  * without an RPC, and sends a message only to nodes that want it. A subscriber gets a message at most once, and
- * messages that were published on one node in their order. None is lost while both nodes run and are connected.
+ * messages that were published on one node in their order. If a message that was counted for a subscriber has to
+ * be dropped, that subscriber is told so, unless the publisher's node dies first.
  *
  * docs/PUBSUB.md has the guarantees; docs/formats/wire.md the bytes. */
 
@@ -31,7 +32,8 @@ struct pubsub_message {
     bool again; /* the previous delivery was the same message, to another subscriber */
 };
 
-enum peer_state { PEER_NONE, PEER_AWAY, PEER_REACHED };
+/* PEER_BUSY: the peer is reachable, but a long command there or here delays its replies. */
+enum peer_state { PEER_NONE, PEER_AWAY, PEER_REACHED, PEER_BUSY };
 
 struct pubsub_config {
     void *ctx;
@@ -48,6 +50,8 @@ struct pubsub_config {
     /* Another node has set the shared setting. */
     void (*on_setting)(void *ctx, uint32_t setting);
     void (*wake)(void *ctx); /* requests another turn soon */
+    /* The subscriber may have missed a message of another node. It must not call back. */
+    void (*on_gap)(void *ctx, struct subscriber *subscriber);
 };
 
 /* NULL: no memory. */

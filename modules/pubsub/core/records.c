@@ -5,14 +5,18 @@
  *   MESSAGE   u8 1 | u8 kind | text channel | payload
  *   INTEREST  u8 2 | u8 kind | text name | u32 subscribers      in the place of what was said of that topic before
  *   SETTING   u8 3 | u64 version | u32 setting
- *   MARK      u8 4 | u64 changes                                all of them are before it in the stream */
+ *   MARK      u8 4 | u64 changes                                all of them are before it in the stream
+ *   GAP       u8 5 | u8 kind | name                             a message was dropped; kind 255: of any topic */
 
-enum record_type { RECORD_MESSAGE = 1, RECORD_INTEREST, RECORD_SETTING, RECORD_MARK };
+enum record_type { RECORD_MESSAGE = 1, RECORD_INTEREST, RECORD_SETTING, RECORD_MARK, RECORD_GAP };
+enum { ANY_TOPIC = 255 };
 
 static void put_head(struct link *link, enum record_type type, size_t size)
 {
     codec_put_u32(&link->out, (uint32_t)(1 + size));
     codec_put_u8(&link->out, (uint8_t)type);
+    if (type == RECORD_MESSAGE || type == RECORD_GAP)
+        link->messages_end = link->acked + buffer_view(&link->out).size + size;
 }
 
 void record_put_message(
@@ -44,6 +48,28 @@ void record_put_mark(struct link *link, uint64_t changes)
     put_head(link, RECORD_MARK, 8);
     codec_put_u64(&link->out, changes);
     link->marked = changes;
+}
+
+void record_put_gap(struct link *link, const struct topic *topic)
+{
+    struct bytes name = topic != NULL ? topic_name(topic) : bytes_of("", 0);
+    put_head(link, RECORD_GAP, 1 + name.size);
+    codec_put_u8(&link->out, topic != NULL ? (uint8_t)topic->kind : ANY_TOPIC);
+    codec_put_bytes(&link->out, name);
+}
+
+static bool take_gap(struct pubsub *pubsub, struct codec_reader *reader)
+{
+    uint8_t kind = codec_get_u8(reader);
+    if (reader->failed) return false;
+    const struct topic *named =
+        kind < TOPIC_KINDS ? topic_find(pubsub, (enum topic_kind)kind, reader->rest) : NULL;
+    if (named != NULL) topic_report_gap(pubsub, named);
+    for (int i = 0; kind == ANY_TOPIC && i < TOPIC_KINDS; i++) {
+        LIST_EACH (&pubsub->topics[i], struct topic, of_kind, topic)
+            topic_report_gap(pubsub, topic);
+    }
+    return true;
 }
 
 static bool take_message(struct pubsub *pubsub, struct codec_reader *reader)
@@ -93,6 +119,8 @@ bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record)
     case RECORD_MARK:
         link->peer_mark = codec_get_u64(&reader);
         return !reader.failed;
+    case RECORD_GAP:
+        return take_gap(pubsub, &reader);
     default:
         return !reader.failed; /* of a newer program */
     }

@@ -168,6 +168,12 @@ void topics_match(struct pubsub *pubsub, enum topic_kind kind, struct bytes chan
     pubsub->work += work;
 }
 
+void topic_report_gap(struct pubsub *pubsub, const struct topic *topic)
+{
+    LIST_EACH (&topic->subscriptions, struct subscription, of_topic, subscription)
+        pubsub->config.on_gap(pubsub->config.ctx, subscription->subscriber);
+}
+
 void topic_deliver(struct pubsub *pubsub, struct topic *topic, void *message)
 {
     enum { EACH_BYTES = 32 }; /* as much work as to copy so many */

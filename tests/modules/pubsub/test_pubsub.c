@@ -17,7 +17,8 @@ struct member {
     uint64_t start;
     struct pubsub *pubsub;
     struct subscriber subscriber;
-    bool hangs, cut;
+    bool hangs, cut, is_busy;
+    uint32_t gaps;
     uint32_t setting;
     uint64_t published;
     uint64_t last[NODES + 1], got[NODES + 1]; /* by publisher; over all of its starts */
@@ -53,15 +54,15 @@ static uint16_t on_peers(void *ctx)
 static enum peer_state on_peer_state(void *ctx, uint16_t number)
 {
     const struct member *member = ctx;
-    return member->cut || world.members[number].cut ? PEER_AWAY : PEER_REACHED;
+    if (member->cut || world.members[number].cut) return PEER_AWAY;
+    return world.members[number].is_busy ? PEER_BUSY : PEER_REACHED;
 }
 
 static void on_tell(void *ctx, uint16_t to, struct bytes head, struct bytes body)
 {
     const struct member *member = ctx;
     world.told++;
-    if (on_peer_state(ctx, to) != PEER_REACHED || prng_below(&world.chance, 100) < world.lost)
-        return;
+    if (on_peer_state(ctx, to) == PEER_AWAY || prng_below(&world.chance, 100) < world.lost) return;
     struct packet *packet = ARRAY_ADD(&world.packets);
     *packet = (struct packet){.from = member->number, .to = to};
     (void)!buffer_append(&packet->bytes, head.at, head.size);
@@ -93,6 +94,13 @@ static void on_wake(void *ctx)
     (void)ctx;
 }
 
+static void on_gap(void *ctx, struct subscriber *subscriber)
+{
+    struct member *member = ctx;
+    cr_assert_eq(subscriber, &member->subscriber);
+    member->gaps++;
+}
+
 static void stop(struct member *member)
 {
     struct bytes name;
@@ -110,7 +118,7 @@ static struct member *restart(uint16_t number)
     member->number = number;
     member->setting = 0;
     member->pubsub = pubsub_new(&(struct pubsub_config){member, number, ++member->start, 1, on_now,
-        on_peers, on_peer_state, on_tell, on_deliver, on_setting, on_wake});
+        on_peers, on_peer_state, on_tell, on_deliver, on_setting, on_wake, on_gap});
     return member;
 }
 
@@ -288,6 +296,62 @@ Test(pubsub, a_node_that_hangs_is_waited_for_once_and_costs_bounded_memory)
     three->hangs = false;
     turns(200);
     cr_assert_eq(three->got[2] + pubsub_stats(two->pubsub).dropped, two->published);
+    cr_assert_eq(three->gaps, 1);
+    cr_assert_eq(one->gaps, 0);
+}
+
+Test(pubsub, publishers_wait_for_a_busy_node_but_subscribers_do_not)
+{
+    subscribe(three, TOPIC_CHANNEL, "news");
+    three->hangs = three->is_busy = true;
+    cr_assert_leq(subscribe(one, TOPIC_CHANNEL, "more"), 1100);
+    for (int i = 0; i < 60000; i++) {
+        if (pubsub_is_ready(two->pubsub)) cr_assert_eq(publish(two, 100 << 10), 1);
+        turns(1);
+    }
+    cr_assert_lt(two->published, 30);
+    three->hangs = three->is_busy = false;
+    turns(200);
+    cr_assert(pubsub_is_ready(two->pubsub));
+    cr_assert_eq(three->got[2], two->published);
+    cr_assert_eq(three->gaps, 0);
+}
+
+Test(pubsub, a_drop_is_reported_only_to_the_subscribers_of_its_topics)
+{
+    subscribe(one, TOPIC_PATTERN, "n*");
+    subscribe(one, TOPIC_CHANNEL, "news");
+    subscribe(one, TOPIC_CHANNEL, "other");
+    while (pubsub_stats(two->pubsub).dropped < 3)
+        publish(two, 300 << 10);
+    turns(500);
+    cr_assert_eq(one->gaps, 2, "once for the channel, and once for the pattern");
+}
+
+Test(pubsub, a_counted_message_that_a_long_cut_loses_is_reported)
+{
+    subscribe(three, TOPIC_CHANNEL, "news");
+    cr_assert_eq(publish(one, MESSAGE_SIZE), 1);
+    turns(10);
+    cr_assert_eq(publish(two, MESSAGE_SIZE), 1);
+    three->cut = true;
+    turns(31000);
+    three->cut = false;
+    turns(200);
+    cr_assert_eq(three->got[2], 0);
+    cr_assert_eq(three->gaps, 1, "the first node has lost nothing");
+}
+
+Test(pubsub, the_subscribers_of_a_restarted_node_have_missed_nothing)
+{
+    subscribe(three, TOPIC_CHANNEL, "news");
+    three->cut = true;
+    publish(two, MESSAGE_SIZE);
+    turns(31000);
+    restart(three->number)->cut = false;
+    subscribe(three, TOPIC_CHANNEL, "news");
+    turns(200);
+    cr_assert_eq(three->gaps, 0);
 }
 
 Test(pubsub, a_node_that_is_away_is_neither_counted_nor_waited_for)
