@@ -142,6 +142,7 @@ struct txn_effect {
     /* what the key had before the transaction, if the put may be logged as a patch */
     struct bytes base;
     uint64_t base_age; /* as in struct patch; 0: it may not */
+    uint64_t clear_order; /* of a clear, as in struct pending_mark */
     uint32_t number; /* of its entry within the transaction, from 0 */
     uint16_t range;
 };
@@ -177,6 +178,12 @@ struct node_txn {
     void (*on_end)(void *ctx, bool committed, ticket_t ticket); /* node_txn_follow()'s; or NULL */
     void *follower;
     uint32_t ids; /* of large values, that all transactions have made */
+    /* for txn_compact.c: */
+    size_t clears; /* counts them, also those that were dropped */
+    ARRAY(struct node_gc_task) gc_tasks;
+    size_t pages, pages_before_task; /* that it has put; and of those, before its newest GC task */
+    size_t needless_deletes; /* of clients' keys */
+    bool deletes_own_page; /* or its own GC task */
 };
 
 /* use_record.c: what an effect of the open transaction adds to a bucket that is counted */

@@ -26,7 +26,9 @@ void node_txn_begin(struct node *node)
     node->txn.bytes = node->txn.entry_bytes = TIME_BYTES;
     node->txn.number = 0;
     node->txn.may_split = node->txn.keeps_last = false;
-    node->txn.superseded_bytes = 0;
+    node->txn.superseded_bytes = node->txn.clears = node->txn.needless_deletes = 0;
+    node->txn.gc_tasks.count = node->txn.pages = node->txn.pages_before_task = 0;
+    node->txn.deletes_own_page = false;
     node->txn.has_bases = false;
     node->txn.shares = false;
     node->txn.author = 0;
@@ -103,6 +105,7 @@ void txn_deinit(struct node *node)
     free(node->txn.scratch);
     free(node->txn.touched);
     free(node->txn.effects.at);
+    free(node->txn.gc_tasks.at);
     free(node->use.notes.at);
 }
 
@@ -117,7 +120,7 @@ static void touch(struct node *node, uint16_t range)
 
 /* Commands on one collection write the same pages again and again, and only the last effect on a key need be logged.
  * The memory of the one before may still be borrowed. It stays until the transaction ends or is compacted. */
-static void supersede(struct node *node, struct txn_effect *newest)
+void txn_supersede(struct node *node, struct txn_effect *newest)
 {
     struct node_txn *txn = &node->txn;
     size_t place = (size_t)(newest - txn->effects.at), before = newest->entry->txn_place;
@@ -163,13 +166,15 @@ uint8_t *txn_append(
     *entry = (struct txn_effect){
         .at = at, .size = size, .number = node->txn.number, .range = effect->range};
     if (effect->kind == EFFECT_CLEAR_BUCKET) {
-        pending_clear(&group->pending, effect->bucket, index);
+        entry->clear_order = pending_clear(&group->pending, effect->bucket, index);
+        node->txn.clears++;
         node->txn.shares = false;
     } else {
         entry->entry = pending_add(&group->pending, effect, index);
         if (node->txn.keeps_last || (is_hidden && is_often_rewritten(bucket)) ||
             value_is_collection(effect->flags))
-            supersede(node, entry);
+            txn_supersede(node, entry);
+        if (is_hidden && node->txn.keeps_last) txn_note_hidden(node, bucket, entry);
     }
     effect->bucket = bucket;
     node->txn.bytes += size;
@@ -187,6 +192,7 @@ struct node_savepoint node_txn_savepoint(const struct node *node)
         .bytes = txn->bytes,
         .superseded_bytes = txn->superseded_bytes,
         .compacted = txn->superseded_bytes,
+        .clears = txn->clears,
         .entry_bytes = txn->entry_bytes,
         .number = txn->number,
         .scratch = txn->scratch,
@@ -195,7 +201,7 @@ struct node_savepoint node_txn_savepoint(const struct node *node)
         .buckets = node->buckets.count};
 }
 
-static void drop_effects(struct node *node, const struct node_savepoint *savepoint)
+void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint)
 {
     struct node_txn *txn = &node->txn;
     ASSERT(node->host.drafting && savepoint->effects <= txn->effects.count);
@@ -207,6 +213,8 @@ static void drop_effects(struct node *node, const struct node_savepoint *savepoi
     }
     txn->bytes = savepoint->bytes;
     txn->superseded_bytes = savepoint->superseded_bytes;
+    txn->number = savepoint->number;
+    txn->entry_bytes = savepoint->entry_bytes;
     while (txn->scratch != savepoint->scratch) {
         struct scratch *next = txn->scratch->next;
         free(txn->scratch);
@@ -221,74 +229,7 @@ static void drop_effects(struct node *node, const struct node_savepoint *savepoi
 void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint)
 {
     ASSERT(savepoint->buckets == node->buckets.count);
-    drop_effects(node, savepoint);
+    txn_drop_effects(node, savepoint);
     use_undo(node, savepoint->effects);
     node->txn.touched_count = savepoint->touched;
-    node->txn.number = savepoint->number;
-    node->txn.entry_bytes = savepoint->entry_bytes;
-}
-
-/* Copies the effects from `first` on into a new chunk. Superseded ones lose their memory. NULL: no memory. */
-static struct scratch *copy_live(struct node_txn *txn, size_t first)
-{
-    struct txn_effect *end = txn->effects.at + txn->effects.count;
-    size_t size = 0;
-    for (const struct txn_effect *effect = txn->effects.at + first; effect < end; effect++)
-        size += effect->size;
-    struct scratch *chunk = malloc(sizeof *chunk + size);
-    if (chunk == NULL) return NULL;
-    *chunk = (struct scratch){.capacity = size};
-    for (struct txn_effect *effect = txn->effects.at + first; effect < end; effect++) {
-        uint8_t *at = chunk->at + chunk->used;
-        progress_count((size_t)(end - effect));
-        progress_copy(at, effect->at, effect->size);
-        effect->at = effect->size > 0 ? at : NULL;
-        chunk->used += effect->size;
-    }
-    return chunk;
-}
-
-/* Adds an effect that drop_effects() has taken out, so every table has room for it. */
-static void add_again(struct node *node, struct txn_effect dropped)
-{
-    struct group *group = group_of(&node->host, dropped.range);
-    uint64_t index = group->raft.last + 1 + dropped.number;
-    struct txn_effect *added = &node->txn.effects.at[node->txn.effects.count++];
-    struct effect effect;
-    enum err err = effect_next(&(struct bytes){dropped.at, dropped.size}, &effect);
-    ASSERT(err == OK);
-    *added = dropped;
-    added->superseded_size = 0;
-    node->txn.bytes += dropped.size;
-    if (effect.kind == EFFECT_CLEAR_BUCKET) {
-        pending_clear(&group->pending, effect.bucket, index);
-    } else {
-        added->entry = pending_add(&group->pending, &effect, index);
-        supersede(node, added);
-    }
-}
-
-void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
-{
-    struct node_txn *txn = &node->txn;
-    ASSERT(txn->keeps_last && txn->superseded_bytes >= savepoint->compacted);
-    size_t count = txn->effects.count, bytes = txn->bytes, entry_bytes = txn->entry_bytes;
-    size_t garbage = txn->superseded_bytes - savepoint->compacted;
-    if (garbage <= bytes || garbage < node->config.entry_bytes) return;
-    struct scratch *live = copy_live(txn, savepoint->effects);
-    if (live == NULL) return;
-    drop_effects(node, savepoint);
-    live->next = txn->scratch;
-    txn->scratch = live;
-    for (size_t i = savepoint->effects; i < count; i++) {
-        if (txn->effects.at[i].at != NULL) add_again(node, txn->effects.at[i]);
-        progress_count(i);
-    }
-    ASSERT(txn->bytes == bytes);
-    txn->entry_bytes = entry_bytes;
-    savepoint->compacted = txn->superseded_bytes;
-    /* no rollback ends between the savepoint and here any more */
-    for (size_t i = node->use.notes.count;
-        i > 0 && node->use.notes.at[i - 1].effects > savepoint->effects; i--)
-        node->use.notes.at[i - 1].effects = savepoint->effects;
 }

@@ -68,10 +68,15 @@ bool node_forget_in(struct node *node, uint16_t range, uint16_t bucket, struct b
 size_t node_txn_effects(const struct node *node);
 /* Removes all keys of a bucket, with their pages and GC tasks, in one range; or on a single node in NODE_ALL_RANGES. */
 bool node_clear(struct node *node, uint16_t bucket, uint16_t range);
+struct node_gc_task {
+    uint16_t range, bucket; /* of NODE_CHORE_BUCKETS */
+    uint8_t key[VALUE_ID_SIZE + sizeof(uint64_t)];
+    size_t new_pages; /* that the transaction has put since the task before */
+};
 /* A position in the open transaction; its fields are private. Savepoints nest, and need not be released. */
 struct node_savepoint {
     size_t effects, bytes, superseded_bytes, entry_bytes;
-    size_t compacted; /* superseded_bytes after its last node_txn_compact() */
+    size_t compacted, clears; /* superseded_bytes and clears at its last node_txn_compact() */
     const void *scratch;
     size_t scratch_used;
     uint32_t touched, buckets, number;
@@ -80,9 +85,14 @@ struct node_savepoint node_txn_savepoint(const struct node *node);
 /* Drops the effects since the savepoint, which must not have created a bucket; the transaction goes on. Values that
  * were read from those effects, and later savepoints, are no longer valid. */
 void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint);
-/* Frees the effects since the savepoint that later ones have superseded, if they are many. As after a rollback, values
- * that were read and later savepoints are no longer valid. */
+/* Frees the effects since the savepoint that later ones have made needless, if they are many. As after a rollback,
+ * values that were read, their versions and later savepoints are no longer valid. */
 void node_txn_compact(struct node *node, struct node_savepoint *savepoint);
+/* Takes a GC task that may remove pages which the open transaction has put since node_txn_keep_last(). A rollback may
+ * have removed the task. False: there is none left. */
+bool node_txn_take_gc_task(struct node *node, struct node_gc_task *task_out);
+/* Returns whether a large value's id seems to come from the open transaction. Rarely it is wrongly true. */
+bool node_txn_has_made(const struct node *node, uint16_t range, const uint8_t id[VALUE_ID_SIZE]);
 /* Registers on_end(), which is called once when the open transaction is committed (with its ticket) or aborted. A
  * transaction can have only one such callback. False: no transaction is open. */
 bool node_txn_follow(

@@ -218,8 +218,12 @@ static ticket_t tell_end(struct node *node, bool committed, ticket_t ticket)
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->host.drafting);
+    if (node->txn.keeps_last) txn_compact_all(node);
     node->host.drafting = false;
-    if (node->txn.effects.count == 0) return tell_end(node, true, 0);
+    if (node->txn.effects.count == 0) {
+        txn_scratch_reset(node);
+        return tell_end(node, true, 0);
+    }
     node->backups.commits++;
     if (node->stays.count > 0) note_awaited_keys(node);
     ASSERT(node->txn.touched_count == 1 || node->membership.alone);

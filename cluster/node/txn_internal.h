@@ -17,6 +17,16 @@ uint8_t *txn_effect_take(struct node *node, size_t size);
 void txn_scratch_reset(struct node *node);
 uint8_t *txn_append(
     struct node *node, struct group *group, struct effect *effect, size_t value_size);
+/* Marks the transaction's earlier effect on the same key as superseded, if it has one. */
+void txn_supersede(struct node *node, struct txn_effect *newest);
+/* Like node_txn_rollback(), but the dropped effects stay in their array, and the quota notes stay as they are. */
+void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint);
+
+/* txn_compact.c; for a transaction that keeps only its last writes */
+/* Call for each put or delete in a hidden bucket. */
+void txn_note_hidden(struct node *node, uint16_t bucket, const struct txn_effect *added);
+/* Call before the commit. Drops the effects that a clear or a GC task has made needless, however few they are. */
+void txn_compact_all(struct node *node);
 
 /* txn_usage.c */
 uint8_t *txn_append_counted(

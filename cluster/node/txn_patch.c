@@ -35,13 +35,13 @@ uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, str
     if (version < put->entry->lsn - put->number) {
         put->base = old->bytes;
         put->base_age = put->entry->lsn - version;
+        node->txn.has_bases = true;
+        value_arena_keep(node_values(node)); /* the commit reads the base */
     } else if (put->superseded_size != 0 && node->txn.effects.at[put->superseded].base_age != 0) {
         const struct txn_effect *before = &node->txn.effects.at[put->superseded];
         put->base = before->base;
         put->base_age = before->base_age + put->number - before->number;
     }
-    node->txn.has_bases = true;
-    value_arena_keep(node_values(node)); /* the commit reads the base */
     return value;
 }
 

@@ -44,7 +44,7 @@ static uint64_t hash_key(const struct pending *pending, uint16_t bucket, struct 
     return hash64(pending->hash_seed + bucket, key);
 }
 
-static uint64_t clear_order(const struct pending *pending, uint16_t bucket)
+uint64_t pending_clear_order(const struct pending *pending, uint16_t bucket)
 {
     for (size_t i = 0; i < pending->clears.count; i++) {
         if (pending->clears.at[i].bucket == bucket) return pending->clears.at[i].order;
@@ -54,7 +54,7 @@ static uint64_t clear_order(const struct pending *pending, uint16_t bucket)
 
 bool pending_cleared(const struct pending *pending, uint16_t bucket)
 {
-    return clear_order(pending, bucket) != 0;
+    return pending_clear_order(pending, bucket) != 0;
 }
 
 static struct pending_entry *find(
@@ -76,7 +76,7 @@ enum pending_found pending_find(const struct pending *pending, uint16_t range, u
     const struct pending_entry *entry =
         find(pending, hash_key(pending, bucket, key), range, bucket, key);
     /* clearing a bucket does not reach the system's range */
-    uint64_t cleared = range == 0 ? 0 : clear_order(pending, bucket);
+    uint64_t cleared = range == 0 ? 0 : pending_clear_order(pending, bucket);
     if (entry != NULL && entry->order > cleared) {
         if (entry->effect.kind == EFFECT_DELETE) return PENDING_GONE;
         *entry_out = entry;
@@ -160,7 +160,7 @@ static size_t find_clear(const struct pending *pending, uint16_t bucket)
     return i;
 }
 
-void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn)
+uint64_t pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn)
 {
     ASSERT(pending->undo.count < pending->undo.capacity);
     struct pending_undo *undo = &pending->undo.at[pending->undo.count++];
@@ -173,6 +173,7 @@ void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn)
         pending->clears.count++;
     }
     pending->clears.at[i] = (struct pending_mark){bucket, lsn, ++pending->order};
+    return pending->order;
 }
 
 bool pending_rewrites(const struct pending *pending, lsn_t lsn)
@@ -279,7 +280,7 @@ void pending_each(const struct pending *pending, uint16_t bucket,
     void (*each)(void *ctx, const struct pending_entry *entry), void *ctx)
 {
     if (pending->count == 0) return;
-    uint64_t cleared = clear_order(pending, bucket);
+    uint64_t cleared = pending_clear_order(pending, bucket);
     for (size_t i = 0; i < pending->slot_count; i++) {
         progress_count(i);
         for (const struct pending_entry *entry = pending->slots[i]; entry != NULL;

@@ -66,12 +66,15 @@ enum pending_found pending_find(const struct pending *pending, uint16_t range, u
 void pending_prefetch(const struct pending *pending, uint16_t bucket, struct bytes key);
 /* True if a pending clear hides the committed keys of the bucket. */
 bool pending_cleared(const struct pending *pending, uint16_t bucket);
+/* Returns the order of the bucket's newest pending clear; 0: it has none. */
+uint64_t pending_clear_order(const struct pending *pending, uint16_t bucket);
 
 /* Makes sure the next call of pending_add or pending_clear cannot fail. */
 enum err pending_reserve(struct pending *pending) MUST_CHECK;
 /* Enters an effect of the open transaction; key and value must stay where they are. Returns its entry. */
 struct pending_entry *pending_add(struct pending *pending, const struct effect *effect, lsn_t lsn);
-void pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn);
+/* Returns the order of the clear. */
+uint64_t pending_clear(struct pending *pending, uint16_t bucket, lsn_t lsn);
 /* The open transaction, which has no clear, writes a key that the record `lsn` has. */
 bool pending_rewrites(const struct pending *pending, lsn_t lsn);
 /* Gives its effects the LSN of an earlier record, none of whose keys it writes. */

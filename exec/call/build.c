@@ -7,6 +7,7 @@
 #include "cluster/node/level.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
+#include "exec/call/scratch.h"
 #include "exec/call/waiter.h"
 
 /* The result is written under a new id. Until the command takes it, it belongs to a sweep chore that is postponed while
@@ -17,10 +18,13 @@
  * the sources show that, and the command begins another build. A transaction that has written a source itself would
  * do so again, so its build fails. After any failure the command runs in one piece, as a long command (busy.h).
  *
+ * A build logs its result, and its transaction starts over. So a command whose result may be a scratch value skips its
+ * build, and runs in one piece. Only if the transaction then exceeds a limit does it start over, with builds.
+ *
  * Only one client or RPC has builds at a time. That bounds their memory, and no two wait for each other. */
 
 enum {
-    BUILDS_MAX = 16, /* for one command or transaction, including outdated ones */
+    BUILDS_MAX = 17, /* for one command or transaction, including outdated ones and a marker */
     MEMORY_LEAST = 16 << 20, /* all builds may use half of --memory, within these bounds */
     MEMORY_MOST = 256 << 20,
     BYTES_PER_STEP = 8, /* that a slice copies */
@@ -48,6 +52,7 @@ struct build {
     bool in_script, replays; /* as in its call */
     bool found; /* by a run of its command, once it was ready */
     bool follows_writes; /* of its own transaction */
+    bool ends_skipping; /* it has no request, and only marks that builds_start_over() was called */
     struct buffer sources; /* u16 bucket and key, for each */
     uint64_t stamp; /* stamp_of() when the command asked */
     ticket_t ticket; /* of the last slice */
@@ -430,7 +435,7 @@ static bool has_to_wait(const struct call *call)
 static void keep_alive(struct build *build)
 {
     struct op_host *host = build->waiter.host;
-    waiter_sleep(&build->waiter, host->turn_ns(host->ctx) + 2 * host->deadline_ns, AWAITS_NOTHING);
+    waiter_sleep(&build->waiter, op_clock_ns(host) + 2 * host->deadline_ns, AWAITS_NOTHING);
 }
 
 /* Appends a build of the call's client or RPC. NULL: no memory. */
@@ -540,6 +545,31 @@ bool build_take(const struct build *build, struct value *value_out)
             build_chore_key(build->value.at, key));
 }
 
+static bool has_started_over(const struct call *call)
+{
+    LIST_EACH (&builds_of(call->host)->all, struct build, link, build) {
+        if (build->ends_skipping && is_of(build, call->client, call->execution)) return true;
+    }
+    return false;
+}
+
+bool build_is_skipped(const struct call *call)
+{
+    return call->skipped_builds != NULL && !has_started_over(call) &&
+        (call->queued == NULL || scratch_may_follow(call->queued));
+}
+
+bool builds_start_over(const struct call *call, uint32_t skipped)
+{
+    if (skipped == 0 || skipped >= BUILDS_MAX || has_started_over(call)) return false;
+    bool is_queued = is_out_of_turn(call);
+    struct build *build = append(call, is_queued ? STAGE_QUEUED : STAGE_FAILED, sizeof *build);
+    if (build == NULL) return false;
+    build->ends_skipping = true;
+    call->host->wake(call->host->ctx);
+    return !is_queued || has_to_wait(call);
+}
+
 bool build_may_begin(const struct call *call, struct build_request request)
 {
     const struct builds *builds = builds_of(call->host);
@@ -562,6 +592,10 @@ bool build_begin(
 {
     struct builds *builds = builds_of(call->host);
     if (sources->failed || !build_may_begin(call, request)) return false;
+    if (build_is_skipped(call)) {
+        ++*call->skipped_builds;
+        return false;
+    }
     uint64_t stamp = stamp_of(call->node, NODE_PENDING, sources);
     if (stamp == 0) return false;
     if (is_out_of_turn(call))

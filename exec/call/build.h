@@ -58,6 +58,8 @@ bool build_take(const struct build *build, struct value *value_out);
 void build_add_source(struct buffer *sources, uint16_t bucket, struct bytes key);
 /* Returns false if the command has to run without a build, for example because its build has failed. */
 bool build_may_begin(const struct call *call, struct build_request request);
+/* Returns whether the command runs in one piece although it could have a build. build_begin() then only counts it. */
+bool build_is_skipped(const struct call *call);
 /* Returns true if a build has begun or must be waited for. The command then runs again later. */
 bool build_begin(
     const struct call *call, struct build_request request, const struct buffer *sources);
@@ -83,6 +85,9 @@ bool builds_hold(const struct op_host *host, uint16_t bucket, struct bytes key);
 /* Call before a command runs while there are builds. Returns false if the command must wait: for its own build, for a
  * source of another build, or in the queue. */
 bool builds_allow(const struct call *call);
+/* Call when a transaction exceeds a limit after it has skipped so many builds. True: builds may help, so it must be
+ * aborted with RETRY_BUILD, and skips none when it runs again. */
+bool builds_start_over(const struct call *call, uint32_t skipped);
 /* Ends the builds of an RPC that has its reply. A local client's builds end with its command. */
 void builds_end(struct op_host *host, const struct node_execution *execution);
 

@@ -39,6 +39,8 @@ struct call {
     struct staged_keys *staged; /* leaderless bucket: the call's keys; else NULL */
     struct call_collections *collections; /* those that the call has opened; NULL: none */
     struct build_slice *build; /* set in a slice of a build (exec/call/build.h); else NULL */
+    const struct queued_command *queued; /* its place in the queue of an EXEC; else NULL */
+    uint32_t *skipped_builds; /* in a script or EXEC, counts those (exec/call/build.h); else NULL */
     struct call_wait *wait; /* NULL: the command cannot block on keys */
     size_t effects_before; /* effects in the transaction when the call began */
     size_t outbox_before; /* bytes in op_host.outbox when the call began */

@@ -46,7 +46,8 @@ static struct work_limits limits_of(struct call *call, bool may_build)
 
 static void set_limits(struct call *call)
 {
-    struct work_limits limits = limits_of(call, call->collections->may_build);
+    struct work_limits limits =
+        limits_of(call, call->collections->may_build && !build_is_skipped(call));
     work_set_limits(call->collections->work, &limits);
 }
 
@@ -97,6 +98,10 @@ static struct opened *open_value(struct call *call, struct bytes key, const stru
     leaf_hints_attach(&opened->parts);
     /* parts would not travel with the right to the key */
     if (!call_has(call, MODE_PAGES)) opened->parts.store.new_id = NULL;
+    /* stale members of a scratch value would be logged */
+    if (value->flags == (TYPE_ZSET | VALUE_LARGE) && value->bytes.size >= VALUE_ID_SIZE &&
+        node_txn_has_made(call->node, opened->parts.range, value->bytes.at))
+        opened->parts.store.cut_steps = 0;
     opened->collection = collection_open(work, &opened->parts.store, value);
     if (opened->collection == NULL) return NULL;
     *call->collections->end = opened;
@@ -442,6 +447,21 @@ static void store_all(struct call *call, size_t before)
     buffer_deinit(&error);
 }
 
+/* Returns whether the command, which has ended, should have had a build. */
+static bool needs_build(const struct call *call)
+{
+    enum { WRITTEN_MAX = 8 << 20 };
+    const struct call_collections *all = call->collections;
+    enum err err = work_error(all->work);
+    if (!build_is_skipped(call)) return err == ERR_FULL || err == ERR_AGAIN;
+    /* a small result is not to blame if its transaction is full */
+    size_t written = 0;
+    for (const struct opened *opened = all->first; opened != NULL; opened = opened->next)
+        written += opened->parts.written;
+    return err == ERR_FULL || written > WRITTEN_MAX ||
+        work_steps(all->work) > direct_steps(call->host);
+}
+
 void call_close_collections(struct call *call, size_t before)
 {
     struct call_collections *all = call->collections;
@@ -450,13 +470,10 @@ void call_close_collections(struct call *call, size_t before)
     if (work_error(all->work) == OK && call->answer.error == ANSWER_SOUND &&
         command_has(call->command, COMMAND_WRITE) && !call_too_long(call, before))
         store_all(call, before);
-    if (work_error(all->work) != OK) {
-        enum err err = work_error(all->work);
-        answer_back(&call->answer, before);
-        bool builds =
-            (err == ERR_FULL || err == ERR_AGAIN) && all->may_build && begin_own_build(call);
-        if (!builds) refuse(call, err);
-    }
+    enum err err = work_error(all->work);
+    if (err != OK) answer_back(&call->answer, before);
+    bool builds = all->may_build && needs_build(call) && begin_own_build(call);
+    if (err != OK && !builds) refuse(call, err);
     /* half a command must not stay in a transaction that goes on */
     if (call->answer.error != ANSWER_SOUND && command_has(call->command, COMMAND_WRITE) &&
         node_txn_effects(call->node) != call->effects_before)

@@ -290,29 +290,34 @@ static int64_t expire_fields(struct part_store *parts, struct work *work, uint32
     return due_ms != 0 && due_ms <= node_now_ms(node) ? node_now_ms(node) + 1 : due_ms;
 }
 
-/* What is not done now is due again in some seconds. */
-void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+bool chore_run(
+    struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key, uint32_t most)
 {
     struct node *node = host->node;
     struct value chore;
-    if (node_admit_removal(node, SLICE_BYTES) != OK ||
-        node_get_in(node, NODE_PENDING, range, bucket, key, &chore) != OK)
-        return;
+    if (node_get_in(node, NODE_PENDING, range, bucket, key, &chore) != OK) return false;
     struct work *work = work_begin(node_now_ms(node), &host->spare_work);
-    if (work == NULL) return;
+    if (work == NULL) return false;
     struct part_store parts =
         part_store_of(host, NODE_PENDING, range, stored_decode(bucket).owner, chore.bytes);
-    uint32_t most = op_in_time(host) ? SLICE : SLICE_LATE;
-    node_txn_begin(node);
     int64_t due_ms = key.size == FIELD_EXPIRY_KEY_SIZE ? expire_fields(&parts, work, most)
                                                        : sweep(&parts, work, key, &chore, most);
     uint8_t flags = chore.flags == CHORE_PURGES ? CHORE_PURGES : 0;
     bool done = due_ms > 0 ? put_chore(&parts, key, chore.bytes, due_ms, flags)
                            : due_ms == 0 && node_delete_in(node, range, bucket, key);
-    (void)node_txn_end(node, done);
-    /* the cursor must not pass members whose removal was aborted */
+    /* the cursor must not pass members whose removal is aborted */
     if (!done && parts.purge != NULL) waiter_end(&parts.purge->waiter);
     work_end(work, &host->spare_work);
+    return done;
+}
+
+/* What is not done now is due again in some seconds. */
+void chore_due(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    if (node_admit_removal(host->node, SLICE_BYTES) != OK) return;
+    uint32_t most = op_in_time(host) ? SLICE : SLICE_LATE;
+    node_txn_begin(host->node);
+    (void)node_txn_end(host->node, chore_run(host, range, bucket, key, most));
 }
 
 struct module chore_module = {.due = chore_due,

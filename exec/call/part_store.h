@@ -43,6 +43,10 @@ enum err paged_string_show(struct op_host *host, uint16_t bucket, struct bytes k
 /* Schedules the GC task for the key's fields no later than `due_ms`; 0 cancels it. `flags` is CHORE_PURGES or 0. False:
  * no space. */
 bool chore_expire_fields(const struct part_store *parts, int64_t due_ms, uint8_t flags);
+/* Runs a slice of a GC task in the open transaction, for about `most` pages or fields. False: there is no such task, or
+ * it has failed; its effects must be dropped. */
+bool chore_run(
+    struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key, uint32_t most);
 /* Restarts every purge, because a restore brings back older pages under the same ids. */
 void chore_forget_purges(struct op_host *host);
 

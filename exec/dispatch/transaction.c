@@ -5,10 +5,12 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/progress.h"
+#include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
+#include "exec/call/scratch.h"
 #include "exec/call/slices.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/forward.h"
@@ -338,7 +340,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
     bool forwarded = exec->execution != NULL;
     enum { CHECK_NS = 1000000 };
     uint64_t scripts_ns = 0, checked_ns = exec->client->ran_ns;
-    uint32_t done = 0;
+    uint32_t done = 0, skipped_builds = 0;
     struct node_savepoint start = node_txn_savepoint(exec->node);
     node_txn_keep_last(exec->node);
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
@@ -350,6 +352,8 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         one.execution = exec->execution;
         one.mode = exec->mode;
         one.place = exec->place;
+        one.queued = queued;
+        one.skipped_builds = &skipped_builds;
         call_begin_in_exec(&one, exec, done);
         size_t frame = forwarded ? forward_begin_frame(one.answer.out) : 0;
         size_t before = answer_size(&one.answer);
@@ -362,8 +366,10 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         ASSERT(!exec->client->blocked);
         call_end_in_exec(&one, exec, done++);
         if (one.read_pending) exec->read_pending = true;
+        if (error_is_own_limit(one.answer.error) && builds_start_over(&one, skipped_builds))
+            return plan_wait(RETRY_BUILD);
         PLAN_TRY(check_goes_on(&one, mark, before));
-        node_txn_compact(exec->node, &start);
+        scratch_free(exec->host, &start);
         if (exec->client->ran_ns - checked_ns < CHECK_NS) continue;
         checked_ns = exec->client->ran_ns;
         (void)call_goes_on(exec); /* only a script can be killed */

@@ -5,8 +5,10 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
+#include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/refuse.h"
+#include "exec/call/scratch.h"
 #include "exec/dispatch/dispatch.h"
 #include "modules/acl/rights.h"
 #include "modules/lua/eval_internal.h"
@@ -39,6 +41,7 @@ struct run {
     const struct script_run *what;
     uint64_t command_errors; /* a bit for each enum answer_error that its commands have answered */
     struct call_savepoint start; /* if it may write */
+    uint32_t skipped_builds; /* unless its EXEC counts them */
     /* why it was stopped: to be begun anew, or with an error */
     enum retry_reason retry;
     struct answer_failure failure;
@@ -75,6 +78,13 @@ static bool check_progress(struct run *run)
     if (call->execution != NULL && node_script_is_interrupted(call->node))
         return stop_for_now(run, RETRY_TIME);
     return stop(run, ANSWER_WRONG, KILLED_TEXT);
+}
+
+/* The command is over a limit, which builds may avoid. */
+static bool stop_or_build(struct run *run, const struct call *one)
+{
+    return builds_start_over(one, *one->skipped_builds) ? stop_for_now(run, RETRY_BUILD)
+                                                        : stop_at_limit(run, &one->answer);
 }
 
 /* ---- its commands ---- */
@@ -176,6 +186,8 @@ static bool run_command(
         .client = call->client,
         .node = call->node,
         .execution = call->execution,
+        .skipped_builds =
+            call->skipped_builds != NULL ? call->skipped_builds : &run->skipped_builds,
         .command = resolve(argc, argv, reply),
         .argc = argc,
         .argv = argv,
@@ -205,7 +217,7 @@ static bool run_command(
     perform(run, &one);
     *reply = one.answer;
     if (one.retry != RETRY_NONE) return stop_for_now(run, one.retry);
-    if (error_is_own_limit(reply->error)) return check_progress(run) && stop_at_limit(run, reply);
+    if (error_is_own_limit(reply->error)) return check_progress(run) && stop_or_build(run, &one);
     if (writes && (one.abort || reply->error != ANSWER_SOUND)) call_rollback(call, &before);
     run->origin.bytes += writes ? one.size : 0;
     if (run->origin.bytes > ADMITTED_MAX) run->origin.bytes = ADMITTED_MAX;
@@ -214,7 +226,7 @@ static bool run_command(
         return stop(run, ANSWER_SEVERAL_RANGES, SEVERAL_RANGES_TEXT);
     if (reply->error == ANSWER_AGAIN || reply->error == ANSWER_UNAVAILABLE)
         return stop(run, reply->error, KEYS_UNREACHED_TEXT);
-    if (writes) node_txn_compact(call->node, &run->start.node);
+    if (writes) scratch_free(host, &run->start.node);
     return true;
 }
 

@@ -2,6 +2,7 @@
 #include "exec/call/busy.h"
 #include "exec/call/collections.h"
 #include "exec/call/plan.h"
+#include "exec/call/scratch.h"
 #include "modules/buckets/databases.h"
 #include "modules/migration/migration.h"
 #include "types/collection/stream.h"
@@ -161,7 +162,7 @@ static void apply(struct call *call, const struct migration *old, struct migrati
     node_txn_keep_last(call->node);
     for (uint32_t at = FIRST_COMMAND; at < call->argc && sound;) {
         sound = replay(call, &old->locked, &at, &reply) && call_goes_on(call);
-        node_txn_compact(call->node, &start);
+        scratch_free(call->host, &start);
     }
     call->client->ran_ns = ran_ns; /* the batch is counted as a whole */
     buffer_deinit(&reply);
