@@ -110,6 +110,12 @@ bool node_is_delayed(const struct node *node)
     return node_is_draining(node);
 }
 
+bool node_is_delayed_by(const struct node *node, uint16_t number)
+{
+    return node_reaches(node, number) &&
+        (node_is_draining(node) || node_long_command(node, number) != NULL);
+}
+
 void keepalive_drain_step(struct node *node)
 {
     struct node_keepalive *self = &node->keepalive;

@@ -29,6 +29,8 @@ void node_command_ended(struct node *node);
 bool node_is_draining(const struct node *node);
 /* Returns whether a long command may be delaying replies: this node drains, or another member runs such a command. */
 bool node_is_delayed(const struct node *node);
+/* The same for the replies of one member, which is alive. A timeout for them must restart while this is true. */
+bool node_is_delayed_by(const struct node *node, uint16_t number);
 /* Returns the long command of this or another member; NULL: the member is not busy. */
 const struct long_command *node_long_command(const struct node *node, uint16_t number);
 

@@ -5,6 +5,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/logger.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/users.h"
 #include "exec/call/module.h"
@@ -224,8 +225,10 @@ static void spread(struct op_host *host, struct users_news *news, uint64_t now_n
     struct list over = {0};
     uint64_t newest = 0;
     LIST_EACH (&news->spreadings, struct users_spreading, link, spreading) {
+        uint16_t lagging = find_lagging(host, spreading, now_ns);
+        if (lagging != 0 && node_is_delayed_by(host->node, lagging)) spreading->began_ns = now_ns;
         bool late = now_ns >= spreading->began_ns + USERS_SILENCE_NS + host->deadline_ns;
-        if (late || find_lagging(host, spreading, now_ns) == 0) {
+        if (late || lagging == 0) {
             list_move_last(&over, &spreading->link);
         } else if (!has_version(host, spreading->version)) {
             node_users_want(host->node, 0, spreading->version);

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/units.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/membership.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
@@ -224,6 +225,7 @@ static void on_time(struct waiter *waiter)
 {
     struct errand *errand = (struct errand *)waiter;
     struct op_host *host = waiter->host;
+    if (node_is_delayed_by(host->node, runner_of(errand))) errand->heard_ns = op_turn_ns(host);
     if (op_turn_ns(host) - errand->heard_ns >= SILENCE_MS * MILLISECOND) {
         finish(errand, ANSWER_UNKNOWN,
             bytes_of_text("the node that runs the job cannot be reached: it may or may not end"));
@@ -314,6 +316,7 @@ static void take_guest(struct op_host *host, uint16_t from, uint64_t id, struct 
 static void guest_turn(struct op_host *host, struct guest *guest)
 {
     struct errands *errands = errands_of(host);
+    if (node_is_delayed_by(host->node, guest->from)) guest->heard_ns = op_turn_ns(host);
     if (op_turn_ns(host) - guest->heard_ns >= SILENCE_MS * MILLISECOND) {
         guest_free(errands, guest);
         return;

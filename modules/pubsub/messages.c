@@ -43,10 +43,9 @@ static uint16_t on_peers(void *ctx)
 static enum peer_state on_peer_state(void *ctx, uint16_t number)
 {
     const struct op_host *host = ctx;
-    if (!node_reaches(host->node, number))
-        return node_member_name(host->node, number) != NULL ? PEER_AWAY : PEER_NONE;
-    bool is_busy = node_is_draining(host->node) || node_long_command(host->node, number) != NULL;
-    return is_busy ? PEER_BUSY : PEER_REACHED;
+    if (node_is_delayed_by(host->node, number)) return PEER_BUSY;
+    if (node_reaches(host->node, number)) return PEER_REACHED;
+    return node_member_name(host->node, number) != NULL ? PEER_AWAY : PEER_NONE;
 }
 
 static void on_tell(void *ctx, uint16_t to, struct bytes head, struct bytes body)

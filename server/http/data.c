@@ -570,7 +570,7 @@ static void on_page(void *ctx, const struct answer_failure *failure)
         write_listing(request);
     } else if (failure->error == ANSWER_UNAVAILABLE) {
         request->outcome = outcome_of(503, "unavailable", "not every range can be reached");
-    } else if (failure->error == ANSWER_LOADING) {
+    } else if (failure->error == ANSWER_LOADING || failure->error == ANSWER_BUSY) {
         request->outcome = outcome_of_failure(request, failure);
     } else {
         request->outcome = outcome_of(500, "internal", "a range could not be read");

@@ -77,6 +77,13 @@ bool node_is_delayed(const struct node *node)
     return false;
 }
 
+bool node_is_delayed_by(const struct node *node, uint16_t number)
+{
+    (void)node;
+    (void)number;
+    return false;
+}
+
 bool node_script_is_interrupted(const struct node *node)
 {
     (void)node;
