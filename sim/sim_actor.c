@@ -151,6 +151,11 @@ static void receive(const struct actor_kind *kind, struct actor *actor)
         actor->awaited--;
         kind->on_reply(actor, bytes);
     }
+    if (actor->connection == NULL || !actor->connection->client.closing) return;
+    if (actor->cluster->nemesis.scenario.planned)
+        sim_cluster_violation(
+            actor->cluster, "actor %u was disconnected although nothing was wrong", actor->which);
+    actor_move(actor);
 }
 
 void actors_turn_end(struct machine *machine)

@@ -260,8 +260,7 @@ static void on_waits(struct op_client *client)
 
 static void on_give_up(struct op_client *client)
 {
-    (void)client;
-    UNREACHABLE(); /* for lack of memory */
+    ASSERT(client->subscriptions > 0); /* it has missed a message; nobody lacks memory here */
 }
 
 /* Now and then it has not taken its answers yet. */

@@ -11,7 +11,8 @@
  * - A subscription gets only messages that match it, none that was refused, and none twice.
  * - The messages of one connection arrive in order, and without a gap unless a node was unreachable for long.
  * - A script's message follows its write: a reader finds the key after any subscriber has got the message.
- * - While all nodes reach each other, a confirmed subscription gets every later message, and PUBLISH counts it. */
+ * - While all nodes reach each other, a confirmed subscription gets every later message, and PUBLISH counts it.
+ * - A long command disconnects no subscriber, and loses no message. */
 
 enum {
     PUBLISHERS = 3,
@@ -19,7 +20,9 @@ enum {
     FIRST_SUBSCRIBER,
     ACTORS = FIRST_SUBSCRIBER + 5,
     PIPELINE_MAX = 3,
-    PADDING_MAX = 3000,
+    PADDING_LONG = 3000,
+    PADDING_MAX =
+        64 << 10, /* during a long command: more in all than a node keeps for a hung peer */
     KEPT_MS = 25000, /* a node keeps messages for an unreachable peer for 30 s, by its own clock */
 };
 
@@ -103,7 +106,9 @@ static void publish(struct actor *actor)
         .scripted = prng_chance(actor->prng, 1, 4)};
     const char *command = message.channel == SHARD_CHANNEL ? "SPUBLISH" : "PUBLISH";
     const char *channel = topics[message.channel].name;
-    int padding = prng_chance(actor->prng, 1, 20) ? PADDING_MAX : 0;
+    int padding = prng_chance(actor->prng, 1, 20) ? PADDING_LONG : 0;
+    if (actor->cluster->nemesis.scenario.long_commands && actor->cluster->wake_ns != 0)
+        padding = message.scripted ? padding : PADDING_MAX;
     snprintf(payload, sizeof payload, "%-10u%*s", number, padding, "");
     snprintf(key, sizeof key, "sent%u", number);
     struct sent *added = ARRAY_ADD(&all->messages);

@@ -479,7 +479,11 @@ static const struct scenario scenarios[] = {
         .large = true,
         .long_commands = true,
         .rates = {MIXED_RATES}},
-    {.name = "busy", .planned = true, .long_commands = true},
+    {.name = "busy",
+        .planned = true,
+        .long_commands = true,
+        .workers = true,
+        .actors = &pubsub_kind},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };

@@ -18,7 +18,9 @@
  * - One that was acknowledged is given, unless it was popped for a worker that has gone, whose machine has, or that was
  *   told that the outcome is not known. Who waits without a time-out is never told so.
  * - Nobody is told too early that there is nothing.
- * - When the faults are over, all that wait are served; and those who line up then, in the order of their coming. */
+ * - When the faults are over, all that wait are served; and those who line up then, in the order of their coming.
+ * - Without faults, however long commands take: nothing is popped for a worker that has left a while ago, and no
+ *   blocked worker is served before one that was blocked when it asked. */
 
 enum {
     PRODUCERS = 2,
@@ -27,6 +29,7 @@ enum {
     BUCKET = 2,
     THINK_MS = 30,
     LULL_MS = 4000, /* longer than a deadline, and than a lease */
+    NOTICE_MS = 200, /* within which the leader must know that a worker has left */
 };
 
 enum element_state { ELEMENT_UNSURE, ELEMENT_PUSHED, ELEMENT_REFUSED };
@@ -35,6 +38,12 @@ struct pushed {
     enum element_state state;
     uint8_t producer;
     bool given;
+};
+
+struct ask {
+    bool excused; /* what was popped for it may be lost */
+    bool served; /* by some leader */
+    uint64_t sent_ns, left_ns; /* left_ns 0: its worker has not left */
 };
 
 struct handed {
@@ -47,6 +56,7 @@ struct worker {
     bool asks; /* it has no answer yet */
     bool unblocked;
     uint64_t next_ns, asked_ns;
+    uint64_t blocked_ns, blocked_term; /* when it was first seen to be blocked; 0: not yet */
     uint32_t first, count; /* a producer's elements of the command that is answered next */
     uint32_t pipelined; /* commands behind that one, each with one element */
     uint32_t ask, timeout_ms;
@@ -69,7 +79,7 @@ struct workers {
     char list[KEY_BYTES];
     unsigned tag;
     ARRAY(struct pushed) elements; /* by number, from 1 */
-    ARRAY(bool) excused; /* by ask: what was popped for it may be lost */
+    ARRAY(struct ask) asks;
     ARRAY(struct handed) handed; /* by leaders, committed or not */
     struct worker at[CLIENTS];
 };
@@ -97,7 +107,7 @@ void workers_free(struct workers *all)
 {
     if (all == NULL) return;
     free(all->elements.at);
-    free(all->excused.at);
+    free(all->asks.at);
     free(all->handed.at);
     free(all);
 }
@@ -144,8 +154,10 @@ static void send(struct workers *all, struct worker *worker, const char *const *
     worker->asked_ns = all->cluster->now_ns;
     command_write_words(&all->unsent, words);
     if (all->corked) return;
-    connection_send(worker->connection, buffer_view(&all->unsent));
-    buffer_deinit(&all->unsent);
+    struct buffer commands = all->unsent; /* other workers go on if one of them takes long */
+    all->unsent = (struct buffer){0};
+    connection_send(worker->connection, buffer_view(&commands));
+    buffer_deinit(&commands);
 }
 
 static void push(struct workers *all, struct worker *worker, uint32_t count)
@@ -179,12 +191,13 @@ static void push_pipelined(struct workers *all, struct worker *worker, uint32_t 
 static void pop(struct workers *all, struct worker *worker, uint32_t timeout_ms)
 {
     char key[KEY_BYTES], timeout[16];
-    worker->ask = (uint32_t)all->excused.count;
+    worker->ask = (uint32_t)all->asks.count;
     worker->timeout_ms = timeout_ms;
     worker->last = 0;
-    bool *excused = ARRAY_ADD(&all->excused);
-    ASSERT(excused != NULL);
-    *excused = false;
+    worker->blocked_ns = 0;
+    struct ask *ask = ARRAY_ADD(&all->asks);
+    ASSERT(ask != NULL);
+    *ask = (struct ask){.sent_ns = all->cluster->now_ns};
     snprintf(key, sizeof key, "%u{%u}", worker->ask, all->tag);
     snprintf(timeout, sizeof timeout, "%u.%03u", timeout_ms / 1000, timeout_ms % 1000);
     send(all, worker, (const char *[]){"BLPOP", all->list, key, timeout, NULL});
@@ -242,7 +255,10 @@ static void act(struct workers *all, struct worker *worker)
 /* It goes to another machine, without the answer that it may be waiting for. */
 static void move_on(struct workers *all, struct worker *worker)
 {
-    if (worker->asks && !produces(worker)) all->excused.at[worker->ask] = true;
+    if (worker->asks && !produces(worker)) {
+        all->asks.at[worker->ask].excused = true;
+        all->asks.at[worker->ask].left_ns = all->cluster->now_ns;
+    }
     connection_leave(worker->connection);
     worker->connection = NULL;
     worker->asks = false;
@@ -275,6 +291,21 @@ static uint32_t element_in(const struct workers *all, struct bytes answer)
     return is ? (uint32_t)number : 0;
 }
 
+/* Only workers without a timeout are certain to be blocked still, and a new leader learns of them in any order. */
+static void check_pop(struct workers *all, const struct call *call, const struct ask *ask)
+{
+    struct sim_cluster *cluster = all->cluster;
+    if (ask->left_ns != 0 && cluster->now_ns - ask->left_ns > (uint64_t)NOTICE_MS * MILLISECOND)
+        sim_cluster_violation(cluster, "an element was popped for a worker that had left");
+    for (unsigned i = PRODUCERS; call_has_waited(call) && i < CLIENTS; i++) {
+        const struct worker *other = &all->at[i];
+        if (other->asks && other->timeout_ms == 0 && !all->asks.at[other->ask].served &&
+            other->blocked_ns != 0 && other->blocked_ns < ask->sent_ns &&
+            other->blocked_term == term_of_list(all))
+            sim_cluster_violation(cluster, "worker %u was overtaken by a later one", i);
+    }
+}
+
 static void on_ran(struct sim_cluster *cluster, const struct call *call, struct bytes answer)
 {
     struct workers *all = cluster->workers;
@@ -288,6 +319,8 @@ static void on_ran(struct sim_cluster *cluster, const struct call *call, struct 
     struct handed *handed = ARRAY_ADD(&all->handed);
     ASSERT(named && handed != NULL);
     *handed = (struct handed){.element = element, .ask = (uint32_t)ask};
+    all->asks.at[ask].served = true;
+    if (cluster->nemesis.scenario.planned) check_pop(all, call, &all->asks.at[ask]);
 }
 
 /* These return what is wrong with the answer, or NULL. */
@@ -318,7 +351,7 @@ static const char *take_popped(struct workers *all, struct worker *worker, struc
     enum answer_error error = command_take_error(&rest, &text);
     if (error == ANSWER_UNBLOCKED) return worker->unblocked ? NULL : "nobody has unblocked it";
     if (error != ANSWER_SOUND) {
-        all->excused.at[worker->ask] = error == ANSWER_UNKNOWN;
+        all->asks.at[worker->ask].excused = error == ANSWER_UNKNOWN;
         bool for_ever = worker->timeout_ms == 0 && worker->connection->has_waited;
         return is_failure(error) && !for_ever ? NULL : "it was to wait on";
     }
@@ -391,6 +424,10 @@ void workers_turn_end(struct machine *machine)
     for (unsigned i = 0; all != NULL && i < CLIENTS; i++) {
         struct worker *worker = &all->at[i];
         if (worker->machine != machine->index || !worker->asks) continue;
+        if (worker->connection->has_waited && worker->blocked_ns == 0) {
+            worker->blocked_ns = machine->cluster->now_ns;
+            worker->blocked_term = term_of_list(all);
+        }
         connection_release(worker->connection);
         while (worker->asks && connection_take(worker->connection, &answer))
             take(all, worker, answer);
@@ -406,6 +443,13 @@ void workers_tend(struct sim_cluster *cluster)
         struct worker *worker = &all->at[i];
         if (worker->connection == NULL && !machine_serves(&cluster->machines[worker->machine]))
             move_on(all, worker);
+    }
+}
+
+void workers_lose_patience(struct workers *all)
+{
+    for (unsigned i = PRODUCERS; all != NULL && i < CLIENTS; i++) {
+        if (all->at[i].asks && prng_chance(&all->prng, 1, 200)) move_on(all, &all->at[i]);
     }
 }
 
@@ -451,7 +495,7 @@ void workers_check(struct workers *all)
 {
     for (size_t i = 0; i < all->handed.count; i++) {
         const struct handed *handed = &all->handed.at[i];
-        if (all->excused.at[handed->ask]) all->elements.at[handed->element].given = true;
+        if (all->asks.at[handed->ask].excused) all->elements.at[handed->element].given = true;
     }
     size_t end = all->line_first != 0 ? all->line_first : all->elements.count;
     for (size_t i = 1; i < end; i++) {
