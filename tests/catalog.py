@@ -36,7 +36,12 @@ LABELS = {
 }
 KINDS = {"blackbox", "unit", "stress", "fuzz", "libfuzzer", "bank", "sample"}  # labels that tests/CMakeLists.txt and this file add
 TIMEOUT = 600  # seconds for one test, as in tests/CMakeLists.txt
+TEST_PROGRAM = r"tests/.*/(test|stress|fuzz)_\w+\.c"
 BANK_SLICES = 16
+CAUGHT_BUGS = os.path.join(SOURCE, "build", "caught-bugs.txt")
+# The long run gives each of these its own verdict. A fault of the last two is in the tests or the style, not in what is shipped.
+PRODUCT, PACKAGES, PLANTED_BUGS, ANALYZER = SUBJECTS = ("product", "packages", "planted bugs", "analyzer")
+BLOCKING = (PRODUCT, PACKAGES)
 
 
 class Part(NamedTuple):
@@ -48,6 +53,9 @@ class Part(NamedTuple):
     environment: dict[str, str] = {}
     suffix: str = ""  # tells a repetition from the plain test
     on_disk: bool = False
+
+    def __str__(self) -> str:
+        return "%s %s" % (self.build, self.suffix or "(%s)" % self.only)
 
     def selects(self, labels: frozenset[str]) -> bool:
         return not labels.isdisjoint(self.only.split()) and labels.isdisjoint(self.without.split())
@@ -65,6 +73,21 @@ class Test(NamedTuple):
 
     def __str__(self) -> str:
         return " ".join(filter(None, (self.part.build, self.name, self.function, self.part.suffix)))
+
+    def subject(self) -> str:
+        if self.name.startswith(("bank.", "tidy.bank")):
+            return PLANTED_BUGS
+        return PACKAGES if self.name.startswith("install/") else ANALYZER if self.name.startswith("tidy.lint") else PRODUCT
+
+    def input_groups(self) -> set[str]:
+        """The groups of file_groups() of which the test may use any file. A script reports the single files that it uses."""
+        if self.name.startswith("tidy.lint.analyze"):
+            return {"programs"}
+        if self.name.startswith("bank."):
+            return {"scripts", "programs", "bugs"}
+        if self.name.startswith("tidy") and not self.function:
+            return {"documents", "scripts", "programs", "bugs"}
+        return ({"documents"} if "docs" in self.labels else set()) | (set() if "blackbox" in self.labels else {"programs"})
 
     def needs_whole_cpu(self) -> bool:
         """A search under the sanitizers would otherwise miss its timeout."""
@@ -145,6 +168,17 @@ def _functions() -> list[Test]:
     return [test for path in _test_files() if path.endswith(".py") for test in _functions_of(path)]
 
 
+def file_groups() -> dict[str, set[str]]:
+    """The files on which only some tests depend. A change to any other file reopens the whole long run."""
+    files = source_files(SOURCE)
+    return {
+        "documents": {path for path in files if path.endswith(".md") or path.startswith(("docs/images/", "docs/man/"))},
+        "scripts": {os.path.relpath(test.command[0], SOURCE) for test in _functions()},
+        "programs": {path for path in files if re.fullmatch(TEST_PROGRAM, path)},
+        "bugs": {path for path in files if path.startswith("tests/bugs/")},
+    }
+
+
 def _programs(build: str) -> Iterator[Test]:
     listing = subprocess.run(["ctest", "--test-dir", build_folder(build), "--show-only=json-v1"], stdout=subprocess.PIPE, check=True)
     for one in json.loads(listing.stdout)["tests"]:
@@ -158,7 +192,8 @@ def _bank() -> Iterator[Test]:
     bank = os.path.join(SOURCE, "tests", "bugs", "bank.py"), "--no-build"
     yield Test("bank.sample", frozenset({"sample"}), (*bank, "--sample"))
     for number in range(1, BANK_SLICES + 1):
-        yield Test("bank.%d" % number, frozenset({"bank", "serial"}), (*bank, "--slice", str(number), str(BANK_SLICES)))
+        yield Test("bank.%d" % number, frozenset({"bank", "serial"}),
+                   (*bank, "--slice", str(number), str(BANK_SLICES), "--remember", CAUGHT_BUGS))
 
 
 def all_tests(build: str) -> list[Test]:
@@ -206,7 +241,7 @@ def _unregistered_files(tests: list[Test]) -> Iterator[str]:
     used = {os.path.realpath(path) for path in [*(one["file"] for one in compiled), *(test.command[0] for test in tests if test.command)]}
     for path in _test_files():
         name = os.path.relpath(path, SOURCE)
-        is_program = re.search(r"/(test|stress|fuzz)_\w+\.c$", name)
+        is_program = re.fullmatch(TEST_PROGRAM, name)
         is_script = re.match(r"tests/(blackbox|crash|bench|nemesis|tidy)/", name) and os.access(path, os.X_OK)
         if (is_program or is_script) and os.path.realpath(path) not in used:
             yield "no CMakeLists.txt registers %s" % name

@@ -6,11 +6,12 @@ import os
 import re
 import select
 import shlex
+import shutil
 import signal
 import subprocess
 import tempfile
 import time
-from typing import Iterable, NamedTuple
+from typing import Callable, Iterable, NamedTuple
 
 from catalog import LARGE_MACHINE, SOURCE, Test, build_folder
 
@@ -18,6 +19,8 @@ EXIT_SLOW, EXIT_SKIPPED = 75, 77
 OUTPUT_MAX = 200000
 MEMORY = "/dev/shm"
 GIB = 1 << 30
+# Tests end with the runner even if that is killed, so that they do not disturb the run that resumes.
+TIED_TO_RUNNER = ["setpriv", "--pdeathsig", "TERM"] if shutil.which("setpriv") else []
 
 _running: set[int] = set()
 
@@ -51,12 +54,13 @@ def terminate_all() -> None:
         _send(signal.SIGTERM, group)
 
 
-def _end_if_it_hangs(pid: int, report: str, timeout: float) -> bool:
+def _end_if_it_hangs(pid: int, report: str, timeout: float, each_second: Callable[[], None]) -> bool:
     """Waits for the end of a process, and returns whether it hung. Each line of its report restarts the timeout."""
     with open(os.pidfd_open(pid)) as ended:
         while (left := os.path.getmtime(report) + timeout - time.time()) > 0:
-            if select.select([ended], [], [], left)[0]:
+            if select.select([ended], [], [], min(left, 1))[0]:
                 return False
+            each_second()
         _send(signal.SIGTERM, pid)
         select.select([ended], [], [], 20)
         _send(signal.SIGKILL, pid)
@@ -81,7 +85,8 @@ class Job:
                 **(LARGE_MACHINE if "blackbox" in self.first.labels else {}), **part.environment,
                 **({} if part.on_disk else files_in_memory())}
 
-    def run(self) -> None:
+    def run(self, note: Callable[[Test, Outcome], None]) -> None:
+        """`note` gets each function's outcome within a second, while the script goes on."""
         if not self.first.command or not os.access(self.first.command[0], os.X_OK):
             self.outcomes = [Outcome("failed", ["its program was not built, or is not executable"])] * len(self.tests)
             return
@@ -92,19 +97,28 @@ class Job:
             if self.first.function:
                 environment["TEST_REPORT"] = report.name
             process = subprocess.Popen(
-                [*self.first.command, *(test.function for test in self.tests if test.function)], cwd=self.first.folder,
-                env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+                [*TIED_TO_RUNNER, *self.first.command, *(test.function for test in self.tests if test.function)],
+                cwd=self.first.folder, env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
             _running.add(process.pid)
-            hung = _end_if_it_hangs(process.pid, report.name, self.first.timeout)
+            reported: list[tuple[str, Outcome]] = []
+
+            def read_report() -> None:
+                report.seek(0)
+                for line in report.read().split(b"\n")[len(reported):-1]:
+                    name, *rest = json.loads(line)
+                    reported.append((name, Outcome(*rest)))
+                    note(next(test for test in self.tests if test.function == name), Outcome(*rest))
+
+            hung = _end_if_it_hangs(process.pid, report.name, self.first.timeout, read_report)
             _running.discard(process.pid)
             _, status, usage = os.wait4(process.pid, 0)
             process.returncode = os.waitstatus_to_exitcode(status)
             output.seek(max(0, output.seek(0, os.SEEK_END) - OUTPUT_MAX))
             self.output = output.read().decode("utf-8", "replace")
-            reported = {name: Outcome(*rest) for name, *rest in map(json.loads, report)}
+            read_report()
         self.seconds, self.cpu_seconds = time.monotonic() - began, usage.ru_utime + usage.ru_stime
         end = self._outcome_of_process(process.returncode, hung)
-        self.outcomes = [reported.get(test.function, end) for test in self.tests]
+        self.outcomes = [dict(reported).get(test.function, end) for test in self.tests]
         if process.returncode not in (0, EXIT_SLOW, EXIT_SKIPPED) and not self.has("failed"):
             self.outcomes[-1] = end  # the script broke after its last function
 

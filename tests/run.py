@@ -5,9 +5,12 @@
     tests/run.py RUN NAME...              those of these builds, folders, scripts, programs or functions
     tests/run.py RUN --list               only their names
     tests/run.py long --minutes N         the next part of the long run: no test starts after N minutes
-    tests/run.py long --again             the long run from its beginning
+    tests/run.py long --commit REV        moves the long run to this commit, even if it is unfinished
+    tests/run.py long --again             the long run from its beginning, on HEAD
 
-The long run records each result in build/long-run.json (results.py), and leaves out what has run on these sources.
+The whole long run tests a frozen copy of one commit (frozen.py). It records each result (results.py), and leaves out the
+tests whose inputs are unchanged. It exits with 1 if the product or the packages have failed, and with 3 if only planted bugs
+or the analyzer have. Tests that are named run on the checkout, and are not recorded.
 
 A failure is final, with one exception. A function that measures time and misses its bound (in_time() of
 blackbox/lib.py) is repeated once, alone, and the summary lists it.
@@ -15,6 +18,7 @@ blackbox/lib.py) is repeated once, alone, and the summary lists it.
 
 import argparse
 import concurrent.futures
+import contextlib
 import ctypes
 import functools
 import math
@@ -28,11 +32,15 @@ import time
 from typing import Iterable
 
 import catalog
+import frozen
 import results
+import summary
 from catalog import SOURCE, Test
 from job import MEMORY, Job, Outcome, files_in_memory, jobs_of, terminate_all
 
-RESULTS = os.path.join(SOURCE, "build", "long-run.json")
+RESULTS = os.path.join(SOURCE, "build", "long-results.json")
+FAILURES = os.path.join(SOURCE, "build", "long-failures.log")
+EXIT_NOT_BLOCKING = 3
 CPUS = len(os.sched_getaffinity(0))
 BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--sample"]}  # builds with planted bugs
 # Line numbers are enough for a sanitizer's report, and its checks compile faster as calls.
@@ -54,11 +62,6 @@ def prepare_process() -> None:
         libc.mount(b"tmpfs", os.fsencode(MEMORY), b"tmpfs", 0, b"huge=within_size")
 
 
-def stop(number: int, _frame: object) -> None:
-    terminate_all()
-    os._exit(128 + number)
-
-
 class Report:
     """Collects the summary, from any thread. In the long run each result also goes to `recorded`."""
 
@@ -66,10 +69,20 @@ class Report:
         self.recorded: results.Results | None = None
         self.counts = {"passed": 0, "failed": 0, "skipped": 0}
         self.lines: list[str] = []
-        self.lock = threading.Lock()
+        self.broken: set[str] = set()  # the subjects with a failure outside any test
+        self.times: list[tuple[Test, float]] = []
+        self.build_seconds: dict[str, float] = {}
+        self.lock = threading.RLock()
 
-    def fail(self, reason: str) -> None:
+    def stop(self, number: int, _frame: object) -> None:
+        """A signal handler. It keeps the lock, so that the tests that it ends are not recorded as failed."""
         with self.lock:
+            terminate_all()
+            os._exit(128 + number)
+
+    def fail(self, reason: str, subject: str = catalog.PRODUCT) -> None:
+        with self.lock:
+            self.broken.add(subject)
             if "failed: " + reason not in self.lines:  # several builds may show the same fault
                 self.counts["failed"] += 1
                 self.lines.append("failed: " + reason)
@@ -90,6 +103,9 @@ class Report:
                 elif outcome.verdict in ("failed", "slow"):
                     self.lines.append("failed: %s: %s\n    %s" % (test, reasons, job.replay(test)))
                     self._count(test, outcome._replace(verdict="failed"))
+                    if self.recorded:
+                        with open(FAILURES, "a", encoding="utf-8") as log:
+                            print(time.strftime("== %F %T"), self.lines[-1], "\n" + job.output, file=log)
                 else:
                     self.lines += ["skipped: %s: %s" % (test, reasons)] if reasons else []
                     self._count(test, outcome)
@@ -97,8 +113,22 @@ class Report:
 
     def _count(self, test: Test, outcome: Outcome) -> None:
         self.counts[outcome.verdict] += 1
+        self.times.append((test, outcome.seconds))
+        self.record(test, outcome)
+
+    def record(self, test: Test, outcome: Outcome) -> None:
+        if self.recorded and outcome.verdict != "slow":
+            # a script that has reported nothing may have failed to import any other
+            groups = test.input_groups() | ({"scripts"} if test.function and not outcome.files_read else set())
+            with self.lock:
+                self.recorded.record(str(test), outcome.verdict, outcome.seconds, outcome.files_read, groups)
+
+    def record_build(self, build: str, seconds: float) -> None:
+        print("== %s: built in %d s" % (build, seconds), flush=True)
+        self.build_seconds[build] = seconds
         if self.recorded:
-            self.recorded.record(str(test), outcome.verdict, outcome.seconds, None if "docs" in test.labels else outcome.files_read)
+            with self.lock:
+                self.recorded.record_build(build, seconds)
 
 
 def build_step(build: str, command: list[str], report: Report) -> bool:
@@ -107,7 +137,7 @@ def build_step(build: str, command: list[str], report: Report) -> bool:
         lines = done.stdout.decode("utf-8", "replace").splitlines()
         wrong = [i for i, line in enumerate(lines) if re.search("error:|FAILED|CMake Error|undefined reference", line)]
         print("\n".join(lines[wrong[0]:][:60] if wrong else lines[-40:]))
-        report.fail("the %s build: %s" % (build, " ".join(command)))
+        report.fail("the %s build: %s" % (build, " ".join(command)), catalog.PLANTED_BUGS if build in BANK else catalog.PRODUCT)
     return done.returncode == 0
 
 
@@ -126,7 +156,7 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
     steps.append(["cmake", "--build", catalog.build_folder(build), *(["--target", *TARGETS[build]] if run == "default" else [])])
     if not all(build_step(build, step, report) for step in steps):
         return []
-    print("== %s: built in %d s" % (build, time.monotonic() - began), flush=True)
+    report.record_build(build, time.monotonic() - began)
     tests = catalog.all_tests(build)
     faults = list(catalog.never_run(build, tests))
     for fault in faults:
@@ -143,7 +173,7 @@ def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> 
     def start(job: Job) -> list[Test]:
         if time.monotonic() >= deadline:
             return []
-        job.run()
+        job.run(report.record)
         return report.take(job, may_repeat=True)
 
     # black-box tests mostly wait for their nodes, and the others compute
@@ -166,7 +196,7 @@ def run_tests(builds: Iterable[list[Test]], report: Report, deadline: float) -> 
         started += [computing.submit(start, job) for job in searches]
     slow = [test for future in started for test in future.result()] + [test for job in serial for test in start(job)]
     for job in jobs_of(slow):
-        job.run()
+        job.run(report.record)
         report.take(job, may_repeat=False)
 
 
@@ -177,17 +207,60 @@ def run_stage(run: str, tests: list[Test], report: Report, deadline: float) -> N
     run_tests(([test for test in compile_tests(run, build, report) if str(test) in names] for build in builds), report, deadline)
 
 
-def main() -> int:
+def run_once(run: str, tests: list[Test], report: Report, deadline: float) -> int:
+    """Returns the exit code."""
+    run_stage(run, tests, report, deadline)
+    print("", *summary.times(report.times, report.build_seconds), "", *sorted(report.lines, reverse=True), sep="\n")
+    return 1 if report.counts["failed"] else 0
+
+
+def run_open_tests(tests: list[Test], report: Report, deadline: float) -> int:
+    """The long run, from where it has stopped. Tests that decide on a release come first. Returns the exit code."""
+    recorded = report.recorded = results.Results(RESULTS, SOURCE, catalog.source_files(SOURCE), catalog.file_groups())
+    stages = [[test for test in tests if (test.subject() in catalog.BLOCKING, recorded.state(str(test))) == (blocks, state)]
+              for blocks in (True, False) for state in results.OPEN]
+    for stage in stages:
+        run_stage("long", stage, report, deadline)
+    done = [test for test in tests if recorded.state(str(test)) not in results.OPEN]
+    if len(done) == len(tests) or time.monotonic() < deadline:  # the tests of a broken build stay open
+        frozen.finish(SOURCE)
+    failed = report.broken | summary.failed_subjects(tests, recorded)
+    print("", *summary.times([(test, recorded.last[str(test)].seconds) for test in done], recorded.build_seconds),
+          "", *sorted(report.lines, reverse=True), "the long run of %.12s:" % (frozen.commit_of(SOURCE) or "this tree"),
+          *summary.verdicts(tests, recorded, failed), sep="\n")
+    if failed and os.path.exists(FAILURES):
+        print("%s has the output of failed tests, and the commands that replay them" % FAILURES)
+    return 1 if failed.intersection(catalog.BLOCKING) else EXIT_NOT_BLOCKING if failed else 0
+
+
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("run", nargs="?", choices=catalog.RUNS, default="default")
     parser.add_argument("names", nargs="*")
     parser.add_argument("--minutes", type=float, default=math.inf)
+    parser.add_argument("--commit", metavar="REV")
     parser.add_argument("--again", action="store_true")
     parser.add_argument("--list", action="store_true")
-    arguments, began, report = parser.parse_args(), time.monotonic(), Report()
-    run, names = arguments.run, arguments.names
+    parser.add_argument("--frozen", action="store_true", help=argparse.SUPPRESS)  # this tree is the copy
+    arguments = parser.parse_args()
+    arguments.is_recorded = arguments.run == "long" and not arguments.names and not arguments.list
+    if arguments.commit and not (arguments.is_recorded and frozen.commit_of(SOURCE)):
+        parser.error("--commit is only for the whole long run, in a git checkout")
+    return arguments
+
+
+def main() -> int:
+    arguments, began, report = parse_arguments(), time.monotonic(), Report()
+    run, names, deadline = arguments.run, arguments.names, began + 60 * arguments.minutes
+    if arguments.is_recorded and not arguments.frozen and frozen.commit_of(SOURCE):
+        copy = frozen.freeze(SOURCE, arguments.commit or ("HEAD" if arguments.again else None))
+        os.chdir(copy)
+        os.execv(sys.executable, [sys.executable, os.path.join(copy, "tests", "run.py"), *sys.argv[1:], "--frozen"])
+    for path in (RESULTS, FAILURES, catalog.CAUGHT_BUGS) if arguments.is_recorded and arguments.again else ():
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(path)
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, stop)
+        signal.signal(number, report.stop)
     prepare_process()
     with concurrent.futures.ThreadPoolExecutor(CPUS) as pool:
         configured = pool.map(lambda build: configure(run, build, report), catalog.builds_of(run))
@@ -198,23 +271,10 @@ def main() -> int:
     if arguments.list:
         print(*tests, *report.lines, sep="\n")
         return 1 if report.counts["failed"] else 0
-    stages = [tests]
-    if run == "long":
-        if arguments.again and os.path.exists(RESULTS):
-            os.unlink(RESULTS)
-        report.recorded = results.Results(RESULTS, SOURCE, catalog.source_files(SOURCE))
-        if not names:
-            stages = [[test for test in tests if report.recorded.state(str(test)) == state] for state in results.OPEN]
-    for stage in stages:
-        run_stage(run, stage, report, began + 60 * arguments.minutes)
-    failed = report.counts["failed"] > 0
-    print("", *sorted(report.lines, reverse=True), sep="\n")
-    if report.recorded and not names:
-        print(*report.recorded.summary(list(map(str, tests))), sep="\n")
-        failed |= any(report.recorded.state(str(test)) == results.FAILED for test in tests)
+    code = run_open_tests(tests, report, deadline) if arguments.is_recorded else run_once(run, tests, report, deadline)
     print("%d seconds" % (time.monotonic() - began))
     print("tests: %(passed)d passed, %(failed)d failed, %(skipped)d skipped" % report.counts)
-    return 1 if failed else 0
+    return code
 
 
 if __name__ == "__main__":

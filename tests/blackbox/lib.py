@@ -58,15 +58,21 @@ os.environ.setdefault("DURAMEN_CPUS", "8")  # nodes take the defaults of a large
 _nodes = []
 _folders = []
 _outage_expected = False
-_files_read = set()  # relative to SOURCE; the long run reopens a test when a document among them changes
+_files_read = set()
 
 
 def _note_open(event, arguments):
     if event == "open" and isinstance(arguments[0], str) and arguments[0].startswith(SOURCE):
-        _files_read.add(os.path.relpath(arguments[0], SOURCE))
+        _files_read.add(arguments[0])
 
 
 sys.addaudithook(_note_open)
+
+
+def _files_used():
+    """What this script has read or imported, relative to SOURCE. The long run reopens its tests when one of these changes."""
+    modules = {os.path.abspath(getattr(module, "__file__", None) or "/") for module in list(sys.modules.values())}
+    return sorted({os.path.relpath(path, SOURCE) for path in _files_read | modules if path.startswith(SOURCE)})
 
 
 class RespError(Exception):
@@ -636,4 +642,4 @@ def main():
         signal.signal(number, lambda received, _frame: sys.exit(128 + received))
     if not os.access(DURAMEN, os.X_OK):
         sys.exit("no program at %s: build it, or set DURAMEN" % DURAMEN)
-    sys.exit(run_functions(_end_test, _files_read))
+    sys.exit(run_functions(_end_test, _files_used))

@@ -85,7 +85,7 @@ def _run_one(function: Callable, clean_up: Callable[[bool], None]) -> tuple[str,
     return next((pair for pair in found if pair[1]), ("passed", []))
 
 
-def run_functions(clean_up: Callable[[bool], None], files_read: set[str]) -> int:
+def run_functions(clean_up: Callable[[bool], None], files_used: Callable[[], list[str]]) -> int:
     """Runs the script's test_* functions, or those that the command line names, and returns the exit code. After each,
     clean_up() is told whether it has failed."""
     tests = {name: function for name, function in vars(sys.modules["__main__"]).items()
@@ -104,7 +104,7 @@ def run_functions(clean_up: Callable[[bool], None], files_read: set[str]) -> int
         verdicts.add(verdict)
         if _REPORT:
             with open(_REPORT, "a", encoding="utf-8") as report:
-                print(json.dumps([name, verdict, reasons, seconds, sorted(files_read)]), file=report)
+                print(json.dumps([name, verdict, reasons, seconds, files_used()]), file=report)
     return 1 if "failed" in verdicts else EXIT_SLOW if "slow" in verdicts else EXIT_SKIPPED if "skipped" in verdicts else 0
 
 

@@ -13,6 +13,7 @@ bugs; the environment variable DURAMEN_BUG chooses one at run time. Prints a tab
     tests/bugs/bank.py --configure      only makes the copy, and configures its build
     tests/bugs/bank.py --self-test      whether --names finds what it should, and a planted bug is one
 
+With --remember FILE it leaves out the bugs that it has caught before, unless their function or check has changed.
 With --build FOLDER it builds elsewhere, with --build-only it runs no check, and with --no-build it takes what was built.
 """
 
@@ -33,6 +34,7 @@ sys.path.append(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 import planted
 import releases
 import sample
+from caught import Caught
 from self_test import self_test
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
@@ -165,11 +167,14 @@ def configure_copy(build, bugs, reuses_release):
              *(["-DCMAKE_C_COMPILER_LAUNCHER=%s/reuse-object;%s" % (FOLDER, RELEASE)] if reuses_release else [])])
 
 
-def run(bugs, misplaced, build):
+def run(bugs, misplaced, build, caught_before):
     """Judges the bugs, two at a time for each CPU because many checks wait, and prints a table."""
     by_command, skipped, missed = {}, 0, [misplaced[number] for number in bugs if number in misplaced]
     for number, bug in bugs.items():
         if number in misplaced:
+            continue
+        if caught_before is not None and bug in caught_before:
+            print("%2d  was caught before, and neither its function nor its check has changed" % number)
             continue
         by_command.setdefault(command_of(bug.check)[1], []).append(number)
     with concurrent.futures.ThreadPoolExecutor(2 * os.cpu_count()) as pool:
@@ -182,6 +187,8 @@ def run(bugs, misplaced, build):
                     print("skipped: the check of bug %d cannot run here" % number)
                 elif verdict != "caught":
                     missed.append(line)
+                elif caught_before is not None:
+                    caught_before.add(bugs[number])
     if missed:
         print("not caught:\n" + "\n".join(missed))
     print("%d planted bugs, %d caught" % (len(bugs), len(bugs) - len(missed) - skipped))
@@ -194,6 +201,7 @@ def main():
     parser.add_argument("--self-test", action="store_true")
     parser.add_argument("--sample", action="store_true")
     parser.add_argument("--slice", nargs=2, type=int, metavar=("K", "N"))
+    parser.add_argument("--remember", metavar="FILE")
     parser.add_argument("--build")
     parser.add_argument("--configure", action="store_true")
     parser.add_argument("--build-only", action="store_true")
@@ -228,7 +236,8 @@ def main():
         if arguments.sample and os.path.exists(os.path.join(RELEASE, "build.ninja")):
             quietly(["cmake", "--build", RELEASE, "--target", "duramen"])  # no stale object is reused
         quietly(["cmake", "--build", arguments.build, "--target", *sorted({command_of(bug.check)[0] for bug in chosen.values()})])
-    return 0 if arguments.build_only else run(chosen, misplaced, arguments.build)
+    caught_before = Caught(arguments.remember, SOURCE) if arguments.remember else None
+    return 0 if arguments.build_only else run(chosen, misplaced, arguments.build, caught_before)
 
 
 if __name__ == "__main__":

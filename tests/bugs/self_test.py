@@ -7,6 +7,7 @@ import unittest.mock
 
 import planted
 import sample
+from caught import Caught
 
 CHECK = "#include <stdlib.h>\n"
 SOURCE = """\
@@ -95,6 +96,22 @@ def wrong_samples(root):
         yield "the sample has %s: %s" % (sorted(chosen), told)
 
 
+def wrong_memory(root):
+    """Which bugs are judged again after each change."""
+    write(root, "tests/bugs/wal.txt", RIGHT.replace("by x", "by unit wal/test_one") + SECOND.replace("by x", "by blackbox two.py test_a"))
+    for path, text, expected in (
+            ("wal/one.c", SOURCE, [1, 2]), ("wal/one.c", "/* moved */\n" + SOURCE, []),
+            ("wal/one.c", SOURCE.replace("return 0;", "return 1;"), [1]), ("tests/wal/test_one.c", "new", [1]),
+            ("tests/wal/test_other.c", "new", []), ("tests/blackbox/two.py", "new", [2])):
+        write(root, path, text)
+        caught = Caught(os.path.join(root, "caught"), root)
+        again = [bug for bug in read(root).values() if bug not in caught]
+        if [bug.number for bug in again] != expected:
+            yield "after a change of %s these bugs are judged again: %s" % (path, [bug.number for bug in again])
+        for bug in again:
+            caught.add(bug)
+
+
 def wrong_leftovers(root, fails):
     """A check that crashes leaves its files behind, and the bank must remove them."""
     if not fails("sh -c 'mktemp > left; exit 1'", 1, root, 60):
@@ -131,6 +148,6 @@ def self_test(choose, fails, judge):
         write(root, "wal/one.c", SOURCE)
         write(root, "storage/two.c", "void twice(int x)\n{\n    x++;\n    x++;\n}\n")
         wrong = list(wrong_places(root)) + list(wrong_programs(root)) + list(wrong_samples(root))
-        wrong += [*wrong_leftovers(root, fails), *wrong_verdicts(root, judge)]
+        wrong += [*wrong_memory(root), *wrong_leftovers(root, fails), *wrong_verdicts(root, judge)]
     print("\n".join(wrong) or "the bank finds what does not fit")
     return 1 if wrong else 0

@@ -12,11 +12,12 @@ import textwrap
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from catalog import BANK_SLICES  # noqa: E402
-from lib import DURAMEN, SOURCE, check, main, temp_folder  # noqa: E402
+from lib import DURAMEN, SOURCE, check, eventually, main, temp_folder  # noqa: E402
 
 TEST_LABELS = ["quick"]
 
-RUNNER = ("run.py", "catalog.py", "job.py", "results.py", "tidy/tidy.py", "blackbox/lib.py", "blackbox/verdict.py")
+RUNNER = ("run.py", "catalog.py", "frozen.py", "job.py", "results.py", "summary.py", "tidy/tidy.py", "blackbox/lib.py",
+          "blackbox/verdict.py")
 HEAD = """#!/usr/bin/env python3
 import os, signal, sys, threading, time
 from lib import *
@@ -42,7 +43,7 @@ class Project:
             shutil.copyfile(os.path.join(SOURCE, "tests", name), os.path.join(self.root, "tests", name))
         for name in ("build/bin/cmake", "tests/bugs/bank.py", "tests/releases.py"):
             self.write(name, "#!/bin/sh\n")
-        self.write("build/bin/ctest", "#!/bin/sh\ncat build/programs.json\n")
+        self.write("build/bin/ctest", "#!/bin/sh\ncat %s/build/programs.json\n" % self.root)
         self.write("build/release/compile_commands.json", "[]")
         os.symlink(os.path.abspath(DURAMEN), os.path.join(self.root, "build/release/duramen"))
         if script:
@@ -61,21 +62,45 @@ class Project:
         self.programs.append({"name": name, "command": [self.write("build/bin/" + name.split(".")[0], "#!/bin/sh\n" + shell)],
                               "properties": [{"name": key, "value": value} for key, value in properties.items()]})
 
-    def run(self, *arguments: str, passed: int = 0, failed: int = 0, skipped: int = 0, red: bool = False) -> None:
+    def commit(self) -> str:
+        """From the first commit on, the long run takes a frozen copy, which gets the same stand-ins."""
+        self.write(".gitignore", "/build\n")
+        shutil.copytree(self.root + "/build/release", self.root + "/build/frozen/build/release", dirs_exist_ok=True,
+                        ignore=shutil.ignore_patterns("duramen"))
+        if not os.path.exists(self.root + "/.git"):
+            os.symlink(os.path.abspath(DURAMEN), self.root + "/build/frozen/build/release/duramen")
+        for words in (["init"], ["add", "."], ["commit", "-m", "next"], ["rev-parse", "--short=12", "HEAD"]):
+            done = subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@localhost", *words], cwd=self.root,
+                                  capture_output=True, text=True, check=True)
+        return done.stdout.strip()
+
+    def start(self, *arguments: str) -> subprocess.Popen:
         self.write("build/programs.json", json.dumps({"tests": self.programs}))
         environment = {"PATH": self.root + "/build/bin:" + os.environ["PATH"], "TMPDIR": temp_folder(), "PYTHONDONTWRITEBYTECODE": "1"}
-        done = subprocess.run([sys.executable, "tests/run.py", *arguments], cwd=self.root, env=environment, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-        self.output = done.stdout
+        return subprocess.Popen([sys.executable, "tests/run.py", *arguments], cwd=self.root, env=environment, text=True,
+                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+    def run(self, *arguments: str, passed: int = 0, failed: int = 0, skipped: int = 0, code: int | None = None) -> None:
+        process = self.start(*arguments)
+        self.output = process.communicate()[0]
         self.says(r"^tests: %d passed, %d failed, %d skipped\n\Z" % (passed, failed, skipped))
-        check(done.returncode == int(red or failed > 0), self.output, done.returncode)
+        check(process.returncode == (int(failed > 0) if code is None else code), self.output, process.returncode)
 
     def says(self, *patterns: str) -> None:
         for pattern in patterns:
             check(re.search(pattern, self.output, re.M), "no line matches %s in:\n%s" % (pattern, self.output))
 
+    def read(self, name: str) -> str:
+        """A file that is not there is empty."""
+        try:
+            with open(os.path.join(self.root, "build", name), encoding="utf-8") as file:
+                return file.read()
+        except (FileNotFoundError, ProcessLookupError):
+            return ""
+
     def runs(self, name: str) -> int:
-        return os.path.getsize(os.path.join(self.root, "build", name))
+        path = os.path.join(self.root, "build", name)
+        return os.path.getsize(path) if os.path.exists(path) else 0
 
 
 def test_a_node_that_ends_unasked_turns_the_run_red() -> None:
@@ -225,35 +250,87 @@ def test_a_process_that_ends_early_or_badly_fails() -> None:
     project.run("quick", failed=4)
 
 
-def test_the_long_run_resumes_and_a_document_reopens_only_its_readers() -> None:
+def test_a_change_reopens_only_the_tests_that_it_can_affect() -> None:
     project = Project("""
         def test_plain(): pass
         @labels("long", "io")
         def test_sockets(): runs("sockets" + os.environ.get("DURAMEN_NO_URING", "") + os.environ["DURAMEN_CPUS"])
         def test_fails_once(): check(runs("fails") > 1)
         """)
-    project.write("tests/blackbox/two.py", HEAD + "def test_reads(): open(SOURCE + '/README.md')\nmain()")
+    reads = HEAD + "def test_reads(): open(SOURCE + '/README.md')\nif __name__ == '__main__': main()\n"
+    project.write("tests/blackbox/two.py", reads)
+    project.write("tests/blackbox/three.py", HEAD + "import two\ndef test_imports(): pass\nmain()")
     project.add_program("links", "", labels="blackbox docs")
     project.write("README.md", "one")
-    total = 7 + BANK_SLICES
+    total = 8 + BANK_SLICES
     project.run("long", passed=total - 1, failed=1)
     check([project.runs("sockets" + how) for how in ("8", "18", "2")] == [1, 1, 1])
     project.run("long", "test_fails_once", passed=1)
-    project.run("long", red=True)
-    project.says(r"^failed on this build \(1\): release one test_fails_once")
+    project.run("long", code=1)
+    project.says(r"^failed \(1\): release one test_fails_once", "long-failures.log")
+    check("one.py test_fails_once" in project.read("long-failures.log"), "the command that replays it is kept")
     project.run("long", "--again", "--minutes", "0")
-    project.says("0 failed, %d still open" % total)
+    project.says("^product: +unfinished 0 passed, 0 skipped, 0 failed, 8 still open", "^release: not decided yet")
     project.run("long", passed=total)
-    project.write("docs/OTHER.md", "new")
-    project.run("long", passed=1)
-    project.write("README.md", "two")
-    project.run("long", passed=2)
-    project.says("^passed +release two", "%d of %d tests passed, 0 skipped, 0 failed, 0 still open" % (total, total))
+    # the bank looks at its bugs after a change of any test, and remembers by itself which need no new verdict
+    for path, text, reopened in (("docs/OTHER.md", "new", {"links"}), ("README.md", "two", {"links", "two"}),
+                                 ("tests/blackbox/two.py", reads + "# new", {"two", "three"}), ("tests/bugs/wal.txt", "new", set())):
+        project.write(path, text)
+        project.run("long", passed=len(reopened) + (BANK_SLICES if path.startswith("tests/") else 0))
+        check(set(re.findall(r"^passed +release (\w+)", project.output, re.M)) == reopened, project.output)
+    project.says("^product: +passed +8 passed, 0 skipped, 0 failed, 0 still open", "^release: not blocked")
     project.write("wal/wal.c", "new")
     project.run("long", passed=total)
+    project.write("wal/wal.c", "newer")
     project.write("tests/wal/test_forgotten.c", "")
     project.run("long", passed=BANK_SLICES, failed=1)
     project.run("long", failed=1)
+
+
+def test_the_long_run_stays_on_its_commit_through_edits_and_a_kill() -> None:
+    project = Project("""
+        def test_fails_once(): check(runs("fails") > 1)
+        def test_is_killed():
+            with open("build/pid", "w") as file:
+                file.write(str(os.getpid()))
+            if runs("begun") == 1:
+                time.sleep(600)
+        def test_sees_its_commit(): check(open("wal/wal.c").read() == "first")
+        """)
+    project.write("wal/wal.c", "first")
+    first = project.commit()
+    project.write("wal/wal.c", "not committed")
+    runner = project.start("long")
+    eventually(lambda: project.runs("frozen/build/begun") and "test_fails_once" in project.read("frozen/build/long-results.json"))
+    check("another long run" in project.start("long").communicate()[0])
+    runner.kill()
+    project.output = runner.communicate()[0]
+    project.says("tests commit " + first, "does not test the checkout's uncommitted changes")
+    status = "/proc/%s/status" % project.read("frozen/build/pid")
+    eventually(lambda: "sleeping" not in project.read(status), what="the test ends with the runner")
+    second = project.commit()
+    project.run("long", passed=2 + BANK_SLICES, code=1)
+    project.says("stays at that commit", "^the long run of %s:" % first, "^product: +FAILED +2 passed, 0 skipped, 1 failed")
+    check(project.runs("frozen/build/fails") == 1)
+    project.run("long", "--minutes", "0")
+    project.says("^the long run of %s:" % second, "^product: +unfinished")
+    project.run("long", "--commit", first, code=1)
+    project.says("^the long run of %s:" % first, "^product: +FAILED +2 passed")
+
+
+def test_only_the_product_and_the_packages_block_a_release() -> None:
+    project = Project("def test_naps(): time.sleep(0.5)\n")
+    project.add_program("tidy.lint.analyze.1", "exit 1", labels="blackbox long")
+    project.write("tests/bugs/bank.py", '#!/bin/sh\ntest "$3" != 7')
+    project.run("long", passed=BANK_SLICES, failed=2, code=3)
+    project.says("^product: +passed", "^planted bugs: +FAILED", "^analyzer: +FAILED", "^release: not blocked")
+    project.write("tests/blackbox/install/deb.py", HEAD.replace("from lib", "sys.path[0] += '/..'\nfrom lib") +
+                  "def test_installs(): check(False)\nmain()")
+    project.write("tests/bugs/bank.py", "#!/bin/sh\n")
+    project.run("long", passed=BANK_SLICES, failed=1)
+    project.says("^product: +passed", "^packages: +FAILED", "^planted bugs: +passed", "^release: blocked by the packages$",
+                 r"^ +\d+ +0 +1  product, release \(blackbox fuzz\)$", r"^ +\d+ +the release build$",
+                 r"^the slowest tests:\n(.*\n)* +(0\.[5-9]|[1-9]\d*\.\d)  release one test_naps$")
 
 
 main()
