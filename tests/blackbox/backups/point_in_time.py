@@ -21,7 +21,7 @@ import s3_servers  # noqa: E402
 from backup_tools import files, listed, must, restored, stamp  # noqa: E402
 from cluster import Cluster, private  # noqa: E402
 from lib import (  # noqa: E402
-    SOURCE, Client, ConnectionLost, Node, check, eventually, in_time, labels, main, skip, temp_folder)
+    SOURCE, Client, ConnectionLost, Node, check, eventually, labels, main, skip, temp_folder)
 from redis_peers import SMALL, Background, check_same, duramen, fill_large, read, shipped, snapshot  # noqa: E402
 
 KEYS = [f"key:{i}" for i in range(20)]
