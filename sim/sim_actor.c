@@ -153,8 +153,7 @@ static void receive(const struct actor_kind *kind, struct actor *actor)
     }
     if (actor->connection == NULL || !actor->connection->client.closing) return;
     if (actor->cluster->nemesis.scenario.planned)
-        sim_cluster_violation(
-            actor->cluster, "actor %u was disconnected although nothing was wrong", actor->which);
+        sim_cluster_violation(actor->cluster, "actor %u was disconnected", actor->which);
     actor_move(actor);
 }
 

@@ -28,7 +28,7 @@ static void compute(void)
 
 static void hang(void)
 {
-    nanosleep(&(struct timespec){.tv_nsec = 2 * WHILE_MS * (long)MILLISECOND}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = (long)(WHILE_MS * MILLISECOND)}, NULL);
 }
 
 static uint64_t reports_during(void (*work)(void), bool delegates)
