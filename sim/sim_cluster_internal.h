@@ -527,6 +527,8 @@ void workers_free(struct workers *all);
 void workers_turn(struct machine *machine);
 void workers_turn_end(struct machine *machine);
 void workers_tend(struct sim_cluster *cluster);
+/* Returns the odds against this write taking long. They are best when many workers are blocked. */
+uint32_t workers_long_one_in(const struct workers *all, const struct call *call);
 /* During a long command: some blocked workers disconnect, also those of the busy machine. NULL is fine. */
 void workers_lose_patience(struct workers *all);
 void workers_process_ends(struct machine *machine);

@@ -648,13 +648,12 @@ static void check_still_leads(const struct machine *machine, uint16_t range)
 
 static void may_stay_busy(struct machine *machine, const struct call *call)
 {
-    enum { ONE_IN = 400, OTHERS_ONE_IN = 1000, STEP_MS = 30, STEPS_MAX = 150 };
+    enum { ONE_IN = 400, STEP_MS = 30, STEPS_MAX = 150 };
     struct sim_cluster *cluster = machine->cluster;
-    /* beside workers, the pushes that wake them matter most */
-    bool is_other = cluster->workers != NULL && strcmp(call->command->name, "rpush") != 0;
     if (!cluster->nemesis.scenario.long_commands || !machine->in_turn || cluster->wake_ns != 0 ||
         !command_has(call->command, COMMAND_WRITE) || node_level(machine->node) < LEVEL_LARGE ||
-        !prng_chance(&cluster->prng, 1, is_other ? OTHERS_ONE_IN : ONE_IN))
+        !prng_chance(&cluster->prng, 1,
+            cluster->workers != NULL ? workers_long_one_in(cluster->workers, call) : ONE_IN))
         return;
     sim_cluster_note(cluster, "m%u is busy with %s", machine->index, call->command->name);
     for (uint64_t left = prng_below(&cluster->prng, STEPS_MAX); left > 0 && cluster->chaos;

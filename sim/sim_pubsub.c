@@ -100,15 +100,16 @@ static void publish(struct actor *actor)
     struct pubsub_actors *all = actor->state;
     char payload[PADDING_MAX + 12], key[KEY_BYTES];
     unsigned number = (unsigned)all->messages.count;
+    /* a script would wait for the busy machine */
+    bool floods = actor->cluster->nemesis.scenario.long_commands && actor->cluster->wake_ns != 0;
     struct sent message = {.connection = actor_connect(actor)->client.id,
         .sent_ns = actor->cluster->now_ns,
         .channel = (unsigned)prng_below(actor->prng, CHANNELS),
-        .scripted = prng_chance(actor->prng, 1, 4)};
+        .scripted = !floods && prng_chance(actor->prng, 1, 4)};
     const char *command = message.channel == SHARD_CHANNEL ? "SPUBLISH" : "PUBLISH";
     const char *channel = topics[message.channel].name;
     int padding = prng_chance(actor->prng, 1, 20) ? PADDING_LONG : 0;
-    if (actor->cluster->nemesis.scenario.long_commands && actor->cluster->wake_ns != 0)
-        padding = message.scripted ? padding : PADDING_MAX;
+    if (floods) padding = PADDING_MAX;
     snprintf(payload, sizeof payload, "%-10u%*s", number, padding, "");
     snprintf(key, sizeof key, "sent%u", number);
     struct sent *added = ARRAY_ADD(&all->messages);

@@ -446,6 +446,15 @@ void workers_tend(struct sim_cluster *cluster)
     }
 }
 
+uint32_t workers_long_one_in(const struct workers *all, const struct call *call)
+{
+    uint32_t blocked = 0;
+    for (unsigned i = PRODUCERS; i < CLIENTS; i++)
+        blocked += all->at[i].asks && all->at[i].blocked_ns != 0;
+    if (blocked < WORKERS / 2) return 6000;
+    return strcmp(call->command->name, "rpush") == 0 ? 16 : 1000;
+}
+
 void workers_lose_patience(struct workers *all)
 {
     for (unsigned i = PRODUCERS; all != NULL && i < CLIENTS; i++) {
