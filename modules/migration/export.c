@@ -10,7 +10,6 @@
 #include "modules/migration/record.h"
 #include "modules/restore/fill.h"
 #include "modules/restore/spool.h"
-#include "types/collection/paged_string.h"
 
 /* A first pass over the keys finds the buckets and features in use; a second one writes. */
 
@@ -108,8 +107,7 @@ static void take_collection(
     struct collection *collection =
         spool_open_collection(&self->spool, work, self->range, self->stored, value);
     if (collection != NULL && value->flags == PAGED_STRING) {
-        if (begin_key(self, bucket, key, value))
-            rdb_file_string(&self->writer, paged_string_whole(collection));
+        if (begin_key(self, bucket, key, value)) rdb_file_collection(&self->writer, collection);
     } else if (collection != NULL && collection_exists(collection)) {
         if (begin_key(self, bucket, key, value)) {
             rdb_file_collection(&self->writer, collection);

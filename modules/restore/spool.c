@@ -2,6 +2,7 @@
 #include "modules/restore/spool.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/statvfs.h>
@@ -24,6 +25,12 @@ struct spool_run {
     uint8_t first[PART_KEY_SIZE]; /* the first key, cut off or padded with zeros */
     uint64_t offset;
     uint32_t size;
+};
+
+/* An element that is stored in several parts. It is joined in the file, since a collection may have many. */
+struct spool_join {
+    uint8_t *at;
+    uint64_t offset, size;
 };
 
 static uint64_t place_of(uint16_t range, uint16_t bucket)
@@ -207,10 +214,40 @@ static enum err get_page(struct collection_store *store, struct bytes key, struc
     return OK;
 }
 
+static uint8_t *join(struct collection_store *store, size_t size)
+{
+    struct spool *spool = (struct spool *)store;
+    size_t count = spool->joins.count;
+    const struct spool_join *last = count > 0 ? &spool->joins.at[count - 1] : NULL;
+    uint64_t offset =
+        round_up(last != NULL ? last->offset + last->size : spool->size, 1 << WINDOW_SHIFT);
+    if (last != NULL) (void)madvise(last->at, last->size, MADV_DONTNEED);
+    void *at = MAP_FAILED;
+    if (ARRAY_ROOM(&spool->joins, 1) && leaves_room(spool->fd) &&
+        (errno = posix_fallocate(spool->fd, (off_t)offset, (off_t)size)) == 0)
+        at = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, spool->fd, (off_t)offset);
+    if (at == MAP_FAILED) {
+        spool_fail(
+            spool, "the temporary file in %s cannot grow: %m; %s", spool->folder, spool->advice);
+        return NULL;
+    }
+    spool->joins.at[spool->joins.count++] = (struct spool_join){at, offset, size};
+    return at;
+}
+
+static void drop_joins(struct spool *spool)
+{
+    while (spool->joins.count > 0) {
+        const struct spool_join *last = &spool->joins.at[--spool->joins.count];
+        munmap(last->at, last->size);
+    }
+}
+
 struct collection *spool_open_collection(struct spool *spool, struct work *work, uint16_t range,
     uint16_t bucket, const struct value *value)
 {
     spool->pages = place_of(range, NODE_PART_BUCKETS + bucket);
+    drop_joins(spool);
     work_lift_limits(work);
     return collection_open(work, &spool->store, value);
 }
@@ -219,6 +256,7 @@ void spool_init(
     struct spool *spool, const char *folder, const char *advice, const atomic_bool *stop)
 {
     spool->store.get = get_page;
+    spool->store.join = join;
     spool->folder = folder;
     spool->advice = advice;
     spool->stop = stop;
@@ -233,5 +271,7 @@ void spool_deinit(struct spool *spool)
     if (spool->fd >= 0) close(spool->fd);
     backup_check_deinit(&spool->check);
     source_deinit(&spool->source);
+    drop_joins(spool);
+    free(spool->joins.at);
     free(spool->runs.at);
 }

@@ -26,6 +26,7 @@ struct spool {
     uint8_t *map;
     uint64_t size;
     ARRAY(struct spool_run) runs;
+    ARRAY(struct spool_join) joins; /* of the open collection, in the file behind `size` */
     uint64_t windows[SPOOL_WINDOWS_MAX]; /* of the file, that may be resident */
     size_t window_count;
 };

@@ -50,6 +50,9 @@ struct collection_store {
     void (*new_id)(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE]);
     /* Returns a random number below `most`. */
     uint64_t (*random)(struct collection_store *store, uint64_t most);
+    /* Returns memory for an element of several parts, which lasts as long as the work; NULL on failure. If this is
+     * NULL, the work's own memory is used. */
+    uint8_t *(*join)(struct collection_store *store, size_t size);
     /* collection_cut() leaves stale members where the work would exceed so many steps. 0: never. */
     uint64_t cut_steps;
     /* The cache of types/collection/hints.h, and a number that tells this store's entries there from those of others.

@@ -61,7 +61,12 @@ static bool read_string(struct parts *parts, uint64_t part, struct bytes *string
 {
     struct value piece = {0};
     uint64_t count = parts_of_string(string->size);
-    uint8_t *joined = count > 1 ? work_take(parts->work, string->size) : NULL;
+    uint8_t *joined = NULL;
+    if (count > 1) {
+        joined = parts->store->join != NULL ? parts->store->join(parts->store, string->size)
+                                            : work_take(parts->work, string->size);
+        if (joined == NULL) return work_fail(parts->work, ERR_IO);
+    }
     for (uint64_t i = 0; i < count; i++) {
         if (!read_part(parts, part + i, &piece)) return false;
         if (piece.bytes.size != parts_piece_size(string->size, i))

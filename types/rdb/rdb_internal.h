@@ -117,12 +117,16 @@ void writer_string(struct buffer *out, struct bytes string);
 void writer_footer(struct buffer *out, uint16_t version);
 /* Writes the form, and in a file the key. */
 void writer_begin_value(struct rdb_writer *writer, uint8_t form);
+enum { WRITER_CHUNK = 256 << 10 };
 /* Hands a file's bytes over if there are `least`. False: a write has failed, or a payload is too large. */
 bool writer_flush(struct rdb_writer *writer, size_t least);
 static inline bool writer_goes_on(struct rdb_writer *writer)
 {
-    return writer_flush(writer, 256 << 10);
+    return writer_flush(writer, WRITER_CHUNK);
 }
+/* Like codec_put_bytes() and writer_string(), but a file gets long bytes in chunks. */
+void writer_long_bytes(struct rdb_writer *writer, struct bytes bytes);
+void writer_long_string(struct rdb_writer *writer, struct bytes string);
 
 /* ---- strings that are packed into one (types/rdb/packed.c) ---- */
 

@@ -109,8 +109,9 @@ static void put_raw_id(struct buffer *out, struct stream_id id)
     writer_number(out, __builtin_bswap64(id.sequence), 8);
 }
 
-static void end_node(struct buffer *out, struct node *node)
+static void end_node(struct rdb_writer *writer, struct node *node)
 {
+    struct buffer *out = writer->out;
     enum { COUNTS_SIZE = 4 };
     _Static_assert(NODE_ENTRIES < 0x80, "each count is a byte, and one for the way back");
     struct bytes bytes = buffer_view(&node->bytes);
@@ -122,7 +123,7 @@ static void end_node(struct buffer *out, struct node *node)
     writer_number(out, strings < UINT16_MAX ? strings : UINT16_MAX, 2);
     pack_number(out, node->count);
     pack_number(out, 0);
-    codec_put_bytes(out, bytes);
+    writer_long_bytes(writer, bytes);
     writer_number(out, LISTPACK_END, 1);
     out->failed = out->failed || node->bytes.failed;
     buffer_deinit(&node->bytes);
@@ -157,10 +158,10 @@ static bool put_entries(struct rdb_writer *writer, struct collection *stream)
     size_t place = out->size;
     writer_number(out, __builtin_bswap32(counted.nodes), sizeof counted.nodes);
     while (writer_goes_on(writer) && stream_take(stream, &span, 0, &entry)) {
-        if (begins_node(&filled, &entry) && node.count > 0) end_node(out, &node);
+        if (begins_node(&filled, &entry) && node.count > 0) end_node(writer, &node);
         add_entry(&node, entry);
     }
-    if (node.count > 0) end_node(out, &node);
+    if (node.count > 0) end_node(writer, &node);
     if (writer->write == NULL && !out->failed)
         store_u32(out->at + place, __builtin_bswap32(filled.nodes));
     return node.disputed;

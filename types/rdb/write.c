@@ -1,3 +1,4 @@
+#include "types/collection/paged_string.h"
 #include "types/rdb/rdb_internal.h"
 
 /* Only the plain forms are written, and nothing is compressed: whoever reads them packs what is small as it likes. */
@@ -59,8 +60,8 @@ static uint16_t write_collection(struct rdb_writer *writer, struct collection *c
         int64_t when = element.expires_ms != 0 ? element.expires_ms : VALKEY_NEVER;
         if (form == FORM_EXPIRING)
             writer_length(out, when > 0 ? redis_time(when) - first_ms + 1 : 0);
-        if (type != TYPE_LIST) writer_string(out, element.member);
-        if (type == TYPE_LIST || type == TYPE_HASH) writer_string(out, element.value);
+        if (type != TYPE_LIST) writer_long_string(writer, element.member);
+        if (type == TYPE_LIST || type == TYPE_HASH) writer_long_string(writer, element.value);
         if (type == TYPE_ZSET) codec_put_bytes(out, bytes_of(&element.score, sizeof element.score));
         if (form == FORM_VALKEY_EXPIRING) writer_number(out, (uint64_t)when, 8);
     }
@@ -128,12 +129,30 @@ void rdb_file_key(
 void rdb_file_string(struct rdb_writer *writer, struct bytes string)
 {
     writer_begin_value(writer, FORM_STRING);
-    writer_string(writer->out, string);
+    writer_long_string(writer, string);
+}
+
+static void write_paged_string(struct rdb_writer *writer, struct collection *string)
+{
+    uint64_t size = paged_string_size(string);
+    writer_begin_value(writer, FORM_STRING);
+    writer_length(writer->out, size);
+    for (uint64_t offset = 0; offset < size && writer_goes_on(writer); offset += WRITER_CHUNK) {
+        size_t piece = size - offset < WRITER_CHUNK ? size - offset : WRITER_CHUNK;
+        uint8_t *at = buffer_reserve(writer->out, piece);
+        if (at == NULL) return;
+        paged_string_read(string, offset, piece, at);
+        buffer_wrote(writer->out, piece);
+    }
 }
 
 void rdb_file_collection(struct rdb_writer *writer, struct collection *collection)
 {
-    (void)write_collection(writer, collection);
+    if (collection_type(collection) == TYPE_STRING) {
+        write_paged_string(writer, collection);
+    } else {
+        (void)write_collection(writer, collection);
+    }
 }
 
 void rdb_file_set(struct rdb_writer *writer, struct bytes members,

@@ -49,3 +49,20 @@ bool writer_flush(struct rdb_writer *writer, size_t least)
     }
     return !out->failed;
 }
+
+void writer_long_bytes(struct rdb_writer *writer, struct bytes bytes)
+{
+    while (writer->write != NULL && bytes.size > WRITER_CHUNK && writer_goes_on(writer))
+        codec_put_bytes(writer->out, bytes_take(&bytes, WRITER_CHUNK));
+    if (!writer->out->failed) codec_put_bytes(writer->out, bytes);
+}
+
+void writer_long_string(struct rdb_writer *writer, struct bytes string)
+{
+    if (string.size <= WRITER_CHUNK) {
+        writer_string(writer->out, string);
+    } else {
+        writer_length(writer->out, string.size);
+        writer_long_bytes(writer, string);
+    }
+}
