@@ -101,6 +101,15 @@ void buffer_consume(struct buffer *buffer, size_t count)
     if (buffer->head == buffer->size) buffer->head = buffer->size = 0;
 }
 
+void buffer_shrink(struct buffer *buffer)
+{
+    ASSERT(!buffer->fixed);
+    uint8_t *at = realloc(buffer->at, buffer->size + 1);
+    if (at == NULL) return;
+    buffer->at = at;
+    buffer->capacity = buffer->size + 1;
+}
+
 void buffer_reset(struct buffer *buffer, size_t keep)
 {
     if (buffer->capacity > keep) {

@@ -42,6 +42,8 @@ enum err buffer_vprintf(struct buffer *buffer, const char *format, va_list argum
 void buffer_consume(struct buffer *buffer, size_t count);
 /* Drops the content; frees the memory if it is more than `keep` bytes. */
 void buffer_reset(struct buffer *buffer, size_t keep);
+/* Frees the capacity behind the last byte. */
+void buffer_shrink(struct buffer *buffer);
 
 /* Adds the `size` bytes that were written where buffer_reserve() said. */
 static inline void buffer_wrote(struct buffer *buffer, size_t size)

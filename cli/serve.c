@@ -41,7 +41,7 @@ static enum err settle_paths(struct config *config)
 /* The rest is for clients, what waits for the log, and the files that the system keeps in memory. */
 static enum err fit_memory(struct config *config)
 {
-    uint64_t machine = machine_memory(""), most = machine / 4 * 3;
+    uint64_t machine = machine_memory(""), most = container_shares_of(machine).memory_max;
     TRY(config_fit_defaults(config, machine));
     if (most > ENGINE_MEMORY_MAX) most = ENGINE_MEMORY_MAX;
     return config_fit_memory(config, most);

@@ -91,6 +91,7 @@ static bool compute(struct call *call, struct work *work, struct lcs *lcs)
     lcs->words = (lcs->second.size + 63) / 64;
     uint64_t size = ((uint64_t)lcs->first.size + BYTE_VALUES) * lcs->words * sizeof *lcs->rows;
     if (size > VALUE_SIZE_MAX && size > call->host->work_memory / 3) {
+        call->client->limit = LIMIT_CLIENT_MEMORY;
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len; raise "
             "client-memory");

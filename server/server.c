@@ -261,6 +261,7 @@ static struct node_config node_config_of(
         .ranges = folder->identity.ranges,
         .memory = config->memory,
         .machine_memory = config->machine_memory,
+        .pool = &server->pool,
         .log_bytes_max = config->log_bytes,
         .accept_loss = config->accept_loss,
         .number = folder->identity.node_number,
@@ -390,6 +391,7 @@ static int open_node(struct server *server, struct folder *folder)
 
 static void set_limits(struct server *server)
 {
+    clients_share_memory(server);
     server->limits[1] = (struct resp_limits){.inline_max = RESP_INLINE_MAX};
     server->limits[0] = (struct resp_limits){.arguments_max = 10,
         .bulk_max = 16 << 10,

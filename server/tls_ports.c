@@ -73,7 +73,7 @@ int tls_ports_open(struct server *server)
 uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descriptors)
 {
     if (!server_config_has_tls(config)) return 0;
-    uint64_t most = config->client_memory / 2 / TLS_HANDSHAKE_MEMORY;
+    uint64_t most = client_shares_of(config->client_memory, 0).tls / TLS_HANDSHAKE_MEMORY;
     if (most > descriptors / DESCRIPTORS_PART) most = descriptors / DESCRIPTORS_PART;
     if (most > VISITORS_MAX) most = VISITORS_MAX;
     return most < VISITORS_LEAST ? VISITORS_LEAST : (uint32_t)most;

@@ -250,7 +250,7 @@ int turn_open_loop(struct server *server)
         err = loop_open(&config, &server->loop);
     }
     /* what the threads have received comes in even after sessions_pace_input() has paused the clients */
-    size_t receive_bytes = server->config.client_memory / 8;
+    size_t receive_bytes = server->pool.shares.io_threads;
     if (err == OK) err = io_threads_start(server->loop, server->io_threads, receive_bytes);
     if (err == OK) err = loop_watch(server->loop, server->signal_fd, shutdown_on_signal, server);
     if (err == OK) return 0;

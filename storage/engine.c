@@ -348,6 +348,11 @@ static void maintain(struct engine *engine)
 
 /* ---- writes ---- */
 
+enum engine_wait engine_write_wait(const struct engine *engine)
+{
+    return engine->waiting_since_ns != 0 ? engine->waiting_for : ENGINE_WAIT_NONE;
+}
+
 bool engine_awaits_checkpoint(const struct engine *engine)
 {
     return engine->waiting_since_ns != 0 && engine->sealed.memtable != NULL &&
@@ -396,10 +401,15 @@ static enum err look_for_room(struct engine *engine, size_t size, bool removal)
     if (err == ERR_FULL && !wal_needs_full_slot(engine->wal, size)) err = ERR_AGAIN;
     /* steady small writes leave no moment without a sealed layer, so a huge write may overfill a half empty one */
     size_t counted = size < engine->seal_bytes / 2 ? size : engine->seal_bytes / 2;
-    if (err == OK && engine->sealed.memtable != NULL &&
-        layer_bytes(&engine->active) + counted > engine->seal_bytes)
+    if (err != OK) {
+        engine->waiting_for = ENGINE_WAIT_WAL;
+    } else if (engine->sealed.memtable != NULL &&
+        layer_bytes(&engine->active) + counted > engine->seal_bytes) {
+        engine->waiting_for = ENGINE_WAIT_MEMTABLE;
         err = ERR_AGAIN;
-    if (err == OK && !removal) err = admit_growth(engine, size);
+    } else if (!removal && (err = admit_growth(engine, size)) != OK) {
+        engine->waiting_for = ENGINE_WAIT_DISK_SPACE;
+    }
     /* also for one who is refused: what held the log may have gone since, and nobody else looks */
     bool refused = err == ERR_AGAIN || err == ERR_FULL;
     if (refused && (engine->active.used || low_water_moved(engine))) engine->seal_wanted = true;

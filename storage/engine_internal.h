@@ -131,6 +131,7 @@ struct engine {
     _Atomic uint64_t promised_room; /* by which the store may have to grow for what was accepted */
     uint64_t waiting_since_ns; /* writes have been put off since; 0: they are not */
     size_t waiting_size; /* of the last one */
+    enum engine_wait waiting_for;
     size_t refused_size; /* of the last write that the disk had no room for, */
     uint64_t refused_until_ns; /* which counts so long */
     bool full; /* the disk has no room for small writes, or had none and has little */

@@ -44,6 +44,7 @@ enum {
     LEVEL_COMPRESSION = 7, /* a store may have compressed values, and an expiry journal */
     /* multi-entry transactions, paged strings, long elements, large RPCs, keepalives */
     LEVEL_LARGE = 7,
+    LEVEL_OFFERS = 8, /* large requests and replies wait until the receiver has memory */
     LEVEL_FEED_VALUES = 8, /* strings under the prefix of a changefeed are logged whole */
 };
 

@@ -73,6 +73,8 @@ struct node_config {
     uint32_t chunk_puts;
     size_t txn_bytes_max; /* of a command's transaction; one WAL record is always allowed */
     size_t entry_bytes; /* a transaction goes on in another entry beyond this; 0: the default */
+    struct client_pool *pool; /* client_pool.h; NULL: the memory of RPCs is not counted */
+    size_t offer_bytes; /* larger RPC bodies are offered first (offer.h); 0: CLIENT_LITTLE */
     lsn_t accept_loss;
     bool create; /* a new folder: nothing was ever served from it */
     bool joined; /* with create: member of a cluster that exists (join.h), not its founder */

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "cluster/node/offer.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "cluster/node/request_internal.h"
@@ -18,7 +19,7 @@
  *            u32 lower half of the sender's term, if it vouches for the leader |
  *            with REQUEST_RECEIPT: u32 the sender's start, u16 number of the receipt, u16 attempt |
  *            with REQUEST_LAYOUTS: u32 layout clock by which the range was chosen, u32 0 | body
- *   REPLY    u64 id | u32 how | u16 leader, if known | u16 attempt | reply
+ *   REPLY    u64 id | u16 how | u16 enum limit | u16 leader, if known | u16 attempt | reply
  */
 
 enum {
@@ -56,7 +57,7 @@ void item_enqueue(struct node *node, struct execution_item *item)
 static bool take_item(struct node *node, struct execution_item *item)
 {
     if ((item->flags & REQUEST_MAY_STAY) != 0 && !stay_admit(node, item)) {
-        free(item);
+        item_free(node, item);
         return false;
     }
     item_enqueue(node, item);
@@ -65,17 +66,39 @@ static bool take_item(struct node *node, struct execution_item *item)
     return true;
 }
 
-static struct execution_item *execution_new(struct node *node, uint16_t origin, uint16_t range,
-    uint64_t id, uint32_t flags, struct bytes body)
+/* Takes the memory of a body that has come in parts, and copies any other. False: no memory. */
+static bool take_long_body(struct node *node, struct execution_item *item, struct bytes body)
 {
-    struct execution_item *item = malloc(sizeof *item + body.size);
+    struct peer *peer = item->origin == 0 ? NULL : peer_of(node, item->origin);
+    struct buffer *parts = peer == NULL ? NULL : &peer->assembly[NET_DATA].body;
+    if (parts != NULL && parts->size > 0 && parts->at + parts->size == body.at + body.size) {
+        item->long_body = *parts;
+        *parts = (struct buffer){0};
+        buffer_consume(&item->long_body, buffer_view(&item->long_body).size - body.size);
+    } else if (buffer_append(&item->long_body, body.at, body.size) != OK) {
+        return false;
+    }
+    item->body = buffer_view(&item->long_body);
+    return true;
+}
+
+struct execution_item *item_new(struct node *node, uint16_t origin, uint16_t range, uint64_t id,
+    uint32_t flags, struct bytes body)
+{
+    bool is_long = body.size > CLIENT_LITTLE;
+    struct execution_item *item = malloc(sizeof *item + (is_long ? 0 : body.size));
     if (item == NULL) return NULL;
     ASSERT(origin !=
         node->config.number); /* own ones are of 0: the reply does not go over the network */
-    *item = (struct execution_item){
-        .id = id, .origin = origin, .range = range, .flags = flags, .size = body.size};
+    *item = (struct execution_item){.id = id, .origin = origin, .range = range, .flags = flags};
     item->deadline_ns = request_deadline_ns(node);
-    progress_copy(item->body, body.at, body.size);
+    if (!is_long) {
+        progress_copy(item->short_body, body.at, body.size);
+        item->body = bytes_of(item->short_body, body.size);
+    } else if (!take_long_body(node, item, body)) {
+        free(item);
+        return NULL;
+    }
     return item;
 }
 
@@ -138,7 +161,7 @@ static void route(struct node *node, struct node_request *request)
     if (copy || (group != NULL && group->raft.role == RAFT_LEADER)) {
         if (!copy && !node_serves(node, request->range)) return;
         struct execution_item *item =
-            execution_new(node, 0, request->range, request->id, flags_of(request), body);
+            item_new(node, 0, request->range, request->id, flags_of(request), body);
         if (item == NULL) return;
         item->deadline_ns = request->deadline_ns;
         item->generation = request->generation;
@@ -149,6 +172,7 @@ static void route(struct node *node, struct node_request *request)
             .origin = node->config.number,
             .number = request->receipt};
         item->attempt = request->attempt;
+        request->is_offered = false;
         if (take_item(node, item)) request->state = REQUEST_HERE;
         return;
     }
@@ -156,7 +180,8 @@ static void route(struct node *node, struct node_request *request)
     if (leader == 0 || leader == node->config.number) return;
     uint8_t head[RECEIPT_HEAD + LAYOUTS_SIZE];
     bool has_layouts = request->layouts != 0 && node_level(node) >= LEVEL_REGROUP;
-    uint32_t flags = flags_of(request) | (has_layouts ? REQUEST_LAYOUTS : 0);
+    uint32_t flags =
+        flags_of(request) | offer_flags(node, request) | (has_layouts ? REQUEST_LAYOUTS : 0);
     size_t size = request->receipt != 0 ? RECEIPT_HEAD : HEAD;
     store_u64(head, request->id);
     store_u32(head + 8, flags | request->generation << GENERATION_SHIFT);
@@ -165,13 +190,14 @@ static void route(struct node *node, struct node_request *request)
     store_u16(head + HEAD + 4, request->receipt);
     store_u16(head + HEAD + 6, request->attempt);
     store_u64(head + size, request->layouts);
-    if (!wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range,
+    if (!offer_request(node, request, flags, leader) &&
+        !wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range,
             bytes_of(head, size + (has_layouts ? LAYOUTS_SIZE : 0)), body))
         return;
     request->state = REQUEST_SENT;
     request->sent_to = leader;
     request->sent_ns = node->host.now_ns;
-    node->host.stats.forwarded++;
+    node->host.stats.forwarded += !request->is_offered;
 }
 
 size_t node_request_max(const struct node *node)
@@ -214,6 +240,9 @@ enum err node_request_adopt(
     request->passed_ns = 0;
     request->attempt = 0;
     request->has_stayed = request->rests = request->over = false;
+    request->is_offered = request->has_reply_memory = false;
+    request->limit = LIMIT_NONE;
+    request->reply_entry = (struct pool_entry){0};
     request->state = REQUEST_WAITING;
     request->deadline_ns = request_deadline_ns(node);
     request->link = (struct list_link){0};
@@ -234,6 +263,7 @@ void request_release(struct node *node, struct node_request *request)
     list_remove(&request->link);
     if (request->receipt != 0) receipt_give_back(node, request->range, request->receipt);
     request->receipt = 0;
+    pool_leave(node->config.pool, &request->reply_entry);
     buffer_deinit(&request->body);
     request->state = 0;
 }
@@ -252,6 +282,7 @@ static void settle_moved(struct node *node, struct node_request *request, uint32
     request->state = REQUEST_WAITING;
     request->sent_to = 0;
     request->moved = true;
+    pool_leave(node->config.pool, &request->reply_entry);
     request->layouts = layouts;
     request->deadline_ns += (uint64_t)NODE_DEADLINE_MS * 1000000; /* to hear of the layout */
     if (node->buckets.closings >= layouts) finish(node, request, NODE_MOVED, bytes_of(NULL, 0));
@@ -278,10 +309,19 @@ static void settle(
         request_rest(node, request, reply);
         return;
     }
+    if (how == REPLY_SEND) {
+        if (!request->is_offered) return;
+        request->state = REQUEST_WAITING;
+        request->deadline_ns = request_deadline_ns(node);
+        route(node, request);
+        return;
+    }
     request_rouse(node, request);
+    pool_leave(node->config.pool, &request->reply_entry);
     /* its record may be damaged: the number is not used again */
     if (how == REPLY_FORGOTTEN) request->receipt = 0;
-    if ((how == REPLY_UNKNOWN || how == REPLY_FORGOTTEN) && !request->read_only) {
+    if ((how == REPLY_UNKNOWN || how == REPLY_FORGOTTEN) && !request->read_only &&
+        !request->is_offered) {
         if (request->receipt == 0) {
             node->host.stats.unknown++;
             finish(node, request, NODE_UNKNOWN, bytes_of(NULL, 0));
@@ -348,7 +388,9 @@ void item_free(struct node *node, struct execution_item *item)
 {
     if (item->findable) stay_forget(node, item);
     stop_awaiting(node, item);
+    offer_uncount(node, item);
     list_remove(&item->link);
+    buffer_deinit(&item->long_body);
     buffer_deinit(&item->reply);
     free(item);
 }
@@ -358,13 +400,16 @@ void item_tell(
 {
     if (item->origin == 0) {
         struct node_request *request = request_find(node, item->id);
-        if (request != NULL && request->state == REQUEST_HERE && request->attempt == item->attempt)
-            settle(node, request, how, reply);
+        if (request == NULL || request->state != REQUEST_HERE || request->attempt != item->attempt)
+            return;
+        request->has_reply_memory = true; /* the evaluation has seen to that */
+        settle(node, request, how, reply);
         return;
     }
     uint8_t head[HEAD] = {0};
     store_u64(head, item->id);
-    store_u32(head + 8, how);
+    store_u16(head + 8, how);
+    if ((item->flags & REQUEST_OFFERS) != 0) store_u16(head + 10, item->limit);
     store_u16(head + 12, node_range_leader(node, item->range));
     store_u16(head + 14, item->attempt);
     wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
@@ -380,13 +425,6 @@ void item_answer(struct node *node, struct execution_item *item, enum reply_how 
 }
 
 /* ---- those that wait for something else than room ---- */
-
-static uint64_t late_ns(const struct node *node, const struct execution_item *item)
-{
-    /* one that awaits a layout is only sent again, so it leaves most of its time for the reply */
-    uint64_t quarters = item->awaits_layout || item->awaits_build ? 3 : 1;
-    return item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000 / 4 * quarters;
-}
 
 /* False: no memory. */
 static bool await(struct node *node, struct execution_item *item, uint64_t awaits)
@@ -420,12 +458,6 @@ void node_wake(struct node *node, uint64_t awaits)
     free(found.at);
 }
 
-static uint64_t awaits_count(struct node *node)
-{
-    uint64_t read = node_counting_read(node);
-    return read != 0 ? node_awaits_read(read) : NODE_AWAITS_TURN;
-}
-
 bool node_awaited(const struct node *node, uint64_t awaits)
 {
     return table_find(&node->requests.by_awaits, awaits) != NULL;
@@ -435,7 +467,7 @@ bool node_awaited(const struct node *node, uint64_t awaits)
 static void awaiting_tick(struct node *node)
 {
     LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
-        if (node->host.now_ns >= late_ns(node, item) ||
+        if (node->host.now_ns >= item_late_ns(node, item) ||
             (!item->copy && !node_serves(node, item->range)))
             wake(node, item);
     }
@@ -459,99 +491,6 @@ void requests_peer_down(struct node *node, uint16_t number)
 
 /* ---- */
 
-/* NOTE_MOVED is a reply like any other, so that a resent write leaves a receipt for it. */
-static bool evaluate(struct node *node, struct node_execution *execution)
-{
-    node->requests.lacks_counts = false;
-    bool done = node->config.execute(node->config.ctx, execution);
-    bool lacks_counts = node->requests.lacks_counts;
-    node->requests.lacks_counts = false; /* this evaluation may be nested in another one */
-    if (done) return true;
-    if (lacks_counts && execution->awaits == 0) execution->awaits = awaits_count(node);
-    bool has_waited = execution->late && execution->awaits == NODE_AWAITS_OPENING;
-    if (!(execution->moved || has_waited) || node_level(node) < LEVEL_REGROUP) return false;
-    buffer_reset(execution->reply, 0);
-    codec_put_u8(execution->reply, NOTE_MOVED);
-    codec_put_u32(execution->reply, node->buckets.closings);
-    execution->ticket = node_read_ticket(node, execution->range, NODE_PENDING);
-    return true;
-}
-
-static bool execute(
-    struct node *node, struct execution_item *item, struct node_execution *execution)
-{
-    const struct peer *peer = peer_find(node, item->origin);
-    node->requests.vouched = item->vouched != 0 && peer != NULL && peer->confirms &&
-        raft_read_vouched(&group_of(&node->host, item->range)->raft, item->origin, item->vouched);
-    bool done = evaluate(node, execution);
-    node->requests.vouched = false;
-    return done;
-}
-
-/* As execute(), unless it has run before. */
-static bool execute_once(
-    struct node *node, struct execution_item *item, struct node_execution *execution)
-{
-    enum receipt_verdict verdict = receipt_judge(node, execution);
-    node->host.stats.repeated += verdict == RECEIPT_REPEATED;
-    item->forgotten = verdict == RECEIPT_UNKNOWN;
-    if (verdict != RECEIPT_NEW) return true;
-    node->txn.spare = RECEIPT_ROOM;
-    /* its receipt is needed even to say that the disk is full */
-    bool done =
-        (!execution->resent || node_admit_removal(node, 0) == OK) && evaluate(node, execution);
-    if (done && execution->resent && !execution->remembered && !execution->stays) {
-        node_txn_begin(node);
-        receipt_write(node, execution);
-        execution->ticket = node_txn_commit(node);
-    }
-    node->txn.spare = 0;
-    return done;
-}
-
-enum evaluation item_evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out)
-{
-    *awaits_out = 0;
-    ASSERT(item->ticket == 0 && (item->copy || node_serves(node, item->range)));
-    struct bytes body =
-        item->stay != NULL ? buffer_view(&item->stay->body) : bytes_of(item->body, item->size);
-    if ((item->flags & REQUEST_ADMIN) != 0) {
-        bool done = membership_execute(node, body, &item->reply, &item->ticket);
-        return done ? EVALUATION_DONE : EVALUATION_LATER;
-    }
-    item->awaits_build = false; /* it is not late for anything else */
-    struct node_execution execution = {.range = item->range,
-        .origin = item->origin,
-        .id = item->id,
-        .again = item->again,
-        .reruns = item->reruns,
-        .copy = item->copy,
-        .came_ns = item->deadline_ns - (uint64_t)node->config.deadline_ms * 1000000,
-        .late = node->host.now_ns >= late_ns(node, item),
-        .body = body,
-        .generation = item->generation,
-        .layouts = item->layouts,
-        .receipt = item->receipt,
-        .resent = item->attempt != 0,
-        .may_stay = item->findable,
-        .over = (item->flags & REQUEST_OVER) != 0,
-        .stay = item->stay,
-        .reply = &item->reply};
-    if (node->config.execute == NULL) return EVALUATION_DONE;
-    node->requests.evaluating = item;
-    bool done = item->receipt.number != 0 ? execute_once(node, item, &execution)
-                                          : execute(node, item, &execution);
-    node->requests.evaluating = NULL;
-    if (done) item->ticket = execution.ticket;
-    if (!done && (!execution.late || execution.awaits == NODE_AWAITS_BUILD))
-        *awaits_out = execution.awaits;
-    ASSERT_IF(execution.stays, done);
-    item->stay = execution.stay;
-    item->reruns = execution.reruns;
-    if (!done) return EVALUATION_LATER;
-    return execution.stays ? EVALUATION_STAYS : EVALUATION_DONE;
-}
-
 /* The deadline bounds the wait for a majority, not that for this node's own disk. */
 static void extend_deadline(struct node *node, struct execution_item *item, uint64_t most_ms)
 {
@@ -565,10 +504,12 @@ static void extend_deadline(struct node *node, struct execution_item *item, uint
     item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
 }
 
+/* DBSIZE may read a page for each key of both memtables, and the pool's queue may be long. */
+enum { READING_MS_MAX = 600000 };
+
 /* False: there is no room for it now. */
 static bool run_execution(struct node *node, struct execution_item *item)
 {
-    enum { READING_MS_MAX = 600000 }; /* DBSIZE may read a page for each key of both memtables */
     uint64_t awaits;
     uint32_t disk_waits = item->reruns.disk_waits;
     enum evaluation evaluation = item_evaluate(node, item, &awaits);
@@ -578,7 +519,9 @@ static bool run_execution(struct node *node, struct execution_item *item)
             item->deadline_ns = request_deadline_ns(node);
             item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
         }
-        if (item->reruns.disk_waits > disk_waits || awaits == awaits_count(node))
+        bool awaits_memory = list_is_linked(&item->reply_entry.link);
+        if (awaits_memory && awaits == 0) awaits = NODE_AWAITS_TURN;
+        if (awaits_memory || item->reruns.disk_waits > disk_waits || awaits == item_awaits_count(node))
             extend_deadline(node, item, READING_MS_MAX);
         return awaits != 0 && await(node, item, awaits);
     }
@@ -593,7 +536,7 @@ static bool run_execution(struct node *node, struct execution_item *item)
     return true;
 }
 
-/* Replies count for no client's memory here, so long ones must leave before further ones are made. */
+/* Short replies are in no pool, so they must leave before further ones are made. */
 static bool awaits_replies(struct node *node, struct execution_item *item)
 {
     enum { REPLY_BYTES_MAX = 32 << 20 };
@@ -608,7 +551,9 @@ static void run_executions(struct node *node)
     struct list *queue = &node->requests.executions;
     uint16_t origins[NODE_MEMBERS_MAX]; /* whose earlier request found no room */
     uint32_t origin_count = 0;
-    for (size_t left = queue->count; left > 0 && queue->count > 0; left--) {
+    bool is_paced = false;
+    for (size_t left = queue->count; left > 0 && queue->count > 0 && !node_is_draining(node);
+        left--) {
         struct execution_item *item = LIST_HEAD_OF(queue, struct execution_item, link);
         list_remove(&item->link);
         stop_awaiting(node, item);
@@ -624,12 +569,19 @@ static void run_executions(struct node *node)
             /* an operator's change keeps no data waiting */
             if ((item->flags & REQUEST_ADMIN) == 0 && origin_count < NODE_MEMBERS_MAX)
                 origins[origin_count++] = item->origin;
+            is_paced |= item->write_wait != WRITE_WAIT_NONE;
             item_enqueue(node, item);
         }
     }
-    if (origin_count == 0 || !engine_awaits_checkpoint(node->host.engine)) return;
-    LIST_EACH (queue, struct execution_item, link, item)
-        extend_deadline(node, item, NODE_PACED_MS_MAX);
+    if (origin_count == 0) return;
+    is_paced = is_paced ? !wal_is_starved(engine_wal(node->host.engine))
+                        : engine_awaits_checkpoint(node->host.engine);
+    LIST_EACH (queue, struct execution_item, link, item) {
+        if (is_paced && item->paced_ns == 0) item->paced_ns = node->host.now_ns;
+        /* the last deadline is for the refusal */
+        if (is_paced && node->host.now_ns - item->paced_ns < NODE_PACED_MS_MAX * UINT64_C(1000000))
+            extend_deadline(node, item, READING_MS_MAX);
+    }
 }
 
 void node_refuse_queued(struct node *node, bool (*refuse)(struct bytes body, struct buffer *reply))
@@ -637,7 +589,7 @@ void node_refuse_queued(struct node *node, bool (*refuse)(struct bytes body, str
     LIST_EACH (&node->requests.executions, struct execution_item, link, item) {
         if (item->origin != 0 && item->attempt == 0 && !item->again && !item->findable &&
             (item->flags & REQUEST_ADMIN) == 0 &&
-            refuse(bytes_of(item->body, item->size), &item->reply))
+            refuse(item->body, &item->reply))
             item_answer(node, item, REPLY_DONE);
     }
     peers_flush(node, false);
@@ -647,17 +599,20 @@ static void send_replies(struct node *node)
 {
     node->requests.reply_bytes = 0;
     LIST_EACH (&node->requests.replies, struct execution_item, link, item) {
+        if (item->offer != OFFER_NONE) continue;
         enum ticket_state state = item->ticket == 0 ? TICKET_DONE : node_ticket(node, item->ticket);
         if (state == TICKET_WAITING) {
             node->requests.reply_bytes += item->reply.size;
-            continue;
+        } else if (state == TICKET_DONE && !item->forgotten) {
+            offer_reply(node, item);
+        } else {
+            item_answer(node, item,
+                item->forgotten               ? REPLY_FORGOTTEN
+                    : state == TICKET_UNKNOWN ? REPLY_UNKNOWN
+                                              : REPLY_REFUSED);
         }
-        item_answer(node, item,
-            item->forgotten               ? REPLY_FORGOTTEN
-                : state == TICKET_DONE    ? REPLY_DONE
-                : state == TICKET_UNKNOWN ? REPLY_UNKNOWN
-                                          : REPLY_REFUSED);
     }
+    offers_turn(node);
 }
 
 void requests_turn(struct node *node)
@@ -718,8 +673,8 @@ static bool passed_over(struct node *node, struct node_request *request)
 /* It has certainly changed nothing. */
 static bool is_unapplied(const struct node_request *request)
 {
-    return (request->state == REQUEST_WAITING && request->attempt == 0) || request->read_only ||
-        request->moved;
+    bool is_here = request->state == REQUEST_WAITING || request->is_offered;
+    return (is_here && request->attempt == 0) || request->read_only || request->moved;
 }
 
 static bool is_late(const struct node *node, const struct node_request *request)
@@ -798,12 +753,16 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
     uint64_t id = load_u64(at);
     if (message->type == WIRE_REQUEST) {
         uint32_t flags = load_u32(at + 8);
+        if ((flags & REQUEST_OFFERS) == REQUEST_NOTE) {
+            offer_on_note(node, from, message);
+            return true;
+        }
         size_t layouts_at = (flags & REQUEST_RECEIPT) != 0 ? RECEIPT_HEAD : HEAD;
         size_t head = layouts_at + ((flags & REQUEST_LAYOUTS) != 0 ? LAYOUTS_SIZE : 0);
         if (!wire_check(&node->host, message, head)) return true;
         body = bytes_skip(message->body, head);
         struct execution_item *item =
-            execution_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
+            item_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
         if (item == NULL) {
             wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
             return true;
@@ -818,17 +777,25 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
                 .number = load_u16(at + HEAD + 4)};
             item->attempt = load_u16(at + HEAD + 6);
         }
+        offer_on_request(node, item);
         (void)take_item(node, item);
         return true;
     }
-    uint32_t how = load_u32(at + 8);
+    uint16_t how = load_u16(at + 8), limit = load_u16(at + 10);
     struct node_request *request = request_find(node, id);
-    if (request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
-        request->attempt != load_u16(at + 14)) {
+    bool is_late = request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
+        request->attempt != load_u16(at + 14);
+    if (how == REPLY_OFFER) {
+        if (body.size < sizeof(uint64_t) || load_u64(body.at) > UINT32_MAX) return false;
+        offer_on_reply(node, is_late ? NULL : request, from, message, load_u64(body.at));
+        return true;
+    }
+    if (is_late) {
         wire_dropped(&node->host, NODE_DROP_LATE);
         return true;
     }
-    if (how < REPLY_DONE || how > REPLY_WORKING) return false;
+    if (how < REPLY_DONE || how > REPLY_SEND) return false;
+    request->limit = limit < LIMITS ? (enum limit)limit : LIMIT_NONE;
     if (how == REPLY_NOT_LEADER) routing_denied(node, request->range, from, load_u16(at + 12));
     settle(node, request, (enum reply_how)how, body);
     return true;

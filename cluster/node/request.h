@@ -3,6 +3,8 @@
 
 #include "base/list.h"
 #include "base/table.h"
+#include "cluster/node/backpressure.h"
+#include "cluster/node/client_pool.h"
 #include "cluster/node/node.h"
 
 /* RPCs to a range's leader, as the sender and the leader see them. */
@@ -25,6 +27,8 @@ struct node_receipt {
 struct node_reruns {
     uint32_t disk_waits;
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
+    size_t
+        write_size; /* of a value that it has found no room for, which its arguments do not show */
     /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
     bool has_fetched;
 };
@@ -57,6 +61,12 @@ struct node_execution {
     /* May be set by an evaluation that cannot reply yet: it is repeated after node_wake() of this value, or when the
      * RPC is `late`. */
     uint64_t awaits;
+    /* Set by such an evaluation of a write. The deadline is extended, until `is_paced_too_long` asks for a refusal. */
+    enum write_wait write_wait;
+    bool is_paced_too_long;
+    /* If the evaluation leaves this in the pool's queue, it is repeated in its turn. */
+    struct pool_entry *reply_entry;
+    enum limit limit; /* set by the evaluation, for node_request.limit */
 };
 
 /* ---- RPCs to ranges on any node ---- */
@@ -88,7 +98,13 @@ struct node_request {
     struct bytes sent; /* the body, during done() */
     /* Evaluate it here if this node has a voting replica, even if it is not the leader. */
     bool copy;
+    /* Set by the owner: a client's memory holds the body and the reply, so large ones may wait for memory. */
+    bool is_for_client;
+    bool has_reply_memory; /* during done(): the pool has granted memory for the reply */
+    enum limit limit; /* during done(): the reply has a refusal that this setting lifts */
     /* private to the node */
+    bool is_offered; /* the leader has only been told the body's size */
+    struct pool_entry reply_entry;
     struct list_link link;
     struct table_link by_id;
     uint64_t id;
@@ -107,7 +123,7 @@ struct node_request {
     struct buffer body;
 };
 /* Starts an RPC with a copy of `body` (up to node_request_max()). done() is called later, never from this function.
- * RPCs to one range complete in the order of their start, unless they wait for an election or the member table.
+ * RPCs to one range complete in the order of their start, unless they wait for an election, the member table or memory.
  * ERR_TOO_LARGE, ERR_NOMEM. */
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body) MUST_CHECK;
@@ -157,8 +173,8 @@ bool node_txn_wakes(const struct node *node, size_t first);
 /* Like node_serve_stays(), during an evaluation that has just committed a transaction with its dedup record. True: the
  * evaluation may go on with another transaction, and must return true. False: it must end with the reply so far. */
 bool node_serve_stays_within(struct node *node, struct node_execution *execution);
-/* Ends the wait of an RPC that was parked: it is evaluated with `over` set, unless it was served meanwhile. done() is
- * called within the deadline. */
+/* Ends the wait of an RPC that may be parked: it is evaluated with `over` set, unless it was served meanwhile. done()
+ * is called within the deadline. */
 void node_request_end(struct node *node, struct node_request *request);
 /* The RPCs of all members that are parked on this node. */
 struct node_stay_stats {

@@ -12,6 +12,11 @@ enum request_flags {
     REQUEST_MAY_STAY = 8,
     REQUEST_OVER = 16, /* the RPC's wait has ended */
     REQUEST_LAYOUTS = 32,
+    /* Two bits for offer.h. Either of the first two values also asks for the reply's enum limit. */
+    REQUEST_OFFERS = 64 | 128,
+    REQUEST_OFFERS_LARGE = 64, /* offer a reply that is far larger than CLIENT_LITTLE */
+    REQUEST_OFFERS_MEDIUM = 128, /* offer any reply that is larger */
+    REQUEST_NOTE = REQUEST_OFFERS, /* no request, but a message about an offer */
 };
 
 enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
@@ -24,6 +29,17 @@ enum reply_how {
     REPLY_FORGOTTEN, /* the outcome is unknown, and no further attempt will find out */
     REPLY_STAYS, /* interim reply: the RPC is parked, and this is its new body */
     REPLY_WORKING, /* interim reply: the RPC waits here, and its deadline restarts. Needs LEVEL_BULK */
+    REPLY_OFFER, /* interim reply: the reply is ready, and has this size */
+    REPLY_SEND, /* interim reply: send the request that was offered */
+};
+
+enum __attribute__((packed)) offer_state {
+    OFFER_NONE,
+    OFFER_REQUEST_WAITS, /* the item stands for a request that is still at its origin */
+    OFFER_REQUEST_AWAITED, /* the origin was told to send that */
+    OFFER_REPLY_WAITS,
+    OFFER_REPLY_WANTED,
+    OFFER_REPLY_UNWANTED,
 };
 
 struct execution_item {
@@ -45,10 +61,18 @@ struct execution_item {
     bool forgotten; /* the reply is REPLY_FORGOTTEN */
     uint64_t deadline_ns;
     uint64_t extended_ns; /* added to the deadline while it waited for space or for the disk */
+    uint64_t paced_ns; /* since when it waits behind a write_wait; 0: it does not */
     ticket_t ticket;
     struct buffer reply;
-    size_t size;
-    uint8_t body[];
+    enum write_wait write_wait; /* of its last evaluation */
+    enum limit limit;
+    enum offer_state offer;
+    uint64_t told_ns; /* when the origin last heard of the offer */
+    uint64_t *counted_in, counted_bytes; /* a sum of the pool, or NULL */
+    struct pool_entry reply_entry;
+    struct bytes body; /* in `short_body`, or in `long_body` until the item has its reply */
+    struct buffer long_body;
+    uint8_t short_body[];
 };
 
 enum {
@@ -91,6 +115,9 @@ void request_lose(struct node *node, struct node_request *request);
 void request_release(struct node *node, struct node_request *request);
 /* Returns whether the member `asked` has been silent for a while, and another member leads the range now. */
 bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked);
+/* Copies the body. NULL: no memory. */
+struct execution_item *item_new(struct node *node, uint16_t origin, uint16_t range, uint64_t id,
+    uint32_t flags, struct bytes body);
 void item_enqueue(struct node *node, struct execution_item *item);
 enum evaluation {
     EVALUATION_DONE, /* the item has its reply and ticket */
@@ -98,6 +125,10 @@ enum evaluation {
     EVALUATION_LATER, /* no space now, another change is in progress, or the item waits for *awaits_out (not 0) */
 };
 enum evaluation item_evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out);
+/* Returns from when the item is `late`. */
+uint64_t item_late_ns(const struct node *node, const struct execution_item *item);
+/* Returns what an item awaits while the node counts its keys. */
+uint64_t item_awaits_count(struct node *node);
 /* item_tell() sends a reply to the item's origin. item_answer() sends the final one, and frees the item. */
 void item_tell(
     struct node *node, const struct execution_item *item, enum reply_how how, struct bytes reply);

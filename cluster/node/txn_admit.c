@@ -1,4 +1,4 @@
-#include "base/memory_share.h"
+#include "base/memory_shares.h"
 #include "base/progress.h"
 #include "cluster/node/request_internal.h"
 #include "cluster/node/txn_internal.h"
@@ -29,13 +29,22 @@ static size_t own_limit(const struct node *node)
 /* A replica has a whole transaction in memory, whatever its settings are: in entries, and then in its memtable. */
 static size_t replica_limit(const struct node *node)
 {
-    return node->least_memory != 0 ? node->least_memory / 5 * 2 : SIZE_MAX;
+    return node->least_memory != 0 ? container_shares_of(node->least_memory).replicated_write
+                                   : SIZE_MAX;
 }
 
 size_t node_txn_limit(const struct node *node)
 {
     size_t most = own_limit(node) < replica_limit(node) ? own_limit(node) : replica_limit(node);
     return most > record_max(node) && node_level(node) >= LEVEL_LARGE ? most : record_max(node);
+}
+
+enum limit node_txn_limit_setting(const struct node *node)
+{
+    if (node->txn.lacks_disk || node_level(node) < LEVEL_LARGE ||
+        replica_limit(node) < own_limit(node))
+        return LIMIT_NONE;
+    return own_limit(node) < node->config.txn_bytes_max ? LIMIT_LOG_BYTES : LIMIT_CLIENT_MEMORY;
 }
 
 const char *node_txn_refusal(const struct node *node)
@@ -47,7 +56,7 @@ const char *node_txn_refusal(const struct node *node)
         return "the write is larger than two fifths of another member's memory: give its machine "
                "or container more";
     }
-    return node->config.txn_bytes_max > node->config.log_bytes_max / LOG_SHARE
+    return node_txn_limit_setting(node) == LIMIT_LOG_BYTES
         ? "the write is larger than a quarter of the WAL: raise log-bytes"
         : "the write is larger than three quarters of the clients' memory: raise client-memory";
 }
@@ -60,12 +69,32 @@ static size_t logged_size(const struct node *node, size_t size)
     return own > most && own > node_txn_limit(node) ? own : all < most ? all : most;
 }
 
-/* A backup looks for a moment at which nothing is written: soon writes are taken again. And blocked clients that
- * this turn had no time for are served before the next write, which could take their elements away. */
-static bool is_held(const struct node *node)
+/* Returns what holds all writes of this node, whatever their size. */
+static enum write_wait hold_of(const struct node *node)
 {
-    return node->backups.holding[0] || node->backups.holding[1] ||
-        (node->stays.tries == STAY_TRIES_MAX && node->stays.queues.ready.count > 0);
+    if (node->backups.holding[0] || node->backups.holding[1]) return WRITE_WAIT_BACKUP;
+    bool has_wakeups = node->stays.tries == STAY_TRIES_MAX && node->stays.queues.ready.count > 0;
+    return has_wakeups ? WRITE_WAIT_WAKEUPS : WRITE_WAIT_NONE;
+}
+
+enum write_wait node_write_wait(const struct node *node, uint16_t range)
+{
+    if (hold_of(node) != WRITE_WAIT_NONE) return hold_of(node);
+    if (node_holds_writes(node, range)) {
+        return node->host.catchup.throttle.held_for == THROTTLE_CHECKPOINT ? WRITE_WAIT_MEMTABLE
+                                                                           : WRITE_WAIT_REPLICA;
+    }
+    switch (engine_write_wait(node->host.engine)) {
+    case ENGINE_WAIT_WAL:
+        return WRITE_WAIT_WAL;
+    case ENGINE_WAIT_MEMTABLE:
+        return WRITE_WAIT_MEMTABLE;
+    case ENGINE_WAIT_DISK_SPACE:
+        return WRITE_WAIT_DISK_SPACE;
+    case ENGINE_WAIT_NONE:
+        break;
+    }
+    return node_is_congested(node, range) ? WRITE_WAIT_COMMIT : WRITE_WAIT_NONE;
 }
 
 /* A transaction is not admitted as a whole: what outgrows the WAL's free room waits there for a checkpoint. But no
@@ -98,7 +127,7 @@ static size_t memory_limit(const struct node *node)
 {
     size_t bytes = node_txn_limit(node);
     size_t most = MEMORY_FACTOR * bytes > MEMORY_LEAST ? MEMORY_FACTOR * bytes : MEMORY_LEAST;
-    return memory_share(node->config.machine_memory, 2 * bytes, most);
+    return command_memory(node->config.machine_memory, 2 * bytes, most);
 }
 
 static bool is_within_limits(const struct node *node, size_t size)
@@ -125,12 +154,12 @@ bool txn_make_room(struct node *node, size_t size, bool is_receipt)
 enum err node_admit(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
-    if (is_held(node)) return ERR_AGAIN;
+    if (hold_of(node) != WRITE_WAIT_NONE) return ERR_AGAIN;
     if (node->host.drafting) {
         if (!fits_log(node, size)) return ERR_FULL;
         /* too much work would be lost by a wait; begin_entry() checks the disk */
         if (node->txn.bytes > record_max(node)) return OK;
-        /* EXEC cannot be retried once it runs; the result comes again below */
+        /* a transaction that waits has to start over; the result comes again below */
         (void)!wal_admit_now(engine_wal(node->host.engine), logged_size(node, size));
     }
     enum err err = engine_admit(node->host.engine, logged_size(node, size));
@@ -149,7 +178,7 @@ enum err node_admit(struct node *node, size_t size)
 enum err node_admit_removal(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
-    if (is_held(node)) return ERR_AGAIN;
+    if (hold_of(node) != WRITE_WAIT_NONE) return ERR_AGAIN;
     return engine_admit_removal(node->host.engine, logged_size(node, size));
 }
 

@@ -33,6 +33,7 @@ enum {
     ACTIVE_MS = 3000,
     LOG_EVERY_MS = 60000,
     HOLD_HEAD = 8,
+    HOLD_TAIL = 2,
     /* Parts of the WAL that is kept for replicas: */
     START_PART = 4, /* must be free for a snapshot to begin */
     RESERVE_PART = 8, /* is left for the replay after the snapshot */
@@ -131,6 +132,10 @@ void throttle_on_hold(struct replica_host *host, struct bytes body)
     }
     uint64_t *held = throttle_of(host)->held_until_ns;
     uint64_t until_ns = host->now_ns + (uint64_t)(ms < HOLD_MAX_MS ? ms : HOLD_MAX_MS) * 1000000;
+    struct bytes tail = bytes_skip(body, HOLD_HEAD + 2 * (size_t)count);
+    bool is_for_checkpoint = tail.size >= HOLD_TAIL && load_u16(tail.at) == THROTTLE_CHECKPOINT;
+    if (held[0] < until_ns)
+        throttle_of(host)->held_for = is_for_checkpoint ? THROTTLE_CHECKPOINT : THROTTLE_REPLICA;
     for (size_t i = 0; i < count; i++) {
         uint16_t range = load_u16(body.at + HOLD_HEAD + 2 * i);
         if (range > host->group_slots) continue;
@@ -152,14 +157,15 @@ static void log_reason(const struct replica_host *host, enum throttle_reason rea
     }
 }
 
-/* `body` has `count` ranges after its head. Returns when to send it again, so that it does not expire in between. */
+/* `body` has `count` ranges between room for its head and tail. Returns when to send it again, before it expires. */
 static uint64_t hold(struct replica_host *host, enum throttle_reason reason, uint8_t *body,
     uint32_t count, uint32_t ms)
 {
     struct throttle_holds *holds = &throttle_of(host)->holds[reason];
-    struct bytes message = bytes_of(body, HOLD_HEAD + 2 * (size_t)count);
+    struct bytes message = bytes_of(body, HOLD_HEAD + 2 * (size_t)count + HOLD_TAIL);
     store_u32(body, ms);
     store_u32(body + 4, count);
+    store_u16(body + message.size - HOLD_TAIL, reason);
     if (host->config.hooks->hold(host, message) || reason == THROTTLE_CHECKPOINT) {
         throttle_on_hold(host, message);
         holds->asked_ns = host->now_ns;
@@ -192,7 +198,7 @@ static void pace_for_checkpoint(struct replica_host *host)
 {
     uint32_t ms = engine_pace_ms(host->engine), count = 0;
     if (ms < HOLD_MIN_MS || host->now_ns < throttle_of(host)->paced_ns) return;
-    uint8_t *body = malloc(HOLD_HEAD + 2 * (size_t)host->group_slots);
+    uint8_t *body = malloc(HOLD_HEAD + 2 * (size_t)host->group_slots + HOLD_TAIL);
     for (uint32_t i = META_RANGE + 1; body != NULL && i <= host->group_slots; i++) {
         if (is_written_by_clients(host->groups[i]))
             store_u16(body + HOLD_HEAD + 2 * (size_t)count++, (uint16_t)i);
@@ -208,7 +214,7 @@ static void pace_for_checkpoint(struct replica_host *host)
 
 static void hold_range(struct group *group)
 {
-    uint8_t body[HOLD_HEAD + 2];
+    uint8_t body[HOLD_HEAD + 2 + HOLD_TAIL];
     if (group->host->now_ns < group->hold_renew_ns) return;
     store_u16(body + HOLD_HEAD, group->id);
     group->hold_renew_ns = hold(group->host, THROTTLE_REPLICA, body, 1, LAG_HOLD_MS);
@@ -342,7 +348,7 @@ static void hold_busy_ranges(struct replica_host *host, uint32_t ms)
         total += host->groups[i]->logged_bytes;
         writing += host->groups[i]->logged_bytes > 0;
     }
-    uint8_t *body = writing == 0 ? NULL : malloc(HOLD_HEAD + 2 * (size_t)writing);
+    uint8_t *body = writing == 0 ? NULL : malloc(HOLD_HEAD + 2 * (size_t)writing + HOLD_TAIL);
     if (body == NULL) return;
     for (uint32_t i = META_RANGE + 1; i <= host->group_slots; i++) {
         if (host->groups[i] != NULL && host->groups[i]->logged_bytes > total / writing / BUSY_PART)

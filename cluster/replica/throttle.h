@@ -10,7 +10,7 @@
  * back client writes to the busy ranges for some milliseconds. Any replica does the same while its checkpoint
  * is slower than the writers.
  *
- *   HOLD  u32 milliseconds | u32 count | u16 range, `count` times */
+ *   HOLD  u32 milliseconds | u32 count | u16 range, `count` times | u16 enum throttle_reason, since 0.10.0 */
 
 struct group;
 struct replica_host;
@@ -21,6 +21,7 @@ enum throttle_reason { THROTTLE_REPLICA, THROTTLE_CHECKPOINT, THROTTLE_REASONS }
 struct throttle {
     /* The holds that this node obeys. By range: client writes wait until then. At index 0: the latest of all. */
     uint64_t *held_until_ns;
+    enum throttle_reason held_for; /* of the latest of all */
 
     /* The holds that this node requests. */
     struct list laggards;

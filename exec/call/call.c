@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/progress.h"
 #include "cluster/node/level.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
@@ -139,13 +140,13 @@ void call_refuse_no_room(struct call *call, enum err err)
     call->abort = true;
     call->retry = RETRY_NONE;
     if (err == ERR_AGAIN) {
-        call_retry(call, RETRY_SPACE);
+        call_retry(call, call_write_wait(call));
     } else if (err == ERR_FULL) {
         answer_error(&call->answer, ANSWER_NO_ROOM,
             "disk full: writes are refused until there is space again");
     } else {
         answer_error(&call->answer, ANSWER_NO_ROOM,
-            "no space for this write: %s; nothing was changed", node_txn_refusal(call->node));
+            "no space for this write: %s; nothing was changed", call_txn_refusal(call));
     }
 }
 
@@ -175,6 +176,7 @@ static uint8_t *put_begin(struct call *call, struct bytes key, const struct valu
     enum { ASKED_FOR = 4096 };
     enum err err = size <= ASKED_FOR ? OK : command_admit(call->node, call->command, size);
     if (err != OK) {
+        if (err == ERR_AGAIN) call->client->reruns.write_size = size;
         call_refuse_no_room(call, err);
         return NULL;
     }

@@ -115,7 +115,11 @@ struct op_client {
     struct node_reruns reruns; /* of the client's next command */
     uint64_t disk_read; /* it waits for this disk read now; 0: for none */
     uint64_t random_seed; /* of that command: call_random(); 0: it has none yet */
-    uint64_t paced_ns; /* when that command first got RETRY_SPACE; 0: it has not */
+    uint64_t paced_ns; /* when that command first got RETRY_WRITE; 0: it has not */
+    enum write_wait write_wait; /* the cause of its last RETRY_WRITE */
+    enum limit limit; /* its command was refused, and this setting would lift the limit */
+    uint64_t reply_size; /* with LIMIT_REPLY: the reply has at least this size */
+    struct pool_entry reply_entry;
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */

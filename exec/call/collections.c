@@ -339,6 +339,7 @@ bool call_may_stay_open(const struct call *call)
 static void refuse(struct call *call, enum err err)
 {
     if (err == ERR_FULL) {
+        call->client->limit = LIMIT_CLIENT_MEMORY;
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "the command is over the limit of %zu bytes of memory, or would take minutes: raise "
             "client-memory, or give it fewer elements at a time; nothing was changed",

@@ -41,9 +41,9 @@ void call_end_in_exec(const struct call *call, struct call *exec, uint32_t index
     exec->draws = call->draws;
     ASSERT_IF(call->retry == RETRY_DISK, exec->may_start_over);
     exec->may_start_over = call->may_start_over;
-    if (call->retry != RETRY_DISK) return;
-    if (index > exec->client->reruns.counted) exec->client->reruns.counted = index;
-    exec->client->reruns.disk_waits += index / COMMANDS_PER_WAIT;
+    uint32_t counted = index + (call->retry == RETRY_NONE);
+    if (counted > exec->client->reruns.counted) exec->client->reruns.counted = counted;
+    if (call->retry == RETRY_DISK) exec->client->reruns.disk_waits += index / COMMANDS_PER_WAIT;
 }
 
 /* Every wait costs a new run of the command, so the window grows with what the command has read. */

@@ -63,6 +63,10 @@ struct op_host {
     /* The longest answer to one command or transaction now. What is longer becomes an error in its place, before
      * anything is changed. */
     uint64_t (*answer_max)(void *ctx);
+    struct client_pool *pool; /* NULL: no reply waits for memory */
+    uint64_t reply_limit; /* with a pool: what answer_max() is at most */
+    /* A client has been refused at a limit. May be NULL. */
+    void (*limited)(void *ctx, enum limit limit);
     /* The three are for statistics; an answer begins at `before`. A command has run: */
     void (*ran)(void *ctx, const struct call *call, size_t before, uint64_t spent_ns);
     /* The answer is an error that no command gave; `command` (NULL: unknown, or it has run) was not run. */

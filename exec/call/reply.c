@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/progress.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/refuse.h"
 
 /* The arguments and replies that families of commands share. */
@@ -159,11 +160,15 @@ bool client_reply_is_too_long(const struct op_client *client, size_t size)
 bool call_too_long(const struct call *call, size_t mark)
 {
     progress_count(call->host->items++);
-    return client_reply_is_too_long(call->client, answer_size(&call->answer) - mark);
+    size_t size = answer_size(&call->answer) - mark;
+    if (!client_reply_is_too_long(call->client, size)) return false;
+    client_note_long_reply(call->client, size);
+    return true;
 }
 
 void call_refuse_long(struct call *call, size_t mark)
 {
+    client_note_long_reply(call->client, answer_size(&call->answer) - mark);
     answer_back(&call->answer, mark);
     answer_error(&call->answer, ANSWER_TOO_LARGE,
         "the reply is longer than the limit of %llu bytes: " RAISE_REPLY_LIMIT

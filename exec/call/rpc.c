@@ -1,6 +1,7 @@
 #include "exec/call/rpc.h"
 
 #include "base/check.h"
+#include "exec/call/call.h"
 
 static void on_done(struct node_request *request, enum node_outcome outcome, struct bytes bytes)
 {
@@ -11,6 +12,12 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     reply.rpc = rpc;
     reply.outcome = outcome;
     reply.reader = (struct codec_reader){.rest = bytes};
+    struct op_client *client = rpc->client;
+    if (client != NULL && request->limit != LIMIT_NONE) client->limit = request->limit;
+    /* its reservation in the pool has ended, and the door counts the client's buffers only later */
+    if (client != NULL && bytes.size > CLIENT_LITTLE && client->door != NULL &&
+        client->door->keeps != NULL)
+        client->door->keeps(client, bytes.size);
     rpc->done(request->ctx, &reply);
 }
 
@@ -25,7 +32,9 @@ enum err rpc_start(
         .stays = options.stays,
         .generations_old = options.generations_old,
         .layouts_old = options.layouts_old,
-        .copy = options.copy};
+        .copy = options.copy,
+        .is_for_client = options.client != NULL};
+    rpc->client = options.client;
     rpc->node = host->node;
     rpc->done = options.done;
     enum err err = body->failed
@@ -40,6 +49,15 @@ void rpc_cancel(struct rpc *rpc)
 {
     if (rpc->active) node_request_cancel(rpc->node, &rpc->request);
     rpc->active = false;
+}
+
+bool rpc_reply_is_too_long(const struct rpc_reply *reply)
+{
+    const struct rpc *rpc = reply->rpc;
+    size_t size = reply->reader.rest.size;
+    uint64_t limit = rpc->client->host->reply_limit;
+    bool fits = rpc->request.has_reply_memory && size <= limit;
+    return rpc->request.read_only && !fits && client_reply_is_too_long(rpc->client, size);
 }
 
 /* ---- errors ---- */

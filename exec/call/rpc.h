@@ -33,6 +33,7 @@ struct rpc_options {
     enum rpc_retry retry;
     rpc_done *done; /* called in a later turn, never from rpc_start() */
     void *ctx;
+    struct op_client *client; /* that gets the reply, and counts its memory; NULL: none */
     /* As in struct node_request. */
     bool copy;
     uint32_t generations_old, layouts_old;
@@ -43,6 +44,7 @@ struct rpc_options {
 struct rpc {
     struct node_request request;
     struct node *node;
+    struct op_client *client;
     rpc_done *done;
     bool active; /* started, and neither completed nor cancelled */
 };
@@ -53,6 +55,9 @@ enum err rpc_start(struct rpc *rpc, struct op_host *host, struct rpc_options opt
     struct buffer *body) MUST_CHECK;
 /* The callback will not be called; the leader may still run the request. Does nothing to an idle RPC. */
 void rpc_cancel(struct rpc *rpc);
+
+/* Returns whether the reply to a client's read must be refused, for lack of memory on this node. */
+bool rpc_reply_is_too_long(const struct rpc_reply *reply);
 
 /* For a reply that begins with an enum forward_result: reads that byte. Returns NULL for FORWARD_DONE; else the
  * leader's error, or the error for a missing reply. */

@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "cluster/node/level.h"
 #include "cluster/node/past.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/wait.h"
@@ -195,6 +196,18 @@ void call_count(const struct call *call, size_t before, uint64_t spent_ns)
     call->host->ran(call->host->ctx, call, before, spent_ns);
 }
 
+/* A transaction or a batch decides for all its commands. Commands without keys cannot be taken back. */
+static void await_memory(struct call *call, size_t before)
+{
+    if (call->in_exec || call->in_series || call->staged != NULL || call->retry != RETRY_NONE ||
+        !command_is_of_keys(call->command))
+        return;
+    (void)call_too_long(call, before); /* notes the size */
+    if (!call_awaits_memory(call, answer_size(&call->answer) - before)) return;
+    answer_back(&call->answer, before);
+    call_retry(call, RETRY_MEMORY);
+}
+
 void call_run(struct call *call)
 {
     struct op_host *host = call->host;
@@ -214,6 +227,9 @@ void call_run(struct call *call)
         run_body(call);
     }
     host->depth--;
+    size_t size = answer_size(&call->answer) - before;
+    if ((size > CLIENT_LITTLE || call->client->limit == LIMIT_REPLY) && host->depth == 0)
+        await_memory(call, before);
     if (host->outbox.size != call->outbox_before) exec_hooks.published(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     if (laps) host->lap_ns = start_ns + spent_ns;

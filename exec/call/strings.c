@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/collections.h"
 #include "exec/call/mode.h"
 #include "types/collection/paged_string.h"
@@ -70,6 +71,7 @@ struct bytes string_read(const struct string *string, uint64_t offset, size_t si
     if (size > string->size - offset) size = string->size - offset;
     if (string->pages == NULL) return bytes_of(string->at + offset, size);
     if (room == NULL && size > VALUE_SIZE_MAX && size > call->host->answer_max(call->host->ctx)) {
+        client_note_long_reply(call->client, size);
         call_refuse_long(call, answer_size(&call->answer));
     } else if (room == NULL) {
         room = work_take(call_work(call), size);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/module.h"
 
 void waiter_add(struct waiter *waiter, const struct waiter_kind *kind, struct op_host *host,
@@ -48,6 +49,7 @@ enum err waiter_rpc(
     ASSERT(waiter->kind != NULL && (waiter->rpc == NULL || waiter->rpc == rpc));
     waiter->rpc = rpc;
     options.ctx = waiter;
+    options.client = waiter->client;
     return rpc_start(rpc, waiter->host, options, body);
 }
 
@@ -183,6 +185,7 @@ void waiter_abort(struct waiter *waiter, const struct answer_failure *failure)
 
 void client_relay(struct op_client *client, size_t before)
 {
+    client_report_limit(client);
     client->host->relayed(client->host->ctx, client, client->out, before);
     client->door->answered(client, before, 0);
 }
@@ -224,6 +227,7 @@ bool client_waits_long(const struct op_client *client)
 void client_end_waiters(struct op_client *client)
 {
     client->closing = true;
+    if (client->host != NULL) pool_leave(client->host->pool, &client->reply_entry);
     while (client->waiters.first != NULL) {
         waiter_end(LIST_HEAD_OF(&client->waiters, struct waiter, of_client));
     }
@@ -234,6 +238,8 @@ void client_end_command(struct op_client *client)
     client->reruns = (struct node_reruns){0};
     client->random_seed = client->paced_ns = 0;
     client->is_counted = false;
+    if (client->limit != LIMIT_NONE) client_report_limit(client);
+    pool_leave(client->host->pool, &client->reply_entry);
     LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
         if (waiter->kind->per_command) waiter_end(waiter);
     }

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/keepalive.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
@@ -285,8 +286,10 @@ void block_start(struct call *call)
     ASSERT(!client->in_flight && !client->multi.is_open);
     ASSERT(call->wait != NULL ? call_waits(call) : call->range != 0);
     enum answer_error error = ANSWER_NO_ROOM;
-    const char *text = OVER_BUDGET;
-    if (!client_is_greedy(client, 4 * call->size + (size_t)call->argc * KEY_BYTES)) {
+    const char *text;
+    if (client_is_greedy(client, 4 * call->size + (size_t)call->argc * KEY_BYTES)) {
+        text = client_over_budget_text(client);
+    } else {
         struct block *block = waiter_new(&waits, sizeof *block, call->host, client);
         call->host->blocks.used = true;
         enum err err = block == NULL ? ERR_NOMEM : send(call, block);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "cluster/node/level.h"
 #include "cluster/node/prefetch.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/build.h"
 #include "exec/call/hooks.h"
 #include "exec/dispatch/op.h"
@@ -184,7 +185,7 @@ static struct plan check_size(const struct call *call, const struct origin *orig
     if (call->size <= most) return plan_of(PLAN_PASS);
     return plan_refusef(call, ANSWER_TOO_LARGE,
         "the command is larger than the limit of %zu bytes: %s", most,
-        is_large ? node_txn_refusal(call->node) : "send less at a time");
+        is_large ? call_txn_refusal(call) : "send less at a time");
 }
 
 /* ---- a client's command ---- */
@@ -344,6 +345,9 @@ static struct plan check_room(
     bool of_client = origin->kind == FROM_CLIENT;
     bool of_queue = of_client && command_has(call->command, COMMAND_EXEC);
     size_t size = origin->bytes + (of_queue ? call->client->multi.bytes : call->size);
+    /* else it would run in every turn, only to find again that it must wait */
+    if (origin->kind != FROM_SCRIPT && size < call->client->reruns.write_size)
+        size = call->client->reruns.write_size;
     enum err err = command_admit(call->node, writer, size);
     if (err == OK && (of_client || origin->kind == FROM_PEER) &&
         node_is_congested(call->node, call->range))
@@ -351,10 +355,10 @@ static struct plan check_room(
     if (err == OK) return plan_of(PLAN_PASS);
     if (err == ERR_AGAIN) {
         call->host->throttled += of_client;
-        return plan_wait(RETRY_SPACE);
+        return plan_wait(call_write_wait(call));
     }
     enum answer_error error = command_refusal(err, &text);
-    if (err == ERR_TOO_LARGE) text = node_txn_refusal(call->node);
+    if (err == ERR_TOO_LARGE) text = call_txn_refusal(call);
     return of_queue ? plan_abort_exec(call, plan_refuse(error, text)) : plan_refuse(error, text);
 }
 
@@ -406,7 +410,7 @@ static struct plan choose(struct call *call, struct origin *origin, const struct
     if (of_client && call->client->multi.is_open) PLAN_TRY(transaction_plan(call));
     if (of_client) PLAN_TRY(check_order(call, needs));
     PLAN_TRY(check_bucket(call, origin, needs));
-    if (of_client) PLAN_TRY(plan_wait_if(is_held(call, needs), RETRY_SPACE));
+    if (of_client && is_held(call, needs)) return plan_wait(call_write_wait(call));
     return locate(call, origin, needs->mode);
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/node/prefetch.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
@@ -345,7 +346,10 @@ static enum err admit(struct context *context, struct batch *batch)
     size_t size = context->execution->body.size;
     enum err err = node_admit(node, size);
     batch->disk_full = err == ERR_FULL;
-    return batch->disk_full ? node_admit_removal(node, size) : err;
+    if (batch->disk_full) err = node_admit_removal(node, size);
+    if (err == ERR_AGAIN)
+        context->client.write_wait = node_write_wait(node, context->execution->range);
+    return err;
 }
 
 static enum batched run_batched(struct context *context, struct batch *batch, bool is_first)
@@ -368,10 +372,15 @@ static enum batched run_batched(struct context *context, struct batch *batch, bo
     if (runs && !writes) call_run_limited(&call);
     batch->wakes = runs && writes && node_txn_wakes(call.node, call.effects_before);
     bool fits = buffer_view(reply).size <= batch->most && !call_too_long(&call, frame);
+    /* by itself the command can wait for memory */
+    if (batch->most != UINT32_MAX && call_lacks_memory(&call)) fits = false;
     if (action == PLAN_REFUSE || (runs && !call.abort && call.retry != RETRY_DISK && fits)) {
         forward_end_frame(reply, frame);
+        if (context->client.limit != LIMIT_NONE) context->execution->limit = context->client.limit;
+        context->client.limit = LIMIT_NONE;
         return BATCHED_DONE;
     }
+    context->client.limit = LIMIT_NONE;
     reply->size = reply->head + before;
     bool has_only_read = call.retry == RETRY_DISK &&
         node_txn_effects(call.node) == call.effects_before &&
@@ -541,6 +550,62 @@ static bool execute_kind(struct context *context, enum forward_kind kind)
     return handler(context->host, &context->reader, context->execution);
 }
 
+/* Replies with an error to a client's RPC that has not run. False: it is of another kind. */
+static bool refuse_request(
+    struct bytes body, struct buffer *reply, enum answer_error error, const char *text)
+{
+    enum { USER_TEXTS = 3 };
+    struct codec_reader reader = {.rest = body};
+    enum forward_kind kind = forward_get_head(&reader);
+    if (kind == FORWARD_AS_USER) {
+        for (int i = 0; i < USER_TEXTS; i++)
+            (void)codec_get_text(&reader);
+        kind = forward_get_head(&reader);
+    }
+    if (kind == FORWARD_SIGNED) {
+        (void)codec_get_u64(&reader);
+        kind = forward_get_head(&reader);
+    }
+    switch (kind) {
+    case FORWARD_COMMAND:
+        answer_error(&(struct answer){.format = resp_format(codec_get_u8(&reader)), .out = reply},
+            error, "%s", text);
+        return true;
+    case FORWARD_BATCH:
+    case FORWARD_EXEC:
+    case FORWARD_WATCH:
+    case FORWARD_COUNT:
+    case FORWARD_KEYS:
+    case FORWARD_RANDOM:
+    case FORWARD_PAGE:
+        forward_put_failure(reply, error, text);
+        return true;
+    default:
+        return false; /* no client has sent it, or other ranges do their parts of it */
+    }
+}
+
+/* Tells the node what the RPC waits for. True: it has waited for too long, and is refused. */
+static bool note_wait(struct context *context)
+{
+    struct node_execution *execution = context->execution;
+    const struct op_client *client = &context->client;
+    execution->reruns.counted = client->reruns.counted;
+    execution->reruns.write_size = client->reruns.write_size;
+    if (client->disk_read != 0) {
+        execution->awaits = node_awaits_read(client->disk_read);
+        execution->reruns.disk_waits = client->reruns.disk_waits + 1;
+        return false;
+    }
+    execution->write_wait = client->write_wait;
+    if (client->write_wait == WRITE_WAIT_NONE) return false;
+    execution->reply->size = execution->reply->head;
+    /* the refusal of a resent write could not be remembered now */
+    return execution->is_paced_too_long && !execution->resent &&
+        refuse_request(
+            execution->body, execution->reply, ANSWER_AGAIN, write_wait_text(client->write_wait));
+}
+
 bool op_execute(struct op_host *host, struct node_execution *execution)
 {
     struct context context = {.host = host,
@@ -566,11 +631,10 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         kind = forward_get_head(&context.reader);
     }
     bool done = execute_kind(&context, kind);
-    if (!done && context.client.disk_read != 0) {
-        execution->awaits = node_awaits_read(context.client.disk_read);
-        execution->reruns = context.client.reruns;
-        execution->reruns.disk_waits++;
-    }
+    if (!done) done = note_wait(&context);
+    if (context.client.limit != LIMIT_NONE) execution->limit = context.client.limit;
+    context.client.limit = execution->limit;
+    if (done && execution->limit != LIMIT_NONE) client_report_limit(&context.client);
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
     host_end_transaction(host);
@@ -582,33 +646,5 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
 
 bool op_refuse_as_busy(struct bytes body, struct buffer *reply)
 {
-    enum { USER_TEXTS = 3 };
-    struct codec_reader reader = {.rest = body};
-    enum forward_kind kind = forward_get_head(&reader);
-    if (kind == FORWARD_AS_USER) {
-        for (int i = 0; i < USER_TEXTS; i++)
-            (void)codec_get_text(&reader);
-        kind = forward_get_head(&reader);
-    }
-    if (kind == FORWARD_SIGNED) {
-        (void)codec_get_u64(&reader);
-        kind = forward_get_head(&reader);
-    }
-    switch (kind) {
-    case FORWARD_COMMAND:
-        answer_error(&(struct answer){.format = resp_format(codec_get_u8(&reader)), .out = reply},
-            ANSWER_BUSY, BUSY_TEXT);
-        return true;
-    case FORWARD_BATCH:
-    case FORWARD_EXEC:
-    case FORWARD_WATCH:
-    case FORWARD_COUNT:
-    case FORWARD_KEYS:
-    case FORWARD_RANDOM:
-    case FORWARD_PAGE:
-        forward_put_failure(reply, ANSWER_BUSY, BUSY_TEXT);
-        return true;
-    default:
-        return false; /* no client has sent it, or other ranges do their parts of it */
-    }
+    return refuse_request(body, reply, ANSWER_BUSY, BUSY_TEXT);
 }

@@ -362,7 +362,7 @@ static void on_done(void *ctx, struct rpc_reply *result)
     if (forwarded->kind == FORWARD_WATCH && replied && watch_goes_on(forwarded, reply)) return;
     struct call call = waiter_call(&forwarded->waiter);
     struct answer answer = call.answer;
-    if (replied && !forwarded->writes && client_reply_is_too_long(call.client, reply.size)) {
+    if (replied && rpc_reply_is_too_long(result)) {
         forget(forwarded, ANSWER_TOO_LARGE);
         call_refuse_long(&call, answer_size(&answer));
     } else if (replied) {

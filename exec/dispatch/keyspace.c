@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/bucket_request.h"
@@ -88,7 +89,7 @@ static struct keyspace_command *command_new(struct call *call, enum work work, s
     static const struct waiter_kind waits = {.end = command_end, .bytes = command_bytes};
     ASSERT(!call->client->in_flight && waiter_find(call->client, &waits) == NULL);
     if (client_is_greedy(call->client, PATTERN_COPIES * pattern.size)) {
-        answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
+        answer_error(&call->answer, ANSWER_NO_ROOM, "%s", client_over_budget_text(call->client));
         return NULL;
     }
     struct keyspace_command *command =
@@ -427,6 +428,7 @@ static bool start(struct keyspace_command *command, uint16_t first, uint16_t las
         /* range 1 refuses FLUSHALL if it has a locked bucket, which this node may not know */
         .first_decides = command->bucket == ALL_BUCKETS,
         .mode = mode_of(node, command->bucket),
+        .client = command->waiter.client,
         .repeated = command->pattern.size,
         .wanted = adds_up(command) ? is_own : NULL,
         .ask = ask,

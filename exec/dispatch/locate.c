@@ -6,6 +6,7 @@
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
 #include "exec/dispatch/gather.h"
+#include "exec/dispatch/pipeline.h"
 #include "exec/dispatch/redirect.h"
 #include "exec/dispatch/transaction.h"
 
@@ -116,7 +117,10 @@ struct plan locate_in_range(struct call *call, bool allows_stale)
         return plan_of(PLAN_RUN);
     /* a transaction that has begun through this node goes on through it */
     if (!watch || client->watched == NULL) PLAN_TRY(redirect_command(call));
-    return plan_of(watch || client_is_versioned(client) ? PLAN_FORWARD : PLAN_PIPELINE);
+    /* a pipeline would send a large command alone too, and keep a second copy of it */
+    bool is_large = call->size > PIPELINE_BYTES_MAX && !client->direct && !call->overtaken &&
+        !client->in_flight;
+    return plan_of(watch || client_is_versioned(client) || is_large ? PLAN_FORWARD : PLAN_PIPELINE);
 }
 
 static struct plan locate_keys(struct call *call, bool pipelined)

@@ -29,7 +29,6 @@
 
 enum {
     PIECES_MAX = 1024,
-    ARGUMENTS_MAX = 1 << 20, /* bytes in flight; a single command may have more */
     BATCH_MAX = 256 << 10, /* bytes of arguments */
     REPLIES_MAX = 256 << 10,
     HEAD_MAX = 12, /* of a request, before its commands */
@@ -231,7 +230,7 @@ static bool has_room(const struct pipeline *pipeline, size_t size)
 {
     const struct op_client *client = pipeline->waiter.client;
     uint64_t bytes = pipeline->argument_bytes + size;
-    return pipeline->pieces.count < PIECES_MAX && bytes <= ARGUMENTS_MAX && !pipeline->moved &&
+    return pipeline->pieces.count < PIECES_MAX && bytes <= PIPELINE_BYTES_MAX && !pipeline->moved &&
         pipeline->layouts == node_layout_clock(client->host->node) &&
         !client_is_greedy(client, bytes);
 }
@@ -541,13 +540,17 @@ static struct answers *too_long_answers(struct pipeline *pipeline)
     return answers;
 }
 
-/* The leader does not know how much memory this node's clients have left. */
-static void take_reply(struct lane *lane, struct bytes reply)
+static void take_reply(struct lane *lane, const struct rpc_reply *result)
 {
-    bool is_too_long = !lane->batch && lane->rpc.request.read_only &&
-        client_reply_is_too_long(lane->pipeline->waiter.client, reply.size);
-    struct answers *answers =
-        is_too_long ? too_long_answers(lane->pipeline) : answers_new(lane->pipeline, reply);
+    struct pipeline *pipeline = lane->pipeline;
+    const struct piece *first = RING_FIRST(&pipeline->pieces);
+    struct bytes reply = result->reader.rest;
+    bool is_too_long = !lane->batch && rpc_reply_is_too_long(result);
+    /* go_on() delivers it before the RPC's memory is freed, so it needs no copy */
+    bool is_next = !lane->batch && !is_too_long && first->lane == lane && first->gather == NULL;
+    struct answers *answers = is_too_long
+        ? too_long_answers(pipeline)
+        : answers_new(pipeline, is_next ? bytes_of(NULL, 0) : reply);
     if (answers == NULL) {
         give_up(lane->pipeline->waiter.client);
     } else if (lane->batch) {
@@ -555,7 +558,7 @@ static void take_reply(struct lane *lane, struct bytes reply)
     } else {
         size_t at = 0;
         ASSERT(lane->sent == 1);
-        answer(lane, &at, answers, bytes_of(answers->at, answers->size));
+        answer(lane, &at, answers, is_next ? reply : bytes_of(answers->at, answers->size));
         lane->alone = false;
     }
     answers_leave(lane->pipeline, answers);
@@ -569,7 +572,7 @@ static void on_done(void *ctx, struct rpc_reply *reply)
     ASSERT(lane->sent > 0 && lane->sent <= lane->waiting);
     list_append(&pipeline->idle, &lane->idle);
     if (reply->outcome == NODE_REPLIED) {
-        take_reply(lane, reply->reader.rest);
+        take_reply(lane, reply);
     } else if (reply->outcome == NODE_MOVED) {
         pipeline->moved = true;
     } else {
@@ -793,6 +796,7 @@ static void send_lane(struct lane *lane)
             .retry = writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
             .done = on_done,
             .ctx = lane,
+            .client = client,
             .generations_old = node_bucket_generation(host->node) - client->generation,
             .layouts_old = node_layout_clock(host->node) - pipeline->layouts};
         enum err err = rpc_start(&lane->rpc, host, options, &body);

@@ -12,6 +12,8 @@
  * While something is in flight (client->in_flight), further commands with keys join it, also those whose keys this node
  * leads; every other command waits until all is answered. */
 
+enum { PIPELINE_BYTES_MAX = 1 << 20 }; /* of arguments in flight; a single command may have more */
+
 /* Puts the call's command in flight, and its reply in its place later. Its keys are of call->range, or (0) of several,
  * for a command that COMMAND_SPREADS. False: too much is in flight, not now. */
 bool pipeline_add(struct call *call);

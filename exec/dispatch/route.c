@@ -1,5 +1,7 @@
 #include "base/check.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/prefetch.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/busy.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
@@ -235,7 +237,7 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
         if (carry_out(call, plan)) return 1;
         if (plan.action == PLAN_PIPELINE || !may_move || call->range == 0 || client->blocked)
             return 0;
-        if (call->retry == RETRY_DISK) return 0;
+        if (call->retry == RETRY_DISK || call->retry == RETRY_MEMORY) return 0;
         /* a script has found its range, or has tried to write on a replica: it starts again at once */
         call->retry = RETRY_NONE;
         call->abort = false;
@@ -254,6 +256,18 @@ static bool join_flight(struct call *call)
     return false;
 }
 
+/* Refuses a command that has not been dispatched. */
+static void refuse_unread(
+    struct op_client *client, uint32_t argc, const struct bytes *argv, struct plan refusal)
+{
+    const struct command *command = argc == 0 ? NULL : command_resolve(argc, argv, NULL);
+    struct call call = client_call(client, command, argc, argv);
+    if (argc > 0) recognize_watch(&call);
+    client_end_command(client);
+    client->retry = RETRY_NONE;
+    refuse(&call, client->in_flight ? refusal : plan_abort_exec(&call, refusal));
+}
+
 static bool is_paced_too_long(struct op_client *client)
 {
     uint64_t now_ns = client->host->turn_ns(client->host->ctx);
@@ -267,6 +281,11 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
     if (client->blocked) return 0; /* not every door waits to be told */
+    if (node_is_draining(call.node)) return 0;
+    struct pool_entry *entry = &client->reply_entry;
+    if (list_is_linked(&entry->link) &&
+        pool_ask(call.host->pool, entry, entry->size, size + client->multi.memory) == POOL_WAIT)
+        return 0;
     if (client->disk_read != 0) {
         if (!node_has_read(call.node, client->disk_read)) return 0;
         client->disk_read = 0;
@@ -278,13 +297,16 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);
     ASSERT((taken > 0) == (call.retry == RETRY_NONE));
     ASSERT_IF(call.retry == RETRY_DISK, client->disk_read != 0);
-    if (call.retry != RETRY_SPACE && call.retry != RETRY_DISK) client->paced_ns = 0;
-    if (call.retry == RETRY_SPACE && !client->blocked && is_paced_too_long(client)) {
-        op_refuse(
-            client, argc, argv, "TRYAGAIN writes have been slowed for 30 s; nothing was changed");
+    if (call.retry != RETRY_WRITE && call.retry != RETRY_DISK) client->paced_ns = 0;
+    if (call.retry == RETRY_WRITE && !client->blocked && is_paced_too_long(client)) {
+        refuse_unread(client, argc, argv, plan_refuse(ANSWER_AGAIN, write_wait_text(client->write_wait)));
         call.retry = RETRY_NONE;
         taken = 1;
     }
+    if (taken == 0) client->limit = LIMIT_NONE;
+    if (call.retry == RETRY_MEMORY) buffer_shrink(client->out);
+    if (taken == 0 && call.retry != RETRY_MEMORY && call.retry != RETRY_DISK)
+        pool_leave(call.host->pool, entry);
     client->retry = call.retry;
     if (taken > 0) client->bucket_checked = false;
     if (taken > 0) client_end_command(client);
@@ -325,13 +347,7 @@ void op_refuse(struct op_client *client, uint32_t argc, const struct bytes *argv
 {
     struct bytes text;
     enum answer_error code = answer_error_of(bytes_of_text(error), &text);
-    const struct command *command = argc == 0 ? NULL : command_resolve(argc, argv, NULL);
-    struct call call = client_call(client, command, argc, argv);
-    struct plan refusal = plan_refuse(code, (const char *)text.at);
-    if (argc > 0) recognize_watch(&call);
-    client_end_command(client);
-    client->retry = RETRY_NONE;
-    refuse(&call, client->in_flight ? refusal : plan_abort_exec(&call, refusal));
+    refuse_unread(client, argc, argv, plan_refuse(code, (const char *)text.at));
 }
 
 bool op_sets_state(const struct op_client *client, uint32_t argc, const struct bytes *argv)

@@ -28,6 +28,7 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
         .retry = scatter->writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,
         .done = on_reply,
         .ctx = slot,
+        .client = scatter->client,
         .copy = reads_own_copy(scatter, slot->range),
         .generations_old = node_bucket_generation(host->node) - scatter->generation,
         .layouts_old = node_layout_clock(host->node) - scatter->layouts};

@@ -22,6 +22,7 @@ struct scatter_slot {
 /* Embedded by its owner, who fills in the first part; after done() it is over. */
 struct scatter {
     struct op_host *host;
+    struct op_client *client; /* as in rpc_options */
     uint16_t first, last; /* ranges */
     bool writes; /* each range runs its request once */
     /* Some range may have applied the write. The owner sets this if even a request that fails may change data. */

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/progress.h"
 #include "exec/call/build.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
@@ -64,10 +65,10 @@ static struct plan plan_queue(struct call *call)
     if (client->multi.bytes + call->size > transaction_bytes_max(call->node)) {
         return plan_refusef(call, ANSWER_WRONG,
             "the transaction is larger than the limit of %zu bytes: %s",
-            transaction_bytes_max(call->node), node_txn_refusal(call->node));
+            transaction_bytes_max(call->node), call_txn_refusal(call));
     }
     if (client_is_greedy(client, client->multi.memory))
-        return plan_refuse(ANSWER_NO_ROOM, OVER_BUDGET);
+        return plan_refuse(ANSWER_NO_ROOM, client_over_budget_text(call->client));
     return plan_of(PLAN_QUEUE);
 }
 
@@ -213,7 +214,7 @@ static void run_watch(struct call *call)
     uint32_t watched = 0;
     if (!watch_keys(call->client, call->argc - 1, call->argv + 1, &watched)) {
         watch_forget(call->client, watched);
-        answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
+        answer_error(&call->answer, ANSWER_NO_ROOM, "%s", client_over_budget_text(call->client));
         return;
     }
     /* A version that is only proposed may be lost, and its number used for another value. And the client shall not
@@ -309,7 +310,8 @@ uint16_t transaction_probe(struct op_client *client)
 /* Checks whether the transaction can go on after a command, whose reply is at `before`. The first is at `mark`. */
 static struct plan check_goes_on(const struct call *call, size_t mark, size_t before)
 {
-    if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK)
+    if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK ||
+        call->retry == RETRY_WRITE)
         return plan_wait(call->retry);
     if (call->abort && call->retry != RETRY_NONE) {
         return plan_refuse(
@@ -335,7 +337,7 @@ static struct plan check_goes_on(const struct call *call, size_t mark, size_t be
         "Transaction discarded: its replies are longer than the limit; " RAISE_REPLY_LIMIT);
 }
 
-struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark)
+static struct plan run_queue(struct call *exec, const struct queued_command *queue, size_t mark)
 {
     bool forwarded = exec->execution != NULL;
     enum { CHECK_NS = 1000000 };
@@ -375,6 +377,14 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
         (void)call_goes_on(exec); /* only a script can be killed */
     }
     return plan_of(PLAN_RUN);
+}
+
+struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark)
+{
+    struct plan plan = run_queue(exec, queue, mark);
+    if (plan.action == PLAN_WAIT || !call_awaits_memory(exec, answer_size(&exec->answer) - mark))
+        return plan;
+    return plan_wait(RETRY_MEMORY);
 }
 
 static void run_exec(struct call *call)

@@ -6,6 +6,7 @@
  * change. */
 
 #include "cluster/node/membership.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/slices.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/transaction.h"
@@ -63,7 +64,8 @@ static void on_wake(struct waiter *waiter)
     struct watching *watching = (struct watching *)waiter;
     if (waiter->client->closing) return;
     if (watching->failed && watching->watched == 0) {
-        struct answer_failure failure = answer_failure_of(ANSWER_NO_ROOM, OVER_BUDGET);
+        struct answer_failure failure =
+            answer_failure_of(ANSWER_NO_ROOM, client_over_budget_text(waiter->client));
         transaction_note_refusal(waiter->client, waiter->client->last_command, failure.error);
         waiter_fail(waiter, &failure);
     } else if (watching->failed) {
@@ -99,7 +101,7 @@ void watch_in_slices(struct call *call)
     struct watching *watching = waiter_new(&kind, sizeof *watching, call->host, call->client);
     if (watching != NULL && !slices_init(&watching->keys, call)) {
         waiter_end(&watching->waiter);
-        answer_error(&call->answer, ANSWER_NO_ROOM, OVER_BUDGET);
+        answer_error(&call->answer, ANSWER_NO_ROOM, "%s", client_over_budget_text(call->client));
         return;
     }
     waiter_block(call, watching, watching != NULL);

@@ -1,4 +1,5 @@
 #include "cluster/node/membership.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
@@ -323,7 +324,7 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
     if (err == ERR_FULL) {
         reply_error(call, "too many buckets: %d at most", NODE_BUCKETS_MAX);
     } else if (err == ERR_AGAIN) {
-        if (!call->in_exec) call->retry = RETRY_SPACE;
+        if (!call->in_exec) call->retry = call_write_wait(call);
         answer_error(
             &call->answer, ANSWER_AGAIN, "the store is catching up with writes; select again");
     } else if (err == ERR_INVALID) {

@@ -5,6 +5,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/refuse.h"
@@ -314,6 +315,7 @@ static const struct script *compile(
     const struct script *script =
         script_compile(scripts_of(call->host)->interpreter, kind, text, &limits, &call->answer);
     if (script != NULL) stopwatch_extend(stopwatch, stopwatch_read(stopwatch));
+    if (script == NULL) call->client->limit = script_limit(scripts_of(call->host)->interpreter);
     return script;
 }
 
@@ -482,6 +484,10 @@ static enum script_outcome attempt(struct run *run)
     progress_delegate(false);
     call->host->busy.script = NULL;
     run->what = NULL;
+    if (outcome == SCRIPT_EXCEEDED) {
+        call->client->limit = script_limit(scripts_of(call->host)->interpreter);
+        call->client->reply_size = 0;
+    }
     /* a command's error that the script has not caught means what it says: the script is rolled back */
     uint64_t trusted = run->command_errors | UINT64_C(1) << ANSWER_WRONG;
     if (outcome == SCRIPT_FAILED || outcome == SCRIPT_EXCEEDED)
@@ -511,7 +517,8 @@ static enum script_outcome run_timed(struct run *run)
     if (run->origin.probes) most_ns = PROBE_NS;
     if (call->scripts_ns != NULL) stopwatch_share(&run->stopwatch, most_ns, *call->scripts_ns);
     enum script_outcome outcome = attempt(run);
-    bool exceeded = outcome == SCRIPT_EXCEEDED || error_is_own_limit(run->failure.error);
+    bool exceeded = (outcome == SCRIPT_EXCEEDED || error_is_own_limit(run->failure.error)) &&
+        !call_lacks_memory(call);
     enum stopwatch_end how = outcome == SCRIPT_RETURNED ? STOPWATCH_ENDED
         : exceeded                                      ? STOPWATCH_EXCEEDED
                                                         : STOPWATCH_OTHER;
@@ -542,7 +549,7 @@ void eval_run(struct call *call)
     struct run run = {.call = call};
     size_t mark = answer_size(&call->answer);
     enum script_outcome outcome = run_timed(&run);
-    if (outcome == SCRIPT_EXCEEDED && rests(call, &run.stopwatch)) {
+    if (outcome == SCRIPT_EXCEEDED && !call_lacks_memory(call) && rests(call, &run.stopwatch)) {
         answer_back(&call->answer, mark);
         run.retry = RETRY_TIME;
     } else if (outcome == SCRIPT_EXCEEDED && stopwatch_was_tried(&run.stopwatch) &&

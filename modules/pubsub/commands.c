@@ -1,3 +1,4 @@
+#include "exec/call/backpressure.h"
 #include "exec/call/slices.h"
 #include "modules/acl/sight.h"
 #include "modules/pubsub/messages.h"
@@ -65,7 +66,7 @@ static bool subscribe_each(struct confirmations *all, uint32_t count, const stru
         if (!client_subscribe(call->client, kind_of(call->command), names[i])) {
             struct answer refusal = call->answer;
             if (!call->in_exec) refusal.out = &all->push; /* behind the names before it */
-            answer_error(&refusal, ANSWER_NO_ROOM, OVER_BUDGET);
+            answer_error(&refusal, ANSWER_NO_ROOM, "%s", client_over_budget_text(call->client));
             if (all->push.size > 0) client_push(call->client, buffer_view(&all->push));
             return false;
         }

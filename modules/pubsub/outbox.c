@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "exec/call/backpressure.h"
 #include "exec/call/part_store.h"
 #include "modules/pubsub/messages.h"
 
@@ -198,7 +199,7 @@ void call_publish(
     } else if (host->outbox.size + record_size(&record) > most) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "a transaction or script can publish no more than %zu bytes: %s", most,
-            node_txn_refusal(host->node));
+            call_txn_refusal(call));
     } else if (!stage(host, host->outbox.size, &record)) {
         reply_no_memory(call);
     } else {

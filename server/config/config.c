@@ -491,8 +491,9 @@ enum err config_fit_memory(struct config *config, uint64_t most)
 enum err config_fit_defaults(struct config *config, uint64_t machine)
 {
     struct server_config *server = &config->server;
-    TRY(lower_default(config, "memory", &server->memory, machine / 8 * 3));
-    TRY(lower_default(config, "client-memory", &server->client_memory, machine / 16 * 3));
-    TRY(lower_default(config, "script-memory", &server->script_memory, machine / 8));
-    return lower_default(config, "output-limit", &server->output_limit, machine / 8);
+    struct container_shares shares = container_shares_of(machine);
+    TRY(lower_default(config, "memory", &server->memory, shares.memory));
+    TRY(lower_default(config, "client-memory", &server->client_memory, shares.client_memory));
+    TRY(lower_default(config, "script-memory", &server->script_memory, shares.script_memory));
+    return lower_default(config, "output-limit", &server->output_limit, shares.output_limit);
 }

@@ -43,46 +43,31 @@ bool clients_are_full(const struct server *server)
 
 /* ---- memory ---- */
 
+void clients_share_memory(struct server *server)
+{
+    const struct server_config *config = &server->config;
+    struct client_shares shares = client_shares_of(config->client_memory, config->machine_memory);
+    _Static_assert(VALUE_SIZE_MAX == 16 << 20 && STRING_SIZE_MAX == 512 << 20, "shares.value");
+    server->pool.shares = shares;
+    server->op.reply_limit =
+        config->output_limit < shares.pool || shares.pool == 0 ? config->output_limit : shares.pool;
+}
+
 bool clients_over_budget(const struct server *server)
 {
-    return server->config.client_memory != 0 && server->client_bytes > server->config.client_memory;
+    return server->pool.shares.total != 0 && pool_used(&server->pool) > server->pool.shares.total;
 }
 
 uint32_t clients_allowance(const struct server *server)
 {
-    enum { TOTAL_MIN = 16 << 20, EACH_MIN = 8 << 10 };
-    uint64_t total = server->config.client_memory / 2;
-    uint64_t each = (total > TOTAL_MIN ? total : TOTAL_MIN) / (server->sessions.count + 1);
-    return each > CLIENT_LITTLE ? CLIENT_LITTLE : each > EACH_MIN ? (uint32_t)each : EACH_MIN;
-}
-
-uint64_t clients_room(const struct server *server)
-{
-    uint64_t most = server->config.client_memory / 4 * 3;
-    if (most == 0) return UINT64_MAX;
-    return server->client_bytes + CLIENT_LITTLE < most ? most - server->client_bytes
-                                                       : CLIENT_LITTLE;
-}
-
-uint32_t clients_value_max(const struct server *server)
-{
-    uint64_t most =
-        server->config.client_memory / 3 * 2; /* with its pages, it fits a transaction */
-    return most < VALUE_SIZE_MAX ? VALUE_SIZE_MAX
-        : most > STRING_SIZE_MAX ? STRING_SIZE_MAX
-                                 : (uint32_t)most;
-}
-
-uint64_t strangers_budget(const struct server *server)
-{
-    enum { SHARE = 16, LEAST = 1 << 20 };
-    uint64_t budget = server->config.client_memory / SHARE;
-    return budget > LEAST ? budget : LEAST;
+    enum { EACH_MIN = 8 << 10 };
+    uint64_t each = server->pool.shares.allowances / (server->sessions.count + 1);
+    return (uint32_t)share_within(each, EACH_MIN, CLIENT_LITTLE);
 }
 
 bool clients_have_plenty(const struct server *server)
 {
-    return server->client_bytes < server->config.client_memory / 4;
+    return server->pool.client_bytes < server->pool.shares.read_ahead;
 }
 
 /* Those that do not read go first, while there is still memory for those that do. */
@@ -91,7 +76,7 @@ bool clients_may_push(const struct server *server, uint64_t waiting, size_t more
     uint64_t hard = server->push_limits.hard;
     if (hard != 0 && waiting + more > hard) return false;
     if (waiting + more <= CLIENT_LITTLE) return true;
-    return stuck ? clients_room(server) > CLIENT_LITTLE : !clients_over_budget(server);
+    return stuck ? pool_room(&server->pool) > CLIENT_LITTLE : !clients_over_budget(server);
 }
 
 /* ---- addresses ---- */

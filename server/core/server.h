@@ -5,7 +5,9 @@
 
 #include "base/buffer.h"
 #include "base/histogram.h"
+#include "base/limit.h"
 #include "base/list.h"
+#include "cluster/node/client_pool.h"
 #include "exec/dispatch/op.h"
 #include "resp/resp.h"
 #include "server/core/auth.h"
@@ -238,8 +240,6 @@ struct shutdown {
     uint64_t exit_by_ns; /* by node_running_ns(): the process exits then, whatever is still open */
 };
 
-enum { LIMIT_SETTINGS = 5 };
-
 struct server {
     struct server_config config;
     struct io io;
@@ -260,12 +260,8 @@ struct server {
     struct list strangers; /* have not given the password; newest first */
     struct list visited; /* by sessions_tick(), the next one first */
     uint64_t next_session_id;
-    uint64_t client_bytes; /* memory in all connections' buffers */
-    struct {
-        bool is_paced; /* sessions_pace_input() */
-        uint64_t receiver, until_ns; /* the id of the client that may send a large command then */
-        uint64_t turn_bytes; /* the receiver had so much input when its turn began */
-    } input;
+    struct client_pool pool; /* the memory of all clients, and its shares */
+    bool paces_input; /* sessions_pace_input() */
     uint64_t http_bytes; /* in the bounded buffers of HTTP connections */
     uint64_t stranger_bytes; /* the same of those that have not given the password yet */
     struct resp_limits limits[2]; /* before and after authentication */
@@ -334,7 +330,7 @@ struct server {
     } long_command; /* server/busy.c */
     struct limit_hits {
         uint64_t count, last_ns;
-    } limit_hits[LIMIT_SETTINGS]; /* server/observe/limit_hits.h */
+    } limit_hits[LIMITS]; /* server/observe/limit_hits.h */
     struct shutdown shutdown;
     uint64_t peers_hash; /* of what the folder's file `peers` has */
     struct wal_ends *wal_ends;
@@ -353,15 +349,10 @@ void server_wait(struct server *server, struct ticket_waiter *waiter);
 /* Some ticket is done, or came to nothing. */
 void server_run_waiters(struct server *server);
 
-/* What each client may hold even if all together use more than --client-memory. */
-enum { CLIENT_LITTLE = 64 << 10 };
+/* Divides client-memory anew. Call it at the start, and when a limit's setting has changed. */
+void clients_share_memory(struct server *server);
 /* CLIENT_LITTLE, or less if thousands of clients with that much would exceed the budget. */
 uint32_t clients_allowance(const struct server *server);
-/* How long a reply may be now: three quarters of --client-memory are for those that nobody has read yet, so that there
- * is always room for commands; but at least a little. */
-uint64_t clients_room(const struct server *server);
-/* Bytes of one argument, or of an HTTP body. */
-uint32_t clients_value_max(const struct server *server);
 /* All clients together use more memory than --client-memory allows. */
 bool clients_over_budget(const struct server *server);
 /* The op_door.greedy() of both front ends: clients are over their budget, and this one holds more than a little. */
@@ -372,8 +363,7 @@ static inline bool client_over_budget(const struct op_client *client, uint64_t h
 /* They use less than a quarter of it: a buffer may grow that nobody needs, and that may stay for long. */
 bool clients_have_plenty(const struct server *server);
 
-/* What strangers, who have not given the password, may hold at each door; and what one needs for a login. */
-uint64_t strangers_budget(const struct server *server);
+/* What an unauthenticated client needs for a login. */
 enum { STRANGER_LITTLE = 4 << 10 };
 
 /* No further client of RESP is let in. */

@@ -14,6 +14,7 @@ static void on_answered(struct op_client *client, size_t before, ticket_t ticket
     ASSERT(commands->submitted && !commands->answered);
     commands->answered = true;
     commands->ticket = ticket;
+    request_count_bytes(request_of_client(client));
     if (!commands->submitting) request_retry(request_of_client(client));
 }
 
@@ -75,7 +76,8 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
         op_client_flush(client);
         request->throttled = false;
     } else if (client->retry == RETRY_LAYOUT || client->retry == RETRY_BUILD ||
-        client->retry == RETRY_DISK || client->retry == RETRY_SPACE) {
+        client->retry == RETRY_DISK || client->retry == RETRY_WRITE ||
+        client->retry == RETRY_MEMORY) {
         request->throttled = false;
         /* the dispatcher limits this wait, or a build or a disk read ends it */
         request_defer(request);

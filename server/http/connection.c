@@ -64,7 +64,7 @@ static void refuse(struct connection *connection, unsigned status, const char *r
         snprintf(with_limit, sizeof with_limit, "%s of %llu bytes; raise client-memory", reason,
             (unsigned long long)connection->parser.body_max);
         reason = with_limit;
-        limit_hits_note_error(connection->http->server, bytes_of_text(reason));
+        limit_hits_note(connection->http->server, LIMIT_CLIENT_MEMORY);
     }
     request_end(&connection->request);
     response_refusal(&connection->out, status, reason);
@@ -153,7 +153,7 @@ static void end_response(struct connection *connection)
     }
     share_note_reply(http->server, &connection->share);
     request_end(request);
-    http_parser_reset(&connection->parser, clients_value_max(http->server));
+    http_parser_reset(&connection->parser, http->server->pool.shares.value);
     buffer_reset(&connection->out, BUFFER_KEEP);
     connection->streamed = false;
     connection->served = true;
@@ -380,7 +380,7 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     connection->auth.source = source;
     connection->auth.address = connection->address;
     server_describe_address(&peer, connection->address, sizeof connection->address);
-    http_parser_reset(&connection->parser, clients_value_max(http->server));
+    http_parser_reset(&connection->parser, http->server->pool.shares.value);
     enter(connection, PHASE_HEAD);
     list_append(&http->connections, &connection->link);
     http->stats->connections++;

@@ -138,7 +138,7 @@ struct request {
     char bucket_name[NODE_BUCKET_NAME_MAX + 1];
     size_t key_size;
     struct buffer body;
-    size_t counted; /* bytes counted in server.client_bytes */
+    size_t counted; /* bytes counted in server.pool.client_bytes */
     struct buffer value; /* of a response that has to wait, or came from another node */
     char code[64], message[256]; /* of a reply from another node */
     struct node_request remote;
@@ -337,7 +337,7 @@ void request_defer(struct request *request);
 /* For a request that has a backup: returns whether its stream can go on. */
 bool request_backup_has_news(struct request *request);
 void request_wait_for_room(struct request *request);
-/* Keeps server.client_bytes in step with the buffers. */
+/* Keeps server.pool.client_bytes in step with the buffers. */
 void request_count_bytes(struct request *request);
 /* Checks that the request may hold `all` bytes, `more` of which are new. A small amount is always allowed. False:
  * client memory is exhausted, and the outcome says so. */

@@ -11,7 +11,7 @@ enum { FOLLOWERS_MAX = 128, TELL_MS = 1000 };
 
 struct live {
     struct news news;
-    size_t counted; /* of server.client_bytes */
+    size_t counted; /* of server.pool.client_bytes */
     struct list followers;
     uint64_t told_ns;
     struct histogram syncs, recent; /* of the log: all until then, and those of the last second */
@@ -48,9 +48,9 @@ static void tell(struct http *http)
         return;
     }
     news_tell(&live->news, report);
-    http->server->client_bytes -= live->counted;
+    http->server->pool.client_bytes -= live->counted;
     live->counted = live->news.report.capacity + live->news.change.capacity;
-    http->server->client_bytes += live->counted;
+    http->server->pool.client_bytes += live->counted;
     LIST_EACH (&live->followers, struct request, link, request)
         connection_wake(connection_of(request));
 }
@@ -87,7 +87,7 @@ void request_follow_status(struct request *request)
 void live_close(struct http *http)
 {
     if (http->live == NULL) return;
-    http->server->client_bytes -= http->live->counted;
+    http->server->pool.client_bytes -= http->live->counted;
     news_deinit(&http->live->news);
     free(http->live);
     http->live = NULL;

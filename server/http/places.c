@@ -55,7 +55,7 @@ static void push_out(struct connection *connection)
 static void limit_strangers(const struct connection *grown)
 {
     struct http *http = grown->http;
-    uint64_t budget = strangers_budget(http->server), held = 0;
+    uint64_t budget = http->server->pool.shares.strangers, held = 0;
     if (http->stranger_bytes <= budget) return;
     for (struct list_link *link = http->connections.last; link != NULL; link = link->previous) {
         struct connection *connection = CONTAINER_OF(link, struct connection, link);

@@ -56,15 +56,15 @@ void request_count_bytes(struct request *request)
         request->events.out.capacity;
     if (request->feed != NULL) bytes += changefeed_bytes(request->feed);
     if (commands->client.host != NULL) bytes += op_client_bytes(&commands->client);
-    request->http->server->client_bytes += bytes;
-    request->http->server->client_bytes -= request->counted;
+    request->http->server->pool.client_bytes += bytes;
+    request->http->server->pool.client_bytes -= request->counted;
     request->counted = bytes;
 }
 
 bool request_has_room(struct request *request, size_t all, size_t more)
 {
     struct server *server = request->http->server;
-    uint64_t room = clients_room(server);
+    uint64_t room = pool_room(&server->pool);
     if (all <= CLIENT_LITTLE || (room > CLIENT_LITTLE && more <= room)) return true;
     server->op.throttled++;
     request->outcome = outcome_no_client_memory(1);

@@ -26,7 +26,7 @@ static void put_event(struct request *request, const struct changefeed_event *ev
     struct buffer *data = &request->value;
     const char *name = event->kind == EVENT_STALLED ? "stalled" : "reset";
     size_t size = event->change.value.size;
-    bool room = size <= CLIENT_LITTLE || size <= clients_room(request->http->server) / 2;
+    bool room = size <= CLIENT_LITTLE || size <= pool_room(&request->http->server->pool) / 2;
     if (event->kind == EVENT_CHANGE && room) put_change(data, event);
     if (event->reason != NULL) {
         struct json_writer json = json_begin_document(data);

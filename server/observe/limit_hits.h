@@ -3,9 +3,10 @@
 
 #include "server/core/server.h"
 
-/* Finds the limit that clients keep hitting. Each error of a limit says "raise" and the setting that lifts it. */
+/* Finds the limit that clients keep hitting. */
 
-void limit_hits_note_error(struct server *server, struct bytes reply);
+/* The op_host.limited() of a server. */
+void limit_hits_note(void *ctx, enum limit limit);
 /* Returns a multiple of NODE_LIMIT_HIT, or 0. */
 uint32_t limit_hits_troubles(const struct server *server);
 /* Returns the setting that a member's troubles name, or NULL. */

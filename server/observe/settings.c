@@ -6,7 +6,6 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "base/memory_share.h"
 #include "base/text.h"
 #include "cluster/node/bucket.h"
 #include "cluster/node/membership.h"
@@ -60,17 +59,13 @@ static bool is_live(const struct setting *setting)
 
 void settings_limit_sizes(struct server *server)
 {
-    enum { ARGUMENT_MEMORY = 64, ARGUMENTS_LEAST = 1 << 20 };
-    uint64_t clients = server->config.client_memory, most = clients / 4 * 3;
-    uint64_t arguments = clients / ARGUMENT_MEMORY;
-    if (arguments > RESP_ARGUMENTS_MAX) arguments = RESP_ARGUMENTS_MAX;
-    server->limits[1].arguments_max =
-        arguments > ARGUMENTS_LEAST ? (uint32_t)arguments : ARGUMENTS_LEAST;
-    server->limits[1].bulk_max = clients_value_max(server);
-    server->limits[1].command_max = most > COMMAND_BYTES_SHORT ? most : COMMAND_BYTES_SHORT;
-    server->op.work_memory = memory_share(server->config.machine_memory, clients,
-        2 * clients > WORK_BYTES_MAX ? 2 * clients : WORK_BYTES_MAX);
-    node_set_txn_limit(server->node, most);
+    const struct client_shares *shares = &server->pool.shares;
+    clients_share_memory(server);
+    server->limits[1].arguments_max = (uint32_t)shares->arguments;
+    server->limits[1].bulk_max = (uint32_t)shares->value;
+    server->limits[1].command_max = shares->command;
+    server->op.work_memory = shares->work;
+    node_set_txn_limit(server->node, shares->write);
 }
 
 struct setting *settings_find(const struct settings *settings, const char *name)

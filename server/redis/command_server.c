@@ -150,7 +150,7 @@ static uint32_t storable_value_max(const struct server *server)
 {
     size_t most = node_txn_limit(server->node) * 8 / 9;
     if (node_level(server->node) < LEVEL_LARGE) return VALUE_SIZE_MAX;
-    return most < clients_value_max(server) ? (uint32_t)most : clients_value_max(server);
+    return (uint32_t)share_within(most, 0, server->pool.shares.value);
 }
 
 static void set_busy_threshold(struct server *server, int64_t value)

@@ -49,7 +49,6 @@ static void count_error(struct server *server, const struct buffer *out, size_t 
     struct bytes reply = buffer_view(out);
     server->counters.errors++;
     if (reply.size <= before + 1) return; /* no memory for the error itself */
-    limit_hits_note_error(server, bytes_skip(reply, before));
     const char *word = (const char *)reply.at + before + 1;
     size_t size = 0;
     while (before + 1 + size < reply.size && word[size] > ' ')
@@ -81,7 +80,7 @@ static void on_wake(void *ctx)
 static uint64_t reply_size_max(void *ctx)
 {
     const struct server *server = ctx;
-    uint64_t most = server->config.output_limit, room = clients_room(server);
+    uint64_t most = server->config.output_limit, room = pool_room(&server->pool);
     /* another node may have to hand it over */
     if (!node_alone(server->node) && most > node_request_max(server->node))
         most = node_request_max(server->node);
@@ -171,6 +170,8 @@ void operations_open(struct server *server)
         .deadline_ns = server->config.deadline_ms * UINT64_C(1000000),
         .wake = on_wake,
         .answer_max = reply_size_max,
+        .pool = &server->pool,
+        .limited = limit_hits_note,
         .admitted = server->config.audit_log != NULL ? audit_admitted : NULL,
         .needs_admission = audit_concerns,
         .ran = on_ran,
@@ -180,6 +181,7 @@ void operations_open(struct server *server)
         .relayed = on_relayed,
         .user_changed = on_user_changed,
         .has_password = auth_required(server)};
+    clients_share_memory(server);
     if (users_open(&server->op) == OK) users_turn(&server->op);
     quota_turn(&server->op);
 }

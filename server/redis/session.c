@@ -27,6 +27,7 @@ static void on_closed(struct conn *conn)
     list_remove(&session->in_paused);
     list_remove(&session->in_strangers);
     connection_reset(session);
+    session_end_upload(session);
     session_count(session, 0 - session->counted_bytes);
     if (session->server->audit != NULL) audit_abandoned(session->server, &session->client);
     op_client_close(&session->client);

@@ -67,8 +67,14 @@ struct session {
     char address[64], local_address[64];
     uint64_t created_ns, last_ns;
     uint64_t asked_ns; /* since when something it has asked for is not answered; 0: nothing */
-    uint64_t counted_bytes; /* of server.client_bytes, or of stranger_bytes: */
+    uint64_t counted_bytes; /* of the pool's client_bytes, or of stranger_bytes: */
     uint64_t *counted_in;
+    struct session_upload { /* a large command that is being received: session_may_receive() */
+        struct pool_entry entry;
+        uint64_t commands; /* that the session had taken before it */
+        uint64_t renewed_size; /* of the input, when the reservation was last renewed */
+        uint64_t queued_bytes; /* its part of client_pool.queued_bytes */
+    } upload;
     struct conn conn;
 };
 

@@ -41,6 +41,7 @@ static void refuse_skipped(struct session *session)
 {
     const struct resp_queue *queue = &session->conn.queue;
     struct bytes name = bytes_of(queue->parser.refused.at, queue->parser.refused.size);
+    session->client.limit = LIMIT_CLIENT_MEMORY; /* it sets all limits of the parser */
     session_refuse(session, 1, &name, queue->error);
 }
 
@@ -228,15 +229,18 @@ static void note_activity(struct session *session)
 void session_settle(struct session *session)
 {
     op_client_flush(&session->client);
-    if (session->server->input.is_paced && !stopped(session) && !session_may_receive(session))
+    if (!session->server->paces_input || stopped(session)) {
+        session_end_upload(session);
+    } else if (!session_may_receive(session)) {
         session_wait_for_retry(session);
+    }
     bool waits = session->client.blocked || (session->flags & SESSION_PAUSED) != 0;
     /* the end of a connection comes behind its bytes, and nothing is to be popped for one that has ended */
     if (waits && block_waits(&session->client)) waits = !clients_have_plenty(session->server);
     if (waits && (session->flags & SESSION_READS_AHEAD) != 0)
-        waits = clients_room(session->server) <= CLIENT_LITTLE;
+        waits = pool_room(&session->server->pool) <= CLIENT_LITTLE;
     size_t most = CLIENT_LITTLE;
-    if (session->server->input.is_paced)
+    if (session->server->paces_input)
         most = session->client.blocked ? clients_allowance(session->server) : 0;
     conn_throttle(&session->conn, waits, most);
     if ((session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) session_mark_dirty(session);

@@ -22,6 +22,7 @@ bool session_output_crowded(const struct session *session);
 void sessions_pace_input(struct server *server);
 /* While input is paced. False: the session has part of a large command, and must wait for its turn. */
 bool session_may_receive(struct session *session);
+void session_end_upload(struct session *session);
 void session_drop_slow_reader(struct session *session);
 void session_shrink(struct session *session);
 

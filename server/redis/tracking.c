@@ -23,7 +23,7 @@
  * Each range tells its own part of a flush. That is one invalidation: when all have, or a moment after the first. */
 
 enum { FLUSH_NS = 200000000, POP_NS = 50000000 };
-enum { KEYS_BYTES_MAX = 64 << 10, DUE_BYTES_MAX = 1 << 20, MEMORY_SHARE = 4, RECENT_COUNT = 4096 };
+enum { KEYS_BYTES_MAX = 64 << 10, DUE_BYTES_MAX = 1 << 20, RECENT_COUNT = 4096 };
 
 struct tracked_key {
     struct table_link by_name;
@@ -353,7 +353,7 @@ void tracking_trim(struct server *server)
     uint64_t most = (uint64_t)server->tracking_keys_max;
     while (tracking != NULL &&
         ((most != 0 && tracking->keys.count > most) ||
-            tracking->bytes > server->config.client_memory / MEMORY_SHARE)) {
+            tracking->bytes > server->pool.shares.tracking)) {
         key_changed(
             tracking, LIST_HEAD_OF(&tracking->keys_by_age, struct tracked_key, by_age), NULL);
     }

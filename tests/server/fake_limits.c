@@ -32,6 +32,19 @@ const char *node_txn_refusal(const struct node *node)
     return "the write is too large";
 }
 
+enum limit node_txn_limit_setting(const struct node *node)
+{
+    (void)node;
+    return LIMIT_NONE;
+}
+
+enum write_wait node_write_wait(const struct node *node, uint16_t range)
+{
+    (void)node;
+    (void)range;
+    return WRITE_WAIT_MEMTABLE;
+}
+
 size_t node_request_max(const struct node *node)
 {
     (void)node;
@@ -93,5 +106,20 @@ bool node_script_is_interrupted(const struct node *node)
 bool node_script_is_killed(const struct node *node)
 {
     (void)node;
+    return false;
+}
+
+bool node_txn_take_gc_task(struct node *node, struct node_gc_task *task_out)
+{
+    (void)node;
+    (void)task_out;
+    return false;
+}
+
+bool node_txn_has_made(const struct node *node, uint16_t range, const uint8_t id[VALUE_ID_SIZE])
+{
+    (void)node;
+    (void)range;
+    (void)id;
     return false;
 }

@@ -74,7 +74,7 @@ void finish(void)
     while (server->sessions.count > 0)
         turn();
     cr_assert_eq(fixture->node->request_count, 0, "a closed session's request goes on");
-    cr_assert_eq(server->client_bytes, 0);
+    cr_assert_eq(server->pool.client_bytes, 0);
     loop_close(server->loop);
     op_close(&server->op);
     fake_node_free(fixture->node);

@@ -903,7 +903,7 @@ Test(routing, who_does_not_take_replies_gets_no_more_of_them)
     uint64_t most = 0;
     for (int i = 0; i < 4 * COUNT && fixture->node->request_count > 0; i++) {
         answer(NODE_REPLIED);
-        if (fixture->server.client_bytes > most) most = fixture->server.client_bytes;
+        if (fixture->server.pool.client_bytes > most) most = fixture->server.pool.client_bytes;
     }
     cr_assert_lt(most, 5 * fixture->server.config.output_limit, "%llu bytes wait for nobody",
         (unsigned long long)most);
@@ -928,7 +928,7 @@ Test(routing, a_long_command_that_is_answered_takes_no_memory)
     store_long(fd, 0, SIZE);
     cr_assert_gt(
         op_client_bytes(&LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client),
-        2 * SIZE);
+        SIZE);
     answer_all();
     EXPECT(fd, "+OK\r\n");
     cr_assert_lt(
@@ -943,6 +943,7 @@ Test(routing, few_commands_are_in_flight_when_clients_use_too_much_memory)
     fake_node_leads_nothing(fixture->node);
     store_long(fd, 0, 40000);
     fixture->server.config.client_memory = 1;
+    clients_share_memory(&fixture->server);
     store_long(fd, 1, 40000);
     store_long(fd, 2, 40000);
     cr_assert_lt(

@@ -114,11 +114,22 @@ size_t script_memory(const struct interpreter *interpreter)
     return interpreter->meter.used;
 }
 
+static enum limit limit_of(enum meter_end end)
+{
+    if (end == METER_RUNNING || end == METER_STOPPED) return LIMIT_NONE;
+    if (end == METER_ANSWER) return LIMIT_REPLY;
+    return end == METER_MEMORY ? LIMIT_SCRIPT_MEMORY : LIMIT_SCRIPT_TIMEOUT;
+}
+
+enum limit script_limit(const struct interpreter *interpreter)
+{
+    return limit_of(interpreter->meter.end);
+}
+
 static void answer_end(
     struct answer *answer, const char *what, enum meter_end end, const struct script_limits *limits)
 {
-    const char *unit = "bytes of answer",
-               *advice = end == METER_ANSWER ? RAISE_REPLY_LIMIT : "raise script-timeout";
+    const char *unit = "bytes of answer";
     unsigned long long limit = limits->answer_size;
     if (end == METER_TIME) {
         unit = "ms of execution time";
@@ -129,11 +140,10 @@ static void answer_end(
     } else if (end == METER_MEMORY) {
         unit = "bytes of memory";
         limit = limits->memory;
-        advice = "raise script-memory";
     }
     answer_error(answer, ANSWER_WRONG,
-        "%s exceeded the limit of %llu %s; nothing was changed; %s to allow more", what, limit,
-        unit, advice);
+        "%s exceeded the limit of %llu %s; nothing was changed; raise %s to allow more", what,
+        limit, unit, limit_setting(limit_of(end)));
 }
 
 /* ---- compiling ---- */

@@ -2,6 +2,7 @@
 #define MODULES_LUA_SANDBOX_SCRIPT_H
 
 #include "base/io.h"
+#include "base/limit.h"
 #include "resp/answer.h"
 
 /* Scripts and libraries of functions in Lua 5.1, with all that Redis gives them. Pure: commands and time are passed in.
@@ -81,6 +82,8 @@ void script_close(struct interpreter *interpreter);
 void script_forget(struct interpreter *interpreter, enum script_kind kind);
 /* Bytes that Lua has now. */
 size_t script_memory(const struct interpreter *interpreter);
+/* Returns the limit that has ended the last run or compilation, if any. */
+enum limit script_limit(const struct interpreter *interpreter);
 
 /* The SHA-1 may be any bytes, in either case. NULL: it is not compiled now. */
 const struct script *script_find(

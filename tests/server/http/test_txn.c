@@ -93,8 +93,8 @@ static void finish(void)
     turns(20);
     cr_assert_eq(fixture->node->request_count, 0, "nobody waits for it any more");
     cr_assert_eq(server->waiters.count, 0);
-    cr_assert_eq(server->client_bytes, 0, "%llu bytes are counted for nobody",
-        (unsigned long long)server->client_bytes);
+    cr_assert_eq(server->pool.client_bytes, 0, "%llu bytes are counted for nobody",
+        (unsigned long long)server->pool.client_bytes);
     http_close(server);
     close(server->http_fd);
     loop_close(server->loop);
@@ -296,7 +296,7 @@ static void leave(int fd)
     hang_up(fd);
     cr_assert_eq(fixture->node->request_count, 0);
     cr_assert_eq(fixture->server.waiters.count, 0);
-    cr_assert_eq(fixture->server.client_bytes, 0);
+    cr_assert_eq(fixture->server.pool.client_bytes, 0);
 }
 
 Test(http_txn, a_client_may_leave_at_every_step)
@@ -357,6 +357,7 @@ static void store(const char *key, size_t size)
 Test(http_txn, what_was_changed_is_told_whatever_memory_that_takes)
 {
     fixture->server.config.client_memory = 1 << 20;
+    clients_share_memory(&fixture->server);
     store("k", 600000);
     ASK("{\"then\":[[\"GET\",\"k\"]]}", "503 {\"error\":{\"code\":\"busy\"");
     ASK("{\"then\":[[\"GETDEL\",\"k\"]]}", "200 {\"succeeded\":true,\"answers\":[\"xxxx");
@@ -410,10 +411,11 @@ Test(http_txn, what_a_body_takes_in_memory_is_counted)
     enum { COUNT = 20000 };
     fake_node_leads_nothing(fixture->node);
     int fd = post_many_arguments(COUNT);
-    cr_assert_gt(fixture->server.client_bytes, COUNT * 100);
+    cr_assert_gt(fixture->server.pool.client_bytes, COUNT * 100);
     answer(NODE_REPLIED);
     expect(fd, "200 {\"succeeded\":true,\"answers\":[0]}\n");
     fixture->server.config.client_memory = 1 << 20;
+    clients_share_memory(&fixture->server);
     expect(post_many_arguments(COUNT), "503 {\"error\":{\"code\":\"busy\"");
 }
 
@@ -551,7 +553,7 @@ Test(http_txn, whatever_is_asked_and_becomes_of_it_there_is_one_answer)
         }
         hang_up(fd);
         cr_assert_eq(node->request_count, 0, "round %d", round);
-        cr_assert_eq(fixture->server.client_bytes, 0, "round %d", round);
+        cr_assert_eq(fixture->server.pool.client_bytes, 0, "round %d", round);
         for (ticket_t ticket = 1; ticket < node->next_ticket; ticket++)
             node->tickets[ticket] = TICKET_DONE;
         node->next_ticket = 1;

@@ -223,8 +223,8 @@ static void finish(void)
         turn();
     auth_close(server);
     verdict_close(server);
-    cr_assert_eq(server->client_bytes, 0, "%llu bytes are still accounted",
-        (unsigned long long)server->client_bytes);
+    cr_assert_eq(server->pool.client_bytes, 0, "%llu bytes are still accounted",
+        (unsigned long long)server->pool.client_bytes);
     op_close(&server->op);
     node_close(server->node, false);
     disk_posix_close(&fixture->real);
@@ -678,7 +678,7 @@ Test(session, a_value_over_the_limit_costs_no_memory_and_not_the_connection)
     for (int i = 0; i < 17 * 16; i++) {
         pour(fd, block, 65536);
         turn();
-        if (fixture->server.client_bytes > most) most = fixture->server.client_bytes;
+        if (fixture->server.pool.client_bytes > most) most = fixture->server.pool.client_bytes;
     }
     say(fd, "\r\nGET k\r\n");
     expect(fd,
@@ -693,12 +693,13 @@ Test(session, over_the_budget_of_all_clients_big_commands_are_refused)
     int fd = dial(), other = dial();
     char *block = long_text(65536);
     fixture->server.config.client_memory = 1 << 20;
+    clients_share_memory(&fixture->server);
     uint64_t most = 0;
     say(fd, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8388608\r\n");
     for (int i = 0; i < 8 * 16; i++) {
         pour(fd, block, 65536);
         turn();
-        if (fixture->server.client_bytes > most) most = fixture->server.client_bytes;
+        if (fixture->server.pool.client_bytes > most) most = fixture->server.pool.client_bytes;
         if (i == 64) {
             say(other, "SET small v\r\n");
             expect(other, "+OK\r\n");
@@ -719,6 +720,7 @@ Test(session, a_refusal_for_memory_keeps_the_input_behind_the_command)
     pour(fd, "xxxxxxxxxx", 100000);
     cr_assert_str_eq(seen_by(fd), "");
     fixture->server.config.client_memory = 1;
+    clients_share_memory(&fixture->server);
     say(fd, "\r\nECHO hal");
     expect(fd, "-OOM " OVER_BUDGET "\r\n");
     say(fd, "ves\r\n");
@@ -829,7 +831,7 @@ Test(session, a_client_that_does_not_read_is_dropped_and_costs_little_until_then
     for (int i = 0; i < 1000; i++) {
         say(fd, "GET k\r\n");
         turn();
-        if (fixture->server.client_bytes > most) most = fixture->server.client_bytes;
+        if (fixture->server.pool.client_bytes > most) most = fixture->server.pool.client_bytes;
     }
     cr_assert_eq(fixture->server.counters.slow_readers, 0);
     cr_assert_lt(most, 2 * fixture->server.config.output_limit);
@@ -912,7 +914,7 @@ Test(session, an_idle_connection_gives_its_buffers_back)
     fixture->skipped_ns += 5000000000;
     turn();
     sessions_tick(&fixture->server);
-    cr_assert_eq(fixture->server.client_bytes, sizeof(struct session));
+    cr_assert_eq(fixture->server.pool.client_bytes, sizeof(struct session));
     close(fd);
 }
 
@@ -1044,18 +1046,19 @@ Test(session, a_client_that_is_idle_after_its_large_command_has_rested)
 Test(session, watched_keys_count_against_the_memory_of_clients)
 {
     int fd = dial();
-    uint64_t before = fixture->server.client_bytes;
+    uint64_t before = fixture->server.pool.client_bytes;
     say_many(fd, "WATCH", "k", 1000, true);
     expect(fd, "+OK\r\n");
     uint64_t some =
         LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client.watched_bytes;
     cr_assert_gt(some, 100 * 1000);
-    cr_assert_geq(fixture->server.client_bytes, before + some);
+    cr_assert_geq(fixture->server.pool.client_bytes, before + some);
     say_many(fd, "WATCH", "k", 1000, true); /* the same ones */
     expect(fd, "+OK\r\n");
     cr_assert_eq(
         LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->client.watched_bytes, some);
-    fixture->server.config.client_memory = fixture->server.client_bytes + (1 << 20);
+    fixture->server.config.client_memory = fixture->server.pool.client_bytes + (1 << 20);
+    clients_share_memory(&fixture->server);
     say_many(fd, "WATCH", "other", 20000, true);
     expect(fd, "-OOM " OVER_BUDGET "\r\n");
     /* a failed WATCH watches nothing, so its transaction must not run */
@@ -1071,6 +1074,7 @@ Test(session, a_split_multi_is_not_refused_for_the_input_behind_it)
     struct loop_stream *stream =
         &LIST_HEAD_OF(&fixture->server.sessions, struct session, link)->conn.stream;
     fixture->server.config.client_memory = 1;
+    clients_share_memory(&fixture->server);
     snprintf(rest, sizeof rest, "TI\r\n*2\r\n$3\r\nGET\r\n$%zu\r\n", sizeof rest);
     stream->ops->on_data(stream, bytes_of_text("*1\r\n$5\r\nMUL"));
     stream->ops->on_data(stream, bytes_of(rest, sizeof rest));

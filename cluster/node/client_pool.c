@@ -1,0 +1,61 @@
+#include "cluster/node/client_pool.h"
+
+#include "base/units.h"
+
+enum {
+    STUCK_S = 5,
+    STUCK_BEHIND_WRITES_S = 30,
+    IDLE_PART = 8, /* of the pool, that idle connections may hold for ever */
+};
+
+bool pool_is_crowded(const struct client_pool *pool, uint64_t own)
+{
+    return pool->shares.pool != 0 && pool_used(pool) > own + pool->shares.pool / IDLE_PART;
+}
+
+enum pool_answer pool_ask(
+    struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t own)
+{
+    ASSERT(!pool_is_reserved(pool, entry));
+    if (!pool_is_queued(pool, entry)) list_append(&pool->queue, &entry->link);
+    entry->size = size;
+    const struct pool_entry *first = LIST_HEAD_OF(&pool->queue, struct pool_entry, link);
+    bool is_ready = entry == first ? size <= pool_room(pool) || !pool_is_crowded(pool, own)
+                                   : size + first->size <= pool_room(pool);
+    if (is_ready && entry == first) {
+        pool->moved_ns = pool->now_ns;
+        pool->is_stuck = false;
+    }
+    return is_ready ? POOL_READY : pool->is_stuck ? POOL_STUCK : POOL_WAIT;
+}
+
+void pool_reserve(
+    struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t until_ns)
+{
+    if (pool_is_reserved(pool, entry) && until_ns > entry->until_ns)
+        pool->moved_ns = pool->now_ns; /* its bytes keep arriving */
+    pool_leave(pool, entry);
+    list_append(&pool->reservations, &entry->link);
+    entry->size = size;
+    entry->until_ns = until_ns;
+    pool->reserved_bytes += size;
+}
+
+void pool_leave(struct client_pool *pool, struct pool_entry *entry)
+{
+    if (!list_is_linked(&entry->link)) return;
+    if (pool_is_reserved(pool, entry)) pool->reserved_bytes -= entry->size;
+    list_remove(&entry->link);
+}
+
+void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
+{
+    LIST_EACH (&pool->reservations, struct pool_entry, link, entry) {
+        if (now_ns >= entry->until_ns) pool_leave(pool, entry);
+    }
+    /* a long command has kept everybody from moving */
+    if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
+    pool->now_ns = now_ns;
+    if (now_ns - pool->moved_ns >= (awaits_writes ? STUCK_BEHIND_WRITES_S : STUCK_S) * SECOND)
+        pool->is_stuck = true;
+}

@@ -1,0 +1,82 @@
+#ifndef CLUSTER_NODE_CLIENT_POOL_H
+#define CLUSTER_NODE_CLIENT_POOL_H
+
+#include <stdint.h>
+
+#include "base/list.h"
+#include "base/memory_shares.h"
+
+/* The memory of all clients of one node, and the queue of large commands and replies that wait for it. It counts the
+ * node's own connections, and what the node holds as a leader for the clients of other nodes (offer.h).
+ *
+ * The queue is first come, first served. A later entry passes only if it leaves enough for the first. Each owner polls
+ * with pool_ask(). Clients that do not read can hold memory for ever, so the wait ends when the queue stands still. */
+
+/* What each client may hold, even if all together use more than client-memory. Only larger buffers queue. */
+enum { CLIENT_LITTLE = 64 << 10 };
+
+/* Embedded in its owner; zeroed, it is in neither list. */
+struct pool_entry {
+    struct list_link link; /* in the queue, or among the reservations */
+    uint64_t size;
+    uint64_t until_ns; /* when its reservation lapses */
+};
+
+struct client_pool {
+    struct client_shares shares; /* all 0: there is no limit */
+    uint64_t client_bytes; /* in the buffers of this node's connections */
+    uint64_t queued_bytes; /* of those, incomplete commands in the queue */
+    uint64_t reply_bytes; /* large replies for other nodes that are not sent yet */
+    uint64_t sending_bytes; /* those that are in the network's queues */
+    uint64_t request_bytes; /* large commands of other nodes; they have a share of their own */
+    uint64_t reserved_bytes; /* for commands and replies that are arriving */
+    struct list queue, reservations;
+    uint64_t now_ns;
+    uint64_t moved_ns; /* when the queue last moved */
+    bool is_stuck;
+};
+
+/* Returns the bytes that count against the shares `pool` and `total`. */
+static inline uint64_t pool_used(const struct client_pool *pool)
+{
+    uint64_t beside = share_within(pool->queued_bytes, 0, pool->shares.queued_input);
+    return pool->client_bytes - beside + pool->reply_bytes + pool->sending_bytes +
+        pool->reserved_bytes;
+}
+
+/* Returns how long a reply may be now; at least CLIENT_LITTLE. */
+static inline uint64_t pool_room(const struct client_pool *pool)
+{
+    uint64_t used = pool_used(pool), size = pool->shares.pool;
+    return size == 0 ? UINT64_MAX : used + CLIENT_LITTLE < size ? size - used : CLIENT_LITTLE;
+}
+
+/* Returns whether others hold so much that waiting for them is of use. The caller itself holds `own` bytes. */
+bool pool_is_crowded(const struct client_pool *pool, uint64_t own);
+
+enum pool_answer {
+    POOL_WAIT,
+    POOL_READY, /* it is the entry's turn, and `size` fits, or the pool is not crowded */
+    POOL_STUCK, /* go on without waiting, and refuse what does not fit */
+};
+/* Queues the entry unless it is queued. It stays there until pool_reserve() or pool_leave(). */
+enum pool_answer pool_ask(
+    struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t own);
+/* Counts `size` bytes as used until pool_leave(), or until the time is over. Replaces the entry's reservation. */
+void pool_reserve(
+    struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t until_ns);
+void pool_leave(struct client_pool *pool, struct pool_entry *entry);
+/* Call once in each turn. `awaits_writes`: writes that wait hold some of the memory, and will free it. */
+void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes);
+
+static inline bool pool_is_queued(const struct client_pool *pool, const struct pool_entry *entry)
+{
+    return entry->link.list == &pool->queue;
+}
+
+static inline bool pool_is_reserved(const struct client_pool *pool, const struct pool_entry *entry)
+{
+    return entry->link.list == &pool->reservations;
+}
+
+#endif
