@@ -33,6 +33,17 @@ static void postpone(uint64_t *time_ns, uint64_t by_ns, uint64_t most_ns)
     if (*time_ns < most_ns) *time_ns += by_ns < most_ns - *time_ns ? by_ns : most_ns - *time_ns;
 }
 
+/* A long command also holds up the election, the commit or the lookup of a leader in which its member takes part. */
+static bool may_wait_for(const struct node *node, const struct node_request *request,
+    uint16_t member, bool runs_command)
+{
+    if (member == ANY_LEADER || request->state == REQUEST_HERE || request->sent_to == member)
+        return true;
+    return runs_command &&
+        (request->state == REQUEST_WAITING ||
+            place_has(&node->membership.placement[request->range], member));
+}
+
 void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader)
 {
     uint64_t most_ns = request_deadline_ns(node);
@@ -41,8 +52,7 @@ void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader)
     for (size_t i = 0; i < node->host.tickets.ring.count; i++)
         postpone(&RING_AT(&node->host.tickets.ring, i)->started_ns, worked_ns, node->host.now_ns);
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        if (leader != ANY_LEADER && request->state != REQUEST_HERE && request->sent_to != leader)
-            continue;
+        if (!may_wait_for(node, request, leader, runs_command)) continue;
         /* transfers may follow each other for ever, and a lost RPC must still time out */
         if (!runs_command) request->excused_ns += worked_ns;
         if (runs_command || request->excused_ns <= NODE_PACED_MS_MAX * UINT64_C(1000000))
