@@ -118,9 +118,11 @@ static void decide_self(struct node *node)
 
 void announce_tick(struct node *node)
 {
+    /* A founder is not ready without its own record, so it does not spend its turn while it cannot propose that. */
+    const struct group *meta = node->host.groups[META_RANGE];
     bool founding = node->membership.table.count == 0 && node->config.number == 1;
     if (node->host.now_ns < node->membership.announce_ns ||
-        (founding && !node_serves(node, META_RANGE)))
+        (founding && (!node_serves(node, META_RANGE) || meta->raft.last != meta->applied)))
         return;
     node->membership.announce_ns = node->host.now_ns + ANNOUNCE_MS * MILLISECOND;
     bool told = node_is_announced(node), lost = left_alone(node), known = program_is_told(node);
