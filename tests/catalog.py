@@ -2,6 +2,9 @@
 
 A test is either a test_* function of a Python script below tests/, or a program that CMake registers. Without labels it is
 in the default run and in the long one. A function gets its labels from @labels() and from its script's TEST_LABELS.
+
+The default run has the tests whose faults would cost users most: acknowledged writes, failover, upgrades, backups and
+compatibility. Slow tests of rare cases and of tools are long.
 """
 
 import ast
@@ -20,6 +23,7 @@ from tidy import listed as source_files  # noqa: E402
 LABELS = {
     "quick": "also in the quick run",
     "long": "only in the long run",
+    "default": "in the default run although its script is long",
     "serial": "runs alone",
     "early": "takes a minute or more, so it starts before the other tests of clusters",
     "disk": "in the long run its files are on a disk, not in memory",
@@ -160,7 +164,7 @@ def _functions_of(path: str) -> Iterator[Test]:
         if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
             own = {ast.literal_eval(label) for call in node.decorator_list
                    if isinstance(call, ast.Call) and ast.unparse(call.func).endswith("labels") for label in call.args}
-            yield Test(name, frozenset(shared | own), (path,), node.name)
+            yield Test(name, frozenset(shared | own) - {"long" if "default" in own else ""}, (path,), node.name)
 
 
 @functools.cache

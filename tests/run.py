@@ -4,6 +4,7 @@
     tests/run.py [default|quick|long]     all tests of that run (catalog.py)
     tests/run.py RUN NAME...              those of these builds, folders, scripts, programs or functions
     tests/run.py RUN --list               only their names
+    tests/run.py RUN --install GROUP      runs scripts/install-deps GROUP beside the first build
     tests/run.py long --minutes N         the next part of the long run: no test starts after N minutes
     tests/run.py long --commit REV        moves the long run to this commit, even if it is unfinished
     tests/run.py long --again             the long run from its beginning, on HEAD
@@ -72,6 +73,7 @@ class Report:
         self.broken: set[str] = set()  # the subjects with a failure outside any test
         self.times: list[tuple[Test, float]] = []
         self.build_seconds: dict[str, float] = {}
+        self.installing: subprocess.Popen | None = None  # no test starts before its end
         self.lock = threading.RLock()
 
     def stop(self, number: int, _frame: object) -> None:
@@ -157,6 +159,8 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
     if not all(build_step(build, step, report) for step in steps):
         return []
     report.record_build(build, time.monotonic() - began)
+    if report.installing:
+        report.installing.wait()  # a test whose libraries could not be installed says that it is skipped
     tests = catalog.all_tests(build)
     faults = list(catalog.never_run(build, tests))
     for fault in faults:
@@ -238,6 +242,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("run", nargs="?", choices=catalog.RUNS, default="default")
     parser.add_argument("names", nargs="*")
     parser.add_argument("--minutes", type=float, default=math.inf)
+    parser.add_argument("--install", metavar="GROUP")
     parser.add_argument("--commit", metavar="REV")
     parser.add_argument("--again", action="store_true")
     parser.add_argument("--list", action="store_true")
@@ -261,6 +266,8 @@ def main() -> int:
             os.unlink(path)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, report.stop)
+    if arguments.install:
+        report.installing = subprocess.Popen([os.path.join(SOURCE, "scripts", "install-deps"), arguments.install])
     prepare_process()
     with concurrent.futures.ThreadPoolExecutor(CPUS) as pool:
         configured = pool.map(lambda build: configure(run, build, report), catalog.builds_of(run))

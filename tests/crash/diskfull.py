@@ -11,7 +11,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "blackbox"))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
-from lib import Node, RespError, check, eventually, main, run, skip, temp_folder  # noqa: E402
+from lib import Node, RespError, check, eventually, labels, main, run, skip, temp_folder  # noqa: E402
 
 TEST_LABELS = ["long", "disk", "two_cpus"]
 
@@ -54,6 +54,7 @@ def fill_by_clients(client, size):
             return stored
 
 
+@labels("default")
 def test_full_disk_refuses_and_recovers():
     folder = temp_folder("duramen-full-")
     if not mount_tmpfs(folder, 420):

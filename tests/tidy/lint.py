@@ -23,7 +23,7 @@ from typing import Callable, NamedTuple
 
 from tidy import listed
 
-LINTED = "9b306daf52e90d55c108ec09ef5376b5954b8e2f"  # a commit whose CI run has passed; move it forward with each release
+LINTED = "05108da43a4fcedc198421963573c3d8356c487e"  # a commit whose CI run has passed; move it forward with each release
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")

@@ -250,6 +250,17 @@ def test_a_process_that_ends_early_or_badly_fails() -> None:
     project.run("quick", failed=4)
 
 
+def test_the_default_run_takes_one_test_of_a_long_script_after_its_libraries() -> None:
+    project = Project("""
+        TEST_LABELS = ["long"]
+        def test_rare(): pass
+        @labels("default")
+        def test_vital(): check(os.path.exists("build/apps"))
+        """)
+    project.write("scripts/install-deps", '#!/bin/sh\nsleep 1; touch "build/$1"; exit 1')
+    project.run("default", "one", "--install", "apps", passed=1)
+
+
 def test_a_change_reopens_only_the_tests_that_it_can_affect() -> None:
     project = Project("""
         def test_plain(): pass

@@ -232,7 +232,6 @@ def test_a_backup_goes_to_standard_output_too():
         check(run("verify", file).code == 0)
 
 
-@labels("long")
 def test_verify_names_the_damage_of_a_folder():
     with Node(args=ARGS) as node:
         client = node.client()
@@ -298,7 +297,6 @@ def test_a_client_that_goes_away_leaves_a_healthy_node():
         check(node.term() == 0)
 
 
-@labels("long")
 def test_a_backup_cut_off_by_the_end_of_the_node_is_no_backup():
     with Node(args=ARGS) as node:
         fill(node.client(), 20000, size=4000)

@@ -11,7 +11,6 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from cluster import Cluster, RespError, check, eventually, main, temp_folder  # noqa: E402
-from lib import labels  # noqa: E402
 
 KEYS = 8000
 RANGES = 16
@@ -55,7 +54,6 @@ class Writer(threading.Thread):
         check(numbers[-1] in (last, last + 1) and len(numbers) <= 51, numbers[0], numbers[-1], last)
 
 
-@labels("long")
 def test_backup_under_load_and_restore():
     dice = random.Random(5)
     expected = {b"k:%05d" % i: dice.randbytes(dice.randrange(200)) for i in range(KEYS)}

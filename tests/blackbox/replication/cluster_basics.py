@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import (  # noqa: E402
     Cluster, ClusterNode, ConnectionLost, NodeExited, RespError, check, eventually, in_time, key_of_range, main, number,
     private, range_of)
-from lib import skip  # noqa: E402
+from lib import labels, skip  # noqa: E402
 
 TEST_LABELS = ["long", "confined", "spread"]
 
@@ -32,6 +32,7 @@ def slots_apart(ranges):
     return key_of_range(1, ranges, "apart"), key_of_range(ranges, ranges, "apart")
 
 
+@labels("default")
 def test_three_commands():
     """What the README shows, with its ports if they are ours."""
     own = {"--listen": 7410, "--http": 7411, "--peer": 7412}
@@ -81,6 +82,7 @@ def check_status_shape(status, name, members, ranges):
         check(isinstance(status["wal"][field], int), field)
 
 
+@labels("default")
 def test_any_node_answers():
     with Cluster(3, ranges=16) as cluster:
         names = [node.name for node in cluster]

@@ -17,7 +17,7 @@ import time
 
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder) for folder in ("..", "../../lib")]
 from cluster import Cluster, NodeExited, check, eventually, main, number, take_seed, temp_folder  # noqa: E402
-from lib import EXIT_USAGE, skip  # noqa: E402
+from lib import EXIT_USAGE, labels, skip  # noqa: E402
 from cluster_load import Load  # noqa: E402
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 
@@ -147,6 +147,7 @@ def test_zeroed_tail():
     run(zeroed_tail)
 
 
+@labels("default")
 def test_lost_folder():
     def lost_folder(node, dice):
         node.kill9()
@@ -182,6 +183,7 @@ def test_rollback():
     run(rollback)
 
 
+@labels("default")
 def test_power_cut():
     if not can_cut_power():
         skip("power cuts need root, loop devices and ext4's shutdown ioctl")

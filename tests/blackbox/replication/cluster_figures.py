@@ -16,6 +16,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ConnectionLost, Prober, RespError, check, in_time, main, number  # noqa: E402
+from lib import labels  # noqa: E402
 
 TEST_LABELS = ["long", "serial", "disk", "io", "spread"]
 
@@ -54,6 +55,7 @@ def outages(cluster, rounds, go, back):
     return times
 
 
+@labels("default")
 def test_kill():
     rounds = int(number("CLUSTER_ROUNDS", 5))
     with Cluster(3, ranges=RANGES) as cluster:

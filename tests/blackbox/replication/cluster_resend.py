@@ -8,6 +8,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Failures, check, eventually, main, number  # noqa: E402
+from lib import labels  # noqa: E402
 
 TEST_LABELS = ["long", "io", "spread"]
 
@@ -116,6 +117,7 @@ def outlive(go, back):
         check(repeated > 0, "no write was ever caught between its entry and its reply")
 
 
+@labels("default")
 def test_leaders_are_killed():
     outlive(lambda node: node.kill9(), lambda node: node.start())
 

@@ -443,7 +443,6 @@ def test_without_a_majority_everything_says_so_in_time():
         check(cluster.nodes[0].client().cmd("GET", "k") == b"x")
 
 
-@labels("long")
 def test_a_planned_stop_fails_no_request_at_other_nodes():
     with Cluster(3) as cluster:
         first = cluster.nodes[0]

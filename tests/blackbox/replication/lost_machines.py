@@ -101,7 +101,6 @@ def follow_the_manual(size: int) -> None:
         check_keys(cluster.client(), KEYS)
 
 
-@labels("long")
 def test_majority_of_three_is_gone() -> None:
     follow_the_manual(3)
 

@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, check, eventually, main  # noqa: E402
 from stopped_thread import find_thread, stopped  # noqa: E402
 
-TEST_LABELS = ["disk"]
+TEST_LABELS = ["long", "disk"]
 
 KEYS = 8000
 VALUE = os.urandom(10_000)  # together over twice what a receiver queues
