@@ -14,6 +14,8 @@
 /* A client's key that was put and deleted keeps its delete, which changefeeds and tracking clients report. Beyond so
  * many keys it does not, so that temporary keys cannot add up to a limit. */
 enum { NEEDLESS_DELETES_MAX = 1024 };
+/* Likewise, so few bytes of writes before a clear are no reason to compact. */
+enum { CLEARED_BYTES_MAX = 4096 };
 
 static struct effect decode(const struct txn_effect *encoded)
 {
@@ -37,6 +39,8 @@ void txn_note_hidden(struct node *node, uint16_t bucket, const struct txn_effect
         txn->pages++;
         return;
     }
+    /* a postponed task owns an unfinished value */
+    if (added->entry->effect.expires_ms > node->now_ms) return;
     /* without memory, the task runs after the commit */
     if (key.size != DELETED_KEY_SIZE || txn->pages == 0 || !ARRAY_ROOM(&txn->gc_tasks, 1)) return;
     struct node_gc_task *task = &txn->gc_tasks.at[txn->gc_tasks.count++];
@@ -203,6 +207,7 @@ void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
     if (!is_due && savepoint->clears == txn->clears) return;
     savepoint->clears = txn->clears;
     size_t cleared = cleared_bytes(node, savepoint->effects);
+    if (!is_due && cleared <= CLEARED_BYTES_MAX) return;
     if (is_due || cleared > txn->bytes / CLEARED_SHARE) compact(node, savepoint, cleared);
 }
 
@@ -210,7 +215,7 @@ void txn_compact_all(struct node *node)
 {
     struct node_savepoint start = {.bytes = TIME_BYTES, .entry_bytes = TIME_BYTES};
     size_t cleared = node->txn.clears > 0 ? cleared_bytes(node, 0) : 0;
-    if (cleared > 0 || node->txn.deletes_own_page ||
+    if (cleared > CLEARED_BYTES_MAX || node->txn.deletes_own_page ||
         node->txn.needless_deletes > NEEDLESS_DELETES_MAX)
         compact(node, &start, cleared);
 }

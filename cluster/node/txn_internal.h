@@ -25,7 +25,7 @@ void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint)
 /* txn_compact.c; for a transaction that keeps only its last writes */
 /* Call for each put or delete in a hidden bucket. */
 void txn_note_hidden(struct node *node, uint16_t bucket, const struct txn_effect *added);
-/* Call before the commit. Drops the effects that a clear or a GC task has made needless, however few they are. */
+/* Call before the commit. Drops the effects that a clear or a GC task has made needless. */
 void txn_compact_all(struct node *node);
 
 /* txn_usage.c */
