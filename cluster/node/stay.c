@@ -182,6 +182,7 @@ void stays_tell(struct node *node)
         if (state == TICKET_WAITING) continue;
         list_remove(&stay->untold);
         if (state == TICKET_DONE) {
+            stay->named_ns = node->host.now_ns;
             item_tell(node, stay->item, REPLY_STAYS, buffer_view(&stay->body));
         } else {
             dismiss(node, stay);
@@ -202,7 +203,9 @@ static bool has_origin(const struct node *node, const struct stay *stay)
 {
     uint64_t busy_ns = origin_busy_ns(node, stay);
     uint64_t heard_ns = busy_ns > stay->named_ns ? busy_ns : stay->named_ns;
-    return stay->item->origin == 0 || node->host.now_ns - heard_ns < (uint64_t)LEASE_MS * 1000000;
+    /* an origin sends keepalives only once it has been told that its RPC is parked */
+    return stay->item->origin == 0 || list_is_linked(&stay->untold) ||
+        node->host.now_ns - heard_ns < (uint64_t)LEASE_MS * 1000000;
 }
 
 /* A busy origin can neither deliver an element nor notice that its client has left. So its pop keeps its place, and
