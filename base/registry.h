@@ -77,6 +77,7 @@ enum { REGISTRY_RECORDS(REGISTRY_KIND, REGISTRY_KIND) };
 #define NUMBERS_GENERATION_KEY "generation" /* the generation of bucket ids that the range's keys have */
 #define NUMBERS_CLOSINGS_KEY "closings" /* the newest layout clock that the range has acted on */
 #define NUMBERS_FENCE_PREFIX "fence/" /* and a u16 bucket: node_regroup_fence_index() */
+#define NUMBERS_WHOLE_PREFIX "whole/" /* and a u16 bucket, and a key prefix: cluster/node/whole_values.c */
 #define NUMBERS_LEVEL_KEY "level" /* the highest protocol level that the range's values have needed */
 
 /* ---- the meta range ---- */

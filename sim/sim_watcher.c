@@ -15,20 +15,27 @@
  * apply of that is noted as it happens: the truth of each range, which has all that is ever acknowledged. Watchers come
  * and go through all nodes, some slowly, and resume from the last event that they have heeded. Each event must be the
  * next of its range's truth, and a clear the next of all. At the end they have seen everything, and what they have made
- * of it is what the store has. */
+ * of it is what the store has.
+ *
+ * Edits put strings into pages, also outside the prefix, from where they are copied and renamed into it. Once a watcher
+ * has begun in a range, the log must have the whole value of each string under the prefix, until that mark expires. */
 
 enum { WRITERS = 2, WATCHERS = 4, KEYS = 24, BUCKET = 13, THINK_MS = 60, AWAY_MS = 1500 };
+enum { PLAIN_STRING_MAX = 100 };
 #define PREFIX "w"
 
 struct fact {
     uint64_t index, hash; /* of key and value */
     uint8_t kind;
+    bool is_paged; /* the hash has no value */
 };
 
 struct truth {
     ARRAY(struct fact) facts;
     uint64_t applied; /* so far it is noted */
     uint64_t committed; /* as the replica at hand has applied */
+    uint64_t marked_from; /* the index of the prefix's mark; 0: there is none */
+    uint64_t unlogged; /* the index of a put in pages behind that; 0: there is none */
 };
 
 struct writer {
@@ -50,6 +57,7 @@ struct watcher {
     struct buffer position;
     uint64_t next_ns; /* it is away, or busy, until then */
     bool is_slow, hops;
+    bool is_marked; /* as its position */
     uint32_t switched; /* the layout that it last began in, and the ranges of that: */
     uint16_t first, last;
     size_t seen[RANGES_MAX + 1]; /* facts, by range */
@@ -118,16 +126,21 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
     if (entry->index > truth->committed) return false;
     while (!effects_are_staged(entry->effects) && effect_next(&rest, &effect) == OK) {
         bool clears = effect.kind == EFFECT_CLEAR_BUCKET;
+        if (effect.bucket == NUMBERS_BUCKET &&
+            bytes_have_prefix(effect.key, bytes_of_text(NUMBERS_WHOLE_PREFIX)))
+            truth->marked_from = effect.kind == EFFECT_PUT ? entry->index : 0;
         if (stored_plain(effect.bucket) != BUCKET ||
             (!clears && !bytes_have_prefix(effect.key, bytes_of_text(PREFIX))))
             continue;
         struct fact *fact = ARRAY_ADD(&truth->facts);
         ASSERT(fact != NULL);
         *fact = (struct fact){.index = entry->index,
-            .hash = hash_of(effect.key, value_type(effect.flags), effect.value),
+            .hash = hash_of(effect.key, value_shown_type(effect.flags), effect.value),
+            .is_paged = effect.flags == PAGED_STRING,
             .kind = clears                  ? CHANGE_CLEAR
                 : effect.kind == EFFECT_PUT ? CHANGE_PUT
                                             : CHANGE_DELETE};
+        if (fact->is_paged && truth->marked_from != 0) truth->unlogged = entry->index;
     }
     truth->applied = entry->index;
     return true;
@@ -140,6 +153,10 @@ static void note_applied(struct watchers *all, struct machine *machine)
         struct truth *truth = &all->truths[range];
         truth->committed = node_applied(machine->node, range);
         (void)!node_past(machine->node, range, truth->applied + 1, false, note_entry, truth);
+        if (truth->unlogged == 0) continue;
+        sim_cluster_violation(all->cluster,
+            "entry %" PRIu64 " of range %u lacks the value of a watched string", truth->unlogged,
+            range);
     }
 }
 
@@ -156,7 +173,7 @@ static void draw_command(struct watchers *all, struct buffer *out)
 {
     char first[16], second[16], text[600];
     unsigned number = (unsigned)prng_below(&all->prng, KEYS);
-    uint64_t what = prng_below(&all->prng, 200);
+    uint64_t what = prng_below(&all->prng, 260);
     memset(text, '.', sizeof text);
     snprintf(text, sizeof text, "%" PRIu64, ++all->serial);
     struct bytes key = key_of(number, first), neighbour = key_of(number ^ 1, second);
@@ -174,6 +191,18 @@ static void draw_command(struct watchers *all, struct buffer *out)
         put_command(out, 3, (struct bytes[]){bytes_of_text("SET"), bytes_skip(key, 1), value});
     } else if (what < 110) {
         put_command(out, 5, (struct bytes[]){bytes_of_text("MSET"), key, value, neighbour, value});
+    } else if (what < 150) {
+        struct bytes edited = what < 130 ? key : bytes_skip(key, 1);
+        put_command(out, 4,
+            (struct bytes[]){bytes_of_text("SETRANGE"), edited, bytes_of_text("120"), value});
+    } else if (what < 160) {
+        put_command(out, 3, (struct bytes[]){bytes_of_text("RENAME"), bytes_skip(key, 1), key});
+    } else if (what < 165) {
+        put_command(out, 4,
+            (struct bytes[]){
+                bytes_of_text("COPY"), bytes_skip(key, 1), key, bytes_of_text("REPLACE")});
+    } else if (what < 170) {
+        put_command(out, 3, (struct bytes[]){bytes_of_text("EXPIRE"), key, bytes_of_text("900")});
     } else {
         put_command(out, 3, (struct bytes[]){bytes_of_text("SET"), key, value});
     }
@@ -225,12 +254,17 @@ static void begin_anew(struct watcher *watcher, struct bytes text)
     struct position position = {.places = places};
     ASSERT(position_read(text, RANGES_MAX, &position));
     watcher->switched = position.switched;
+    watcher->is_marked = position.is_marked;
     watcher->first = position.first;
     watcher->last = (uint16_t)(position.first + position.count - 1);
     for (uint16_t range = watcher->first; range <= watcher->last; range++) {
         uint64_t index = places[range - watcher->first].index;
         const struct truth *truth = &all->truths[range];
         size_t *seen = &watcher->seen[range];
+        if (position.is_marked && (truth->marked_from == 0 || truth->marked_from >= index)) {
+            sim_cluster_violation(
+                all->cluster, "a watch begins before its mark in range %u", range);
+        }
         if (index > truth->applied + 1)
             sim_cluster_violation(all->cluster, "a watch begins ahead of range %u", range);
         for (*seen = 0; *seen < truth->facts.count; ++*seen) {
@@ -245,10 +279,14 @@ static void check_next(struct watcher *watcher, uint16_t range, const struct cha
     const struct truth *truth = &watcher->all->truths[range];
     size_t seen = watcher->seen[range]++;
     struct fact next = seen < truth->facts.count ? truth->facts.at[seen] : (struct fact){0};
+    /* the store may still have had the value of a put in pages */
+    uint8_t type = next.is_paged && change->type == TYPE_STRING ? PAGED_STRING : change->type;
+    if (change->type == PAGED_STRING && watcher->is_marked)
+        sim_cluster_violation(watcher->all->cluster, "a watcher gets a put without its value");
     if (next.kind == change->kind &&
         (change->kind == CHANGE_CLEAR ||
             (next.index == change->place.index &&
-                next.hash == hash_of(change->key, change->type, change->value))))
+                next.hash == hash_of(change->key, type, change->value))))
         return;
     sim_cluster_violation(watcher->all->cluster,
         "a watcher is told \"%s %.*s\" of version %" PRIu64 ", but what is committed next in range "
@@ -338,6 +376,7 @@ void watchers_turn(struct machine *machine)
 {
     struct watchers *all = machine->cluster->watchers;
     if (all == NULL) return;
+    machine->op.plain_string_max = PLAIN_STRING_MAX;
     note_applied(all, machine);
     for (unsigned i = 0; i < WATCHERS && machine->open; i++) {
         if (all->at[i].machine == machine->index) watcher_turn(&all->at[i], machine);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "modules/changefeed/change.h"
 #include "resp/reply.h"
 
 void keys_take_key(const struct command_line *line, const char *word, struct buffer *out)
@@ -125,11 +126,17 @@ enum key_form keys_form(const struct keys_job *job)
     return job->input->raw ? FORM_BYTES : job->input->hex ? FORM_HEX : FORM_FIELD;
 }
 
+struct bytes keys_type(struct bytes type, bool has_value)
+{
+    return !has_value && bytes_is_word(type, "string") ? bytes_of_text(LARGE_STRING_TYPE) : type;
+}
+
 void keys_put_value(
     struct keys_job *job, struct json_writer *json, struct bytes type, struct bytes value)
 {
     struct buffer *out = &job->out;
     bool string = bytes_is_word(type, "string");
+    if (bytes_is_word(type, LARGE_STRING_TYPE)) type = bytes_of_text("string");
     if (json != NULL) {
         json_put_string(json, "type", type);
         if (string) json_put_bytes(json, "value", value);

@@ -66,6 +66,8 @@ enum client_outcome keys_strange(struct keys_job *job);
 
 /* Returns the output format that the flags select for a key or a value. */
 enum key_form keys_form(const struct keys_job *job);
+/* Returns the type for keys_put_value(). A node may leave out the value of a large string. */
+struct bytes keys_type(struct bytes type, bool has_value);
 /* Writes a key's type and value: as members of `json`, or as a tab and a field if that is NULL. Only a "string" has a
  * `value`. */
 void keys_put_value(

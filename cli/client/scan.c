@@ -125,7 +125,7 @@ static bool show_reply(struct scan *scan, struct bytes rest, int64_t *cursor_out
             !keys_take(&rest, ANSWER_BYTES, &type) || !reply_take(&rest, &value) ||
             key.text.size > KEY_SIZE_MAX)
             return false;
-        show(scan, key.text, type.text, value.text);
+        show(scan, key.text, keys_type(type.text, value.type == ANSWER_BYTES), value.text);
     }
     bool more = keys_take(&rest, ANSWER_INTEGER, &piece);
     *cursor_out = more ? piece.number : -1;
@@ -164,7 +164,8 @@ static bool show_json(struct scan *scan, const json_t *entries)
         if (!key_text_get_member(entry, "key", &scan->key) || scan->key.size > KEY_SIZE_MAX ||
             (type == NULL && !key_text_get_member(entry, "value", &scan->value)))
             return false;
-        show(scan, buffer_view(&scan->key), bytes_of_text(type != NULL ? type : "string"),
+        show(scan, buffer_view(&scan->key),
+            keys_type(bytes_of_text(type != NULL ? type : "string"), type == NULL),
             buffer_view(&scan->value));
     }
     return json_is_array(entries);

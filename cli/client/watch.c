@@ -154,7 +154,7 @@ static bool read_push(struct bytes rest, struct event *event)
         .reason = pieces[3].text,
         .key = pieces[3].text,
         .version = pieces[4].number,
-        .type = pieces[5].text,
+        .type = keys_type(pieces[5].text, pieces[6].type == ANSWER_BYTES),
         .value = pieces[6].text};
     return bytes_is_word(pieces[0].text, "duramen.watch");
 }
@@ -200,7 +200,7 @@ static bool take_fields(struct watch *watch)
     bool typed = json_object_get(data, "type") != NULL;
     struct event event = {.name = bytes_of_text(data != NULL ? text_of(data, "event") : "position"),
         .position = buffer_view(&watch->id),
-        .type = bytes_of_text(typed ? text_of(data, "type") : "string"),
+        .type = keys_type(bytes_of_text(typed ? text_of(data, "type") : "string"), !typed),
         .reason = bytes_of_text(text_of(data, "reason")),
         .version = number_of(data, "version")};
     bool keyed = key_text_get_member(data, "key", &watch->key);

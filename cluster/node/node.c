@@ -192,6 +192,7 @@ static void node_free(struct node *node)
     host_deinit(&node->host);
     peers_free(node);
     txn_deinit(node);
+    whole_values_free(node);
     free(node->leads);
     free(node->buckets.named);
     free(node->membership.placement);
@@ -389,6 +390,7 @@ void node_tick(struct node *node)
         node->slow_tick_ns = node->host.now_ns;
         together_tend(node);
         staging_tend(node);
+        whole_values_tend(node);
         groups_trimmed(&node->host);
         carry_tick(&node->host);
         node->expiry.more = true;

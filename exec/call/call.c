@@ -8,6 +8,7 @@
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"
+#include "exec/call/strings.h"
 #include "exec/call/watch.h"
 
 /* The keys of a call, in the range that they hash to, or where the mode of their bucket has them. */
@@ -216,7 +217,18 @@ bool call_put_value(struct call *call, struct bytes key, const struct value *val
     uint8_t *at = put_begin(call, key, value);
     if (at == NULL) return false;
     if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
-    return true;
+    if (value->flags != PAGED_STRING) return true;
+    enum err err = string_log_whole(call->host, call_range_of(call, key), call->bucket, key, value);
+    if (err == OK) return true;
+    call->abort = true;
+    if (err == ERR_AGAIN)
+        call->client->reruns.write_size = string_size_in_header(call->host, value->bytes);
+    if (err == ERR_AGAIN || err == ERR_FULL || err == ERR_TOO_LARGE) {
+        call_refuse_no_room(call, err);
+    } else {
+        reply_unreadable(call, err);
+    }
+    return false;
 }
 
 bool call_delete_in_range(struct call *call, struct bytes key)

@@ -2,9 +2,11 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
+#include "cluster/node/whole_values.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/collections.h"
 #include "exec/call/mode.h"
+#include "exec/call/part_store.h"
 #include "types/collection/paged_string.h"
 
 enum { PLAIN_EDITED_MAX = 4096 };
@@ -37,6 +39,7 @@ struct string string_new(struct call *call, struct bytes key)
 static bool take_value(struct string *string, const struct value *value)
 {
     string->expires_ms = value->expires_ms;
+    string->version = value->version;
     if (value->flags == TYPE_STRING) {
         string->at = value->bytes.at;
         string->size = value->bytes.size;
@@ -95,10 +98,35 @@ static bool move_to_pages(struct string *string)
     return !call_has_failed(string->call);
 }
 
-static uint32_t plain_edited_max(const struct call *call)
+/* The put of the key will leave the pages to the garbage collection. */
+static bool move_from_pages(struct string *string)
 {
-    if (node_has_older_backup(call->node)) return VALUE_SIZE_MAX;
-    return call->host->plain_string_max != 0 ? call->host->plain_string_max : PLAIN_EDITED_MAX;
+    string->at = paged_string_whole(string->pages).at;
+    if (call_has_failed(string->call)) return false;
+    call_discard(string->call, string->pages);
+    string->pages = NULL;
+    return true;
+}
+
+static bool must_log_whole(const struct string *string)
+{
+    struct call *call = string->call;
+    return node_must_log_whole(
+        call->node, call_range_of(call, string->key), call->bucket, string->key, string->version);
+}
+
+/* Moves the string into pages or out of them, for an edit that leaves `size` bytes. */
+static bool choose_form(struct string *string, uint64_t size)
+{
+    const struct call *call = string->call;
+    uint32_t plain_max =
+        call->host->plain_string_max != 0 ? call->host->plain_string_max : PLAIN_EDITED_MAX;
+    if (string->pages == NULL && (size <= plain_max || !may_use_pages(call))) return true;
+    if (string->size <= VALUE_SIZE_MAX && must_log_whole(string)) {
+        if (string->pages != NULL && !move_from_pages(string)) return false;
+        if (size <= VALUE_SIZE_MAX) return true;
+    }
+    return string->pages != NULL || move_to_pages(string);
 }
 
 bool string_edit(struct string *string, const char *event, uint64_t least)
@@ -107,9 +135,7 @@ bool string_edit(struct string *string, const char *event, uint64_t least)
     uint64_t size = least > string->size ? least : string->size;
     ASSERT(string->copy == NULL);
     if (call_has_failed(call) || (size > string->size && !value_fits(call, size))) return false;
-    if (string->pages == NULL && size > plain_edited_max(call) && may_use_pages(call) &&
-        !move_to_pages(string))
-        return false;
+    if (!choose_form(string, size)) return false;
     if (string->pages != NULL) {
         paged_string_extend(string->pages, size);
     } else {
@@ -135,6 +161,37 @@ void string_write(const struct string *string, uint64_t offset, struct bytes byt
 }
 
 /* ---- whole strings ---- */
+
+uint64_t string_size_in_header(struct op_host *host, struct bytes header)
+{
+    struct work *work = work_begin(0, &host->spare_work);
+    if (work == NULL) return 0;
+    const struct collection *string =
+        collection_open(work, NULL, &(struct value){.bytes = header, .flags = PAGED_STRING});
+    uint64_t size = string != NULL ? paged_string_size(string) : 0;
+    work_end(work, &host->spare_work);
+    return size;
+}
+
+enum err string_log_whole(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *header)
+{
+    ASSERT(header->flags == PAGED_STRING);
+    if (!node_must_log_whole(host->node, range, bucket, key, header->version) ||
+        string_size_in_header(host, header->bytes) > VALUE_SIZE_MAX)
+        return OK;
+    struct part_store parts = part_store_of(host, NODE_PENDING, range, bucket, key);
+    struct work *work = work_begin(0, &host->spare_work);
+    if (work == NULL) return ERR_NOMEM;
+    struct collection *string = collection_open(work, &parts.store, header);
+    struct value plain = {.expires_ms = header->expires_ms};
+    if (string != NULL) plain.bytes = paged_string_whole(string);
+    enum err err = work_error(work);
+    if (err == OK) err = node_admit(host->node, plain.bytes.size);
+    if (err == OK && !node_put_instead(host->node, range, bucket, key, &plain)) err = ERR_TOO_LARGE;
+    work_end(work, &host->spare_work);
+    return err;
+}
 
 bool call_read_whole(struct call *call, struct bytes key, struct value *value)
 {

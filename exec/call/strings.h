@@ -6,7 +6,7 @@
 /* Access to substrings, whether the string is one value (*plain*) or paged (types/collection/paged_string.h).
  *
  * A string that is written in one go stays plain up to VALUE_SIZE_MAX. One that is edited becomes paged from a few KiB
- * on, if its bucket, the cluster version and the continuous backup allow that.
+ * on, if its bucket and the cluster version allow that, and unless node_must_log_whole().
  *
  * False or ERR_REPLIED: an error reply was or will be written. */
 
@@ -15,6 +15,7 @@ struct string {
     struct bytes key;
     uint64_t size;
     int64_t expires_ms;
+    uint64_t version; /* 0: the string is new, or a series has left it open */
     struct collection *pages; /* NULL: the string is plain, and its bytes are at `at` */
     const uint8_t *at;
     uint8_t *copy; /* the same bytes, once they are writable */
@@ -32,5 +33,13 @@ uint64_t string_skip_hole(const struct string *string, uint64_t offset);
 /* Call once before the first write: pads the string with zeros to `least` bytes, and reports the keyspace event. */
 bool string_edit(struct string *string, const char *event, uint64_t least) MUST_CHECK;
 void string_write(const struct string *string, uint64_t offset, struct bytes bytes);
+
+/* Call in the transaction that has just put the header of a paged string. If node_must_log_whole(), puts the plain
+ * string instead, unless it is too long for that. ERR_TOO_LARGE: no room. After an error the transaction must be
+ * aborted or rolled back. */
+enum err string_log_whole(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *header) MUST_CHECK;
+/* Returns the size of the paged string with this header; 0: the header cannot be read. */
+uint64_t string_size_in_header(struct op_host *host, struct bytes header);
 
 #endif

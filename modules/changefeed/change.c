@@ -55,6 +55,13 @@ void changes_put_request(struct buffer *out, const struct changes_request *reque
     codec_put_u16(out, request->bucket);
     codec_put_u8(out, (request->values ? ASKS_VALUES : 0) | (request->waits ? ASKS_WAITS : 0));
     codec_put_text(out, request->prefix);
+    codec_put_bytes(out, request->marks);
+}
+
+void changes_put_mark(struct buffer *marks, uint16_t bucket, struct bytes prefix)
+{
+    codec_put_u16(marks, bucket);
+    codec_put_text(marks, prefix);
 }
 
 void changes_get_request(struct codec_reader *reader, struct changes_request *request_out)
@@ -66,6 +73,7 @@ void changes_get_request(struct codec_reader *reader, struct changes_request *re
     request_out->values = (flags & ASKS_VALUES) != 0;
     request_out->waits = (flags & ASKS_WAITS) != 0;
     request_out->prefix = codec_get_text(reader);
+    request_out->marks = codec_get_bytes(reader, reader->rest.size);
 }
 
 void changes_put_reply(uint8_t at[CHANGES_REPLY_HEAD], const struct changes_reply *reply)

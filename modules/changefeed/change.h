@@ -2,11 +2,13 @@
 #define MODULES_CHANGEFEED_CHANGE_H
 
 #include "exec/wire/wire.h"
+#include "storage/effect.h"
 
 /* The wire format of key changes between nodes, and the position from which a client resumes. Pure.
  *
- *   CHANGES  place, u64 last index, u16 bucket, u8 flags, prefix
+ *   CHANGES  place, u64 last index, u16 bucket, u8 flags, prefix, marks
  *                 -> u8 result, u8 enum changes_found, u64 version of the table, place, place, u64 time, changes
+ *   marks    any number of: u16 bucket, prefix
  *   place    u64 index, u32 effect
  *   change   place, u8 kind, u8 type, u8 ends its entry, u16 bucket, u64 author, key, value */
 
@@ -23,6 +25,7 @@ static inline bool place_is_before(struct place a, struct place b)
 
 enum change_kind { CHANGE_PUT = 1, CHANGE_DELETE, CHANGE_CLEAR };
 enum { CHANGE_ALL_BUCKETS = 0xffff };
+#define LARGE_STRING_TYPE "large-string"
 
 /* An effect on the keys of clients. The index of its place is the key's version. */
 struct change {
@@ -33,8 +36,14 @@ struct change {
     uint16_t bucket; /* for a clear, may be CHANGE_ALL_BUCKETS */
     uint64_t author; /* origin client id of the write; 0: unknown */
     struct bytes key;
-    struct bytes value; /* of a string, if values were requested */
+    struct bytes value; /* if values were requested: of a string, or the header of a PAGED_STRING */
 };
+
+/* The type of a put without a value. `duramen watch` up to 0.9.0 would print a value for any "string". */
+static inline const char *change_type_name(const struct change *change, bool is_for_cli)
+{
+    return change->type == PAGED_STRING && is_for_cli ? LARGE_STRING_TYPE : type_name(change->type);
+}
 
 static inline struct place change_behind(const struct change *change)
 {
@@ -62,7 +71,10 @@ struct changes_request {
     bool values;
     bool waits; /* wait for an entry if there is none yet */
     struct bytes prefix;
+    struct bytes
+        marks; /* for node_mark_prefix(); a request from now on waits until they are committed */
 };
+void changes_put_mark(struct buffer *marks, uint16_t bucket, struct bytes prefix);
 void changes_put_request(struct buffer *out, const struct changes_request *request);
 /* `reader` is positioned after the header of the body. */
 void changes_get_request(struct codec_reader *reader, struct changes_request *request_out);
@@ -103,6 +115,8 @@ struct position {
     uint32_t generation; /* of the bucket id */
     uint32_t switched; /* node_bucket_switched(): the layout that the places are of */
     uint16_t first, count; /* of the ranges */
+    bool
+        is_marked; /* all leaders since then heed marks, so a put without its value calls for a reset */
     struct place *places; /* borrowed */
 };
 

@@ -7,6 +7,7 @@
 #include "cluster/node/level.h"
 #include "exec/call/mode.h"
 #include "exec/call/rpc.h"
+#include "exec/call/strings.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/scatter.h"
 #include "modules/acl/sight.h"
@@ -115,8 +116,9 @@ static const char *misfit(const struct changefeed *feed)
 
 static void ask_now(struct scatter_slot *slot, struct buffer *body)
 {
-    (void)slot;
+    const struct changefeed *feed = CONTAINER_OF(slot->scatter, struct changefeed, scatter);
     changes_put_request(body, &(struct changes_request){.bucket = CHANGE_ALL_BUCKETS});
+    changes_put_mark(body, feed->request.bucket, feed->request.prefix);
 }
 
 static bool take_now(struct scatter_slot *slot, struct codec_reader *reader)
@@ -190,6 +192,7 @@ static void begin(struct changefeed *feed)
             .switched = node_bucket_switched(host->node, feed->request.bucket),
             .first = ranges.first,
             .count = (uint16_t)(ranges.last - ranges.first + 1),
+            .is_marked = node_level(host->node) >= LEVEL_FEED_VALUES,
             .places = feed->position.places};
     }
     feed->scatter = (struct scatter){.host = host,
@@ -396,6 +399,13 @@ static bool is_dropped(const struct changefeed *feed)
         NODE_BUCKET_GONE;
 }
 
+/* No mark covered the key of this put: the position is of another prefix, or older than the leader's WAL. */
+static bool lacks_value(const struct changefeed *feed, const struct change *change)
+{
+    return change->type == PAGED_STRING && feed->position.is_marked &&
+        string_size_in_header(feed->request.host, change->value) <= VALUE_SIZE_MAX;
+}
+
 /* False: there is none now. Nothing is taken. */
 static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct found *found)
 {
@@ -412,7 +422,11 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
     /* a bucket that is closed here may have switched already, and the logs then have changes of its new layout */
     if (feed->stage == STAGE_RUNS && node_bucket_access(node, bucket) == NODE_ACCESS_OPEN) {
         *kind_out = EVENT_CHANGE;
-        if (find(feed, found)) return true;
+        if (find(feed, found)) {
+            if (!lacks_value(feed, &found->change)) return true;
+            begin_anew(feed, "the values since the position were not kept for this prefix");
+            return false;
+        }
         found->change = (struct change){.kind = CHANGE_CLEAR, .key = feed->request.prefix};
         if (feed->held == feed->position.count) return true;
         if (waits_in_vain(feed)) begin_anew(feed, "the bucket was emptied in part");
@@ -570,7 +584,10 @@ struct changefeed *changefeed_open(
     feed->generation = node_bucket_generation(node);
     feed->awaited = true;
     feed->told_ns = now_of(feed);
-    feed->reader = (struct tail_reader){.reads_batches = true, .moved = on_moved};
+    feed->reader = (struct tail_reader){.reads_batches = true,
+        .bucket = request->bucket,
+        .prefix = feed->request.prefix,
+        .moved = on_moved};
     feed->position.places = calloc(node_ranges(node), sizeof *feed->position.places);
     feed->ranges = calloc(node_ranges(node), sizeof *feed->ranges);
     if (feed->position.places == NULL || feed->ranges == NULL)

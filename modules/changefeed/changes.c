@@ -4,6 +4,7 @@
 #include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
+#include "cluster/node/whole_values.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/call/part_store.h"
@@ -45,22 +46,33 @@ static bool change_of(
     change->type = effect->kind == EFFECT_PUT ? value_shown_type(effect->flags) : 0;
     change->bucket = all ? CHANGE_ALL_BUCKETS : stored.owner;
     change->key = effect->key;
-    change->value = bytes_of(
-        effect->value.at, request->values && effect->flags == TYPE_STRING ? effect->value.size : 0);
+    bool has_value = request->values && value_type(effect->flags) == TYPE_STRING;
+    change->value = bytes_of(effect->value.at, has_value ? effect->value.size : 0);
     return request->bucket == CHANGE_ALL_BUCKETS ||
         change_concerns(change, request->bucket, request->prefix);
 }
 
-/* The log has only the pages that a write has touched. So a string in pages has a value while it is the current one. */
+/* The tail asks for the changes of all keys, but needs the values only of those that some feed has marked. */
+static bool is_value_wanted(const struct collecting *collecting, const struct change *change)
+{
+    struct node *node = collecting->host->node;
+    return collecting->request->values &&
+        (collecting->request->bucket != CHANGE_ALL_BUCKETS ||
+            node_level(node) < LEVEL_FEED_VALUES ||
+            node_must_log_whole(node, collecting->range, change->bucket, change->key, 0));
+}
+
+/* Without a mark, the log has only the pages that a write has touched. The store has the value while it is current. */
 static void put_change(struct collecting *collecting, struct change change)
 {
     struct node *node = collecting->host->node;
     struct value value;
-    if (change.type == PAGED_STRING && collecting->request->values &&
-        node_bucket_settings(node, change.bucket) != NULL &&
+    if (change.type == PAGED_STRING && node_bucket_settings(node, change.bucket) != NULL &&
         node_range_of(node, change.bucket, change.key) == collecting->range &&
+        is_value_wanted(collecting, &change) &&
         node_get_in(node, NODE_COMMITTED, collecting->range, change.bucket, change.key, &value) ==
             OK &&
+        value.flags == PAGED_STRING &&
         value.version ==
             node_bucket_settings(node, change.bucket)->layout.version_base + change.place.index &&
         paged_string_show(
@@ -132,6 +144,18 @@ struct changes_reply changes_collect(
     return *reply;
 }
 
+bool changes_mark(struct node *node, uint16_t range, struct bytes marks)
+{
+    bool are_committed = true;
+    for (struct codec_reader in = {.rest = marks}; in.rest.size > 0;) {
+        uint16_t bucket = codec_get_u16(&in);
+        struct bytes prefix = codec_get_text(&in);
+        if (in.failed || bucket >= NODE_BUCKETS_MAX) break;
+        are_committed = node_mark_prefix(node, range, bucket, prefix) && are_committed;
+    }
+    return are_committed;
+}
+
 bool changes_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
@@ -140,6 +164,14 @@ bool changes_execute(
     changes_get_request(reader, &request);
     if (reader->failed || range == 0 || range > node_ranges(host->node))
         return execution_malformed(execution);
+    /* A feed begins behind its marks. On a full disk it begins without them, and is reset if it lacks a value. */
+    if (!changes_mark(host->node, range, request.marks) && request.from.index == 0) {
+        if (execution->late)
+            return execution_fail(execution, ANSWER_UNAVAILABLE, "the range takes no writes now");
+        enum err err = node_store_marks(host->node, range);
+        if (err == OK) execution->awaits = node_await_entry(host->node, range);
+        if (err == OK || err == ERR_AGAIN) return false;
+    }
     bool nothing = request.from.index > node_applied(host->node, range);
     if (nothing && request.waits && !execution->late) {
         execution->awaits = node_await_entry(host->node, range);

@@ -12,6 +12,8 @@
 enum { CHANGES_REPLY_BYTES = 256 << 10 };
 struct changes_reply changes_collect(struct op_host *host, uint16_t range,
     const struct changes_request *request, struct buffer *out);
+/* Adds or renews the marks of a request, at the leader. Returns whether all are committed. */
+bool changes_mark(struct node *node, uint16_t range, struct bytes marks);
 /* As op_execute(), for FORWARD_CHANGES. */
 bool changes_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);

@@ -32,7 +32,7 @@ static void push_event(struct op_client *client, const struct changefeed_event *
         answer_bytes(&answer, change->key);
         answer_integer(&answer, (int64_t)event->version);
     }
-    if (puts) answer_text(&answer, type_name(change->type));
+    if (puts) answer_text(&answer, change_type_name(change, client->is_cli));
     if (puts && change->type == TYPE_STRING) answer_bytes(&answer, change->value);
     if (puts && change->type != TYPE_STRING) answer_null(&answer);
     if (message.failed) {

@@ -3,14 +3,14 @@
 /* A position is a row of bits, six to a character. Keys are hashed to ranges, so their logs are about equally long:
  * an index is written as its distance from the one before, in the Exp-Golomb code of an order that suits them all.
  *
- *   6 format | 32 cluster | bucket | generation | in format 2: switched | first | count - 1 | 6 order | first index |
- *   further indexes | how many places are inside an entry | for each: places skipped, effect |
+ *   6 format | 32 cluster | bucket | generation | in formats 2 and 4: switched | first | count - 1 | 6 order |
+ *   first index | further indexes | how many places are inside an entry | for each: places skipped, effect |
  *   zeros to a character | 18 check
  *
  * Numbers without a size are in the code of order 0. The check is over the characters before it: a text that was cut
  * short or mistyped must not pass for another position. */
 
-enum { FORMAT = 1, FORMAT_SWITCHED = 2 };
+enum { FORMAT = 1, PLUS_SWITCHED = 1, PLUS_MARKED = 2 }; /* the format is their sum */
 enum { CHARACTER_BITS = 6, CHECK_CHARACTERS = 3, NUMBER_BITS = 60 };
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -80,7 +80,9 @@ void position_write(struct buffer *out, const struct position *position)
     }
     uint32_t order = widths / position->count;
     struct bit_writer writer = {.at = at};
-    put_bits(&writer, position->switched != 0 ? FORMAT_SWITCHED : FORMAT, CHARACTER_BITS);
+    uint32_t format = FORMAT + (position->switched != 0 ? PLUS_SWITCHED : 0u) +
+        (position->is_marked ? PLUS_MARKED : 0u);
+    put_bits(&writer, format, CHARACTER_BITS);
     put_bits(&writer, position->cluster, 32);
     put_number(&writer, position->bucket, 0);
     put_number(&writer, position->generation, 0);
@@ -150,15 +152,17 @@ bool position_read(struct bytes text, uint32_t most, struct position *position_o
     if (text.size <= CHECK_CHARACTERS) return false;
     struct bytes body = bytes_of(text.at, text.size - CHECK_CHARACTERS);
     struct bit_reader check = {.rest = bytes_skip(text, body.size)}, reader = {.rest = body};
-    uint64_t format = get_bits(&reader, CHARACTER_BITS);
+    uint64_t plus = get_bits(&reader, CHARACTER_BITS) - FORMAT;
     if (get_bits(&check, CHECK_CHARACTERS * CHARACTER_BITS) != check_of(body) || check.failed ||
-        (format != FORMAT && format != FORMAT_SWITCHED))
+        plus > PLUS_SWITCHED + PLUS_MARKED)
         return false;
     struct position *position = position_out;
     position->cluster = (uint32_t)get_bits(&reader, 32);
     position->bucket = (uint16_t)get_number(&reader, 0, UINT16_MAX);
     position->generation = (uint32_t)get_number(&reader, 0, UINT32_MAX);
-    position->switched = format == FORMAT ? 0 : (uint32_t)get_number(&reader, 0, UINT32_MAX);
+    position->is_marked = (plus & PLUS_MARKED) != 0;
+    position->switched =
+        (plus & PLUS_SWITCHED) == 0 ? 0 : (uint32_t)get_number(&reader, 0, UINT32_MAX);
     position->first = (uint16_t)get_number(&reader, 0, POSITION_RANGES_MAX);
     position->count = (uint16_t)(get_number(&reader, 0, POSITION_RANGES_MAX - 1) + 1);
     if (position->count > most) return !reader.failed;

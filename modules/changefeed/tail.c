@@ -13,14 +13,14 @@
 /* A reply is taken only when this node knows as much of buckets as who gave it: so a reader never meets a change of a
  * bucket that it would take for an older one of that number, or for spread while it is together. */
 
-enum { PAUSE_NS = 20000000, OWN_REPLIES_MAX = 16 };
+enum { PAUSE_NS = 20000000, OWN_REPLIES_MAX = 16, FEW_READERS = 8, RENEW_NS = 1000000000 };
 
 struct followed {
     struct rpc rpc;
     bool with_values; /* the RPC asks for values */
     bool needs_request; /* also if the range is led here: memory does not have what comes next */
     struct place kept, next; /* as tail_span has them */
-    uint64_t heard_ns, paused_until_ns;
+    uint64_t heard_ns, paused_until_ns, renewed_ns;
 };
 
 struct tail {
@@ -30,6 +30,7 @@ struct tail {
     uint64_t oldest;
     size_t bytes;
     struct buffer reply; /* of a range that is led here */
+    struct buffer marks; /* of the last request */
     bool keeps; /* some reader reads batches */
     bool moved, missed; /* readers are to be told */
     uint64_t stall_told_ns;
@@ -89,13 +90,32 @@ static void keep(
 
 /* ---- following ---- */
 
-static struct changes_request request_of(const struct tail *tail, const struct followed *followed)
+/* No feed gets a position that the tail has not asked for, so these renewals cover all positions. Many feeds renew
+ * only once a second. */
+static struct bytes marks_for(struct tail *tail, struct followed *followed)
+{
+    uint64_t now_ns = op_turn_ns(tail->host);
+    buffer_reset(&tail->marks, CHANGES_REPLY_BYTES);
+    if (tail->readers.count > FEW_READERS && now_ns - followed->renewed_ns < RENEW_NS)
+        return bytes_of("", 0);
+    followed->renewed_ns = now_ns;
+    LIST_EACH (&tail->readers, struct tail_reader, link, reader) {
+        if (!reader->reads_batches) continue;
+        uint16_t only = node_bucket_range(tail->host->node, reader->bucket);
+        if (only == 0 || only == range_of(tail, followed))
+            changes_put_mark(&tail->marks, reader->bucket, reader->prefix);
+    }
+    return buffer_view(&tail->marks);
+}
+
+static struct changes_request request_of(struct tail *tail, struct followed *followed)
 {
     return (struct changes_request){.from = followed->next,
         .last = UINT64_MAX,
         .bucket = CHANGE_ALL_BUCKETS,
         .values = tail->keeps,
-        .waits = true};
+        .waits = true,
+        .marks = marks_for(tail, followed)};
 }
 
 static void take(
@@ -176,6 +196,7 @@ static void take_own(struct tail *tail, struct followed *followed)
             return;
         }
         struct changes_request request = request_of(tail, followed);
+        (void)changes_mark(host->node, range, request.marks);
         struct changes_reply reply = changes_collect(host, range, &request, &tail->reply);
         if (tail->reply.failed) {
             buffer_deinit(&tail->reply);
@@ -310,6 +331,7 @@ static void tail_close(struct op_host *host)
         drop_oldest(tail);
     free(tail->batches.at);
     buffer_deinit(&tail->reply);
+    buffer_deinit(&tail->marks);
     free(tail);
     MODULE_STATE(host, changefeed_module, struct tail *) = NULL;
 }

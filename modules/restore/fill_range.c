@@ -8,6 +8,7 @@
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/call/part_store.h"
+#include "exec/call/strings.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/once.h"
@@ -350,6 +351,8 @@ static bool is_known(
         return false;
     bool found = node_get(host->node, NODE_PENDING, bucket, entry->key, value) == OK;
     if (is_chore(bucket)) return found;
+    /* put_entry() may have put it as one value */
+    if (found && entry->version == PAGED_STRING && value->flags == TYPE_STRING) return true;
     if (large)
         return found && value->flags == entry->version &&
             bytes_have_prefix(value->bytes, bytes_of(entry->value.at, VALUE_ID_SIZE));
@@ -371,7 +374,15 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
         chore_forget_purges(host);
     }
     value = fill_value_of(entry);
-    return node_put_value(host->node, filling->execution->range, bucket, entry->key, &value);
+    uint16_t range = filling->execution->range;
+    if (!node_put_value(host->node, range, bucket, entry->key, &value)) return false;
+    if (bucket >= NODE_BUCKETS_MAX || value.flags != PAGED_STRING) return true;
+    /* A batch of headers may stand for more than a transaction can log. A changefeed must not fail the restore: it
+     * reads the other strings from the store. */
+    struct node_savepoint before = node_txn_savepoint(host->node);
+    if (string_log_whole(host, range, bucket, entry->key, &value) != OK)
+        node_txn_rollback(host->node, &before);
+    return true;
 }
 
 /* OK: the entry is the header of a large collection that was put before and has been removed since, so that its parts

@@ -5,7 +5,7 @@
 
 enum { AHEAD_BYTES = 64 << 10 };
 
-static void put_change(struct buffer *out, const struct changefeed_event *event)
+static void put_change(struct buffer *out, const struct changefeed_event *event, bool is_for_cli)
 {
     const struct change *change = &event->change;
     struct json_writer json = json_begin_document(out);
@@ -13,7 +13,7 @@ static void put_change(struct buffer *out, const struct changefeed_event *event)
     json_put_text(&json, "event", change_name(change));
     json_put_uint(&json, "version", event->version);
     if (change->kind == CHANGE_PUT && change->type != TYPE_STRING) {
-        json_put_text(&json, "type", type_name(change->type));
+        json_put_text(&json, "type", change_type_name(change, is_for_cli));
     } else if (change->kind == CHANGE_PUT) {
         json_put_bytes(&json, "value", change->value);
     }
@@ -27,7 +27,8 @@ static void put_event(struct request *request, const struct changefeed_event *ev
     const char *name = event->kind == EVENT_STALLED ? "stalled" : "reset";
     size_t size = event->change.value.size;
     bool room = size <= CLIENT_LITTLE || size <= pool_room(&request->http->server->pool) / 2;
-    if (event->kind == EVENT_CHANGE && room) put_change(data, event);
+    if (event->kind == EVENT_CHANGE && room)
+        put_change(data, event, request->head->command.size > 0);
     if (event->reason != NULL) {
         struct json_writer json = json_begin_document(data);
         json_put_text(&json, "event", name);

@@ -279,6 +279,7 @@ void session_on_input(struct conn *conn, size_t size, bool probed)
         return;
     }
     if (probed) {
+        session->client.is_cli = true;
         struct answer answer = client_answer(&session->client);
         answer_error(&answer, ANSWER_WRONG, "unknown command 'PROBE'");
         session_replied(session, 0);

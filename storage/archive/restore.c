@@ -419,6 +419,10 @@ static enum on_offline_restore rule_for(
     if (target->header->is_salvaged && load_u16_be(entry->key.at) == NUMBERS_BUCKET &&
         bytes_equal(bytes_skip(entry->key, 2), bytes_of_text(NUMBERS_CLOSINGS_KEY)))
         return ON_OFFLINE_SKIP;
+    /* no reader of the old cluster's log can resume in the new one */
+    if (load_u16_be(entry->key.at) == NUMBERS_BUCKET &&
+        bytes_have_prefix(bytes_skip(entry->key, 2), bytes_of_text(NUMBERS_WHOLE_PREFIX)))
+        return ON_OFFLINE_SKIP;
     if (entry->range != META_RANGE) return stored_rules(load_u16_be(entry->key.at))->offline;
     struct stored_meta meta = stored_decode_meta(entry->key);
     return target->header->format >= meta.format ? meta.offline : ON_OFFLINE_SKIP;

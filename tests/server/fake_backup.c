@@ -1,6 +1,7 @@
 #include "cluster/node/backup.h"
 #include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
+#include "cluster/node/whole_values.h"
 #include "tests/server/fake_node.h"
 
 /* The fake node makes no backups, and restores none. */
@@ -34,6 +35,31 @@ bool node_has_older_backup(const struct node *node)
 {
     (void)node;
     return false;
+}
+
+bool node_must_log_whole(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint64_t version)
+{
+    (void)node, (void)range, (void)bucket, (void)key, (void)version;
+    return false;
+}
+
+bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct bytes prefix)
+{
+    (void)node, (void)range, (void)bucket, (void)prefix;
+    return true;
+}
+
+enum err node_store_marks(struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+    return OK;
+}
+
+bool node_put_instead(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    return node_put_value(node, range, bucket, key, value);
 }
 
 int64_t node_restorable_age_ms(struct node *node)

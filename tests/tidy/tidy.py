@@ -25,6 +25,7 @@ NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h types/collection/paged_string.h "
 NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level membership read request txn".split())
 CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/past.h cluster/node/chore.h " \
+    "cluster/node/whole_values.h " \
     "cluster/node/prefetch.h cluster/node/keepalive.h " \
     "cluster/node/regroup.h cluster/node/usage.h cluster/node/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
