@@ -55,7 +55,7 @@ struct source {
 
 struct node_backup {
     struct node *node;
-    bool local, is_cut, is_salvage;
+    bool local, is_cut, is_older_cut, is_salvage;
     uint64_t id;
     enum phase phase;
     uint64_t opened_ns;
@@ -89,7 +89,8 @@ static void enter(struct node_backup *backup, enum phase phase)
 static void ask(struct node_backup *backup, struct source *source, enum backup_step step)
 {
     source->asked_ns = backup->node->host.now_ns;
-    backup_tell(backup->node, source->node, backup->id, step, backup->attempt, bytes_of(NULL, 0));
+    backup_tell(backup->node, source->node, backup->id, step, backup->attempt,
+        bytes_of("", backup->is_older_cut));
 }
 
 static const char *name_of(const struct node_backup *backup, uint16_t number)
@@ -675,7 +676,7 @@ void backup_asked_peer_down(struct node *node, struct node_backup *backup, uint1
 enum err node_backup_open(
     struct node *node, enum backup_scope scope, struct node_backup **backup_out)
 {
-    bool is_cut = scope == BACKUP_CUT;
+    bool is_cut = scope == BACKUP_CUT || scope == BACKUP_OLDER_CUT;
     if (is_cut && node_level(node) < LEVEL_LOG_BACKUP) return ERR_UNSUPPORTED;
     if (node->backups.asked[is_cut] != NULL) return ERR_BUSY;
     struct node_backup *backup = calloc(1, sizeof *backup);
@@ -683,6 +684,7 @@ enum err node_backup_open(
     backup->node = node;
     backup->local = scope == BACKUP_LOCAL;
     backup->is_cut = is_cut;
+    backup->is_older_cut = scope == BACKUP_OLDER_CUT && node_level(node) >= LEVEL_FEED_VALUES;
     backup->is_salvage = scope == BACKUP_SALVAGE;
     backup->opened_ns = node->host.now_ns;
     backup->holders = calloc(node->host.group_slots, sizeof *backup->holders);

@@ -19,6 +19,7 @@ enum backup_scope {
      * every range. */
     BACKUP_LOCAL,
     BACKUP_CUT, /* a file without entries: only the index of each range at one moment */
+    BACKUP_OLDER_CUT, /* for the command of 0.8.0: the leaders log strings whole, so format 7 will do */
     BACKUP_SALVAGE, /* the newest replica of each range among the nodes that answer: salvage.h */
 };
 

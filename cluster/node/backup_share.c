@@ -3,6 +3,7 @@
 #include "base/codec.h"
 #include "cluster/node/backup_internal.h"
 #include "cluster/node/salvage.h"
+#include "cluster/node/whole_values.h"
 #include "storage/archive/part.h"
 
 /* A leader's part in a backup. It keeps an image ready (storage/image.h); takes no writes while the moment is looked
@@ -42,7 +43,7 @@ struct backup_share {
     struct image *image; /* NULL: it is a cut */
     struct backup_part *part; /* NULL: nothing was asked for yet */
     ARRAY(struct share_range) ranges;
-    bool is_salvage;
+    bool is_salvage, is_older_cut;
     uint32_t layout_clock; /* at the moment of a salvage */
 
     struct buffer block; /* what is left of the one that is being sent */
@@ -265,6 +266,9 @@ static void note_place(
 {
     const struct group *group = node->host.groups[range->id];
     range->format = format_of(node, range->id);
+    if (share->is_older_cut && range->format == BACKUP_FORMAT &&
+        node_mark_prefix(node, range->id, NODE_ALL_BUCKETS, bytes_of("", 0)))
+        range->format = BACKUP_FORMAT_LAYOUTS;
     uint64_t keys = share->image != NULL ? image_estimate(share->image, range->id) : 0;
     uint64_t receipts = engine_count_range(node->host.engine, range->id, RECEIPT_BUCKET);
     range->at = (struct backup_range){
@@ -517,6 +521,8 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
     uint32_t attempt, struct bytes content)
 {
     struct backup_share *share = node->backups.shares[backup_is_cut(id)];
+    bool is_older_cut = backup_is_cut(id) && content.size > 0;
+    if (is_older_cut && step == BACKUP_PREPARE) node_mark_all_keys(node);
     bool mine = share != NULL && share->id == id && share->to == from;
     if (!mine || share->state == SHARE_CLOSING) {
         if (step == BACKUP_PREPARE)
@@ -526,6 +532,7 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
         return;
     }
     share->heard_ns = node->host.now_ns;
+    share->is_older_cut = is_older_cut;
     if (step == BACKUP_CLOSE) {
         (void)close_share(node, share, false);
     } else if (share->state == SHARE_FAILED) {

@@ -14,6 +14,9 @@ static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t 
         !numbers_enter(node, effect->range, effect->bucket))
         return NULL;
     if (!together_admits(node, effect)) return NULL;
+    /* the pages of a string are swept like those of a hash, and 0.8.0 restores only that chore */
+    if (effect->flags == PAGED_STRING && stored_decode(effect->bucket).kind == NODE_CHORE_BUCKETS)
+        effect->flags = TYPE_HASH | VALUE_LARGE;
     return use_concerns(node, group, effect->bucket)
         ? txn_append_counted(node, group, effect, value_size)
         : txn_append(node, group, effect, value_size);

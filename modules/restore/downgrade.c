@@ -7,6 +7,8 @@
 #include "cluster/map/map.h"
 #include "cluster/map/members.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/level.h"
+#include "cluster/node/whole_values.h"
 #include "modules/acl/user_record.h"
 #include "modules/acl/users.h"
 #include "modules/lua/catalog.h"
@@ -16,6 +18,9 @@
 
 /* The first pass refuses data that the older release cannot hold, and collects the few records that change in a
  * memtable. The second pass writes each bucket's live set under its plain numbers, merged with those edits.
+ *
+ * The log must continue a full backup of 0.8.0's continuous backup. So while its mark is there, the result keeps all
+ * records, numbers, indexes and hashes, and only the strings leave their pages.
  *
  * The leaders could convert while they send, without a temporary file. But a leader may run the previous release, and
  * a format without gathered buckets needs one leader's keys sorted into the ranges of the others. */
@@ -27,6 +32,8 @@ struct downgrade {
     struct downgrade_config config;
     struct backup_header header; /* of the result; `ranges` is 0 before the first bytes */
     bool passes_through, is_refused;
+    bool keeps_log; /* the result is a state of the cluster's log */
+    bool writes_staged; /* then the second pass takes a range's plain numbers first */
     struct memtable *edits; /* under plain numbers */
     void *spare_work;
     bool spreads_from[MAP_RANGES_MAX + 1]; /* by range: it has a bucket that is being spread */
@@ -399,6 +406,27 @@ static void convert_entry(struct spool *spool, struct backup_entry entry)
     }
 }
 
+static void find_mark(struct spool *spool, struct backup_entry entry)
+{
+    if (bytes_is_word(name_of(&entry), ALL_KEYS_MARK))
+        ((struct downgrade *)spool)->keeps_log = true;
+}
+
+/* Like convert_entry(), if `keeps_log`. */
+static void convert_for_log(struct spool *spool, struct backup_entry entry)
+{
+    struct downgrade *self = (struct downgrade *)spool;
+    struct stored_bucket stored = stored_decode_key(entry.key);
+    keep_alive(self);
+    if (entry.range == META_RANGE) {
+        if (stored_decode_meta(entry.key).kind == IS_META_USER_PREFIX) convert_meta(self, &entry);
+    } else if (node_needs_large(load_u16_be(entry.key.at), &entry.value)) {
+        if (!source_is_live(&spool->source, &entry))
+            refuse(self, stored.owner, "large values that are being moved or removed");
+        convert_entry(spool, entry);
+    }
+}
+
 /* Versions get their bucket's base, and keys may change their range. So every index rises above all of them. The
  * result is no state of the cluster's log, which the missing hashes say: point_is_converted(). */
 static void convert_ranges(struct downgrade *self)
@@ -449,8 +477,8 @@ static void end_block(struct downgrade *self)
 static void append(struct downgrade *self, struct bytes key, struct value value)
 {
     struct stored_bucket stored = stored_decode_key(key);
-    ASSERT_IF(self->range != META_RANGE, !stored.staged);
-    if (self->range != META_RANGE && stored.kind == NODE_KEY_BUCKETS)
+    ASSERT_IF(self->range != META_RANGE, stored.staged == self->writes_staged);
+    if (self->range != META_RANGE && stored.kind == NODE_KEY_BUCKETS && !self->keeps_log)
         value.version += self->spool.source.buckets[stored.owner].settings.layout.version_base;
     expect_ok(
         self, backup_entry_append(&self->raw, &(struct backup_entry){self->range, key, value}));
@@ -492,8 +520,9 @@ static void append_string(struct downgrade *self, struct work *work,
     value.bytes = paged_string_whole(string);
     value.flags = TYPE_STRING;
     if (work_error(work) != OK) return;
-    append(self, effect_stored_key(at, stored_plain(load_u16_be(entry->key.at)), name_of(entry)),
-        value);
+    struct bytes plain =
+        effect_stored_key(at, stored_plain(load_u16_be(entry->key.at)), name_of(entry));
+    append(self, self->keeps_log ? entry->key : plain, value);
 }
 
 static void write_entry(struct spool *spool, struct backup_entry entry)
@@ -511,10 +540,35 @@ static void write_entry(struct spool *spool, struct backup_entry entry)
     }
 }
 
+/* Like write_entry(), if `keeps_log`. Each edit then changes a live record. */
+static void write_for_log(struct spool *spool, struct backup_entry entry)
+{
+    struct downgrade *self = (struct downgrade *)spool;
+    uint8_t at[KEY_SIZE_MAX_STORED];
+    struct bytes key =
+        effect_stored_key(at, stored_plain(load_u16_be(entry.key.at)), name_of(&entry));
+    if (stored_decode_key(entry.key).staged != self->writes_staged ||
+        (source_is_live(&spool->source, &entry) &&
+            memtable_get(self->edits, entry.range, key, &entry.value) == MEMTABLE_GONE))
+        return;
+    if (entry.value.flags == PAGED_STRING) {
+        with_collection(self, &entry, append_string);
+    } else {
+        append(self, entry.key, entry.value);
+    }
+}
+
 /* A bucket that is being spread is read once for each range, which keeps its keys in order without a sort. */
 static void write_range(struct downgrade *self, uint16_t range)
 {
     self->range = range;
+    if (self->keeps_log) {
+        for (int staged = 0; staged < 2; staged++) {
+            self->writes_staged = staged;
+            spool_visit(&self->spool, range, 0, UINT16_MAX, write_for_log);
+        }
+        return;
+    }
     memtable_seek(self->edits, range, bytes_of("", 0), &self->next_edit);
     for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX; id++) {
         uint16_t from = range != META_RANGE ? spread_from(self, id) : 0;
@@ -580,8 +634,10 @@ const char *downgrade_finish(struct downgrade *self)
     struct spool *spool = &self->spool;
     if (self->passes_through) return spool_failure(spool);
     spool_seal(spool);
-    if (spool_failure(spool) == NULL) convert_ranges(self);
-    spool_visit_all(spool, convert_entry);
+    for (uint16_t range = 1; range <= (uint16_t)self->header.ranges && is_for_0_8(self); range++)
+        spool_visit(spool, range, NUMBERS_BUCKET, NUMBERS_BUCKET, find_mark);
+    if (spool_failure(spool) == NULL && !self->keeps_log) convert_ranges(self);
+    spool_visit_all(spool, self->keeps_log ? convert_for_log : convert_entry);
     /* A command starts over when a file ends with a failure, which is of no use after a refusal. */
     bool can_explain = self->header.format != BACKUP_FORMAT_LEAST && spool->check.ranges != NULL;
     if (spool_failure(spool) != NULL &&

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "cluster/node/regroup.h"
 #include "exec/dispatch/execute.h"
@@ -81,6 +82,17 @@ bool log_replaces_leaderless(struct bytes effects)
         }
     }
     return ends_spare && names_leaderless;
+}
+
+bool log_needs_large(struct bytes entries)
+{
+    for (struct log_entry entry; log_entry_next(&entries, &entry) == OK;) {
+        for (struct effect effect; effect_next(&entry.effects, &effect) == OK;) {
+            struct value value = {.bytes = effect.value, .flags = effect.flags};
+            if (effect.kind == EFFECT_PUT && node_needs_large(effect.bucket, &value)) return true;
+        }
+    }
+    return false;
 }
 
 bool log_is_idle(struct bytes effects)

@@ -175,7 +175,9 @@ void request_make_cut(struct request *request)
 {
     struct node_backup **cut = &request->operation.cut;
     struct server *server = request->http->server;
-    enum err err = *cut != NULL ? OK : node_backup_open(server->node, BACKUP_CUT, cut);
+    enum backup_scope scope =
+        request_backup_format(request) < BACKUP_FORMAT ? BACKUP_OLDER_CUT : BACKUP_CUT;
+    enum err err = *cut != NULL ? OK : node_backup_open(server->node, scope, cut);
     if (err == OK) err = node_backup_read_all(*cut, &request->value);
     if (err == ERR_AGAIN || (err == ERR_BUSY && !request_is_older(request, BACKUP_TURN_MS))) {
         request_defer(request);
@@ -187,7 +189,7 @@ void request_make_cut(struct request *request)
         request->value.size = 0;
         request_fail(request, 409, "refused",
             "the cluster's log has strings in pages or elements of 16 MiB or more, which this "
-            "version of `duramen backup` cannot read; upgrade it");
+            "version of `duramen backup` cannot read; upgrade it, or finish the nodes' upgrade");
     } else {
         snprintf(request->message, sizeof request->message, "%s",
             *cut != NULL                 ? node_backup_reason(*cut)
@@ -200,7 +202,12 @@ void request_make_cut(struct request *request)
 
 static void take_log(struct request *request, enum err err)
 {
-    if (err == OK) {
+    if (err == OK && request_backup_format(request) < BACKUP_FORMAT &&
+        log_needs_large(buffer_view(&request->value))) {
+        /* the command then makes a new full backup, which converts the data or names it */
+        request->value.size = 0;
+        request_fail(request, 409, "log_gone", "these entries are too new for this command");
+    } else if (err == OK) {
         answer_binary(request);
     } else if (err == ERR_GAP) {
         request_fail(request, 409, "log_gone", "the WAL no longer has these entries");

@@ -288,12 +288,11 @@ def test_strings_stay_plain_for_an_older_continuous_backup():
     with Node() as node, node.client() as client:
         check(node.http("POST", "/backup/verified?log_age_ms=0", headers=old)[0] == 200)
         client.must("SETRANGE", "k", 9000, "x" * 2000)
-        check(node.http("GET", "/backup/cut", headers=old)[0] == 200 and b"upgrade `duramen backup`" in node.http("GET", "/status")[2])
+        check(node.http("GET", "/backup/cut", headers=new)[2][8] <= 7, "a string has gone into pages")
+        check(b"upgrade `duramen backup`" in node.http("GET", "/status")[2])
         check(node.http("POST", "/backup/verified?log_age_ms=0", headers=new)[0] == 200)
         client.must("APPEND", "k", "x")
-        status, _, body = node.http("GET", "/backup/cut", headers=old)
-        check(status == 409 and b"strings in pages" in body, status, body)
-        check(node.http("GET", "/backup/cut", headers=new)[0] == 200 and b"upgrade `duramen backup`" not in node.http("GET", "/status")[2])
+        check(node.http("GET", "/backup/cut", headers=new)[2][8] == 8 and b"upgrade `duramen backup`" not in node.http("GET", "/status")[2])
 
 
 @labels("long")
