@@ -35,6 +35,7 @@ struct slot {
     uint8_t step;
     uint8_t replies; /* that have come for this step */
     bool failed; /* one of them was an error */
+    bool met_busy; /* one of them was -BUSY, so the step is sent again */
 };
 
 /* What is sent next for it. */

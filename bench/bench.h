@@ -14,7 +14,9 @@ extern const struct subcommand bench_command;
  * fails, all have. */
 typedef bool (*bench_finder)(const struct remote_access *access, const char *password, bool last,
     char address[OPTION_ADDRESS_SIZE], char *why, size_t why_size);
-/* Runs it without the nodes that are not found. `find` may be NULL. */
-int bench_run(const struct command_line *line, bench_finder find);
+/* Returns whether the server is a node whose cluster runs a long command. */
+typedef bool (*bench_prober)(const struct remote_access *access, const char *address);
+/* Runs it without the nodes that are not found. Both functions may be NULL. */
+int bench_run(const struct command_line *line, bench_finder find, bench_prober is_busy);
 
 #endif

@@ -51,6 +51,7 @@ struct bench_options {
     char *emit;
     char *password;
     struct remote_access access;
+    bool (*is_busy)(const struct remote_access *access, const char *address); /* may be NULL */
     struct remote_context context; /* made of that, while there is load over RESP */
     uint32_t
         users; /* connections take turns among so many: access.user and a number; 0: that one */

@@ -74,9 +74,10 @@ static bool find_nodes(struct bench_options *options, bench_finder find, char *w
     return found > 0;
 }
 
-int bench_run(const struct command_line *line, bench_finder find)
+int bench_run(const struct command_line *line, bench_finder find, bench_prober is_busy)
 {
     struct bench_options *options = line->values;
+    options->is_busy = is_busy;
     char why[640];
     bool asks = find != NULL && options->engines == NULL && options->emit == NULL;
     bool found = !asks || find_nodes(options, find, why, sizeof why);
@@ -107,7 +108,7 @@ int bench_run(const struct command_line *line, bench_finder find)
 
 static int run(const struct command_line *line)
 {
-    return bench_run(line, NULL);
+    return bench_run(line, NULL, NULL);
 }
 
 const struct subcommand bench_command = {"bench", "measure a server or an engine under load", run,

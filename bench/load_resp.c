@@ -320,14 +320,21 @@ static void finish_oldest(struct generator *generator, struct connection *connec
 {
     struct slot *slot = &connection->slots[connection->oldest];
     enum ask ask = ask_of(slot);
-    if (reply != NULL && !check_reply(generator, slot, reply)) {
+    if (reply != NULL && reply_is_busy(reply)) slot->met_busy = true;
+    if (reply != NULL && !slot->met_busy && !check_reply(generator, slot, reply)) {
         slot->failed = true;
     }
-    if (ask == ASK_OWN && reply != NULL) {
+    if (ask == ASK_OWN && reply != NULL && !slot->met_busy) {
         slot->epoch = (uint64_t)reply->number;
     }
     if (++slot->replies < replies_to(generator, ask)) return;
-    if (!slot->failed) {
+    if (slot->met_busy && !slot->failed) {
+        struct slot *again = &connection->chained[connection->chained_count++];
+        *again = *slot;
+        again->step = is_commit(ask) ? 0 : slot->step;
+        again->replies = 0;
+        again->met_busy = false;
+    } else if (!slot->failed) {
         /* somebody else has written the key: the transaction did nothing */
         bool again = is_commit(ask) && reply != NULL && reply->type == '_';
         finish_step(generator, connection, slot, again, now);
@@ -505,6 +512,7 @@ static void run_loop(struct generator *generator)
     const struct bench_options *options = generator->options;
     struct epoll_event events[EVENTS];
     uint64_t now = generator->clock.monotonic_ns(generator->clock.ctx);
+    uint64_t drain_ns = 0; /* the end of the run, or when a long command last delayed replies */
     bool issuing = true;
     worker_clock(generator->worker, now);
     if (options->rate > 0) {
@@ -530,7 +538,11 @@ static void run_loop(struct generator *generator)
             recorder_close(generator->worker->recorder, now);
         }
         if (!issuing && generator->in_flight == 0) return;
-        if (now >= crew->end_ns && now - crew->end_ns > DRAIN_NS) {
+        if (now >= crew->end_ns && drain_ns < crew->end_ns) drain_ns = crew->end_ns;
+        if (now >= crew->end_ns && now - drain_ns > DRAIN_NS / 2 && options->is_busy != NULL &&
+            options->is_busy(&options->access, options->nodes[0]))
+            drain_ns = now;
+        if (now >= crew->end_ns && now - drain_ns > DRAIN_NS) {
             for (uint32_t i = 0; i < generator->in_flight; i++) {
                 recorder_error(generator->worker->recorder, "no answer",
                     "not answered within 2 s after the end of the run");
@@ -547,7 +559,7 @@ static void run_loop(struct generator *generator)
         }
         int count;
         wait_events(generator, events, &count, now, issuing,
-            now < crew->end_ns ? crew->end_ns : crew->end_ns + DRAIN_NS);
+            now < crew->end_ns ? crew->end_ns : drain_ns + DRAIN_NS);
         answer_events(generator, events, count, issuing);
     }
 }

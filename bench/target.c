@@ -6,17 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/buffer.h"
 #include "base/output.h"
 #include "resp/reply.h"
 
-/* Sends one command and waits for its reply, whose raw bytes go into *raw (if it is not NULL). */
-static bool ask(
-    struct remote *remote, struct bytes command, struct buffer *raw, struct reply *reply_out)
+static bool ask_once(
+    struct remote *remote, struct bytes command, struct buffer *into, struct reply *reply_out)
 {
-    struct buffer own = {0};
-    struct buffer *into = raw == NULL ? &own : raw;
     struct reply_parser parser = {0};
     size_t parsed = 0;
     bool answered = false;
@@ -38,6 +36,19 @@ static bool ask(
         if (result == REPLY_BROKEN) break;
         answered = result == REPLY_DONE;
     }
+    return answered;
+}
+
+/* Sends one command, again after -BUSY, and waits for its reply, whose raw bytes go into *raw (if it is not NULL). */
+static bool ask(
+    struct remote *remote, struct bytes command, struct buffer *raw, struct reply *reply_out)
+{
+    enum { PAUSE_US = 100000 };
+    struct buffer own = {0};
+    bool answered;
+    while ((answered = ask_once(remote, command, raw == NULL ? &own : raw, reply_out)) &&
+        reply_is_busy(reply_out))
+        usleep(PAUSE_US);
     if (raw == NULL) {
         reply_out->text = bytes_of(NULL, 0); /* it borrowed from what is freed now */
         buffer_deinit(&own);

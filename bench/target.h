@@ -2,6 +2,7 @@
 #define BENCH_TARGET_H
 
 #include "bench/bench_internal.h"
+#include "resp/reply.h"
 
 /* The servers that are measured over RESP, as they are met before the load begins: a blocking connection, a greeting,
  * and who answers there. What fails is said on stderr. */
@@ -19,5 +20,10 @@ bool target_define_job(const struct bench_options *options);
  * they run on this machine. */
 bool target_describe(
     const struct bench_options *options, struct run_result *result, struct servers *servers_out);
+
+static inline bool reply_is_busy(const struct reply *reply)
+{
+    return reply->type == '-' && bytes_have_prefix(reply->text, bytes_of_text("BUSY "));
+}
 
 #endif

@@ -1,4 +1,4 @@
-layer(cli_common SOURCES common/cli.c common/client_http.c common/client_resp.c common/guard.c common/key_text.c
+layer(cli_common SOURCES common/cli.c common/client_busy.c common/client_http.c common/client_resp.c common/guard.c common/key_text.c
   common/layout.c common/nodes.c common/operator.c common/password.c common/result.c common/screen.c
   USES server_config server_observe tls_client PkgConfig::JANSSON PkgConfig::CURL)
 layer(cli_admin SOURCES admin/bucket.c admin/cert.c admin/compact.c admin/directory.c admin/member.c admin/move.c

@@ -85,7 +85,8 @@ static enum said ask(
         .post = !remove,
         .remove = remove,
         .patience_s = (uint32_t)(within_ms / 1000 + 1),
-        .within_ms = (uint32_t)within_ms};
+        .within_ms = (uint32_t)within_ms,
+        .hurries = epoch_out == NULL}; /* a lease that is held runs out by the clock */
     enum err err = client_send(&request);
     long status = request.status;
     json_t *answer = operator_json(&request);
@@ -115,11 +116,13 @@ static enum said renew(struct right *right, uint64_t within_ms)
 static bool acquire(struct right *right)
 {
     const struct operator_input *input = right->input;
-    uint64_t until_ns = clock_now_ns() + input->wait_ms * MILLISECOND;
+    double until_s = client_running_s() + (double)input->wait_ms / 1000;
     enum said said = SAID_NOTHING;
-    for (bool first = true; first || ms_until(until_ns) > 0; first = false) {
+    for (bool has_try = true; has_try || client_running_s() < until_s;) {
         char query[96];
-        uint64_t wait_ms = ms_until(until_ns);
+        double sent_s = cli_now_s(), busy_s = client_busy_s();
+        double left_s = until_s - client_running_s();
+        uint64_t wait_ms = left_s > 0 ? (uint64_t)(left_s * 1000) : 0;
         snprintf(query, sizeof query, "ttl_ms=%llu&wait_ms=%llu", (unsigned long long)input->ttl_ms,
             (unsigned long long)wait_ms);
         said = ask(right, query, false, wait_ms + ANSWER_MS, &right->epoch);
@@ -127,7 +130,10 @@ static bool acquire(struct right *right)
         if (said == SAID_YES) said = renew(right, input->ttl_ms);
         if (said == SAID_YES) return true;
         if (said == SAID_WRONG) break;
-        if (said == SAID_NOTHING) usleep(RETRY_MS * 1000);
+        /* the nodes count a long command as time waited, so that attempt is repeated */
+        has_try = client_node_is_busy(&input->login, operator_node(input), sent_s) ||
+            client_busy_s() > busy_s;
+        if (said == SAID_NOTHING || has_try) usleep(RETRY_MS * 1000);
     }
     if (said == SAID_NO)
         cli_fail("owned",

@@ -116,7 +116,7 @@ static int take_steps(struct secret_input *input, struct bytes body)
 {
     const char *until = input->until != NULL ? input->until : "drop";
     char to[SECRET_NAME_SIZE] = "", step[16] = "", path[96];
-    double since_s = cli_now_s();
+    double since_s = client_running_s();
     for (;; usleep(PAUSE_MS * 1000)) {
         snprintf(path, sizeof path, "/admin/secret/rotate?until=%s%s%s", until,
             to[0] != '\0' ? "&to=" : "", to);
@@ -131,9 +131,9 @@ static int take_steps(struct secret_input *input, struct bytes body)
         if (strcmp(step, text_of(answer, "step")) != 0) {
             snprintf(step, sizeof step, "%s", text_of(answer, "step"));
             print_step(step, to, until);
-            since_s = cli_now_s();
+            since_s = client_running_s();
         }
-        bool stuck = cli_now_s() - since_s > STEP_WITHIN_S;
+        bool stuck = client_running_s() - since_s > STEP_WITHIN_S;
         if (stuck) {
             print_members(answer);
             cli_complain("the rotation is stuck, and both secrets stay valid; see `duramen secret "

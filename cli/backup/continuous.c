@@ -69,6 +69,7 @@ static void on_signal(int number)
         _exit(CLI_FAILED);
     }
     is_stopping = number;
+    client_stop_waiting();
     alarm(LAST_PIECE_S);
 }
 
@@ -296,7 +297,7 @@ static enum err fetch_entries(struct shipper *self, struct piece_writer *piece)
     char path[80];
     struct buffer wanted = {0};
     enum err err = OK;
-    double progressed_s = cli_now_s();
+    double progressed_s = client_running_s();
     for (size_t gaps = 0; err == OK && point_put_wanted(&self->fetched, &self->cut, &wanted);
         wanted.size = 0) {
         /* small answers hold up the node's clients less, and large ones catch up faster */
@@ -307,12 +308,12 @@ static enum err fetch_entries(struct shipper *self, struct piece_writer *piece)
             .path = path, .put = buffer_view(&wanted), .patience_s = 5};
         if (operator_try(self->nodes, &request) == OK) {
             err = take_entries(self, piece, buffer_view(&request.answer));
-            progressed_s = cli_now_s();
+            progressed_s = client_running_s();
             if (request.answer.size > 0) gaps = 0;
         } else if (strcmp(request.code, "log_gone") == 0) {
             if (gaps == 0) backup_series_choose_node(self->series);
             if (++gaps > self->nodes->node_count) err = ERR_GAP;
-        } else if (cli_now_s() - progressed_s < FETCH_PATIENCE_S) {
+        } else if (client_running_s() - progressed_s < FETCH_PATIENCE_S) {
             usleep(RETRY_US);
         } else {
             (void)stall(self, request.code, request.detail);

@@ -113,7 +113,7 @@ static long ask_patiently(struct fill_run *run, const char *parameters, struct b
         .login = run->login,
         .post = body.at == NULL,
         .put = body};
-    double began = cli_now_s();
+    double began = client_running_s();
     for (;;) {
         enum err err = client_send(&request);
         long status = request.status;
@@ -129,7 +129,7 @@ static long ask_patiently(struct fill_run *run, const char *parameters, struct b
         memcpy(detail, request.detail, sizeof request.detail);
         thread_lock(run->lanes);
         double since = run->progressed > began ? run->progressed : began;
-        double waited = cli_now_s() - since;
+        double waited = client_running_s() - since;
         /* who has never reached the node most likely has a wrong address */
         bool gives_up =
             run->failed || !run->reached || !worth_another_try(err, status) || waited > PATIENCE_S;
@@ -173,7 +173,7 @@ static void free_batch(struct batch *batch)
 /* under the lock: forgets what is acknowledged up to the first that is not */
 static void take_progress(struct fill_run *run)
 {
-    run->progressed = cli_now_s();
+    run->progressed = client_running_s();
     LIST_EACH (&run->batches, struct batch, link, batch) {
         if (!batch->done) break;
         run->done = batch->to;
@@ -529,7 +529,8 @@ static enum err send_pass(struct fill_run *run, enum pass pass, uint64_t from)
     run->from = run->done = from;
     run->read = run->done_bytes = 0;
     run->ended = false;
-    run->began = run->progressed = cli_now_s();
+    run->began = cli_now_s();
+    run->progressed = client_running_s();
     enum err err = send_all(run, &info);
     if (run->terminal) fputs("\r\033[K", stderr);
     if (err != OK || info.checksum == run->info.checksum) return err;

@@ -205,6 +205,7 @@ bool prompt_session_open(struct prompt_session *session)
     snprintf(standing->user, sizeof standing->user, "%s", user != NULL ? user : "");
     snprintf(standing->bucket, sizeof standing->bucket, "%s", bucket != NULL ? bucket : "");
     standing->resp3 = session->style == SHOW_JSON; /* so that a map is an object */
+    client_stop_waiting(); /* the user may want to send SCRIPT KILL */
     if (connect_as(session, standing)) return true;
     snprintf(session->code, sizeof session->code, "%s", session->resp.code);
     return text_refuse(session->error, sizeof session->error, "%s", session->resp.detail);
@@ -270,7 +271,7 @@ static enum err await(struct prompt_session *session, bool waits)
         if (last && !hangs) return ERR_AGAIN;
         if (hangs) break;
         if (cli_now_s() - since_s < silence_s) continue;
-        hangs = client_node_hangs(resp->login, resp->node);
+        hangs = client_node_hangs(resp->login, resp->node, since_s);
         since_s = cli_now_s();
     }
     client_resp_fail(resp, CLIENT_UNKNOWN, "has stopped answering");

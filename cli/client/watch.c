@@ -40,6 +40,7 @@ static void on_signal(int number)
 {
     (void)number;
     interrupted = 1;
+    client_stop_waiting();
 }
 
 /* Also while nothing changes, a reader that has gone ends the command. */
@@ -131,7 +132,12 @@ static bool take_event(struct watch *watch, struct event *event)
 static bool gives_up(void *ctx)
 {
     struct watch *watch = ctx;
-    return is_over(watch) || watch->leaves || cli_now_s() - watch->heard_s > SILENCE_S;
+    const struct client_resp *resp = &watch->job.resp;
+    if (is_over(watch) || watch->leaves) return true;
+    if (cli_now_s() - watch->heard_s <= SILENCE_S) return false;
+    if (!client_node_is_busy(resp->login, resp->node, watch->heard_s)) return true;
+    watch->heard_s = cli_now_s();
+    return false;
 }
 
 static enum client_outcome left(struct watch *watch)
@@ -287,9 +293,9 @@ static enum client_outcome follow(struct watch *watch)
         if (is_over(watch)) return CLIENT_DONE;
         if (outcome != CLIENT_UNAVAILABLE || watch->events == 0) return outcome;
         if (watch->events > before) {
-            lost_s = cli_now_s();
+            lost_s = client_running_s();
             told = false;
-        } else if (cli_now_s() - lost_s >= wait_s) {
+        } else if (client_running_s() - lost_s >= wait_s) {
             return outcome;
         } else if (!told) {
             cli_complain("no node can continue the watch; trying again for %.0f s", wait_s);

@@ -7,12 +7,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/common/client_resp.h"
 #include "cluster/map/release.h"
+#include "exec/call/busy.h"
 #include "server/observe/probe.h"
 #include "storage/archive/backup_format.h"
 
 /* HTTP or HTTPS, to exactly the node named: no proxy from the environment, no redirects, no ~/.netrc. A transfer that
- * stands still for 30 seconds is given up.
+ * stands still for 30 seconds is given up, unless the cluster is busy.
  *
  * libcurl may be built on any library of TLS, and its errors differ with that. So if a node is there but gives no
  * answer, a second connection (tls/remote.h) finds out whether TLS is the reason. It only finds the words: what is
@@ -27,6 +29,8 @@ struct transfer {
     size_t error_size;
     bool stopped, hung;
     double alive_s; /* when the node last showed that it lives */
+    curl_off_t bytes; /* sent and received so far */
+    double moved_s; /* client_running_s() when they last grew */
 };
 
 static bool succeeded(long status)
@@ -61,7 +65,6 @@ static int show_progress(
     struct transfer *transfer = ctx;
     struct client_request *request = transfer->request;
     (void)up_total;
-    (void)up;
     if (request->on_progress != NULL) {
         request->on_progress(
             request->ctx, received > 0 ? (uint64_t)received : 0, total > 0 ? (uint64_t)total : 0);
@@ -70,10 +73,20 @@ static int show_progress(
     if (transfer->hung) return 1;
     long status = 0;
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
-    if (request->hangs == NULL || status != 0 || cli_now_s() - transfer->alive_s < CLIENT_SILENCE_S)
-        return 0;
-    transfer->hung = request->hangs(request->login, request->node);
-    transfer->alive_s = cli_now_s();
+    if (received + up > transfer->bytes) {
+        transfer->bytes = received + up;
+        transfer->moved_s = client_running_s();
+        if (status != 0) transfer->alive_s = cli_now_s();
+    }
+    double patience_s = request->patience_s > 0 ? request->patience_s : 30;
+    double silent_s = cli_now_s() - transfer->alive_s;
+    bool may_hang = request->hangs != NULL && status == 0;
+    if (may_hang ? silent_s >= CLIENT_SILENCE_S : !request->hurries && silent_s >= patience_s / 2) {
+        if (may_hang) transfer->hung = request->hangs(request->login, request->node, transfer->alive_s);
+        if (!may_hang) (void)client_node_is_busy(request->login, request->node, transfer->alive_s);
+        transfer->alive_s = cli_now_s();
+    }
+    transfer->hung = transfer->hung || client_running_s() - transfer->moved_s > patience_s;
     return transfer->hung;
 }
 
@@ -254,8 +267,8 @@ static void set_login(CURL *curl, const struct client_login *login)
     }
 }
 
-/* `host`: a header line instead of the name in the URL; may be NULL. */
-static enum err ask(struct client_request *request, const char *host)
+/* `host`: a header line instead of the name in the URL; may be NULL. *is_busy_out: it has failed for a long command. */
+static enum err ask(struct client_request *request, const char *host, bool *is_busy_out)
 {
     CURL *curl = NULL;
     if (curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK) curl = curl_easy_init();
@@ -263,7 +276,9 @@ static enum err ask(struct client_request *request, const char *host)
         snprintf(request->detail, sizeof request->detail, "%s", err_text(ERR_NOMEM));
         return ERR_NOMEM;
     }
-    struct transfer transfer = {.request = request, .curl = curl, .alive_s = cli_now_s()};
+    double began_s = cli_now_s();
+    struct transfer transfer = {
+        .request = request, .curl = curl, .alive_s = began_s, .moved_s = client_running_s()};
     char url[16384], agent[64], curl_error[CURL_ERROR_SIZE] = "";
     bool tls = remote_encrypts(&request->login->access);
     const char *scheme = tls ? "https" : "http";
@@ -279,9 +294,6 @@ static enum err ask(struct client_request *request, const char *host)
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_USERAGENT, agent);
     curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, 5L);
-    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
-    curl_easy_setopt(
-        curl, CURLOPT_LOW_SPEED_TIME, request->patience_s > 0 ? (long)request->patience_s : 30L);
     curl_easy_setopt(curl, CURLOPT_BUFFERSIZE, 262144L);
     curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, curl_error);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, take_body);
@@ -307,13 +319,15 @@ static enum err ask(struct client_request *request, const char *host)
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request->put.at);
     }
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    if (request->on_progress != NULL || request->hangs != NULL || request->gives_up != NULL) {
-        curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
-        curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, show_progress);
-        curl_easy_setopt(curl, CURLOPT_XFERINFODATA, &transfer);
-    }
+    curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
+    curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, show_progress);
+    curl_easy_setopt(curl, CURLOPT_XFERINFODATA, &transfer);
     if (code == CURLE_OK) code = curl_easy_perform(curl);
     enum err err = judge(&transfer, code, curl_error);
+    bool is_late = code == CURLE_OPERATION_TIMEDOUT && request->sent && request->status == 0;
+    *is_busy_out = !request->hurries &&
+        (is_late ? client_node_is_busy(request->login, request->node, began_s)
+                 : request->status == 503 && strstr(transfer.error_body, BUSY_TEXT) != NULL);
     curl_easy_cleanup(curl);
     curl_slist_free_all(fields);
     curl_global_cleanup();
@@ -325,9 +339,12 @@ static enum err ask(struct client_request *request, const char *host)
 enum err client_send(struct client_request *request)
 {
     enum { MISDIRECTED = 421 };
-    request->err = ask(request, NULL);
-    if (request->status == MISDIRECTED) request->err = ask(request, "Host: localhost");
-    return request->err;
+    for (double began_s = cli_now_s();;) {
+        bool is_busy = false;
+        request->err = ask(request, NULL, &is_busy);
+        if (request->status == MISDIRECTED) request->err = ask(request, "Host: localhost", &is_busy);
+        if (!is_busy || !client_wait_busy(began_s)) return request->err;
+    }
 }
 
 bool client_path_add(char *path, size_t size, struct bytes text)

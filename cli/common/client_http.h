@@ -26,12 +26,13 @@ struct client_request {
     bool remove; /* DELETE */
     uint32_t patience_s; /* the transfer may stand still for so long; 0: 30 */
     uint32_t within_ms; /* or all of it may take so long; 0: any time */
+    bool hurries; /* does not wait for a long command; other requests with `within_ms` may be sent twice */
     /* Gets the body as it comes; false stops the transfer. Called only for success. NULL: it goes to `answer`. */
     bool (*on_body)(void *ctx, struct bytes bytes);
     /* Called several times a second, with what is known: total 0 is unknown. May be NULL. */
     void (*on_progress)(void *ctx, uint64_t received, uint64_t total);
     /* Is asked after each CLIENT_SILENCE_S before the answer begins; true gives the transfer up. May be NULL. */
-    bool (*hangs)(const struct client_login *login, const char *node);
+    bool (*hangs)(const struct client_login *login, const char *node, double since_s);
     /* Is asked at least once a second, all along; likewise. May be NULL. */
     bool (*gives_up)(void *ctx);
     void *ctx;

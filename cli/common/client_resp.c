@@ -34,7 +34,7 @@ enum client_outcome client_resp_fail(
         outcome == CLIENT_UNAVAILABLE   ? "unreachable"
             : outcome == CLIENT_UNKNOWN ? "unknown"
                                         : "");
-    resp->advised = false;
+    resp->advised = resp->is_busy = false;
     return outcome;
 }
 
@@ -100,6 +100,7 @@ static enum client_door probe(struct client_resp *resp, unsigned timeout_s)
         client_resp_fail(resp, CLIENT_UNAVAILABLE, "did not answer within %u s", timeout_s);
         return DOOR_NONE;
     }
+    resp->is_busy = has(answer, PROBE_BUSY);
     if (begins(answer, "-ERR unknown") || begins(answer, "-NOAUTH ") ||
         begins(answer, "-TRYAGAIN "))
         return DOOR_RESP;
@@ -136,6 +137,7 @@ bool client_resp_connect(struct client_resp *resp, const struct client_login *lo
     if (remote_context_init(&resp->context, &login->access, resp->detail))
         err = remote_open(&resp->remote, &resp->context, node, timeout_s, resp->detail);
     resp->open = err == OK;
+    resp->is_busy = false;
     resp->advised = err == ERR_PERMISSION;
     set_code(resp, resp->advised ? "tls" : "unreachable");
     return resp->open;
@@ -157,23 +159,35 @@ enum client_door client_resp_open(struct client_resp *resp, const struct client_
 }
 
 /* One that refuses the connection is stopping or gone, and then the first connection ends by itself. */
-bool client_node_hangs(const struct client_login *login, const char *node)
+bool client_node_hangs(const struct client_login *login, const char *node, double since_s)
 {
     struct client_resp resp = {0};
     double began_s = cli_now_s();
     enum client_door door = client_resp_open(&resp, login, node, HANGS_AFTER_S);
     client_resp_close(&resp);
+    if (resp.is_busy) (void)client_note_busy(since_s);
     return door == DOOR_NONE && cli_now_s() - began_s > HANGS_AFTER_S - 0.5;
+}
+
+bool client_node_is_busy(const struct client_login *login, const char *node, double since_s)
+{
+    struct client_resp resp = {0};
+    (void)client_resp_open(&resp, login, node, 1);
+    client_resp_close(&resp);
+    return resp.is_busy && client_note_busy(since_s);
 }
 
 bool client_resp_write(struct client_resp *resp, const struct buffer *request)
 {
+    double began_s = cli_now_s();
     errno = resp->open ? ENOMEM : ENOTCONN;
     bool sent =
         resp->open && !request->failed && remote_send_all(&resp->remote, buffer_view(request));
     if (!sent) {
+        bool is_late = errno == EAGAIN;
         client_resp_fail(resp, CLIENT_UNAVAILABLE, "did not take the request: %s",
-            strerror(errno == EAGAIN ? ETIMEDOUT : errno));
+            strerror(is_late ? ETIMEDOUT : errno));
+        resp->is_busy = is_late && client_node_is_busy(resp->login, resp->node, began_s);
     }
     return sent;
 }
@@ -259,7 +273,7 @@ enum client_outcome client_resp_judge(struct client_resp *resp)
         {"WRONGPASS ", "unauthorized", CLIENT_REFUSED}, {"NOPERM ", "forbidden", CLIENT_REFUSED},
         {"UNKNOWN ", "unknown", CLIENT_UNKNOWN},
         {"CLUSTERDOWN ", "unavailable", CLIENT_UNAVAILABLE},
-        {"TRYAGAIN ", "unavailable", CLIENT_UNAVAILABLE},
+        {"TRYAGAIN ", "unavailable", CLIENT_UNAVAILABLE}, {"BUSY ", "busy", CLIENT_UNAVAILABLE},
         {"MOVED ", "unavailable", CLIENT_UNAVAILABLE}, {"", "", CLIENT_REFUSED}};
     if (!begins(resp->reply, "-")) return CLIENT_DONE;
     size_t i = 0;
@@ -279,19 +293,20 @@ enum client_outcome client_resp_judge(struct client_resp *resp)
         client_resp_fail(resp, outcome, "answered %.*s", size, error.at);
     }
     set_code(resp, errors[i].code);
+    resp->is_busy = client_resp_said(resp, "BUSY ");
     return outcome;
 }
 
 enum client_outcome client_resp_await(struct client_resp *resp)
 {
-    double until_s = cli_now_s() + PATIENCE_S;
+    double began_s = cli_now_s(), until_s = client_running_s() + PATIENCE_S;
     enum err err;
-    for (bool hangs = false;; hangs = client_node_hangs(resp->login, resp->node)) {
+    for (bool hangs = false;; hangs = client_node_hangs(resp->login, resp->node, began_s)) {
         size_t before = resp->parsed;
         err = client_resp_receive(resp, hangs ? 0 : CLIENT_SILENCE_S * 1000);
         if (err != ERR_AGAIN) break;
-        if (resp->parsed > before) until_s = cli_now_s() + PATIENCE_S;
-        if (hangs || cli_now_s() > until_s) (void)lose(resp, strerror(ETIMEDOUT));
+        if (resp->parsed > before) until_s = client_running_s() + PATIENCE_S;
+        if (hangs || client_running_s() > until_s) (void)lose(resp, strerror(ETIMEDOUT));
         if (!resp->open) break;
     }
     return err == OK ? client_resp_judge(resp) : CLIENT_UNKNOWN;
@@ -300,7 +315,10 @@ enum client_outcome client_resp_await(struct client_resp *resp)
 enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count)
 {
-    if (client_resp_send(resp, words, count)) return client_resp_await(resp);
+    for (double began_s = cli_now_s(); client_resp_send(resp, words, count);) {
+        enum client_outcome outcome = client_resp_await(resp);
+        if (outcome == CLIENT_DONE || !resp->is_busy || !client_wait_busy(began_s)) return outcome;
+    }
     /* a node may refuse a long command by its beginning, and close the connection */
     bool refused = client_resp_receive(resp, 0) == OK && client_resp_judge(resp) == CLIENT_REFUSED;
     client_resp_close(resp);

@@ -1,6 +1,7 @@
 #ifndef CLI_COMMON_CLIENT_RESP_H
 #define CLI_COMMON_CLIENT_RESP_H
 
+#include "cli/common/client_busy.h"
 #include "cli/common/client_http.h"
 #include "resp/reply.h"
 
@@ -40,6 +41,7 @@ struct client_resp {
     char detail[CLIENT_DETAIL_SIZE];
     char code[40]; /* for cli_fail() */
     bool advised; /* `detail` says what to do */
+    bool is_busy; /* the last probe or failure has shown a long command */
 };
 
 /* Reconnects, and detects the protocol within `timeout_s`, with a probe that changes nothing and has no password. The
@@ -73,7 +75,7 @@ enum err client_resp_receive(struct client_resp *resp, int timeout_ms) MUST_CHEC
 enum client_outcome client_resp_judge(struct client_resp *resp);
 /* Waits for the next `reply` as long as the node is alive, and then calls client_resp_judge(). */
 enum client_outcome client_resp_await(struct client_resp *resp);
-/* Sends a command, and then calls client_resp_await(). */
+/* Sends a command, and then calls client_resp_await(). Repeats both after -BUSY. */
 enum client_outcome client_resp_call(
     struct client_resp *resp, const struct bytes *words, size_t count);
 /* Like client_resp_call(), with up to 8 C strings, followed by NULL. */
@@ -86,7 +88,10 @@ bool client_resp_said(const struct client_resp *resp, const char *start);
 enum client_outcome client_resp_fail(struct client_resp *resp, enum client_outcome outcome,
     const char *format, ...) __attribute__((format(printf, 3, 4)));
 
-/* Call after waiting CLIENT_SILENCE_S for a reply. Returns true if a new connection to the node times out too. */
-bool client_node_hangs(const struct client_login *login, const char *node);
+/* Call after waiting CLIENT_SILENCE_S for a reply. Returns true if a new connection to the node times out too. If the
+ * cluster is busy, notes that for the time from `since_s` on. */
+bool client_node_hangs(const struct client_login *login, const char *node, double since_s);
+/* Probes the node, and returns client_note_busy() if the cluster is busy. */
+bool client_node_is_busy(const struct client_login *login, const char *node, double since_s);
 
 #endif

@@ -36,6 +36,8 @@ enum client_outcome operator_in_turn(
     for (size_t tried = 1;; tried++) {
         input->last_chance = tried >= input->node_count;
         enum client_outcome outcome = attempt(input, resp, ctx);
+        while (outcome == CLIENT_UNAVAILABLE && resp->is_busy && client_wait_busy(cli_now_s()))
+            outcome = attempt(input, resp, ctx);
         if (outcome != CLIENT_UNAVAILABLE) return outcome;
         client_resp_close(resp);
         size_t used = strlen(all);
@@ -77,6 +79,7 @@ enum client_outcome operator_http(
     memcpy(resp->detail, request->detail, sizeof resp->detail);
     memcpy(resp->code, request->code, sizeof resp->code);
     resp->advised = true;
+    resp->is_busy = false; /* client_send() has waited for that */
     if (!request->sent || request->status == 503 || request->status == 429)
         return CLIENT_UNAVAILABLE;
     if (err != ERR_CLOSED && request->status != 504) return CLIENT_REFUSED;

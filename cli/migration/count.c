@@ -213,7 +213,8 @@ static bool await_evictions(struct target *target, uint64_t bucket)
 {
     enum { POLL_US = 20000, STUCK_S = 10 };
     uint64_t keys, fewest = UINT64_MAX;
-    for (double shrunk_s = cli_now_s(); cli_now_s() - shrunk_s < STUCK_S; usleep(POLL_US)) {
+    for (double shrunk_s = client_running_s(); client_running_s() - shrunk_s < STUCK_S;
+        usleep(POLL_US)) {
         struct bucket_usage usage;
         if (!target_usage(target, bucket, &usage) || !target_count_keys(target, bucket, &keys))
             return false;
@@ -221,7 +222,7 @@ static bool await_evictions(struct target *target, uint64_t bucket)
         if (!usage.evicts || !usage_exceeds(&usage, 0) ||
             (!usage_exceeds(&usage, 100) && keys <= usage.keys))
             return true;
-        if (keys < fewest) fewest = keys, shrunk_s = cli_now_s();
+        if (keys < fewest) fewest = keys, shrunk_s = client_running_s();
     }
     fprintf(stderr, "note: bucket %s is still over its quota\n", figure_of(bucket).text);
     return true;

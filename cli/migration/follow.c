@@ -25,19 +25,19 @@ static bool await_follower(struct target *target, int kind, uint64_t id)
 {
     const struct migration *state = &target->state;
     char request[sizeof target->request];
-    double heard_s = cli_now_s(), sent_s = 0;
+    double heard_s = client_running_s(), sent_s = 0;
     snprintf(request, sizeof request, "%c%s", kind, figure_of(id).text);
     if (state->running && state->phase == MIGRATION_COPYING && kind != REQUEST_EXIT)
         fputs("waiting for the full copy\n", stderr);
     while (state->running && is_following(state) && state->answered != id &&
-        cli_now_s() - heard_s < SILENT_S && !migration_interrupted) {
+        client_running_s() - heard_s < SILENT_S && !migration_interrupted) {
         uint64_t stamp = state->stamp;
         bool is_due = cli_now_s() - sent_s > REPEAT_MS / 1000.0;
         if (is_due) sent_s = cli_now_s();
         if (is_due && !target_ask(target, "MIGRATION REQUEST", request)) return false;
         usleep(POLL_US);
         if (!target_read(target, true)) return false;
-        if (state->stamp != stamp) heard_s = cli_now_s();
+        if (state->stamp != stamp) heard_s = client_running_s();
     }
     return (sent_s == 0 || target_ask(target, "MIGRATION REQUEST", "")) && !migration_interrupted;
 }

@@ -100,7 +100,7 @@ static enum err catch_up(struct promotion *self, size_t index, uint64_t offset)
     struct follower *follower = self->follower;
     const uint64_t *committed = &follower->positions[index].mark.offset;
     struct feed *feed = &follower->feeds[index];
-    for (double until_s = cli_now_s() + CATCH_UP_S; cli_now_s() < until_s;) {
+    for (double until_s = client_running_s() + CATCH_UP_S; client_running_s() < until_s;) {
         uint64_t before = *committed;
         TRY(follower_apply(follower, index, offset));
         struct link_state link = source_link_state(&feed->link);
@@ -109,7 +109,7 @@ static enum err catch_up(struct promotion *self, size_t index, uint64_t offset)
             bytes_equal(client_resp_field(&feed->control, "master_replid"),
                 bytes_of(link.id, sizeof link.id)))
             return OK;
-        if (*committed > before) until_s = cli_now_s() + CATCH_UP_S;
+        if (*committed > before) until_s = client_running_s() + CATCH_UP_S;
         TRY(follower_tick(follower, true));
     }
     return follower_refuse(self->follower,
@@ -361,8 +361,11 @@ static const char *copy_user(struct target *target, struct bytes line)
     char *words = strndup((const char *)line.at, line.size);
     if (words == NULL) return "out of memory";
     request_add(&request, "ACL SETUSER", NULL, words);
-    bool done = client_resp_write(&target->resp, &request) &&
-        client_resp_await(&target->resp) == CLIENT_DONE;
+    bool done;
+    do {
+        done = client_resp_write(&target->resp, &request) &&
+            client_resp_await(&target->resp) == CLIENT_DONE;
+    } while (!done && client_resp_said(&target->resp, "BUSY ") && client_wait_busy(cli_now_s()));
     free(words);
     buffer_deinit(&request);
     return done ? NULL : target->resp.detail;

@@ -95,15 +95,17 @@ static enum client_outcome exchange(struct target *target, const struct buffer *
     enum client_outcome (*take)(struct client_resp *resp, void *ctx), void *ctx)
 {
     struct client_resp *resp = &target->resp;
-    double began_s = cli_now_s();
+    double began_s = client_running_s();
     for (bool told = false;; usleep(RETRY_US)) {
+        double sent_s = cli_now_s();
         enum client_outcome outcome = resp->open ? CLIENT_DONE : reconnect(target);
         if (outcome == CLIENT_DONE)
             outcome = client_resp_write(resp, request) ? take(resp, ctx) : CLIENT_UNAVAILABLE;
+        if (outcome != CLIENT_DONE && resp->is_busy) (void)client_wait_busy(sent_s);
         target->fenced = client_resp_said(resp, "FENCED ");
         if (outcome != CLIENT_DONE)
             client_resp_close(resp); /* further replies may be on their way */
-        double waited_s = cli_now_s() - began_s;
+        double waited_s = client_running_s() - began_s;
         if (!may_pass(outcome) || request->failed ||
             waited_s > (migration_interrupted ? PATIENCE_AFTER_SIGNAL_S : target->patience_s))
             return outcome;
@@ -554,6 +556,7 @@ static void on_signal(int number)
 {
     (void)number;
     migration_interrupted = true;
+    client_stop_waiting();
 }
 
 bool target_open(struct target *target, struct operator_input *input)

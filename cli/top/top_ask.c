@@ -45,7 +45,8 @@ static json_t *ask(struct top_line *line, const char *path)
     struct client_request request = {.path = path,
         .node = operator_node(&line->input),
         .login = operator_login(&line->input),
-        .within_ms = PATIENCE_S * 1000};
+        .within_ms = PATIENCE_S * 1000,
+        .hurries = true};
     enum err err = client_send(&request);
     json_t *answer = err == OK ? parse(buffer_view(&request.answer)) : NULL;
     buffer_deinit(&request.answer);

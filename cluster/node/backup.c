@@ -307,7 +307,9 @@ static void prepare(struct node_backup *backup)
         struct source *source = &backup->sources.at[i];
         /* a leader keeps its image as long as it hears that this is still wanted: others may take longer */
         if (since_ms(node, source->asked_ns) >= ASK_AGAIN_MS) ask(backup, source, BACKUP_PREPARE);
-        if (source->needed && source->state != SOURCE_READY) ready = false;
+        const struct long_command *command = node_long_command(node, source->node);
+        bool is_busy = command != NULL && command->ms > HELD_WITHIN_MS;
+        if (source->needed && (source->state != SOURCE_READY || is_busy)) ready = false;
         if (!source->needed || since_ms(node, source->heard_ns) <= BACKUP_SILENCE_MS) continue;
         give_up(backup, ERR_CLOSED, "node %s does not answer", name_of(backup, source->node));
         return;
@@ -669,6 +671,20 @@ void backup_asked_peer_down(struct node *node, struct node_backup *backup, uint1
 {
     struct source *source = backup == NULL ? NULL : source_of(backup, number);
     if (source != NULL) backup_lose_patience(node, &source->heard_ns);
+}
+
+/* A hold must still end in time, because the clients of the other leaders wait for it. */
+void backup_asked_postpone(struct node_backup *backup, uint16_t member, uint64_t ns)
+{
+    if (backup == NULL || (member != 0 && source_of(backup, member) == NULL)) return;
+    const struct replica_host *host = &backup->node->host;
+    host_postpone(host, &backup->opened_ns, ns);
+    if (backup->phase != PHASE_HOLD) host_postpone(host, &backup->phase_ns, ns);
+    if (backup->leaderless_ns != 0 && member == 0) host_postpone(host, &backup->leaderless_ns, ns);
+    for (size_t i = 0; i < backup->sources.count; i++) {
+        struct source *source = &backup->sources.at[i];
+        if (member == 0 || member == source->node) host_postpone(host, &source->heard_ns, ns);
+    }
 }
 
 /* ---- for who wants the backup ---- */

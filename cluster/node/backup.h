@@ -52,6 +52,9 @@ bool node_backup_has_news(const struct node_backup *backup);
 /* At any time. */
 void node_backup_close(struct node_backup *backup);
 
+/* The member (0: this one) has run a long command for `ns`, which the timeouts of backups must not count. */
+void node_backups_postpone(struct node *node, uint16_t member, uint64_t ns);
+
 /* When the cluster was last told that a backup of it is verified (NODE_BACKUP_VERIFIED), ms since 1970; 0: never. */
 int64_t node_last_backup_ms(const struct node *node);
 /* The age of the newest moment that a continuous backup has stored; -1: none has run, or it was retired. */

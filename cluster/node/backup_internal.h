@@ -61,6 +61,7 @@ bool backup_is_local(const struct node *node, uint16_t from);
 void backup_asked_turn(struct node_backup *backup);
 void backup_asked_tick(struct node *node, struct node_backup *backup);
 void backup_asked_peer_down(struct node *node, struct node_backup *backup, uint16_t number);
+void backup_asked_postpone(struct node_backup *backup, uint16_t member, uint64_t ns);
 /* The connection broke, perhaps because the process ended: what *heard_ns is then, so that patience ends soon. */
 void backup_lose_patience(const struct node *node, uint64_t *heard_ns);
 
@@ -70,6 +71,8 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
 void backup_share_turn(struct node *node, struct backup_share *share);
 void backup_share_tick(struct node *node, struct backup_share *share);
 void backup_share_peer_down(struct node *node, struct backup_share *share, uint16_t number);
+void backup_share_postpone(
+    struct node *node, struct backup_share *share, uint16_t member, uint64_t ns);
 /* For who is asked, of this node's own ranges: as backup_part_next(). */
 enum err backup_share_next(struct node *node, struct buffer *block_out) MUST_CHECK;
 /* Keeps only these ranges of a salvage, by ascending u16 ids. */

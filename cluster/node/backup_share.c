@@ -588,3 +588,10 @@ void backup_share_peer_down(struct node *node, struct backup_share *share, uint1
     if (share == NULL || share->to != number) return;
     backup_lose_patience(node, &share->heard_ns);
 }
+
+void backup_share_postpone(
+    struct node *node, struct backup_share *share, uint16_t member, uint64_t ns)
+{
+    if (share != NULL && (member == 0 || member == share->to))
+        host_postpone(&node->host, &share->heard_ns, ns);
+}

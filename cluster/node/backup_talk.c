@@ -84,6 +84,14 @@ void backup_peer_down(struct node *node, uint16_t number)
     }
 }
 
+void node_backups_postpone(struct node *node, uint16_t member, uint64_t ns)
+{
+    for (int i = 0; i < BACKUPS_AT_ONCE; i++) {
+        backup_asked_postpone(node->backups.asked[i], member, ns);
+        backup_share_postpone(node, node->backups.shares[i], member, ns);
+    }
+}
+
 void backup_free(struct node *node)
 {
     for (int i = 0; i < BACKUPS_AT_ONCE; i++) {

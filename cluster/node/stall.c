@@ -1,4 +1,5 @@
 #include "base/units.h"
+#include "cluster/node/backup.h"
 #include "cluster/node/request_internal.h"
 
 /* A node stalls while its loop does not run (a paused process, a long command), or while it waits for one WAL write or
@@ -34,8 +35,8 @@ static void postpone(uint64_t *time_ns, uint64_t by_ns, uint64_t most_ns)
 }
 
 /* A long command also holds up the election, the commit or the lookup of a leader in which its member takes part. */
-static bool may_wait_for(const struct node *node, const struct node_request *request,
-    uint16_t member, bool runs_command)
+static bool may_wait_for(
+    const struct node *node, const struct node_request *request, uint16_t member, bool runs_command)
 {
     if (member == ANY_LEADER || request->state == REQUEST_HERE || request->sent_to == member)
         return true;
@@ -57,6 +58,11 @@ void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader)
         if (!runs_command) request->excused_ns += worked_ns;
         if (runs_command || request->excused_ns <= NODE_PACED_MS_MAX * UINT64_C(1000000))
             postpone(&request->deadline_ns, worked_ns, most_ns);
+    }
+    if (runs_command) {
+        node_backups_postpone(node, leader, worked_ns);
+        outgoing_postpone(&node->host, leader, worked_ns);
+        incoming_postpone(&node->host, leader, worked_ns);
     }
     if (leader != ANY_LEADER) return;
     LIST_EACH (&node->requests.executions, struct execution_item, link, item)

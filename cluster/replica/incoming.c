@@ -522,3 +522,11 @@ void incoming_tick(struct group *group)
     if (waits && group->raft.leader != 0) incoming_ask(group);
     incoming_refill(group);
 }
+
+void incoming_postpone(struct replica_host *host, uint16_t member, uint64_t ns)
+{
+    for (uint32_t i = 0; i < host->group_slots && host->catchup.incoming_count > 0; i++) {
+        struct incoming *in = host->groups[i] != NULL ? host->groups[i]->incoming : NULL;
+        if (in != NULL && (member == 0 || member == in->from)) host_postpone(host, &in->heard_ns, ns);
+    }
+}

@@ -361,3 +361,12 @@ void outgoing_free_all(struct replica_host *host)
     LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out)
         outgoing_free(host, out);
 }
+
+void outgoing_postpone(struct replica_host *host, uint16_t member, uint64_t ns)
+{
+    LIST_EACH (&host->catchup.outgoing, struct outgoing, link, out) {
+        if (member != 0 && member != out->to) continue;
+        host_postpone(host, &out->moved_ns, ns);
+        host_postpone(host, &out->progress_ns, ns);
+    }
+}

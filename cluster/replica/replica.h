@@ -536,6 +536,14 @@ static inline bool catchup_may_wait(const struct group *group, uint16_t to)
 void catchup_send(struct group *group, bool to_all);
 void catchup_turn(struct replica_host *host);
 void catchup_tick(struct replica_host *host);
+/* The member (0: this one) has run a long command for `ns`, which the timeouts of snapshots must not count. */
+void outgoing_postpone(struct replica_host *host, uint16_t member, uint64_t ns);
+void incoming_postpone(struct replica_host *host, uint16_t member, uint64_t ns);
+/* Moves a past time on by `ns`, but not beyond the present. */
+static inline void host_postpone(const struct replica_host *host, uint64_t *time_ns, uint64_t ns)
+{
+    *time_ns = *time_ns + ns < host->now_ns ? *time_ns + ns : host->now_ns;
+}
 void catchup_peer_down(struct replica_host *host, uint16_t number);
 void catchup_free(struct replica_host *host);
 /* Applies committed entries that are on disk only, up to what is in memory. */

@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "base/units.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
 #include "exec/call/mode.h"
 #include "exec/call/rpc.h"
@@ -429,6 +430,7 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
         }
         found->change = (struct change){.kind = CHANGE_CLEAR, .key = feed->request.prefix};
         if (feed->held == feed->position.count) return true;
+        if (feed->held > 0 && node_is_delayed(node)) feed->held_since_ns = now_of(feed);
         if (waits_in_vain(feed)) begin_anew(feed, "the bucket was emptied in part");
     }
     uint64_t quiet_ns =

@@ -5,6 +5,8 @@
 #include "base/check.h"
 #include "base/ring.h"
 #include "cluster/node/bucket.h"
+#include "cluster/node/keepalive.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/past.h"
 #include "exec/call/module.h"
 #include "exec/call/rpc.h"
@@ -243,7 +245,7 @@ static void tail_turn(struct op_host *host)
     struct tail *tail = tail_of(host);
     if (tail == NULL) return;
     uint64_t now_ns = op_turn_ns(tail->host);
-    bool stalled = false;
+    bool stalled = false, is_delayed = node_is_delayed(host->node);
     if (tail->readers.count == 0) {
         tail_close(host);
         return;
@@ -256,6 +258,9 @@ static void tail_turn(struct op_host *host)
         } else if (!followed->rpc.active && now_ns >= followed->paused_until_ns) {
             ask(tail, followed);
         }
+        /* a long command is no outage */
+        if (is_delayed && node_is_delayed_by(host->node, node_range_leader(host->node, range)))
+            followed->heard_ns = now_ns;
         stalled = stalled || is_stalled(tail, followed, now_ns);
     }
     if (stalled && now_ns - tail->stall_told_ns > tail_patience_ns(host)) {

@@ -178,6 +178,7 @@ void request_make_cut(struct request *request)
     enum backup_scope scope =
         request_backup_format(request) < BACKUP_FORMAT ? BACKUP_OLDER_CUT : BACKUP_CUT;
     enum err err = *cut != NULL ? OK : node_backup_open(server->node, scope, cut);
+    connection_of(request)->ends_with_client = true; /* it may wait for a long command */
     if (err == OK) err = node_backup_read_all(*cut, &request->value);
     if (err == ERR_AGAIN || (err == ERR_BUSY && !request_is_older(request, BACKUP_TURN_MS))) {
         request_defer(request);

@@ -6,7 +6,9 @@
 #include <time.h>
 
 #include "base/check.h"
+#include "cluster/node/keepalive.h"
 #include "server/http/internal.h"
+#include "server/observe/probe.h"
 
 enum { COPIED_MAX = 16 << 10 }; /* a body up to this size leaves with its head */
 #define JSON "application/json"
@@ -136,6 +138,8 @@ static struct buffer *begin_head(struct request *request, unsigned status, uint6
     buffer_puts(out, status_of(status)->phrase);
     put_field(out, "\r\nDate: ", date_of(http));
     put_field(out, "Connection: ", connection->last ? "close" : old ? "Keep-Alive" : NULL);
+    if (request->probes && node_is_delayed(http->server->node))
+        put_field(out, PROBE_BUSY ": ", "yes");
     if (version != 0) put_number(out, "ETag: \"", version, "\"\r\n");
     return out;
 }

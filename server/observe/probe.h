@@ -12,5 +12,7 @@
     "/a-duramen-command-asks-whether-this-is-the-resp-or-the-http-address-of-a-node"               \
     "-and-expects-an-error-for-an-answer'"
 #define PROBE_REQUEST "'PROBE " PROBE_PATH " HTTP/1.0\r\n\r\n"
+/* The refusal has this word while a long command, of any member, may be delaying replies. */
+#define PROBE_BUSY "Duramen-Busy"
 
 #endif

@@ -5,6 +5,7 @@
 #include "exec/call/busy.h"
 #include "exec/dispatch/block.h"
 #include "modules/acl/users_requests.h"
+#include "server/observe/probe.h"
 #include "server/redis/batch.h"
 #include "server/redis/command.h"
 #include "server/redis/session_internal.h"
@@ -281,7 +282,8 @@ void session_on_input(struct conn *conn, size_t size, bool probed)
     if (probed) {
         session->client.is_cli = true;
         struct answer answer = client_answer(&session->client);
-        answer_error(&answer, ANSWER_WRONG, "unknown command 'PROBE'");
+        answer_error(&answer, ANSWER_WRONG, "unknown command 'PROBE'%s",
+            node_is_delayed(server->node) ? "; " PROBE_BUSY : "");
         session_replied(session, 0);
     }
     if (session->asked_ns == 0) session->asked_ns = server->now_ns;

@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+"""Each subcommand waits through a long script, on its own node or on the leader, and then completes."""
+
+import contextlib
+import glob
+import os
+import subprocess
+import sys
+import threading
+import time
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import KEEP_LEADER, Cluster  # noqa: E402
+from lib import DURAMEN, Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
+from redis_peers import Background, Peer, shipped  # noqa: E402
+
+
+@contextlib.contextmanager
+def script(node, seconds):
+    """The node runs a script during the block, and for at least so long."""
+    with node.client() as runner, node.client() as killer:
+        runner.send("EVAL_RO", "while true do end", 1, "k")
+        began = time.monotonic()
+        eventually(lambda: b"busy with the command" in node.http("GET", "/status")[2], what="the script runs")
+        yield
+        time.sleep(max(0, began + seconds - time.monotonic()))  # the duration is the test's input
+        killer.must("SCRIPT", "KILL")
+        check("killed" in str(runner.read()).lower())
+
+
+class Commands(contextlib.ExitStack):
+    def __init__(self):
+        super().__init__()
+        self.running = []
+
+    def start(self, address, *words, prints=b""):
+        command = [DURAMEN, words[0], "--node", address, *map(str, words[1:])]
+        process = self.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+        self.callback(process.kill)
+        self.running.append((process, prints))
+        return process
+
+    def complete(self):
+        results = [(process.args[1:], *process.communicate(timeout=120), process.returncode, prints) for process, prints in self.running]
+        failed = [(words, code, out[-200:], err) for words, out, err, code, prints in results if code != 0 or prints not in out]
+        self.running = []
+        check(not failed, "these commands have failed:", *failed)
+
+
+def addresses(node):
+    return node.http_address, f"127.0.0.1:{node.resp_port}"
+
+
+def start_clients(commands, address, name):
+    commands.start(address, "get", "k", prints=b"value")
+    commands.start(address, "set", name, "new", "--bucket", 3)
+    commands.start(address, "del", "doomed:" + name, prints=b"1")
+    commands.start(address, "scan", "k", "--values", prints=b"k\tvalue")
+    commands.start(address, "bucket", "create", name, "--mode", "leader")
+    commands.start(address, "member", "list")
+    commands.start(address, "status")
+
+
+def start_operators(commands, address, name):
+    commands.start(address, "own", name, "--bucket", "locks", "--wait", "3s", "--", "echo", "owned", prints=b"owned")
+    commands.start(address, "bucket", "list", prints=b"locks")
+    commands.start(address, "move", "resume")
+    commands.start(address, "route", "k")
+    commands.start(address, "top", "--once")
+    commands.start(address, "bench", "--workload", "set", "--keys", 10, "--clients", 1, "--seconds", 0.2, "--bucket", 4)
+
+
+def test_clients_wait_on_one_node():
+    with Node(args=("--busy-reply-threshold", "200")) as node, node.client() as client, Commands() as commands:
+        client.must("MSET", "k", "value", "doomed:http", 1, "doomed:resp", 1)
+        with script(node, 2):
+            for address, name in zip(addresses(node), ("http", "resp")):
+                start_clients(commands, address, name)
+            commands.start(node.http_address, "backup", "--out", temp_folder() + "/backup")
+            commands.start(node.http_address, "bench", "--keys", 10, "--clients", 1, "--seconds", 0.2, "--bucket", 4)
+            refused = run("cli", "--node", addresses(node)[1], "GET", "k")
+            check("BUSY" in refused.out + refused.err, refused)
+        commands.complete()
+        check(client.must_all([("SELECT", 3), ("MGET", "http", "resp")])[1] == [b"new"] * 2)
+
+
+def test_the_follower_of_a_redis_waits():
+    with Peer() as source, Node(args=("--busy-reply-threshold", "200")) as node, Commands() as commands:
+        with Background(node, "follow", source.url) as follower:
+            follower.catch_up(source)
+            with script(node, 2):
+                source.client.must("SET", "during", "the script")
+                commands.start(node.http_address, "follow", "--promote", prints=b"promoted")
+            commands.complete()
+        with node.client() as client:
+            check(client.must("GET", "during") == b"the script")
+
+
+def everything_waits(seconds, threshold_ms, is_own_node):
+    folder = temp_folder()
+    with Cluster(3, args=(*KEEP_LEADER, "--busy-reply-threshold", str(threshold_ms))) as cluster, Commands() as commands:
+        leader = cluster.leader_of("k")
+        node = leader if is_own_node else next(other for other in cluster if other is not leader)
+        check(leader.run("leader", "transfer", leader.name).code == 0)
+        with node.client() as client:
+            client.must_all([("SET", "k", "value"), ("BUCKET", "CREATE", "locks", "MODE", "directory")])
+            check(node.run("export", "--out", f"{folder}/dump.rdb", "--bucket", 0).code == 0)
+            client.must("MSET", "doomed:http", 1, "doomed:resp", 1)
+            client.must_all([("SELECT", 1)] + [("SET", f"photo:{i}", os.urandom(4000)) for i in range(12000)])
+        with Background(node, "backup", "--continuous", "--dir", f"{folder}/log") as shipper:
+            shipped(shipper, node)
+            backup = commands.start(node.http_address, "backup", "--out", "-")
+            backup.stdout.read(1 << 20)
+            reader = threading.Thread(target=backup.stdout.read)
+            for address in addresses(node):
+                watch = commands.start(address, "watch", "seen", "--positions", "--limit", 1, "--wait", "2s", prints=b"put\tseen")
+                watch.stdout.readline()
+            load = ("bench", "--workload", "mixed", "--keys", 10, "--clients", 4, "--rate", 50, "--seconds", 3, "--bucket", 5)
+            commands.start(node.http_address, *load)
+            eventually(lambda: b"db5" in node.client().must("INFO", "keyspace"), what="the load has begun")
+            with script(leader, seconds):
+                reader.start()
+                for address, name in zip(addresses(node), ("http", "resp")):
+                    start_clients(commands, address, name)
+                    start_operators(commands, address, name)
+                commands.start(node.http_address, "compact")
+                commands.start(node.http_address, "import", f"{folder}/dump.rdb", "--merge")
+                commands.start(node.http_address, "bucket", "set", 1, "--layout", "spread")
+            with node.client() as client:
+                client.must("SET", "seen", 1)
+            reader.join()
+            commands.complete()
+            with script(leader, seconds / 4):  # a cluster makes one backup at a time
+                commands.start(node.http_address, "export", "--out", f"{folder}/later.rdb", "--bucket", 0)
+            commands.complete()
+            shipped(shipper, node)
+            with open(shipper.log) as log:
+                check("duramen:" not in log.read() and len(glob.glob(f"{folder}/log/*.backup")) == 1, open(shipper.log).read())
+
+
+@labels("long")
+def test_everything_waits_for_its_own_node():
+    everything_waits(58, 5000, True)
+
+
+@labels("long")
+def test_everything_waits_for_the_leader():
+    everything_waits(58, 5000, False)
+
+
+@labels("long")
+def test_everything_waits_without_busy_replies():
+    everything_waits(40, 0, True)
+
+
+if __name__ == "__main__":
+    main()
