@@ -139,6 +139,34 @@ def everything_waits(seconds, threshold_ms, is_own_node):
 
 
 @labels("long")
+def test_a_restore_a_snapshot_and_changes_of_members_wait():
+    folder = temp_folder()
+    with Node() as node, node.client() as client:
+        client.must_all([("SET", f"photo:{i}", os.urandom(4000)) for i in range(30000)])
+        check(run("backup", "--out", f"{folder}/backup", "--node", node.http_address).code == 0)
+    with Cluster(3, args=KEEP_LEADER) as cluster, Commands() as commands:
+        leader = cluster.leader_of("k")
+        follower, other = (node for node in cluster if node is not leader)
+        check(leader.run("leader", "transfer", leader.name).code == 0)
+        with script(leader, 35):
+            commands.start(follower.http_address, "restore", "--in", f"{folder}/backup")
+        commands.complete()
+        check(leader.run("move", "limit", "10MiB").code == 0)
+        late = cluster.add()
+        check(leader.run("member", "replicas", 4).code == 0)
+        eventually(lambda: any(move["range"] == 1 for move in leader.status()["moves"]), what="a snapshot is being sent")
+        with script(leader, 35):
+            commands.start(follower.http_address, "leader", "transfer", leader.name)
+            commands.start(other.http_address, "move", "limit", "1GiB")
+        commands.complete()
+        cluster.settle(replicas=4)
+        check("snapshot" not in "".join(line for node in (leader, late) for line in node.stderr().splitlines() if "level=warn" in line))
+        with script(leader, 8):
+            commands.start(follower.http_address, "member", "replicas", 3)
+        commands.complete()
+
+
+@labels("long")
 def test_everything_waits_for_its_own_node():
     everything_waits(58, 5000, True)
 
