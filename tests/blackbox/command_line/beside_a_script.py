@@ -90,7 +90,7 @@ def test_the_follower_of_a_redis_waits():
             follower.catch_up(source)
             with script(node, 2):
                 source.client.must("SET", "during", "the script")
-                commands.start(node.http_address, "follow", "--promote", prints=b"promoted")
+                commands.start(node.http_address, "follow", "--promote", "--pause", prints=b"promoted")
             commands.complete()
         with node.client() as client:
             check(client.must("GET", "during") == b"the script")
