@@ -20,6 +20,8 @@
  * - A single write is numbered (DURAMEN.ONCE), and sent until it is answered.
  * - A transaction watches a guard key and writes its own number there. It is tried until the guard has that number; a
  *   try that comes late finds the guard changed.
+ * - Half of the transactions also copy keys to a scratch key, which they overwrite, trim and delete. They delete keys
+ *   in a script that then fails, too. None of that may change a key, or leave or lose a page.
  * - Who is not told what became of FLUSHDB moves to another bucket.
  *
  * After each write they look into the store: a collection that has become large must have an id that none had before.
@@ -31,6 +33,7 @@ enum {
     BUCKETS_EACH = 3,
     THINK_MS = 20,
     TRANSACTION_MAX = 4,
+    SCRATCH_COMMANDS = 4, /* after each command of a transaction */
 };
 
 enum collector_step {
@@ -55,7 +58,8 @@ struct collector {
     uint64_t sequence, transaction; /* the numbers of the last of each */
     uint32_t key; /* that is read */
     uint32_t finished; /* keys that were read for the last time; then buckets that were emptied */
-    char guard[SHELF_KEY_BYTES];
+    char guard[SHELF_KEY_BYTES], scratch[SHELF_KEY_BYTES];
+    bool uses_scratch; /* in its transaction */
     struct shelf shelf;
     struct stream_model
         *stream; /* under the first key of the shelf, which stays empty; NULL: none */
@@ -105,6 +109,7 @@ struct collectors *collectors_new(struct sim_cluster *cluster)
             .shelf.batch_max = batches[i]};
         unsigned tag = find_tag(cluster, collector->range, 0);
         snprintf(collector->guard, SHELF_KEY_BYTES, "guard{%u}", tag);
+        snprintf(collector->scratch, SHELF_KEY_BYTES, "scratch{%u}", tag);
         for (unsigned key = 0; key < SHELF_KEYS; key++) {
             if (key == SHELF_KEYS - 1) tag = find_tag(cluster, collector->range, tag + 1);
             snprintf(collector->shelf.keys[key].name, SHELF_KEY_BYTES, "k%u{%u}", key, tag);
@@ -190,6 +195,8 @@ static void begin_work(struct collector *collector)
         draw_command(collector, &collector->commands[i]);
     collector->step = together ? COLLECTOR_WATCHES : COLLECTOR_ASKS;
     collector->transaction += together;
+    collector->uses_scratch = together && collector->transaction % 2 == 0 &&
+        machines_have_level(collector->all->cluster, LEVEL_LARGE);
     collector->sequence += !together && collector->commands[0].writes;
 }
 
@@ -225,6 +232,24 @@ static void write_command(
     ASSERT(err == OK);
 }
 
+/* Writes SCRATCH_COMMANDS commands. A trim of another type fails, and the transaction goes on. */
+static void write_scratch(const struct collector *collector, uint32_t index, struct buffer *out)
+{
+    static const char *const undone =
+        "redis.call('del', KEYS[1], KEYS[2]) redis.call('rpush', KEYS[1], 1) error('undone')";
+    static const char *const trims = "redis.pcall('ltrim', KEYS[1], 1, 2) "
+                                     "redis.pcall('zremrangebyrank', KEYS[1], 1, -2) "
+                                     "redis.pcall('xtrim', KEYS[1], 'maxlen', 1)";
+    uint64_t choice = collector->transaction / 2 + index;
+    const char *key = collector->shelf.keys[choice % SHELF_KEYS].name,
+               *scratch = collector->scratch;
+    bool keeps = index + 1 < collector->command_count && choice % 3 != 0;
+    command_write_words(out, (const char *[]){"COPY", key, scratch, "REPLACE", NULL});
+    command_write_words(out, (const char *[]){"EVAL", undone, "2", key, scratch, NULL});
+    command_write_words(out, (const char *[]){"EVAL", trims, "1", scratch, NULL});
+    command_write_words(out, (const char *[]){keeps ? "EXISTS" : "DEL", scratch, NULL});
+}
+
 /* Returns how many commands that are. */
 static uint32_t write_step(const struct collector *collector, struct buffer *out)
 {
@@ -247,10 +272,12 @@ static uint32_t write_step(const struct collector *collector, struct buffer *out
     case COLLECTOR_COMMITS:
         command_write_words(out, (const char *[]){"MULTI", NULL});
         command_write_words(out, (const char *[]){"SET", collector->guard, number, NULL});
-        for (uint32_t i = 0; i < collector->command_count; i++)
+        for (uint32_t i = 0; i < collector->command_count; i++) {
             write_command(out, NULL, &collector->commands[i]);
+            if (collector->uses_scratch) write_scratch(collector, i, out);
+        }
         command_write_words(out, (const char *[]){"EXEC", NULL});
-        return 3 + collector->command_count;
+        return 3 + collector->command_count * (collector->uses_scratch ? 1 + SCRATCH_COMMANDS : 1);
     case COLLECTOR_FLUSHES:
         command_write_words(out, (const char *[]){"FLUSHDB", NULL});
         return 1;
@@ -417,8 +444,11 @@ static enum collector_step take_exec(const struct collector *collector, struct b
     struct answer_piece piece;
     if (!command_take(&answer, ANSWER_ARRAY, &piece)) return COLLECTOR_WATCHES;
     (void)take_whole(&answer); /* the guard's */
-    for (uint32_t i = 0; i < collector->command_count; i++)
+    for (uint32_t i = 0; i < collector->command_count; i++) {
         judge(collector, &collector->commands[i], take_whole(&answer));
+        for (uint32_t k = 0; collector->uses_scratch && k < SCRATCH_COMMANDS; k++)
+            (void)take_whole(&answer);
+    }
     return COLLECTOR_RESTS;
 }
 
