@@ -201,9 +201,10 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_STAGE, 27) /* a batch of records for a staging area */ \
     ONE(FORWARD_LOG, 28) /* committed entries, for a continuous backup */ \
     ONE(FORWARD_EXEC_ALL, 29) /* FORWARD_EXEC with a FLUSHALL, which an older leader must refuse as a whole */ \
-    ONE(FORWARD_WRITTEN, 30) /* searches the WAL for a write of a watched key */
+    ONE(FORWARD_WRITTEN, 30) /* searches the WAL for a write of a watched key */ \
+    ONE(FORWARD_RECLAIM, 31) /* takes the ids of empty databases back */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_WRITTEN };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_RECLAIM };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \

@@ -13,6 +13,7 @@
 #include "modules/buckets/databases.h"
 #include "modules/buckets/layout.h"
 #include "modules/buckets/quota_requests.h"
+#include "modules/buckets/reclaim.h"
 #include "modules/buckets/regroup_range.h"
 #include "modules/buckets/together.h"
 #include "modules/changefeed/tail.h"
@@ -34,8 +35,8 @@ static struct module *const in_turn_order[] = {&users_module, &quota_module, &ti
     &watch_module, &pubsub_module, &directory_module, &leaderless_module, &clear_module,
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
     &build_module, &restore_module, &log_fetch_module, &together_module, &quota_request_module,
-    &layout_module, &auto_gather_module, &databases_module, &coordinator_module, &mover_module,
-    &regroup_range_module, &leaf_hints_module, &migration_module};
+    &layout_module, &auto_gather_module, &databases_module, &reclaim_module, &coordinator_module,
+    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
@@ -69,6 +70,7 @@ void modules_register(void)
         .notify_delete = outbox_note_delete,
         .notify_emptied = outbox_note_emptied,
         .notify_hash = outbox_note_hash,
+        .refresh_databases = databases_refresh,
         .gather = auto_gather,
         .confirm_spread = together_check,
         .is_restoring = fill_is_locked};

@@ -167,7 +167,7 @@ static bool make_bucket(struct call *call, struct bytes name)
         answer_error(&call->answer, ANSWER_TOO_MANY_BUCKETS, "the limit of %d buckets is reached",
             NODE_BUCKETS_MAX);
     } else if (err == ERR_AGAIN) {
-        answer_error(&call->answer, ANSWER_AGAIN, "another bucket is being changed; try again");
+        call_retry(call, RETRY_METADATA);
     } else if (err != OK) {
         answer_error(&call->answer, ANSWER_FAILED, "the bucket cannot be made: %s", err_text(err));
     }

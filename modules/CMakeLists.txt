@@ -47,7 +47,7 @@ layer(modules_lua SOURCES lua/catalog.c lua/catalog_copy.c lua/eval.c lua/eval_p
 layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c quota/syntax.c
   USES modules_pubsub modules_quota_ledger)
 layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_requests.c buckets/together.c
-  buckets/auto_gather.c buckets/coordinator.c buckets/databases.c buckets/layout.c buckets/mover.c buckets/regroup_range.c
+  buckets/auto_gather.c buckets/coordinator.c buckets/databases.c buckets/layout.c buckets/mover.c buckets/reclaim.c buckets/regroup_range.c
   USES modules_directory modules_quota)
 layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/job_queue.c jobs/job_run.c
   jobs/job_text.c jobs/job_use.c jobs/errand.c jobs/executable.c

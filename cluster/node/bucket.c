@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/request_internal.h"
 
 /* Buckets: numbered ones exist always, names are keys of range 0.
  *
@@ -308,6 +309,19 @@ enum err bucket_version_floor(struct node *node, uint64_t *floor_out)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* ERR_AGAIN: empty databases may give up their ids. A round that has found none fails the requests of one turn. */
+static enum err ask_for_ids(struct node *node)
+{
+    struct node_buckets *buckets = &node->buckets;
+    if (node_level(node) < LEVEL_RECLAIM) return ERR_FULL;
+    if (node->host.now_ns <= buckets->full_until_ns) {
+        buckets->full_until_ns = node->host.now_ns;
+        return ERR_FULL;
+    }
+    buckets->lacks_ids = true;
+    return ERR_AGAIN;
+}
+
 enum err node_bucket_create(struct node *node, struct bytes name,
     const struct bucket_settings *settings, uint16_t *bucket_out)
 {
@@ -318,7 +332,7 @@ enum err node_bucket_create(struct node *node, struct bytes name,
     if (err != ERR_NOT_FOUND) return err == OK ? ERR_EXISTS : err;
     if (!is_settled(node) || is_proposed(node, name)) return ERR_AGAIN;
     bool used;
-    if (!numbers_choose(node, &id, &generation, &used)) return ERR_FULL;
+    if (!numbers_choose(node, &id, &generation, &used)) return ask_for_ids(node);
     if (generation != node->buckets.generation && !may_begin_generation(node)) return ERR_AGAIN;
     if (used &&
         !node_delete_in(node, META_RANGE, META_BUCKET, number_key(at, META_DROPPED_PREFIX, id)))
@@ -367,10 +381,10 @@ enum err node_bucket_find_current(struct node *node, struct bytes name, uint16_t
     return err == OK && !node->membership.alone ? ERR_AGAIN : err;
 }
 
-enum err node_bucket_drop(struct node *node, uint16_t bucket)
+static enum err drop(struct node *node, uint16_t bucket)
 {
     const char *name = node_bucket_name(node, bucket);
-    if (name == NULL || node_is_database(node, bucket)) return ERR_NOT_FOUND;
+    if (name == NULL) return ERR_NOT_FOUND;
     if (!is_settled(node)) return ERR_AGAIN;
     uint8_t key[sizeof META_BUCKET_PREFIX + NODE_BUCKET_NAME_MAX], at[NUMBER_KEY_MAX];
     bool room = node_delete_in(node, META_RANGE, META_BUCKET, name_key(key, bytes_of_text(name)));
@@ -388,6 +402,11 @@ enum err node_bucket_drop(struct node *node, uint16_t bucket)
                node, number_key(at, META_BUCKET_PREFIX, bucket), node->buckets.generation)
         ? OK
         : ERR_NOMEM;
+}
+
+enum err node_bucket_drop(struct node *node, uint16_t bucket)
+{
+    return node_is_database(node, bucket) ? ERR_NOT_FOUND : drop(node, bucket);
 }
 
 enum err bucket_take_name(struct node *node, const struct bucket_record *record, uint16_t from)
@@ -423,4 +442,70 @@ uint16_t node_bucket_count(const struct node *node)
 uint32_t node_databases(const struct node *node)
 {
     return node->config.databases;
+}
+
+/* ---- taking ids back from empty databases ---- */
+
+bool node_lacks_ids(const struct node *node)
+{
+    return node->buckets.lacks_ids;
+}
+
+void node_end_reclaim(struct node *node, bool may_have_ids)
+{
+    const uint64_t retry_ns = 100 * UINT64_C(1000000); /* waiting requests are retried sooner */
+    node->buckets.lacks_ids = false;
+    if (!may_have_ids) node->buckets.full_until_ns = node->host.now_ns + retry_ns;
+    node_wake(node, NODE_AWAITS_ID);
+}
+
+/* A new record would be the same. In another layout the versions of its keys could repeat. */
+static bool has_defaults(const struct bucket_settings *settings)
+{
+    return settings->layout.wish == LAYOUT_AUTO && settings->layout.switched <= 1 &&
+        settings->layout.attempt == 0 && !quota_is_set(&settings->quota);
+}
+
+bool node_database_may_lose_id(const struct node *node, uint16_t bucket)
+{
+    return bucket >= NODE_BUCKETS_NUMBERED && node_is_database(node, bucket) &&
+        has_defaults(node_bucket_settings(node, bucket));
+}
+
+enum err node_databases_close(
+    struct node *node, const struct bucket_set *databases, uint32_t *closing_out)
+{
+    TRY(together_advance_clock(node, closing_out));
+    for (uint16_t id = NODE_BUCKETS_NUMBERED; id < node_bucket_count(node); id++) {
+        struct bucket_record record;
+        if (!bucket_set_has(databases, id) || !node_is_database(node, id) ||
+            bucket_read(node, id, &record) != OK || !has_defaults(&record.settings))
+            continue;
+        record.closing = *closing_out;
+        TRY(bucket_write(node, &record));
+    }
+    return OK;
+}
+
+enum err node_databases_drop(struct node *node, uint32_t closing, const struct bucket_set *kept)
+{
+    for (uint16_t id = NODE_BUCKETS_NUMBERED; id < node_bucket_count(node); id++) {
+        struct bucket_record record;
+        if (bucket_read(node, id, &record) != OK || record.closing != closing) continue;
+        enum err err = read_quota(node, id, &record.settings.quota);
+        bool stays = bucket_set_has(kept, id) || (err != OK && err != ERR_NOT_FOUND) ||
+            !node_is_database(node, id) || !has_defaults(&record.settings);
+        record.closing = 0;
+        TRY(stays ? bucket_write(node, &record) : drop(node, id));
+    }
+    /* this wakes the requests that wait for the opening */
+    return together_advance_clock(node, &(uint32_t){0});
+}
+
+void node_stays_add_buckets(const struct node *node, uint16_t range, struct bucket_set *set)
+{
+    if (node->stays.count == 0) return;
+    LIST_EACH (&node->stays.ranges[range].here, struct stay, of_range, stay) {
+        if (stay->bucket < NODE_BUCKETS_MAX) bucket_set_add(set, stay->bucket);
+    }
 }

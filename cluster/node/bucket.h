@@ -84,6 +84,7 @@ enum { NODE_AWAITS_OPENING = 1 };
 /* An RPC that awaits this has its deadline extended, also at its origin. Needs LEVEL_BULK. */
 enum { NODE_AWAITS_BUILD = 2 };
 enum { NODE_AWAITS_LOOKUP = 3 }; /* modules/buckets/databases.c */
+enum { NODE_AWAITS_ID = 4 }; /* until node_end_reclaim() */
 /* For NODE_ALL_BUCKETS, returns the worst state of any bucket. */
 enum node_access node_bucket_access(const struct node *node, uint16_t bucket);
 /* Within a txn of range 0: closes (freezes) the bucket, unless it is closed. *closing_out is the id of that freeze, or
@@ -94,10 +95,30 @@ enum err node_bucket_close(struct node *node, uint16_t bucket, uint32_t *closing
  * `closing` ends (0: only checks). ERR_EXISTS: the range has keys. ERR_AGAIN: this node cannot tell yet. */
 enum err node_bucket_vouch(
     struct node *node, uint16_t range, uint16_t bucket, uint32_t closing) MUST_CHECK;
+/* Like node_bucket_vouch(), for a caller that checks the buckets of the freeze itself. */
+enum err node_range_vouch(struct node *node, uint16_t range, uint32_t closing) MUST_CHECK;
 /* Within a txn of range 0: ends the freeze. Pass `together` only if node_bucket_vouch() has succeeded in all ranges. OK
  * also if the bucket is colocated already. ERR_NOT_FOUND; ERR_MISMATCH: the freeze was abandoned. */
 enum err node_bucket_open(
     struct node *node, uint16_t bucket, uint32_t closing, bool together) MUST_CHECK;
+
+/* For modules/buckets/reclaim.c, which takes the ids of empty databases back. */
+
+/* Returns whether a bucket has waited for an id since the last node_end_reclaim(). */
+bool node_lacks_ids(const struct node *node);
+/* Unless `may_have_ids`, the waiting creations fail with ERR_FULL. */
+void node_end_reclaim(struct node *node, bool may_have_ids);
+/* Returns whether the bucket is a database that is defined by its keys alone: it has no quota, and its first layout. */
+bool node_database_may_lose_id(const struct node *node, uint16_t bucket);
+/* Within a txn of range 0: closes those of the databases that may lose their ids, under one new freeze. */
+enum err node_databases_close(
+    struct node *node, const struct bucket_set *databases, uint32_t *closing_out) MUST_CHECK;
+/* Within a txn of range 0: drops the databases that are still under that freeze, but opens those in `kept`. All ranges
+ * must have vouched for the others. */
+enum err node_databases_drop(
+    struct node *node, uint32_t closing, const struct bucket_set *kept) MUST_CHECK;
+/* Adds the buckets in which clients are blocked at this leader of the range. */
+void node_stays_add_buckets(const struct node *node, uint16_t range, struct bucket_set *set);
 
 /* A migration from Redis (modules/migration/record.h) locks numbered buckets that are colocated in SHARED_RANGE. */
 #define MIGRATION_KEY "state"

@@ -45,6 +45,7 @@ enum {
     /* multi-entry transactions, paged strings, long elements, large RPCs, keepalives */
     LEVEL_LARGE = 7,
     LEVEL_OFFERS = 8, /* large requests and replies wait until the receiver has memory */
+    LEVEL_RECLAIM = 8, /* empty databases give up their ids */
     LEVEL_FEED_VALUES = 8, /* strings under the prefix of a changefeed are logged whole */
 };
 

@@ -221,6 +221,8 @@ struct node_buckets {
     uint64_t proposed_term, reused_until;
     uint64_t dropped_until; /* up to this index buckets are dropped */
     uint32_t proposed_count;
+    bool lacks_ids; /* node_lacks_ids() */
+    uint64_t full_until_ns; /* until then it is known that no database can give up its id */
     struct named_bucket numbered[NODE_BUCKETS_NUMBERED];
     uint32_t closings; /* the layout clock */
     /* regroup.c */

@@ -95,10 +95,10 @@ enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, 
 {
     struct bucket_record record;
     TRY(bucket_read(node, bucket, &record));
-    if (record.settings.together) return OK;
+    if (record.settings.together && record.closing == 0) return OK;
     if (record.closing == 0 || record.closing != closing) return ERR_MISMATCH;
     record.closing = 0;
-    record.settings.together = together;
+    record.settings.together |= together;
     if (together) record.settings.slot = together_choose(node, bucket);
     if (together) record.settings.layout.wish = LAYOUT_TOGETHER;
     return bucket_write(node, &record);
@@ -123,14 +123,20 @@ void together_tend(struct node *node)
 
 /* ---- in the other ranges ---- */
 
-enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, uint32_t closing)
+enum err node_range_vouch(struct node *node, uint16_t range, uint32_t closing)
 {
     if (node->buckets.closings < closing) table_copy_want(node);
     if (node->buckets.closings < closing || !node_counted(node)) return ERR_AGAIN;
+    return together_note_closing(node, range, closing);
+}
+
+enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, uint32_t closing)
+{
+    TRY(node_range_vouch(node, range, closing));
     if (node_count(node, NODE_PENDING, range, bucket) > 0) return ERR_EXISTS;
     /* parts that nobody sweeps are of a restore, which brings their keys last */
     if (node_count(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) > 0 &&
         node_count(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket) == 0)
         return ERR_EXISTS;
-    return together_note_closing(node, range, closing);
+    return OK;
 }

@@ -98,6 +98,7 @@ struct op_client {
     uint64_t id;
     const char *address, *name; /* for people */
     uint16_t bucket;
+    uint16_t database; /* the number of `bucket`, if that is a database from 16 on; else 0 */
     uint32_t generation; /* there was when it was selected: node_bucket_state() */
     bool select_refused; /* commands with keys are refused until a SELECT succeeds */
     struct user *user; /* held: client_set_user(). NULL: a stranger, or no client of a door */

@@ -75,6 +75,8 @@ struct exec_hooks {
     /* The call is about to write the pages of a hash. True: "hexpired" was reported for the old value. */
     bool (*notify_hash)(struct call *call, struct bytes key);
 
+    /* For EXEC, and a client with a `database`: looks up the ids again that empty databases may have lost. */
+    struct plan (*refresh_databases)(struct call *call);
     /* The call needs keys of several ranges, in these buckets. Returns PLAN_WAIT while they are gathered into one, or
      * else `refusal`, perhaps with advice added. A single node only notes the need, and returns PLAN_PASS. */
     struct plan (*gather)(struct call *call, const struct bucket_set *buckets, struct plan refusal);

@@ -28,6 +28,7 @@ struct watch {
     uint64_t list; /* the number of its client's list */
     struct watch *next_abandoned; /* at the front of an abandoned list: that of the next */
     uint64_t term; /* of an absent key's range */
+    uint32_t generation; /* of its bucket's id, for a client of this node */
     bool entered;
     bool touched;
 };
@@ -36,6 +37,7 @@ struct watches {
     struct table absent; /* keys that had no version, by bucket and key */
     struct table known; /* all that clients watch, by list, bucket and key */
     uint64_t lists; /* so many were begun */
+    uint32_t counts[NODE_BUCKETS_MAX]; /* of those in `known`, by bucket */
     struct watch *abandoned;
     /* For clients of other nodes, by token. The oldest make room for new ones, and are WATCH_LOST then. */
     struct watch *remote;
@@ -152,6 +154,7 @@ static void watch_free(struct watches *watches, struct watch *watch)
     if (watches != NULL) {
         watch_leave(watches, watch);
         table_remove(&watches->known, &watch->known);
+        watches->counts[watch->base.bucket]--;
     }
     buffer_deinit(&watch->base.key);
     free(watch);
@@ -207,7 +210,9 @@ static struct watch *watch_new(struct op_client *client, struct bytes key, bool 
         return NULL;
     }
     watch->list = list;
+    watch->generation = client->generation;
     watch->base.bucket = client->bucket;
+    watches->counts[client->bucket]++;
     watch->base.next = client->watched;
     client->watched = &watch->base;
     count_watch(client, watch, true);
@@ -278,6 +283,23 @@ void watch_spoil(struct op_client *client)
     ASSERT(client->watched != NULL);
     client->watched->version = UINT64_MAX - 1; /* no entry has it, and no damaged value */
     client->watched->point.index = 0;
+}
+
+bool watched_bucket_is_gone(const struct op_client *client)
+{
+    for (struct watched_key *key = client->watched; key != NULL; key = key->next) {
+        if (node_bucket_state(client->host->node, key->bucket, watch_of(key)->generation) ==
+            NODE_BUCKET_GONE)
+            return true;
+    }
+    return false;
+}
+
+void watch_add_buckets(const struct op_host *host, struct bucket_set *set)
+{
+    for (uint16_t id = 0; host->watches != NULL && id < (uint16_t)NODE_BUCKETS_MAX; id++) {
+        if (host->watches->counts[id] > 0) bucket_set_add(set, id);
+    }
 }
 
 /* The key was absent, but was watched elsewhere or in another term. */

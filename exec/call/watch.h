@@ -1,6 +1,7 @@
 #ifndef EXEC_CALL_WATCH_H
 #define EXEC_CALL_WATCH_H
 
+#include "cluster/node/bucket.h"
 #include "exec/call/host.h"
 
 /* Keys that clients WATCH, here or through another node. */
@@ -18,6 +19,10 @@ void watch_forget_all(struct op_client *client);
 void watch_spoil(struct op_client *client);
 /* Returns whether one of the client's keys was written since its WATCH. */
 bool watched_changed(const struct op_client *client);
+/* Returns whether the bucket of one of the client's keys has lost its id. */
+bool watched_bucket_is_gone(const struct op_client *client);
+/* Adds the buckets in which this node's clients watch keys. */
+void watch_add_buckets(const struct op_host *host, struct bucket_set *set);
 /* Returns whether this node cannot check one of the keys by its version or by the table of absent keys. */
 bool watched_are_lost(const struct op_client *client);
 /* Call when an EXEC found its keys unchanged, but was aborted to run again: its own writes must not count as

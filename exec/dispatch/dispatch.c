@@ -419,6 +419,8 @@ struct plan dispatch(struct call *call, struct origin *origin)
     bool of_client = origin_is_client(origin);
     ASSERT_IF(origin->kind == FROM_PIPELINE, call->client->known && !call->client->multi.is_open);
     PLAN_TRY(check_origin(call, origin));
+    if (of_client && (call->client->database != 0 || command_has(call->command, COMMAND_EXEC)))
+        PLAN_TRY(exec_hooks.refresh_databases(call));
     PLAN_TRY(check_permission(call, origin));
     if (of_client) PLAN_TRY(check_subscriber(call));
     if (origin->kind == FROM_SCRIPT) PLAN_TRY(check_script(call, origin));

@@ -250,6 +250,13 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     return err == OK ? true : fail_with(execution, err);
 }
 
+/* Returns false. The RPCs that free ids must not queue behind one that waits for an id. */
+static bool wait_for_buckets(const struct node *node, struct node_execution *execution)
+{
+    if (node_lacks_ids(node)) execution->awaits = NODE_AWAITS_ID;
+    return false;
+}
+
 static bool answer_bucket(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
@@ -270,7 +277,7 @@ static bool answer_bucket(
     if (reader->failed || execution->range != META_RANGE || what > BUCKET_DROP)
         return execution_malformed(execution);
     enum err err = node_bucket_find_current(node, name, &bucket);
-    if (err == ERR_AGAIN) return false;
+    if (err == ERR_AGAIN) return wait_for_buckets(node, execution);
     bool finds = what == BUCKET_FIND || what == BUCKET_MAKE;
     if (finds && (err == OK || (err == ERR_NOT_FOUND && what == BUCKET_FIND))) {
         execution->ticket = node_read_ticket(node, META_RANGE, NODE_PENDING);
@@ -293,7 +300,7 @@ static bool answer_bucket(
     if (err != OK) {
         char text[160];
         node_txn_abort(node);
-        if (err == ERR_AGAIN) return false;
+        if (err == ERR_AGAIN) return wait_for_buckets(node, execution);
         if (err == ERR_EXISTS)
             snprintf(text, sizeof text, BUCKET_EXISTS);
         else if (err == ERR_NOT_FOUND)

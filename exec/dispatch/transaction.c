@@ -411,7 +411,7 @@ static void run_exec(struct call *call)
         }
     }
     size_t mark = answer_size(&call->answer);
-    uint16_t bucket = client->bucket;
+    uint16_t bucket = client->bucket, database = client->database;
     uint32_t generation = client->generation;
     answer_array(&call->answer, client->multi.count);
     struct queued_command *queue = client->multi.first;
@@ -426,6 +426,7 @@ static void run_exec(struct call *call)
     /* half a transaction is none: what the others did is dropped */
     call->abort = true;
     client->bucket = bucket; /* a bucket made by SELECT goes with the rest */
+    client->database = database;
     client->generation = generation;
     answer_back(&call->answer, mark);
     if (call->retry == RETRY_NONE) answer_error(&call->answer, result.error, "%s", result.text);

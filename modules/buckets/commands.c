@@ -278,7 +278,11 @@ static void run_list(struct call *call)
 static void enter(struct call *call, uint16_t bucket)
 {
     call->client->bucket = bucket;
-    if (!call->in_script) call->client->select_refused = false;
+    if (!call->in_script) {
+        bool may_lose_id = bucket >= NODE_BUCKETS_NUMBERED && node_is_database(call->node, bucket);
+        call->client->database = may_lose_id ? node_database_of(call->node, bucket) : 0;
+        call->client->select_refused = false;
+    }
     call->client->generation = node_bucket_generation(call->node);
     reply_ok(call);
 }

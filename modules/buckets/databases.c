@@ -4,7 +4,9 @@
 #include <stdlib.h>
 
 #include "base/decimal.h"
+#include "exec/call/watch.h"
 #include "modules/buckets/bucket.h"
+#include "modules/buckets/reclaim.h"
 
 /* One lookup of each kind runs at a time. Its result serves the commands that had arrived before it began. */
 
@@ -30,22 +32,29 @@ static struct lookups *lookups_of(const struct op_host *host)
     return *lookups;
 }
 
-static uint64_t arrival_ns(const struct call *call)
+struct arrival {
+    uint64_t at_ns;
+    uint32_t generation; /* of bucket ids */
+};
+
+static struct arrival arrival_of(const struct call *call)
 {
     static const struct waiter_kind arrives = {.per_command = true};
-    if (call->execution != NULL) return call->execution->came_ns;
-    struct arrival {
+    if (call->execution != NULL)
+        return (struct arrival){call->execution->came_ns, call->execution->generation};
+    struct {
         struct waiter waiter;
-        uint64_t at_ns;
-    } *arrival = waiter_find(call->client, &arrives);
-    if (arrival != NULL) return arrival->at_ns;
-    arrival = waiter_new(&arrives, sizeof *arrival, call->host, call->client);
-    return arrival != NULL ? arrival->at_ns = op_clock_ns(call->host) : UINT64_MAX;
+        struct arrival arrival;
+    } *kept = waiter_find(call->client, &arrives);
+    if (kept != NULL) return kept->arrival;
+    struct arrival now = {op_clock_ns(call->host), node_bucket_generation(call->node)};
+    kept = waiter_new(&arrives, sizeof *kept, call->host, call->client);
+    return kept != NULL ? kept->arrival = now : (struct arrival){UINT64_MAX, now.generation};
 }
 
 static bool has_result(const struct lookup *lookup, const struct call *call)
 {
-    return lookup->last.began_ns >= arrival_ns(call);
+    return lookup->last.began_ns >= arrival_of(call).at_ns;
 }
 
 static void begin(struct lookup *lookup, const struct call *call, const struct bucket_op *op)
@@ -112,6 +121,10 @@ struct plan database_find(struct call *call, int64_t number, uint16_t *bucket_ou
     struct lookup *lookup = &lookups->database;
     if (has_result(lookup, call) && lookup->last.failure.error != ANSWER_SOUND)
         return refusal_of(lookup);
+    /* a command that needs more ids than there are takes them from its own databases, in a generation each time */
+    if (node_bucket_generation(call->node) >
+        arrival_of(call).generation + 2 * NODE_BUCKETS_MAX / RECLAIMED_MAX)
+        return plan_refusef(call, ANSWER_WRONG, "too many buckets: %d at most", NODE_BUCKETS_MAX);
     if (!lookup->is_running) {
         struct bucket_op *op = bucket_op_for_host(call->host, sizeof *op, name, on_made);
         begin(lookup, call, bucket_op_begin(op, BUCKET_MAKE, on_made));
@@ -126,6 +139,39 @@ bool database_number(struct call *call, int64_t number, uint16_t *bucket_out)
             call, "value is out of range, value must between -2147483648 and 2147483647");
     }
     return call_passes(call, database_find(call, number, bucket_out));
+}
+
+bool command_uses_selected_bucket(const struct command *command)
+{
+    enum spec_target first = command->specs[0].target;
+    return command_is_of_keys(command) || command_has(command, COMMAND_KEYS | COMMAND_EXEC) ||
+        first == SPEC_ALL_KEYS || first == SPEC_VISIBLE_KEYS;
+}
+
+struct plan databases_refresh(struct call *call)
+{
+    struct op_client *client = call->client;
+    uint16_t database, bucket;
+    if (client->database != 0 && command_uses_selected_bucket(call->command) &&
+        node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_GONE) {
+        /* the commands in flight are sent with the client's generation */
+        if (client->in_flight) return plan_wait(RETRY_ORDER);
+        PLAN_TRY(database_find(call, client->database, &client->bucket));
+        client->generation = node_bucket_generation(call->node);
+        if (!command_has(call->command, COMMAND_NAMES)) call->bucket = client->bucket;
+    }
+    if (!command_has(call->command, COMMAND_EXEC) || !client->multi.is_open)
+        return plan_of(PLAN_PASS);
+    /* nobody has watched the keys since, so the EXEC must fail as after a refused WATCH */
+    if (watched_bucket_is_gone(client)) client->refused_watch = UINT64_MAX - 1;
+    if (client->multi.select == NULL) return plan_of(PLAN_PASS);
+    QUEUE_EACH (client, queued) {
+        if (command_has(queued->command, COMMAND_SELECTS) &&
+            database_of_name(queued->argv[1], &database) &&
+            node_bucket_find(call->node, queued->argv[1], &bucket) == ERR_NOT_FOUND)
+            PLAN_TRY(database_find(call, database, &bucket));
+    }
+    return plan_of(PLAN_PASS);
 }
 
 /* ---- the buckets outside the range of a FLUSHALL ---- */

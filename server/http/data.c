@@ -42,6 +42,8 @@ static void on_bucket(struct bucket_op *op, const struct answer_failure *failure
         request->outcome = outcome_no_bucket();
         request_answer(request);
     } else {
+        op->waiter.client->bucket = op->bucket; /* so a database keeps its id while the request waits */
+        op->waiter.client->generation = node_bucket_generation(op->waiter.host->node);
         request_retry(request);
     }
     waiter_end(&op->waiter);

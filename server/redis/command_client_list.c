@@ -1,3 +1,5 @@
+#include <stdio.h>
+
 #include "exec/call/refuse.h"
 #include "modules/acl/users.h"
 #include "modules/pubsub/messages.h"
@@ -9,7 +11,8 @@
 /* What LIST shows of a session, and so what filters compare with. */
 struct traits {
     char flags[16];
-    const char *capabilities, *bucket;
+    char bucket[NODE_BUCKET_NAME_MAX + 1];
+    const char *capabilities;
     uint64_t age_s, idle_s;
 };
 
@@ -21,9 +24,12 @@ static struct traits traits_of(const struct session *session, const struct sessi
     bool is_active = session == asking || now < session->last_ns;
     struct traits traits = {
         .capabilities = (session->flags & SESSION_TAKES_REDIRECT) != 0 ? "r" : "",
-        .bucket = bucket == NULL ? "0" : bucket,
         .age_s = (now - session->created_ns) / 1000000000u,
         .idle_s = is_active ? 0 : (now - session->last_ns) / 1000000000u};
+    snprintf(traits.bucket, sizeof traits.bucket, "%s", bucket == NULL ? "0" : bucket);
+    /* an empty database may have lost its id */
+    if (session->client.bucket != 0 && session->client.database != 0)
+        snprintf(traits.bucket, sizeof traits.bucket, "%u", session->client.database);
     char *flags = traits.flags;
     size_t count = 0;
     if (list_is_linked(&session->in_monitors)) flags[count++] = 'O';

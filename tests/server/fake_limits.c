@@ -1,3 +1,5 @@
+#include "base/check.h"
+#include "cluster/node/bucket.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/txn.h"
@@ -122,4 +124,58 @@ bool node_txn_has_made(const struct node *node, uint16_t range, const uint8_t id
     (void)range;
     (void)id;
     return false;
+}
+
+/* The fake node never runs out of bucket ids. */
+
+bool node_lacks_ids(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+void node_end_reclaim(struct node *node, bool may_have_ids)
+{
+    (void)node;
+    (void)may_have_ids;
+    UNREACHABLE();
+}
+
+bool node_database_may_lose_id(const struct node *node, uint16_t bucket)
+{
+    (void)node;
+    (void)bucket;
+    UNREACHABLE();
+}
+
+enum err node_databases_close(
+    struct node *node, const struct bucket_set *databases, uint32_t *closing_out)
+{
+    (void)node;
+    (void)databases;
+    *closing_out = 0;
+    return ERR_UNSUPPORTED;
+}
+
+enum err node_databases_drop(struct node *node, uint32_t closing, const struct bucket_set *kept)
+{
+    (void)node;
+    (void)closing;
+    (void)kept;
+    return ERR_UNSUPPORTED;
+}
+
+enum err node_range_vouch(struct node *node, uint16_t range, uint32_t closing)
+{
+    (void)node;
+    (void)range;
+    (void)closing;
+    return ERR_UNSUPPORTED;
+}
+
+void node_stays_add_buckets(const struct node *node, uint16_t range, struct bucket_set *set)
+{
+    (void)node;
+    (void)range;
+    (void)set;
 }
