@@ -26,7 +26,7 @@ LABELS = {
     "default": "in the default run although its script is long",
     "serial": "runs alone",
     "early": "takes a minute or more, so it starts before the other tests of clusters",
-    "disk": "in the long run its files are on a disk, not in memory",
+    "disk": "in the long run its files are on a disk, not in memory, also as on two CPUs",
     "io": "tests sockets, WAL, memory or failover: the long run repeats it without io_uring, and as on two CPUs",
     "epoll": "every run but the quick one repeats it without io_uring",
     "two_cpus": "every run but the quick one repeats it with the defaults of two CPUs: a WAL thread, and no I/O threads",
@@ -56,7 +56,7 @@ class Part(NamedTuple):
     without: str = ""
     environment: dict[str, str] = {}
     suffix: str = ""  # tells a repetition from the plain test
-    on_disk: bool = False
+    on_disk: bool = False  # its C tests, and its tests with the label disk, keep their files on a disk
 
     def __str__(self) -> str:
         return "%s %s" % (self.build, self.suffix or "(%s)" % self.only)
@@ -93,6 +93,9 @@ class Test(NamedTuple):
             return {"documents", "scripts", "programs", "bugs"}
         return ({"documents"} if "docs" in self.labels else set()) | (set() if "blackbox" in self.labels else {"programs"})
 
+    def is_on_disk(self) -> bool:
+        return self.part.on_disk and ("disk" in self.labels or "blackbox" not in self.labels)
+
     def needs_whole_cpu(self) -> bool:
         """A search under the sanitizers would otherwise miss its timeout."""
         return self.part.build == "dev" and not self.labels.isdisjoint({"search", "sim"})
@@ -122,7 +125,7 @@ RUNS = {
         Part("release", "unit stress disk", "", PRODUCTION, on_disk=True),
         Part("release", "blackbox fuzz", "disk", PRODUCTION),
         Part("release", "io epoll", "", *EPOLL),
-        Part("release", "io two_cpus", "", *TWO_CPUS),
+        Part("release", "io two_cpus", "", *TWO_CPUS, on_disk=True),
         Part("release", "epoll", "", {**EPOLL[0], **TWO_CPUS[0]}, TWO_CPUS[1] + " " + EPOLL[1]),
         Part("release", "confined", "", {**LONG, "DURAMEN": os.path.join(SOURCE, "tests", "lib", "confined")}, "confined"),
         Part("stress", "races", "", {"TSAN_OPTIONS": "halt_on_error=1"}),

@@ -83,7 +83,7 @@ class Job:
         part = self.first.part
         return {"DURAMEN": os.path.join(build_folder(part.build), "duramen"),
                 **(LARGE_MACHINE if "blackbox" in self.first.labels else {}), **part.environment,
-                **({} if part.on_disk else files_in_memory())}
+                **({} if self.first.is_on_disk() else files_in_memory())}
 
     def run(self, note: Callable[[Test, Outcome], None]) -> None:
         """`note` gets each function's outcome within a second, while the script goes on."""
@@ -153,5 +153,5 @@ def jobs_of(tests: Iterable[Test]) -> list[Job]:
     """The functions of a script share a process, which saves its start and its preparations."""
     groups: dict[tuple, list[Test]] = {}
     for test in tests:
-        groups.setdefault((test.name, repr(test.part), "serial" in test.labels), []).append(test)
+        groups.setdefault((test.name, repr(test.part), "serial" in test.labels, test.is_on_disk()), []).append(test)
     return [Job(group) for group in groups.values()]

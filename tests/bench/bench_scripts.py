@@ -11,7 +11,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "blackbox"))
-from lib import DURAMEN, SOURCE, check, main, skip  # noqa: E402
+from lib import DURAMEN, SOURCE, check, labels, main, skip  # noqa: E402
 from released import PREVIOUS, released  # noqa: E402
 
 TEST_LABELS = ["long", "serial", "disk"]
@@ -52,6 +52,7 @@ def test_eviction() -> None:
                    "--requests", "20000", "allkeys-lru")
 
 
+@labels("two_cpus")
 def test_a_short_soak() -> None:
     """Its verdict on growth is not judged: windows of ten seconds say nothing about that."""
     if os.geteuid() != 0:
@@ -61,6 +62,7 @@ def test_a_short_soak() -> None:
                                "--program", DURAMEN, "--previous", released(PREVIOUS), "--dir", folder, "--chart", folder + "/chart.svg"],
                               capture_output=True, text=True, check=False)
         check("are all there" in done.stdout and (done.returncode == 0 or "a measure grew" in done.stdout), done.stdout, done.stderr)
+        check("the defaults of %s CPUs" % os.environ["DURAMEN_CPUS"] in done.stdout, done.stdout)
         check(os.path.getsize(folder + "/chart.svg") > 0)
 
 
