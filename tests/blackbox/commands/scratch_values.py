@@ -136,16 +136,17 @@ def test_a_rollback_brings_a_removed_value_back():
         replies = client.pipeline([("MULTI",), ("BITOP", "OR", "tmp", "bits"), ("SADD", "set", "new"), ("EVAL", failing, 0), ("EXEC",)])
         check(isinstance(replies[-1][2], RespError) and client.must_all([("GET", "tmp"), ("SCARD", "set")]) == [bits, 20001])
         client.must("EVAL", caught * 9, 0)
+        eventually(lambda: metric(node, "collection_chores") == 0, what="the end of the GC")
         node.restart()
         check(len(node.client().must("SMEMBERS", "tmp")) == 20001)
-        eventually(lambda: metric(node, "collection_chores") == 0, what="the end of the GC")
         verify(node)
 
 
 def test_a_script_runs_once_unless_a_result_needs_a_build():
     def runs_of(script):
         client.must("CONFIG", "RESETSTAT")
-        reply = client.cmd("EVAL", "redis.call('strlen', 'runs') " + script, 0)
+        reply = client.pipeline([("MULTI",), ("EVAL", "redis.call('strlen', 'runs')", 0), *script, ("EXEC",)]
+                                if isinstance(script, list) else [("EVAL", "redis.call('strlen', 'runs') " + script, 0)])[-1]
         return reply, int(client.must("INFO", "commandstats").split(b"cmdstat_strlen:calls=")[1].split(b",")[0])
 
     with Node(args=SMALL) as node, node.client() as client:
@@ -156,6 +157,8 @@ def test_a_script_runs_once_unless_a_result_needs_a_build():
         reply, runs = runs_of(copies % ("'a' .. i", "'b' .. i"))
         check(isinstance(reply, RespError) and "nothing was changed" in str(reply) and runs <= 20, reply, runs)
         reply, runs = runs_of("for i = 1, 100 do redis.call('sunionstore', 'a' .. i, 'two') end")
+        check(isinstance(reply, RespError) and runs == 1, reply, runs)
+        reply, runs = runs_of([("SUNIONSTORE", f"a{i}", "two") for i in range(100)])
         check(isinstance(reply, RespError) and runs == 1, reply, runs)
         check(runs_of("for i = 1, 3 do redis.call('copy', 'large', i) end return redis.call('scard', 3)")[0] == 18)
         commands = [("COPY", "large", key) for key in "xyz"] + [("LTRIM", key, 0, 0) for key in "xyz"]
