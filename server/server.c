@@ -157,6 +157,7 @@ static int share_descriptors(struct server *server)
 
 static int prepare_process(struct server *server)
 {
+    heap_configure(server->config.machine_memory);
     umask(077);
     int code = share_descriptors(server);
     if (code != 0) return code;

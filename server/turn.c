@@ -1,7 +1,5 @@
 #include "server/turn.h"
 
-#include <malloc.h>
-
 #include "base/logger.h"
 #include "base/output.h"
 #include "base/units.h"
@@ -177,20 +175,10 @@ static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t perio
     return true;
 }
 
-/* free() only shrinks the heap from its end, so one small block can keep all the memory of a burst resident. Both
- * calls walk the free lists; after a slow walk, the next one comes later. */
-static void trim_heap(struct server *server)
-{
-    enum { FREE_MAX = 32 << 20, PERIOD_SECONDS = 10, TIME_SHARE = 1000 };
-    uint64_t began_ns = server->op.processor_ns();
-    if (mallinfo2().fordblks > FREE_MAX) (void)malloc_trim(0);
-    uint64_t took_ns = server->op.processor_ns() - began_ns;
-    server->trim_ns = server->now_ns + PERIOD_SECONDS * SECOND + TIME_SHARE * took_ns;
-}
-
 static void on_tick(void *ctx)
 {
     struct server *server = ctx;
+    heap_trim(&server->trimmer, server->config.machine_memory, server->now_ns);
     /* After a stall in this turn, timeouts wait for the next tick: the peers' replies are still in the sockets. */
     server->tick_skipped = !server->tick_skipped &&
         (server->long_command.turn == server->op.turn ||
@@ -207,7 +195,6 @@ static void on_tick(void *ctx)
         report_note_timeline(server);
         activity_tick(server);
         audit_tick(server);
-        if (server->now_ns >= server->trim_ns) trim_heap(server);
     }
     /* often: a member may be damaged in its first second, and needs them then */
     if (is_due(server, &server->round_ns, ROUND_MS)) {

@@ -79,6 +79,8 @@ struct machine {
         void *ctx, uint16_t from, struct bytes message); /* as op_configure_node() sets it */
     uint32_t told_in_turn;
     struct op_host op;
+    struct client_pool pool; /* of runs in which small RPCs count as large */
+    struct pool_entry hog; /* first in its queue, at times */
     struct clock work; /* of operations, where they take time: */
     uint64_t worked_ns;
     struct connection *gone; /* clients that have left: the node does not know it yet */

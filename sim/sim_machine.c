@@ -207,6 +207,22 @@ static size_t entry_bytes_of(const struct machine *machine)
     return splits ? 64u << machine->io.seed % 5 : 0;
 }
 
+/* The short seeds are pinned by planted bugs, and keep their traces. */
+static bool offers_everything(const struct sim_cluster *cluster)
+{
+    return cluster->options->seed >= 1000000 && cluster->options->seed % 5 == 0;
+}
+
+/* For 30 ms of every 300, another client waits for all the memory, and so every reply waits behind it. */
+static void hog_memory(struct machine *machine)
+{
+    if (machine->pool.now_ns / (30 * MILLISECOND) % 10 == 1) {
+        (void)pool_ask(&machine->pool, &machine->hog, machine->pool.shares.pool, 0);
+    } else {
+        pool_leave(&machine->pool, &machine->hog);
+    }
+}
+
 /* A reply that causes several requests multiplies until the queues are full. */
 static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
@@ -262,6 +278,13 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .execute = on_execute,
         .wake = on_wake,
     };
+    machine->pool = (struct client_pool){.shares = client_shares_of(1 << 20, 0)};
+    machine->pool.shares.forwarded = 256;
+    machine->hog = (struct pool_entry){0};
+    if (offers_everything(cluster)) {
+        config.pool = &machine->pool;
+        config.offer_bytes = 4u << machine->io.seed % 4;
+    }
     op_configure_node(&machine->op, &config);
     machine->told = config.told;
     machine->ran = on_ran;
@@ -733,6 +756,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     machine->told_in_turn = 0;
     machine->dies = false;
     door_sweep(machine);
+    hog_memory(machine);
     node_turn_begin(node);
     workload_arrive(machine);
     machine->op.busy.polls++;

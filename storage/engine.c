@@ -348,17 +348,6 @@ static void maintain(struct engine *engine)
 
 /* ---- writes ---- */
 
-enum engine_wait engine_write_wait(const struct engine *engine)
-{
-    return engine->waiting_since_ns != 0 ? engine->waiting_for : ENGINE_WAIT_NONE;
-}
-
-bool engine_awaits_checkpoint(const struct engine *engine)
-{
-    return engine->waiting_since_ns != 0 && engine->sealed.memtable != NULL &&
-        !atomic_load(&engine->checkpoint.failing);
-}
-
 bool engine_is_stuck(const struct engine *engine)
 {
     return engine->waiting_since_ns != 0 &&
@@ -399,13 +388,13 @@ static enum err look_for_room(struct engine *engine, size_t size, bool removal)
     enum err err = wal_admit(engine->wal, size);
     /* a checkpoint gives slots back */
     if (err == ERR_FULL && !wal_needs_full_slot(engine->wal, size)) err = ERR_AGAIN;
-    /* steady small writes leave no moment without a sealed layer, so a huge write may overfill a half empty one */
-    size_t counted = size < engine->seal_bytes / 2 ? size : engine->seal_bytes / 2;
     if (err != OK) {
         engine->waiting_for = ENGINE_WAIT_WAL;
-    } else if (engine->sealed.memtable != NULL &&
-        layer_bytes(&engine->active) + counted > engine->seal_bytes) {
+    } else if (!engine_fits_memtable(engine, size)) {
         engine->waiting_for = ENGINE_WAIT_MEMTABLE;
+        err = ERR_AGAIN;
+    } else if (engine->image != NULL && image_delays_write(engine->image, size)) {
+        engine->waiting_for = ENGINE_WAIT_IMAGE;
         err = ERR_AGAIN;
     } else if (!removal && (err = admit_growth(engine, size)) != OK) {
         engine->waiting_for = ENGINE_WAIT_DISK_SPACE;

@@ -115,7 +115,13 @@ enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
 /* For a transaction of several WAL records: begins to reserve its space in the store, and does not wait for that.
  * False: the disk cannot hold it in both the store and the WAL. */
 bool engine_reserve_large(struct engine *engine, size_t size);
-enum engine_wait { ENGINE_WAIT_NONE, ENGINE_WAIT_WAL, ENGINE_WAIT_MEMTABLE, ENGINE_WAIT_DISK_SPACE };
+enum engine_wait {
+    ENGINE_WAIT_NONE,
+    ENGINE_WAIT_WAL,
+    ENGINE_WAIT_MEMTABLE,
+    ENGINE_WAIT_IMAGE,
+    ENGINE_WAIT_DISK_SPACE,
+};
 /* Returns why the last write has got ERR_AGAIN, if it still would. */
 enum engine_wait engine_write_wait(const struct engine *engine);
 /* Writes get ERR_AGAIN until the running checkpoint ends. */

@@ -145,6 +145,7 @@ enum err layer_open(struct engine *engine, struct layer *layer) MUST_CHECK;
 void layer_close(struct layer *layer);
 /* Memory of the layer; 0 if there is none. */
 size_t layer_bytes(const struct layer *layer);
+bool engine_fits_memtable(const struct engine *engine, size_t size);
 /* Applies an effect of the entry `version` to the memtable. `owner` is NULL, or the engine whose active one it is. */
 enum err layer_apply(struct memtable *memtable, struct engine *owner, const struct effect *effect,
     uint64_t version) MUST_CHECK;

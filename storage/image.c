@@ -8,6 +8,7 @@
 
 struct image {
     struct engine *engine;
+    uint64_t opened_ns;
     struct undo_log *store; /* the store as of the seal; NULL: the checkpoint is not done */
     struct memtable *later; /* applied after the seal, up to the moment; NULL: not sealed yet */
     bool fixed;
@@ -36,6 +37,7 @@ enum err image_open(struct engine *engine, struct image **image_out)
     if (image == NULL) return ERR_NOMEM;
     memcpy(image->replaced, engine->installing, flags_size);
     image->engine = engine;
+    image->opened_ns = engine_now_ns(engine);
     engine->image = image;
     engine_checkpoint(engine, on_checkpoint, image); /* it may seal at once */
     if (image->failed != OK) {
@@ -89,6 +91,15 @@ struct undo_log *image_undo_log(const struct image *image)
 }
 
 /* ---- what the engine tells ---- */
+
+bool image_delays_write(const struct image *image, size_t size)
+{
+    enum { SMALL_WRITE_MAX = 256 << 10, DELAY_MS_MAX = 5000 };
+    struct engine *engine = image->engine;
+    return image->later != NULL && !image->fixed && size > SMALL_WRITE_MAX &&
+        memtable_bytes(image->later) + size > engine->seal_bytes / 2 &&
+        engine_now_ns(engine) - image->opened_ns < DELAY_MS_MAX * UINT64_C(1000000);
+}
 
 void image_on_seal(struct image *image)
 {

@@ -63,5 +63,7 @@ void image_on_seal(struct image *image);
 void image_on_effect(struct image *image, const struct effect *effect, uint64_t version);
 /* The range's data is about to be replaced. */
 void image_on_install(struct image *image, uint16_t range);
+/* Until its moment, an image keeps a copy of every write. Large ones wait for that moment, for some seconds. */
+bool image_delays_write(const struct image *image, size_t size);
 
 #endif

@@ -10,14 +10,18 @@ enum {
 
 bool pool_is_crowded(const struct client_pool *pool, uint64_t own)
 {
-    return pool->shares.pool != 0 && pool_used(pool) > own + pool->shares.pool / IDLE_PART;
+    return pool->shares.pool != 0 &&
+        pool_used(pool) + pool->request_bytes > own + pool->shares.pool / IDLE_PART;
 }
 
 enum pool_answer pool_ask(
     struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t own)
 {
     ASSERT(!pool_is_reserved(pool, entry));
-    if (!pool_is_queued(pool, entry)) list_append(&pool->queue, &entry->link);
+    if (!pool_is_queued(pool, entry)) {
+        list_append(&pool->queue, &entry->link);
+        entry->was_hurried = false;
+    }
     entry->size = size;
     const struct pool_entry *first = LIST_HEAD_OF(&pool->queue, struct pool_entry, link);
     bool is_ready = entry == first ? size <= pool_room(pool) || !pool_is_crowded(pool, own)
@@ -25,6 +29,7 @@ enum pool_answer pool_ask(
     if (is_ready && entry == first) {
         pool->moved_ns = pool->now_ns;
         pool->is_stuck = false;
+        if (!entry->was_hurried) pool->has_hurried = false;
     }
     return is_ready ? POOL_READY : pool->is_stuck ? POOL_STUCK : POOL_WAIT;
 }
@@ -39,6 +44,14 @@ void pool_reserve(
     entry->size = size;
     entry->until_ns = until_ns;
     pool->reserved_bytes += size;
+}
+
+void pool_hurry(struct client_pool *pool, struct pool_entry *entry)
+{
+    if (pool->has_hurried || !pool_is_queued(pool, entry)) return;
+    list_remove(&entry->link);
+    list_prepend(&pool->queue, &entry->link);
+    pool->has_hurried = entry->was_hurried = true;
 }
 
 void pool_leave(struct client_pool *pool, struct pool_entry *entry)

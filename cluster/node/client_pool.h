@@ -20,6 +20,7 @@ struct pool_entry {
     struct list_link link; /* in the queue, or among the reservations */
     uint64_t size;
     uint64_t until_ns; /* when its reservation lapses */
+    bool was_hurried;
 };
 
 struct client_pool {
@@ -27,27 +28,26 @@ struct client_pool {
     uint64_t client_bytes; /* in the buffers of this node's connections */
     uint64_t queued_bytes; /* of those, incomplete commands in the queue */
     uint64_t reply_bytes; /* large replies for other nodes that are not sent yet */
-    uint64_t sending_bytes; /* those that are in the network's queues */
-    uint64_t request_bytes; /* large commands of other nodes; they have a share of their own */
+    uint64_t request_bytes; /* large commands of other nodes, until they are committed */
     uint64_t reserved_bytes; /* for commands and replies that are arriving */
     struct list queue, reservations;
     uint64_t now_ns;
     uint64_t moved_ns; /* when the queue last moved */
     bool is_stuck;
+    bool has_hurried; /* an entry, since the last one was served in its order */
 };
 
-/* Returns the bytes that count against the shares `pool` and `total`. */
+/* Returns the bytes that count against the share `total`. Other nodes' commands have a share of their own. */
 static inline uint64_t pool_used(const struct client_pool *pool)
 {
     uint64_t beside = share_within(pool->queued_bytes, 0, pool->shares.queued_input);
-    return pool->client_bytes - beside + pool->reply_bytes + pool->sending_bytes +
-        pool->reserved_bytes;
+    return pool->client_bytes - beside + pool->reply_bytes + pool->reserved_bytes;
 }
 
 /* Returns how long a reply may be now; at least CLIENT_LITTLE. */
 static inline uint64_t pool_room(const struct client_pool *pool)
 {
-    uint64_t used = pool_used(pool), size = pool->shares.pool;
+    uint64_t used = pool_used(pool) + pool->request_bytes, size = pool->shares.pool;
     return size == 0 ? UINT64_MAX : used + CLIENT_LITTLE < size ? size - used : CLIENT_LITTLE;
 }
 
@@ -65,6 +65,8 @@ enum pool_answer pool_ask(
 /* Counts `size` bytes as used until pool_leave(), or until the time is over. Replaces the entry's reservation. */
 void pool_reserve(
     struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t until_ns);
+/* Moves a queued entry to the front. At most every second turn goes to such an entry. */
+void pool_hurry(struct client_pool *pool, struct pool_entry *entry);
 void pool_leave(struct client_pool *pool, struct pool_entry *entry);
 /* Call once in each turn. `awaits_writes`: writes that wait hold some of the memory, and will free it. */
 void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes);

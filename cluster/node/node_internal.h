@@ -247,6 +247,8 @@ struct node_requests {
     struct table by_id;
     uint64_t next_id;
     struct receipt_numbers *receipts; /* receipt.c; by range; NULL: none was taken yet */
+    struct list sending; /* those whose bodies leave in pieces: offer.h */
+    uint32_t offered_replies;
     struct list executions; /* to be evaluated, in order of arrival */
     struct list replies; /* evaluated, wait for their tickets */
     size_t reply_bytes; /* of those, as of this turn */
@@ -640,7 +642,7 @@ void stalls_read_clock(struct node *node);
 /* This time was work, and no wait for a majority: for tickets, for RPCs here, and for those sent to `leader`. */
 enum { ANY_LEADER = 0 };
 void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader);
-/* The WIRE_REQUEST only has to be queued, and touches no other RPC. */
+/* The message is a request or a piece of a reply that only has to be stored, and touches no other RPC. */
 bool request_is_plain(const struct message *message);
 void requests_peer_down(struct node *node, uint16_t number);
 void requests_free(struct node *node);

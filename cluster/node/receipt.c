@@ -148,4 +148,7 @@ void node_remember(struct node *node, struct node_execution *execution)
 {
     if (execution->receipt.number != 0 && node_txn_effects(node) > 0)
         receipt_write(node, execution);
+    /* the commit makes two more copies of what was written */
+    if (execution->may_free_body && execution->long_body != NULL)
+        buffer_deinit(execution->long_body);
 }

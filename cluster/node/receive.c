@@ -41,7 +41,7 @@ static bool is_harmless(const struct message *message)
 {
     uint16_t type = message->type;
     return type == WIRE_WORKING || type == WIRE_KILL || type == WIRE_SWIM || type == WIRE_LOAD ||
-        type == WIRE_PART || (type == WIRE_REQUEST && request_is_plain(message)) ||
+        type == WIRE_PART || request_is_plain(message) ||
         (type == WIRE_STAY && stay_message_is_keepalive(message));
 }
 

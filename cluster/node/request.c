@@ -23,7 +23,7 @@
  */
 
 enum {
-    HEAD = 16,
+    HEAD = REQUEST_HEAD,
     RECEIPT_HEAD = HEAD + 8,
     LAYOUTS_SIZE = 8,
     MOVED_SIZE = 5, /* of the reply NOTE_MOVED */
@@ -66,24 +66,8 @@ static bool take_item(struct node *node, struct execution_item *item)
     return true;
 }
 
-/* Takes the memory of a body that has come in parts, and copies any other. False: no memory. */
-static bool take_long_body(struct node *node, struct execution_item *item, struct bytes body)
-{
-    struct peer *peer = item->origin == 0 ? NULL : peer_of(node, item->origin);
-    struct buffer *parts = peer == NULL ? NULL : &peer->assembly[NET_DATA].body;
-    if (parts != NULL && parts->size > 0 && parts->at + parts->size == body.at + body.size) {
-        item->long_body = *parts;
-        *parts = (struct buffer){0};
-        buffer_consume(&item->long_body, buffer_view(&item->long_body).size - body.size);
-    } else if (buffer_append(&item->long_body, body.at, body.size) != OK) {
-        return false;
-    }
-    item->body = buffer_view(&item->long_body);
-    return true;
-}
-
-struct execution_item *item_new(struct node *node, uint16_t origin, uint16_t range, uint64_t id,
-    uint32_t flags, struct bytes body)
+static struct execution_item *execution_new(struct node *node, uint16_t origin, uint16_t range,
+    uint64_t id, uint32_t flags, struct bytes body)
 {
     bool is_long = body.size > CLIENT_LITTLE;
     struct execution_item *item = malloc(sizeof *item + (is_long ? 0 : body.size));
@@ -95,7 +79,9 @@ struct execution_item *item_new(struct node *node, uint16_t origin, uint16_t ran
     if (!is_long) {
         progress_copy(item->short_body, body.at, body.size);
         item->body = bytes_of(item->short_body, body.size);
-    } else if (!take_long_body(node, item, body)) {
+    } else if (buffer_append(&item->long_body, body.at, body.size) == OK) {
+        item->body = buffer_view(&item->long_body);
+    } else {
         free(item);
         return NULL;
     }
@@ -161,7 +147,7 @@ static void route(struct node *node, struct node_request *request)
     if (copy || (group != NULL && group->raft.role == RAFT_LEADER)) {
         if (!copy && !node_serves(node, request->range)) return;
         struct execution_item *item =
-            item_new(node, 0, request->range, request->id, flags_of(request), body);
+            execution_new(node, 0, request->range, request->id, flags_of(request), body);
         if (item == NULL) return;
         item->deadline_ns = request->deadline_ns;
         item->generation = request->generation;
@@ -190,14 +176,14 @@ static void route(struct node *node, struct node_request *request)
     store_u16(head + HEAD + 4, request->receipt);
     store_u16(head + HEAD + 6, request->attempt);
     store_u64(head + size, request->layouts);
-    if (!offer_request(node, request, flags, leader) &&
-        !wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range,
-            bytes_of(head, size + (has_layouts ? LAYOUTS_SIZE : 0)), body))
+    struct bytes front = bytes_of(head, size + (has_layouts ? LAYOUTS_SIZE : 0));
+    if (!offer_request(node, request, front, leader) &&
+        !wire_send_pieces(&node->host, leader, NET_DATA, WIRE_REQUEST, request->range, front, body))
         return;
     request->state = REQUEST_SENT;
     request->sent_to = leader;
     request->sent_ns = node->host.now_ns;
-    node->host.stats.forwarded += !request->is_offered;
+    node->host.stats.forwarded++;
 }
 
 size_t node_request_max(const struct node *node)
@@ -243,6 +229,9 @@ enum err node_request_adopt(
     request->is_offered = request->has_reply_memory = false;
     request->limit = LIMIT_NONE;
     request->reply_entry = (struct pool_entry){0};
+    request->in_sending = (struct list_link){0};
+    request->reply_size = 0;
+    request->reply = (struct buffer){0};
     request->state = REQUEST_WAITING;
     request->deadline_ns = request_deadline_ns(node);
     request->link = (struct list_link){0};
@@ -263,7 +252,7 @@ void request_release(struct node *node, struct node_request *request)
     list_remove(&request->link);
     if (request->receipt != 0) receipt_give_back(node, request->range, request->receipt);
     request->receipt = 0;
-    pool_leave(node->config.pool, &request->reply_entry);
+    offer_cancel(node, request);
     buffer_deinit(&request->body);
     request->state = 0;
 }
@@ -282,7 +271,7 @@ static void settle_moved(struct node *node, struct node_request *request, uint32
     request->state = REQUEST_WAITING;
     request->sent_to = 0;
     request->moved = true;
-    pool_leave(node->config.pool, &request->reply_entry);
+    offer_cancel(node, request);
     request->layouts = layouts;
     request->deadline_ns += (uint64_t)NODE_DEADLINE_MS * 1000000; /* to hear of the layout */
     if (node->buckets.closings >= layouts) finish(node, request, NODE_MOVED, bytes_of(NULL, 0));
@@ -309,15 +298,8 @@ static void settle(
         request_rest(node, request, reply);
         return;
     }
-    if (how == REPLY_SEND) {
-        if (!request->is_offered) return;
-        request->state = REQUEST_WAITING;
-        request->deadline_ns = request_deadline_ns(node);
-        route(node, request);
-        return;
-    }
     request_rouse(node, request);
-    pool_leave(node->config.pool, &request->reply_entry);
+    offer_cancel(node, request);
     /* its record may be damaged: the number is not used again */
     if (how == REPLY_FORGOTTEN) request->receipt = 0;
     if ((how == REPLY_UNKNOWN || how == REPLY_FORGOTTEN) && !request->read_only &&
@@ -388,7 +370,8 @@ void item_free(struct node *node, struct execution_item *item)
 {
     if (item->findable) stay_forget(node, item);
     stop_awaiting(node, item);
-    offer_uncount(node, item);
+    offer_uncount(item);
+    pool_leave(node->config.pool, &item->reply_entry);
     list_remove(&item->link);
     buffer_deinit(&item->long_body);
     buffer_deinit(&item->reply);
@@ -406,14 +389,16 @@ void item_tell(
         settle(node, request, how, reply);
         return;
     }
-    uint8_t head[HEAD] = {0};
+    uint8_t head[HEAD + sizeof(uint64_t)] = {0};
     store_u64(head, item->id);
+    store_u32(head + HEAD, (uint32_t)(how == REPLY_OFFER ? item->transfer.size : item->transfer.offset));
+    store_u32(head + HEAD + 4, item->reply_number);
     store_u16(head + 8, how);
     if ((item->flags & REQUEST_OFFERS) != 0) store_u16(head + 10, item->limit);
     store_u16(head + 12, node_range_leader(node, item->range));
     store_u16(head + 14, item->attempt);
     wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
-        bytes_of(head, sizeof head), reply);
+        bytes_of(head, how >= REPLY_OFFER ? sizeof head : HEAD), reply);
 }
 
 void item_answer(struct node *node, struct execution_item *item, enum reply_how how)
@@ -742,7 +727,38 @@ void requests_tick(struct node *node)
 
 bool request_is_plain(const struct message *message)
 {
-    return message->body.size >= HEAD && (load_u32(message->body.at + 8) & REQUEST_MAY_STAY) == 0;
+    if (message->body.size < HEAD) return false;
+    uint16_t word = load_u16(message->body.at + 8);
+    return message->type == WIRE_REQUEST ? (word & REQUEST_MAY_STAY) == 0
+                                         : message->type == WIRE_REPLY && word == REPLY_PIECE;
+}
+
+struct execution_item *item_decode(struct node *node, uint16_t from, const struct message *message)
+{
+    const uint8_t *at = message->body.at;
+    uint64_t id = load_u64(at);
+    uint32_t flags = load_u32(at + 8);
+    size_t layouts_at = (flags & REQUEST_RECEIPT) != 0 ? RECEIPT_HEAD : HEAD;
+    size_t head = layouts_at + ((flags & REQUEST_LAYOUTS) != 0 ? LAYOUTS_SIZE : 0);
+    if (!wire_check(&node->host, message, head)) return NULL;
+    struct bytes body = bytes_skip(message->body, head);
+    struct execution_item *item =
+        execution_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
+    if (item == NULL) {
+        wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
+        return NULL;
+    }
+    item->generation = generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
+    item->vouched = load_u32(at + 12);
+    if (head > layouts_at) item->layouts = load_u32(at + layouts_at);
+    if ((flags & REQUEST_RECEIPT) != 0) {
+        item->receipt = (struct node_receipt){.id = id,
+            .start = load_u32(at + HEAD),
+            .origin = from,
+            .number = load_u16(at + HEAD + 4)};
+        item->attempt = load_u16(at + HEAD + 6);
+    }
+    return item;
 }
 
 bool requests_on_message(struct node *node, uint16_t from, const struct message *message)
@@ -757,27 +773,9 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
             offer_on_note(node, from, message);
             return true;
         }
-        size_t layouts_at = (flags & REQUEST_RECEIPT) != 0 ? RECEIPT_HEAD : HEAD;
-        size_t head = layouts_at + ((flags & REQUEST_LAYOUTS) != 0 ? LAYOUTS_SIZE : 0);
-        if (!wire_check(&node->host, message, head)) return true;
-        body = bytes_skip(message->body, head);
-        struct execution_item *item =
-            item_new(node, from, (uint16_t)message->group, id, flags & 0xff, body);
-        if (item == NULL) {
-            wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
-            return true;
-        }
-        item->generation = generation_near(node->buckets.generation, flags >> GENERATION_SHIFT);
-        item->vouched = load_u32(at + 12);
-        if (head > layouts_at) item->layouts = load_u32(at + layouts_at);
-        if ((flags & REQUEST_RECEIPT) != 0) {
-            item->receipt = (struct node_receipt){.id = id,
-                .start = load_u32(at + HEAD),
-                .origin = from,
-                .number = load_u16(at + HEAD + 4)};
-            item->attempt = load_u16(at + HEAD + 6);
-        }
-        offer_on_request(node, item);
+        struct execution_item *item = item_decode(node, from, message);
+        if (item == NULL) return true;
+        offer_count(node, item, item->body.size);
         (void)take_item(node, item);
         return true;
     }
@@ -785,19 +783,28 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
     struct node_request *request = request_find(node, id);
     bool is_late = request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
         request->attempt != load_u16(at + 14);
-    if (how == REPLY_OFFER) {
-        if (body.size < sizeof(uint64_t) || load_u64(body.at) > UINT32_MAX) return false;
-        offer_on_reply(node, is_late ? NULL : request, from, message, load_u64(body.at));
-        return true;
+    if (how == REPLY_DECLINED) {
+        how = REPLY_NOT_LEADER;
+        is_late = is_late || !request->is_offered;
+    } else if (how >= REPLY_OFFER && how <= REPLY_LAST_PIECE) {
+        if (!offer_on_reply(node, is_late ? NULL : request, from, message)) return true;
+        how = REPLY_DONE;
     }
     if (is_late) {
         wire_dropped(&node->host, NODE_DROP_LATE);
         return true;
     }
-    if (how < REPLY_DONE || how > REPLY_SEND) return false;
+    if (how < REPLY_DONE || how > REPLY_WORKING) return false;
     request->limit = limit < LIMITS ? (enum limit)limit : LIMIT_NONE;
     if (how == REPLY_NOT_LEADER) routing_denied(node, request->range, from, load_u16(at + 12));
+    struct buffer pieces = {0};
+    if (load_u16(at + 8) == REPLY_LAST_PIECE) {
+        pieces = request->reply;
+        request->reply = (struct buffer){0};
+        body = buffer_view(&pieces);
+    }
     settle(node, request, (enum reply_how)how, body);
+    if (pieces.at != NULL) buffer_deinit(&pieces);
     return true;
 }
 

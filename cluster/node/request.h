@@ -67,6 +67,12 @@ struct node_execution {
     /* If the evaluation leaves this in the pool's queue, it is repeated in its turn. */
     struct pool_entry *reply_entry;
     enum limit limit; /* set by the evaluation, for node_request.limit */
+    /* Set by an evaluation that is short, and has no effect beside its transaction. If that writes nothing, and the
+     * origin has no memory for the reply yet, the node drops the reply and evaluates the RPC again later. */
+    bool is_repeatable;
+    /* Set by an evaluation that does not use `body` after node_remember(), which then frees a large one. */
+    bool may_free_body;
+    struct buffer *long_body; /* set by the node: the memory of such a body, or NULL */
 };
 
 /* ---- RPCs to ranges on any node ---- */
@@ -76,6 +82,13 @@ enum node_outcome {
     NODE_UNKNOWN, /* it may or may not have been applied */
     NODE_UNAVAILABLE, /* certainly not applied: no leader could be reached within the deadline */
     NODE_MOVED, /* not applied: a bucket's layout has changed, or is about to; the owner may route it anew */
+};
+
+/* The sending of a large body or reply: cluster/node/offer.h. */
+struct node_transfer {
+    size_t size; /* that was offered */
+    size_t offset; /* of the next piece */
+    uint64_t sent_ns; /* of the last message; 0: there was none */
 };
 
 /* Embedded in its owner, which must not touch it until done() has run or the RPC is cancelled. */
@@ -103,8 +116,12 @@ struct node_request {
     bool has_reply_memory; /* during done(): the pool has granted memory for the reply */
     enum limit limit; /* during done(): the reply has a refusal that this setting lifts */
     /* private to the node */
-    bool is_offered; /* the leader has only been told the body's size */
+    bool is_offered; /* the leader lacks some of the body */
+    struct node_transfer transfer; /* of the body */
+    struct list_link in_sending;
     struct pool_entry reply_entry;
+    struct buffer reply; /* the pieces so far */
+    uint32_t reply_number, reply_size; /* as offered; size 0: no reply is */
     struct list_link link;
     struct table_link by_id;
     uint64_t id;

@@ -76,7 +76,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
     struct pool_entry *entry = &item->reply_entry;
     item->write_wait = WRITE_WAIT_NONE;
     if (list_is_linked(&entry->link) &&
-        pool_ask(node->config.pool, entry, entry->size, 0) == POOL_WAIT)
+        pool_ask(node->config.pool, entry, entry->size, body.size) == POOL_WAIT)
         return EVALUATION_LATER;
     if ((item->flags & REQUEST_ADMIN) != 0) {
         bool done = membership_execute(node, body, &item->reply, &item->ticket);
@@ -101,9 +101,11 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         .stay = item->stay,
         .is_paced_too_long = item->paced_ns != 0 &&
             node->host.now_ns - item->paced_ns >= NODE_PACED_MS_MAX * UINT64_C(1000000),
+        .long_body = item->long_body.at != NULL ? &item->long_body : NULL,
         .reply_entry = entry,
         .reply = &item->reply};
     if (node->config.execute == NULL) return EVALUATION_DONE;
+    offer_uncount(item); /* its own reply may take the place of its body */
     node->requests.evaluating = item;
     bool done = item->receipt.number != 0 ? execute_once(node, item, &execution)
                                           : execute(node, item, &execution);
@@ -115,6 +117,8 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
     item->stay = execution.stay;
     item->reruns = execution.reruns;
     item->limit = execution.limit;
+    if (!done) buffer_reset(&item->reply, 0);
+    if (!execution.stays) offer_count(node, item, body.size);
     if (!done) {
         item->write_wait = execution.write_wait;
         if (item->write_wait != WRITE_WAIT_NONE) pool_leave(node->config.pool, entry);
@@ -122,10 +126,15 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
     }
     pool_leave(node->config.pool, entry);
     if (execution.stays) return EVALUATION_STAYS;
-    buffer_deinit(&item->long_body);
-    item->body.size = 0;
+    bool has_no_effect = (item->flags & REQUEST_READ_ONLY) != 0 ||
+        (item->receipt.number != 0 && !execution.remembered);
+    item->is_repeatable = execution.is_repeatable && has_no_effect && !item->findable &&
+        execution.long_body == NULL && item->transfer.size == 0;
+    if (execution.long_body != NULL) {
+        buffer_deinit(&item->long_body);
+        item->body = bytes_of(NULL, 0);
+    }
     /* it may have held a long reply that was taken back */
     if (item->reply.capacity - item->reply.size > CLIENT_LITTLE) buffer_shrink(&item->reply);
-    offer_count(node, item);
     return EVALUATION_DONE;
 }

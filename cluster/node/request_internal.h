@@ -19,6 +19,8 @@ enum request_flags {
     REQUEST_NOTE = REQUEST_OFFERS, /* no request, but a message about an offer */
 };
 
+enum { REQUEST_HEAD = 16 }; /* bytes that every request and reply begins with */
+
 enum request_state { REQUEST_WAITING = 1, REQUEST_SENT, REQUEST_HERE };
 
 enum reply_how {
@@ -31,6 +33,9 @@ enum reply_how {
     REPLY_WORKING, /* interim reply: the RPC waits here, and its deadline restarts. Needs LEVEL_BULK */
     REPLY_OFFER, /* interim reply: the reply is ready, and has this size */
     REPLY_SEND, /* interim reply: send the request that was offered */
+    REPLY_PIECE, /* of the reply that was offered */
+    REPLY_LAST_PIECE,
+    REPLY_DECLINED, /* like REPLY_NOT_LEADER, for a request that was only offered */
 };
 
 enum __attribute__((packed)) offer_state {
@@ -39,7 +44,7 @@ enum __attribute__((packed)) offer_state {
     OFFER_REQUEST_AWAITED, /* the origin was told to send that */
     OFFER_REPLY_WAITS,
     OFFER_REPLY_WANTED,
-    OFFER_REPLY_UNWANTED,
+    OFFER_DROPPED, /* a note may arrive during a command, so the item is freed later */
 };
 
 struct execution_item {
@@ -67,7 +72,9 @@ struct execution_item {
     enum write_wait write_wait; /* of its last evaluation */
     enum limit limit;
     enum offer_state offer;
-    uint64_t told_ns; /* when the origin last heard of the offer */
+    bool is_repeatable; /* its reply may be dropped while it waits */
+    struct node_transfer transfer;
+    uint32_t reply_number; /* tells the pieces of two evaluations of one attempt apart */
     uint64_t *counted_in, counted_bytes; /* a sum of the pool, or NULL */
     struct pool_entry reply_entry;
     struct bytes body; /* in `short_body`, or in `long_body` until the item has its reply */
@@ -115,9 +122,8 @@ void request_lose(struct node *node, struct node_request *request);
 void request_release(struct node *node, struct node_request *request);
 /* Returns whether the member `asked` has been silent for a while, and another member leads the range now. */
 bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked);
-/* Copies the body. NULL: no memory. */
-struct execution_item *item_new(struct node *node, uint16_t origin, uint16_t range, uint64_t id,
-    uint32_t flags, struct bytes body);
+/* Decodes a REQUEST, and copies its body. NULL: the message is counted as dropped. */
+struct execution_item *item_decode(struct node *node, uint16_t from, const struct message *message);
 void item_enqueue(struct node *node, struct execution_item *item);
 enum evaluation {
     EVALUATION_DONE, /* the item has its reply and ticket */

@@ -89,6 +89,8 @@ enum write_wait node_write_wait(const struct node *node, uint16_t range)
         return WRITE_WAIT_WAL;
     case ENGINE_WAIT_MEMTABLE:
         return WRITE_WAIT_MEMTABLE;
+    case ENGINE_WAIT_IMAGE:
+        return WRITE_WAIT_BACKUP;
     case ENGINE_WAIT_DISK_SPACE:
         return WRITE_WAIT_DISK_SPACE;
     case ENGINE_WAIT_NONE:

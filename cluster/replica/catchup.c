@@ -1,3 +1,4 @@
+#include "base/memory_shares.h"
 #include "cluster/replica/catchup_internal.h"
 
 /* Bringing replicas up to date when their leader has not got in memory what they need: by the log while it is kept,
@@ -7,8 +8,13 @@ enum {
     NEW_BEHIND_MAX =
         4000, /* entries that a replica without data gets by the log; beyond: a snapshot */
     BEHIND_MAX = 50000,
-    QUEUE_BYTES_MAX = 16 << 20, /* to one peer; beyond that appends wait */
 };
+
+/* With so much queued for one peer, appends wait. The queue has copies, so it is short where memory is. */
+static size_t queue_bytes_max(const struct replica_host *host)
+{
+    return share_within(host->cache.max / 4, QUEUE_BYTES, 16 << 20);
+}
 
 void catchup_start(struct group *group, const struct raft_append *append)
 {
@@ -49,7 +55,7 @@ void catchup_send(struct group *group, bool to_all)
             host->turn.has_unsent |= raft->progress[i].next <= raft->last;
             continue;
         }
-        while (wire_queued(host, to, NET_DATA) < QUEUE_BYTES_MAX && moves_may_send(group, to) &&
+        while (wire_queued(host, to, NET_DATA) < queue_bytes_max(host) && moves_may_send(group, to) &&
             raft_append_next(raft, to, &append)) {
             bool gone = append.last >= append.first && append.first < group->entries.first;
             if (gone || append.snapshot) {

@@ -10,7 +10,7 @@
  * back client writes to the busy ranges for some milliseconds. Any replica does the same while its checkpoint
  * is slower than the writers.
  *
- *   HOLD  u32 milliseconds | u32 count | u16 range, `count` times | u16 enum throttle_reason, since 0.10.0 */
+ *   HOLD  u32 milliseconds | u32 count | u16 range, `count` times | u16 enum throttle_reason (optional) */
 
 struct group;
 struct replica_host;

@@ -46,7 +46,7 @@ bool call_awaits_memory(const struct call *call, size_t size)
         /* a reply that was given up just above the room may be of any size */
         size = client->reply_size > room + CLIENT_LITTLE ? client->reply_size : 2 * room;
     } else if (size <= CLIENT_LITTLE || (size <= room && call->host->busy.has_begun) ||
-        (call->execution != NULL && size <= call->execution->body.size)) {
+        (call->execution != NULL && size <= call->execution->body.size && size <= room)) {
         return false; /* a long command is not run twice for the sake of the queue's order */
     }
     if (pool_ask(pool, entry, size, own) != POOL_WAIT) return false;

@@ -1,7 +1,10 @@
 #include "base/check.h"
+#include "base/units.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
 #include "cluster/node/past.h"
 #include "exec/call/backpressure.h"
+#include "exec/call/busy.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/wait.h"
@@ -233,6 +236,8 @@ void call_run(struct call *call)
     if (host->outbox.size != call->outbox_before) exec_hooks.published(call, before);
     uint64_t spent_ns = op_clock_ns(host) - start_ns;
     if (laps) host->lap_ns = start_ns + spent_ns;
+    /* a command is long even if it has never said so */
+    if (spent_ns >= NODE_KEEPALIVE_MS * MILLISECOND && host->depth == 0) (void)call_goes_on(call);
     bool answered = call->retry == RETRY_NONE && !call_waits(call);
     if (answered) {
         call->client->ran_ns += spent_ns;

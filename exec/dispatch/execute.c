@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/units.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/build.h"
@@ -103,6 +104,8 @@ static bool run_command(struct context *context, uint16_t bucket)
     if (action == PLAN_FORWARD) execution->ticket = call_read_ticket(&call, NODE_PENDING);
     if (action != PLAN_RUN) return action != PLAN_WAIT;
     if (may_wait_for_disk(context) && prefetch_must_wait(&call)) return false;
+    execution->is_repeatable = true;
+    execution->may_free_body = context->wait == NULL && context->origin.leased == NULL;
     if (command_has(call.command, COMMAND_WRITE)) {
         if (!call_transact(&call, &execution->ticket)) return false;
     } else {
@@ -282,6 +285,8 @@ static struct plan run_transaction(struct context *context)
     codec_put_u8(execution->reply, FORWARD_DONE);
     plan = transaction_run(&exec, queue, 0);
     transaction_free_queue(queue);
+    execution->is_repeatable = true;
+    execution->may_free_body = context->origin.leased == NULL;
     if (plan.action == PLAN_RUN && writes) {
         node_remember(exec.node, execution);
         execution->ticket = node_txn_commit(exec.node);
@@ -503,6 +508,7 @@ static bool execute_batch(struct context *context)
         write_batches(context, &batch);
     } else {
         enum batched last;
+        execution->is_repeatable = true;
         set_answered(reply, &batch, run_some(context, &batch, &last));
     }
     ASSERT_IF(execution->ticket != 0, batch.writes && batch.answered > 0);
@@ -637,6 +643,7 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     if (done && execution->limit != LIMIT_NONE) client_report_limit(&context.client);
     forward_arguments_deinit(&context.arguments);
     if (context.client.user != NULL) exec_hooks.release_user(context.client.user);
+    execution->is_repeatable &= context.client.ran_ns < SECOND;
     host_end_transaction(host);
     host_end_busy(host);
     if (done && builds_of(host)->all.count > 0) builds_end(host, execution);

@@ -11,6 +11,7 @@
 #include "exec/dispatch/op.h"
 #include "resp/resp.h"
 #include "server/core/auth.h"
+#include "server/core/heap.h"
 #include "server/core/share.h"
 #include "server/loop/io_threads.h"
 #include "server/loop/tls.h"
@@ -319,8 +320,9 @@ struct server {
     bool tick_skipped; /* the last tick came after a stall, and did nothing */
     bool is_buffering; /* the last turn has left its frames and WAL records to this one */
     uint32_t tick_ms; /* the present period of the loop's tick */
-    uint64_t round_ns, second_ns, trim_ns; /* when the periodic work of each kind is due */
+    uint64_t round_ns, second_ns; /* when the periodic work of each kind is due */
     struct huge_heap heap;
+    struct heap_trimmer trimmer;
     /* when a client last sent something, a ticket was done, or the loop was woken */
     uint64_t busy_ns;
     struct {

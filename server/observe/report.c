@@ -18,6 +18,7 @@
 #include "modules/jobs/job.h"
 #include "modules/leaderless/leaderless.h"
 #include "modules/migration/record.h"
+#include "server/core/heap.h"
 #include "server/core/tls.h"
 #include "server/observe/ignored.h"
 #include "server/observe/layout_advice.h"
@@ -35,18 +36,6 @@ static uint64_t proc_sum(const char *path)
     return first + second;
 }
 
-/* Returns the resident memory without the mapped page cache, which the kernel can evict. */
-static uint64_t own_memory(uint64_t *page_cache_out)
-{
-    unsigned long long resident, shared;
-    FILE *file = fopen("/proc/self/statm", "re");
-    if (file == NULL || fscanf(file, "%*u %llu %llu", &resident, &shared) != 2)
-        resident = shared = 0;
-    if (file != NULL) fclose(file);
-    *page_cache_out = shared * (uint64_t)sysconf(_SC_PAGESIZE);
-    return (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE);
-}
-
 static uint64_t micros(struct timeval time)
 {
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_usec;
@@ -58,7 +47,7 @@ void sample_take(struct server *server, struct sample *sample)
     struct rusage usage;
     *sample = (struct sample){0};
     engine_stats(node_engine(server->node), &sample->engine);
-    sample->own_memory = own_memory(&sample->page_cache);
+    sample->own_memory = heap_own_memory(&sample->page_cache);
     sample->rss = sample->own_memory + sample->page_cache;
     if (getrusage(RUSAGE_THREAD, &usage) == 0) sample->loop_faults = (uint64_t)usage.ru_majflt;
     if (statvfs(server->config.data, &disk) == 0) {
@@ -111,7 +100,7 @@ static void tell_load(struct server *server)
     struct statvfs disk;
     engine_stats(node_engine(server->node), &engine);
     struct node_load load = {.store_bytes = engine.kv.used_bytes,
-        .memory_bytes = own_memory(&(uint64_t){0}),
+        .memory_bytes = heap_own_memory(&(uint64_t){0}),
         .troubles = troubles_of(server, &engine),
         .commands_per_second = (uint32_t)(cache->asked_per_s + 0.5),
         .p50_us = micros_at(&cache->answers_ns, 0.5),

@@ -93,6 +93,8 @@ static enum err end_block(struct backup_check *check)
 {
     if (keeps_block(check)) {
         TRY(look_into(check));
+        buffer_reset(&check->kept, 2 * (size_t)BACKUP_RAW_TARGET);
+        buffer_reset(&check->raw, 2 * (size_t)BACKUP_RAW_TARGET);
     } else if (check->checksum != check->block.checksum) {
         return damaged(check, "fails its checksum");
     } else {

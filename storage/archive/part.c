@@ -163,7 +163,16 @@ static enum err make_block(struct backup_part *part, struct buffer *block)
     undo_log_pause(image_undo_log(part->config.image));
     if (err == ERR_NOT_FOUND) undo_log_finish(image_undo_log(part->config.image));
     TRY(err);
-    return backup_pack_unplaced(BACKUP_ENTRIES, entries, buffer_view(&part->raw), block);
+    err = backup_pack_unplaced(BACKUP_ENTRIES, entries, buffer_view(&part->raw), block);
+    buffer_reset(&part->raw, 4 * (size_t)BACKUP_RAW_TARGET);
+    return err;
+}
+
+/* A block with a large value stands for several. */
+static bool is_far_ahead(const struct backup_part *part)
+{
+    const struct buffer *newest = &part->ring[(part->first + part->count + AHEAD - 1) % AHEAD];
+    return part->count == AHEAD || newest->size > 2 * (size_t)BACKUP_RAW_TARGET;
 }
 
 static void work(void *ctx)
@@ -171,7 +180,7 @@ static void work(void *ctx)
     struct backup_part *part = ctx;
     thread_lock(&part->thread);
     while (!part->thread.stop && part->result == OK) {
-        if (part->count == AHEAD) {
+        if (is_far_ahead(part)) {
             thread_wait(&part->thread);
             continue;
         }

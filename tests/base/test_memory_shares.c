@@ -25,7 +25,7 @@ Test(memory_shares, all_shares_of_clients_fit_beside_the_store_and_a_script)
     {
         struct container_shares node = container_shares_of(bytes);
         struct client_shares shares = client_shares_of(node.client_memory, bytes);
-        /* Input is either with the I/O threads or queued, and both are the first bytes of commands, as allowances are. */
+        /* Queued input and that of the I/O threads are the first bytes of commands, as allowances are. */
         uint64_t first_bytes = shares.allowances > shares.queued_input + shares.io_threads
             ? shares.allowances
             : shares.queued_input + shares.io_threads;

@@ -41,3 +41,4 @@ unit_test(test_moves SOURCES test_moves.c driver_world.c USES cluster_node sim_w
 unit_test(test_place USES cluster_map SUITES place LABELS search)
 unit_test(test_reconcile USES cluster_map SUITES reconcile)
 unit_test(test_members USES cluster_map SUITES members)
+unit_test(test_client_pool USES cluster_node SUITES client_pool)

@@ -60,7 +60,7 @@ def problems_of(line):
 
 def problems_of_row(row, known):
     cells = cells_of(row)[1:-1]
-    if len(cells) != 2:
+    if len(cells) not in (2, 5):
         yield "has %d cells" % len(cells)
     elif cells[0] not in known:
         yield "has no line in %s" % INDEX
@@ -69,6 +69,15 @@ def problems_of_row(row, known):
 def numbered_lines(path):
     with open(os.path.join(SOURCE, path), encoding="utf-8") as file:
         return list(enumerate(file, 1))
+
+
+def rows_of_limits():
+    """A table of limits begins with the column `what`."""
+    is_in_table = False
+    for number, row in numbered_lines(PAGE):
+        if is_in_table and row.startswith("| ") and not row.startswith("| --- |"):
+            yield number, row
+        is_in_table = row.startswith("| what |") or (is_in_table and row.startswith("|"))
 
 
 def main():
@@ -81,8 +90,7 @@ def main():
     lines = [(number, line) for number, line in numbered_lines(INDEX) if line.strip() and not line.startswith("#")]
     known = {cells_of(line)[0] for _, line in lines}
     found = ["%s:%d: %s" % (INDEX, number, problem) for number, line in lines for problem in problems_of(line)]
-    found += ["%s:%d: %s" % (PAGE, number, problem) for number, row in numbered_lines(PAGE)
-              if row.startswith("| ") and not row.startswith(("| what |", "| --- |"))
+    found += ["%s:%d: %s" % (PAGE, number, problem) for number, row in rows_of_limits()
               for problem in problems_of_row(row, known)]
     print("\n".join(found) or "all tests that it names exist")
     return 1 if found else 0

@@ -76,7 +76,9 @@ static bool run_command(lua_State *lua)
         meter_raise(meter, METER_STOPPED);
     if (interpreter->reply.failed) meter_raise(meter, METER_MEMORY);
     lua_settop(lua, 0);
-    return convert_reply(lua, buffer_view(&interpreter->reply));
+    bool is_error = convert_reply(lua, buffer_view(&interpreter->reply));
+    buffer_reset(&interpreter->reply, BUFFER_KEEP);
+    return is_error;
 }
 
 static int redis_call(lua_State *lua)

@@ -11,8 +11,6 @@
 /* The bottom of the main thread's stack. */
 enum { PLACE_DESCRIBE = 1, PLACE_RUN, PLACE_COMPILE, PLACE_COLLECT, PLACE_LAST = PLACE_COLLECT };
 
-enum { BUFFER_KEEP = 64 << 10 };
-
 /* ---- the cache ---- */
 
 static uint64_t hash_of(const char *sha)

@@ -12,6 +12,8 @@
 /* Whatever takes a lua_State may raise an error of Lua, which is a long jump. So no such function holds memory of its
  * own: what is not Lua's belongs to the interpreter. */
 
+enum { BUFFER_KEEP = 64 << 10 }; /* a larger buffer is freed after its use */
+
 struct compiled {
     struct script script; /* first */
     enum script_kind kind;
