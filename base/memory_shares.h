@@ -16,6 +16,9 @@ struct container_shares {
     /* The largest transaction that a leader gives this node. A replica has it in its entries and in its memtable. */
     uint64_t replicated_write;
     uint64_t command; /* for the bookkeeping of the one command that runs: command_memory() */
+    /* Large commands and replies wait while their copies would take the process beyond `resident`. Those up to
+     * `unwatched` do not. */
+    uint64_t resident, unwatched;
     /* For server/core/heap.h: */
     uint64_t heap_block; /* larger blocks go back to the kernel as soon as they are freed */
     uint64_t heap_tight, heap_free; /* with so much resident, only so much may be free */
@@ -30,6 +33,8 @@ static inline struct container_shares container_shares_of(uint64_t bytes)
         .memory_max = bytes / 4 * 3,
         .replicated_write = bytes / 5 * 2,
         .command = bytes / 4,
+        .resident = bytes / 8 * 7,
+        .unwatched = bytes / 64,
         .heap_block = bytes / 128,
         .heap_tight = bytes / 2,
         .heap_free = bytes / 32};

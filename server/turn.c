@@ -178,7 +178,7 @@ static bool is_due(const struct server *server, uint64_t *due_ns, uint32_t perio
 static void on_tick(void *ctx)
 {
     struct server *server = ctx;
-    heap_trim(&server->trimmer, server->config.machine_memory, server->now_ns);
+    clients_watch_memory(server);
     /* After a stall in this turn, timeouts wait for the next tick: the peers' replies are still in the sockets. */
     server->tick_skipped = !server->tick_skipped &&
         (server->long_command.turn == server->op.turn ||

@@ -17,6 +17,8 @@ const char *write_wait_text(enum write_wait wait)
         return SLOWED("the store is reserving disk space");
     case WRITE_WAIT_COMMIT:
         return SLOWED("earlier writes are not committed yet: a disk or the network is slow");
+    case WRITE_WAIT_RESIDENT:
+        return SLOWED("the node is close to the memory limit of its container");
     case WRITE_WAIT_REPLICA:
         return SLOWED("a slow replica is catching up");
     case WRITE_WAIT_NONE:

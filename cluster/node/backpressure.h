@@ -27,6 +27,7 @@ enum __attribute__((packed)) write_wait {
     WRITE_WAIT_MEMTABLE, /* the memtable is full, or fills faster than a checkpoint stores it */
     WRITE_WAIT_DISK_SPACE, /* the store has yet to reserve disk space */
     WRITE_WAIT_COMMIT, /* uncommitted entries take too much memory */
+    WRITE_WAIT_RESIDENT, /* the copies of a large write would not fit the container now */
     WRITE_WAIT_REPLICA, /* a replica is catching up */
 };
 

@@ -10,6 +10,7 @@ enum {
 
 bool pool_is_crowded(const struct client_pool *pool, uint64_t own)
 {
+    if (pool_grant_max(pool) < pool_room(pool)) return true;
     return pool->shares.pool != 0 &&
         pool_used(pool) + pool->request_bytes > own + pool->shares.pool / IDLE_PART;
 }
@@ -24,9 +25,11 @@ enum pool_answer pool_ask(
     }
     entry->size = size;
     const struct pool_entry *first = LIST_HEAD_OF(&pool->queue, struct pool_entry, link);
-    bool is_ready = entry == first ? size <= pool_room(pool) || !pool_is_crowded(pool, own)
-                                   : size + first->size <= pool_room(pool);
-    if (is_ready && entry == first) {
+    bool is_ready = entry == first ? size <= pool_grant_max(pool) || !pool_is_crowded(pool, own)
+                                   : size + first->size <= pool_grant_max(pool);
+    /* while it is stuck, the entry is ready only because `affordable` is ignored */
+    if (is_ready && entry == first &&
+        (pool->affordable == 0 || size <= pool->affordable || !pool->is_stuck)) {
         pool->moved_ns = pool->now_ns;
         pool->is_stuck = false;
         if (!entry->was_hurried) pool->has_hurried = false;
@@ -44,6 +47,17 @@ void pool_reserve(
     entry->size = size;
     entry->until_ns = until_ns;
     pool->reserved_bytes += size;
+}
+
+bool pool_delays_write(struct client_pool *pool, uint64_t size)
+{
+    if (pool->affordable == 0) return false;
+    /* its effects, its entries and its WAL records, in place of its arguments */
+    bool fits = size + size / 4 <= pool->affordable;
+    if (!fits && pool->unaffordable_ns == 0) pool->unaffordable_ns = pool->now_ns;
+    if (!fits && pool->now_ns - pool->unaffordable_ns < STUCK_S * SECOND) return true;
+    pool->unaffordable_ns = 0;
+    return false;
 }
 
 void pool_hurry(struct client_pool *pool, struct pool_entry *entry)
@@ -66,6 +80,7 @@ void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
     LIST_EACH (&pool->reservations, struct pool_entry, link, entry) {
         if (now_ns >= entry->until_ns) pool_leave(pool, entry);
     }
+    if (now_ns - pool->unaffordable_ns > 2 * STUCK_S * SECOND) pool->unaffordable_ns = 0;
     /* a long command has kept everybody from moving */
     if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
     pool->now_ns = now_ns;

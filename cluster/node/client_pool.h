@@ -30,7 +30,10 @@ struct client_pool {
     uint64_t reply_bytes; /* large replies for other nodes that are not sent yet */
     uint64_t request_bytes; /* large commands of other nodes, until they are committed */
     uint64_t reserved_bytes; /* for commands and replies that are arriving */
+    /* The largest buffer whose copies fit beside all else that the process has resident; 0: any. */
+    uint64_t affordable;
     struct list queue, reservations;
+    uint64_t unaffordable_ns; /* since when a write waits for `affordable`; 0: none does */
     uint64_t now_ns;
     uint64_t moved_ns; /* when the queue last moved */
     bool is_stuck;
@@ -44,11 +47,19 @@ static inline uint64_t pool_used(const struct client_pool *pool)
     return pool->client_bytes - beside + pool->reply_bytes + pool->reserved_bytes;
 }
 
-/* Returns how long a reply may be now; at least CLIENT_LITTLE. */
+/* Returns the free bytes of the pool; at least CLIENT_LITTLE. */
 static inline uint64_t pool_room(const struct client_pool *pool)
 {
     uint64_t used = pool_used(pool) + pool->request_bytes, size = pool->shares.pool;
     return size == 0 ? UINT64_MAX : used + CLIENT_LITTLE < size ? size - used : CLIENT_LITTLE;
+}
+
+/* Returns how large a buffer may be whose owner can wait. The process's memory makes it wait, but never refuses it. */
+static inline uint64_t pool_grant_max(const struct client_pool *pool)
+{
+    uint64_t room = pool_room(pool);
+    return pool->affordable != 0 && pool->affordable < room && !pool->is_stuck ? pool->affordable
+                                                                               : room;
 }
 
 /* Returns whether others hold so much that waiting for them is of use. The caller itself holds `own` bytes. */
@@ -65,6 +76,8 @@ enum pool_answer pool_ask(
 /* Counts `size` bytes as used until pool_leave(), or until the time is over. Replaces the entry's reservation. */
 void pool_reserve(
     struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t until_ns);
+/* Returns whether a write of this size is to wait, for some seconds at most, because the process is too large. */
+bool pool_delays_write(struct client_pool *pool, uint64_t size);
 /* Moves a queued entry to the front. At most every second turn goes to such an entry. */
 void pool_hurry(struct client_pool *pool, struct pool_entry *entry);
 void pool_leave(struct client_pool *pool, struct pool_entry *entry);

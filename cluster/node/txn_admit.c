@@ -96,7 +96,9 @@ enum write_wait node_write_wait(const struct node *node, uint16_t range)
     case ENGINE_WAIT_NONE:
         break;
     }
-    return node_is_congested(node, range) ? WRITE_WAIT_COMMIT : WRITE_WAIT_NONE;
+    if (node_is_congested(node, range)) return WRITE_WAIT_COMMIT;
+    bool is_large = node->config.pool != NULL && node->config.pool->unaffordable_ns != 0;
+    return is_large ? WRITE_WAIT_RESIDENT : WRITE_WAIT_NONE;
 }
 
 /* A transaction is not admitted as a whole: what outgrows the WAL's free room waits there for a checkpoint. But no
@@ -165,6 +167,9 @@ enum err node_admit(struct node *node, size_t size)
         (void)!wal_admit_now(engine_wal(node->host.engine), logged_size(node, size));
     }
     enum err err = engine_admit(node->host.engine, logged_size(node, size));
+    if (err == OK && size > CLIENT_LITTLE && !node->host.drafting && node->config.pool != NULL &&
+        pool_delays_write(node->config.pool, size))
+        return ERR_AGAIN;
     /* who waits for a log that the disk has no room for is refused as well, only later; and a node whose
      * writers have waited for long hands its ranges over, too */
     bool starved = err == ERR_AGAIN &&

@@ -40,7 +40,7 @@ bool call_awaits_memory(const struct call *call, size_t size)
     struct pool_entry *entry =
         call->execution != NULL ? call->execution->reply_entry : &client->reply_entry;
     if (pool == NULL || entry == NULL || client->is_internal || client->blocked) return false;
-    uint64_t room = pool_room(pool), own = own_bytes(call);
+    uint64_t room = pool_grant_max(pool), own = own_bytes(call);
     if (client->limit == LIMIT_REPLY) {
         if (!call_lacks_memory(call)) return false;
         /* a reply that was given up just above the room may be of any size */

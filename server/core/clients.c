@@ -53,6 +53,18 @@ void clients_share_memory(struct server *server)
         config->output_limit < shares.pool || shares.pool == 0 ? config->output_limit : shares.pool;
 }
 
+void clients_watch_memory(struct server *server)
+{
+    enum { COPIES = 2 };
+    struct container_shares shares = container_shares_of(server->config.machine_memory);
+    heap_trim(&server->trimmer, server->config.machine_memory, server->now_ns);
+    uint64_t resident = server->trimmer.resident;
+    /* with a higher `memory` the process may stay that large, and no wait would help */
+    if (resident == 0 || server->config.memory > shares.memory) return;
+    uint64_t left = shares.resident > resident ? shares.resident - resident : 0;
+    server->pool.affordable = share_within(left / COPIES, shares.unwatched, UINT64_MAX);
+}
+
 bool clients_over_budget(const struct server *server)
 {
     return server->pool.shares.total != 0 && pool_used(&server->pool) > server->pool.shares.total;

@@ -33,7 +33,8 @@ void heap_trim(struct heap_trimmer *trimmer, uint64_t container_bytes, uint64_t 
     if (now_ns < trimmer->look_ns) return;
     struct container_shares shares = container_shares_of(container_bytes);
     uint64_t page_cache, began_ns = thread_processor_ns();
-    bool is_tight = is_small(&shares) && heap_own_memory(&page_cache) > shares.heap_tight;
+    if (is_small(&shares)) trimmer->resident = heap_own_memory(&page_cache);
+    bool is_tight = trimmer->resident > shares.heap_tight;
     bool is_due = is_tight || now_ns >= trimmer->trim_ns;
     if (is_due && mallinfo2().fordblks > (is_tight ? shares.heap_free : FREE_MAX))
         (void)malloc_trim(0);

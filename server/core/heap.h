@@ -11,6 +11,7 @@ void heap_configure(uint64_t container_bytes);
 
 struct heap_trimmer {
     uint64_t look_ns, trim_ns; /* the next look at the resident size, and the next routine trim */
+    uint64_t resident; /* at the last look; 0: the container is large, so nobody looks */
 };
 /* Call at each tick. */
 void heap_trim(struct heap_trimmer *trimmer, uint64_t container_bytes, uint64_t now_ns);

@@ -353,6 +353,8 @@ void server_run_waiters(struct server *server);
 
 /* Divides client-memory anew. Call it at the start, and when a limit's setting has changed. */
 void clients_share_memory(struct server *server);
+/* Call at each tick: frees heap, and tells the pool what the container can afford. */
+void clients_watch_memory(struct server *server);
 /* CLIENT_LITTLE, or less if thousands of clients with that much would exceed the budget. */
 uint32_t clients_allowance(const struct server *server);
 /* All clients together use more memory than --client-memory allows. */
