@@ -253,6 +253,7 @@ struct server {
         uint32_t count;
         bool has_news;
     } peer_streams; /* server/peer_streams.h */
+    size_t closing_sessions; /* closed by the node, but not yet by the loop or an I/O thread */
     struct list sessions; /* all, newest first; of these: */
     struct list held; /* with replies that wait for a ticket */
     struct list dirty; /* with something for the end of the turn: output, or to be closed */

@@ -83,7 +83,7 @@ static void info_server(struct buffer *out, struct server *server, const struct 
 
 static void info_clients(struct buffer *out, struct server *server, const struct sample *sample)
 {
-    FIELD("connected_clients", "%zu", server->sessions.count);
+    FIELD("connected_clients", "%zu", server->sessions.count - server->closing_sessions);
     FIELD("cluster_connections", "%d", 0);
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));

@@ -16,6 +16,7 @@ static void on_closed(struct conn *conn)
     struct session *session = session_of(conn);
     batch_run(session->server);
     conn_deinit(conn);
+    if ((session->flags & SESSION_CLOSING) != 0) session->server->closing_sessions--;
     session->flags |= SESSION_CLOSING;
     session->client.closing = true; /* after an error the loop has closed it, not session_close() */
     seat_leave(&session->seat);
@@ -165,6 +166,7 @@ void session_close(struct session *session)
     seat_leave(&session->seat);
     session_abandon_wait(session);
     session->flags |= SESSION_CLOSING;
+    session->server->closing_sessions++;
     session->client.closing = true;
     list_remove(&session->in_strangers);
     loop_close_stream(&session->conn.stream);
