@@ -33,7 +33,7 @@ static inline struct container_shares container_shares_of(uint64_t bytes)
         .memory_max = bytes / 4 * 3,
         .replicated_write = bytes / 5 * 2,
         .command = bytes / 4,
-        .resident = bytes / 8 * 7,
+        .resident = bytes / 16 * 13,
         .unwatched = bytes / 64,
         .heap_block = bytes / 128,
         .heap_tight = bytes / 2,

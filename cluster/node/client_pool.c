@@ -5,6 +5,7 @@
 enum {
     STUCK_S = 5,
     STUCK_BEHIND_WRITES_S = 30,
+    WRITE_DELAY_S = 15,
     IDLE_PART = 8, /* of the pool, that idle connections may hold for ever */
 };
 
@@ -52,10 +53,9 @@ void pool_reserve(
 bool pool_delays_write(struct client_pool *pool, uint64_t size)
 {
     if (pool->affordable == 0) return false;
-    /* its effects, its entries and its WAL records, in place of its arguments */
-    bool fits = size + size / 4 <= pool->affordable;
+    bool fits = size <= pool->affordable;
     if (!fits && pool->unaffordable_ns == 0) pool->unaffordable_ns = pool->now_ns;
-    if (!fits && pool->now_ns - pool->unaffordable_ns < STUCK_S * SECOND) return true;
+    if (!fits && pool->now_ns - pool->unaffordable_ns < WRITE_DELAY_S * SECOND) return true;
     pool->unaffordable_ns = 0;
     return false;
 }
@@ -80,7 +80,7 @@ void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
     LIST_EACH (&pool->reservations, struct pool_entry, link, entry) {
         if (now_ns >= entry->until_ns) pool_leave(pool, entry);
     }
-    if (now_ns - pool->unaffordable_ns > 2 * STUCK_S * SECOND) pool->unaffordable_ns = 0;
+    if (now_ns - pool->unaffordable_ns > (WRITE_DELAY_S + STUCK_S) * SECOND) pool->unaffordable_ns = 0;
     /* a long command has kept everybody from moving */
     if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
     pool->now_ns = now_ns;

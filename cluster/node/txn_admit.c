@@ -155,6 +155,13 @@ bool txn_make_room(struct node *node, size_t size, bool is_receipt)
     return txn->entry_bytes + size + beside <= record_max(node) && fits_log(node, size);
 }
 
+/* A transaction that has begun has made its first copies, and goes on. */
+static bool is_unaffordable(struct node *node, size_t size)
+{
+    return size > CLIENT_LITTLE && !node->host.drafting && node->config.pool != NULL &&
+        pool_delays_write(node->config.pool, size);
+}
+
 enum err node_admit(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
@@ -167,9 +174,7 @@ enum err node_admit(struct node *node, size_t size)
         (void)!wal_admit_now(engine_wal(node->host.engine), logged_size(node, size));
     }
     enum err err = engine_admit(node->host.engine, logged_size(node, size));
-    if (err == OK && size > CLIENT_LITTLE && !node->host.drafting && node->config.pool != NULL &&
-        pool_delays_write(node->config.pool, size))
-        return ERR_AGAIN;
+    if (err == OK && is_unaffordable(node, size)) return ERR_AGAIN;
     /* who waits for a log that the disk has no room for is refused as well, only later; and a node whose
      * writers have waited for long hands its ranges over, too */
     bool starved = err == ERR_AGAIN &&
@@ -186,7 +191,8 @@ enum err node_admit_removal(struct node *node, size_t size)
 {
     if (node->host.failed) return ERR_POISONED;
     if (hold_of(node) != WRITE_WAIT_NONE) return ERR_AGAIN;
-    return engine_admit_removal(node->host.engine, logged_size(node, size));
+    enum err err = engine_admit_removal(node->host.engine, logged_size(node, size));
+    return err == OK && is_unaffordable(node, size) ? ERR_AGAIN : err; /* a script begins here */
 }
 
 /* The entry cache exceeds its limit only by entries that it cannot evict yet. */

@@ -61,6 +61,8 @@ void clients_watch_memory(struct server *server)
     uint64_t resident = server->trimmer.resident;
     /* with a higher `memory` the process may stay that large, and no wait would help */
     if (resident == 0 || server->config.memory > shares.memory) return;
+    /* commands and replies that are on their way take memory soon */
+    resident += server->pool.reserved_bytes;
     uint64_t left = shares.resident > resident ? shares.resident - resident : 0;
     server->pool.affordable = share_within(left / COPIES, shares.unwatched, UINT64_MAX);
 }

@@ -29,7 +29,7 @@ void heap_configure(uint64_t container_bytes)
 void heap_trim(struct heap_trimmer *trimmer, uint64_t container_bytes, uint64_t now_ns)
 {
     enum { FREE_MAX = 32 << 20, PERIOD_MS = 10000, TIME_SHARE = 1000 };
-    enum { TIGHT_PERIOD_MS = 30, TIGHT_TIME_SHARE = 10 };
+    enum { TIGHT_PERIOD_MS = 10, TIGHT_TIME_SHARE = 4 };
     if (now_ns < trimmer->look_ns) return;
     struct container_shares shares = container_shares_of(container_bytes);
     uint64_t page_cache, began_ns = thread_processor_ns();

@@ -80,7 +80,9 @@ static void on_wake(void *ctx)
 static uint64_t reply_size_max(void *ctx)
 {
     const struct server *server = ctx;
-    uint64_t most = server->config.output_limit, room = server->op.depth > 0 ? pool_grant_max(&server->pool) : pool_room(&server->pool);
+    uint64_t most = server->config.output_limit;
+    /* only a running command can wait */
+    uint64_t room = server->op.depth > 0 ? pool_grant_max(&server->pool) : pool_room(&server->pool);
     /* another node may have to hand it over */
     if (!node_alone(server->node) && most > node_request_max(server->node))
         most = node_request_max(server->node);

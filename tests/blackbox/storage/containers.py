@@ -68,7 +68,7 @@ def cgroup(name: str) -> Iterator[Cgroup]:
 
 
 def value_of(megabytes: int) -> memoryview:
-    return NOISE[megabytes : megabytes + megabytes * 1_000_000]
+    return NOISE[megabytes:][:megabytes * 1_000_000]
 
 
 class Caller:
@@ -105,7 +105,7 @@ class Caller:
             return line
         check(line == b"$%d\r\n" % len(value), command, line)
         for at in range(0, len(value), 1 << 18):
-            expected = value[at : at + (1 << 18)].tobytes()
+            expected = value[at:at + (1 << 18)].tobytes()
             check(self.file.read(len(expected)) == expected, "a wrong value", command, at)
         self.file.readline()
         return None

@@ -185,8 +185,9 @@ def test_a_write_that_has_waited_for_30_s_names_its_cause() -> None:
         [("SET", "k", bytes(3_000_000))],
         [("MULTI",), ("BITOP", "NOT", "k", "source"), ("EXEC",)],
         [("EVAL", "return redis.call('bitop', 'not', 'k', 'source')", 0)]]
-    with follower_of_three("--memory", "16MiB") as (cluster, follower), contextlib.ExitStack() as stack:
-        follower.client().must("SET", "source", os.urandom(3_000_000))
+    # with one replica, the stalled leader has nobody to hand its range to
+    with Cluster(3, args=("--memory", "16MiB", "--replicas", "1"), settle=False) as cluster, contextlib.ExitStack() as stack:
+        eventually(lambda: all(node.client().cmd("SET", "source", os.urandom(3_000_000)) == "OK" for node in cluster))
         for node in cluster:
             stack.enter_context(stopped(find_thread(node, "checkpoint")))
 
@@ -198,7 +199,7 @@ def test_a_write_that_has_waited_for_30_s_names_its_cause() -> None:
             check(re.search("TRYAGAIN writes have been slowed for 30 s, because .* memtable", str(reply)), number, reply)
             check(time.monotonic() - began >= 29, number, "was refused early")
 
-        growth_mib([follower], 3 * len(writes), write)
+        growth_mib(cluster.nodes, 3 * len(writes), write)
 
 
 def test_only_a_refusal_counts_as_hitting_a_limit() -> None:
