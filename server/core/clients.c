@@ -67,9 +67,12 @@ void clients_watch_memory(struct server *server)
     server->pool.affordable = share_within(left / COPIES, shares.unwatched, UINT64_MAX);
 }
 
+/* Reservations, and replies for other nodes, make a client wait. They are no reason to refuse it. */
 bool clients_over_budget(const struct server *server)
 {
-    return server->pool.shares.total != 0 && pool_used(&server->pool) > server->pool.shares.total;
+    const struct client_pool *pool = &server->pool;
+    uint64_t own = pool_used(pool) - pool->reserved_bytes - pool->reply_bytes;
+    return pool->shares.total != 0 && own > pool->shares.total;
 }
 
 uint32_t clients_allowance(const struct server *server)

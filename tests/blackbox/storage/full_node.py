@@ -107,6 +107,13 @@ def test_the_main_table_has_the_defaults() -> None:
         check_table(1, node)
 
 
+def test_a_pipelined_transaction_may_fill_the_clients_memory() -> None:
+    value = bytes(16 * MIB - 50)
+    with Node(args=("--client-memory", "48MiB")) as node:
+        replies = node.client().must_all([("MULTI",), ("SET", "a", value), ("SET", "b", value), ("EXEC",)])
+        check(replies[-1] == ["OK", "OK"], replies)
+
+
 def ask_at_once(names: list[str]) -> None:
     """60 clients ask for 2 MB at once, which is ten times the nodes' pools, and begin to read late."""
     value, clients = os.urandom(2_000_000), 60
