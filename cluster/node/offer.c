@@ -11,8 +11,9 @@ enum {
     PLENTY_FACTOR = 8,
     REPEATS = 4, /* of an offer, within a deadline */
     REPLY_IS_HELD = 1, /* in a reply's number: the leader cannot drop it while it waits */
-    PIECE_FACTOR = 2, /* times `offer_bytes` */
-    QUEUED_PIECES = 8, /* with so many bytes in the connection's queue, the next piece waits, */
+    PIECE_MAX = 128 << 10,
+    PIECES_LEAST = 3, /* so that the simulator's small bodies have several */
+    QUEUED_MAX = 1 << 20, /* with so many bytes in the connection's queue, the next piece waits, */
     PIECE_MS_MAX = 100, /* but no longer than this */
 };
 
@@ -31,9 +32,9 @@ static bool needs_offer(const struct node *node, uint32_t flags, size_t size)
 static struct bytes next_piece(
     struct node *node, uint16_t to, struct node_transfer *transfer, struct bytes all)
 {
-    size_t most = PIECE_FACTOR * little(node);
+    size_t most = share_within(all.size / PIECES_LEAST + 1, 1, PIECE_MAX);
     struct bytes rest = bytes_skip(all, transfer->offset);
-    if (wire_queued(&node->host, to, NET_DATA) >= QUEUED_PIECES * most &&
+    if (wire_queued(&node->host, to, NET_DATA) >= QUEUED_MAX &&
         node->host.now_ns - transfer->sent_ns < PIECE_MS_MAX * MILLISECOND)
         return bytes_of(NULL, 0);
     transfer->sent_ns = node->host.now_ns;
