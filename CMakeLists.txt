@@ -86,7 +86,7 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     types/collection/collection types/collection/hints
     types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
     resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
-    cluster/node/clock cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
+    cluster/node/clock cluster/node/long_command cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
     cluster/node/read_ticket cluster/node/txn_admit cluster/node/txn_commit cluster/node/txn_effects cluster/node/txn_usage
     cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies cluster/replica/entries
     cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host cluster/replica/pending

@@ -456,7 +456,6 @@ void node_end_reclaim(struct node *node, bool may_have_ids)
     const uint64_t retry_ns = 100 * UINT64_C(1000000); /* waiting requests are retried sooner */
     node->buckets.lacks_ids = false;
     if (!may_have_ids) node->buckets.full_until_ns = node->host.now_ns + retry_ns;
-    node_wake(node, NODE_AWAITS_ID);
 }
 
 /* A new record would be the same. In another layout the versions of its keys could repeat. */

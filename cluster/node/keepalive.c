@@ -8,7 +8,6 @@
  *   KILL     u64 number of the command */
 
 enum {
-    FRESH_MS = 1000, /* for which a member's WORKING is believed */
     GAP_MS_MAX =
         1000, /* between two keepalives; of a longer gap the rest was no work, but a stall */
     REPORT_MS = 1000,
@@ -97,25 +96,6 @@ void node_command_ended(struct node *node)
     node_turn_begin(node);
 }
 
-bool node_is_draining(const struct node *node)
-{
-    return node->keepalive.drain_steps > 0;
-}
-
-bool node_is_delayed(const struct node *node)
-{
-    PEER_EACH (node, peer) {
-        if (node_long_command(node, peer->number) != NULL) return true;
-    }
-    return node_is_draining(node);
-}
-
-bool node_is_delayed_by(const struct node *node, uint16_t number)
-{
-    return node_reaches(node, number) &&
-        (node_is_draining(node) || node_long_command(node, number) != NULL);
-}
-
 void keepalive_drain_step(struct node *node)
 {
     struct node_keepalive *self = &node->keepalive;
@@ -134,18 +114,6 @@ void keepalive_note_transfer(struct replica_host *host)
     if (passed_ns > step_ns) passed_ns = step_ns; /* the rest was a pause between transfers */
     stalls_add_work(node, passed_ns, ANY_LEADER);
     tell_peers(node, passed_ns);
-}
-
-const struct long_command *node_long_command(const struct node *node, uint16_t number)
-{
-    const struct peer *peer = peer_find(node, number);
-    const struct long_command *command = &node->keepalive.command;
-    if (number != node->config.number) {
-        if (peer == NULL || node->host.now_ns - peer->working_ns > FRESH_MS * MILLISECOND)
-            return NULL;
-        command = &peer->command;
-    }
-    return command->name[0] != '\0' ? command : NULL;
 }
 
 bool keepalive_on_message(struct node *node, struct peer *peer, const struct message *message)
@@ -207,15 +175,4 @@ void node_interrupt_script(struct node *node)
     if (node_script_is_killed(node)) return;
     node->keepalive.command.killed = node->keepalive.command.number;
     node->keepalive.is_interrupted = true;
-}
-
-bool node_script_is_killed(const struct node *node)
-{
-    const struct long_command *command = &node->keepalive.command;
-    return command->name[0] != '\0' && command->killed == command->number;
-}
-
-bool node_script_is_interrupted(const struct node *node)
-{
-    return node_script_is_killed(node) && node->keepalive.is_interrupted;
 }

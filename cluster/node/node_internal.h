@@ -667,7 +667,9 @@ void receipt_write(struct node *node, struct node_execution *execution);
 
 /* routing.c: which node is asked for a range */
 void routing_tick(struct node *node);
-bool routing_on_message(struct node *node, uint16_t from, const struct message *message);
+/* Calls on_found() if the message names the leader of a range. */
+bool routing_on_message(struct node *node, uint16_t from, const struct message *message,
+    void (*on_found)(struct node *node, uint16_t range));
 void routing_peer_down(struct node *node, uint16_t number);
 /* This node has handed its ranges over: peers are to send it no more requests, whatever they believe it leads. */
 void routing_say_stopping(struct node *node);

@@ -157,7 +157,7 @@ static bool handle(
     case WIRE_MOVES:
         return moving_take(node, from, message->body);
     case WIRE_RING:
-        return routing_on_message(node, from, message);
+        return routing_on_message(node, from, message, requests_route_again);
     case WIRE_STOPPING:
         peer->stopping = true;
         return true;

@@ -47,12 +47,6 @@ static void finish(
     buffer_deinit(&body);
 }
 
-void item_enqueue(struct node *node, struct execution_item *item)
-{
-    ASSERT(item->ticket == 0); /* evaluated once */
-    list_append(&node->requests.executions, &item->link);
-}
-
 /* Takes an item that has just come. False: it is freed. */
 static bool take_item(struct node *node, struct execution_item *item)
 {
@@ -422,39 +416,13 @@ static bool await(struct node *node, struct execution_item *item, uint64_t await
     return true;
 }
 
-static void wake(struct node *node, struct execution_item *item)
-{
-    list_remove(&item->link);
-    item_enqueue(node, item);
-}
-
-void node_wake(struct node *node, uint64_t awaits)
-{
-    /* the table has the newest first */
-    ARRAY(struct execution_item *) found = {0};
-    TABLE_EACH (&node->requests.by_awaits, awaits, struct execution_item, by_awaits, item) {
-        bool woken = item->link.list != &node->requests.awaiting;
-        struct execution_item **place = woken ? NULL : ARRAY_ADD(&found);
-        if (place != NULL) *place = item; /* without memory it comes again when it is late */
-    }
-    node->requests.woken = node->requests.woken || found.count > 0;
-    while (found.count > 0)
-        wake(node, found.at[--found.count]);
-    free(found.at);
-}
-
-bool node_awaited(const struct node *node, uint64_t awaits)
-{
-    return table_find(&node->requests.by_awaits, awaits) != NULL;
-}
-
 /* Whose time is nearly over is answered; who waits for a range that is led elsewhere now is sent there. */
 static void awaiting_tick(struct node *node)
 {
     LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
         if (node->host.now_ns >= item_late_ns(node, item) ||
             (!item->copy && !node_serves(node, item->range)))
-            wake(node, item);
+            item_wake(node, item);
     }
 }
 

@@ -124,7 +124,6 @@ void request_release(struct node *node, struct node_request *request);
 bool leader_hangs(const struct node *node, uint16_t range, uint16_t asked);
 /* Decodes a REQUEST, and copies its body. NULL: the message is counted as dropped. */
 struct execution_item *item_decode(struct node *node, uint16_t from, const struct message *message);
-void item_enqueue(struct node *node, struct execution_item *item);
 enum evaluation {
     EVALUATION_DONE, /* the item has its reply and ticket */
     EVALUATION_STAYS, /* the item is parked; the first time it also has a ticket, and its new body as the reply */
@@ -140,6 +139,11 @@ void item_tell(
     struct node *node, const struct execution_item *item, enum reply_how how, struct bytes reply);
 void item_answer(struct node *node, struct execution_item *item, enum reply_how how);
 void item_free(struct node *node, struct execution_item *item);
+
+/* request_wake.c */
+void item_enqueue(struct node *node, struct execution_item *item);
+/* Moves the item from the list in which it waits to that queue. */
+void item_wake(struct node *node, struct execution_item *item);
 
 /* stay.c; the origin of this node's own requests is 0 */
 /* NULL: no memory. */

@@ -153,7 +153,8 @@ static void ask_ring(struct node *node, uint16_t range)
     take_answer(node);
 }
 
-bool routing_on_message(struct node *node, uint16_t from, const struct message *message)
+bool routing_on_message(struct node *node, uint16_t from, const struct message *message,
+    void (*on_found)(struct node *node, uint16_t range))
 {
     struct routing *routing = node->routing;
     struct chord_message decoded;
@@ -164,7 +165,7 @@ bool routing_on_message(struct node *node, uint16_t from, const struct message *
     send_output(node);
     take_answer(node);
     if (routing->out.found && routing->out.answer.request < node->host.group_slots)
-        requests_route_again(node, (uint16_t)routing->out.answer.request);
+        on_found(node, (uint16_t)routing->out.answer.request);
     return true;
 }
 

@@ -95,6 +95,7 @@ enum err node_bucket_open(struct node *node, uint16_t bucket, uint32_t closing, 
 {
     struct bucket_record record;
     TRY(bucket_read(node, bucket, &record));
+    /* a gathered database is closed too while its id is being taken back */
     if (record.settings.together && record.closing == 0) return OK;
     if (record.closing == 0 || record.closing != closing) return ERR_MISMATCH;
     record.closing = 0;

@@ -22,7 +22,7 @@ void txn_supersede(struct node *node, struct txn_effect *newest);
 /* Like node_txn_rollback(), but the dropped effects stay in their array, and the quota notes stay as they are. */
 void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint);
 
-/* txn_compact.c; for a transaction that keeps only its last writes */
+/* txn_gc.c and txn_compact.c; for a transaction that keeps only its last writes */
 /* Call for each put or delete in a hidden bucket. */
 void txn_note_hidden(struct node *node, uint16_t bucket, const struct txn_effect *added);
 /* Call before the commit. Drops the effects that a clear or a GC task has made needless. */

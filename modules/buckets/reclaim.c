@@ -12,7 +12,7 @@
  * closing, and drops the databases that all have vouched for.
  *
  * The leader of a range also reports what its own clients use. A member that leads no range is not asked, so a command
- * that it has in flight may be refused as for a dropped bucket. */
+ * that it has in flight may get -TRYAGAIN. */
 
 enum step { STEP_LOOK, STEP_CLOSE, STEP_VOUCH, STEP_END };
 
@@ -92,6 +92,7 @@ static void end_round(struct round *round, bool has_chosen)
     struct op_host *host = round->op.waiter.host;
     MODULE_STATE(host, reclaim_module, struct reclaimer).is_running = false;
     node_end_reclaim(host->node, has_chosen);
+    node_wake(host->node, NODE_AWAITS_ID);
     waiter_end(&round->op.waiter);
     host->wake(host->ctx);
 }

@@ -355,7 +355,7 @@ Test(folder, the_format_is_raised_once_and_durably)
     cr_assert_eq(format_there(), FOLDER_FORMAT);
     cr_assert_eq(read_file("identity", text, sizeof text), size, "it fits in the same place");
     cr_assert_eq(memcmp(text, "duramen data folder\nformat 8\n", 29), 0);
-    before[27] = '7';
+    before[27] = '8';
     cr_assert_eq(memcmp(text, before, size - 9), 0, "all else is as it was");
     cr_assert_eq(folder_raise_format(&folder, FOLDER_FORMAT_STRINGS), OK, "it never falls");
     folder_close(&folder);
