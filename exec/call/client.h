@@ -90,6 +90,9 @@ struct op_door {
     void (*derived)(struct op_client *client, struct bytes keys);
 };
 
+/* A value of refused_watch. It is even, so no repeated WATCH matches it. */
+enum { WATCH_FAILED = 2 };
+
 struct op_client {
     struct op_host *host;
     const struct op_door *door; /* NULL: of another node's client */
@@ -100,6 +103,7 @@ struct op_client {
     uint16_t bucket;
     uint16_t database; /* the number of `bucket`, if that is a database from 16 on; else 0 */
     uint32_t generation; /* there was when it was selected: node_bucket_state() */
+    bool lacks_id; /* `database` has no id, so `bucket` is not its own */
     bool select_refused; /* commands with keys are refused until a SELECT succeeds */
     struct user *user; /* held: client_set_user(). NULL: a stranger, or no client of a door */
     bool known; /* it has said who it is; before, it may run few commands */

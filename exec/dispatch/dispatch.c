@@ -271,6 +271,9 @@ struct plan dispatch_check_bucket(
 {
     enum node_bucket_state state = node_bucket_state(node, bucket, execution->generation);
     if (state == NODE_BUCKET_UNHEARD) return plan_wait(RETRY_METADATA);
+    /* an empty database may have lost its id while the RPC was under way; the next command looks it up again */
+    if (state == NODE_BUCKET_GONE && execution->layouts < node_layout_clock(node))
+        return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
     if (state == NODE_BUCKET_GONE) return plan_refuse(ANSWER_BUCKET_GONE, BUCKET_GONE_TEXT);
     if (of_names) return plan_of(PLAN_PASS);
     PLAN_TRY(dispatch_check_layout(node, execution, bucket));

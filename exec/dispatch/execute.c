@@ -244,7 +244,7 @@ static bool check_watched(struct context *context, struct codec_reader *reader, 
 }
 
 /* Reads the commands into the stand-in's MULTI queue. A refused command gets its error as its reply, unless the client
- * is to try the whole transaction again. */
+ * is to try the whole transaction again, or a bucket is gone. */
 static struct plan queue_commands(struct context *context)
 {
     struct buffer *reply = context->execution->reply;
@@ -257,6 +257,8 @@ static struct plan queue_commands(struct context *context)
         enum plan_action action = decide(context, &call);
         if (action == PLAN_WAIT) return plan_wait(call.retry);
         if (call.answer.error == ANSWER_AGAIN) return plan_refuse(ANSWER_AGAIN, BUCKET_CLOSED_TEXT);
+        if (call.answer.error == ANSWER_BUCKET_GONE)
+            return plan_refuse(ANSWER_DISCARDED, DISCARDED_BECAUSE BUCKET_GONE_TEXT);
         bool queued = action == PLAN_QUEUE
             ? transaction_queue(&call)
             : transaction_queue_refusal(&context->client, buffer_view(reply));

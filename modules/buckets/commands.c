@@ -281,7 +281,7 @@ static void enter(struct call *call, uint16_t bucket)
     if (!call->in_script) {
         bool may_lose_id = bucket >= NODE_BUCKETS_NUMBERED && node_is_database(call->node, bucket);
         call->client->database = may_lose_id ? node_database_of(call->node, bucket) : 0;
-        call->client->select_refused = false;
+        call->client->select_refused = call->client->lacks_id = false;
     }
     call->client->generation = node_bucket_generation(call->node);
     reply_ok(call);
@@ -339,11 +339,27 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
     return false;
 }
 
+/* Another node has committed the EXEC, so its SELECT cannot wait for an id that the database has lost since. */
+static bool selects_without_id(struct call *call)
+{
+    uint16_t database, bucket;
+    if (!call->in_exec || call->in_script || call->queued != NULL ||
+        !database_of_name(call->argv[1], &database) ||
+        node_bucket_find(call->node, call->argv[1], &bucket) != ERR_NOT_FOUND)
+        return false;
+    call->client->database = database;
+    call->client->lacks_id = true;
+    call->client->select_refused = false;
+    reply_ok(call);
+    return true;
+}
+
 static void run_select(struct call *call)
 {
     int64_t number;
     uint16_t bucket;
     struct bytes name = call->argv[1];
+    if (selects_without_id(call)) return;
     if (bytes_integer(name, &number)) {
         if (!database_number(call, number, &bucket)) return;
     } else {

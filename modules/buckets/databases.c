@@ -153,17 +153,20 @@ struct plan databases_refresh(struct call *call)
     struct op_client *client = call->client;
     uint16_t database, bucket;
     if (client->database != 0 && command_uses_selected_bucket(call->command) &&
-        node_bucket_state(call->node, client->bucket, client->generation) == NODE_BUCKET_GONE) {
+        (client->lacks_id ||
+            node_bucket_state(call->node, client->bucket, client->generation) ==
+                NODE_BUCKET_GONE)) {
         /* the commands in flight are sent with the client's generation */
         if (client->in_flight) return plan_wait(RETRY_ORDER);
         PLAN_TRY(database_find(call, client->database, &client->bucket));
         client->generation = node_bucket_generation(call->node);
+        client->lacks_id = false;
         if (!command_has(call->command, COMMAND_NAMES)) call->bucket = client->bucket;
     }
     if (!command_has(call->command, COMMAND_EXEC) || !client->multi.is_open)
         return plan_of(PLAN_PASS);
     /* nobody has watched the keys since, so the EXEC must fail as after a refused WATCH */
-    if (watched_bucket_is_gone(client)) client->refused_watch = UINT64_MAX - 1;
+    if (watched_bucket_is_gone(client)) client->refused_watch = WATCH_FAILED;
     if (client->multi.select == NULL) return plan_of(PLAN_PASS);
     QUEUE_EACH (client, queued) {
         if (command_has(queued->command, COMMAND_SELECTS) &&

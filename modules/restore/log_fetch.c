@@ -59,7 +59,9 @@ static void describe(struct reading *reading, struct bytes effects)
         if (name != NULL)
             buffer_printf(&reading->events, "flush of bucket %s (FLUSHDB or FLUSHALL)\n", name);
         if (effect.range == META_RANGE && effect.kind == EFFECT_DELETE &&
-            text_take_prefix(&effect.key, META_BUCKET_PREFIX)) {
+            text_take_prefix(&effect.key, META_BUCKET_PREFIX) &&
+            /* a database is dropped only when it is empty */
+            bucket_shown_name(effect.key).size == effect.key.size) {
             const char *what = text_take_prefix(&effect.key, FILL_SPARE_PREFIX)
                 ? "end of a restore over"
                 : "drop of";

@@ -83,7 +83,7 @@ void connection_reset(struct session *session)
     session->flags &= ~(uint32_t)(SESSION_NO_EVICT | SESSION_NO_TOUCH);
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
-    session->client.bucket = 0;
+    session->client.bucket = session->client.database = 0;
     session->client.select_refused = false;
     session->client.dialect = 2;
     session->name[0] = 0;

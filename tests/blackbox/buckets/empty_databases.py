@@ -120,6 +120,35 @@ def test_no_write_is_lost_while_ids_change_hands():
 
 
 @labels("long")
+def test_a_forwarded_transaction_stays_atomic_while_ids_change_hands():
+    def work(client, database):
+        while not done.is_set():
+            commands = [("MULTI",), ("SELECT", 0), ("SET", "a", 1), ("SELECT", database), ("SET", "b", 1), ("DEL", "b"), ("EXEC",)]
+            reply = client.pipeline(commands)[-1]
+            is_refused = isinstance(reply, RespError) and reply.word in ("TRYAGAIN", "EXECABORT")
+            if reply != ["OK", "OK", "OK", "OK", 1] and not is_refused:
+                wrong.append(reply)
+
+    done, wrong = threading.Event(), []
+    with Cluster(3, args=[*ALL, "--follow-clients", "no"]) as cluster:
+        # the other members then lead no range, so nobody asks what their clients use
+        eventually(lambda: cluster[0].run("leader", "transfer", cluster[0].name).code == 0, what="one node leads all ranges")
+        create(cluster.client(), 900)
+        threads = [threading.Thread(target=work, args=(cluster[i % 3].client(), 20 + i)) for i in range(6)]
+        for thread in threads:
+            thread.start()
+        try:
+            client = cluster.client()
+            for database in range(100, 1024):
+                client.pipeline([("SELECT", database), ("DBSIZE",)])
+        finally:
+            done.set()
+            for thread in threads:
+                thread.join()
+        check(not wrong, len(wrong), wrong[:5])
+
+
+@labels("long")
 def test_ids_that_the_previous_release_has_used_up():
     with Cluster(0, ranges=4, args=ALL, settle=False) as cluster:
         for _ in range(3):
