@@ -84,8 +84,15 @@ static bool check_progress(struct run *run)
 /* The command is over a limit, which builds may avoid. */
 static bool stop_or_build(struct run *run, const struct call *one)
 {
-    return builds_start_over(one, *one->skipped_builds) ? stop_for_now(run, RETRY_BUILD)
-                                                        : stop_at_limit(run, &one->answer);
+    bool starts_over = one->skipped_builds != NULL && builds_start_over(one, *one->skipped_builds);
+    return starts_over ? stop_for_now(run, RETRY_BUILD) : stop_at_limit(run, &one->answer);
+}
+
+/* NULL: the script seems to keep its results, so its long commands run in the background. */
+static uint32_t *skipped_builds_of(struct run *run)
+{
+    if (run->call->skipped_builds != NULL) return run->call->skipped_builds;
+    return run->what->script->may_discard ? &run->skipped_builds : NULL;
 }
 
 /* ---- its commands ---- */
@@ -187,8 +194,7 @@ static bool run_command(
         .client = call->client,
         .node = call->node,
         .execution = call->execution,
-        .skipped_builds =
-            call->skipped_builds != NULL ? call->skipped_builds : &run->skipped_builds,
+        .skipped_builds = skipped_builds_of(run),
         .command = resolve(argc, argv, reply),
         .argc = argc,
         .argv = argv,

@@ -200,6 +200,27 @@ static bool compile(struct interpreter *interpreter, struct compiling *compiling
     return false;
 }
 
+static bool begins_with_word(struct bytes text, const char *word)
+{
+    return (text.at[0] | 0x20) == word[0] && text.size >= strlen(word) &&
+        bytes_is_word(bytes_of(text.at, strlen(word)), word);
+}
+
+/* Looks for a loop, a command that removes, or a second one that stores. A wrong guess costs only time. */
+static bool may_discard(struct bytes text)
+{
+    static const char *const words[] = {"for", "while", "repeat", "del", "unlink", "flush",
+        "expire", "rename", "trim", "rem", "pop"};
+    uint32_t stores = 0;
+    for (; text.size > 0; text = bytes_skip(text, 1)) {
+        for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+            if (begins_with_word(text, words[i])) return true;
+        }
+        stores += begins_with_word(text, "store") || begins_with_word(text, "copy");
+    }
+    return stores > 1;
+}
+
 const struct script *script_compile(struct interpreter *interpreter, enum script_kind kind,
     struct bytes text, const struct script_limits *limits, struct answer *answer)
 {
@@ -216,6 +237,7 @@ const struct script *script_compile(struct interpreter *interpreter, enum script
     }
     struct compiling compiling = {.compiled = compiled};
     compiled->kind = kind;
+    compiled->script.may_discard = may_discard(text);
     memcpy(compiled->script.sha, sha, sizeof sha);
     bool sound = shebang_read(kind, text, answer, &compiling.shebang) &&
         compile(interpreter, &compiling, limits, answer);

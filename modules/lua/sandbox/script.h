@@ -53,6 +53,7 @@ struct script_function {
 struct script {
     char sha[SCRIPT_SHA_SIZE + 1];
     unsigned flags;
+    bool may_discard; /* a guess from its text: it may overwrite or remove what it has stored */
     /* Of a library: its name, and at least one function, in the order in which they were registered. */
     struct bytes name;
     const struct script_function *functions;
