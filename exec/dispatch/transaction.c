@@ -5,8 +5,9 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/progress.h"
-#include "exec/call/build.h"
+#include "cluster/node/keepalive.h"
 #include "exec/call/backpressure.h"
+#include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
@@ -167,7 +168,6 @@ static bool redis_refuses_watch(const struct op_client *client, enum answer_erro
 void transaction_note_refusal(
     struct op_client *client, const struct command *command, enum answer_error error)
 {
-    enum { SEVERAL = 2 }; /* even, so no repeated WATCH matches it */
     if (command != NULL && command_has(command, COMMAND_EXEC)) {
         transaction_discard(client);
     } else if (client->multi.is_open) {
@@ -176,7 +176,7 @@ void transaction_note_refusal(
         if (command_has(command, COMMAND_SELECTS) && is_temporary(error))
             client->select_refused = true;
         if (command_is_watch(command) && !redis_refuses_watch(client, error))
-            client->refused_watch = client->refused_watch == 0 ? client->last_watch : SEVERAL;
+            client->refused_watch = client->refused_watch == 0 ? client->last_watch : WATCH_FAILED;
     }
 }
 
@@ -311,7 +311,8 @@ uint16_t transaction_probe(struct op_client *client)
 static struct plan check_goes_on(const struct call *call, size_t mark, size_t before)
 {
     if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK ||
-        call->retry == RETRY_WRITE)
+        call->retry == RETRY_WRITE ||
+        (call->retry == RETRY_TIME && node_script_is_interrupted(call->node)))
         return plan_wait(call->retry);
     if (call->abort && call->retry != RETRY_NONE) {
         return plan_refuse(

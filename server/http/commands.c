@@ -3,6 +3,7 @@
  * is never acknowledged, or be old. */
 
 #include "base/check.h"
+#include "cluster/node/keepalive.h"
 #include "server/http/internal.h"
 #include "server/security/audit_commands.h"
 
@@ -77,9 +78,9 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
         request->throttled = false;
     } else if (client->retry == RETRY_LAYOUT || client->retry == RETRY_BUILD ||
         client->retry == RETRY_DISK || client->retry == RETRY_WRITE ||
-        client->retry == RETRY_MEMORY) {
+        client->retry == RETRY_MEMORY || node_is_draining(client->host->node)) {
         request->throttled = false;
-        /* the dispatcher limits this wait, or a build or a disk read ends it */
+        /* the dispatcher limits this wait, or a build, a disk read or the next turn ends it */
         request_defer(request);
     } else {
         request_wait_for_room(request);

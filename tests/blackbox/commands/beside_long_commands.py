@@ -238,19 +238,41 @@ def test_a_subscriber_that_misses_a_counted_message_is_disconnected() -> None:
             check(bystander.cmd("PING") == [b"pong", b""])
 
 
-def test_a_stopping_leader_leaves_forwarded_scripts_to_the_next() -> None:
-    script = work(1.5) + "return redis.call('INCR', KEYS[1])"
+def stop_the_leader_under(*commands: tuple[Any, ...]) -> Any:
+    """Returns the last reply. A script that is queued behind those commands must succeed too."""
     with Cluster(args=KEEP_LEADER + NO_BUSY_REPLY) as cluster:
         leader, near, far = roles(cluster)
-        with near.client() as alone, far.client() as in_multi:
-            alone.send("EVAL", script, 1, "alone")
-            in_multi.must_all([("MULTI",), ("INCR", "multi"), ("EVAL", script, 1, "multi")])
-            in_multi.send("EXEC")
+        with near.client() as first, far.client() as queued:
+            first.must_all(commands[:-1])
+            first.send(*commands[-1])
             eventually(lambda: is_busy(leader), what="the script runs")
+            queued.send("EVAL", "return redis.call('INCR', KEYS[1])", 1, "queued")
             leader.signal(signal.SIGTERM)
-            replies = [alone.read(), in_multi.read()]
-            check(replies == [1, [1, 2]], replies)
-            check(leader.wait() == 0)
+            check(queued.read() == 1 and leader.wait() == 0)
+            return first.read()
+
+
+SLOW_INCR = ("EVAL", work(1.5) + "return redis.call('INCR', KEYS[1])", 1, "runs")
+
+
+def test_a_stopping_leader_leaves_a_forwarded_script_to_the_next() -> None:
+    reply = stop_the_leader_under(SLOW_INCR)
+    check(reply == 1, reply)
+
+
+def test_a_stopping_leader_leaves_a_forwarded_transaction_to_the_next() -> None:
+    reply = stop_the_leader_under(("MULTI",), ("INCR", "runs"), SLOW_INCR, ("EXEC",))
+    check(reply == [1, 2], reply)
+
+
+@labels("long")
+def test_http_waits_through_several_scripts() -> None:
+    with Node(args=NO_BUSY_REPLY) as node, node.client() as runner:
+        for _ in range(3):
+            runner.send("EVAL", work(2.2), 0)
+        eventually(lambda: is_busy(node), what="the script runs")
+        status, _, body = node.http("PUT", "/kv/k", b"v")
+        check(status == 201, status, body)
 
 
 @labels("long")
