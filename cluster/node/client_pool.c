@@ -5,7 +5,7 @@
 enum {
     STUCK_S = 5,
     STUCK_BEHIND_WRITES_S = 30,
-    WRITE_DELAY_S = 15,
+    WRITE_DELAY_S = 5,
     IDLE_PART = 8, /* of the pool, that idle connections may hold for ever */
 };
 

@@ -10,6 +10,7 @@
 #include "base/units.h"
 
 enum { MALLOC_BLOCK_MAX = 32 << 20 }; /* by itself, malloc() keeps freed blocks up to this size */
+enum { ARENAS_MAX = 4 };
 
 static bool is_small(const struct container_shares *shares)
 {
@@ -21,7 +22,9 @@ void heap_configure(uint64_t container_bytes)
     struct container_shares shares = container_shares_of(container_bytes);
     if (!is_small(&shares)) return;
     (void)mallopt(M_MMAP_THRESHOLD, (int)shares.heap_block);
-    (void)mallopt(M_TRIM_THRESHOLD, (int)shares.heap_free);
+    /* each thread's arena keeps so much at its end, which malloc_trim() does not free */
+    (void)mallopt(M_TRIM_THRESHOLD, (int)shares.heap_block);
+    (void)mallopt(M_ARENA_MAX, ARENAS_MAX);
 }
 
 /* free() only shrinks the heap from its end, so one small block can keep all the memory of a burst resident. Both
