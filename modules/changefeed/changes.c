@@ -164,10 +164,10 @@ bool changes_execute(
     changes_get_request(reader, &request);
     if (reader->failed || range == 0 || range > node_ranges(host->node))
         return execution_malformed(execution);
-    /* A feed begins behind its marks. On a full disk it begins without them, and is reset if it lacks a value. */
-    if (!changes_mark(host->node, range, request.marks) && request.from.index == 0) {
-        if (execution->late)
-            return execution_fail(execution, ANSWER_UNAVAILABLE, "the range takes no writes now");
+    /* A feed begins behind its marks. If the range takes no writes, it begins without them, and is reset if it lacks
+     * a value. */
+    if (!changes_mark(host->node, range, request.marks) && request.from.index == 0 &&
+        !execution->late) {
         enum err err = node_store_marks(host->node, range);
         if (err == OK) execution->awaits = node_await_entry(host->node, range);
         if (err == OK || err == ERR_AGAIN) return false;
