@@ -80,7 +80,8 @@ void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
     LIST_EACH (&pool->reservations, struct pool_entry, link, entry) {
         if (now_ns >= entry->until_ns) pool_leave(pool, entry);
     }
-    if (now_ns - pool->unaffordable_ns > (WRITE_DELAY_S + STUCK_S) * SECOND) pool->unaffordable_ns = 0;
+    if (now_ns - pool->unaffordable_ns > (WRITE_DELAY_S + STUCK_S) * SECOND)
+        pool->unaffordable_ns = 0;
     /* a long command has kept everybody from moving */
     if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
     pool->now_ns = now_ns;

@@ -295,6 +295,11 @@ void offer_on_note(struct node *node, uint16_t from, const struct message *messa
             (void)take_piece(&item->long_body, item->transfer.size, number, in.rest);
         if (note == OFFER_WAIT) on_wait(node, item, number != 0);
         if (note == OFFER_SEND) item->offer = OFFER_REPLY_WANTED;
+    } else if (note == OFFER_SEND || note == OFFER_WAIT || (note == OFFER_PIECE && number == 0)) {
+        /* the origin was silent for so long that its offer has ended: it sends the request again */
+        const struct execution_item gone = {
+            .id = id, .origin = from, .range = (uint16_t)message->group, .attempt = attempt};
+        item_tell(node, &gone, REPLY_UNKNOWN, bytes_of(NULL, 0));
     }
     if (note != OFFER_DROP) return;
     if (item == NULL) item = find(node, from, id, attempt, true);

@@ -171,6 +171,24 @@ def test_blocked_clients_get_large_elements_once() -> None:
             check(sorted(one.result()[1] for one in popped) == jobs)
 
 
+@labels("long")
+def test_a_large_request_and_reply_outlast_a_pause_of_their_node() -> None:
+    value = os.urandom(2_000_000)
+    with follower_of_three() as (cluster, follower), follower.client() as client:
+        client.must("SET", "k", value)
+        for command, expected in ((("GET", "k"), value), (("SET", "other", value), "OK")):
+            forwarded = follower.metric("duramen_forwarded_total")
+            cluster[2].freeze()
+            client.send(*command)
+            eventually(lambda: follower.metric("duramen_forwarded_total") > forwarded, what="the RPC is sent")
+            follower.freeze()
+            cluster[2].thaw()
+            time.sleep(2.5)  # longer than the leader keeps an offer
+            follower.thaw()
+            reply = client.read()
+            check(reply == expected, command[0], str(reply)[:100])
+
+
 def test_a_transaction_waits_for_a_checkpoint() -> None:
     with follower_of_three("--memory", "16MiB") as (cluster, follower):
         follower.client().must("MSET", "a", os.urandom(1_000_000), "b", os.urandom(1_000_000))
