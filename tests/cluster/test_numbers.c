@@ -173,6 +173,10 @@ Test(numbers, who_keeps_a_number_is_told_what_it_stands_for)
     cr_assert_eq(node_bucket_state(world.node, id, generation + 1), NODE_BUCKET_THERE);
     /* a request from a node that has heard of more */
     cr_assert_eq(node_bucket_state(world.node, id, generation + 2), NODE_BUCKET_UNHEARD);
+    /* it first waits for empty databases to give up their ids */
+    cr_assert_eq(create("zoe", BUCKET_LEADER, &next), ERR_AGAIN);
+    cr_assert(node_lacks_ids(world.node));
+    node_end_reclaim(world.node, false);
     cr_assert_eq(create("zoe", BUCKET_LEADER, &next), ERR_FULL);
     restart();
     lead();
