@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """An empty database gives its id up when another bucket needs it, and its clients do not notice."""
 
+import contextlib
 import os
 import sys
 import threading
@@ -31,6 +32,26 @@ def selected(node, database, *commands):
     client = node.client()
     client.must_all([("SELECT", database), *commands])
     return client
+
+
+@contextlib.contextmanager
+def repeating(step, arguments):
+    """Calls step() with each tuple of arguments in a thread of its own, until the block ends. Any result is a fault."""
+    def work(*args):
+        while not done.is_set():
+            wrong.extend(filter(None, [step(*args)]))
+
+    done, wrong = threading.Event(), []
+    threads = [threading.Thread(target=work, args=args) for args in arguments]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        for thread in threads:
+            thread.join()
+    check(not wrong, len(wrong), wrong[:5])
 
 
 def check_that_clients_do_not_notice(node, other):
@@ -96,56 +117,31 @@ def test_only_databases_with_keys_keep_their_ids():
 
 @labels("long")
 def test_no_write_is_lost_while_ids_change_hands():
-    def work(client, databases):
-        while not done.is_set():
-            for database in databases:
-                replies = client.pipeline([("SELECT", database), ("INCR", "n"), ("GETDEL", "n")])
-                if replies != ["OK", 1, b"1"]:
-                    wrong.append((database, replies))
+    def count(client, databases):
+        replies = [(database, client.pipeline([("SELECT", database), ("INCR", "n"), ("GETDEL", "n")])) for database in databases]
+        return [one for one in replies if one[1] != ["OK", 1, b"1"]]
 
-    done, wrong = threading.Event(), []
     with Cluster(3, args=ALL) as cluster:
         create(cluster.client(), 1000)
-        threads = [threading.Thread(target=work, args=(node.client(), range(100 * i + 16, 100 * i + 21))) for i, node in enumerate(cluster)]
-        for thread in threads:
-            thread.start()
-        client = cluster.client()
-        try:
-            browse(client, range(400, 900))
-        finally:
-            done.set()
-            for thread in threads:
-                thread.join()
-        check(not wrong, len(wrong), wrong[:5])
+        with repeating(count, [(node.client(), range(100 * i + 16, 100 * i + 21)) for i, node in enumerate(cluster)]):
+            browse(cluster.client(), range(400, 900))
 
 
 @labels("long")
 def test_a_forwarded_transaction_stays_atomic_while_ids_change_hands():
-    def work(client, database):
-        while not done.is_set():
-            commands = [("MULTI",), ("SELECT", 0), ("SET", "a", 1), ("SELECT", database), ("SET", "b", 1), ("DEL", "b"), ("EXEC",)]
-            reply = client.pipeline(commands)[-1]
-            is_refused = isinstance(reply, RespError) and reply.word in ("TRYAGAIN", "EXECABORT")
-            if reply != ["OK", "OK", "OK", "OK", 1] and not is_refused:
-                wrong.append(reply)
+    def transact(client, database):
+        commands = [("MULTI",), ("SELECT", 0), ("SET", "a", 1), ("SELECT", database), ("SET", "b", 1), ("DEL", "b"), ("EXEC",)]
+        reply = client.pipeline(commands)[-1]
+        is_refused = isinstance(reply, RespError) and reply.word in ("TRYAGAIN", "EXECABORT")
+        return None if is_refused or reply == ["OK", "OK", "OK", "OK", 1] else [reply]
 
-    done, wrong = threading.Event(), []
-    with Cluster(3, args=[*ALL, "--follow-clients", "no"]) as cluster:
+    with Cluster(3, args=[*ALL, "--follow-clients", "no"]) as cluster, cluster.client() as client:
         # the other members then lead no range, so nobody asks what their clients use
         eventually(lambda: cluster[0].run("leader", "transfer", cluster[0].name).code == 0, what="one node leads all ranges")
-        create(cluster.client(), 900)
-        threads = [threading.Thread(target=work, args=(cluster[i % 3].client(), 20 + i)) for i in range(6)]
-        for thread in threads:
-            thread.start()
-        try:
-            client = cluster.client()
+        create(client, 900)
+        with repeating(transact, [(cluster[i % 3].client(), 20 + i) for i in range(6)]):
             for database in range(100, 1024):
                 client.pipeline([("SELECT", database), ("DBSIZE",)])
-        finally:
-            done.set()
-            for thread in threads:
-                thread.join()
-        check(not wrong, len(wrong), wrong[:5])
 
 
 @labels("long")
