@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """A script or EXEC logs and counts only what it leaves: the values that it creates and removes again cost nothing."""
 
+import contextlib
 import os
 import random
 import sys
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
@@ -62,16 +64,28 @@ def both_ways(client, commands):
 
 
 def cost(node, work):
-    """Returns the bytes that work() logs, and the pages and GC tasks that it adds."""
-    names = "log_payload_bytes_total", "collection_parts", "collection_chores"
-    before = [metric(node, name) for name in names]
+    """Returns the bytes that work() logs."""
+    before = metric(node, "log_payload_bytes_total")
     work()
-    return [metric(node, name) - old for name, old in zip(names, before)]
+    return metric(node, "log_payload_bytes_total") - before
+
+
+def pages_and_tasks(node):
+    time.sleep(1.01)  # a node caches these gauges for a second
+    return [metric(node, "collection_parts"), metric(node, "collection_chores")]
+
+
+@contextlib.contextmanager
+def leaving_no_pages(node):
+    before = pages_and_tasks(node)
+    yield
+    after = pages_and_tasks(node)
+    check(after == before, "pages or GC tasks were left", before, after)
 
 
 def check_free(node, client, commands):
-    logged, *added = cost(node, lambda: both_ways(client, commands))
-    check(logged < LOGGED_MAX * 2 and added == [0, 0], commands[:8], logged, added)
+    logged = cost(node, lambda: both_ways(client, commands))
+    check(logged < LOGGED_MAX * 2, commands[:8], logged)
 
 
 def verify(node):
@@ -83,9 +97,10 @@ def verify(node):
 def test_any_large_value_may_be_scratch():
     with Node() as node, node.client() as client:
         fill(client)
-        for maker in MAKERS:
-            for remover in REMOVERS:
-                check_free(node, client, maker * 2 + remover)
+        with leaving_no_pages(node):
+            for maker in MAKERS:
+                for remover in REMOVERS:
+                    check_free(node, client, maker * 2 + remover)
         verify(node)
 
 
@@ -97,13 +112,14 @@ def test_what_is_trimmed_is_not_logged():
                          [("COPY", "stream", "tmp"), ("XTRIM", "tmp", "MAXLEN", 2)],
                          [("COPY", "set", "tmp"), ("SPOP", "tmp", 2998)],
                          [("COPY", "long", "tmp"), ("RPUSH", "tmp", 1, 2), ("LPOP", "tmp", 2)]):
-            logged, _, tasks = cost(node, lambda: client.must("EVAL", as_script(commands), 0))
+            logged = cost(node, lambda: client.must("EVAL", as_script(commands), 0))
+            tasks = pages_and_tasks(node)[1]
             check(logged < LOGGED_MAX * 2 and tasks == 0, commands, logged, tasks)
             client.must("DEL", "tmp")
-            eventually(lambda: metric(node, "collection_chores") == 0, what="the end of the GC")
+            eventually(lambda: pages_and_tasks(node)[1] == 0, what="the end of the GC")
         capped = "for i = 1, 50000 do redis.call('rpush', 'capped', ARGV[1] .. i) end redis.call('ltrim', 'capped', -1000, -1)"
         for _ in range(2):  # the second time, the list is older than the script
-            check(cost(node, lambda: client.must("EVAL", capped, 0, "x" * 100))[0] < MB / 4)
+            check(cost(node, lambda: client.must("EVAL", capped, 0, "x" * 100)) < MB / 4)
         check(client.must("LINDEX", "capped", 0) == b"x" * 100 + b"49001")
         verify(node)
 
@@ -114,15 +130,16 @@ def test_scratch_values_do_not_add_up_to_a_limit():
         client.must_all([("SET", "bits", random.randbytes(MB)), ("BUCKET", "SET", 0, "MAXBYTES", 5 * MB)])
         eventually(lambda: b"bytes" in client.must("BUCKET", "INFO", 0), what="the quota")
         used = client.must("BUCKET", "INFO", 0)
-        for remove, step in ("", 0), ("redis.call('del', 'tmp' .. i)", 1):
-            logged, *added = cost(node, lambda: client.must("EVAL", bitop % remove, 0, "tmp", step))
-            check(logged < LOGGED_MAX and added == [0, 0], remove, logged, added)
+        with leaving_no_pages(node):
+            for remove, step in ("", 0), ("redis.call('del', 'tmp' .. i)", 1):
+                logged = cost(node, lambda: client.must("EVAL", bitop % remove, 0, "tmp", step))
+                check(logged < LOGGED_MAX, remove, logged)
         now = client.must("BUCKET", "INFO", 0)
         check(now[now.index(b"bytes") + 1] == used[used.index(b"bytes") + 1], used, now)
         client.must("SELECT", 1)
         for script in ("for i = 1, 500000 do redis.call('set', ARGV[1] .. i, i) redis.call('del', ARGV[1] .. i) end",
                        "for i = 1, 100 do redis.call('setrange', i, 0, string.rep(ARGV[1], 10000)) redis.call('flushdb') end"):
-            check(cost(node, lambda: client.must("EVAL", script, 0, "k" * 100))[0] < MB / 4, script)
+            check(cost(node, lambda: client.must("EVAL", script, 0, "k" * 100)) < MB / 4, script)
         check(client.must("DBSIZE") == 0)
         verify(node)
 
@@ -171,9 +188,10 @@ def test_through_a_follower():
         leader = cluster.node(cluster.status()["ranges"][0]["leader"])
         client = next(node for node in cluster if node is not leader).client()
         fill(client)
-        for maker, remover in zip(MAKERS, REMOVERS * 2):
-            cluster.caught_up()
-            check_free(leader, client, [("EXISTS", "tmp")] + maker * 2 + remover)
+        with leaving_no_pages(leader):
+            for maker, remover in zip(MAKERS, REMOVERS * 2):
+                cluster.caught_up()
+                check_free(leader, client, [("EXISTS", "tmp")] + maker * 2 + remover)
         client.must("EVAL", as_script(MAKERS[0] * 100 + [("SETBIT", "bits", 0, 1)]), 1, "tmp")
         cluster.caught_up()
         for node in cluster:
@@ -184,8 +202,9 @@ def test_through_a_follower():
 def test_long_commands_on_scratch_values_are_not_logged():
     with Node() as node, node.client(300) as client:
         client.must("EVAL", "for i = 1, 400000 do redis.call('zadd', 'z', i, 'm' .. i * 7919 % 1000003) end", 0)
-        check_free(node, client, [("ZUNIONSTORE", "tmp", 2, "z", "z"), ("ZINTERSTORE", "tmp", 2, "tmp", "z"), ("DEL", "tmp")])
-        check_free(node, client, [("COPY", "z", "tmp"), ("ZREMRANGEBYRANK", "tmp", 1, -2), ("ZPOPMIN", "tmp", 2)])
+        with leaving_no_pages(node):
+            check_free(node, client, [("ZUNIONSTORE", "tmp", 2, "z", "z"), ("ZINTERSTORE", "tmp", 2, "tmp", "z"), ("DEL", "tmp")])
+            check_free(node, client, [("COPY", "z", "tmp"), ("ZREMRANGEBYRANK", "tmp", 1, -2), ("ZPOPMIN", "tmp", 2)])
         verify(node)
 
 
