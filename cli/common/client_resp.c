@@ -158,23 +158,32 @@ enum client_door client_resp_open(struct client_resp *resp, const struct client_
     return door;
 }
 
+/* Probes the node on a new connection, and closes that connection. */
+static enum client_door probe_node(
+    const struct client_login *login, const char *node, unsigned timeout_s, bool *is_busy_out)
+{
+    struct client_resp resp = {0};
+    enum client_door door = client_resp_open(&resp, login, node, timeout_s);
+    client_resp_close(&resp);
+    *is_busy_out = resp.is_busy;
+    return door;
+}
+
 /* One that refuses the connection is stopping or gone, and then the first connection ends by itself. */
 bool client_node_hangs(const struct client_login *login, const char *node, double since_s)
 {
-    struct client_resp resp = {0};
+    bool is_busy;
     double began_s = cli_now_s();
-    enum client_door door = client_resp_open(&resp, login, node, HANGS_AFTER_S);
-    client_resp_close(&resp);
-    if (resp.is_busy) (void)client_note_busy(since_s);
+    enum client_door door = probe_node(login, node, HANGS_AFTER_S, &is_busy);
+    if (is_busy) (void)client_note_busy(since_s);
     return door == DOOR_NONE && cli_now_s() - began_s > HANGS_AFTER_S - 0.5;
 }
 
 bool client_node_is_busy(const struct client_login *login, const char *node, double since_s)
 {
-    struct client_resp resp = {0};
-    (void)client_resp_open(&resp, login, node, 1);
-    client_resp_close(&resp);
-    return resp.is_busy && client_note_busy(since_s);
+    bool is_busy;
+    (void)probe_node(login, node, 1, &is_busy);
+    return is_busy && client_note_busy(since_s);
 }
 
 bool client_resp_write(struct client_resp *resp, const struct buffer *request)
