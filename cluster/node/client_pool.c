@@ -28,7 +28,7 @@ enum pool_answer pool_ask(
     const struct pool_entry *first = LIST_HEAD_OF(&pool->queue, struct pool_entry, link);
     bool is_ready = entry == first ? size <= pool_grant_max(pool) || !pool_is_crowded(pool, own)
                                    : size + first->size <= pool_grant_max(pool);
-    /* while it is stuck, the entry is ready only because `affordable` is ignored */
+    /* a stuck pool ignores `affordable`, and an entry that is ready only for that reason leaves the pool stuck */
     if (is_ready && entry == first &&
         (pool->affordable == 0 || size <= pool->affordable || !pool->is_stuck)) {
         pool->moved_ns = pool->now_ns;
@@ -82,7 +82,7 @@ void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
     }
     if (now_ns - pool->unaffordable_ns > (WRITE_DELAY_S + STUCK_S) * SECOND)
         pool->unaffordable_ns = 0;
-    /* a long command has kept everybody from moving */
+    /* a long command has blocked the event loop, so that time does not make the queue stuck */
     if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
     pool->now_ns = now_ns;
     if (now_ns - pool->moved_ns >= (awaits_writes ? STUCK_BEHIND_WRITES_S : STUCK_S) * SECOND)

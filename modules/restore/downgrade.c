@@ -412,7 +412,7 @@ static void find_mark(struct spool *spool, struct backup_entry entry)
         ((struct downgrade *)spool)->keeps_log = true;
 }
 
-/* Like convert_entry(), if `keeps_log`. */
+/* The first pass calls this instead of convert_entry() when the result must continue the cluster's log. */
 static void convert_for_log(struct spool *spool, struct backup_entry entry)
 {
     struct downgrade *self = (struct downgrade *)spool;
@@ -540,7 +540,8 @@ static void write_entry(struct spool *spool, struct backup_entry entry)
     }
 }
 
-/* Like write_entry(), if `keeps_log`. Each edit then changes a live record. */
+/* The second pass calls this instead of write_entry() when the result must continue the cluster's log. Each edit then
+ * changes a live record. */
 static void write_for_log(struct spool *spool, struct backup_entry entry)
 {
     struct downgrade *self = (struct downgrade *)spool;
