@@ -124,6 +124,9 @@ enum engine_wait {
 };
 /* Returns why the last write has got ERR_AGAIN, if it still would. */
 enum engine_wait engine_write_wait(const struct engine *engine);
+/* For a process near its memory limit: empties the row cache, frees the memtables' unused memory, and asks for a
+ * checkpoint. Ends all borrows. */
+void engine_free_memory(struct engine *engine);
 /* Writes get ERR_AGAIN until the running checkpoint ends. */
 bool engine_awaits_checkpoint(const struct engine *engine);
 /* Writes have got ERR_AGAIN for ten seconds without a break. */

@@ -14,6 +14,15 @@ bool engine_fits_memtable(const struct engine *engine, size_t size)
     return active + (size < seal / 2 ? size : seal / 2) <= seal;
 }
 
+void engine_free_memory(struct engine *engine)
+{
+    enum { SEALED_PART = 8 }; /* a smaller memtable is not worth a checkpoint */
+    row_cache_clear(&engine->cache);
+    if (engine->spare != NULL) memtable_release(engine->spare, SIZE_MAX);
+    memtable_release(engine->active.memtable, SIZE_MAX);
+    if (layer_bytes(&engine->active) > engine->seal_bytes / SEALED_PART) engine->seal_wanted = true;
+}
+
 enum engine_wait engine_write_wait(const struct engine *engine)
 {
     return engine->waiting_since_ns != 0 ? engine->waiting_for : ENGINE_WAIT_NONE;

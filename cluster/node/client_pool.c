@@ -50,14 +50,25 @@ void pool_reserve(
     pool->reserved_bytes += size;
 }
 
+/* It is over for a whole turn, because one write is admitted several times. */
+static bool is_delay_over(const struct client_pool *pool)
+{
+    return pool->now_ns - pool->delayed_ns >= WRITE_DELAY_S * SECOND;
+}
+
 bool pool_delays_write(struct client_pool *pool, uint64_t size)
 {
-    if (pool->affordable == 0) return false;
-    bool fits = size <= pool->affordable;
-    if (!fits && pool->unaffordable_ns == 0) pool->unaffordable_ns = pool->now_ns;
-    if (!fits && pool->now_ns - pool->unaffordable_ns < WRITE_DELAY_S * SECOND) return true;
-    pool->unaffordable_ns = 0;
-    return false;
+    if (pool->affordable == 0 || size <= pool->affordable) return false;
+    if (pool->delayed_size == 0) pool->delayed_ns = pool->now_ns;
+    if (size > pool->delayed_size) pool->delayed_size = size;
+    return !is_delay_over(pool);
+}
+
+bool pool_wants_memory(const struct client_pool *pool)
+{
+    const struct pool_entry *first = LIST_HEAD_OF(&pool->queue, struct pool_entry, link);
+    return pool->delayed_size != 0 ||
+        (first != NULL && first->size > pool_grant_max(pool) && first->size <= pool_room(pool));
 }
 
 void pool_hurry(struct client_pool *pool, struct pool_entry *entry)
@@ -80,8 +91,7 @@ void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
     LIST_EACH (&pool->reservations, struct pool_entry, link, entry) {
         if (now_ns >= entry->until_ns) pool_leave(pool, entry);
     }
-    if (now_ns - pool->unaffordable_ns > (WRITE_DELAY_S + STUCK_S) * SECOND)
-        pool->unaffordable_ns = 0;
+    if (pool->delayed_size <= pool->affordable || is_delay_over(pool)) pool->delayed_size = 0;
     /* a long command has blocked the event loop, so that time does not make the queue stuck */
     if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
     pool->now_ns = now_ns;

@@ -33,7 +33,8 @@ struct client_pool {
     /* The largest buffer whose copies fit beside all else that the process has resident; 0: any. */
     uint64_t affordable;
     struct list queue, reservations;
-    uint64_t unaffordable_ns; /* since when a write waits for `affordable`; 0: none does */
+    uint64_t delayed_size; /* of the largest write that waits for `affordable`; 0: none does */
+    uint64_t delayed_ns; /* since when one does */
     uint64_t now_ns;
     uint64_t moved_ns; /* when the queue last moved */
     bool is_stuck;
@@ -78,6 +79,8 @@ void pool_reserve(
     struct client_pool *pool, struct pool_entry *entry, uint64_t size, uint64_t until_ns);
 /* Returns whether a write of this size is to wait, for some seconds at most, because the process is too large. */
 bool pool_delays_write(struct client_pool *pool, uint64_t size);
+/* Returns whether a write or the queue waits only for `affordable`. The owner should then free what it can. */
+bool pool_wants_memory(const struct client_pool *pool);
 /* Moves a queued entry to the front. At most every second turn goes to such an entry. */
 void pool_hurry(struct client_pool *pool, struct pool_entry *entry);
 void pool_leave(struct client_pool *pool, struct pool_entry *entry);

@@ -97,7 +97,7 @@ enum write_wait node_write_wait(const struct node *node, uint16_t range)
         break;
     }
     if (node_is_congested(node, range)) return WRITE_WAIT_COMMIT;
-    bool is_large = node->config.pool != NULL && node->config.pool->unaffordable_ns != 0;
+    bool is_large = node->config.pool != NULL && node->config.pool->delayed_size != 0;
     return is_large ? WRITE_WAIT_RESIDENT : WRITE_WAIT_NONE;
 }
 

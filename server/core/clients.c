@@ -57,6 +57,7 @@ void clients_watch_memory(struct server *server)
 {
     enum { COPIES = 2 };
     struct container_shares shares = container_shares_of(server->config.machine_memory);
+    if (pool_wants_memory(&server->pool)) engine_free_memory(node_engine(server->node));
     heap_trim(&server->trimmer, server->config.machine_memory, server->now_ns);
     uint64_t resident = server->trimmer.resident;
     /* with a higher `memory` the process may stay that large, and no wait would help */

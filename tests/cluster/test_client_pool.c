@@ -72,3 +72,20 @@ Test(client_pool, hurried_entries_get_only_every_second_turn)
     cr_assert_eq(pool_ask(&pool, &entries[2], 30 * MIB, 0), POOL_WAIT);
     cr_assert_eq(pool_ask(&pool, &entries[0], 30 * MIB, 0), POOL_READY);
 }
+
+Test(client_pool, the_delay_of_a_write_ends_for_a_whole_turn)
+{
+    struct client_pool pool = crowded_pool();
+    pool.affordable = 10 * MIB;
+    for (int second = 0; second < 5; second++) {
+        cr_assert(pool_delays_write(&pool, 30 * MIB));
+        cr_assert_not(pool_delays_write(&pool, MIB));
+        cr_assert(pool_wants_memory(&pool));
+        pass_seconds(&pool, 1, true);
+    }
+    cr_assert_not(pool_delays_write(&pool, 30 * MIB));
+    cr_assert_not(pool_delays_write(&pool, 30 * MIB));
+    pass_seconds(&pool, 1, true);
+    cr_assert_not(pool_wants_memory(&pool));
+    cr_assert(pool_delays_write(&pool, 30 * MIB));
+}
