@@ -72,6 +72,11 @@ static struct member_label label_member(struct replica_host *host, uint16_t numb
     return label;
 }
 
+static bool is_behind(struct replica_host *host, uint16_t number)
+{
+    return (load_of(node_of(host), number).troubles & NODE_BEHIND) != 0;
+}
+
 static const struct replica_hooks hooks = {.created = on_created,
     .elected = on_elected,
     .awaited = past_on_awaited,
@@ -83,6 +88,7 @@ static const struct replica_hooks hooks = {.created = on_created,
     .count_keys = count_keys,
     .hold = moving_send_hold,
     .may_pack = may_pack,
+    .is_behind = is_behind,
     .label = label_member};
 
 /* ---- called by the engine; ctx is the host ---- */

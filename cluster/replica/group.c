@@ -669,7 +669,10 @@ static uint32_t admitted(struct replica_host *host, const struct entry_run *run)
         size += next;
         count++;
     }
-    return count > 0 && engine_admit(host->engine, size) == OK ? count : 0;
+    if (count == 0 || engine_admit(host->engine, size) == OK) return count;
+    /* a new leader serves no read until its first entry is committed, and that needs only the WAL */
+    return run->kinds[0] == ENTRY_NOOP &&
+        wal_admit(engine_wal(host->engine), entry_record_size(run->data[0].size)) == OK;
 }
 
 /* A leader sends again at once what was refused. Who has had no room for a while answers now and then: the leader takes

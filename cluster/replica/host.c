@@ -196,6 +196,19 @@ static bool refuses_writes(const struct replica_host *host)
         host->now_mono_ms - host->log.refused_ms < SLOW_LOG_MS;
 }
 
+/* With half of the followers behind their checkpoints, no other leader could commit a write either. */
+static bool followers_have_room(struct group *group)
+{
+    const struct raft_config *config = &group->raft.config;
+    struct replica_host *host = group->host;
+    uint32_t behind = 0;
+    for (uint32_t i = 0; i < config->voter_count; i++) {
+        uint16_t voter = config->voters[i];
+        behind += voter != host->config.number && host->config.hooks->is_behind(host, voter);
+    }
+    return 2 * behind + 1 < config->voter_count;
+}
+
 /* A leader whose disk takes nothing hands over or, at last, steps down. */
 static void watch_disk(struct group *group, uint64_t stalled_ms)
 {
@@ -216,7 +229,7 @@ static bool tick_group(struct replica_host *host, uint32_t id)
     (void)group_tick(group);
     if (host_log_stalled_ms(host) >= SLOW_LOG_MS)
         watch_disk(group, host_log_stalled_ms(host));
-    else if (refuses_writes(host))
+    else if (refuses_writes(host) && followers_have_room(group))
         watch_disk(group, SLOW_LOG_MS);
     host->at_rest[id] = !host->failed && group->kept_from == 0 && raft_is_at_rest(&group->raft);
     return !host->failed;
