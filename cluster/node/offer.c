@@ -99,7 +99,7 @@ static void send_body(struct node *node, struct node_request *request)
     while ((piece = next_piece(node, request->sent_to, &request->transfer, body)).size > 0) {
         send_note(node, request, OFFER_PIECE, request->transfer.offset, piece);
         request->transfer.offset += piece.size;
-        request->deadline_ns = request_deadline_ns(node);
+        request_renew(node, request);
     }
     if (request->transfer.offset < body.size) return;
     request->is_offered = false;
@@ -178,7 +178,7 @@ bool offer_on_reply(
         return false;
     }
     request_rouse(node, request);
-    request->deadline_ns = request_deadline_ns(node);
+    request_renew(node, request);
     request->sent_ns = node->host.now_ns;
     if (how == REPLY_SEND) {
         if (request->is_offered) list_move_last(&node->requests.sending, &request->in_sending);

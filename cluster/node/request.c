@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/units.h"
 #include "cluster/node/offer.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
@@ -285,7 +286,7 @@ static void settle(
         return;
     }
     if (how == REPLY_WORKING) {
-        request->deadline_ns = request_deadline_ns(node);
+        request_renew(node, request);
         return;
     }
     if (how == REPLY_STAYS) {
@@ -410,6 +411,7 @@ static bool await(struct node *node, struct execution_item *item, uint64_t await
 {
     if (!table_insert(&node->requests.by_awaits, &item->by_awaits, awaits)) return false;
     item->awaits = item->again = true;
+    item->paced_ns = 0;
     item->awaits_layout = awaits == NODE_AWAITS_OPENING && node_level(node) >= LEVEL_REGROUP;
     item->awaits_build = awaits == NODE_AWAITS_BUILD;
     list_prepend(&node->requests.awaiting, &item->link);
@@ -445,20 +447,19 @@ void requests_peer_down(struct node *node, uint16_t number)
 /* ---- */
 
 /* The deadline bounds the wait for a majority, not that for this node's own disk. */
-static void extend_deadline(struct node *node, struct execution_item *item, uint64_t most_ms)
+static void extend_deadline(struct node *node, struct execution_item *item)
 {
+    /* DBSIZE may read a page for each key of both memtables, and the pool's queue may be long. */
+    enum { EXTENDED_MS_MAX = 600000 };
     uint64_t renewed_ns = request_deadline_ns(node);
     if (renewed_ns < item->deadline_ns + (uint64_t)node->config.deadline_ms * 1000000 / 4 ||
-        node->host.now_ns >= item->deadline_ns || item->extended_ns >= most_ms * 1000000 ||
+        node->host.now_ns >= item->deadline_ns || item->extended_ns >= EXTENDED_MS_MAX * MILLISECOND ||
         node_level(node) < LEVEL_BULK)
         return;
     item->extended_ns += renewed_ns - item->deadline_ns;
     item->deadline_ns = renewed_ns;
     item_tell(node, item, REPLY_WORKING, bytes_of(NULL, 0));
 }
-
-/* DBSIZE may read a page for each key of both memtables, and the pool's queue may be long. */
-enum { READING_MS_MAX = 600000 };
 
 /* False: there is no room for it now. */
 static bool run_execution(struct node *node, struct execution_item *item)
@@ -475,7 +476,7 @@ static bool run_execution(struct node *node, struct execution_item *item)
         bool awaits_memory = list_is_linked(&item->reply_entry.link);
         if (awaits_memory && awaits == 0) awaits = NODE_AWAITS_TURN;
         if (awaits_memory || item->reruns.disk_waits > disk_waits || awaits == item_awaits_count(node))
-            extend_deadline(node, item, READING_MS_MAX);
+            extend_deadline(node, item);
         return awaits != 0 && await(node, item, awaits);
     }
     node->host.stats.executed++;
@@ -490,13 +491,19 @@ static bool run_execution(struct node *node, struct execution_item *item)
 }
 
 /* Short replies are in no pool, so they must leave before further ones are made. */
-static bool awaits_replies(struct node *node, struct execution_item *item)
+static bool awaits_replies(struct node *node, const struct execution_item *item)
 {
     enum { REPLY_BYTES_MAX = 32 << 20 };
     size_t queued = item->origin == 0 ? 0 : wire_queued(&node->host, item->origin, NET_DATA);
-    if (queued <= REPLY_BYTES_MAX && node->requests.reply_bytes <= REPLY_BYTES_MAX) return false;
-    extend_deadline(node, item, NODE_PACED_MS_MAX);
-    return true;
+    return queued > REPLY_BYTES_MAX || node->requests.reply_bytes > REPLY_BYTES_MAX;
+}
+
+/* A write does not overtake an earlier RPC of its origin that waits for room. Reads and an operator's changes do. So
+ * does an RPC in the pool's queue, because that queue would stand still. */
+static bool keeps_order(const struct execution_item *item)
+{
+    return (item->flags & (REQUEST_READ_ONLY | REQUEST_ADMIN)) == 0 &&
+        !list_is_linked(&item->reply_entry.link);
 }
 
 static void run_executions(struct node *node)
@@ -510,7 +517,8 @@ static void run_executions(struct node *node)
         struct execution_item *item = LIST_HEAD_OF(queue, struct execution_item, link);
         list_remove(&item->link);
         stop_awaiting(node, item);
-        if (array_has_u16(origins, origin_count, item->origin)) {
+        bool is_behind = array_has_u16(origins, origin_count, item->origin);
+        if (is_behind && keeps_order(item)) {
             item_enqueue(node, item);
         } else if (node->host.now_ns >= item->deadline_ns) {
             if (item->origin != 0) wire_dropped(&node->host, NODE_DROP_EXPIRED);
@@ -520,20 +528,20 @@ static void run_executions(struct node *node)
             item_answer(node, item, REPLY_NOT_LEADER);
         } else if (awaits_replies(node, item) || !run_execution(node, item)) {
             /* an operator's change keeps no data waiting */
-            if ((item->flags & REQUEST_ADMIN) == 0 && origin_count < NODE_MEMBERS_MAX)
+            if ((item->flags & REQUEST_ADMIN) == 0 && !is_behind && origin_count < NODE_MEMBERS_MAX)
                 origins[origin_count++] = item->origin;
-            is_paced |= item->write_wait != WRITE_WAIT_NONE;
+            is_paced |= item->write_wait != WRITE_WAIT_NONE || awaits_replies(node, item);
             item_enqueue(node, item);
         }
     }
     if (origin_count == 0) return;
     is_paced = is_paced ? !wal_is_starved(engine_wal(node->host.engine))
                         : engine_awaits_checkpoint(node->host.engine);
+    if (!is_paced) return;
     LIST_EACH (queue, struct execution_item, link, item) {
-        if (is_paced && item->paced_ns == 0) item->paced_ns = node->host.now_ns;
+        if (item->paced_ns == 0) item->paced_ns = node->host.now_ns;
         /* the last deadline is for the refusal */
-        if (is_paced && node->host.now_ns - item->paced_ns < NODE_PACED_MS_MAX * UINT64_C(1000000))
-            extend_deadline(node, item, READING_MS_MAX);
+        if (!item_is_paced_too_long(node, item)) extend_deadline(node, item);
     }
 }
 

@@ -126,7 +126,8 @@ struct node_request {
     struct table_link by_id;
     uint64_t id;
     uint64_t deadline_ns;
-    uint64_t excused_ns; /* how long large transfers have postponed the deadline */
+    uint64_t
+        excused_ns; /* how long large transfers have postponed the deadline since its renewal */
     uint64_t passed_ns; /* since when a leader other than `sent_to` has been known */
     uint32_t generation; /* of the bucket ids in the body */
     uint32_t layouts; /* node_layout_clock() when the range was chosen */
@@ -140,7 +141,7 @@ struct node_request {
     struct buffer body;
 };
 /* Starts an RPC with a copy of `body` (up to node_request_max()). done() is called later, never from this function.
- * RPCs to one range complete in the order of their start, unless they wait for an election, the member table or memory.
+ * Writes to one range run in the order of their start, unless they wait for an election, the member table or memory.
  * ERR_TOO_LARGE, ERR_NOMEM. */
 enum err node_request_start(
     struct node *node, struct node_request *request, uint16_t range, struct bytes body) MUST_CHECK;

@@ -99,8 +99,7 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
         .may_stay = item->findable,
         .over = (item->flags & REQUEST_OVER) != 0,
         .stay = item->stay,
-        .is_paced_too_long = item->paced_ns != 0 &&
-            node->host.now_ns - item->paced_ns >= NODE_PACED_MS_MAX * UINT64_C(1000000),
+        .is_paced_too_long = item_is_paced_too_long(node, item),
         .long_body = item->long_body.at != NULL ? &item->long_body : NULL,
         .reply_entry = entry,
         .reply = &item->reply};

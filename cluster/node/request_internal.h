@@ -114,6 +114,20 @@ static inline uint64_t request_deadline_ns(const struct node *node)
     return node->host.now_ns + (uint64_t)node->config.deadline_ms * 1000000;
 }
 
+/* Call when the leader has shown that it has the RPC. */
+static inline void request_renew(const struct node *node, struct node_request *request)
+{
+    request->deadline_ns = request_deadline_ns(node);
+    request->excused_ns = 0;
+}
+
+static inline bool item_is_paced_too_long(
+    const struct node *node, const struct execution_item *item)
+{
+    return item->paced_ns != 0 &&
+        node->host.now_ns - item->paced_ns >= NODE_PACED_MS_MAX * UINT64_C(1000000);
+}
+
 /* request.c */
 struct node_request *request_find(struct node *node, uint64_t id);
 /* Marks the outcome of the current attempt as unknown. May call done(). */

@@ -18,6 +18,10 @@ from stopped_thread import find_thread, stopped  # noqa: E402
 PAGE = pathlib.Path(__file__).resolve().parents[3] / "docs" / "LIMITS.md"
 MIB = 1 << 20
 
+# The clients ask at once for many times the nodes' pools, and for more than their sockets hold. They read late.
+SMALL_POOL = ("--client-memory", "16MiB", "--memory", "16MiB")
+CLIENTS, VALUE_BYTES, LATE_S = 30, 7_000_000, 1
+
 
 def container(mebibytes: int) -> tuple[str, ...]:
     """Shows a node a memory limit that nothing enforces."""
@@ -115,8 +119,7 @@ def test_a_pipelined_transaction_may_fill_the_clients_memory() -> None:
 
 
 def ask_at_once(names: list[str]) -> None:
-    """60 clients ask for 2 MB at once, which is ten times the nodes' pools, and begin to read late."""
-    value, clients = os.urandom(2_000_000), 60
+    value = os.urandom(VALUE_BYTES)
     kinds: dict[str, list[tuple[object, ...]]] = {
         "a pipeline": [("GET", "v"), ("GET", "v")],
         "a script": [("EVAL", "return redis.call('get', KEYS[1])", 1, "v")],
@@ -124,7 +127,7 @@ def ask_at_once(names: list[str]) -> None:
         "a transaction": [("MULTI",), ("INCR", "n"), ("GET", "v"), ("EXEC",)],
         "several keys": [("MGET", "none", "v")],
     }
-    with follower_of_three("--client-memory", "16MiB", "--memory", "16MiB") as (cluster, follower):
+    with follower_of_three(*SMALL_POOL) as (cluster, follower):
         follower.client().must("SET", "v", value)
         for name in names:
             commands = kinds[name]
@@ -133,13 +136,13 @@ def ask_at_once(names: list[str]) -> None:
                 with follower.client() as client:
                     for command in commands:
                         client.send(*command)
-                    time.sleep(0.3)
+                    time.sleep(LATE_S)
                     last = [client.read() for _ in commands][-1]
                     check((last[-1] if isinstance(last, list) else last) == value, name, repr(last)[:200])
 
-            grown = growth_mib(cluster.nodes, clients, ask)
+            grown = growth_mib(cluster.nodes, CLIENTS, ask)
             check(grown < 80, name, f"{grown} MiB")
-        writes = clients * sum("incr" in str(kinds[name]).lower() for name in names)
+        writes = CLIENTS * sum("incr" in str(kinds[name]).lower() for name in names)
         check(int(follower.client().must("GET", "n")) == writes, "each write has run once")
 
 
@@ -149,10 +152,19 @@ def test_forwarded_replies_of_every_kind_wait_for_memory() -> None:
 
 
 def test_values_over_http_wait_for_memory() -> None:
-    value = os.urandom(2_000_000)
-    with follower_of_three("--client-memory", "16MiB") as (_, follower):
+    value = os.urandom(VALUE_BYTES)
+    with follower_of_three(*SMALL_POOL) as (cluster, follower):
         follower.client().must("SET", "v", value)
-        growth_mib([follower], 30, lambda _: check(follower.http("GET", "/kv/v")[2] == value))
+
+        def ask(_: int) -> None:
+            with contextlib.closing(follower.http_connection()) as connection:
+                connection.request("GET", "/kv/v")
+                time.sleep(LATE_S)
+                response = connection.getresponse()
+                check(response.read() == value, response.status)
+
+        grown = growth_mib(cluster.nodes, CLIENTS, ask)
+        check(grown < 80, f"{grown} MiB")
 
 
 def test_forwarded_scripts_wait_for_memory() -> None:
@@ -189,19 +201,38 @@ def test_a_large_request_and_reply_outlast_a_pause_of_their_node() -> None:
             check(reply == expected, command[0], str(reply)[:100])
 
 
-def test_a_transaction_waits_for_a_checkpoint() -> None:
-    with follower_of_three("--memory", "16MiB") as (cluster, follower):
-        follower.client().must("MSET", "a", os.urandom(1_000_000), "b", os.urandom(1_000_000))
+@contextlib.contextmanager
+def stalled_checkpoints() -> Iterator[tuple[Cluster, contextlib.ExitStack]]:
+    """No node of the cluster checkpoints until the stack is closed."""
+    with follower_of_three("--memory", "16MiB") as (cluster, follower), contextlib.ExitStack() as stack:
+        follower.client().must("SET", "source", os.urandom(3_000_000))
+        for node in cluster:
+            stack.enter_context(stopped(find_thread(node, "checkpoint")))
+        yield cluster, stack
 
-        def store(number: int) -> None:
-            client = (follower if number % 2 else cluster[2]).client()
-            for turn in range(8):
-                key = f"{number}:{turn}"
-                replies = client.must_all([("MULTI",), ("BITOP", "OR", key, "a", "b"), ("INCR", "n"), ("EXEC",)])
-                check(replies[-1][0] == 1_000_000, replies)
 
-        growth_mib([follower], 4, store)
-        check(follower.client().must("GET", "n") == b"32")
+def test_transactions_wait_for_a_checkpoint_and_reads_do_not() -> None:
+    turns = 8  # of 3 MB each, which no two memtables hold
+
+    def store(node: ClusterNode) -> None:
+        client = node.client()
+        for turn in range(turns):
+            replies = client.must_all([("MULTI",), ("BITOP", "NOT", f"{node.pid}:{turn}", "source"), ("INCR", "n"), ("EXEC",)])
+            check(replies[-1][0] == 3_000_000, replies)
+
+    with concurrent.futures.ThreadPoolExecutor(2) as pool, stalled_checkpoints() as (cluster, stall):
+        writers = [pool.submit(store, node) for node in (cluster[0], cluster[2])]
+        for new_leader in ("n2", "n3"):
+            concurrent.futures.wait(writers, 0.7)
+            for node in cluster:
+                check(node.client().must("STRLEN", "source") == 3_000_000)
+            done = cluster[2].run("leader", "transfer", new_leader)
+            check(done.code == 0, done.err)
+        check(not any(writer.done() for writer in writers), [writer.exception(0) for writer in writers if writer.done()])
+        stall.close()
+        for writer in writers:
+            writer.result()
+        check(cluster[0].client().must("GET", "n") == b"%d" % (2 * turns))
 
 
 @labels("long")
@@ -210,12 +241,7 @@ def test_a_write_that_has_waited_for_30_s_names_its_cause() -> None:
         [("SET", "k", bytes(3_000_000))],
         [("MULTI",), ("BITOP", "NOT", "k", "source"), ("EXEC",)],
         [("EVAL", "return redis.call('bitop', 'not', 'k', 'source')", 0)]]
-    # with one replica, the stalled leader has nobody to hand its range to
-    with Cluster(3, args=("--memory", "16MiB", "--replicas", "1"), settle=False) as cluster, contextlib.ExitStack() as stack:
-        eventually(lambda: all(node.client().cmd("SET", "source", os.urandom(3_000_000)) == "OK" for node in cluster))
-        for node in cluster:
-            stack.enter_context(stopped(find_thread(node, "checkpoint")))
-
+    with stalled_checkpoints() as (cluster, _):
         def write(number: int) -> None:
             client, reply, began = cluster[number % 3].client(120), None, 0.0
             while not isinstance(reply, RespError):
