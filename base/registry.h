@@ -48,6 +48,8 @@ enum {
     SHARED(RECEIPT_BUCKET, 1034,       SKIP,    SKIP,    SKIP,    STAY,    KEEP,    SKIP,      5) \
     /* always empty: clearing it marks a log entry as part of a FLUSHALL */ \
     SHARED(FLUSH_ALL_BUCKET, 1036,     SKIP,    SKIP,    SKIP,    STAY,    KEEP,    SKIP,      5) \
+    /* always empty: a delete in it carries a string for changefeeds */ \
+    SHARED(FEED_COPY_BUCKET, 1037,     SKIP,    SKIP,    SKIP,    STAY,    KEEP,    SKIP,      5) \
     /* the NUMBERS_ keys below */ \
     SHARED(NUMBERS_BUCKET, 1088,       COPY,    COPY,    SKIP,    STAY,    KEEP,    SKIP,      4) \
     /* usage counters of buckets with a quota */ \

@@ -122,10 +122,15 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
 {
     struct truth *truth = ctx;
     struct bytes rest = entry->effects;
-    struct effect effect;
+    struct effect effect, previous = {0};
     if (entry->index > truth->committed) return false;
     while (!effects_are_staged(entry->effects) && effect_next(&rest, &effect) == OK) {
         bool clears = effect.kind == EFFECT_CLEAR_BUCKET;
+        if (previous.bucket == FEED_COPY_BUCKET) {
+            effect.flags = TYPE_STRING;
+            effect.value = previous.value;
+        }
+        previous = effect;
         if (effect.bucket == NUMBERS_BUCKET &&
             bytes_have_prefix(effect.key, bytes_of_text(NUMBERS_WHOLE_PREFIX)))
             truth->marked_from = effect.kind == EFFECT_PUT ? entry->index : 0;

@@ -177,6 +177,8 @@ struct node_txn {
     uint32_t touched_count;
     void (*on_end)(void *ctx, bool committed, ticket_t ticket); /* node_txn_follow()'s; or NULL */
     void *follower;
+    bool (*copy)(void *ctx, const struct effect *header); /* node_txn_want_copies()'s; or NULL */
+    void *copier;
     uint32_t ids; /* of large values, that all transactions have made */
     /* for txn_compact.c: */
     size_t clears; /* counts them, also those that were dropped */

@@ -32,6 +32,7 @@ void node_txn_begin(struct node *node)
     node->txn.has_bases = false;
     node->txn.shares = false;
     node->txn.author = 0;
+    node->txn.copy = NULL;
     node->txn.buckets_before = node->buckets.count;
     node->txn.bucket_reused = 0;
     node->txn.generation_before = node->buckets.generation;

@@ -97,6 +97,9 @@ bool node_txn_has_made(const struct node *node, uint16_t range, const uint8_t id
  * transaction can have only one such callback. False: no transaction is open. */
 bool node_txn_follow(
     struct node *node, void (*on_end)(void *ctx, bool committed, ticket_t ticket), void *ctx);
+/* Returns whether the open transaction has put a paged string that a changefeed watches. The feed gets only a
+ * transaction's last write of it, so a batch must go on in another. */
+bool node_txn_wants_copies(const struct node *node);
 /* Proposes the effects, and returns their ticket; 0 if there were none. In a cluster they must all be of one range that
  * this node serves. */
 ticket_t node_txn_commit(struct node *node);

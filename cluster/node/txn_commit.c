@@ -219,6 +219,7 @@ ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->host.drafting);
     if (node->txn.keeps_last) txn_compact_all(node);
+    if (node->txn.copy != NULL) txn_add_copies(node);
     node->host.drafting = false;
     if (node->txn.effects.count == 0) {
         txn_scratch_reset(node);

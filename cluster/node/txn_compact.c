@@ -177,7 +177,8 @@ void txn_compact_all(struct node *node)
 {
     struct node_savepoint start = {.bytes = TIME_BYTES, .entry_bytes = TIME_BYTES};
     size_t cleared = node->txn.clears > 0 ? cleared_bytes(node, 0) : 0;
-    if (cleared > CLEARED_BYTES_MAX || node->txn.deletes_own_page ||
+    /* a watched string whose pages are cleared can have no copy, so its put must go */
+    if (cleared > (node->txn.copy != NULL ? 0 : CLEARED_BYTES_MAX) || node->txn.deletes_own_page ||
         node->txn.needless_deletes > NEEDLESS_DELETES_MAX)
         compact(node, &start, cleared);
 }

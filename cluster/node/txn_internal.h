@@ -28,6 +28,10 @@ void txn_note_hidden(struct node *node, uint16_t bucket, const struct txn_effect
 /* Call before the commit. Drops the effects that a clear or a GC task has made needless. */
 void txn_compact_all(struct node *node);
 
+/* txn_copies.c */
+/* Call last before the commit, if node_txn_wants_copies(). */
+void txn_add_copies(struct node *node);
+
 /* txn_usage.c */
 uint8_t *txn_append_counted(
     struct node *node, struct group *group, struct effect *effect, size_t value_size);

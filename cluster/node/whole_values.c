@@ -135,8 +135,7 @@ static struct range_marks *marks_of(struct node *node, uint16_t range)
     return marks->term != 0 ? marks : NULL;
 }
 
-bool node_must_log_whole(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint64_t version)
+bool node_must_log_whole(struct node *node, uint16_t range, uint16_t bucket, uint64_t version)
 {
     uint8_t at[PREFIX_AT + PREFIX_MAX];
     const struct range_marks *marks = marks_of(node, range);
@@ -144,8 +143,15 @@ bool node_must_log_whole(
     if (version != 0 &&
         version - version_base(layout_of(node, range, bucket)) < marks->rewrites_before)
         return true;
+    return marks->all.count > 0 && find(marks, key_of(NODE_ALL_BUCKETS, NO_PREFIX, at)) != NULL;
+}
+
+bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    uint8_t at[PREFIX_AT + PREFIX_MAX];
+    const struct range_marks *marks = marks_of(node, range);
+    if (marks == NULL) return true;
     if (marks->all.count == 0) return false;
-    if (find(marks, key_of(NODE_ALL_BUCKETS, NO_PREFIX, at)) != NULL) return true;
     for (size_t size = key_of(bucket, key, at).size; size >= PREFIX_AT; size--) {
         if (marks->with_size[size - PREFIX_AT] > 0 && find(marks, bytes_of(at, size)) != NULL)
             return true;

@@ -3,12 +3,14 @@
 #include "base/check.h"
 #include "cluster/node/chore.h"
 #include "cluster/node/level.h"
+#include "cluster/node/whole_values.h"
 #include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/hooks.h"
 #include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
 #include "exec/call/part_store.h"
+#include "types/collection/paged_string.h"
 
 /* What a call has opened lives in the memory of its work, and ends with it. */
 
@@ -333,7 +335,14 @@ bool call_may_stay_open(const struct call *call)
 {
     const struct call_collections *all = call->collections;
     /* one that has become empty loses its key, and with it the expiry */
-    return all != NULL && all->first != NULL && collection_exists(all->first->collection);
+    if (all == NULL || all->first == NULL || !collection_exists(all->first->collection))
+        return false;
+    /* a changefeed gets each write of a string that it has the values of */
+    const struct opened *opened = all->first;
+    return collection_type(opened->collection) != TYPE_STRING ||
+        !collection_is_changed(opened->collection) ||
+        paged_string_size(opened->collection) > VALUE_SIZE_MAX ||
+        !node_is_watched(call->node, opened->parts.range, call->bucket, opened->parts.key);
 }
 
 static void refuse(struct call *call, enum err err)

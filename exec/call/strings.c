@@ -112,7 +112,7 @@ static bool must_log_whole(const struct string *string)
 {
     struct call *call = string->call;
     return node_must_log_whole(
-        call->node, call_range_of(call, string->key), call->bucket, string->key, string->version);
+        call->node, call_range_of(call, string->key), call->bucket, string->version);
 }
 
 /* Moves the string into pages or out of them, for an edit that leaves `size` bytes. */
@@ -173,11 +173,37 @@ uint64_t string_size_in_header(struct op_host *host, struct bytes header)
     return size;
 }
 
+static bool needs_copy(
+    struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key, struct bytes header)
+{
+    return node_is_watched(host->node, range, bucket, key) &&
+        string_size_in_header(host, header) <= VALUE_SIZE_MAX;
+}
+
+static bool copy_for_feeds(void *ctx, const struct effect *put)
+{
+    struct op_host *host = ctx;
+    if (!needs_copy(host, put->range, put->bucket, put->key, put->value)) return false;
+    struct part_store parts = part_store_of(host, NODE_PENDING, put->range, put->bucket, put->key);
+    struct work *work = work_begin(0, &host->spare_work);
+    if (work == NULL) return false;
+    struct collection *string = collection_open(
+        work, &parts.store, &(struct value){.bytes = put->value, .flags = PAGED_STRING});
+    uint8_t *at =
+        string != NULL ? node_put_copy(host->node, *put, paged_string_size(string)) : NULL;
+    if (at != NULL) paged_string_read(string, 0, paged_string_size(string), at);
+    bool is_copied = at != NULL && work_error(work) == OK;
+    work_end(work, &host->spare_work);
+    return is_copied;
+}
+
 enum err string_log_whole(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *header)
 {
     ASSERT(header->flags == PAGED_STRING);
-    if (!node_must_log_whole(host->node, range, bucket, key, header->version) ||
+    if (needs_copy(host, range, bucket, key, header->bytes))
+        node_txn_want_copies(host->node, copy_for_feeds, host);
+    if (!node_must_log_whole(host->node, range, bucket, header->version) ||
         string_size_in_header(host, header->bytes) > VALUE_SIZE_MAX)
         return OK;
     struct part_store parts = part_store_of(host, NODE_PENDING, range, bucket, key);

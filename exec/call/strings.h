@@ -34,9 +34,9 @@ uint64_t string_skip_hole(const struct string *string, uint64_t offset);
 bool string_edit(struct string *string, const char *event, uint64_t least) MUST_CHECK;
 void string_write(const struct string *string, uint64_t offset, struct bytes bytes);
 
-/* Call in the transaction that has just put the header of a paged string. If node_must_log_whole(), puts the plain
- * string instead, unless it is too long for that. ERR_TOO_LARGE: no room. After an error the transaction must be
- * aborted or rolled back. */
+/* Call in the transaction that has just put the header of a paged string. Unless the string is too long for one value,
+ * the commit logs a copy if it is watched, and it is put plain instead if node_must_log_whole(). ERR_TOO_LARGE: no room
+ * for that. After an error the transaction must be aborted or rolled back. */
 enum err string_log_whole(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *header) MUST_CHECK;
 /* Returns the size of the paged string with this header; 0: the header cannot be read. */

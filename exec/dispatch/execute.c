@@ -336,7 +336,7 @@ struct batch {
     uint32_t most; /* bytes of replies */
     uint32_t count; /* of commands */
     uint32_t answered; /* in transactions that are committed */
-    bool wakes; /* the last command has written a key that a blocked client waits for */
+    bool wakes; /* the last command has written a watched string, or a key that a blocked client waits for */
 };
 
 /* What became of a command of a batch. */
@@ -354,6 +354,7 @@ static enum err admit(struct context *context, struct batch *batch)
     enum err err = node_admit(node, size);
     batch->disk_full = err == ERR_FULL;
     if (batch->disk_full) err = node_admit_removal(node, size);
+    if (err == OK && node_is_congested(node, context->execution->range)) err = ERR_AGAIN;
     if (err == ERR_AGAIN)
         context->client.write_wait = node_write_wait(node, context->execution->range);
     return err;
@@ -377,7 +378,8 @@ static enum batched run_batched(struct context *context, struct batch *batch, bo
     if (runs && may_wait_for_disk(context)) call_allow_disk_waits(&call);
     if (runs && writes) call_run(&call);
     if (runs && !writes) call_run_limited(&call);
-    batch->wakes = runs && writes && node_txn_wakes(call.node, call.effects_before);
+    batch->wakes = runs && writes &&
+        (node_txn_wakes(call.node, call.effects_before) || node_txn_wants_copies(call.node));
     bool fits = buffer_view(reply).size <= batch->most && !call_too_long(&call, frame);
     /* by itself the command can wait for memory */
     if (batch->most != UINT32_MAX && call_lacks_memory(&call)) fits = false;

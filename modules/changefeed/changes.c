@@ -59,10 +59,10 @@ static bool is_value_wanted(const struct collecting *collecting, const struct ch
     return collecting->request->values &&
         (collecting->request->bucket != CHANGE_ALL_BUCKETS ||
             node_level(node) < LEVEL_FEED_VALUES ||
-            node_must_log_whole(node, collecting->range, change->bucket, change->key, 0));
+            node_is_watched(node, collecting->range, change->bucket, change->key));
 }
 
-/* Without a mark, the log has only the pages that a write has touched. The store has the value while it is current. */
+/* Without a copy, the log has only the pages that a write has touched. The store has the value while it is current. */
 static void put_change(struct collecting *collecting, struct change change)
 {
     struct node *node = collecting->host->node;
@@ -91,13 +91,19 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
     struct place *to = &collecting->reply.to;
     struct change change = {.place.index = entry->index, .author = entry->author}, before = {0};
     struct bytes rest = effects_are_staged(entry->effects) ? bytes_of("", 0) : entry->effects;
-    struct effect effect;
+    struct effect effect, previous = {0};
     bool flushes_all = false;
     ASSERT(entry->index == to->index);
     if (entry->time_ms != 0) collecting->reply.time_ms = entry->time_ms;
     /* what was applied can be read */
     for (; !flushes_all && effect_next(&rest, &effect) == OK; change.place.effect++) {
         flushes_all = effect.bucket == FLUSH_ALL_BUCKET; /* the rest is how that is done */
+        if (previous.bucket == FEED_COPY_BUCKET) {
+            ASSERT(effect.flags == PAGED_STRING);
+            effect.flags = TYPE_STRING;
+            effect.value = previous.value;
+        }
+        previous = effect;
         if (change.place.effect < to->effect || !change_of(collecting->request, &effect, &change))
             continue;
         if (before.kind != 0) put_change(collecting, before);

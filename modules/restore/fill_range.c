@@ -377,8 +377,7 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     uint16_t range = filling->execution->range;
     if (!node_put_value(host->node, range, bucket, entry->key, &value)) return false;
     if (bucket >= NODE_BUCKETS_MAX || value.flags != PAGED_STRING) return true;
-    /* A batch of headers may stand for more than a transaction can log. A changefeed must not fail the restore: it
-     * reads the other strings from the store. */
+    /* A batch of headers may stand for more than a transaction can log. That must not fail the restore. */
     struct node_savepoint before = node_txn_savepoint(host->node);
     if (string_log_whole(host, range, bucket, entry->key, &value) != OK)
         node_txn_rollback(host->node, &before);

@@ -37,11 +37,33 @@ bool node_has_older_backup(const struct node *node)
     return false;
 }
 
-bool node_must_log_whole(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint64_t version)
+bool node_must_log_whole(struct node *node, uint16_t range, uint16_t bucket, uint64_t version)
 {
-    (void)node, (void)range, (void)bucket, (void)key, (void)version;
+    (void)node, (void)range, (void)bucket, (void)version;
     return false;
+}
+
+bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    (void)node, (void)range, (void)bucket, (void)key;
+    return false;
+}
+
+void node_txn_want_copies(struct node *node, node_copy_fn *copy, void *ctx)
+{
+    (void)node, (void)copy, (void)ctx;
+}
+
+bool node_txn_wants_copies(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+uint8_t *node_put_copy(struct node *node, struct effect header, size_t size)
+{
+    (void)node, (void)header, (void)size;
+    return NULL;
 }
 
 bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct bytes prefix)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The continuous backup of 0.8.0, beside strings in pages."""
+"""The continuous backup of an older release, beside strings in pages."""
 
 import contextlib
 import glob
@@ -11,7 +11,7 @@ import threading
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
 from lib import DURAMEN, Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
-from released import V0_8, released  # noqa: E402
+from released import V0_8, V0_9, released  # noqa: E402
 
 MIB = 1 << 20
 KEYS = ("visitors", "bits", "journal", "untouched", "expiring", "deleted", "renamed", "new name", "copy", "plain")
@@ -112,6 +112,18 @@ def test_it_begins_anew_after_what_it_cannot_hold():
             client.must("BUCKET", "SET", 0, "SPREAD")  # this copies pages
             eventually(lambda: full_backups() > 2, what="a new full backup")
             client.must("APPEND", "journal", "line")
+        wanted = values(client)
+    check_restores(folder, wanted, (older, DURAMEN))
+
+
+@labels("long")
+def test_a_restore_of_any_release_ignores_the_copies_for_changefeeds():
+    folder, older = temp_folder(), released(V0_9)
+    with Node() as node, node.client() as client, node.client() as watcher:
+        make_paged_strings(client)
+        watcher.must("DURAMEN.WATCH", "")
+        with continuous(older, node, folder):
+            client.must_all([("APPEND", "journal", "line"), ("SETRANGE", "bits", 16 * MIB - 1, "z"), ("RENAME", "renamed", "new name")])
         wanted = values(client)
     check_restores(folder, wanted, (older, DURAMEN))
 

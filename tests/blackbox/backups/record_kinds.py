@@ -30,6 +30,7 @@ KINDS = {
     "LIBRARY_BUCKET": "offline online exported",
     "RECEIPT_BUCKET": "",
     "FLUSH_ALL_BUCKET": "",
+    "FEED_COPY_BUCKET": "",
     "NUMBERS_BUCKET": "offline",
     "USE_BUCKET": "offline",
     "REGROUP_BUCKET": "offline",
@@ -153,8 +154,8 @@ def planted() -> list[Entry]:
         return struct.pack("<I", len(data)) + data
 
     in_transit = struct.pack("<BH", 2, 3) + 2 * text(b"moving") + bytes(8) + text(b"OWN_LANE_BUCKET")
-    plain = ["RECEIPT_BUCKET", "FLUSH_ALL_BUCKET", "NUMBERS_BUCKET", "USE_BUCKET", "REGROUP_BUCKET", "MIGRATION_BUCKET",
-             "NODE_CHARGE_BUCKETS", "NODE_VERTEX_BUCKETS", "NODE_HOME_BUCKETS", "NODE_SIZE_BUCKETS"]
+    plain = ["RECEIPT_BUCKET", "FLUSH_ALL_BUCKET", "FEED_COPY_BUCKET", "NUMBERS_BUCKET", "USE_BUCKET", "REGROUP_BUCKET",
+             "MIGRATION_BUCKET", "NODE_CHARGE_BUCKETS", "NODE_VERTEX_BUCKETS", "NODE_HOME_BUCKETS", "NODE_SIZE_BUCKETS"]
     return [Entry(2, NUMBERS[kind], mark(kind), struct.pack("<Q", 7)) for kind in plain] + [
         Entry(0, 1, b"placement", b"only a cluster has one"),
         Entry(2, NUMBERS["OWN_LANE_BUCKET"], b"o" + struct.pack(">HQ", RANGES + 1, 1), in_transit),

@@ -5,6 +5,7 @@ import base64
 import json
 import os
 import sys
+import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered  # noqa: E402
@@ -124,6 +125,75 @@ def test_values_outlast_a_failover_and_a_restart_of_all_nodes():
             check_values(puts_until_end(watch), had)
 
 
+def fill_bitmaps(client, count, size):
+    """Returns their values by key, with the first bit set. The store has them in pages, without that bit."""
+    values = {f"w:{number}{{t}}": b"\x80" + os.urandom(size - 1) for number in range(count)}
+    for key, value in values.items():
+        client.must_all([("SET", key, value), ("SETBIT", key, 0, 0)])
+    return values
+
+
+def set_first_bits(client, keys):
+    client.must_all([("MULTI",), *(("SETBIT", key, 0, 1) for key in keys), ("EXEC",)])
+
+
+def test_a_transaction_without_room_for_all_values_commits():
+    with Node(args=("--client-memory", "32MiB")) as node, node.client() as client:
+        values = fill_bitmaps(client, 20, 2 * MIB)
+        position = position_of(node, "w:")
+        set_first_bits(client, values)
+        client.must_all([("DEL", "w:0{t}"), ("SET", "w:end{t}", "")])
+        with Watch(node, "w:", position) as watch:
+            check_values(puts_until_end(watch), {key: [value] for key, value in values.items()})
+        client.must("SETBIT", "w:19{t}", 1, 1)
+        with Watch(node, "w:", position) as watch:
+            while (event := watch.next())["event"] != "reset":
+                check(value_of(event) == values[event["key"]], event["key"])
+
+
+def test_a_transaction_logs_each_value_once():
+    script = "for i = 1, 100000 do redis.call('SETBIT', KEYS[1], 0, i % 2) end"
+    with Node() as node, node.client() as client:
+        (key, value), = fill_bitmaps(client, 1, 12_500_000).items()
+        position = position_of(node, "w:")
+        before = logged(node)
+        client.must("EVAL", script, 1, key)
+        set_first_bits(client, [key] * 100000)
+        check(logged(node) - before < 2.1 * len(value))
+        client.must_all([("DEL", key), ("SET", "w:end{t}", "")])
+        with Watch(node, "w:", position) as watch:
+            check_values(puts_until_end(watch), {key: [b"\0" + value[1:], value]})
+
+
+def test_a_transaction_of_several_entries_gives_true_versions():
+    with Node() as node, node.client() as client:
+        values = fill_bitmaps(client, 6, 2 * MIB)
+        client.must("BUCKET", "SET", 0, "MAXBYTES", 14 * MIB)  # copies do not count
+        position = position_of(node, "w:")
+        set_first_bits(client, values)
+        versions = {key: int(node.http("HEAD", f"/kv/{urllib.parse.quote(key)}")[1]["etag"].strip('"')) for key in values}
+        check(len(set(versions.values())) > 1, versions)
+        client.must_all([("MULTI",), ("SETBIT", "w:0{t}", 1, 1), ("FLUSHDB",), ("EXEC",)])
+        for key, value in values.items():
+            with Watch(node, "w:", position) as watch:
+                event, position = watch.next(), watch.position
+            check((event["key"], event["version"]) == (key, versions[key]) and value_of(event) == value, key)
+        with Watch(node, "w:", position) as watch:
+            check(watch.next()["event"] == "clear")
+
+
+@labels("long")
+def test_the_copies_of_a_forwarded_pipeline_do_not_pile_up():
+    with Cluster(3, args=("--memory", "32MiB")) as cluster:
+        leader = cluster.leader_of("{t}")
+        with next(node for node in cluster if node is not leader).client() as client:
+            position_of(leader, "w:")
+            client.must_all([("SETBIT", "w:bits{t}", 100_000_000 + i, 1) for i in range(60)])
+        with open(f"/proc/{leader.process.pid}/status", encoding="ascii") as status:
+            peak = next(int(line.split()[1]) >> 10 for line in status if line.startswith("VmHWM:"))
+        check(peak < 256, "MiB at the leader", peak)
+
+
 def check_two_appends(node, client, position):
     keys = [f"w:{number}" for number in range(20)]
     client.must_all([("APPEND", key, piece) for piece in ("x" * 5000, "y") for key in keys])
@@ -172,15 +242,16 @@ def test_a_position_of_another_prefix_gets_values_or_a_reset():
             check(watch.next()["event"] == "reset")
 
 
-def logged_by_setbit(node, client, key):
-    def written():
-        lines = node.http("GET", "/metrics")[2].decode().splitlines()
-        return next(float(line.split()[1]) for line in lines if line.startswith("duramen_log_payload_bytes_total "))
+def logged(node):
+    lines = node.http("GET", "/metrics")[2].decode().splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith("duramen_log_payload_bytes_total "))
 
+
+def logged_by_setbit(node, client, key):
     client.must("SETBIT", key, 0, 1)
-    before = written()
+    before = logged(node)
     client.must("SETBIT", key, 0, 0)
-    return written() - before
+    return logged(node) - before
 
 
 def test_only_watched_strings_are_logged_whole():
