@@ -146,10 +146,8 @@ bool txn_make_room(struct node *node, size_t size, bool is_receipt)
     const struct node_txn *txn = &node->txn;
     size_t beside = txn->spare + (txn->touched_count + 1) * (size_t)TXN_PART_HEAD;
     if (!is_receipt && txn->bytes + txn->superseded_bytes + size > node->config.entry_bytes) {
-        bool is_full =
-            txn->entry_bytes > TIME_BYTES && txn->entry_bytes + size > node->config.entry_bytes;
         if (!is_within_limits(node, size) ||
-            (is_full && txn->may_split && !begin_entry(node, size)))
+            (txn_must_split(node, size) && !begin_entry(node, size)))
             return false;
     }
     return txn->entry_bytes + size + beside <= record_max(node) && fits_log(node, size);

@@ -96,8 +96,7 @@ static void add_again(struct node *node, struct txn_effect dropped)
     struct effect effect = decode(&dropped);
     uint16_t bucket = node_stored_bucket(node, dropped.range, effect.bucket);
     if (dropped.superseded_size != 0 && is_needless_delete(node, bucket, &effect)) return;
-    if (txn->may_split && bucket != RECEIPT_BUCKET && txn->entry_bytes > TIME_BYTES &&
-        txn->entry_bytes + dropped.size > node->config.entry_bytes) {
+    if (bucket != RECEIPT_BUCKET && txn_must_split(node, dropped.size)) {
         txn->number++;
         txn->entry_bytes = TIME_BYTES;
     }

@@ -7,6 +7,13 @@
 
 enum { TIME_BYTES = 8 };
 
+/* Returns whether an effect of this size begins another entry. */
+static inline bool txn_must_split(const struct node *node, size_t size)
+{
+    return node->txn.may_split && node->txn.entry_bytes > TIME_BYTES &&
+        node->txn.entry_bytes + size > node->config.entry_bytes;
+}
+
 /* txn_admit.c */
 /* Checks the limits for one more effect, and begins another entry if it needs one. Space for a dedup record is always
  * reserved. */
