@@ -167,6 +167,7 @@ struct node_txn {
     bool lacks_disk; /* an effect was refused for that */
     bool has_bases; /* some effect may have one */
     bool shares; /* node_txn_share() was called, and nothing has spoken against it since */
+    size_t overdraft; /* node_txn_overdraw()'s */
     size_t spare; /* bytes that admissions and transactions leave for a receipt */
     uint64_t author; /* node_txn_sign()'s */
     uint32_t buckets_before;

@@ -95,6 +95,7 @@ void txn_scratch_reset(struct node *node)
     }
     if (node->txn.scratch != NULL) node->txn.scratch->used = 0;
     node->txn.lacks_disk = false;
+    node->txn.overdraft = 0;
     if (node->txn.effects.capacity <= EFFECTS_KEPT) return;
     free(node->txn.effects.at);
     memset(&node->txn.effects, 0, sizeof node->txn.effects);

@@ -24,6 +24,10 @@ void node_txn_share(struct node *node);
 /* Lets the open transaction take several entries and WAL records, up to node_txn_limit(). */
 void node_txn_allow_large(struct node *node);
 size_t node_txn_limit(const struct node *node);
+/* Lets the open transaction exceed that limit by `size` so many times. Returns whether `size` more bytes then fit. */
+bool node_txn_overdraw(struct node *node, size_t size, uint32_t times);
+/* Call before the commit. False: the transaction is over its limit, and must be aborted. */
+bool node_txn_end_overdraft(struct node *node);
 /* Returns a message that names the limit which a transaction exceeded, and how to raise it. */
 const char *node_txn_refusal(const struct node *node);
 /* From now on, the open transaction logs only its last write of each key. */

@@ -138,7 +138,21 @@ static bool is_within_limits(const struct node *node, size_t size)
 {
     const struct node_txn *txn = &node->txn;
     size_t memory = txn->bytes + txn->superseded_bytes + txn->effects.count * EFFECT_MEMORY;
-    return memory <= memory_limit(node) && txn->bytes + size <= node_txn_limit(node);
+    return memory <= memory_limit(node) &&
+        txn->bytes + size <= node_txn_limit(node) + txn->overdraft;
+}
+
+bool node_txn_overdraw(struct node *node, size_t size, uint32_t times)
+{
+    if (size * times > node->txn.overdraft) node->txn.overdraft = size * times;
+    return node->txn.bytes + size <= node_txn_limit(node) + node->txn.overdraft;
+}
+
+bool node_txn_end_overdraft(struct node *node)
+{
+    bool fits = node->txn.overdraft == 0 || node->txn.bytes <= node_txn_limit(node);
+    node->txn.overdraft = 0;
+    return fits;
 }
 
 bool txn_make_room(struct node *node, size_t size, bool is_receipt)

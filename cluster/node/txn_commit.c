@@ -217,7 +217,7 @@ static ticket_t tell_end(struct node *node, bool committed, ticket_t ticket)
 
 ticket_t node_txn_commit(struct node *node)
 {
-    ASSERT(node->host.drafting);
+    ASSERT(node->host.drafting && node->txn.overdraft == 0);
     if (node->txn.keeps_last) txn_compact_all(node);
     if (node->txn.copy != NULL) txn_add_copies(node);
     node->host.drafting = false;

@@ -570,6 +570,18 @@ bool builds_start_over(const struct call *call, uint32_t skipped)
     return !is_queued || has_to_wait(call);
 }
 
+bool builds_may_help(const struct call *call, size_t written)
+{
+    return has_started_over(call) || node_txn_overdraw(call->node, written, BUILDS_MAX);
+}
+
+bool builds_are_needed(const struct call *call)
+{
+    if (node_txn_end_overdraft(call->node)) return false;
+    (void)builds_start_over(call, 1); /* without memory, it fails in the same way again */
+    return true;
+}
+
 bool build_may_begin(const struct call *call, struct build_request request)
 {
     const struct builds *builds = builds_of(call->host);

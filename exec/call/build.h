@@ -88,6 +88,11 @@ bool builds_allow(const struct call *call);
 /* Call when a transaction exceeds a limit after it has skipped so many builds. True: builds may help, so it must be
  * aborted with RETRY_BUILD, and skips none when it runs again. */
 bool builds_start_over(const struct call *call, uint32_t skipped);
+/* Call after a script or EXEC has stored a small result, or had no room for it. Its first run may then exceed the limit
+ * by what builds of such results would save. False: it has gone beyond that. */
+bool builds_may_help(const struct call *call, size_t written);
+/* Call at the end of a script or EXEC. True: it is over the limit, and must be aborted with RETRY_BUILD. */
+bool builds_are_needed(const struct call *call);
 /* Ends the builds of an RPC that has its reply. A local client's builds end with its command. */
 void builds_end(struct op_host *host, const struct node_execution *execution);
 

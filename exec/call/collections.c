@@ -464,13 +464,13 @@ static bool needs_build(const struct call *call)
     const struct call_collections *all = call->collections;
     enum err err = work_error(all->work);
     if (err == ERR_FULL || call->skipped_builds == NULL) return err == ERR_FULL || err == ERR_AGAIN;
-    /* a small result is not to blame if its script or EXEC is full */
     size_t written = 0;
     for (const struct opened *opened = all->first; opened != NULL; opened = opened->next)
         written += opened->parts.written;
     bool is_large = written > WRITTEN_MAX || written > node_txn_limit(call->node) / 4 ||
         work_steps(all->work) > direct_steps(call->host);
-    return is_large && (err == ERR_AGAIN || build_is_skipped(call));
+    if (is_large) return err == ERR_AGAIN || build_is_skipped(call);
+    return builds_may_help(call, written) && err == ERR_AGAIN;
 }
 
 void call_close_collections(struct call *call, size_t before)

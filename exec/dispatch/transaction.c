@@ -377,7 +377,7 @@ static struct plan run_queue(struct call *exec, const struct queued_command *que
         checked_ns = exec->client->ran_ns;
         (void)call_goes_on(exec); /* only a script can be killed */
     }
-    return plan_of(PLAN_RUN);
+    return builds_are_needed(exec) ? plan_wait(RETRY_BUILD) : plan_of(PLAN_RUN);
 }
 
 struct plan transaction_run(struct call *exec, const struct queued_command *queue, size_t mark)

@@ -555,7 +555,11 @@ void eval_run(struct call *call)
     struct run run = {.call = call};
     size_t mark = answer_size(&call->answer);
     enum script_outcome outcome = run_timed(&run);
-    if (outcome == SCRIPT_EXCEEDED && !call_lacks_memory(call) && rests(call, &run.stopwatch)) {
+    if (call->skipped_builds == NULL && builds_are_needed(call)) {
+        answer_back(&call->answer, mark);
+        run.retry = RETRY_BUILD;
+    } else if (outcome == SCRIPT_EXCEEDED && !call_lacks_memory(call) &&
+        rests(call, &run.stopwatch)) {
         answer_back(&call->answer, mark);
         run.retry = RETRY_TIME;
     } else if (outcome == SCRIPT_EXCEEDED && stopwatch_was_tried(&run.stopwatch) &&

@@ -22,6 +22,18 @@ void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
     (void)savepoint;
 }
 
+bool node_txn_overdraw(struct node *node, size_t size, uint32_t times)
+{
+    (void)node, (void)size, (void)times;
+    return true;
+}
+
+bool node_txn_end_overdraft(struct node *node)
+{
+    (void)node;
+    return true;
+}
+
 size_t node_txn_limit(const struct node *node)
 {
     (void)node;

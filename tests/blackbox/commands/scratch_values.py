@@ -183,6 +183,18 @@ def test_a_script_runs_once_unless_a_result_needs_a_build():
         verify(node)
 
 
+def test_a_few_small_results_over_the_limit_get_builds():
+    commands = [("SUNIONSTORE", f"a{i}", "two") for i in range(24)]
+    with Node(args=SMALL) as node, node.client() as client:
+        client.must("SADD", "two", random.randbytes(MB), random.randbytes(MB))
+        both_ways(client, commands + [("DEL", "other")])
+        check(client.must_all([("SCARD", key) for _, key, _ in commands]) == [2] * len(commands))
+        plain = "redis.call('sunionstore', 'tmp', 'two') for i = 1, 40 do redis.call('set', i, ARGV[1]) end"
+        reply = client.cmd("EVAL", plain, 0, bytes(MB))
+        check(isinstance(reply, RespError) and "nothing was changed" in str(reply) and client.must("EXISTS", "tmp", 1) == 0, reply)
+        verify(node)
+
+
 def test_through_a_follower():
     with Cluster(3, ranges=4) as cluster:
         leader = cluster.node(cluster.status()["ranges"][0]["leader"])
