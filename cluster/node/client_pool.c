@@ -13,7 +13,7 @@ bool pool_is_crowded(const struct client_pool *pool, uint64_t own)
 {
     if (pool_grant_max(pool) < pool_room(pool)) return true;
     return pool->shares.pool != 0 &&
-        pool_used(pool) + pool->request_bytes > own + pool->shares.pool / IDLE_PART;
+        pool_used(pool) + pool->offered_bytes > own + pool->shares.pool / IDLE_PART;
 }
 
 enum pool_answer pool_ask(

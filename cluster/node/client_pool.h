@@ -27,8 +27,8 @@ struct client_pool {
     struct client_shares shares; /* all 0: there is no limit */
     uint64_t client_bytes; /* in the buffers of this node's connections */
     uint64_t queued_bytes; /* of those, incomplete commands in the queue */
-    uint64_t reply_bytes; /* large replies for other nodes that are not sent yet */
-    uint64_t request_bytes; /* large commands of other nodes, until they are committed */
+    uint64_t rpc_bytes; /* large replies to RPCs, and large RPCs that came without an offer */
+    uint64_t offered_bytes; /* offered RPCs, until they are committed */
     uint64_t reserved_bytes; /* for commands and replies that are arriving */
     /* The largest buffer whose copies fit beside all else that the process has resident; 0: any. */
     uint64_t affordable;
@@ -45,13 +45,13 @@ struct client_pool {
 static inline uint64_t pool_used(const struct client_pool *pool)
 {
     uint64_t beside = share_within(pool->queued_bytes, 0, pool->shares.queued_input);
-    return pool->client_bytes - beside + pool->reply_bytes + pool->reserved_bytes;
+    return pool->client_bytes - beside + pool->rpc_bytes + pool->reserved_bytes;
 }
 
 /* Returns the free bytes of the pool; at least CLIENT_LITTLE. */
 static inline uint64_t pool_room(const struct client_pool *pool)
 {
-    uint64_t used = pool_used(pool) + pool->request_bytes, size = pool->shares.pool;
+    uint64_t used = pool_used(pool) + pool->offered_bytes, size = pool->shares.pool;
     return size == 0 ? UINT64_MAX : used + CLIENT_LITTLE < size ? size - used : CLIENT_LITTLE;
 }
 

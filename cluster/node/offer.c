@@ -227,12 +227,11 @@ static void count_in(struct execution_item *item, uint64_t *sum, uint64_t size)
 void offer_count(struct node *node, struct execution_item *item, size_t request_size)
 {
     struct client_pool *pool = node->config.pool;
-    if (pool == NULL) return;
-    if (item->reply.size > little(node) && item->reply.size > request_size) {
-        count_in(item, &pool->reply_bytes, item->reply.size);
-    } else if (request_size > little(node)) {
-        count_in(item, &pool->request_bytes, request_size);
-    }
+    size_t size = item->reply.size > request_size ? item->reply.size : request_size;
+    if (pool == NULL || size <= little(node)) return;
+    /* An offered request waits for those before it. It would wait for ever for a stream of requests without offers. */
+    bool is_offered = item->was_offered && size == request_size;
+    count_in(item, is_offered ? &pool->offered_bytes : &pool->rpc_bytes, size);
 }
 
 /* Offers are items in the list of replies. */
@@ -258,6 +257,7 @@ static void take_offer(struct node *node, uint16_t from, struct message head, ui
     item->flags &= ~(uint32_t)REQUEST_MAY_STAY;
     item->transfer.size = size;
     item->offer = OFFER_REQUEST_WAITS;
+    item->was_offered = true;
     list_append(&node->requests.replies, &item->link);
 }
 
@@ -353,15 +353,15 @@ static bool ask_for_request(struct node *node, struct execution_item *item)
 {
     struct client_pool *pool = node->config.pool;
     if (pool != NULL) {
-        if (pool->request_bytes > 0 &&
-            pool->request_bytes + item->transfer.size > pool->shares.forwarded)
+        if (pool->offered_bytes > 0 &&
+            pool->offered_bytes + item->transfer.size > pool->shares.forwarded)
             return false;
         if (item->paced_ns == 0) item->paced_ns = node->host.now_ns;
-        if (pool->reply_bytes > 0 && item->transfer.size > pool_room(pool) &&
+        if (pool->rpc_bytes > 0 && item->transfer.size > pool_room(pool) &&
             node->host.now_ns - item->paced_ns < SECOND)
             return false;
         item->paced_ns = 0;
-        count_in(item, &pool->request_bytes, item->transfer.size);
+        count_in(item, &pool->offered_bytes, item->transfer.size);
     }
     item->offer = OFFER_REQUEST_AWAITED;
     item->deadline_ns = request_deadline_ns(node);

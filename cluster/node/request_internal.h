@@ -72,6 +72,7 @@ struct execution_item {
     enum write_wait write_wait; /* of its last evaluation */
     enum limit limit;
     enum offer_state offer;
+    bool was_offered; /* its request */
     bool is_repeatable; /* its reply may be dropped while it waits */
     struct node_transfer transfer;
     uint32_t reply_number; /* tells the pieces of two evaluations of one attempt apart */

@@ -72,7 +72,7 @@ void clients_watch_memory(struct server *server)
 bool clients_over_budget(const struct server *server)
 {
     const struct client_pool *pool = &server->pool;
-    uint64_t own = pool_used(pool) - pool->reserved_bytes - pool->reply_bytes;
+    uint64_t own = pool_used(pool) - pool->reserved_bytes - pool->rpc_bytes;
     return pool->shares.total != 0 && own > pool->shares.total;
 }
 

@@ -59,7 +59,7 @@ void sample_take(struct server *server, struct sample *sample)
         sample->cpu_system_us = micros(usage.ru_stime);
     }
     sample->uptime_s = (server_clock_ns(server) - server->started_ns) / SECOND;
-    sample->clients = server->pool.client_bytes + server->pool.reply_bytes + server->pool.request_bytes +
+    sample->clients = server->pool.client_bytes + server->pool.rpc_bytes + server->pool.offered_bytes +
         server->stranger_bytes + server->http_bytes +
         server_gate_stats(server).bytes;
     sample->used_memory =
