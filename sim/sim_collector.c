@@ -514,6 +514,8 @@ static void take(struct collector *collector, struct bytes answer)
     }
     if (!has_reason(collector->all, error, text))
         complain(collector, &collector->commands[0], answer, "the command is sound");
+    /* the copy of a large key may never fit a transaction */
+    if (error == ANSWER_DISCARDED) collector->uses_scratch = false;
     fail(collector);
 }
 
