@@ -37,6 +37,14 @@ bool node_is_delayed_by(const struct node *node, uint16_t number)
         (node_is_draining(node) || node_long_command(node, number) != NULL);
 }
 
+bool node_was_delayed_by(const struct node *node, uint16_t number)
+{
+    const struct peer *peer = peer_find(node, number);
+    return node_is_delayed_by(node, number) ||
+        (peer != NULL && peer->busy_ns != 0 &&
+            node->host.now_ns - peer->busy_ns <= FRESH_MS * MILLISECOND);
+}
+
 bool node_script_is_killed(const struct node *node)
 {
     const struct long_command *command = &node->keepalive.command;

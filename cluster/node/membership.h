@@ -106,6 +106,8 @@ bool node_member_addresses(const struct node *node, uint16_t number, bool tls,
 uint16_t node_number(const struct node *node);
 /* Whether the member is this node, or is alive and connected to it. */
 bool node_reaches(const struct node *node, uint16_t number);
+/* Returns whether a long command may be delaying that member's messages, or has done so within the last second. */
+bool node_was_delayed_by(const struct node *node, uint16_t number);
 /* Returns the member that should lead the range according to the placement; 0: unknown. */
 uint16_t node_preferred_leader(const struct node *node, uint16_t range);
 /* Returns the configured number of replicas of each range. */

@@ -48,7 +48,8 @@ static bool acquire(struct own_request *own)
     struct op_host *host = own->waiter.host;
     uint64_t wait_ms = own->operation.wait_ms < LEAST_MS ? LEAST_MS : own->operation.wait_ms;
     own->range = own_vertex_of(op_own(host), &own->object);
-    own->id = 1 + op_random(host, UINT64_MAX >> 1);
+    /* the low 16 bits tell the vertex which member's long commands delay this waiter */
+    own->id = (1 + op_random(host, UINT64_MAX >> 17)) << 16 | node_number(host->node);
     own->until_ns = op_turn_ns(host) + wait_ms * 1000000;
     own->queued = true;
     return ask(own, OWN_ACQUIRE);

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/bucket.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/txn.h"
 #include "modules/directory/own/internal.h"
 
@@ -287,6 +288,9 @@ void channel_turn(struct own *own)
     ASSERT(own->lanes.count == own->lanes_by_ends.count);
     LIST_EACH (&own->lanes, struct lane, link, lane) {
         if (!lane->active && lane->taken < lane->last && own->now_ns >= lane->again_ns) send(lane);
+        if (lane->silent_ns != 0 &&
+            node_was_delayed_by(own->node, node_range_leader(own->node, lane->to)))
+            lane->silent_ns = own->now_ns;
         if (lane->silent_ns != 0 && own->now_ns - lane->silent_ns > SUSPECT_MS * UINT64_C(1000000))
             suspect(lane);
         if (lane->trim_ns != 0 && own->now_ns - lane->trim_ns > TRIM_MS * UINT64_C(1000000))

@@ -187,7 +187,7 @@ struct asked {
 static void answer(
     struct node_execution *execution, enum own_result result, uint64_t epoch, int64_t left_ms)
 {
-    ASSERT_IF(result == OWN_WAITS, execution->late && epoch == 0);
+    ASSERT_IF(result == OWN_WAITS, (execution->late || execution->again) && epoch == 0);
     codec_put_u8(execution->reply, FORWARD_DONE);
     codec_put_u8(execution->reply, (uint8_t)result);
     codec_put_u64(execution->reply, epoch);
@@ -214,11 +214,14 @@ static bool change(
             &(struct own_waiter){
                 .id = asked->id, .until_ms = now_ms + WAITS_MS, .ttl_ms = asked->ttl_ms});
     if (asked->what == OWN_GIVE_UP) step_leave(step, asked->id);
+    if (asked->what == OWN_GIVE_UP && vertex->unclaimed && has(own, vertex, asked->id))
+        step_release(step);
     uint64_t epoch = own_epoch(own->node, execution->range, vertex->core.fence);
     if (asked->what == OWN_ACQUIRE || asked->what == OWN_GIVE_UP) {
         /* it has heard of its right only now: see step.c, UNCLAIMED_MS */
         bool claims = asked->what == OWN_ACQUIRE && has(own, vertex, asked->id);
         if (claims) vertex->until_ms = now_ms + asked->ttl_ms;
+        if (claims) vertex->unclaimed = false;
         if (has(own, vertex, asked->id))
             answer(execution, OWN_GRANTED, epoch, vertex->until_ms - now_ms);
         else if (asked->what == OWN_GIVE_UP || execution->late)
@@ -244,10 +247,10 @@ static bool look_again(struct own *own, const struct asked *asked, struct node_e
     enum err err = own_glance(own, NODE_PENDING, execution->range, &asked->object, &glance);
     int64_t left_ms = glance.until_ms - node_now_ms(own->node);
     bool granted = err == OK && own_is_leased(own, &glance) && glance.holder == asked->id;
-    if (granted)
+    if (granted && !glance.unclaimed)
         answer(
             execution, OWN_GRANTED, own_epoch(own->node, execution->range, glance.fence), left_ms);
-    else if (execution->late)
+    else if (granted || execution->late)
         answer(execution, OWN_WAITS, 0, 0);
     else
         execution->awaits = own_awaits(execution->range, &asked->object) + asked->id;

@@ -3,7 +3,7 @@
 #include "base/check.h"
 
 enum { RECORD_VERSION = 1 };
-enum flag { FLAG_OWNS = 1, FLAG_HELD = 2, FLAG_WANTED = 4, FLAG_CLOSED = 8 };
+enum flag { FLAG_OWNS = 1, FLAG_HELD = 2, FLAG_WANTED = 4, FLAG_CLOSED = 8, FLAG_UNCLAIMED = 16 };
 
 bool own_is_wanted(const struct own_vertex *vertex)
 {
@@ -16,7 +16,8 @@ static uint8_t flags_of(const struct own_vertex *vertex)
 {
     const struct directory_vertex *core = &vertex->core;
     return (uint8_t)((core->owns ? FLAG_OWNS : 0) | (core->held ? FLAG_HELD : 0) |
-        (own_is_wanted(vertex) ? FLAG_WANTED : 0) | (core->closed ? FLAG_CLOSED : 0));
+        (own_is_wanted(vertex) ? FLAG_WANTED : 0) | (core->closed ? FLAG_CLOSED : 0) |
+        (vertex->unclaimed ? FLAG_UNCLAIMED : 0));
 }
 
 void own_put_vertex(struct buffer *out, const struct own_vertex *vertex)
@@ -61,6 +62,7 @@ static void get_head(struct codec_reader *reader, struct own_glance *glance)
     uint8_t flags = codec_get_u8(reader);
     *glance = (struct own_glance){.owns = (flags & FLAG_OWNS) != 0,
         .held = (flags & FLAG_HELD) != 0,
+        .unclaimed = (flags & FLAG_UNCLAIMED) != 0,
         .wanted = (flags & FLAG_WANTED) != 0,
         .closed = (flags & FLAG_CLOSED) != 0};
     glance->fence = codec_get_u64(reader);
@@ -87,6 +89,7 @@ enum err own_get_vertex(struct bytes record, struct own_vertex *vertex)
     vertex->cluster = glance.cluster;
     vertex->holder = glance.holder;
     vertex->until_ms = glance.until_ms;
+    vertex->unclaimed = glance.unclaimed;
     core->phase = codec_get_u8(&reader);
     core->self = codec_get_u32(&reader);
     core->home = codec_get_u32(&reader);

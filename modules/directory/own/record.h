@@ -30,6 +30,7 @@ struct own_vertex {
     uint64_t cluster; /* that gave the lease; one that was restored from a backup is another */
     uint64_t holder; /* whose lease ends at: */
     int64_t until_ms;
+    bool unclaimed; /* the holder has not been told, so its TTL has not begun */
     uint64_t grants, moves; /* given here; and handed on */
     int64_t look_ms; /* then it is looked at whether the key is still needed; 0: never */
     ARRAY(struct own_waiter) waiters; /* in the order of the core's turns */
@@ -43,7 +44,7 @@ bool own_is_wanted(const struct own_vertex *vertex);
 
 /* Enough of a stored vertex to know whether its keys may be used. */
 struct own_glance {
-    bool owns, held;
+    bool owns, held, unclaimed;
     bool closed; /* it may be forgotten */
     bool wanted; /* others wait, here or elsewhere */
     uint64_t cluster, holder, fence;

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "cluster/node/bucket.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/txn.h"
 #include "modules/directory/own/internal.h"
 
@@ -57,6 +58,7 @@ static void clear_vertex(struct own_vertex *vertex)
 {
     vertex->holder = vertex->grants = vertex->moves = 0;
     vertex->until_ms = vertex->look_ms = 0;
+    vertex->unclaimed = false;
     vertex->waiters.count = 0;
     vertex->name_count = 0;
     buffer_reset(&vertex->names, SIZE_MAX);
@@ -373,6 +375,12 @@ static void remove_waiter(struct own_vertex *vertex, size_t place)
         (--vertex->waiters.count - place) * sizeof *vertex->waiters.at);
 }
 
+/* The waiter's node cannot ask again, or hear of a grant, before a long command has ended. */
+static bool is_delayed(const struct step *step, uint64_t id)
+{
+    return id != OWN_COMMANDS && node_was_delayed_by(step->node, (uint16_t)id);
+}
+
 static void on_granted(void *ctx, uint32_t number, uint64_t fence)
 {
     struct step *step = ctx;
@@ -387,7 +395,8 @@ static void on_granted(void *ctx, uint32_t number, uint64_t fence)
     vertex->holder = first.id;
     /* if it does not ask at this moment it may be gone; when it asks again it gets all of its time */
     bool asks = node_awaited(step->node, own_awaits(step->range, &step->object) + first.id);
-    uint32_t ttl_ms = asks || first.ttl_ms < UNCLAIMED_MS ? first.ttl_ms : UNCLAIMED_MS;
+    vertex->unclaimed = first.id != OWN_COMMANDS && (!asks || is_delayed(step, first.id));
+    uint32_t ttl_ms = vertex->unclaimed && first.ttl_ms > UNCLAIMED_MS ? UNCLAIMED_MS : first.ttl_ms;
     vertex->until_ms = node_now_ms(step->node) + ttl_ms;
     vertex->grants += first.id != OWN_COMMANDS;
     wake(step, own_awaits(step->range, &step->object) + first.id);
@@ -435,7 +444,7 @@ static void look_for_waiters(struct step *step)
     uint64_t awaits = own_awaits(step->range, &step->object);
     for (size_t i = 0; i < vertex->waiters.count; i++) {
         struct own_waiter *waiter = &vertex->waiters.at[i];
-        if (node_awaited(step->node, awaits + waiter->id))
+        if (node_awaited(step->node, awaits + waiter->id) || is_delayed(step, waiter->id))
             waiter->until_ms = node_now_ms(step->node) + WAITS_MS;
     }
 }
@@ -457,6 +466,8 @@ static void lapse(struct step *step)
     for (size_t i = vertex->waiters.count; i-- > 0;) {
         if (vertex->waiters.at[i].until_ms <= now_ms) leave(vertex, i);
     }
+    if (vertex->core.held && vertex->unclaimed && is_delayed(step, vertex->holder))
+        vertex->until_ms = now_ms + UNCLAIMED_MS;
     struct directory_settings settings = settings_of(step);
     while (vertex->core.held && has_lapsed(step))
         directory_release(&vertex->core, &settings, &step->out);
