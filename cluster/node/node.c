@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "cluster/map/map.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/membership_internal.h"
 #include "cluster/replica/past.h"
 
@@ -413,6 +414,18 @@ void node_tick(struct node *node)
 
 /* ---- the rest ---- */
 
+/* A busy member could not take the lead. 0: Raft chooses. */
+static uint16_t successor(const struct node *node, const struct raft_config *config)
+{
+    for (uint32_t i = 0; node_is_delayed(node) && i < config->voter_count; i++) {
+        uint16_t voter = config->voters[i];
+        if (voter != node->config.number && node_reaches(node, voter) &&
+            node_long_command(node, voter) == NULL)
+            return voter;
+    }
+    return 0;
+}
+
 bool node_hand_over(struct node *node)
 {
     bool busy = false;
@@ -423,7 +436,8 @@ bool node_hand_over(struct node *node)
         if (config->voter_count < 2 && config->old_count == 0) continue;
         busy = true;
         if (group->raft.transfer_to != 0) continue;
-        (void)group_rebalance(group, 0); /* if nobody suits now, somebody may in the next call */
+        /* if nobody suits now, somebody may in the next call */
+        (void)group_rebalance(group, successor(node, config));
     }
     node->handing_over = true;
     if (!busy) routing_say_stopping(node);

@@ -1,5 +1,6 @@
 #include "base/units.h"
 #include "cluster/map/reconcile.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/membership_internal.h"
 
 /* Each range's leader brings its group's configuration to what the table's placement says, one guarded step at a
@@ -198,6 +199,7 @@ static bool may_go_home(struct node *node, struct group *group, const struct rec
     if (lead_of(group)->well_ns == 0 || !reconcile_is_well(input))
         lead_of(group)->well_ns = node->host.now_ns;
     if (home == 0 || home == node->config.number || is_kept(node, group)) return false;
+    if (node_long_command(node, home) != NULL) return false; /* the range would stand still */
     return has_room(node, home) && passed(node, lead_of(group)->well_ns, WELL_MS) &&
         passed(node, lead_of(group)->transfer_ns, HANDOVER_AGAIN_MS) &&
         passed(node, node->membership.handover_ns, HANDOVER_EVERY_MS) && !regroup_is_running(node);
@@ -223,7 +225,8 @@ static bool hands_over_when_full(struct node *node, struct group *group)
     }
     if (count * 2 <= raft->config.voter_count) return false;
     lead_of(group)->transfer_ns = node->host.now_ns;
-    return group_transfer(group, heirs[group->id % count]);
+    uint16_t heir = heirs[group->id % count];
+    return node_long_command(node, heir) == NULL && group_transfer(group, heir);
 }
 
 /* A machine that has just lost power still counts as active. If the remaining voters needed it, the range would lose
