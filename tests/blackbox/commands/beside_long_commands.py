@@ -37,9 +37,9 @@ def blocked(node: Node) -> int:
         return int(client.must("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
 
 
-def block(node: Node, client: Client, key: str) -> Client:
+def block(node: Node, client: Client, *keys: str) -> Client:
     before = blocked(node)
-    client.send("BRPOP", key, 0)
+    client.send("BRPOP", *keys, 0)
     eventually(lambda: blocked(node) == before + 1, what="the client is blocked")
     return client
 
@@ -161,6 +161,113 @@ def test_the_waiters_of_a_busy_follower_keep_their_place_unless_they_leave() -> 
             check([first.read()[1], second.read()[1], producer.must("RPOP", "jobs")] == [b"1", b"2", b"3"])
 
 
+def test_no_pop_overtakes_the_waiter_of_a_busy_follower() -> None:
+    undeclared = ("EVAL", "return redis.call('RPOP', 'jobs')", 0)
+    pops: list[list[tuple[Any, ...]]] = [
+        [("RPOP", "jobs")], [("GET", "k"), ("LMPOP", 1, "jobs", "RIGHT")], [("RPOPLPUSH", "jobs", "taken")], [undeclared],
+        [("MULTI",), ("RPOP", "jobs"), ("EXEC",)], [("BRPOP", "jobs", 0.01)]]
+    with Cluster(args=KEEP_LEADER) as cluster:
+        leader, near, far = roles(cluster)
+        first, of_two, second = near.client(), far.client(), far.client()
+        block(near, first, "jobs")
+        block(far, of_two, "jobs", "other")
+        block(far, second, "jobs")
+        thieves = [(node.client(), commands) for node in (leader, far) for commands in pops]
+        with leader.client() as producer:
+            with busy(near, is_follower=True):
+                producer.must_all([("LPUSH", "jobs", 1, 2), ("LPUSH", "other", 0), ("LPUSH", "jobs", 3)])
+                for thief, commands in thieves:
+                    for command in commands:
+                        thief.send(*command)
+                time.sleep(2.5)  # longer than the deadline of an RPC
+                check(producer.must("LLEN", "jobs") == 3)
+            check([waiter.read()[1] for waiter in (first, of_two, second)] == [b"1", b"2", b"3"])
+        got = [[thief.read() for _ in commands][-1] for thief, commands in thieves]
+        check(all(reply in (None, [None]) for reply in got), got)
+
+
+def leases_keep_their_order(cluster: Cluster, near: Node) -> None:
+    """The holders release some leases during the script, and let the others run out."""
+    one, other = (node for node in cluster if node is not near)
+    holder, keys = one.client(), [f"lock{i}" for i in range(8)]
+    holder.must_all([("BUCKET", "CREATE", "locks", "MODE", "directory"), ("SELECT", "locks")])
+
+    def ask(node: Node, key: str, wait_ms: int = 60000) -> Client:
+        client = node.client()
+        client.must("SELECT", "locks")
+        client.send("OWN", key, "TTL", 3000, "WAIT", wait_ms)
+        return client
+
+    def queue(client: Client, key: str) -> Client:
+        eventually(lambda: json.loads(one.http("GET", f"/directory/locks/{key}")[2])["queue"], what="it waits")
+        return client
+
+    holder.must_all([("OWN", key, "TTL", 60000 if i % 2 else 3000) for i, key in enumerate(keys)])
+    holder.must("OWN", "brief", "TTL", 60000)
+    firsts, impatient = [queue(ask(near, key), key) for key in keys], queue(ask(near, "brief", 3000), "brief")
+    seconds = [other.client() for _ in keys]
+    for client in seconds:
+        client.must("SELECT", "locks")
+    with busy(near, is_follower=True):
+        holder.send("OWN.RELEASE", "brief")
+        for client, key in zip(seconds, keys):
+            client.send("OWN", key, "TTL", 3000)
+        time.sleep(8)  # longer than a silent waiter is kept
+        for key in keys[1::2]:
+            holder.send("OWN.RELEASE", key)
+        time.sleep(1)
+    epochs = [client.read() for client in firsts]
+    time.sleep(2)  # the TTL begins when the client can learn of the lease
+    writes = [client.cmd("SET", key, "first") for client, key in zip(firsts, keys)]
+    check(writes == ["OK"] * len(keys), writes)
+    check(all(epoch < client.read() for epoch, client in zip(epochs, seconds)), "the leases were not granted in order")
+    if impatient.read() is not None:
+        impatient.must("OWN.RELEASE", "brief")
+    check(ask(other, "brief", 3000).read() is not None, "a client that has stopped waiting keeps the lease")
+
+
+@labels("long")
+def test_a_lease_waits_for_the_client_of_a_busy_follower() -> None:
+    with Cluster(args=KEEP_LEADER + NO_BUSY_REPLY) as cluster:
+        eventually(lambda: min(cluster.leaders().values()) >= cluster.ranges // 3, what="the leaders are spread")
+        leases_keep_their_order(cluster, roles(cluster)[1])
+
+
+@labels("long")
+def test_a_lease_waits_for_the_client_of_a_busy_node_that_leads_nothing() -> None:
+    with Cluster(args=KEEP_LEADER + NO_BUSY_REPLY) as cluster:
+        leader, near, _ = roles(cluster)
+        eventually(lambda: leader.run("leader", "transfer", leader.name).code == 0, what="one node leads all ranges")
+        leases_keep_their_order(cluster, near)
+
+
+@labels("long", "spread")
+def test_no_range_is_handed_to_a_busy_node() -> None:
+    """The founder gives its ranges to the others a few seconds after they have joined. A range that waits for its next leader is closed."""
+    with Cluster(args=KEEP_LEADER) as cluster:
+        leader, near, _ = roles(cluster)
+        with leader.client() as reader, busy(near, is_follower=True):
+            check(cluster.leaders()[near.name] == 0)
+            slowest, until = 0.0, time.monotonic() + 8
+            while (began := time.monotonic()) < until:
+                reader.must_all([("GET", i) for i in range(100)])
+                time.sleep(0.02)
+                slowest = max(slowest, time.monotonic() - began)
+        in_time(slowest < 0.55, f"a read has waited for {slowest} s")
+
+
+@labels("long")
+def test_the_lease_of_a_busy_node_runs_out() -> None:
+    with Cluster(args=KEEP_LEADER) as cluster:
+        leader, near, far = roles(cluster)
+        eventually(lambda: leader.run("leader", "transfer", leader.name).code == 0, what="one node leads all ranges")
+        with near.client() as holder, far.client() as waiter:
+            holder.must_all([("BUCKET", "CREATE", "locks", "MODE", "directory"), ("SELECT", "locks"), ("OWN", "lock", "TTL", 1500)])
+            with busy(near, is_follower=True):
+                check(waiter.must_all([("SELECT", "locks"), ("OWN", "lock", "TTL", 60000, "WAIT", 3000)])[1] is not None)
+            check(holder.cmd("SET", "lock", 1).word == "FENCED")
+
+
 @labels("long")
 def test_nothing_is_popped_for_a_node_that_was_cut_off_during_the_script() -> None:
     if not can_cut():
@@ -175,6 +282,24 @@ def test_nothing_is_popped_for_a_node_that_was_cut_off_during_the_script() -> No
             unreachable.close()
             check(runner.read() is None)
             check(second.read() == [b"jobs", b"job"])
+
+
+@labels("long")
+def test_a_key_is_not_reserved_for_a_busy_node_that_is_cut_off() -> None:
+    if not can_cut():
+        return
+    with Cluster(links=True, args=KEEP_LEADER) as cluster:
+        leader, near, far = roles(cluster)
+        first, second = (block(node, node.client(), "jobs") for node in (near, far))
+        with leader.client() as producer, far.client() as thief:
+            with busy(near, is_follower=True):
+                producer.must("LPUSH", "jobs", 1)
+                thief.send("RPOP", "jobs")
+                cluster.isolate(near)
+                check([second.read(), thief.read()] == [[b"jobs", b"1"], None])
+                cluster.heal()
+            producer.must("LPUSH", "jobs", 2)
+            check(first.read() == [b"jobs", b"2"])
 
 
 @labels("long", "disk")
@@ -250,6 +375,19 @@ def stop_the_leader_under(*commands: tuple[Any, ...]) -> Any:
             leader.signal(signal.SIGTERM)
             check(queued.read() == 1 and leader.wait() == 0)
             return first.read()
+
+
+@labels("long")
+def test_a_stopping_leader_hands_no_range_to_a_busy_node() -> None:
+    with Cluster(args=KEEP_LEADER) as cluster:
+        leader, near, far = roles(cluster)
+        cluster.caught_up()
+        with busy(near, is_follower=True):
+            began = time.monotonic()
+            leader.signal(signal.SIGTERM)
+            check(leader.wait() == 0)
+            in_time(time.monotonic() - began < 2, "the leader has waited for the busy node")
+        check(far.client().must("INCR", "n") == 1)
 
 
 SLOW_INCR = ("EVAL", work(1.5) + "return redis.call('INCR', KEYS[1])", 1, "runs")

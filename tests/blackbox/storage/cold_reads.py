@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, eventually  # noqa: E402
+from cluster import KEEP_LEADER, Cluster, eventually  # noqa: E402
 from lib import Client, Node, check, labels, main, skip  # noqa: E402
 
 TEST_LABELS = ["disk"]
@@ -122,6 +122,33 @@ def test_through_another_node() -> None:
         eventually(lambda: cluster.client().cmd("HSET", "hash", 0, 0) == 1, what="the level")
         leader = cluster.busiest()
         check_reads(next(node for node in cluster if node is not leader), leader)
+
+
+@labels("long")
+def test_beside_a_long_script() -> None:
+    """The script waits for the disk itself, and the other clients' reads are under way when it begins."""
+    script = ("local began, size = os.clock(), 0 while os.clock() - began < 1 do end "
+              f"for i = 1, {KEYS} do size = size + #redis.call('GET', 'k' .. i * 7919 % {KEYS}) end return size")
+
+    def read(client: Client, running: concurrent.futures.Future) -> None:
+        while not running.done():
+            i = random.randrange(KEYS)
+            for reply, right in zip(client.pipeline([("GET", f"k{i}"), ("HGET", "hash", i)]), (value(i), value(i + 1)[:200])):
+                check(reply == right or reply.word == "BUSY", reply)
+
+    with Cluster(3, ranges=2, args=(*ARGS, *KEEP_LEADER, "--busy-reply-threshold", "300")) as cluster:
+        leader = cluster.leader_of("k")
+        fill(leader.client())
+        term = leader.status()["ranges"][0]["term"]
+        for node in leader, next(node for node in cluster if node is not leader):
+            runner, readers = node.client(120), [member.client() for member in cluster for _ in range(2)]
+            runner.must_all([("DBSIZE",), ("READONLY",)])
+            page_out(node)
+            with concurrent.futures.ThreadPoolExecutor(len(readers) + 1) as pool:
+                running = pool.submit(runner.must, "EVAL_RO", script, 1, "k")
+                list(pool.map(read, readers, itertools.repeat(running)))
+            check(running.result() == sum(len(value(i)) for i in range(KEYS)))
+        check(leader.status()["ranges"][0]["term"] == term, "there was an election")
 
 
 def check_long_reads(entry: Node, leader: Node) -> None:
