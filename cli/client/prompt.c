@@ -40,6 +40,7 @@ static void on_interrupt(int number)
 {
     (void)number;
     interrupted = 1;
+    client_stop_waiting();
 }
 
 /* Asks the node when it is first needed, unless the question would be queued. */
@@ -310,6 +311,14 @@ static enum show_style style_of(const struct command_line *line)
     return flags->no_raw || (!flags->raw && isatty(STDOUT_FILENO)) ? SHOW_TYPED : SHOW_RAW;
 }
 
+static bool runs_while_busy(const struct command_line *line)
+{
+    size_t count = line->word_count > 1 ? 2 : 1;
+    struct bytes words[] = {bytes_of_text(line->words[0]), bytes_of_text(line->words[count - 1])};
+    const struct command *command = prompt_command(words, count);
+    return command != NULL && command->allow_busy;
+}
+
 static int run_cli(const struct command_line *line)
 {
     struct prompt_flags *flags = line->values;
@@ -325,6 +334,10 @@ static int run_cli(const struct command_line *line)
     server_know_commands();
     resp_parser_init(&prompt.parser);
     if (one) output_begin_stream();
+    if (one && !evals && runs_while_busy(line)) {
+        flags->input.bucket = NULL; /* SELECT would get -BUSY */
+        client_stop_waiting();
+    }
     int code = CLI_FAILED;
     /* help needs no node */
     if (prompt_session_open(session) ||

@@ -5,6 +5,7 @@
 
 #include "base/json_writer.h"
 #include "base/text.h"
+#include "exec/call/busy.h"
 #include "resp/reply.h"
 #include "resp/resp.h"
 
@@ -205,7 +206,7 @@ bool prompt_session_open(struct prompt_session *session)
     snprintf(standing->user, sizeof standing->user, "%s", user != NULL ? user : "");
     snprintf(standing->bucket, sizeof standing->bucket, "%s", bucket != NULL ? bucket : "");
     standing->resp3 = session->style == SHOW_JSON; /* so that a map is an object */
-    client_stop_waiting(); /* the user may want to send SCRIPT KILL */
+    if (session->interactive) client_stop_waiting(); /* the user may want to send SCRIPT KILL */
     if (connect_as(session, standing)) return true;
     snprintf(session->code, sizeof session->code, "%s", session->resp.code);
     return text_refuse(session->error, sizeof session->error, "%s", session->resp.detail);
@@ -215,6 +216,7 @@ void prompt_session_close(struct prompt_session *session)
 {
     client_resp_close(&session->resp);
     buffer_deinit(&session->selects);
+    buffer_deinit(&session->queued);
     explicit_bzero(&session->standing, sizeof session->standing);
 }
 
@@ -284,6 +286,8 @@ static void end_transaction(struct prompt_session *session)
 {
     session->in_multi = session->watching = session->lost = session->spoilt = false;
     buffer_reset(&session->selects, 0);
+    buffer_reset(&session->queued, 0);
+    session->queued_count = 0;
 }
 
 /* A SELECT that has succeeded inside holds on. */
@@ -304,6 +308,12 @@ static void note_reply(struct prompt_session *session, const struct errand *erra
 {
     struct client_resp *resp = &session->resp;
     bool refused = resp->reply.at[0] == '-';
+    if (session->in_multi) {
+        resp_array(&session->queued, errand->count);
+        for (size_t i = 0; i < errand->count; i++)
+            resp_bulk(&session->queued, errand->words[i]);
+        session->queued_count++;
+    }
     if (session->in_multi && bytes_equal(resp->reply, bytes_of_text("+QUEUED\r\n"))) {
         char bucket[sizeof session->standing.bucket] = "";
         if (is_among(errand, "select") && errand->count == 2)
@@ -388,6 +398,41 @@ static enum session_result interrupt(
         session, "unknown", "interrupted; it is not known whether the command was applied");
 }
 
+/* Also as an EXECABORT. The word BUSY is not enough: a script can write, and then return an error with it. */
+static bool is_refused_as_busy(struct bytes reply)
+{
+    struct bytes end = bytes_of_text(BUSY_TEXT "\r\n");
+    return reply.at[0] == '-' && reply.size > end.size &&
+        bytes_equal(bytes_skip(reply, reply.size - end.size), end);
+}
+
+/* Begins the transaction again, with the commands so far. Returns whether one of them has got -BUSY. */
+static bool queue_again(struct prompt_session *session)
+{
+    struct client_resp *resp = &session->resp;
+    bool is_busy = false;
+    ASSERT(session->in_multi && !session->watching); /* DISCARD ends a WATCH */
+    (void)client_resp_ask(resp, "DISCARD", NULL); /* a refused EXEC has done that */
+    if (client_resp_ask(resp, "MULTI", NULL) != CLIENT_DONE ||
+        !client_resp_write(resp, &session->queued))
+        client_resp_close(resp);
+    for (size_t left = session->queued_count; left > 0 && resp->open; left -= !resp->pushed) {
+        if (client_resp_await(resp) != CLIENT_DONE && resp->is_busy) is_busy = true;
+    }
+    return is_busy;
+}
+
+/* Sends a command again that has got -BUSY. False: that reply stands. */
+static bool repeat(struct prompt_session *session, const struct errand *errand)
+{
+    if ((session->in_multi && session->watching) || !client_wait_busy(cli_now_s())) return false;
+    while (session->in_multi && queue_again(session) && client_wait_busy(cli_now_s()))
+        continue;
+    if (!client_resp_send(&session->resp, errand->words, errand->count))
+        client_resp_close(&session->resp);
+    return true;
+}
+
 /* Prints the replies to a command that was sent. ERR_CLOSED: not all have come. ERR_AGAIN, only if it `may_move`:
  * nothing was printed, and another node may do better. */
 static enum err take_replies(struct prompt_session *session, const struct errand *errand,
@@ -397,6 +442,8 @@ static enum err take_replies(struct prompt_session *session, const struct errand
          pushes = is_among(errand, subscriptions) || is_among(errand, unsubscriptions);
     size_t left = is_among(errand, unsubscriptions) && errand->count > 1 ? errand->count - 1 : 1;
     for (enum err err; (err = await(session, streams_now || may_wait(errand))) != ERR_CLOSED;) {
+        if (err == OK && is_refused_as_busy(session->resp.reply) && repeat(session, errand))
+            continue;
         if (err == OK) {
             bool own = !session->resp.pushed || pushes, queued = session->in_multi;
             bool of_script = !queued && may_write_and_fail(errand);

@@ -10,7 +10,7 @@
 /* The commands of `duramen cli` on their way to a node, over as many connections as it takes.
  *
  * A new connection has the user, bucket and version of RESP that the lost one had. A command is sent a second time only
- * if it reads, or if a node that is cut off has refused it. No command of a transaction runs outside it, and no
+ * if it reads, or if a node that is cut off or busy has refused it. No command of a transaction runs outside it, and no
  * transaction without its WATCH. */
 
 /* The state that a new connection must restore. */
@@ -33,6 +33,8 @@ struct prompt_session {
     bool streamed; /* Ctrl-C has ended a subscription */
     struct buffer
         selects; /* a text with its NUL for each queued command: the bucket of a SELECT, else "" */
+    struct buffer queued; /* the commands since MULTI, as they were sent */
+    size_t queued_count;
     char code[40], error[CLIENT_DETAIL_SIZE + 128]; /* of the last failure */
 };
 

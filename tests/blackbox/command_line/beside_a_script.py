@@ -4,8 +4,10 @@
 import contextlib
 import glob
 import os
+import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
@@ -33,9 +35,12 @@ class Commands(contextlib.ExitStack):
         super().__init__()
         self.running = []
 
-    def start(self, address, *words, prints=b""):
+    def start(self, address, *words, prints=b"", lines=b""):
         command = [DURAMEN, words[0], "--node", address, *map(str, words[1:])]
-        process = self.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+        with tempfile.TemporaryFile() as file:
+            file.write(lines)
+            file.seek(0)
+            process = self.enter_context(subprocess.Popen(command, stdin=file, stdout=subprocess.PIPE, stderr=subprocess.PIPE))
         self.callback(process.kill)
         self.running.append((process, prints))
         return process
@@ -58,6 +63,9 @@ def start_clients(commands, address, name):
     commands.start(address, "scan", "k", "--values", prints=b"k\tvalue")
     commands.start(address, "bucket", "create", name, "--mode", "leader")
     commands.start(address, "member", "list")
+    commands.start(address, "cli", "GET", "k", prints=b"value")
+    commands.start(address, "cli", lines=f"SELECT 6\nINCR {name}\n".encode(), prints=b"OK\n1\n")
+    commands.start(address, "cli", lines=f"MULTI\nSELECT 7\nINCR {name}\nEXEC\n".encode(), prints=b"OK\nQUEUED\nQUEUED\nOK\n1\n")
     commands.start(address, "status")
 
 
@@ -78,10 +86,52 @@ def test_clients_wait_on_one_node():
                 start_clients(commands, address, name)
             commands.start(node.http_address, "backup", "--out", temp_folder() + "/backup")
             commands.start(node.http_address, "bench", "--keys", 10, "--clients", 1, "--seconds", 0.2, "--bucket", 4)
-            refused = run("cli", "--node", addresses(node)[1], "GET", "k")
-            check("BUSY" in refused.out + refused.err, refused)
         commands.complete()
         check(client.must_all([("SELECT", 3), ("MGET", "http", "resp")])[1] == [b"new"] * 2)
+
+
+@contextlib.contextmanager
+def piped(node, *lines):
+    """Yields a `duramen cli` that has the replies to these lines."""
+    command = [DURAMEN, "cli", "--node", addresses(node)[1]]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
+        for line in lines:
+            process.stdin.write(line + b"\n")
+            process.stdout.readline()
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def test_cli_repeats_a_transaction_only_as_a_whole():
+    with Node(args=("--busy-reply-threshold", "100")) as node, node.client() as client:
+        with piped(node, b"MULTI", b"INCR a") as at_exec, piped(node, b"MULTI", b"INCR b") as within, \
+                piped(node, b"WATCH c", b"MULTI", b"INCR c") as watching, piped(node, b"MULTI", b"INCR d", b"INCR") as spoilt, \
+                piped(node, b"PING") as at_watch, piped(node, b"PING") as interrupted:
+            with script(node, 1):
+                for process, lines in (at_exec, b""), (within, b"INCR b\n"), (watching, b""), (spoilt, b""):
+                    process.stdin.write(lines + b"EXEC\n")
+                at_watch.stdin.write(b"WATCH e\nMULTI\nINCR e\nEXEC\n")
+                interrupted.stdin.write(b"INCR f\n")
+                check(b"BUSY" in watching.stdout.readline())
+                interrupted.send_signal(signal.SIGINT)
+                check(interrupted.wait(5) == 1)
+            ends = [(process.communicate()[0], process.returncode) for process in (at_exec, within, at_watch, watching, spoilt)]
+        check(ends[:3] == [(b"1\n", 0), (b"QUEUED\n1\n2\n", 0), (b"OK\nOK\nQUEUED\n1\n", 0)] and ends[3][1] == ends[4][1] == 1, ends)
+        check(client.must("MGET", *"abcdef") == [b"1", b"2", None, None, b"1", None])
+
+
+def test_cli_kills_a_script_and_repeats_no_error_of_one():
+    with Node(args=("--busy-reply-threshold", "100")) as node, node.client() as runner:
+        http_address, address = addresses(node)
+        runner.send("EVAL", "while true do end", 0)
+        eventually(lambda: b"busy with the command" in node.http("GET", "/status")[2], what="the script runs")
+        check(address in run("cli", "--node", http_address, "SCRIPT", "KILL", timeout=10).err)
+        killed = run("cli", "--node", address, "--bucket", 3, "SCRIPT", "KILL", timeout=10)
+        check(killed.code == 0 and "killed" in str(runner.read()), killed)
+        own_error = "redis.call('INCR', 'runs') return redis.error_reply('BUSY try later')"
+        check(run("cli", "--node", address, "EVAL", own_error, 0, timeout=10).code == 1 and runner.must("GET", "runs") == b"1")
 
 
 def test_the_follower_of_a_redis_waits():
