@@ -9,7 +9,6 @@
 
 #include "cli/common/client_resp.h"
 #include "cluster/map/release.h"
-#include "exec/call/busy.h"
 #include "server/observe/probe.h"
 #include "storage/archive/backup_format.h"
 
@@ -325,9 +324,10 @@ static enum err ask(struct client_request *request, const char *host, bool *is_b
     if (code == CURLE_OK) code = curl_easy_perform(curl);
     enum err err = judge(&transfer, code, curl_error);
     bool is_late = code == CURLE_OPERATION_TIMEDOUT && request->sent && request->status == 0;
+    struct curl_header *header;
     *is_busy_out = !request->hurries &&
         (is_late ? client_node_is_busy(request->login, request->node, began_s)
-                 : request->status == 503 && strstr(transfer.error_body, BUSY_TEXT) != NULL);
+                 : curl_easy_header(curl, PROBE_BUSY, 0, CURLH_HEADER, -1, &header) == CURLHE_OK);
     curl_easy_cleanup(curl);
     curl_slist_free_all(fields);
     curl_global_cleanup();

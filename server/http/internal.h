@@ -69,6 +69,7 @@ struct outcome {
     uint64_t size; /* 304: of the string that is not sent */
     uint8_t value_type; /* of the value, sent or not */
     unsigned retry_s;
+    bool is_of_long_command; /* other refusals have the code `busy` too */
     bool value; /* request.value is the body */
     bool page; /* request.value is the body, and is a document: JSON, unless `type` is set */
     const char *type;

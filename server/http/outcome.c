@@ -112,6 +112,7 @@ struct outcome outcome_of_answer(
     struct outcome outcome =
         outcome_of(outcomes[error].status, outcomes[error].code, request->message);
     outcome.retry_s = error == ANSWER_AGAIN || error == ANSWER_OVER_RATE || error == ANSWER_BUSY;
+    outcome.is_of_long_command = error == ANSWER_BUSY;
     return outcome;
 }
 

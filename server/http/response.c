@@ -138,7 +138,7 @@ static struct buffer *begin_head(struct request *request, unsigned status, uint6
     buffer_puts(out, status_of(status)->phrase);
     put_field(out, "\r\nDate: ", date_of(http));
     put_field(out, "Connection: ", connection->last ? "close" : old ? "Keep-Alive" : NULL);
-    if (request->probes && node_is_delayed(http->server->node))
+    if (request->probes ? node_is_delayed(http->server->node) : request->outcome.is_of_long_command)
         put_field(out, PROBE_BUSY ": ", "yes");
     if (version != 0) put_number(out, "ETag: \"", version, "\"\r\n");
     return out;

@@ -12,7 +12,8 @@
     "/a-duramen-command-asks-whether-this-is-the-resp-or-the-http-address-of-a-node"               \
     "-and-expects-an-error-for-an-answer'"
 #define PROBE_REQUEST "'PROBE " PROBE_PATH " HTTP/1.0\r\n\r\n"
-/* The refusal has this word while a long command, of any member, may be delaying replies. */
+/* The refusal has this word while a long command, of any member, may be delaying replies. It is also a header
+ * of each HTTP request's refusal for a long command. */
 #define PROBE_BUSY "Duramen-Busy"
 
 #endif
