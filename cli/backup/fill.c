@@ -15,6 +15,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/regroup.h"
 #include "modules/buckets/layout.h"
+#include "modules/buckets/reclaim.h"
 #include "modules/quota/syntax.h"
 #include "modules/restore/fill_source.h"
 
@@ -56,6 +57,7 @@ struct fill_run {
     bool is_older; /* the cluster is below LEVEL_RESTORE_LOCK */
     bool locks; /* clients cannot use the buckets until the end */
     uint64_t version; /* the highest that is stored in the backup */
+    bool has_new_ids; /* find_buckets() has changed a bucket's `there` */
     const char *bucket; /* of --bucket */
     struct source_bucket *only; /* with --bucket; it has the name under which it is filled */
     struct backup_info info; /* of the file, as the first pass has checked it */
@@ -356,7 +358,21 @@ static bool find_buckets(struct fill_run *run, bool make)
         if (!ask_step(
                 run, &there, "bucket=%s&kind=%u%s", bucket->name, kind, make ? "" : "&make=no"))
             return false;
+        run->has_new_ids = run->has_new_ids || bucket->there != there;
         bucket->there = (uint16_t)there;
+    }
+    return true;
+}
+
+/* Call before the lock, under which no empty database gives up its id. Until then, a database of the backup may lose
+ * its id to a later bucket. */
+static bool make_buckets(struct fill_run *run)
+{
+    enum { PASSES_MAX = 2 * NODE_BUCKETS_MAX / RECLAIMED_MAX };
+    run->has_new_ids = true;
+    for (int pass = 0; pass < PASSES_MAX && run->has_new_ids; pass++) {
+        run->has_new_ids = false;
+        if (!find_buckets(run, true)) return false;
     }
     return true;
 }
@@ -686,7 +702,7 @@ static int fill(struct fill_run *run)
     if (run->bucket != NULL && !narrow(run)) return cli_fail(run->code, "%s", run->detail);
     if (!check_target(run)) return refuse(run);
     if (run->input->operator.dry_run) return restore_finish(run->input, checked, &run->structure);
-    if (!begin(run)) return refuse(run);
+    if (!make_buckets(run) || !begin(run)) return refuse(run);
     uint64_t from = run->from;
     if (from > 0)
         fprintf(stderr, "resuming after %llu of %llu entries\n",

@@ -8,7 +8,8 @@ import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Node, RespError, check, eventually, labels, main, run  # noqa: E402
+from lib import Node, RespError, check, eventually, labels, main, run, temp_folder  # noqa: E402
+from redis_peers import Background, Peer  # noqa: E402
 from released import V0_9, released  # noqa: E402
 
 ALL = ["--databases", 1024]
@@ -113,6 +114,70 @@ def test_only_databases_with_keys_keep_their_ids():
         client.must_all([("SELECT", 500), ("BUCKET", "CREATE", "last", "MODE", "leader")])  # it takes the client's own id
         client.must_all([("SELECT", 0), ("FLUSHALL",), ("SELECT", "another"), ("SET", "k", 1)])
         check(run("get", "k", "-b", 700, "--node", node.http_address).code == 5)
+
+
+NAMES = [*range(900, 940), *(f"named{i}" for i in range(40))]  # more than one round of reclaiming frees
+
+
+def make_backup():
+    path = temp_folder() + "/backup"
+    with Node(args=ALL) as source:
+        create(source.client(), 40)
+        source.client().must_all([command for name in NAMES for command in [("SELECT", name), ("SET", "k", name)]])
+        check(run("backup", "--out", path, "--node", source.http_address).code == 0)
+    return path
+
+
+def borrow_all_ids(node):
+    node.client().must_all([("SELECT", database) for database in FURTHER])
+
+
+def succeeds_without_free_ids(node, *words):
+    borrow_all_ids(node)
+    result = run(*words, "--node", node.http_address)
+    check(result.code == 0, result)
+
+
+def check_keys(node, names):
+    check([selected(node, name).must("GET", "k") for name in names] == [str(name).encode() for name in names])
+
+
+@labels("long")
+def test_a_restore_takes_ids_back():
+    with Node(args=ALL) as node:
+        succeeds_without_free_ids(node, "restore", "--in", make_backup())
+        check_keys(node, NAMES)
+
+
+@labels("long")
+def test_every_way_to_make_a_bucket_takes_ids_back():
+    backup = make_backup()
+    with Cluster(3, ranges=4, args=ALL) as cluster:
+        node = cluster[1]
+        for words in ((), ("--bucket", "named0", "--as", "copy"), ("--bucket", 901, "--as", 100), ("--bucket", "named1", "--replace")):
+            succeeds_without_free_ids(node, "restore", "--in", backup, *words)
+        succeeds_without_free_ids(node, "bucket", "create", "made", "--mode", "leader")
+        succeeds_without_free_ids(node, "set", "k", "written", "--bucket", "written")
+        check_keys(node, [*NAMES, "written"])
+        check([selected(node, name).must("GET", "k") for name in ("copy", 100)] == [b"named0", b"901"])
+
+
+@labels("long")
+def test_a_migration_takes_ids_back():
+    databases = range(20, 1000, 14)
+    with Peer(*ALL) as source:
+        source.client.must_all([command for name in databases for command in [("SELECT", name), ("SET", "k", name)]])
+        source.client.must("SAVE")
+        for is_import in True, False:
+            with Node(args=ALL) as node:
+                create(node.client(), 500)  # so half of the databases have no id
+                if is_import:
+                    succeeds_without_free_ids(node, "import", source.rdb)
+                else:
+                    borrow_all_ids(node)
+                    with Background(node, "follow", source.url) as follower:
+                        follower.catch_up(source)
+                check_keys(node, databases)
 
 
 @labels("long")
