@@ -28,12 +28,6 @@ static void add_stall(struct node *node, uint64_t stall_ns)
     extend_items(node, &node->requests.awaiting, stall_ns);
 }
 
-/* Several members may report the same pause, so a deadline is never moved beyond `most_ns`. */
-static void postpone(uint64_t *time_ns, uint64_t by_ns, uint64_t most_ns)
-{
-    if (*time_ns < most_ns) *time_ns += by_ns < most_ns - *time_ns ? by_ns : most_ns - *time_ns;
-}
-
 /* A long command also holds up the election, the commit or the lookup of a leader in which its member takes part. */
 static bool may_wait_for(
     const struct node *node, const struct node_request *request, uint16_t member, bool runs_command)
@@ -51,13 +45,13 @@ void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader)
     bool runs_command =
         node_long_command(node, leader == ANY_LEADER ? node->config.number : leader) != NULL;
     for (size_t i = 0; i < node->host.tickets.ring.count; i++)
-        postpone(&RING_AT(&node->host.tickets.ring, i)->started_ns, worked_ns, node->host.now_ns);
+        host_postpone(&node->host, &RING_AT(&node->host.tickets.ring, i)->started_ns, worked_ns);
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
         if (!may_wait_for(node, request, leader, runs_command)) continue;
         /* transfers may follow each other for ever, and a lost RPC must still time out */
         if (!runs_command) request->excused_ns += worked_ns;
         if (runs_command || request->excused_ns <= NODE_PACED_MS_MAX * UINT64_C(1000000))
-            postpone(&request->deadline_ns, worked_ns, most_ns);
+            time_postpone(&request->deadline_ns, worked_ns, most_ns);
     }
     if (runs_command) {
         node_backups_postpone(node, leader, worked_ns);
@@ -66,9 +60,9 @@ void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader)
     }
     if (leader != ANY_LEADER) return;
     LIST_EACH (&node->requests.executions, struct execution_item, link, item)
-        postpone(&item->deadline_ns, worked_ns, most_ns);
+        time_postpone(&item->deadline_ns, worked_ns, most_ns);
     LIST_EACH (&node->requests.awaiting, struct execution_item, link, item)
-        postpone(&item->deadline_ns, worked_ns, most_ns);
+        time_postpone(&item->deadline_ns, worked_ns, most_ns);
 }
 
 static bool waits_for_disk(const struct node *node)

@@ -540,10 +540,15 @@ void catchup_tick(struct replica_host *host);
 /* The member (0: this one) has run a long command for `ns`, which the timeouts of snapshots must not count. */
 void outgoing_postpone(struct replica_host *host, uint16_t member, uint64_t ns);
 void incoming_postpone(struct replica_host *host, uint16_t member, uint64_t ns);
+/* Several members may report the same pause, so a time is never moved beyond `most_ns`. */
+static inline void time_postpone(uint64_t *time_ns, uint64_t by_ns, uint64_t most_ns)
+{
+    if (*time_ns < most_ns) *time_ns += by_ns < most_ns - *time_ns ? by_ns : most_ns - *time_ns;
+}
 /* Moves a past time on by `ns`, but not beyond the present. */
 static inline void host_postpone(const struct replica_host *host, uint64_t *time_ns, uint64_t ns)
 {
-    *time_ns = *time_ns + ns < host->now_ns ? *time_ns + ns : host->now_ns;
+    time_postpone(time_ns, ns, host->now_ns);
 }
 void catchup_peer_down(struct replica_host *host, uint16_t number);
 void catchup_free(struct replica_host *host);
