@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "cluster/node/bucket.h"
 #include "cluster/node/keepalive.h"
+#include "cluster/node/membership.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/txn.h"
 
@@ -102,6 +103,11 @@ bool node_is_delayed(const struct node *node)
 {
     (void)node;
     return false;
+}
+
+bool node_was_delayed_by(const struct node *node, uint16_t number)
+{
+    return node_is_delayed_by(node, number);
 }
 
 bool node_is_delayed_by(const struct node *node, uint16_t number)
